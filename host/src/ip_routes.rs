@@ -1,6 +1,9 @@
 //! The kernel's routes: its main table for IPv4, and the source address that it chooses.
 
-use std::io;
+use procfs::FromRead;
+use procfs::net::RouteEntries;
+use std::fs::File;
+use std::io::{self, Read};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 
 /// The address from which this machine connects there. Nothing is sent.
@@ -22,20 +25,19 @@ pub struct IpRoute {
 
 impl IpRoute {
     pub fn all() -> io::Result<Vec<Self>> {
-        Ok(Self::parse_table(&std::fs::read_to_string("/proc/thread-self/net/route")?))
+        Self::read(File::open("/proc/thread-self/net/route")?)
     }
 
-    /// The routes in a text like that of `/proc/net/route`.
-    pub fn parse_table(table: &str) -> Vec<Self> {
-        table.lines().filter_map(Self::parse).collect()
-    }
-
-    fn parse(line: &str) -> Option<Self> {
-        let fields: Vec<&str> = line.split_whitespace().collect();
-        let address =
-            |at: usize| Some(Ipv4Addr::from(u32::from_str_radix(fields.get(at)?, 16).ok()?.to_ne_bytes()));
-        let (network, router, mask) = (address(1)?, address(2)?, address(7)?);
-        Some(Self { interface: fields[0].to_owned(), network, mask, on_link: router.is_unspecified() })
+    /// The routes in a table like `/proc/net/route`.
+    pub fn read(table: impl Read) -> io::Result<Vec<Self>> {
+        let RouteEntries(entries) = RouteEntries::from_read(table).map_err(io::Error::other)?;
+        let routes = entries.into_iter().map(|entry| Self {
+            interface: entry.iface,
+            network: entry.destination,
+            mask: entry.mask,
+            on_link: entry.gateway.is_unspecified(),
+        });
+        Ok(routes.collect())
     }
 
     /// The length of its network's prefix; 0 for the default route.

@@ -1,5 +1,6 @@
 //! Reads the kernel's table of mounts, and contains the few mount operations that volumes and folders need.
 
+use procfs::process::{MountInfo, MountOptFields};
 use rustix::fs::{IFlags, Mode, OFlags, ioctl_getflags, ioctl_setflags};
 use rustix::mount::{MountPropagationFlags, UnmountFlags, mount_bind, mount_change, unmount};
 use std::io;
@@ -24,7 +25,7 @@ pub struct MountEntry {
     pub source: String,
 }
 
-/// The kernel writes blanks and similar characters as three octal digits.
+/// The kernel writes blanks and similar characters as three octal digits, and procfs leaves them so.
 fn unescape(text: &str) -> String {
     let mut bytes = Vec::with_capacity(text.len());
     let mut rest = text.as_bytes();
@@ -44,17 +45,16 @@ fn unescape(text: &str) -> String {
     String::from_utf8_lossy(&bytes).into_owned()
 }
 
-fn parse(line: &str) -> Option<MountEntry> {
-    let (before, after) = line.split_once(" - ")?;
-    let fields: Vec<&str> = before.split(' ').collect();
-    let mut tail = after.split(' ');
-    Some(MountEntry {
-        minor: fields.get(2)?.split_once(':')?.1.parse().ok()?,
-        point: unescape(fields.get(4)?).into(),
-        shared: fields.iter().skip(6).any(|f| f.starts_with("shared:")),
-        slave: fields.iter().skip(6).any(|f| f.starts_with("master:")),
-        kind: tail.next()?.to_string(),
-        source: unescape(tail.next()?),
+fn parse(line: &str) -> io::Result<MountEntry> {
+    let mount = MountInfo::from_line(line).map_err(io::Error::other)?;
+    let (_, minor) = mount.majmin.split_once(':').unwrap_or_default();
+    Ok(MountEntry {
+        minor: minor.parse().map_err(io::Error::other)?,
+        point: unescape(&mount.mount_point.to_string_lossy()).into(),
+        shared: mount.opt_fields.iter().any(|field| matches!(field, MountOptFields::Shared(_))),
+        slave: mount.opt_fields.iter().any(|field| matches!(field, MountOptFields::Master(_))),
+        kind: mount.fs_type,
+        source: unescape(mount.mount_source.as_deref().unwrap_or("none")),
     })
 }
 
@@ -65,7 +65,7 @@ pub fn all() -> io::Result<Vec<MountEntry>> {
 
 /// All mounts that a process sees.
 pub fn of_process(pid: impl std::fmt::Display) -> io::Result<Vec<MountEntry>> {
-    Ok(std::fs::read_to_string(format!("/proc/{pid}/mountinfo"))?.lines().filter_map(parse).collect())
+    std::fs::read_to_string(format!("/proc/{pid}/mountinfo"))?.lines().map(parse).collect()
 }
 
 /// The topmost mount on exactly this mountpoint.
@@ -148,19 +148,20 @@ mod tests {
     fn a_line_of_mountinfo_is_parsed() {
         let line = r"36 35 0:47 / /mnt/a\040b rw,noatime shared:1 master:2 - fuse thermidor\040mail rw";
         assert_eq!(
-            parse(line),
-            Some(MountEntry {
+            parse(line).unwrap(),
+            MountEntry {
                 minor: 47,
                 point: "/mnt/a b".into(),
                 shared: true,
                 slave: true,
                 kind: "fuse".into(),
                 source: "thermidor mail".into()
-            })
+            }
         );
         let private = parse("22 27 0:21 / /proc rw,relatime - proc proc rw").unwrap();
         assert!(!private.shared && !private.slave);
-        assert_eq!(parse("nonsense"), None);
+        assert_eq!(parse("23 27 0:22 / /mnt/-é rw - tmpfs  rw").unwrap().point, Path::new("/mnt/-é"));
+        assert!(parse("nonsense").is_err());
         assert_eq!(unescape(r"a\134b\"), r"a\b\");
     }
 
@@ -170,7 +171,8 @@ mod tests {
 30 21 7:0 / /srv/my\040mail rw,noatime - ext4 /dev/loop0 rw
 31 21 7:1 / /srv/slave rw - ext4 /dev/loop1 rw
 32 31 7:2 / /srv/slave rw master:4 - ext4 /dev/loop2 rw";
-        let over = |path: &str| covering(text.lines().filter_map(parse).collect(), Path::new(path)).unwrap();
+        let mounts: Vec<_> = text.lines().map(|line| parse(line).unwrap()).collect();
+        let over = |path: &str| covering(mounts.clone(), Path::new(path)).unwrap();
         assert_eq!(over("/srv/other").source, "/dev/vda");
         assert_eq!(over("/srv/my mail/box").source, "/dev/loop0");
         assert_eq!(over("/srv/slave").source, "/dev/loop2");

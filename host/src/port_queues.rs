@@ -1,10 +1,11 @@
 //! What the kernel knows of a container's TCP ports: which are open, and whether clients get accepted. Reading that opens
 //! no connection, so it needs no protocol and leaves no line in the service's log.
 
-use crate::tcp_sockets::TcpSocket;
+use crate::tcp_sockets;
+use procfs::net::TcpState;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
-use std::io::{self, BufRead, BufReader};
+use std::io;
 use std::net::Ipv4Addr;
 
 /// Docker's name server listens here in a container's network, for as long as that exists.
@@ -62,14 +63,21 @@ impl PortQueues {
 
     /// The listening sockets come first in the table.
     fn add(&mut self, table: File) -> io::Result<()> {
-        for line in BufReader::new(table).lines().skip(1) {
-            let Some(socket) = TcpSocket::parse(&line?).filter(|socket| socket.is_listening) else { break };
-            self.accepted = self.accepted.saturating_sub(socket.unread);
-            if socket.local.ip().to_canonical().is_loopback() {
-                self.has_resolver |= socket.local.ip() == DOCKERS_RESOLVER;
-                self.on_loopback.insert(socket.local.port());
+        for socket in tcp_sockets::read(table) {
+            let socket = socket?;
+            if socket.state != TcpState::Listen {
+                break;
+            }
+
+            // The queue of a listening socket counts connections.
+            let waiting = u64::from(socket.rx_queue);
+            let address = socket.local_address;
+            self.accepted = self.accepted.saturating_sub(waiting);
+            if address.ip().to_canonical().is_loopback() {
+                self.has_resolver |= address.ip() == DOCKERS_RESOLVER;
+                self.on_loopback.insert(address.port());
             } else {
-                *self.waiting.entry(socket.local.port()).or_default() += socket.unread;
+                *self.waiting.entry(address.port()).or_default() += waiting;
             }
         }
         Ok(())

@@ -1,6 +1,8 @@
 //! Process priority: what keeps the home running goes before services that compute for warmth, so that a busy machine
 //! is not taken for a dead one.
 
+use procfs::FromRead;
+use procfs::process::Stat;
 use rustix::process::{getpriority_process, setpriority_process};
 use std::{fs, io};
 
@@ -36,7 +38,7 @@ fn try_raise(nice: i32) -> io::Result<()> {
     if getpriority_process(None)? > nice {
         setpriority_process(None, nice)?;
     }
-    if !leads_session(&fs::read_to_string(STAT)?) {
+    if !leads_session()? {
         return Ok(());
     }
     match fs::write(AUTOGROUP, nice.to_string()) {
@@ -46,14 +48,9 @@ fn try_raise(nice: i32) -> io::Result<()> {
     }
 }
 
-/// Whether the process of a `stat` file leads its session: the first field is the process, the sixth the session, and
-/// the second may contain blanks and brackets (proc(5)).
-fn leads_session(stat: &str) -> bool {
-    let Some((head, tail)) = stat.rsplit_once(')') else { return false };
-    match (head.split_whitespace().next(), tail.split_whitespace().nth(3)) {
-        (Some(process), Some(session)) => process == session,
-        _ => false,
-    }
+fn leads_session() -> io::Result<bool> {
+    let stat = Stat::from_file(STAT).map_err(io::Error::other)?;
+    Ok(stat.session == stat.pid)
 }
 
 #[cfg(test)]
@@ -61,20 +58,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_session_leader_is_recognized_even_if_its_session_began_outside() {
-        let stat = |session: u32| format!("42 (odd) (name) S 7 42 {session} 0 -1 4194560 1 0\n");
-        assert!(leads_session(&stat(42)));
-        assert!(!leads_session(&stat(7)));
-        assert!(!leads_session(&stat(0)), "led from outside of the process namespace");
-        assert!(!leads_session("42 (cut"));
-    }
-
-    #[test]
     fn a_process_that_shares_its_session_leaves_the_others_in_it_where_they_are() {
         // The kernel keeps the group's value when a member's own changes; a process that may not raise its priority
         // fails in the first step already.
         let before = fs::read_to_string(AUTOGROUP).expect("this test needs a kernel with autogroups");
-        assert!(!leads_session(&fs::read_to_string(STAT).unwrap()), "a test is no session's leader");
+        assert!(!leads_session().unwrap(), "a test is no session's leader");
         let _ = try_raise(getpriority_process(None).unwrap());
         assert_eq!(fs::read_to_string(AUTOGROUP).unwrap(), before);
     }

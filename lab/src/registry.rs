@@ -34,14 +34,9 @@ pub struct Registration {
     reaper: Option<Child>,
 }
 
-/// When a process started, from the text of its `/proc/PID/stat`.
-fn start_of(stat: &str) -> Option<u64> {
-    // The second field is the program's name in parentheses, which may contain spaces.
-    stat.rsplit_once(')')?.1.split_whitespace().nth(19)?.parse().ok()
-}
-
+/// When a process started, in ticks since the machine did.
 fn started(pid: u32) -> Option<u64> {
-    start_of(&fs::read_to_string(format!("/proc/{pid}/stat")).ok()?)
+    Some(procfs::process::Process::new(pid.try_into().ok()?).ok()?.stat().ok()?.starttime)
 }
 
 fn path_of(name: &str) -> PathBuf {
@@ -271,10 +266,8 @@ mod tests {
 
     #[test]
     fn a_process_is_told_from_a_later_one_of_the_same_number() {
-        let stat = "12 (a (b) c) S 1 2 3 4 5 6 7 8 9 10 11 12 13 14 15 16 17 18 4711 20 21";
-        assert_eq!(start_of(stat), Some(4711));
-        assert!(started(std::process::id()).is_some());
-        assert_eq!(start_of("nothing"), None);
+        assert!(started(std::process::id()).unwrap() > started(1).unwrap());
+        assert_eq!(started(u32::MAX), None);
     }
 
     #[test]

@@ -2,9 +2,9 @@
 //! sockets is read.
 
 use std::fs::File;
-use std::io::{self, BufRead, BufReader};
+use std::io::{self, Read};
 use std::net::SocketAddr;
-use thermidor_host::tcp_sockets::TcpSocket;
+use thermidor_host::tcp_sockets;
 
 /// The table is no snapshot: it may skip a socket while others come and go.
 const READS_MAX: usize = 3;
@@ -14,7 +14,7 @@ pub(crate) async fn local_user(from: SocketAddr, to: SocketAddr) -> io::Result<O
     for _ in 0..READS_MAX {
         // Opened here, since another thread may be in another network namespace.
         let table = File::open("/proc/thread-self/net/tcp")?;
-        let found = tokio::task::spawn_blocking(move || owner_in(BufReader::new(table), from, to));
+        let found = tokio::task::spawn_blocking(move || owner_in(table, from, to));
         if let Some(user) = found.await.map_err(io::Error::other)?? {
             return Ok(Some(user));
         }
@@ -22,13 +22,12 @@ pub(crate) async fn local_user(from: SocketAddr, to: SocketAddr) -> io::Result<O
     Ok(None)
 }
 
-fn owner_in(table: impl BufRead, from: SocketAddr, to: SocketAddr) -> io::Result<Option<u32>> {
-    for line in table.lines() {
-        if let Some(socket) = TcpSocket::parse(&line?)
-            && (socket.local, socket.remote) == (from, to)
-            && socket.inode != 0
-        {
-            return Ok(Some(socket.user));
+fn owner_in(table: impl Read, from: SocketAddr, to: SocketAddr) -> io::Result<Option<u32>> {
+    for socket in tcp_sockets::read(table) {
+        let socket = socket?;
+        // A closed socket has no inode, and is listed as root's.
+        if socket.local_address == from && socket.remote_address == to && socket.inode != 0 {
+            return Ok(Some(socket.uid));
         }
     }
     Ok(None)
@@ -47,7 +46,7 @@ mod tests {
         let (_served, from) = listener.accept().await.unwrap();
         assert_eq!(local_user(from, to).await.unwrap(), Some(rustix::process::geteuid().as_raw()));
         assert_eq!(local_user(to, to).await.unwrap(), None);
-        let closed = "1: 0100007F:D688 0100007F:0050 05 00000000:00000000 03:000002F0 00000000 0 0 0 3 0";
+        let closed = "sl\n1: 0100007F:D688 0100007F:0050 05 00000000:00000000 03:000002F0 00000000 0 0 0 3 0";
         let [from, to] = [0xD688, 0x50].map(|port| SocketAddr::from(([127, 0, 0, 1], port)));
         assert_eq!(owner_in(closed.as_bytes(), from, to).unwrap(), None);
     }

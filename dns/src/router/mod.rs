@@ -9,6 +9,7 @@ mod upnp;
 pub use forwards::{ForwardKeeper, ForwardOutcome};
 
 use crate::DnsError;
+use procfs::net::RouteEntry;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::time::Duration;
 use upnp::Upnp;
@@ -36,8 +37,7 @@ struct RouterContact {
 
 impl RouterContact {
     fn of_default_route(from: Ipv4Addr) -> Result<Self, DnsError> {
-        let path = "/proc/net/route";
-        let routes = std::fs::read_to_string(path).map_err(|e| DnsError::at(path, &e))?;
+        let routes = procfs::net::route().map_err(|e| DnsError::at("the table of routes", &e))?;
         let router = gateway(&routes).ok_or_else(|| DnsError::new("this machine has no router for IPv4"))?;
         Ok(Self { from, nat_pmp: SocketAddr::new(router, NAT_PMP_PORT), ssdp: SSDP })
     }
@@ -60,13 +60,10 @@ async fn ask(contact: RouterContact) -> Result<IpAddr, DnsError> {
     address.ok_or_else(|| DnsError::new("the router does not tell its outer address"))
 }
 
-fn gateway(routes: &str) -> Option<IpAddr> {
-    routes.lines().find_map(|line| match line.split_whitespace().collect::<Vec<_>>()[..] {
-        [_, "00000000", gateway, ..] if gateway != "00000000" => {
-            Some(u32::from_str_radix(gateway, 16).ok()?.to_ne_bytes().into())
-        }
-        _ => None,
-    })
+fn gateway(routes: &[RouteEntry]) -> Option<IpAddr> {
+    let default =
+        routes.iter().find(|route| route.destination.is_unspecified() && !route.gateway.is_unspecified());
+    default.map(|route| route.gateway.into())
 }
 
 /// The reasons for a refusal that both protocols have.

@@ -80,9 +80,11 @@ async fn the_router_is_asked_in_both_ways() {
 
 #[test]
 fn the_router_is_the_gateway_of_the_default_route() {
-    let routes =
-        "Iface\tDestination\tGateway\nlan\t0001A8C0\t00000000\t0001\nlan\t00000000\tFE01A8C0\t0003\n";
-    assert_eq!(gateway(routes), Some([192, 168, 1, 254].into()));
+    let table = "Iface Destination Gateway Flags RefCnt Use Metric Mask MTU Window IRTT\n\
+        lan 0001A8C0 00000000 0001 0 0 0 00FFFFFF 0 0 0\n\
+        lan 00000000 FE01A8C0 0003 0 0 0 00000000 0 0 0\n";
+    let procfs::net::RouteEntries(routes) = procfs::FromRead::from_read(table.as_bytes()).unwrap();
+    assert_eq!(gateway(&routes), Some([192, 168, 1, 254].into()));
 }
 
 #[tokio::test]

@@ -49,12 +49,12 @@ mod tests {
 
     #[test]
     fn the_address_of_dockers_bridge_is_not_the_machines() {
-        let routes = "Iface Destination Gateway Flags RefCnt Use Metric Mask\n\
-            lan0 00000000 0202000A 0003 0 0 0 00000000\n\
-            lan0 0002000A 00000000 0001 0 0 0 00FFFFFF\n\
-            docker0 000011AC 00000000 0001 0 0 0 0000FFFF\n\
-            br-thm0123abcde 08F010AC 00000000 0001 0 0 0 F8FFFFFF\n";
-        let routes = &IpRoute::parse_table(routes);
+        let routes = "Iface Destination Gateway Flags RefCnt Use Metric Mask MTU Window IRTT\n\
+            lan0 00000000 0202000A 0003 0 0 0 00000000 0 0 0\n\
+            lan0 0002000A 00000000 0001 0 0 0 00FFFFFF 0 0 0\n\
+            docker0 000011AC 00000000 0001 0 0 0 0000FFFF 0 0 0\n\
+            br-thm0123abcde 08F010AC 00000000 0001 0 0 0 F8FFFFFF 0 0 0\n";
+        let routes = &IpRoute::read(routes.as_bytes()).unwrap();
         assert!(is_for_containers([172, 16, 240, 9].into(), routes));
         assert!(is_for_containers([172, 17, 0, 1].into(), routes));
         assert!(!is_for_containers([10, 0, 2, 15].into(), routes));

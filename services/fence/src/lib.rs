@@ -18,6 +18,7 @@ pub use pause::{PausedCgroup, resume};
 pub use pause_marker::PauseMarker;
 pub use target::FenceTarget;
 
+use procfs::process::Process;
 use rustix::process::{Pid, Signal, kill_process};
 use std::io;
 use std::path::{Component, Path, PathBuf};
@@ -148,8 +149,7 @@ pub async fn stop(cgroup: &Path, first_process: u32, grace: Duration) -> Result<
 }
 
 fn parent_of(pid: Pid) -> Option<Pid> {
-    let status = std::fs::read_to_string(format!("/proc/{}/status", pid.as_raw_nonzero())).ok()?;
-    Pid::from_raw(status.lines().find_map(|line| line.strip_prefix("PPid:"))?.trim().parse().ok()?)
+    Pid::from_raw(Process::new(pid.as_raw_nonzero().get()).ok()?.stat().ok()?.ppid)
 }
 
 #[cfg(test)]

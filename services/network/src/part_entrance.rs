@@ -34,9 +34,9 @@ pub struct Ipv6Backend {
 /// The IPv4 address of a container in the network of its default route, through which it answers clients; else its first.
 pub fn answering_address(pid: Option<u32>, addresses: &[IpAddr]) -> Option<IpAddr> {
     let table =
-        pid.filter(|_| addresses.len() > 1).map(|pid| fs::read_to_string(format!("/proc/{pid}/net/route")));
+        pid.filter(|_| addresses.len() > 1).map(|pid| fs::File::open(format!("/proc/{pid}/net/route")));
     // Without a table the container has just ended.
-    let routes = IpRoute::parse_table(&table.and_then(Result::ok).unwrap_or_default());
+    let routes = table.and_then(|table| table.and_then(IpRoute::read).ok()).unwrap_or_default();
     behind_default_route(&routes, addresses).or(addresses.first().copied())
 }
 
@@ -115,11 +115,12 @@ mod tests {
         let addresses: [IpAddr; 2] = ["10.0.1.2".parse().unwrap(), "10.0.2.2".parse().unwrap()];
         let with_default_on = |interface: &str| {
             let table = format!(
-                "{interface} 00000000 0102000A 0003 0 0 0 00000000\n\
-                 back 0001000A 00000000 0001 0 0 0 00FFFFFF\n\
-                 front 0002000A 00000000 0001 0 0 0 00FFFFFF\n"
+                "Iface Destination Gateway Flags RefCnt Use Metric Mask MTU Window IRTT\n\
+                 {interface} 00000000 0102000A 0003 0 0 0 00000000 0 0 0\n\
+                 back 0001000A 00000000 0001 0 0 0 00FFFFFF 0 0 0\n\
+                 front 0002000A 00000000 0001 0 0 0 00FFFFFF 0 0 0\n"
             );
-            behind_default_route(&IpRoute::parse_table(&table), &addresses)
+            behind_default_route(&IpRoute::read(table.as_bytes()).unwrap(), &addresses)
         };
         assert_eq!(with_default_on("front"), Some(addresses[1]));
         assert_eq!(with_default_on("tun0"), None);

@@ -1,10 +1,12 @@
 //! Which program listens on a port, and how to stop it: Debian's own mail program has port 25, for example.
 
+use procfs::net::{TcpNetEntry, TcpState};
+use procfs::process::{FDTarget, Process, all_processes};
 use std::collections::BTreeSet;
+use std::fmt;
+use std::fs::File;
 use std::net::{Ipv4Addr, SocketAddr};
-use std::path::Path;
-use std::{fmt, fs};
-use thermidor_host::tcp_sockets::TcpSocket;
+use thermidor_host::tcp_sockets;
 
 /// A program that listens on a port.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -48,46 +50,39 @@ impl PortHolder {
     /// The same for one address, and for UDP too.
     pub fn in_the_way_of(address: SocketAddr, is_udp: bool) -> Option<Self> {
         let names = if is_udp { ["udp", "udp6"] } else { ["tcp", "tcp6"] };
-        let tables = names.map(|name| fs::read_to_string(format!("/proc/self/net/{name}")));
-        let sockets: BTreeSet<String> =
-            tables.iter().flatten().flat_map(|table| sockets_on(table, address, is_udp)).collect();
-        if sockets.is_empty() {
+        let tables = names.iter().flat_map(|name| File::open(format!("/proc/self/net/{name}")));
+        let sockets = tables.flat_map(|table| tcp_sockets::read(table).map_while(Result::ok));
+        let is_in_the_way = |socket: &TcpNetEntry| {
+            (is_udp || socket.state == TcpState::Listen) && overlap(socket.local_address, address)
+        };
+        let inodes: BTreeSet<u64> = sockets.filter(is_in_the_way).map(|socket| socket.inode).collect();
+        if inodes.is_empty() {
             return None;
         }
-        let processes = fs::read_dir("/proc").ok()?.flatten();
-        let pids = processes.filter_map(|entry| entry.file_name().to_str()?.parse::<u32>().ok());
-        pids.into_iter().find(|pid| has_socket(*pid, &sockets)).map(Self::of)
+
+        let process = all_processes().ok()?.flatten().find(|process| has_socket(process, &inodes))?;
+        Some(Self {
+            program: process.stat().ok()?.comm,
+            pid: process.pid.cast_unsigned(),
+            unit: process.cgroups().into_iter().flatten().find_map(|group| unit(&group.pathname)),
+        })
     }
-
-    fn of(pid: u32) -> Self {
-        let read = |file: &str| fs::read_to_string(format!("/proc/{pid}/{file}")).unwrap_or_default();
-        Self { program: read("comm").trim().to_owned(), pid, unit: unit(&read("cgroup")) }
-    }
 }
 
-/// The sockets that listen on a port, as the links in /proc/PID/fd name them. The tables of UDP have the same columns.
-fn sockets_on(table: &str, at: SocketAddr, is_udp: bool) -> Vec<String> {
-    let overlaps = |other: SocketAddr| {
-        other.port() == at.port()
-            && (other.ip() == at.ip() || other.ip().is_unspecified() || at.ip().is_unspecified())
-    };
-    let sockets = table.lines().filter_map(TcpSocket::parse);
-    let listening = sockets.filter(|socket| (is_udp || socket.is_listening) && overlaps(socket.local));
-    listening.map(|socket| format!("socket:[{}]", socket.inode)).collect()
+fn overlap(one: SocketAddr, other: SocketAddr) -> bool {
+    one.port() == other.port()
+        && (one.ip() == other.ip() || one.ip().is_unspecified() || other.ip().is_unspecified())
 }
 
-fn has_socket(pid: u32, sockets: &BTreeSet<String>) -> bool {
-    let Ok(files) = fs::read_dir(format!("/proc/{pid}/fd")) else { return false };
-    files.flatten().any(|file| {
-        fs::read_link(file.path())
-            .is_ok_and(|target| target.to_str().is_some_and(|name| sockets.contains(name)))
-    })
+fn has_socket(process: &Process, inodes: &BTreeSet<u64>) -> bool {
+    let Ok(files) = process.fd() else { return false };
+    files.flatten().any(|file| matches!(file.target, FDTarget::Socket(inode) if inodes.contains(&inode)))
 }
 
-/// The unit in /proc/PID/cgroup.
-fn unit(cgroups: &str) -> Option<String> {
-    let names = cgroups.lines().filter_map(|line| Path::new(line.rsplit(':').next()?).file_name()?.to_str());
-    names.into_iter().find(|name| name.ends_with(".service") || name.ends_with(".socket")).map(str::to_owned)
+/// The unit that a control group belongs to.
+fn unit(group: &str) -> Option<String> {
+    let name = group.rsplit('/').next()?;
+    (name.ends_with(".service") || name.ends_with(".socket")).then(|| name.to_owned())
 }
 
 #[cfg(test)]
@@ -108,15 +103,15 @@ mod tests {
 
     #[test]
     fn the_text_names_the_command_that_stops_the_program() {
-        let unit = unit("0::/system.slice/exim4.service\n");
+        let unit = unit("/system.slice/exim4.service");
         let holder = PortHolder { program: "exim4".into(), pid: 812, unit };
         assert_eq!(
             holder.to_string(),
             "exim4 (process 812) uses it: stop that with `systemctl disable --now exim4.service`"
         );
-        let by_hand = PortHolder { unit: super::unit("0::/user.slice/session-3.scope\n"), ..holder };
+        let by_hand = PortHolder { unit: super::unit("/user.slice/session-3.scope"), ..holder };
         assert!(by_hand.to_string().ends_with("stop that program"), "{by_hand}");
-        let unit = super::unit("0::/system.slice/docker.service\n");
+        let unit = super::unit("/system.slice/docker.service");
         let container = PortHolder { program: "docker-proxy".into(), pid: 9, unit };
         assert!(!container.to_string().contains("docker.service"), "{container}");
     }

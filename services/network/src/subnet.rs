@@ -146,14 +146,14 @@ mod tests {
 
     #[test]
     fn routes_to_the_internet_take_no_subnet_away() {
-        let table = "Iface Destination Gateway Flags RefCnt Use Metric Mask\n\
-            lan0 00000000 0101A8C0 0003 0 0 0 00000000\n\
-            tun0 00000080 00000000 0001 0 0 0 00000080\n\
-            lan0 0001A8C0 00000000 0001 0 0 0 00FFFFFF\n\
-            lan0 0000000A 0201A8C0 0003 0 0 0 000000FF\n";
+        let table = "Iface Destination Gateway Flags RefCnt Use Metric Mask MTU Window IRTT\n\
+            lan0 00000000 0101A8C0 0003 0 0 0 00000000 0 0 0\n\
+            tun0 00000080 00000000 0001 0 0 0 00000080 0 0 0\n\
+            lan0 0001A8C0 00000000 0001 0 0 0 00FFFFFF 0 0 0\n\
+            lan0 0000000A 0201A8C0 0003 0 0 0 000000FF 0 0 0\n";
         let route = |to: &str, on_link| KernelRoute { to: subnet(to), on_link };
         assert_eq!(
-            to_networks(&IpRoute::parse_table(table)),
+            to_networks(&IpRoute::read(table.as_bytes()).unwrap()),
             [route("192.168.1.0/24", true), route("10.0.0.0/8", false)]
         );
     }

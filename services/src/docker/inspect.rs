@@ -7,6 +7,8 @@ use bytes::Bytes;
 use hyper::header::{CONTENT_TYPE, HOST};
 use hyper::http::request::Builder;
 use hyper::{Request, Version};
+use procfs::FromRead;
+use procfs::process::Status;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use std::collections::{BTreeMap, HashMap};
@@ -181,9 +183,9 @@ impl Inspected {
 /// Whether a container's first process ignores SIGTERM. That signal ends a process that has no handler for it, except
 /// for the first process of a container, which the kernel spares. Behind an init it would not be the first.
 pub fn ignores_sigterm(pid: impl std::fmt::Display) -> bool {
-    let read = |file: &str| std::fs::read_to_string(format!("/proc/{pid}/{file}"));
-    read("status").is_ok_and(|status| !heeds_sigterm(&status))
-        && read("syscall").is_ok_and(|call| !waits_for_signals(&call))
+    let call = || std::fs::read_to_string(format!("/proc/{pid}/syscall"));
+    Status::from_file(format!("/proc/{pid}/status")).is_ok_and(|status| !heeds_sigterm(&status))
+        && call().is_ok_and(|call| !waits_for_signals(&call))
 }
 
 /// Whether a process sleeps in `sigwait` or a similar call, by its `/proc/PID/syscall`. The signals it waits for look
@@ -193,16 +195,10 @@ fn waits_for_signals(call: &str) -> bool {
     number == Some(libc::SYS_rt_sigtimedwait)
 }
 
-/// Whether a process, by its `/proc/PID/status`, catches SIGTERM, blocks it or ignores it on purpose; true if that is
-/// unknown.
-fn heeds_sigterm(status: &str) -> bool {
+/// Whether a process catches SIGTERM, blocks it or ignores it on purpose.
+fn heeds_sigterm(status: &Status) -> bool {
     const SIGTERM: u64 = 1 << 14;
-    let masks = status.lines().filter_map(|line| {
-        let mask = ["SigBlk:", "SigIgn:", "SigCgt:"].iter().find_map(|name| line.strip_prefix(name))?;
-        u64::from_str_radix(mask.trim(), 16).ok()
-    });
-    let masks: Vec<u64> = masks.collect();
-    masks.len() < 3 || masks.iter().any(|mask| mask & SIGTERM != 0)
+    (status.sigblk | status.sigign | status.sigcgt) & SIGTERM != 0
 }
 
 #[derive(Debug, Default, Deserialize)]
@@ -436,15 +432,16 @@ mod tests {
 
     #[test]
     fn processes_that_catch_block_or_ignore_sigterm_are_recognized() {
-        let status = |blocked: &str, ignored: &str, caught: &str| {
-            format!("Name:\tx\nSigBlk:\t{blocked}\nSigIgn:\t{ignored}\nSigCgt:\t{caught}\n")
+        let status = |blocked, ignored, caught| {
+            let mut status = Status::from_file("/proc/self/status").unwrap();
+            (status.sigblk, status.sigign, status.sigcgt) = (blocked, ignored, caught);
+            status
         };
-        let (none, term) = ("0000000000000000", "0000000000004000");
-        assert!(!heeds_sigterm(&status(none, none, "0000000000010002")));
+        let (none, term) = (0, 0x4000);
+        assert!(!heeds_sigterm(&status(none, none, 0x10002)));
         for (blocked, ignored, caught) in [(term, none, none), (none, term, none), (none, none, term)] {
             assert!(heeds_sigterm(&status(blocked, ignored, caught)));
         }
-        assert!(heeds_sigterm(""), "unknown");
         let waits = format!("{} 0x7ffd 0x0 0x8 0x0 0x0 0x7ffc 0x7f12", libc::SYS_rt_sigtimedwait);
         assert!(waits_for_signals(&waits));
         assert!(!waits_for_signals("running") && !waits_for_signals("230 0x0 0x0"));

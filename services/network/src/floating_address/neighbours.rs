@@ -1,6 +1,8 @@
 //! Finds out which addresses of the LAN no machine answers for. A datagram makes the kernel ask by ARP, which needs no
 //! privilege, and which a machine answers whatever its firewall drops.
 
+use procfs::FromRead;
+use procfs::net::{ARPEntry, ArpEntries};
 use std::io;
 use std::net::{Ipv4Addr, UdpSocket};
 use std::time::Duration;
@@ -22,9 +24,9 @@ pub fn unanswered(own: Ipv4Addr, addresses: &[Ipv4Addr]) -> io::Result<Vec<Ipv4A
         for address in &left {
             socket.send_to(&[], (*address, DISCARD_PORT))?;
         }
-        let before = std::fs::read_to_string(ARP_TABLE)?;
+        let before = ArpEntries::from_file(ARP_TABLE).map_err(io::Error::other)?.0;
         std::thread::sleep(ROUND);
-        let after = std::fs::read_to_string(ARP_TABLE)?;
+        let after = ArpEntries::from_file(ARP_TABLE).map_err(io::Error::other)?.0;
         left.retain(|address| is_unanswered([&before, &after], *address));
     }
     Ok(left)
@@ -32,12 +34,11 @@ pub fn unanswered(own: Ipv4Addr, addresses: &[Ipv4Addr]) -> io::Result<Vec<Ipv4A
 
 /// An address without an entry was not asked for: it is this machine's own, or behind a router. The kernel may remove an
 /// entry as soon as it has given up.
-fn is_unanswered([before, after]: [&str; 2], address: Ipv4Addr) -> bool {
-    let flags = |line: &str| {
-        let mut columns = line.split_whitespace();
-        (columns.next()?.parse() == Ok(address)).then(|| columns.nth(1) == Some("0x0"))
+fn is_unanswered([before, after]: [&[ARPEntry]; 2], address: Ipv4Addr) -> bool {
+    let in_table = |table: &[ARPEntry]| {
+        let entries = table.iter().filter(|entry| entry.ip_address == address);
+        entries.map(|entry| entry.flags.is_empty()).reduce(|one, other| one && other)
     };
-    let in_table = |table: &str| table.lines().filter_map(flags).reduce(|one, other| one && other);
     in_table(after).or(in_table(before)).unwrap_or(false)
 }
 
@@ -54,7 +55,8 @@ IP address       HW type     Flags       HW address            Mask     Device
 10.0.0.248       0x1         0x0         00:00:00:00:00:00     *        lan
 10.0.0.248       0x1         0x2         02:00:00:00:00:08     *        wlan
 ";
-        for tables in [["", table], [table, ""]] {
+        let table = &ArpEntries::from_read(table.as_bytes()).unwrap().0[..];
+        for tables in [[&[], table], [table, &[]]] {
             let found = [250, 249, 248, 25].map(|last| is_unanswered(tables, [10, 0, 0, last].into()));
             assert_eq!(found, [true, false, false, false]);
         }

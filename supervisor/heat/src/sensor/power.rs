@@ -1,6 +1,7 @@
 //! The power that a radiator's computing takes, in watts: from the processor's own energy counters (RAPL), else from
 //! the declared idle and full power and the share of its cores that is busy. All of it becomes heat.
 
+use procfs::{FromRead, FromReadSI, KernelStats, Meminfo, ProcError};
 use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -48,6 +49,10 @@ pub enum PowerError {
 fn read(path: &Path) -> Result<String, PowerError> {
     std::fs::read_to_string(path)
         .map_err(|source| PowerError::Read { path: path.display().to_string(), source })
+}
+
+fn unreadable(path: &Path, why: ProcError) -> PowerError {
+    PowerError::Read { path: path.display().to_string(), source: io::Error::other(why) }
 }
 
 fn read_number(path: &Path) -> Result<u64, PowerError> {
@@ -304,11 +309,9 @@ impl PowerMeter {
 }
 
 fn memory_free_bytes(path: &Path) -> Result<u64, PowerError> {
-    let text = read(path)?;
-    let kib = text.lines().find_map(|l| l.strip_prefix("MemAvailable:")?.split_whitespace().next());
-    let kib: Option<u64> = kib.and_then(|k| k.parse().ok());
+    let memory = Meminfo::from_file(path).map_err(|why| unreadable(path, why))?;
     let garbage = || PowerError::Garbage { path: path.display().to_string(), text: "no MemAvailable".into() };
-    kib.map(|k| k * 1024).ok_or_else(garbage)
+    memory.mem_available.ok_or_else(garbage)
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -319,20 +322,11 @@ struct Ticks {
 
 impl Ticks {
     fn read(path: &Path) -> Result<Self, PowerError> {
-        let text = read(path)?;
-        let garbage = || PowerError::Garbage {
-            path: path.display().to_string(),
-            text: text.lines().next().unwrap_or_default().to_string(),
-        };
-        let line = text.lines().find_map(|l| l.strip_prefix("cpu ")).ok_or_else(garbage)?;
-        let fields: Result<Vec<u64>, _> = line.split_whitespace().take(8).map(str::parse).collect();
-        // user nice system idle iowait irq softirq steal; steal is heat of another machine.
-        match fields.map_err(|_| garbage())?[..] {
-            [user, nice, system, idle, iowait, irq, softirq, ..] => {
-                Ok(Self { busy: user + nice + system + irq + softirq, idle: idle + iowait })
-            }
-            _ => Err(garbage()),
-        }
+        let stats = KernelStats::from_file(path, procfs::current_system_info());
+        let cpu = stats.map_err(|why| unreadable(path, why))?.total;
+        // Stolen time is heat of another machine.
+        let busy = cpu.user + cpu.nice + cpu.system + cpu.irq.unwrap_or(0) + cpu.softirq.unwrap_or(0);
+        Ok(Self { busy, idle: cpu.idle + cpu.iowait.unwrap_or(0) })
     }
 
     /// Busy ticks and all ticks since an earlier reading.
@@ -394,7 +388,11 @@ mod tests {
     const SECOND: Duration = Duration::from_secs(1);
 
     fn write_ticks(dir: &Path, busy: u64, idle: u64) {
-        fs::write(dir.join("stat"), format!("cpu  {busy} 0 0 {idle} 0 0 0 0\n")).unwrap();
+        fs::write(
+            dir.join("stat"),
+            format!("cpu  {busy} 0 0 {idle} 0 0 0 0\nctxt 1\nbtime 1\nprocesses 1\n"),
+        )
+        .unwrap();
     }
 
     #[test]
@@ -433,7 +431,7 @@ mod tests {
     /// watts above idle. Returns the most that it really took once it had settled, and the last trouble.
     fn limited(package: fn(f64) -> f64, psys: fn(f64) -> f64, least_share: f64) -> (f64, Option<String>) {
         let (dir, begun) = (tempfile::tempdir().unwrap(), Instant::now());
-        fs::write(dir.path().join("meminfo"), "MemAvailable: 1 kB\n").unwrap();
+        fs::copy("/proc/meminfo", dir.path().join("meminfo")).unwrap();
         let count = |joules: [f64; 2]| {
             for (number, (name, joules)) in ["package-0", "psys"].into_iter().zip(joules).enumerate() {
                 let zone = dir.path().join(format!("class/powercap/intel-rapl:{number}"));

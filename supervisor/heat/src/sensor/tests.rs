@@ -74,7 +74,8 @@ fn zone(sysfs: &Path, name: &str, uj: u64) {
 }
 
 fn stat(procfs: &Path, busy: u64, idle: u64) {
-    fs::write(procfs.join("stat"), format!("cpu  {busy} 0 0 {idle} 0 0 0 7 0 0\ncpu0 1 2 3\n")).unwrap();
+    let text = format!("cpu  {busy} 0 0 {idle} 0 0 0 7 0 0\ncpu0 1 2 3 4\nctxt 1\nbtime 1\nprocesses 1\n");
+    fs::write(procfs.join("stat"), text).unwrap();
 }
 
 #[test]
@@ -178,7 +179,9 @@ fn a_machine_is_measured_with_its_services_and_its_memory() {
     let mail = ServiceName::new("mail").unwrap();
     let cpu = |ms| BTreeMap::from([(mail.clone(), Duration::from_millis(ms))]);
     stat(dir.path(), 100, 100);
-    fs::write(dir.path().join("meminfo"), "MemTotal: 9 kB\nMemAvailable:    2048 kB\n").unwrap();
+    // Of two lines with one name, the last counts.
+    let memory = fs::read_to_string("/proc/meminfo").unwrap() + "MemAvailable:    2048 kB\n";
+    fs::write(dir.path().join("meminfo"), memory).unwrap();
     let begun = Instant::now();
     let mut meter = PowerMeter::new(dir.path(), dir.path());
     let first = meter.measure_at(begun, DECLARED_W, &cpu(1000));

@@ -1,8 +1,8 @@
 //! Kills an ingress that hangs; systemd starts the next one. Its heartbeat alone does not tell a hang from a busy
 //! machine, which is why this is not left to systemd's watchdog: the kernel is asked what keeps its threads.
 
+use procfs::process::Process;
 use rustix::process::{Pid, Signal, kill_process};
-use std::fs;
 use std::time::Duration;
 use thermidor_host::paths::Paths;
 use thermidor_host::slowness;
@@ -19,8 +19,6 @@ const LOOK_EVERY: Duration = Duration::from_secs(2);
 const ASLEEP_MAX: u32 = 4;
 /// How much processor time it may use without a beat.
 const COMPUTED_MAX: Duration = Duration::from_secs(5);
-/// The unit of processor time in `/proc` (USER_HZ), ms.
-const TICK_MS: u64 = 10;
 
 /// What a thread does; a process does the last of these that any of its threads does.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -43,25 +41,17 @@ struct Usage {
 impl Usage {
     /// `None`: the process has ended.
     fn of(pid: Pid) -> Option<Self> {
-        let process = format!("/proc/{}", pid.as_raw_nonzero());
-        let computed = Self::parse(&fs::read_to_string(format!("{process}/stat")).ok()?)?.computed;
-        let threads = fs::read_dir(format!("{process}/task")).ok()?.flatten();
-        let threads =
-            threads.filter_map(|thread| Self::parse(&fs::read_to_string(thread.path().join("stat")).ok()?));
-        Some(Self { activity: threads.map(|thread| thread.activity).max()?, computed })
-    }
+        let process = Process::new(pid.as_raw_nonzero().get()).ok()?;
+        let stat = process.stat().ok()?;
+        let computed = Duration::from_millis((stat.utime + stat.stime) * 1000 / procfs::ticks_per_second());
 
-    /// The state follows the name in brackets; user and system time are the 14th and 15th fields (proc(5)).
-    fn parse(stat: &str) -> Option<Self> {
-        let fields: Vec<&str> = stat.rsplit_once(')')?.1.split_whitespace().collect();
-        let activity = match *fields.first()? {
-            "R" => Activity::Runnable,
-            "D" => Activity::Blocked,
+        let threads = process.tasks().ok()?.flatten().flat_map(|thread| thread.stat());
+        let activities = threads.map(|thread| match thread.state {
+            'R' => Activity::Runnable,
+            'D' => Activity::Blocked,
             _ => Activity::Asleep,
-        };
-        let time =
-            |index: usize| Some(Duration::from_millis(fields.get(index)?.parse::<u64>().ok()? * TICK_MS));
-        Some(Self { activity, computed: time(11)? + time(12)? })
+        });
+        Some(Self { activity: activities.max()?, computed })
     }
 }
 
