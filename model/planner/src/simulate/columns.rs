@@ -1,49 +1,103 @@
 //! Tables of numbers as spreadsheets save them: with commas, semicolons or tabs, quotes and decimal commas.
 
 use super::error::TableError;
+use csv::{Position, ReaderBuilder, StringRecord, Trim};
 use std::ops::RangeInclusive;
 
-/// The lines that say something, with their numbers.
-pub(super) fn numbered_lines(text: &str) -> impl Iterator<Item = (usize, &str)> {
-    with_comments(text).filter(|(_, line)| !line.starts_with('#'))
+pub(super) const SEPARATORS: &[u8] = b",;\t";
+
+/// A header is among so many first rows.
+const PREAMBLE_MAX: usize = 200;
+
+/// With one kind of line end, by which lines are counted, and without the byte order marks of files that were joined.
+pub(super) fn normalized(text: &str) -> String {
+    text.replace("\r\n", "\n").replace('\r', "\n").replace('\u{feff}', "")
 }
 
-pub(super) fn with_comments(text: &str) -> impl Iterator<Item = (usize, &str)> {
-    let text = text.trim_start_matches('\u{feff}');
-    let end = if text.contains('\n') { '\n' } else { '\r' };
-    (1..)
-        .zip(text.split(end))
-        .filter(|(_, line)| !line.chars().all(|c| c.is_whitespace() || ",;#*\"".contains(c)))
+/// The rows of a [`normalized`] text, without empty ones and comments.
+pub(super) fn rows(text: &str, separator: u8) -> impl Iterator<Item = Result<TableRow, csv::Error>> {
+    let mut builder = ReaderBuilder::new();
+    builder.delimiter(separator).has_headers(false).flexible(true).trim(Trim::All);
+
+    let row = move |mut fields: StringRecord| {
+        // The reader's position is before the empty lines that it has skipped.
+        let start = fields.position().cloned().unwrap_or_else(Position::new);
+        let skipped = text.as_bytes()[start.byte() as usize..].iter().take_while(|byte| **byte == b'\n');
+        let line = start.line() as usize + skipped.count();
+
+        // Spaces also align columns.
+        if separator == b' ' {
+            fields = fields.iter().filter(|field| !field.is_empty()).collect();
+        }
+        let is_empty = fields.iter().all(|field| field.trim_matches('*').is_empty());
+        (!is_empty && !fields[0].starts_with('#')).then_some(TableRow { line, fields })
+    };
+    builder.from_reader(text.as_bytes()).into_records().filter_map(move |record| record.map(row).transpose())
+}
+
+pub(super) struct Table {
+    pub header: TableRow,
+    pub rows: Vec<TableRow>,
+}
+
+impl Table {
+    /// The table below the first row that is a header with one of the separators.
+    pub fn find(
+        text: &str,
+        separators: &[u8],
+        is_header: impl Fn(&TableRow) -> bool,
+    ) -> Result<Option<Self>, TableError> {
+        for separator in separators {
+            let mut rows = rows(text, *separator);
+            let header = rows.by_ref().take(PREAMBLE_MAX).find(|row| row.as_ref().map_or(true, &is_header));
+            if let Some(header) = header {
+                return Ok(Some(Self { header: header?, rows: rows.collect::<Result<_, _>>()? }));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Refuses a row that is wider than the header, as decimal commas between commas make it.
+    pub fn check_widths(&self) -> Result<(), TableError> {
+        let wanted = self.header.fields.len();
+        match self.rows.iter().find(|row| row.fields.iter().skip(wanted).any(|field| !field.is_empty())) {
+            Some(row) => Err(TableError::TooWide { line: row.line, columns: row.fields.len(), wanted }),
+            None => Ok(()),
+        }
+    }
 }
 
 /// A line of a table.
-pub(super) struct TableRow<'a> {
+pub(super) struct TableRow {
     pub line: usize,
-    pub fields: Vec<&'a str>,
+    pub fields: StringRecord,
 }
 
-impl<'a> TableRow<'a> {
-    pub fn new(line: usize, text: &'a str, separator: char) -> Self {
-        let mut is_quoted = false;
-        let fields = text.split(|c| {
-            is_quoted ^= c == '"';
-            c == separator && !is_quoted
-        });
-        let fields = fields.filter(|field| separator != ' ' || !field.is_empty());
-        Self { line, fields: fields.map(|field| field.trim().trim_matches('"')).collect() }
+impl TableRow {
+    /// The columns of a header that have this name, whatever their case, their punctuation and their units.
+    pub fn columns(&self, name: &str) -> Vec<usize> {
+        let letters = |text: &str| text.replace(|sign: char| !sign.is_alphanumeric(), "").to_lowercase();
+        let wanted = letters(name);
+        (0..self.fields.len()).filter(|at| letters(self.name_and_unit(*at).0) == wanted).collect()
     }
 
-    /// The column of a header that has this name.
-    pub fn column(&self, name: &str) -> Option<usize> {
-        self.fields.iter().position(|field| field.eq_ignore_ascii_case(name))
+    /// The column of a header that has the first of these names.
+    pub fn column(&self, names: &[&str]) -> Option<usize> {
+        names.iter().flat_map(|name| self.columns(name)).next()
     }
 
-    pub fn field(&self, column: usize) -> &'a str {
-        self.fields.get(column).copied().unwrap_or_default()
+    /// Splits a title such as `temperature (°C)`.
+    pub fn name_and_unit(&self, column: usize) -> (&str, &str) {
+        let title = self.field(column);
+        match title.strip_suffix([')', ']']).and_then(|rest| rest.split_once(['(', '['])) {
+            // PVGIS names its sun `G(h)`, `G(i)` and so on.
+            Some((name, unit)) if name != "G" && !unit.contains([')', ']']) => (name, unit),
+            _ => (title, ""),
+        }
     }
 
-    pub fn required(&self, name: &'static str, header: &'static str) -> Result<usize, TableError> {
-        self.column(name).ok_or(TableError::NoColumn { line: self.line, name, header })
+    pub fn field(&self, column: usize) -> &str {
+        self.fields.get(column).unwrap_or_default()
     }
 
     /// The number in a column; `what` names it, with its unit.
@@ -61,31 +115,5 @@ impl<'a> TableRow<'a> {
             let (least, most) = range.into_inner();
             TableError::OutOfRange { line, what, least, most, field: field.to_owned() }
         })
-    }
-}
-
-pub(super) fn separator_of(header: &str) -> Option<char> {
-    [';', '\t', ',', '|'].into_iter().find(|c| header.contains(*c))
-}
-
-/// The header of a table, and its rows.
-pub(super) fn table(text: &str) -> Result<(TableRow<'_>, Vec<TableRow<'_>>), TableError> {
-    // Excel's `sep=;` says what the header shows too.
-    let mut lines =
-        numbered_lines(text).skip_while(|(_, line)| line.trim_start_matches('"').starts_with("sep="));
-    let (line, first) = lines.next().ok_or(TableError::Empty)?;
-    let separator = separator_of(first).unwrap_or(',');
-    Ok((
-        TableRow::new(line, first, separator),
-        lines.map(|(line, text)| TableRow::new(line, text, separator)).collect(),
-    ))
-}
-
-/// Refuses a row that is wider than the header, as decimal commas between commas make it.
-pub(super) fn check_widths(header: &TableRow<'_>, rows: &[TableRow<'_>]) -> Result<(), TableError> {
-    let wanted = header.fields.len();
-    match rows.iter().find(|row| row.fields.iter().skip(wanted).any(|field| !field.is_empty())) {
-        Some(row) => Err(TableError::TooWide { line: row.line, columns: row.fields.len(), wanted }),
-        None => Ok(()),
     }
 }

@@ -1,6 +1,6 @@
 //! A year of hot water, from a file.
 
-use super::columns::{check_widths, table};
+use super::columns::{SEPARATORS, Table, TableRow, normalized};
 use super::error::TableError;
 use super::weather::YEAR_HOURS;
 
@@ -11,13 +11,14 @@ pub struct Draws(Vec<f64>);
 impl Draws {
     /// Reads a table with the columns `quarter_of_year` and `litres`; a quarter that is left out has none.
     pub fn parse(text: &str) -> Result<Self, TableError> {
-        const HEADER: &str = "quarter_of_year,litres";
-        let (header, rows) = table(text)?;
-        let (quarter, litres) =
-            (header.required("quarter_of_year", HEADER)?, header.required("litres", HEADER)?);
-        check_widths(&header, &rows)?;
+        let columns = |row: &TableRow| row.column(&["quarter_of_year"]).zip(row.column(&["litres"]));
+        let table = Table::find(&normalized(text), SEPARATORS, |row| columns(row).is_some())?;
+        let table = table.ok_or(TableError::NoDraws)?;
+        let (quarter, litres) = columns(&table.header).ok_or(TableError::NoDraws)?;
+        table.check_widths()?;
+
         let mut quarters = vec![0.0; 4 * (YEAR_HOURS + 24)];
-        for row in rows {
+        for row in table.rows {
             let at = row.number(quarter, "the quarter", 0.0..=(quarters.len() - 1) as f64)?;
             quarters[at as usize] += row.number(litres, "the water in litres", 0.0..=10_000.0)?;
         }

@@ -16,8 +16,8 @@ pub enum SimulationError {
 pub enum TableError {
     #[error("the file is empty")]
     Empty,
-    #[error("line {line}: there is no column `{name}`: begin the file with `{header}`")]
-    NoColumn { line: usize, name: &'static str, header: &'static str },
+    #[error("it has no columns `quarter_of_year` and `litres`: begin the file with `quarter_of_year,litres`")]
+    NoDraws,
     #[error(
         "line {line}: it has {columns} columns and the header {wanted}: with decimal commas, put `;` between columns"
     )]
@@ -35,12 +35,22 @@ pub enum TableError {
         "it has {0} hours, but a year has 8760 or 8784: give one line for each hour, or a column with dates"
     )]
     NotAYear(usize),
-    #[error("line {line}: no column has the temperature among {columns:.200}: call it `temperature`")]
-    NoTemperature { line: usize, columns: String },
     #[error(
-        "line {line}: {columns:.200} may each be the temperature outdoors: call the right one `temperature`"
+        "it is not in a format of EPW, TMY3, PVGIS, Open-Meteo or the DWD, and has no column `temperature`: \
+         call its columns `time`, `temperature` and `ghi`"
     )]
-    Temperatures { line: usize, columns: String },
+    NoWeather,
+    #[error("line {line}: several columns have the temperature: keep the one of outdoors")]
+    Temperatures { line: usize },
+    #[error("line {line}: the temperature must be in °C, °F or K, not in `{unit:.40}`")]
+    TemperatureUnit { line: usize, unit: String },
+    #[error("line {line}: the sun must be in W/m², not in `{unit:.40}`: convert its column, or remove it")]
+    SunUnit { line: usize, unit: String },
+    #[error(
+        "line {line}: there is no column `time`: add one with dates as in 2026-01-31 18:00, \
+         or a column `hour` that counts from 1 January"
+    )]
+    NoTimeColumn { line: usize },
     #[error(
         "line {line}: it is about `{other:.60}`, and earlier ones about `{first:.60}`: keep only one of them"
     )]
@@ -49,6 +59,8 @@ pub enum TableError {
     NoTime { line: usize },
     #[error("it has no temperature from {from} to {until}: give a whole year, with gaps of 3 days at most")]
     Gap { from: String, until: String },
+    #[error("it is no valid CSV: {0}")]
+    Csv(#[from] csv::Error),
     #[error("it is no valid JSON: {0}")]
     Json(#[from] serde_json::Error),
 }

@@ -1,14 +1,13 @@
 //! A year of weather, from a file as people download it.
 
 mod clock;
-mod names;
+mod layouts;
 mod sheet;
 #[cfg(test)]
 mod tests;
 
-use super::columns::{TableRow, check_widths};
+use super::columns::TableRow;
 use super::error::TableError;
-use names::WeatherColumns;
 use sheet::Sheet;
 
 /// A simulated year has no 29 February.
@@ -64,21 +63,18 @@ impl HourMean {
 }
 
 impl WeatherYear {
-    /// Reads EPW, JSON, or any table with a temperature. Without dates, the first row is 1 January, 00:00.
+    /// Reads a published format or a plain table. Without dates, the first row is 1 January, 00:00.
     pub fn parse(text: &str) -> Result<Self, TableError> {
-        let text = sheet::as_table(text)?;
-        let sheet = Sheet::of(&text)?;
-        let columns = WeatherColumns::of(&sheet)?;
-        check_widths(&sheet.header, &sheet.rows)?;
+        let sheet = Sheet::of(text)?;
         let values: Vec<_> =
-            sheet.rows.iter().map(|row| values_of(row, &columns)).collect::<Result<_, _>>()?;
+            sheet.table.rows.iter().map(|row| values_of(row, &sheet)).collect::<Result<_, _>>()?;
         let mut means = vec![[HourMean::default(); 2]; YEAR_HOURS];
         for (at, values) in sheet.hours()?.into_iter().zip(values) {
             let Some((year, hour)) = at else { continue };
             means[hour].iter_mut().zip(values).for_each(|(mean, value)| mean.add(year, value));
         }
         let [outdoor_c, sun] = [0, 1].map(|of| means.iter().map(|hour| hour[of].mean()).collect::<Vec<_>>());
-        let mut notes = vec![columns.text(&sheet)];
+        let mut notes = vec![sheet.note()];
         let missing = outdoor_c.iter().filter(|c| c.is_none()).count();
         let (outdoor_c, longest) = filled(&outdoor_c, false)?;
         if missing > 0 {
@@ -87,7 +83,7 @@ impl WeatherYear {
             ));
         }
         let sun = match filled(&sun, true) {
-            Err(_) if columns.sun.is_empty() => vec![0.0; YEAR_HOURS],
+            Err(_) if sheet.sun.is_empty() => vec![0.0; YEAR_HOURS],
             Err(_) => {
                 notes.push(
                     "the sun is missing for more than 3 days in a row, and counts as none there".to_owned(),
@@ -122,19 +118,19 @@ impl WeatherYear {
 }
 
 /// Temperature and sun.
-fn values_of(row: &TableRow<'_>, columns: &WeatherColumns) -> Result<[Option<f64>; 2], TableError> {
+fn values_of(row: &TableRow, sheet: &Sheet) -> Result<[Option<f64>; 2], TableError> {
     let is_given = |column: usize| {
         let field = row.field(column).to_lowercase();
         let is_marker =
             field.replace(',', ".").parse::<f64>().is_ok_and(|n| n <= -99.0 || n == 999.9 || n >= 9999.0);
         !is_marker && !MISSING.contains(&field.as_str())
     };
-    let (factor, offset) = columns.to_celsius;
+    let (factor, offset) = sheet.to_celsius;
     let [least, most] = [-70.0, 60.0].map(|celsius| ((celsius - offset) / factor).round());
     // 99.9 is EPW's marker, but a possible temperature in °F.
     let has_temperature =
-        is_given(columns.temperature) || (most > 100.0 && row.field(columns.temperature) == "99.9");
-    let within = |least: f64, most: f64| row.number(columns.temperature, "the temperature", least..=most);
+        is_given(sheet.temperature) || (most > 100.0 && row.field(sheet.temperature) == "99.9");
+    let within = |least: f64, most: f64| row.number(sheet.temperature, "the temperature", least..=most);
     let outdoor = has_temperature.then(|| {
         within(least, most).map_err(|why| match within(-94.0, 140.0) {
             Ok(_) if factor == 1.0 => TableError::Fahrenheit(Box::new(why)),
@@ -145,8 +141,8 @@ fn values_of(row: &TableRow<'_>, columns: &WeatherColumns) -> Result<[Option<f64
     let part =
         |column: &usize| row.number(*column, "the sun in W/m²", -50.0..=1600.0).map(|sun| sun.max(0.0));
     let has_sun =
-        !columns.sun.is_empty() && columns.sun.iter().all(|at| is_given(*at) || row.field(*at) == "99.9");
-    let sun = has_sun.then(|| columns.sun.iter().map(part).sum());
+        !sheet.sun.is_empty() && sheet.sun.iter().all(|at| is_given(*at) || row.field(*at) == "99.9");
+    let sun = has_sun.then(|| sheet.sun.iter().map(part).sum());
     Ok([outdoor.transpose()?.map(|value| value * factor + offset), sun.transpose()?])
 }
 

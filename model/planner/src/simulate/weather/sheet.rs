@@ -1,14 +1,12 @@
-//! Finds the table in a file of weather, between its preamble and its legend.
+//! Finds the table in a file of weather, between its preamble and its legend, and its columns and units.
 
 use super::YEAR_HOURS;
-use super::clock::{TimeColumns, hours_of_year};
-use crate::simulate::columns::{TableRow, numbered_lines, separator_of, table, with_comments};
+use super::clock::{Clock, RowTime};
+use super::layouts::{self, EPW, EPW_HEADER, LAYOUTS, Layout};
+use crate::simulate::columns::{Table, TableRow, normalized, rows};
 use crate::simulate::error::TableError;
 use serde_json::Value;
-use std::borrow::Cow;
-
-/// The header is among so many first lines.
-const PREAMBLE_MAX: usize = 200;
+use thermidor_model::spec::units::TEMPERATURE_UNITS;
 
 /// So many fields of JSON become columns.
 const COLUMNS_MAX: usize = 64;
@@ -18,130 +16,210 @@ const ROWS_MAX: usize = 40 * YEAR_HOURS;
 
 const LEAP_DAY: std::ops::Range<usize> = 59 * 24..60 * 24;
 
-/// An EnergyPlus weather file has eight lines of preamble and no header.
+/// Rows before the first hour.
 const EPW_PREAMBLE: usize = 8;
-const EPW_HEADER: &str = "year,month,day,hour,,,dry_bulb_C,,,,,,,ghi_Wm2";
 
-pub(super) struct Sheet<'a> {
-    pub header: TableRow<'a>,
-    pub rows: Vec<TableRow<'a>>,
+pub(super) struct Sheet {
+    pub table: Table,
     /// `None`: it has one row for each hour from 1 January on.
-    pub time: Option<TimeColumns>,
-    pub has_hours: bool,
+    time: Option<(Clock, Vec<usize>)>,
+    pub temperature: usize,
+    /// A factor, and an offset that is added after it.
+    pub to_celsius: (f64, f64),
+    /// Their sum is the sun; empty: the table has none.
+    pub sun: Vec<usize>,
 }
 
-impl<'a> Sheet<'a> {
-    pub fn of(text: &'a str) -> Result<Self, TableError> {
-        let lines: Vec<(usize, &str)> = with_comments(text).collect();
-        let dated = (0..lines.len().min(PREAMBLE_MAX)).filter_map(|at| Self::dated(&lines[at..]));
-        match dated.max_by_key(|sheet| sheet.rows.len()) {
-            Some(sheet) => Ok(sheet),
-            None => table(text).map(|(header, rows)| Self { header, rows, time: None, has_hours: true }),
+impl Sheet {
+    pub fn of(text: &str) -> Result<Self, TableError> {
+        let (mut table, layout) = find_table(&normalized(text))?;
+        let header = &table.header;
+
+        // The columns.
+        let temperature = header.column(layout.temperature).ok_or(TableError::NoWeather)?;
+        if header.columns(header.name_and_unit(temperature).0).len() > 1 {
+            return Err(TableError::Temperatures { line: header.line });
         }
+        let time = layout.time.and_then(|(clock, names)| Some((clock, layouts::columns(header, names)?)));
+        let sun = layout.sun.iter().find_map(|names| layouts::columns(header, names)).unwrap_or_default();
+
+        // A unit is in the title, or in a row of its own below it.
+        let has_units = table.rows.first().is_some_and(|row| conversion(row.field(temperature)).is_some());
+        let units = has_units.then(|| table.rows.remove(0));
+        let unit_of = |column: usize| match units.as_ref().filter(|row| !row.field(column).is_empty()) {
+            Some(row) => (row.line, row.field(column)),
+            None => (header.line, header.name_and_unit(column).1),
+        };
+        let to_celsius = match unit_of(temperature) {
+            (_, "") => (1.0, 0.0),
+            (line, unit) => {
+                conversion(unit).ok_or_else(|| TableError::TemperatureUnit { line, unit: unit.into() })?
+            }
+        };
+        if let Some((line, unit)) = sun.iter().map(|at| unit_of(*at)).find(|(_, unit)| !is_watts(unit)) {
+            return Err(TableError::SunUnit { line, unit: unit.into() });
+        }
+
+        // The rows.
+        let mut sheet = Self { table, time, temperature, to_celsius, sun };
+        sheet.cut_off_legend();
+        sheet.table.check_widths()?;
+        sheet.check_one_station()?;
+
+        // A day's mean would shine at night too.
+        if sheet.table.rows.first().and_then(|row| sheet.time_of(row)).is_some_and(|time| time.hour.is_none())
+        {
+            sheet.sun.clear();
+        }
+        Ok(sheet)
     }
 
-    /// The table whose header is the first of the lines, if its rows have dates.
-    fn dated(lines: &[(usize, &'a str)]) -> Option<Self> {
-        let [(line, title), below @ ..] = lines else { return None };
-        let separator = separator_of(title).unwrap_or(' ');
-        let header = TableRow::new(*line, title.trim_start_matches('#'), separator);
-        let row = |(line, text): &(usize, &'a str)| TableRow::new(*line, text, separator);
-        let first = row(below.first()?);
-        let time = TimeColumns::of(&header, &first).filter(|_| header.fields.len() > 1)?;
+    fn time_of(&self, row: &TableRow) -> Option<RowTime> {
+        let (clock, columns) = self.time.as_ref()?;
+        clock.read(row, columns)
+    }
+
+    fn cut_off_legend(&mut self) {
         // Files that were joined repeat their header.
-        let is_row = |(_, text): &&(usize, &str)| {
-            !text.starts_with('#') && text.trim_start_matches('\u{feff}') != *title
-        };
-        let (mut rows, mut last) = (Vec::new(), first.line);
-        for row in below.iter().filter(is_row).map(row) {
-            // A legend or another table follows an empty line.
-            if row.line > last + 1 && time.read(&row).is_none() {
-                break;
-            }
-            last = row.line;
-            rows.push(row);
+        self.table.rows.retain(|row| row.fields != self.table.header.fields);
+        let rows = &self.table.rows;
+        if rows.first().is_none_or(|row| self.time_of(row).is_none()) {
+            return;
         }
-        while rows.pop_if(|row| time.read(row).is_none()).is_some() {}
-        Some(Self { header, rows, time: Some(time), has_hours: time.read(&first)?.has_hour() })
+
+        // A legend or another table follows an empty line.
+        let is_end = |pair: &[TableRow]| pair[1].line > pair[0].line + 1 && self.time_of(&pair[1]).is_none();
+        let end = rows.windows(2).position(is_end).map_or(rows.len(), |last| last + 1);
+        let last = rows[..end].iter().rposition(|row| self.time_of(row).is_some()).unwrap_or(0);
+        self.table.rows.truncate(last + 1);
+    }
+
+    /// A download may have several stations.
+    fn check_one_station(&self) -> Result<(), TableError> {
+        let Table { header, rows } = &self.table;
+        if let Some(column) = header.column(&["STATIONS_ID", "location_id"])
+            && let Some(row) = rows.iter().find(|row| row.field(column) != rows[0].field(column))
+        {
+            let first = rows[0].field(column).into();
+            return Err(TableError::Mixed { line: row.line, first, other: row.field(column).into() });
+        }
+        Ok(())
     }
 
     /// The year and the hour of the year for each row; `None` for 29 February.
     pub fn hours(&self) -> Result<Vec<Option<(i64, usize)>>, TableError> {
-        let Some(columns) = self.time else { return self.counted_hours() };
-        let read = |row: &TableRow<'_>| columns.read(row).ok_or(TableError::NoTime { line: row.line });
-        let times: Vec<_> = self.rows.iter().map(read).collect::<Result<_, _>>()?;
-        hours_of_year(&times).map_err(|index| TableError::NoTime { line: self.rows[index].line })
+        if self.time.is_none() {
+            return self.counted_hours();
+        }
+        let hour = |row| self.time_of(row).map(RowTime::in_year).ok_or(TableError::NoTime { line: row.line });
+        self.table.rows.iter().map(hour).collect()
     }
 
     fn counted_hours(&self) -> Result<Vec<Option<(i64, usize)>>, TableError> {
-        if let Some(column) = self.header.column("hour") {
+        let Table { header, rows } = &self.table;
+        if let Some(column) = header.column(&["hour"]) {
             let mut last = None;
-            for row in &self.rows {
+            for row in rows {
                 let hour = row.number(column, "the hour", 0.0..=8784.0)?;
                 if let Some(last) = last.replace(hour).filter(|last| hour != last + 1.0) {
                     return Err(TableError::OutOfOrder { line: row.line, hour, last });
                 }
             }
-        } else if let Some(row) = self.rows.first().filter(|row| {
-            row.fields.iter().any(|field| field.contains(':') && field.len() > "00:00:00".len())
-        }) {
-            // These dates may not begin in January.
-            return Err(TableError::NoTime { line: row.line });
+        } else if header.fields.iter().filter(|title| !title.is_empty()).count() > 1 + self.sun.len() {
+            // Another column may have dates that do not begin in January.
+            return Err(TableError::NoTimeColumn { line: header.line });
         }
+
         let mut hours: Vec<_> = (0..YEAR_HOURS).map(|hour| Some((0, hour))).collect();
-        if self.rows.len() == YEAR_HOURS + LEAP_DAY.len() {
+        if rows.len() == YEAR_HOURS + LEAP_DAY.len() {
             hours.splice(LEAP_DAY.start..LEAP_DAY.start, LEAP_DAY.map(|_| None));
         }
-        if hours.len() == self.rows.len() { Ok(hours) } else { Err(TableError::NotAYear(self.rows.len())) }
+        if hours.len() == rows.len() { Ok(hours) } else { Err(TableError::NotAYear(rows.len())) }
+    }
+
+    /// Which columns were taken.
+    pub fn note(&self) -> String {
+        let titles = |columns: &[usize], between: &str| {
+            let title =
+                |at: &usize| format!("`{:.40}`", self.table.header.field(*at).replace(char::is_control, " "));
+            columns.iter().map(title).collect::<Vec<_>>().join(between)
+        };
+        let time = match &self.time {
+            Some((_, columns)) => format!("time from {}", titles(columns, " ")),
+            None => "hours from 1 January".to_owned(),
+        };
+        let sun = match self.sun.as_slice() {
+            [] => "no sun, so rooms need more heat than they will".to_owned(),
+            columns => format!("sun from {}", titles(columns, " + ")),
+        };
+        format!("{time}, temperature from {}, {sun}", titles(&[self.temperature], ""))
     }
 }
 
-/// EPW and JSON become tables with a header. EPW's lines keep their numbers.
-pub(super) fn as_table(text: &str) -> Result<Cow<'_, str>, TableError> {
-    let first = numbered_lines(text).next().ok_or(TableError::Empty)?.1.trim_start();
-    if first.starts_with("LOCATION,") {
-        let used = |(_, line): (usize, &str)| line.split(',').take(14).collect::<Vec<_>>().join(",");
-        let rows: Vec<String> = numbered_lines(text).skip(EPW_PREAMBLE).map(used).collect();
-        return Ok(format!("{}{EPW_HEADER}\n{}", "\n".repeat(EPW_PREAMBLE - 1), rows.join("\n")).into());
-    }
-    if !first.starts_with(['{', '[']) {
-        return Ok(text.into());
-    }
-    let json: Value = serde_json::from_str(text.trim_start_matches('\u{feff}'))?;
-    let rows = longest_table(&json, &Value::Null);
-    Ok(rows.iter().map(|row| row.join("\t") + "\n").collect::<String>().into())
+/// The factor and the offset that lead from `°F`, `[K]` or `degC` to °C.
+fn conversion(unit: &str) -> Option<(f64, f64)> {
+    let name =
+        unit.trim_matches(['(', ')', '[', ']']).trim_start_matches("deg").trim_start_matches(['°', ' ']);
+    let (_, factor, offset) =
+        TEMPERATURE_UNITS.iter().find(|(known, ..)| known.eq_ignore_ascii_case(name))?;
+    Some((*factor, *offset))
 }
 
-/// A header and rows, from an array of objects (PVGIS) or an object of arrays (Open-Meteo), whose `units` stand beside it.
-fn longest_table(json: &Value, units: &Value) -> Vec<Vec<String>> {
-    let cell = |value: &Value| {
-        value.as_str().map_or_else(|| value.to_string(), String::from).replace(['\t', '\n'], " ")
+/// Whether it is W/m², in any spelling, or not given. Over an hour, Wh/m² is the same.
+fn is_watts(unit: &str) -> bool {
+    let letters = unit.replace(|sign: char| !sign.is_ascii_alphabetic(), "");
+    ["", "Wm", "Whm"].iter().any(|known| known.eq_ignore_ascii_case(&letters))
+}
+
+fn find_table(text: &str) -> Result<(Table, &'static Layout), TableError> {
+    let start = text.trim_start();
+    if start.is_empty() {
+        return Err(TableError::Empty);
+    }
+
+    if start.starts_with("LOCATION,") {
+        let header = TableRow { line: EPW_PREAMBLE, fields: EPW_HEADER.split(',').collect() };
+        let mut rows: Vec<TableRow> = rows(text, b',').skip(EPW_PREAMBLE).collect::<Result<_, _>>()?;
+        rows.iter_mut().for_each(|row| row.fields.truncate(header.fields.len()));
+        return Ok((Table { header, rows }, &EPW));
+    }
+
+    if start.starts_with('{') {
+        let table = json_table(&serde_json::from_str(text)?).ok_or(TableError::NoWeather)?;
+        let layout = LAYOUTS.iter().find(|layout| layout.has_header(&table.header));
+        return Ok((table, layout.ok_or(TableError::NoWeather)?));
+    }
+
+    for layout in &LAYOUTS {
+        if let Some(table) = Table::find(text, layout.separators, |row| layout.has_header(row))? {
+            return Ok((table, layout));
+        }
+    }
+    Err(TableError::NoWeather)
+}
+
+/// Its rows are numbered as if they stood below a header.
+fn json_table(json: &Value) -> Option<Table> {
+    let row = |line: usize, values: Vec<&Value>| {
+        let cell = |value: &Value| value.as_str().map_or_else(|| value.to_string(), String::from);
+        TableRow { line, fields: values.into_iter().map(cell).collect() }
     };
+
+    // PVGIS has an array of objects.
+    if let Some(items) = ["tmy_hourly", "hourly"].iter().find_map(|name| json["outputs"][name].as_array()) {
+        let keys: Vec<&String> = items.first()?.as_object()?.keys().take(COLUMNS_MAX).collect();
+        let rows = items.iter().take(ROWS_MAX).zip(2..);
+        let rows = rows.map(|(item, line)| row(line, keys.iter().map(|key| &item[key]).collect())).collect();
+        return Some(Table { header: TableRow { line: 1, fields: keys.into_iter().collect() }, rows });
+    }
+
+    // Open-Meteo has an object of arrays, and their units beside it.
+    let name = ["hourly", "minutely_15", "daily"].into_iter().find(|name| json[name].is_object())?;
+    let units = &json[format!("{name}_units")];
+    let columns: Vec<(&String, &Value)> = json[name].as_object()?.iter().take(COLUMNS_MAX).collect();
     let title = |key: &String| units[key].as_str().map_or(key.clone(), |unit| format!("{key} ({unit})"));
-    let first = json[0].as_object().zip(json.as_array());
-    let own: Vec<Vec<String>> = match (first, json.as_object()) {
-        (Some((first, items)), _) => {
-            let rows = items
-                .iter()
-                .take(ROWS_MAX)
-                .map(|item| first.keys().take(COLUMNS_MAX).map(|key| cell(&item[key])).collect());
-            [first.keys().take(COLUMNS_MAX).map(title).collect()].into_iter().chain(rows).collect()
-        }
-        (_, Some(fields)) => {
-            let is_column = |value: &Value| value.is_array() && !value[0].is_object();
-            let columns: Vec<_> =
-                fields.iter().filter(|(_, value)| is_column(value)).take(COLUMNS_MAX).collect();
-            let length = columns.first().and_then(|(_, column)| column.as_array()).map_or(0, Vec::len);
-            let rows = (0..length.min(ROWS_MAX))
-                .map(|at| columns.iter().map(|(_, column)| cell(&column[at])).collect());
-            [columns.iter().map(|(key, _)| title(key)).collect()].into_iter().chain(rows).collect()
-        }
-        _ => Vec::new(),
-    };
-    let inner = json
-        .as_object()
-        .into_iter()
-        .flatten()
-        .map(|(key, value)| longest_table(value, &json[format!("{key}_units")]));
-    inner.chain([own]).max_by_key(Vec::len).unwrap_or_default()
+    let header = TableRow { line: 1, fields: columns.iter().map(|(key, _)| title(key)).collect() };
+    let rows = 0..json[name]["time"].as_array()?.len().min(ROWS_MAX);
+    let rows = rows.map(|at| row(at + 2, columns.iter().map(|(_, column)| &column[at]).collect())).collect();
+    Some(Table { header, rows })
 }

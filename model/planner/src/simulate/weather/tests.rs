@@ -62,6 +62,7 @@ fn the_same_year_is_read_from_every_layout() {
             year(|h| format!("{}\t{}", h.sun, h.celsius)).replace('\n', "\r")
         ),
         format!("\"dry_bulb_C\",\"ghi_Wm2\"\n{}", year(|h| format!("\"{}\",\"{}\"", comma(&h), h.sun))),
+        format!("temperature (°C);ghi (W/m²)\n{}", year(|h| format!("{};{}", comma(&h), h.sun))),
         // EPW
         "LOCATION,Here\n".repeat(8)
             + &year(|h| {
@@ -127,62 +128,25 @@ fn the_same_year_is_read_from_every_layout() {
                 h.celsius
             ))
         ),
-        // EnergyPlus, WeeWX
+        // PVGIS as JSON
         format!(
-            "Date/Time,dry_bulb_C,ghi_Wm2\n{}",
-            year(|h| format!(
-                " {:02}/{:02}  {:02}:00:00,{},{}",
-                h.month,
-                h.day,
-                h.hour + 1,
-                h.celsius,
-                h.sun
+            r#"{{"outputs":{{"months_selected":[],"tmy_hourly":[{}]}}}}"#,
+            column(|h| format!(
+                r#"{{"time(UTC)":"2018{:02}{:02}:{:02}00","T2m":{},"G(h)":{},"Gd(h)":1}}"#,
+                h.month, h.day, h.hour, h.celsius, h.sun
             ))
         ),
+        // A plain table: below a title, with a row of units, with quotes, and with offsets
+        format!("My garden,,\n\nTime,Temperature,GHI\n{}", year(iso).replace('T', " ")),
         format!(
-            "dateTime,inTemp,outTemp(℉),ghi\n{}",
-            year(|h| format!(
-                "{}-{}-2025 {}:00,70,{},{}",
-                h.day,
-                MONTH_NAMES[h.month - 1],
-                h.hour,
-                h.celsius * 1.8 + 32.0,
-                h.sun
-            ))
+            "time,temperature,ghi\n,°F,W/m²\n{}",
+            year(|h| iso(Hour { celsius: h.celsius * 1.8 + 32.0, ..h }))
         ),
-        // People's own
-        format!(
-            "date,Temperature living room,Temperature garden,ghi\n{}",
-            year(|h| format!(
-                "{:.5},21,{},{}",
-                45_658.0 + (first_hour_of(h.month) + 24 * (h.day - 1) + h.hour) as f64 / 24.0,
-                h.celsius,
-                h.sun
-            ))
-        ),
-        format!("time,dry_bulb_C,ghi_Wm2\n{}", year(|h| format!("{}:00,{},{}", h.hour, h.celsius, h.sun))),
-        format!(
-            "Datum;Uhrzeit;Taupunkt;Außentemperatur;Globalstrahlung\n{}",
-            year(|h| format!("{}.{}.2025;{}:00;1;{};{}", h.day, h.month, h.hour, comma(&h), h.sun))
-        ),
-        format!(
-            "When,Temp (C),GHI\n{}",
-            year(|h| format!(
-                "{}/{}/2025 {}:00 {},{},{}",
-                h.month,
-                h.day,
-                (h.hour + 11) % 12 + 1,
-                ["AM", "PM"][h.hour / 12],
-                h.celsius,
-                h.sun
-            ))
-        ),
-        format!(
-            "date,temp,ghi\n{}",
-            year(|h| format!("{:02}/{:02}/2025 {:02}:00,{},{}", h.day, h.month, h.hour, h.celsius, h.sun))
-        ),
+        format!("time,temperature,ghi,note\n{}", year(|h| iso(h) + ",\"a \"\"wet\"\",\nday\"")),
+        format!("time,temperature [C],ghi\n{}", year(iso).replace(":00,", ":00:00+01:00,")),
     ] {
         assert_eq!(assert_is_the_year(&text).len(), 1);
+        assert_is_the_year(&format!("\u{feff}{}", text.replace('\n', "\r\n")));
     }
 }
 
@@ -211,7 +175,7 @@ fn a_year_without_dates_loses_its_29_february() {
 #[test]
 fn short_gaps_are_filled_and_reported_and_a_long_one_is_named() {
     let with_gap = |gap: std::ops::Range<usize>| {
-        format!("time,temp,ghi\n{}", lines((0..YEAR_HOURS).filter(|at| !gap.contains(at)), iso))
+        format!("time,temperature,ghi\n{}", lines((0..YEAR_HOURS).filter(|at| !gap.contains(at)), iso))
     };
     let marked = with_gap(30..40)
         .replace("01-05T03:00,4.5", "01-05T03:00,-999")
@@ -239,7 +203,7 @@ fn a_station_without_sun_runs_and_says_so_and_utc_far_from_greenwich_becomes_loc
         iso(Hour { celsius: hour(at).celsius, sun: hour(at).sun, ..hour((at + 6) % YEAR_HOURS) }) + "\n"
     });
     assert!(
-        assert_is_the_year(&format!("time,temp,ghi\n{}", utc.collect::<String>()))[1]
+        assert_is_the_year(&format!("time,temperature,ghi\n{}", utc.collect::<String>()))[1]
             .contains("moved by -6 h")
     );
 }
@@ -254,18 +218,20 @@ fn an_error_names_the_line_and_what_to_do() {
     assert!(ours("0,6,5,0").starts_with("line 3: it has 4 columns and the header 3"));
     assert!(ours("0,1,0").starts_with("it has 1 hours"));
     assert_eq!(error(" \n"), "the file is empty");
+    assert!(error("time,rain,wind\n2025-01-01T00:00,1,0").ends_with("`time`, `temperature` and `ghi`"));
     assert!(
-        error("time,rain,wind\n2025-01-01T00:00,1,0")
-            .starts_with("line 1: no column has the temperature among time, rain, wind")
+        error("time,temperature,Temperature\n2025-01-01T00:00,1,0").starts_with("line 1: several columns")
     );
-    assert!(error("time,Temp A,Temp B\n2025-01-01T00:00,1,0").contains("Temp A, Temp B may each be"));
-    for titles in ["extraTemp1,Temp south", "Temp garden,Temp outside"] {
-        assert!(error(&format!("time,{titles}\n2025-01-01T00:00,1,0")).contains("may each be"), "{titles}");
-    }
-    let history = "entity_id,state,last_changed\nsensor.a,1,2025-01-01T00:00Z\nsensor.b,20,2025-01-01T00:00Z";
-    assert!(error(history).starts_with("line 3: it is about `sensor.b`"));
+    assert!(error("date,temperature\n2025-07-01,1").starts_with("line 1: there is no column `time`"));
+    assert_eq!(error("time,temperature (°R)"), "line 1: the temperature must be in °C, °F or K, not in `°R`");
+    assert!(error("time,temperature,ghi\r\n\r\n,°C,kW/m²").starts_with("line 3: the sun must be in W/m²"));
+
+    let stations = "STATIONS_ID;MESS_DATUM;TT_TU\n44;2025010100;1\n45;2025010100;20";
+    assert!(error(stations).starts_with("line 3: it is about `45`"));
+    let ambiguous = error("time,temperature\n3/4/2025 0:00,1");
+    assert_eq!(ambiguous, "line 2: it has no valid date and time: write them as in 2026-01-31 18:00");
     for wrong in ["soon", "2025-02-30T00:00"] {
-        let rows = format!("time,temp\n2025-01-01T00:00,1\n{wrong},1\n2025-01-01T02:00,1");
+        let rows = format!("time,temperature\n2025-01-01T00:00,1\n{wrong},1\n2025-01-01T02:00,1");
         assert!(error(&rows).starts_with("line 3: it has no valid date"), "{wrong}");
     }
 }

@@ -24,7 +24,7 @@ const DATA_MAX_BYTES: u64 = 64 << 20;
 pub struct SimulateArgs {
     /// Path of the home.yaml.
     file: PathBuf,
-    /// A year of weather from PVGIS, Open-Meteo or the DWD, as EPW, or any table with a time and a temperature.
+    /// A year of weather from PVGIS, Open-Meteo or the DWD, as EPW, or a table with the columns time, temperature and ghi.
     #[arg(long, value_name = "FILE")]
     weather: PathBuf,
     /// Only this month: 1 to 12, or its name.
