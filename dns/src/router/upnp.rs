@@ -31,7 +31,9 @@ impl Upnp {
         let mut headers = answer.lines().filter_map(|line| line.split_once(':'));
         let location = headers.find(|(name, _)| name.eq_ignore_ascii_case("location"));
         let location = own(location.and_then(|(_, url)| Url::parse(url.trim()).ok()))?;
-        let client = web_client::builder().redirect(reqwest::redirect::Policy::none());
+
+        // Routers speak plain HTTP, which must work on a machine without root certificates too.
+        let client = web_client::builder().tls_certs_only([]).redirect(reqwest::redirect::Policy::none());
         let client = client.local_address(IpAddr::V4(contact.from)).pool_max_idle_per_host(0);
         let client = client.build().map_err(|e| DnsError::at("HTTP", &e))?;
         let description = web_client::body(client.get(location.clone())).await?.unwrap_or_default();
