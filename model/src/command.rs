@@ -515,13 +515,6 @@ pub enum Command {
     Overrule {
         generation: u64,
     },
-    /// A piece of a packed build context, ahead of the `Declare` that uses it. At feature levels 3 and 4.
-    ContextPiece {
-        hash: String,
-        /// Its position among the pieces, from 0.
-        number: u32,
-        bytes: SharedBytes,
-    },
     /// A step of the web server's security update. From feature level 10 on.
     WebAutoUpdate {
         service: ServiceName,

@@ -22,8 +22,6 @@ pub enum Feature {
     Subpaths,
     /// A backup may have `while:`.
     BackupModes,
-    /// A build context arrives in pieces.
-    ContextPieces,
     /// A start forgets times from a clock that was far ahead. They would keep moves for heat from being counted.
     ForgottenFuture,
     /// A home may have `formerly:`.
@@ -118,7 +116,6 @@ impl Feature {
             | Self::StoppedServices
             | Self::Subpaths => 2,
             Self::BackupModes
-            | Self::ContextPieces
             | Self::ForgottenFuture
             | Self::FormerHomeName
             | Self::FormerReplicas

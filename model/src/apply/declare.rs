@@ -58,7 +58,6 @@ impl State {
                 );
             }
         }
-        let contexts = &self.with_joined_pieces(spec, contexts)?;
         if let Some((hash, bytes)) = contexts.iter().find(|(_, b)| b.len() > CONTEXT_MAX_BYTES) {
             return invalid(format!(
                 "build context {hash} has {} bytes; at most {CONTEXT_MAX_BYTES} are allowed",

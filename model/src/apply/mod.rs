@@ -6,7 +6,6 @@ mod app_hold;
 mod auto_update;
 mod backup_check;
 mod backup_folders;
-mod context_pieces;
 mod declare;
 mod declared_secrets;
 mod energy;
@@ -37,7 +36,6 @@ mod update;
 mod volume_deletion;
 
 pub use backup_check::Survivor;
-pub use context_pieces::context_pieces;
 pub use declare::{CONTEXT_MAX_BYTES, VOLUME_PORT_FIRST};
 
 use crate::Feature;
@@ -129,7 +127,6 @@ impl State {
                     })
                 })
             }
-            Command::ContextPiece { hash, number, bytes } => self.keep_context_piece(hash, *number, bytes),
             Command::Target { radiator, celsius } => self.target(at, radiator, *celsius),
             Command::TargetUntil { radiator, celsius, until_ms } => {
                 self.target_until(at, radiator, *celsius, *until_ms)

@@ -15,7 +15,6 @@ use thermidor_heat::mode::{set_heat, set_mode, turn_on};
 use thermidor_heat::sensor::trial;
 use thermidor_heat::target::{boost, dial, set_target, set_target_until};
 use thermidor_heat::{energy, history};
-use thermidor_model::apply::context_pieces;
 use thermidor_model::kept_backups::KeepOrder;
 use thermidor_model::spec::{
     HomeSpec, unknown_apps, unknown_mail_features, unknown_name, unknown_newest_keys,
@@ -198,9 +197,6 @@ async fn execute(context: &Context, request: Request) -> Result<EncodedAnswer, C
             let sealed = specs.sealed.seal(&state, &mut text, &mut spec, sources.as_deref(), &removed)?;
             if state.has_context_files() {
                 context.build_contexts.distribute(&state, &spec, std::mem::take(&mut contexts)).await?;
-            }
-            for piece in context_pieces(&state, &mut contexts) {
-                propose_command(node, piece).await?;
             }
             let view = leader.ask_view().await;
             let not_grown = view.map(|leader| leader.undersized_volumes(&state)).unwrap_or_default();
