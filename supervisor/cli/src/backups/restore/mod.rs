@@ -337,7 +337,8 @@ fn announce(
             local_time(since_s * 1000)
         ),
         None => {
-            eprintln!("Restoring {what} ({files} files, {}) from {source}{remark}.", format::bytes(bytes))
+            let noun = if files == 1 { "file" } else { "files" };
+            eprintln!("Restoring {what} ({files} {noun}, {}) from {source}{remark}.", format::bytes(bytes))
         }
     }
     Ok(true)
