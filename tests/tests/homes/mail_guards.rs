@@ -48,11 +48,12 @@ fn short_password(home: &ProviderHome) -> Result<()> {
     let typed = home.run_at_terminal(&add, &[("password of lea: ", "123456789")], &[]);
     ensure!(typed.is_err_and(|e| e.to_string().contains("fewer than 10 characters")), "a person may type it");
     ensure!(!home.run(&["mail", "account", "ls"], "")?.contains("lea@"), "the account was added");
-    let warns =
-        |args: &[&str], password: &str| Ok::<_, anyhow::Error>(home.run(args, password)?.contains("warning"));
-    let secret = ["secret", "set", "mail/marie"];
-    ensure!(warns(&add, "1")? && warns(&secret, "1")?, "a script is not warned");
-    ensure!(!warns(&add, "1234567890")? && !warns(&secret, PASSWORD)?, "a long password gets a warning");
+
+    for (command, long_enough) in [(&add[..], "1234567890"), (&["secret", "set", "mail/marie"], PASSWORD)] {
+        let piped = home.run(command, "123456789");
+        ensure!(piped.is_err_and(|e| e.to_string().contains("fewer than 10")), "a script may set it");
+        home.run(command, long_enough)?;
+    }
     Ok(())
 }
 

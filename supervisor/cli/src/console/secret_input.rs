@@ -44,18 +44,13 @@ pub fn read_new_password(prompt: &str) -> Result<String, CommandError> {
     Ok(password)
 }
 
-/// Refuses a short password that a person has typed. A script gets only a warning, since it could always set one.
 pub fn ensure_long_enough(password: &str) -> Result<(), CommandError> {
     if password.chars().count() >= PASSWORD_MIN {
         return Ok(());
     }
     let why = format!("the password has fewer than {PASSWORD_MIN} characters, so it is easy to guess");
-    if std::io::stdin().is_terminal() {
-        return Err(CommandError::new(format!("{why}; nothing was changed"))
-            .with_hint("run the command again with a longer one"));
-    }
-    eprintln!("warning: {why}: set a longer one");
-    Ok(())
+    Err(CommandError::new(format!("{why}; nothing was changed"))
+        .with_hint("run the command again with a longer one"))
 }
 
 pub fn ensure_typed_again(password: &str) -> Result<(), CommandError> {
