@@ -86,11 +86,14 @@ def wait_until_whole(house: House) -> Status:
 
 def form_home(house: House) -> None:
     house.switch_on(*NAMES)
+    salon = house.machines["salon"]
+    salon.run(IMPORT_IMAGE, SAVE)
+    # Each import would give another image, which the home reports as a problem.
+    image = salon.run("docker save notes:1 | base64")
     for machine in house.running():
-        machine.run(IMPORT_IMAGE, SAVE)
+        machine.run("base64 --decode | docker load", image)
         machine.run("apt-get install --yes ./*.deb")
 
-    salon = house.machines["salon"]
     # Without KVM a machine needs about twenty times as long for everything.
     salon.type("thermidor init maison --slow 20")
     for name in NAMES[1:]:
