@@ -29,7 +29,7 @@ const RELEASED: &str = "THERMIDOR_RELEASED";
 /// The environment variable with its commit.
 const COMMIT: &str = "THERMIDOR_RELEASED_COMMIT";
 
-/// The releases after which docs/reference/compatibility.md leaves steps to a person.
+/// The releases after which CHANGELOG.md leaves steps to a person.
 const WITH_STEPS_BY_HAND: [&str; 2] = ["8816656", "1b6871b"];
 
 fn released_program() -> Result<PathBuf> {

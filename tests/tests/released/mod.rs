@@ -67,16 +67,25 @@ fn opens_whole(version: &str) -> Result<()> {
     a_script_applies_a_change(&home, &folder)
 }
 
-/// Without a terminal and without `--yes`, the first change after the upgrade is applied, and restarts nothing.
+/// A script applies the first change after the upgrade, which restarts nothing. Only in a home of the first release does
+/// it need `--yes`, because the services then get networks of their own.
 fn a_script_applies_a_change(home: &Home, folder: &Path) -> Result<()> {
     let radiator = home.lab.radiator(MAISON[0])?;
     let (file, text) = (radiator.dir().join("changed.yaml"), fs::read_to_string(folder.join("home.yaml"))?);
     ensure!(text.contains("power: 250"), "{text}");
     fs::write(&file, text.replacen("power: 250", "power: 240", 1))?;
-    let done = radiator.thermidor(&["apply", &file.to_string_lossy()], home::COMMAND_S)?;
+    let file = file.to_string_lossy();
+    let done = radiator.thermidor(&["apply", &file], home::COMMAND_S)?;
     let (changes, said) = (String::from_utf8_lossy(&done.stdout), String::from_utf8_lossy(&done.stderr));
-    ensure!(done.status.success() && changes.trim().lines().count() == 1, "{changes}{said}");
-    ensure!(!folder.ends_with("8816656") || said.contains("still share one network"), "{said}");
+    if !folder.ends_with("8816656") {
+        ensure!(done.status.success() && changes.trim().lines().count() == 1, "{changes}{said}");
+        return Ok(());
+    }
+
+    let asks = changes.contains("shared network") && said.contains("--yes");
+    ensure!(!done.status.success() && asks, "{changes}{said}");
+    let done = radiator.thermidor(&["apply", &file, "--yes"], home::COMMAND_S)?;
+    ensure!(done.status.success(), "{done:?}");
     Ok(())
 }
 
