@@ -213,7 +213,8 @@ impl Deed {
                 format!("mode {}", mode.word())
             }
             Self::SetHeat { radiator, on } => format!("heat {} {radiator}", if *on { "on" } else { "off" }),
-            Self::Off { radiator, power_off: true } => format!("off {radiator} --power-off"),
+            // The page warns beside its button if this ends failover.
+            Self::Off { radiator, power_off: true } => format!("off {radiator} --power-off --yes"),
             Self::Off { radiator, power_off: false } => format!("off {radiator}"),
             Self::On { radiator } => format!("on {radiator}"),
             Self::TestSensors { radiator } => format!("sensor test {radiator}"),
