@@ -1,0 +1,36 @@
+//! The holds on apps in the state: how they begin and end, and what they allow.
+
+use super::{Applied, invalid};
+use crate::app_hold::AppHold;
+use crate::command::Outcome;
+use crate::name::ServiceName;
+use crate::state::{Phase, State};
+
+impl State {
+    pub fn is_held(&self, app: &ServiceName) -> bool {
+        self.overrides.holds.values().any(|hold| hold.app == *app)
+    }
+
+    pub(super) fn hold_app(&mut self, id: u64, hold: &AppHold) -> Applied {
+        let app = &hold.app;
+        if self.declared_app(app).is_none() {
+            return invalid(format!("there is no app {app}"));
+        }
+        // The leader may not have acted on the stop yet, and would not once the app is held.
+        if self.overrides.stopped.contains(app)
+            && !self.is_held(app)
+            && let Some(placed) = self.services.get_mut(app)
+            && placed.active.is_some()
+            && placed.phase == Phase::Run
+        {
+            placed.phase = Phase::Stop { next: None };
+        }
+        self.overrides.holds.insert(id, hold.clone());
+        Ok(Outcome::Done)
+    }
+
+    pub(super) fn release_app(&mut self, id: u64) -> Applied {
+        self.overrides.holds.remove(&id);
+        Ok(Outcome::Done)
+    }
+}

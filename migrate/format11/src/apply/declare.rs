@@ -1,0 +1,484 @@
+//! What people declare: home.yaml, targets, secrets, mail accounts.
+
+use super::{Applied, advise, invalid, refuse, stale};
+use crate::Feature;
+use crate::base64_bytes::SharedBytes;
+use crate::command::Outcome;
+use crate::name::{RadiatorName, ServiceName, UnixMs, VolumeName};
+use crate::restore::RestoreStage;
+use crate::spec::{
+    HomeSpec, RecipeSpec, ServiceSpec, unknown_apps, unknown_mail_features, unknown_newest_keys,
+};
+use crate::state::{
+    Declared, MailAccount, Phase, Sealed, Service, State, Volume, Weight, declared_service_of,
+};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// TCP port of the first volume process; each volume takes the lowest free one from here on.
+pub const VOLUME_PORT_FIRST: u16 = 7500;
+
+/// Largest packed build context, bytes: every radiator has it in memory, and every backup of the home contains it.
+pub const CONTEXT_MAX_BYTES: usize = 4 << 20;
+
+impl State {
+    #[allow(clippy::too_many_arguments)] // the fields of one command
+    pub(super) fn declare(
+        &mut self,
+        at: UnixMs,
+        revision_was: u64,
+        text: &str,
+        spec: &HomeSpec,
+        keep_overrides: bool,
+        contexts: &BTreeMap<String, SharedBytes>,
+        not_grown: &BTreeMap<VolumeName, u64>,
+    ) -> Applied {
+        let revision = self.declared.as_ref().map_or(0, |d| d.revision);
+        if revision != revision_was {
+            return stale(format!(
+                "the home was changed meanwhile (revision {revision}): run the command again"
+            ));
+        }
+        let unknown = || {
+            [unknown_mail_features, unknown_apps, unknown_newest_keys].iter().find_map(|why| why(spec, self))
+        };
+        if let Some(why) = self.name_refusal(spec).or_else(unknown).or_else(|| spec.places_refusal(self)) {
+            return invalid(why);
+        }
+        for (name, wanted) in &spec.volumes {
+            let Some(have) = self.volumes.get(name) else { continue };
+            if wanted.driver != have.driver {
+                return invalid(have.driver.driver_change_refusal(&wanted.driver, name));
+            }
+            let has_bytes = not_grown.get(name).map_or(have.size_bytes, |bytes| have.size_bytes.min(*bytes));
+            if wanted.size_bytes < has_bytes {
+                return advise(
+                    format!("volume {name} has {has_bytes} bytes and can't shrink to {}", wanted.size_bytes),
+                    ": ",
+                    "create one with another name, copy the data, and remove the old one",
+                );
+            }
+        }
+        let contexts = &self.with_joined_pieces(spec, contexts)?;
+        if let Some((hash, bytes)) = contexts.iter().find(|(_, b)| b.len() > CONTEXT_MAX_BYTES) {
+            return invalid(format!(
+                "build context {hash} has {} bytes; at most {CONTEXT_MAX_BYTES} are allowed",
+                bytes.len()
+            ));
+        }
+        if let Some(why) = self
+            .interrupted_restores(spec)
+            .into_iter()
+            .chain(self.interrupted_updates(spec))
+            .chain(self.services_without_complete_radiator(spec))
+            .next()
+        {
+            return invalid(why);
+        }
+        self.home = Some(spec.home.clone());
+        if self.has(Feature::Safeguards) {
+            self.begin_applied_updates(at, spec);
+            self.inherit_versions(spec);
+        }
+        self.rename_accounts(spec);
+        self.keep_former_mail_hosts(spec);
+        self.rename_backups(spec);
+        self.forget_removed_places(at, spec);
+        self.rename_stopped(spec);
+        self.declare_stopped_parts(spec);
+        self.declare_services(at, spec);
+        self.declare_volumes(spec);
+        self.settle_declared_contents(spec);
+        self.declare_contexts(spec, contexts);
+        self.overrides.stopped.retain(|service| spec.services.contains_key(service));
+        self.overrides
+            .holds
+            .retain(|_, hold| spec.services.get(&hold.app).is_some_and(|it| it.app.is_some()));
+        self.overrides.heat_off.retain(|radiator| spec.radiators.contains_key(radiator));
+        if !keep_overrides {
+            self.overrides.targets_c.retain(|name, _| !names_target(spec, name));
+            self.overrides.target_ends_ms.retain(|name, _| !names_target(spec, name));
+        }
+        let changes = self.worded(changed_services(self.spec(), spec), String::new());
+        let stored = if self.has(Feature::Work) { spec.clone() } else { spec.clone().without_implied_work() };
+        self.declared = Some(Declared { revision: revision + 1, text: text.to_string(), spec: stored });
+        self.forget_removed_mail_accounts();
+        self.memory.forget_replica_removals();
+        self.record_event(
+            at,
+            Weight::Note,
+            "apply",
+            format!("revision {} was applied{changes}", revision + 1),
+        );
+        Ok(Outcome::Done)
+    }
+
+    fn declare_services(&mut self, at: UnixMs, spec: &HomeSpec) {
+        for name in spec.services.keys() {
+            let (retired, versions) = (&mut self.retired_epochs, &mut self.retired_versions);
+            self.services.entry(name.clone()).or_insert_with(|| Service {
+                epoch: retired.remove(name).unwrap_or(0),
+                active: None,
+                phase: Phase::Run,
+                since_ms: at,
+                wish: None,
+                moved_ms: Vec::new(),
+                avoid: BTreeMap::new(),
+                moving: None,
+                image_version: versions.remove(name),
+            });
+        }
+        for (name, service) in &mut self.services {
+            if !spec.services.contains_key(name) && service.active.is_some() {
+                service.phase = Phase::Stop { next: None };
+            }
+        }
+        let stays = |name: &ServiceName, s: &Service| spec.services.contains_key(name) || s.active.is_some();
+        for (name, service) in self.services.iter().filter(|(n, s)| !stays(n, s)) {
+            self.retired_epochs.insert(name.clone(), service.epoch);
+            self.retired_versions.extend(service.image_version.clone().map(|image| (name.clone(), image)));
+        }
+        self.services.retain(|name, s| stays(name, s));
+        self.keep_open_restores(|name| spec.services.contains_key(name));
+    }
+
+    /// Services that were renamed, old name to new: all volumes of a service that left the file now belong to one
+    /// service that is new in it.
+    pub fn renamed(&self, spec: &HomeSpec) -> BTreeMap<ServiceName, ServiceName> {
+        let mut heirs: BTreeMap<&ServiceName, BTreeSet<&ServiceName>> = BTreeMap::new();
+        for (name, volume) in &self.volumes {
+            let before = self.service_of_volume(name).unwrap_or(&volume.service);
+            if let Some(now) = declared_service_of(spec, name).filter(|_| !spec.services.contains_key(before))
+            {
+                heirs.entry(before).or_default().insert(now);
+            }
+        }
+        let is_new = |name: &ServiceName| !self.spec().is_some_and(|s| s.services.contains_key(name));
+        let only = |(old, new): (&ServiceName, BTreeSet<&ServiceName>)| match new.first() {
+            Some(&heir) if new.len() == 1 && is_new(heir) => Some((old.clone(), heir.clone())),
+            _ => None,
+        };
+        heirs.into_iter().filter_map(only).collect()
+    }
+
+    /// A service that a person has stopped does not start because it is renamed.
+    fn rename_stopped(&mut self, spec: &HomeSpec) {
+        if !self.has(Feature::StopOutlastsRename) {
+            return;
+        }
+        for (old, new) in self.renamed(spec) {
+            if self.overrides.stopped.contains(&old) && !self.services.contains_key(&new) {
+                self.overrides.stopped.insert(new);
+            }
+        }
+    }
+
+    /// Accounts belong to the mailboxes: a mail service that was renamed keeps them.
+    fn rename_accounts(&mut self, spec: &HomeSpec) {
+        for (old, new) in self.renamed(spec) {
+            // Any other service has no use for accounts: they stay under the old name, in case that service returns.
+            if !matches!(spec.services[&new].recipe, Some(RecipeSpec::Mail(_))) {
+                continue;
+            }
+            if let Some(records) = self.mail.remove(&old) {
+                self.mail.entry(new.clone()).or_insert(records);
+            }
+            let Some(accounts) = self.mail_accounts.remove(&old) else { continue };
+            let known = self.mail_accounts.entry(new).or_default();
+            for (name, account) in accounts {
+                known.entry(name).or_insert(account);
+            }
+        }
+    }
+
+    /// Why volumes can't change their service now: a restore goes by the service's name, at home and in the friends'
+    /// vaults, so a volume stays with its service until the restore is done.
+    pub fn interrupted_restores(&self, spec: &HomeSpec) -> Vec<String> {
+        let torn = |(name, volume): (&VolumeName, &Volume)| {
+            let service = &volume.service;
+            // A restore that has changed nothing yet is given up with its service.
+            let restore = self.restores.get(service)?;
+            if restore.stage == (RestoreStage::Filling { held: false }) {
+                return None;
+            }
+            let other = declared_service_of(spec, name).filter(|user| *user != service)?;
+            let first = match restore.stage {
+                RestoreStage::Swapped => {
+                    format!("decide about the last restore first. {}", restore.choice_text(service))
+                }
+                _ => format!(
+                    "it is being restored from backups of {service}; wait until `thermidor \
+                     status` shows that this is done"
+                ),
+            };
+            Some(format!("volume {name} can't go from {service} to {other} yet: {first}"))
+        };
+        self.volumes.iter().filter_map(torn).collect()
+    }
+
+    /// Services that would get volumes of several others while no radiator has all of them in sync. Further replicas
+    /// are made only of attached volumes, so such a service could never start.
+    pub fn services_without_complete_radiator(&self, spec: &HomeSpec) -> Vec<String> {
+        let scattered = |(service, declared): (&ServiceName, &ServiceSpec)| {
+            let known = declared.volumes.iter().filter_map(|m| self.volumes.get_key_value(&m.volume));
+            let volumes: Vec<(&VolumeName, &Volume)> = known.filter(|(_, v)| v.epoch > 0).collect();
+            let before = volumes.iter().map(|(name, v)| self.service_of_volume(name).unwrap_or(&v.service));
+            if before.collect::<BTreeSet<_>>().len() < 2 {
+                return None;
+            }
+            let common = volumes.iter().map(|(_, v)| v.in_sync.clone()).reduce(|all, set| &all & &set)?;
+            let place = |(name, volume): &(&VolumeName, &Volume)| {
+                let holders: Vec<String> = volume.in_sync.iter().map(|n| self.name_of(*n)).collect();
+                format!("{name}: {}", holders.join(", "))
+            };
+            let places: Vec<String> = volumes.iter().map(place).collect();
+            common.is_empty().then(|| {
+                format!(
+                    "{service} can't start, because no radiator has all of its volumes in sync ({}): raise `replicas` \
+                     of a volume that is in use, wait until `thermidor volume ls` shows a radiator with all, and apply this again",
+                    places.join("; ")
+                )
+            })
+        };
+        spec.services.iter().filter_map(scattered).collect()
+    }
+
+    /// Gives each volume that nobody has attached to the service that home.yaml gives it to. Called after every
+    /// command, because many of them can detach a volume. Also ends restores of services that are gone and have no
+    /// data.
+    pub(crate) fn reassign_volumes(&mut self) {
+        let Some(declared) = &self.declared else { return };
+        let mut receivers = BTreeSet::new();
+        for (user, service) in &declared.spec.services {
+            for name in service.volumes.iter().map(|mount| &mount.volume) {
+                let free = self.volumes.get_mut(name).filter(|v| v.active.is_none());
+                let Some(volume) = free.filter(|v| v.service != *user) else { continue };
+                volume.service.clone_from(user);
+                receivers.insert(user.clone());
+            }
+        }
+        // New replicas are made where the service has its other volumes.
+        let images = self.drop_empty_replicas(|volume| receivers.contains(&volume.service));
+        self.removed_images.extend(images);
+        let (services, volumes) = (&self.services, &self.volumes);
+        self.restores.retain(|name, _| {
+            services.contains_key(name) || volumes.values().any(|volume| volume.service == *name)
+        });
+    }
+
+    fn declare_volumes(&mut self, spec: &HomeSpec) {
+        for (name, wanted) in &spec.volumes {
+            let Some(owner) = declared_service_of(spec, name) else { continue };
+            let port = self.free_volume_port();
+            let volume = self.volumes.entry(name.clone()).or_insert_with(|| Volume {
+                service: owner.clone(),
+                size_bytes: wanted.size_bytes,
+                driver: wanted.driver.clone(),
+                replicas_wanted: wanted.replicas,
+                durability: wanted.durability,
+                on_degraded: wanted.on_degraded,
+                port,
+                epoch: 0,
+                active: None,
+                replicas: BTreeMap::new(),
+                in_sync: BTreeSet::new(),
+                set_version: 0,
+                passed_over: BTreeMap::new(),
+                settled: BTreeMap::new(),
+            });
+            volume.size_bytes = wanted.size_bytes;
+            volume.replicas_wanted = wanted.replicas;
+            volume.durability = wanted.durability;
+            volume.on_degraded = wanted.on_degraded;
+        }
+    }
+
+    fn declare_contexts(&mut self, spec: &HomeSpec, contexts: &BTreeMap<String, SharedBytes>) {
+        let used: BTreeSet<String> = spec
+            .context_hashes()
+            .into_iter()
+            .chain(self.former_context_hashes())
+            .map(|(_, hash)| hash)
+            .collect();
+        self.contexts.extend(contexts.iter().map(|(h, b)| (h.clone(), b.clone())));
+        self.contexts.retain(|hash, _| used.contains(hash));
+    }
+
+    fn free_volume_port(&self) -> u16 {
+        let taken: BTreeSet<u16> = self.volumes.values().map(|v| v.port).collect();
+        (VOLUME_PORT_FIRST..).find(|port| !taken.contains(port)).unwrap_or(VOLUME_PORT_FIRST)
+    }
+
+    pub(super) fn set_stopped(&mut self, at: UnixMs, service: &ServiceName, stopped: bool) -> Applied {
+        if !self.spec().is_some_and(|spec| spec.services.contains_key(service)) {
+            return refuse(self.unknown_service(service));
+        }
+        if stopped {
+            self.overrides.holds.retain(|_, hold| hold.app != *service);
+        }
+        self.overrides.stopped_parts.remove(service);
+        let changed = match stopped {
+            true => self.overrides.stopped.insert(service.clone()),
+            false => self.overrides.stopped.remove(service),
+        };
+        if changed {
+            let what = if stopped { "stopped" } else { "started" };
+            self.record_event(
+                at,
+                Weight::Note,
+                &format!("service/{service}"),
+                format!("{service} was {what} by command"),
+            );
+        }
+        Ok(Outcome::Done)
+    }
+
+    pub(super) fn target_until(
+        &mut self,
+        at: UnixMs,
+        radiator: &RadiatorName,
+        celsius: f64,
+        until_ms: UnixMs,
+    ) -> Applied {
+        let done = self.target(at, radiator, Some(celsius))?;
+        self.overrides.target_ends_ms.insert(radiator.clone(), until_ms);
+        Ok(done)
+    }
+
+    pub(super) fn end_targets(&mut self, at: UnixMs) -> Applied {
+        let ended = self.overrides.target_ends_ms.iter().filter(|(_, end)| **end <= at);
+        for radiator in ended.map(|(radiator, _)| radiator.clone()).collect::<Vec<_>>() {
+            self.overrides.target_ends_ms.remove(&radiator);
+            self.overrides.targets_c.remove(&radiator);
+            let text = format!("{radiator} follows the target in home.yaml again");
+            self.record_event(at, Weight::Note, &format!("target/{radiator}"), text);
+        }
+        Ok(Outcome::Done)
+    }
+
+    pub(super) fn target(&mut self, at: UnixMs, radiator: &RadiatorName, celsius: Option<f64>) -> Applied {
+        let declared = self.spec().is_some_and(|s| s.radiators.contains_key(radiator));
+        if !declared && self.node(radiator).is_none() {
+            return refuse(self.unknown_radiator(radiator));
+        }
+        match celsius {
+            None => {
+                let was_set = self.overrides.targets_c.remove(radiator).is_some();
+                // An older member records nothing here, and all must have the same events.
+                if was_set && self.has(Feature::Heating) {
+                    let text = self.worded(
+                        format!("{radiator} follows the target in home.yaml again"),
+                        format!("target temperature of {radiator} is again the one in home.yaml"),
+                    );
+                    self.record_event(at, Weight::Note, &format!("target/{radiator}"), text);
+                }
+            }
+            Some(c) if (0.0..=90.0).contains(&c) => {
+                self.overrides.targets_c.insert(radiator.clone(), c);
+                self.record_event(
+                    at,
+                    Weight::Note,
+                    &format!("target/{radiator}"),
+                    format!("target temperature of {radiator} set to {c} °C"),
+                );
+            }
+            Some(c) => return advise(format!("{c} °C is out of range"), ": ", "give 0 to 90"),
+        }
+        self.overrides.target_ends_ms.remove(radiator);
+        Ok(Outcome::Done)
+    }
+
+    pub(super) fn set_secret(&mut self, name: &str, sealed: Option<&Sealed>) -> Applied {
+        if name.is_empty() || name.len() > 200 {
+            return invalid("a secret's name has 1 to 200 characters, like `mail/marie`");
+        }
+        if [crate::friends::KIT_SECRET, crate::friends::OLD_KIT_SECRET].contains(&name) {
+            return advise("this name is reserved for the recovery kit", ": ", "use `thermidor kit`");
+        }
+        if self.seals_declarations() && crate::spec::is_declarations_secret(name) {
+            return invalid("this name is reserved for what `thermidor apply` seals");
+        }
+        if sealed.is_some() && self.dkim_secrets().iter().any(|own| own == name) {
+            return advise(
+                "the home makes its DKIM keys",
+                ": ",
+                format!("`thermidor secret rm {name}` replaces this one"),
+            );
+        }
+        match sealed {
+            Some(sealed) if sealed.key != self.keys.sealed_under => {
+                return stale("the home key has been changed meanwhile: set the secret again");
+            }
+            Some(sealed) => {
+                self.secrets.insert(name.to_string(), sealed.clone());
+            }
+            None => {
+                if self.secrets.remove(name).is_none() {
+                    return advise(
+                        format!("there is no secret {name}"),
+                        ": ",
+                        "`thermidor secret ls` lists all secrets",
+                    );
+                }
+            }
+        }
+        Ok(Outcome::Done)
+    }
+
+    pub(super) fn set_mail_account(
+        &mut self,
+        service: &ServiceName,
+        account: &str,
+        value: Option<&MailAccount>,
+    ) -> Applied {
+        let Some(spec) = self.spec().and_then(|s| s.services.get(service)) else {
+            return refuse(self.unknown_service(service));
+        };
+        let Some(RecipeSpec::Mail(mail)) = &spec.recipe else {
+            return invalid(format!("{service} does not use the recipe `mail`"));
+        };
+        if mail.accounts.contains_key(account) {
+            return invalid(format!(
+                "{account} is declared in home.yaml: change it there and run `thermidor apply home.yaml`"
+            ));
+        }
+        let accounts = self.mail_accounts.entry(service.clone()).or_default();
+        match value {
+            Some(value) => {
+                accounts.insert(account.to_string(), value.clone());
+            }
+            None => {
+                if accounts.remove(account).is_none() {
+                    return advise(
+                        format!("{service} has no account {account}"),
+                        ": ",
+                        "`thermidor mail account ls` lists all accounts",
+                    );
+                }
+                self.forget_removed_mail_accounts();
+            }
+        }
+        Ok(Outcome::Done)
+    }
+}
+
+fn names_target(spec: &HomeSpec, radiator: &RadiatorName) -> bool {
+    spec.radiators.get(radiator).is_some_and(|r| r.comfort.is_some())
+}
+
+/// "; it adds wiki and changes mail, web", or nothing if the services stay as they are.
+fn changed_services(before: Option<&HomeSpec>, after: &HomeSpec) -> String {
+    let none = BTreeMap::new();
+    let (before, after) = (before.map_or(&none, |home| &home.services), &after.services);
+    let clause = |verb: &str, names: Vec<&ServiceName>| {
+        let names: Vec<&str> = names.iter().map(|name| name.as_str()).collect();
+        (!names.is_empty()).then(|| format!("{verb} {}", names.join(", ")))
+    };
+    let differs = |name: &&ServiceName| before.get(*name).is_some_and(|was| Some(was) != after.get(*name));
+    let clauses = [
+        clause("adds", after.keys().filter(|name| !before.contains_key(*name)).collect()),
+        clause("changes", after.keys().filter(differs).collect()),
+        clause("removes", before.keys().filter(|name| !after.contains_key(*name)).collect()),
+    ];
+    let clauses: Vec<String> = clauses.into_iter().flatten().collect();
+    if clauses.is_empty() { String::new() } else { format!("; it {}", clauses.join(" and ")) }
+}

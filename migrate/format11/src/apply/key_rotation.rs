@@ -1,0 +1,124 @@
+//! The public keys by which members know one another, and the replacement of the home's keys after a theft: new keys
+//! are made, each member stores its part, then the secrets are sealed again.
+
+use super::{Applied, advise, invalid, stale};
+use crate::command::Outcome;
+use crate::name::{NodeId, UnixMs};
+use crate::state::{Keys, Role, Sealed, State, Weight};
+use std::collections::BTreeMap;
+
+impl Keys {
+    /// Whether a replacement is under way: secrets are still sealed under older keys.
+    pub fn is_rotating_keys(&self) -> bool {
+        self.sealed_under < self.number
+    }
+}
+
+impl State {
+    /// Radiators that do not have the current keys yet.
+    pub fn without_keys(&self) -> Vec<NodeId> {
+        let radiators = self.members.iter().filter(|(_, m)| m.role == Role::Radiator);
+        radiators.map(|(id, _)| *id).filter(|id| !self.keys.holders.contains(id)).collect()
+    }
+
+    /// Whether enough radiators hold the current home key to seal secrets under it: two, or the only one.
+    pub fn keys_are_safe(&self) -> bool {
+        let radiators = self.members.values().filter(|m| m.role == Role::Radiator).count();
+        let holding = radiators - self.without_keys().len();
+        holding >= radiators.min(2)
+    }
+
+    pub(super) fn pin_key(&mut self, node: NodeId, key: &str) -> Applied {
+        if !self.members.contains_key(&node) {
+            return invalid(format!("there is no member {node}"));
+        }
+        match self.keys.members.get(&node) {
+            Some(known) if known != key => invalid(format!("{} is known by another key", self.name_of(node))),
+            Some(_) => Ok(Outcome::Done),
+            None => {
+                self.keys.members.insert(node, key.to_string());
+                Ok(Outcome::Done)
+            }
+        }
+    }
+
+    pub(super) fn change_keys(
+        &mut self,
+        at: UnixMs,
+        number_was: u64,
+        authority_pem: &str,
+        home_key_hash: &str,
+    ) -> Applied {
+        if number_was != self.keys.number {
+            return stale(format!("the home's keys are number {} by now", self.keys.number));
+        }
+        // A member whose own key is unknown could only prove itself by the authority, whose key the thief has.
+        let unknown = self.members.iter().filter(|(id, _)| !self.keys.members.contains_key(id));
+        let unknown: Vec<String> = unknown.map(|(_, m)| m.name.to_string()).collect();
+        if !unknown.is_empty() {
+            return advise(
+                format!("the home does not know the key of {} yet", unknown.join(", ")),
+                ": ",
+                format!("switch it on, or run `thermidor leave {}`", unknown[0]),
+            );
+        }
+        self.authority_pem = authority_pem.to_string();
+        self.keys.number += 1;
+        self.keys.home_key_hash = home_key_hash.to_string();
+        self.keys.holders.clear();
+        self.tokens.clear();
+        self.page.end_all();
+        self.pairing = None;
+        let text = "the home has a new authority and a new home key; earlier invitations are invalid";
+        self.record_event(at, Weight::Mail, "home", text.to_string());
+        Ok(Outcome::Done)
+    }
+
+    pub(super) fn holds_keys(&mut self, node: NodeId, number: u64) -> Applied {
+        if number != self.keys.number {
+            return stale(format!("the home's keys are number {} by now", self.keys.number));
+        }
+        if !self.members.contains_key(&node) {
+            return invalid(format!("there is no member {node}"));
+        }
+        self.keys.holders.insert(node);
+        Ok(Outcome::Done)
+    }
+
+    pub(super) fn reseal(
+        &mut self,
+        at: UnixMs,
+        number: u64,
+        secrets_was: &BTreeMap<String, Sealed>,
+        secrets: &BTreeMap<String, Sealed>,
+    ) -> Applied {
+        if number != self.keys.number || !self.keys.is_rotating_keys() {
+            return stale(format!("the secrets are sealed under key {} by now", self.keys.sealed_under));
+        }
+        if *secrets_was != self.secrets {
+            return stale("a secret has changed");
+        }
+        if !self.keys_are_safe() {
+            return invalid("only one radiator holds the new home key yet");
+        }
+        if !secrets.keys().eq(secrets_was.keys()) || secrets.values().any(|s| s.key > number) {
+            return invalid("these are other secrets than the home has");
+        }
+        self.secrets = secrets.clone();
+        self.keys.sealed_under = number;
+        self.record_event(
+            at,
+            Weight::Note,
+            "home",
+            "the secrets are sealed under the new home key".to_string(),
+        );
+        Ok(Outcome::Done)
+    }
+
+    /// Deletes the keys of former members.
+    pub(super) fn forget_keys(&mut self) {
+        let members = &self.members;
+        self.keys.members.retain(|id, _| members.contains_key(id));
+        self.keys.holders.retain(|id| members.contains_key(id));
+    }
+}

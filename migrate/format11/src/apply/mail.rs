@@ -1,0 +1,92 @@
+//! Changes of a mail service's records.
+
+use super::{Applied, invalid};
+use crate::Feature;
+use crate::command::Outcome;
+use crate::mail::dkim::{DKIM_SECRETS, DkimChange};
+use crate::mail::imports::{IMPORT_SECRETS, ImportsChange, import_secret};
+use crate::mail::{MailChange, MailEvent, MailView};
+use crate::name::{ServiceName, UnixMs};
+use crate::spec::{HomeSpec, RecipeSpec};
+use crate::state::State;
+
+impl State {
+    pub(super) fn change_mail(&mut self, at: UnixMs, service: &ServiceName, change: &MailChange) -> Applied {
+        if !self.has(Feature::MailFeatures) {
+            return invalid("a member of the home has an older version: upgrade it first");
+        }
+        let Some(settings) = self.mail_settings(service) else {
+            return invalid(format!("{service} is not a service with the recipe `mail`"));
+        };
+        let view = MailView { at, service, settings, state: self };
+        let mut records = self.mail.get(service).cloned().unwrap_or_default();
+        let events = match change {
+            MailChange::People(change) => records.people.change(view, change),
+            MailChange::Dkim(change) => records.dkim.change(view, change),
+            MailChange::Checks(change) => records.checks.change(view, change),
+            MailChange::Imports(change) => records.imports.change(view, change),
+            MailChange::Holding(change) => records.holding.change(view, change),
+            MailChange::Acme(change) => {
+                records.acme.change(change);
+                Ok(Vec::new())
+            }
+            MailChange::Relays(change) => records.relays.change(view, change),
+            MailChange::AutoUpdate(change) => {
+                let event =
+                    |(weight, text)| MailEvent { weight, key: format!("mail/{service}/auto-update"), text };
+                records
+                    .auto_update
+                    .change(self, at, service, change)
+                    .map(|told| Vec::from_iter(told.map(event)))
+            }
+            MailChange::FormerHosts(change) => Ok(records.former_hosts.change(view, change)),
+        }?;
+        self.mail.insert(service.clone(), records);
+        match change {
+            MailChange::Imports(ImportsChange::Start { id, password, .. }) => {
+                self.secrets.insert(import_secret(*id), password.clone());
+            }
+            MailChange::Dkim(DkimChange::Made { public, private }) => {
+                self.secrets.insert(public.secret(), private.clone());
+            }
+            _ => {}
+        }
+        self.forget_unused_mail_secrets();
+        for event in events {
+            self.record_event(at, event.weight, &event.key, event.text);
+        }
+        Ok(Outcome::Done)
+    }
+
+    /// Before `new` is declared: remembers each host name that it replaces, if the MX record of a domain that stays may
+    /// have that name.
+    pub(super) fn keep_former_mail_hosts(&mut self, new: &HomeSpec) {
+        if !self.has(Feature::Safeguards) {
+            return;
+        }
+        let renamed = self.renamed(new);
+        for (name, service) in &new.services {
+            let Some(RecipeSpec::Mail(now)) = &service.recipe else { continue };
+            let called = renamed.iter().find(|(_, heir)| *heir == name).map_or(name, |(was, _)| was);
+            let keeps = |domain: &str| now.all_domains().any(|kept| kept == domain);
+            let was = self.mail_settings(called).filter(|was| was.hostname != now.hostname);
+            let former = was.filter(|was| was.all_domains().any(keeps)).map(|was| was.hostname.clone());
+            if let Some(former) = former {
+                self.mail.entry(name.clone()).or_default().former_hosts.unused_since_ms.insert(former, None);
+            }
+            if let Some(records) = self.mail.get_mut(name) {
+                records.former_hosts.unused_since_ms.remove(&now.hostname);
+            }
+        }
+    }
+
+    /// Deletes the passwords of imports that no longer run, and the DKIM keys that sign no more. Both are among the
+    /// secrets, to be sealed anew with them.
+    pub(super) fn forget_unused_mail_secrets(&mut self) {
+        let running = self.mail.values().flat_map(|records| records.imports.running());
+        let needed: Vec<String> =
+            running.map(|job| import_secret(job.id)).chain(self.dkim_secrets()).collect();
+        let is_mails = |name: &str| name.starts_with(IMPORT_SECRETS) || name.starts_with(DKIM_SECRETS);
+        self.secrets.retain(|name, _| !is_mails(name) || needed.contains(name));
+    }
+}

@@ -1,0 +1,279 @@
+//! The only way to change the home's state. It is deterministic: the same log gives the same state, bit for bit. A
+//! refused command changes nothing.
+
+mod app_data;
+mod app_hold;
+mod auto_update;
+mod backup_folders;
+mod context_pieces;
+mod declare;
+mod declared_secrets;
+mod energy;
+mod feature_level;
+mod former_replicas;
+mod friends;
+mod heat_off;
+mod home_name;
+mod host_folders;
+mod idempotency;
+mod image_versions;
+mod inherited_versions;
+mod key_rotation;
+mod kit_rotation;
+mod lease_extension;
+mod mail;
+mod mail_passwords;
+mod members;
+mod mode;
+mod page;
+mod placement;
+mod replicas;
+mod restore;
+mod spread;
+mod stopped_parts;
+mod superseded;
+mod update;
+mod volume_deletion;
+
+use crate::Feature;
+use crate::command::{Command, Outcome, Proposal, Refusal};
+use crate::memory::Memory;
+use crate::name::{NodeId, UnixMs};
+use crate::problem::{Problem, ProblemCode};
+use crate::state::{EVENTS_MAX, Event, State, Turn, Weight};
+
+type Applied = Result<Outcome, Refusal>;
+
+fn stale<T>(text: impl Into<String>) -> Result<T, Refusal> {
+    Err(Refusal::Stale(text.into()))
+}
+
+fn invalid<T>(text: impl Into<String>) -> Result<T, Refusal> {
+    Err(Refusal::Invalid(text.into()))
+}
+
+fn refuse<T>(problem: Problem) -> Result<T, Refusal> {
+    Err(Refusal::Problem(Box::new(problem)))
+}
+
+/// A refusal without a code of its own that says what to do instead.
+fn advise<T>(text: impl Into<String>, separator: &str, hint: impl Into<String>) -> Result<T, Refusal> {
+    refuse(Problem::new(ProblemCode::Refused, text).advise(separator, hint))
+}
+
+fn no_member<T>(node: NodeId) -> Result<T, Refusal> {
+    advise(format!("there is no member {node}"), ": ", "`thermidor radiator ls` lists all radiators")
+}
+
+impl State {
+    /// Applies one proposal; a refused one leaves the state as it was.
+    pub fn apply(&mut self, proposal: &Proposal) -> Outcome {
+        let applied = self.decide(proposal.at_ms, &proposal.command);
+        if applied.is_ok() {
+            self.reassign_volumes();
+            self.end_overtaken_updates();
+            self.forget_unused_versions();
+            self.forget_unused_host_folders();
+        }
+        applied.unwrap_or_else(|refusal| {
+            Outcome::Refused(match refusal {
+                Refusal::Problem(problem) if !self.has(Feature::Problems) => {
+                    Refusal::Invalid(problem.to_string())
+                }
+                refusal => refusal,
+            })
+        })
+    }
+
+    /// Every handler checks first and changes afterwards, so that a refusal leaves the state as it was.
+    fn decide(&mut self, at: UnixMs, command: &Command) -> Applied {
+        if let Some(outlived) = self.superseded_by().filter(|_| self.is_blocked(command)) {
+            let problem = Problem::new(ProblemCode::Superseded, self.newer_copy_text(outlived));
+            return refuse(problem.advise(": ", outlived.next()).without_command());
+        }
+        match command {
+            Command::Found { home, radiator, address, authority_pem, timing, feature_level } => {
+                let founded = self.create_home(at, home, radiator, *address, authority_pem, *timing)?;
+                self.feature_level = *feature_level;
+                Ok(founded)
+            }
+            Command::RaiseFeatureLevel { level, after: _, state } => self.raise_feature_level(*level, state),
+            Command::Invite { token_hash, expires_ms } => self.invite(at, token_hash, *expires_ms),
+            Command::Join { token_hash, name, address, role } => {
+                self.join(at, token_hash, name, *address, *role)
+            }
+            Command::Leave { node } => self.leave(at, *node),
+            Command::Readdress { node, address } => self.readdress(at, *node, *address),
+            Command::PinKey { node, key } => self.pin_key(*node, key),
+            Command::ChangeKeys { number_was, authority_pem, home_key_hash } => {
+                self.change_keys(at, *number_was, authority_pem, home_key_hash)
+            }
+            Command::HoldsKeys { node, number } => self.holds_keys(*node, *number),
+            Command::Reseal { number, secrets_was, secrets } => {
+                self.reseal(at, *number, secrets_was, secrets)
+            }
+            Command::RaiseGeneration { generation_was, remain } => {
+                self.raise_generation(at, *generation_was, remain)
+            }
+            Command::Off { node, off } => self.turn_off(at, *node, *off),
+            Command::On { node } => self.turn_on(at, *node),
+            Command::Declare { revision_was, text, spec, keep_overrides, contexts, not_grown, sealed } => {
+                self.minding_passwords(at, |state| {
+                    state.with_declared_secrets(sealed, |state| {
+                        state.declare(at, *revision_was, text, spec, *keep_overrides, contexts, not_grown)
+                    })
+                })
+            }
+            Command::ContextPiece { hash, number, bytes } => self.keep_context_piece(hash, *number, bytes),
+            Command::Target { radiator, celsius } => self.target(at, radiator, *celsius),
+            Command::TargetUntil { radiator, celsius, until_ms } => {
+                self.target_until(at, radiator, *celsius, *until_ms)
+            }
+            Command::ExtendLeases { number } => self.extend_leases(*number),
+            Command::EndLeaseExtension { number } => self.end_lease_extension(*number),
+            Command::EndTargets => self.end_targets(at),
+            Command::SetMode { mode } => self.set_mode(at, *mode),
+            Command::SetHeat { radiator, on } => self.set_heat(at, radiator, *on),
+            Command::SetStopped { service, stopped } => self.set_stopped(at, service, *stopped),
+            Command::SetPartStopped { app, part, stopped } => self.set_part_stopped(at, app, part, *stopped),
+            Command::HoldApp { id, hold } => self.hold_app(*id, hold),
+            Command::ReleaseApp { id } => self.release_app(*id),
+            Command::AgreeImageVersion { service, epoch, image } => {
+                self.agree_image_version(service, *epoch, image)
+            }
+            Command::SetImageVersions { images } => self.set_image_versions(at, images),
+            Command::AgreePartVersion { service, epoch, part, image } => {
+                self.agree_part_version(service, *epoch, part, image)
+            }
+            Command::Update { service, order } => self.update(at, service, order),
+            Command::SetSecret { name, sealed } => {
+                self.minding_passwords(at, |state| state.set_secret(name, sealed.as_ref()))
+            }
+            Command::SetMailAccount { service, account, value } => {
+                self.minding_passwords(at, |state| state.set_mail_account(service, account, value.as_ref()))
+            }
+            Command::Mail { service, change } => self.change_mail(at, service, change),
+            Command::WebAutoUpdate { service, change } => self.change_web_auto_update(at, service, change),
+            Command::Wish { service, to } => self.request_move(service, *to),
+            Command::ForgetWish { service, to, why } => {
+                self.drop_move_request(at, service, *to, why.as_deref())
+            }
+            Command::Activate { service, epoch_was, to, sets, why, reason } => {
+                self.activate(at, service, *epoch_was, *to, sets, *why, reason)
+            }
+            Command::Stop { service, epoch_was, next, reason } => {
+                self.stop(at, service, *epoch_was, *next, reason)
+            }
+            Command::Stopped { service, epoch_was, node } => self.stopped(at, service, *epoch_was, *node),
+            Command::Avoid { service, epoch_was, node, until_ms } => {
+                self.avoid(at, service, *epoch_was, *node, *until_ms)
+            }
+            Command::HoldAddress { epoch_was, to } => self.hold_address(*epoch_was, *to),
+            Command::AddReplica { volume, set_was, node, id } => {
+                self.add_replica(volume, *set_was, *node, *id)
+            }
+            Command::RemoveReplica { volume, set_was, node } => {
+                self.remove_replica(at, volume, *set_was, *node)
+            }
+            Command::JoinSet { volume, epoch, set_was, node, id } => {
+                self.join_set(at, volume, *epoch, *set_was, *node, *id)
+            }
+            Command::DropFromSet { volume, epoch, set_was, node, passed_over_at } => {
+                self.drop_from_set(at, volume, *epoch, *set_was, *node, *passed_over_at)
+            }
+            Command::Promote { volume, epoch, set_was, node } => {
+                self.promote(at, volume, *epoch, *set_was, *node)
+            }
+            Command::RemoveVolume { volume } => self.remove_volume(at, volume),
+            Command::ImageRemoved { volume, node, id } => self.image_removed(at, volume, *node, *id),
+            Command::DataArrived { app, epoch, contents } => self.data_arrived(at, app, *epoch, contents),
+            Command::NoteHostFolder { app, path, was, now, accepted_on } => {
+                self.note_host_folder(at, app, path, (was.as_ref(), now), *accepted_on)
+            }
+            Command::Restore { service, order } => self.restore(at, service, order),
+            Command::Tell { weight, key, text } => {
+                self.record_event(at, *weight, key, text.clone());
+                Ok(Outcome::Done)
+            }
+            Command::Notified { up_to } => {
+                self.notified = self.notified.max((*up_to).min(self.next_event - 1));
+                Ok(Outcome::Done)
+            }
+            Command::Page { change } => self.change_page(at, change),
+            Command::Put { .. } => Ok(Outcome::Done),
+            Command::InviteFriend { invitation } => self.invite_friend(at, invitation),
+            Command::BurnPairing { id } => self.use_up_pairing_code(at, *id),
+            Command::MeetFriend { home, identity, words } => self.meet_friend(at, home, identity, words),
+            Command::ConfirmFriend { home, words } => self.confirm_friend(at, home, words),
+            Command::RemoveFriend { home, delete_data } => self.remove_friend(at, home, *delete_data),
+            Command::ReaddressFriend { home, addresses } => self.readdress_friend(home, addresses),
+            Command::NoteAcmeAccount { url } => {
+                self.acme_account = Some(url.clone());
+                Ok(Outcome::Done)
+            }
+            Command::HearGateway { offer } => self.record_gateway_offer(at, offer),
+            Command::HearGeneration { home, generation } => {
+                self.record_friend_generation(at, home, *generation)
+            }
+            Command::ConfirmGeneration { home, generation } => self.confirm_generation(at, home, *generation),
+            Command::SetKit { was, record, sealed } => self.set_kit(at, *was, record, sealed),
+            Command::NoteKit { printed_ms, rehearsed_ms, split } => {
+                self.note_kit(*printed_ms, *rehearsed_ms, *split)
+            }
+            Command::ReplaceKit { was, record, sealed, before, waiting } => {
+                self.replace_kit(at, *was, record, sealed, before, waiting)
+            }
+            Command::AnnouncedKit { friend, key } => self.friend_received_kit_notice(at, friend, *key),
+            Command::TookKit { friend, key } => self.friend_accepted_kit(at, friend, *key),
+            Command::KitOpensSpread { folder, key } => self.kit_opens_spread(at, folder, *key),
+            Command::HearKit { home, claim } => self.record_friend_kit(at, home, claim),
+            Command::ConfirmKit { home, words } => self.confirm_kit(at, home, words),
+            Command::NoteBackup { subject, friend, was, record } => {
+                self.note_backup(at, subject, friend, was, record)
+            }
+            Command::NoteEnergy { node, ledger } => self.note_energy(*node, ledger),
+            Command::StandDown { generation, since_ms, from } => {
+                self.stand_down(at, *generation, *since_ms, from)
+            }
+            Command::Once { number, command } => self.apply_once(at, *number, command),
+            Command::Overrule { generation } => self.overrule(at, *generation),
+        }
+    }
+
+    /// Changes the memory, unless an older member would not.
+    fn remember(&mut self, change: impl FnOnce(&mut Memory)) {
+        if self.has(Feature::Memory) {
+            change(&mut self.memory);
+        }
+    }
+
+    /// The words of an event. All members must record the same, so the `older` ones stay until all are upgraded.
+    pub(crate) fn worded(&self, words: String, older: String) -> String {
+        if self.has(crate::Feature::Verdict) { words } else { older }
+    }
+
+    /// Records an event, and deletes the oldest beyond `EVENTS_MAX`.
+    pub(crate) fn record_event(&mut self, at_ms: UnixMs, weight: Weight, key: &str, text: String) {
+        self.record_turn(at_ms, weight, key, text, None);
+    }
+
+    /// The same for an event with which a problem may begin or end.
+    pub(crate) fn record_turn(
+        &mut self,
+        at_ms: UnixMs,
+        weight: Weight,
+        key: &str,
+        text: String,
+        turn: Option<Turn>,
+    ) {
+        let turn = turn.filter(|_| self.has(Feature::EventTurns));
+        let number = self.next_event;
+        self.next_event += 1;
+        let event = Event { number, at_ms, weight, key: key.to_string(), text, turn };
+        self.remember(|memory| memory.note_event(&event));
+        self.events.push_back(event);
+        while self.events.len() > EVENTS_MAX {
+            self.events.pop_front();
+        }
+    }
+}

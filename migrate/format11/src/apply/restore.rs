@@ -1,0 +1,230 @@
+//! The stages of a restore: each one follows only from the one before it.
+
+use super::{Applied, advise, invalid, refuse, stale};
+use crate::Feature;
+use crate::command::Outcome;
+use crate::name::{ServiceName, UnixMs};
+use crate::restore::{Restore, RestoreOptions, RestoreOrder, RestoreStage, event_key, impossible_event_key};
+use crate::state::{State, Weight};
+
+impl State {
+    pub(super) fn restore(&mut self, at: UnixMs, service: &ServiceName, order: &RestoreOrder) -> Applied {
+        match order {
+            RestoreOrder::Begin { wish } => self.begin_restore(at, service, wish),
+            RestoreOrder::Cancel => self.cancel_restore(at, service),
+            RestoreOrder::Undo => self.keep_or_undo_restore(service, RestoreStage::Undoing),
+            RestoreOrder::Keep => self.keep_or_undo_restore(service, RestoreStage::Cleaning),
+            RestoreOrder::Done { number, stage, earlier } => self.restore_stage_done(
+                at,
+                service,
+                *number,
+                *stage,
+                *earlier,
+                "the restored files are merged in",
+            ),
+            RestoreOrder::Merged { number, summary } => {
+                self.restore_stage_done(at, service, *number, RestoreStage::Merging, false, summary)
+            }
+            RestoreOrder::Trouble { number, why, never_kept } => match self.restores.get_mut(service) {
+                Some(restore) if restore.number == *number => {
+                    restore.trouble.clone_from(why);
+                    restore.never_kept = *never_kept;
+                    Ok(Outcome::Done)
+                }
+                _ => stale(format!("that restore of {service} is over")),
+            },
+            RestoreOrder::Chosen { number, source } => match self.restores.get_mut(service) {
+                Some(restore) if restore.number == *number && restore.stage.is_before_the_swap() => {
+                    restore.source = Some(source.clone());
+                    Ok(Outcome::Done)
+                }
+                _ => stale(format!("that restore of {service} is over, or at another stage")),
+            },
+            RestoreOrder::Impossible { number, why } => {
+                self.end_impossible_restore(at, service, *number, why)
+            }
+        }
+    }
+
+    fn begin_restore(&mut self, at: UnixMs, service: &ServiceName, wish: &RestoreOptions) -> Applied {
+        if !self.spec().is_some_and(|s| s.services.contains_key(service)) {
+            return refuse(self.unknown_service(service));
+        }
+        if self.volumes_of(service).next().is_none() {
+            return invalid(format!("{service} has no volume: there is nothing to restore"));
+        }
+        if self.is_update_in_the_way(service) {
+            return advise(format!("an update of {service} is under way"), ": ", "see `thermidor status`");
+        }
+        let known = self.restores.get(service).cloned();
+        let held = match known.as_ref().map(|restore| (restore, restore.stage)) {
+            None => false,
+            Some((_, RestoreStage::Filling { held })) => held,
+            Some((restore, RestoreStage::Swapped)) => {
+                return invalid(format!(
+                    "decide about the last restore first. {}",
+                    restore.choice_text(service)
+                ));
+            }
+            Some(_) => {
+                return advise(
+                    format!("a restore of {service} is under way"),
+                    ": ",
+                    "see `thermidor status`",
+                );
+            }
+        };
+        if held && wish.path.is_some() {
+            return invalid(format!("{service} has no data yet to merge with: restore all of it first"));
+        }
+        // For a service that waits for its data this is the time since when it has had nothing that could be backed up.
+        let begun_ms = known.filter(|_| held).map_or(at, |r| r.begun_ms);
+        self.restores_begun += 1;
+        let replaced = self.fetching_restore_of(service, wish).filter(|_| self.has(Feature::OrderedBackups));
+        let replaces = replaced.map(Restore::first_number);
+        let restore = Restore { replaces, ..Restore::new(self.restores_begun, wish.clone(), held, begun_ms) };
+        self.restores.insert(service.clone(), restore);
+        let any = if self.has(Feature::BackupPlaces) { "a backup" } else { "a friend" };
+        let from = wish.from.as_ref().map_or_else(|| any.into(), ToString::to_string);
+        let text = format!("{service} is being restored from {from}");
+        self.record_event(at, Weight::Note, &event_key(service), text);
+        Ok(Outcome::Done)
+    }
+
+    fn cancel_restore(&mut self, at: UnixMs, service: &ServiceName) -> Applied {
+        match self.restores.get(service).map(|r| (r.stage, (r.begun_ms, r.never_kept))) {
+            Some((RestoreStage::Filling { held: true }, (lost_ms, never_kept))) => {
+                self.restores.remove(service);
+                let text = if never_kept {
+                    format!("{service} starts with empty volumes: no friend has ever kept a backup of it")
+                } else {
+                    self.unrestored.insert(service.clone(), lost_ms);
+                    format!(
+                        "{service} starts with empty volumes, because its restore was cancelled. `thermidor restore {service}` \
+                         can still bring back its data from before the home was lost, and asks before it replaces newer \
+                         data"
+                    )
+                };
+                self.record_event(at, Weight::Mail, &event_key(service), text);
+                Ok(Outcome::Done)
+            }
+            Some((stage, _)) if stage.is_before_the_swap() => {
+                self.restores.remove(service);
+                let text = format!("the restore of {service} was cancelled; its data is unchanged");
+                self.record_event(at, Weight::Note, &event_key(service), text);
+                Ok(Outcome::Done)
+            }
+            Some((RestoreStage::Merging, _)) if self.has(Feature::BackupPlaces) => {
+                self.restores.remove(service);
+                let text = format!("the restore of {service} was cancelled; the files that are back stay");
+                self.record_event(at, Weight::Note, &event_key(service), text);
+                Ok(Outcome::Done)
+            }
+            Some(_) => invalid(format!(
+                "the restore of {service} can no longer be cancelled: once it is done, \
+                 `thermidor restore {service} --undo` puts the earlier files back"
+            )),
+            None => invalid(format!("no restore of {service} is under way")),
+        }
+    }
+
+    /// A service that waits for its data goes on waiting: only a person may start it without.
+    fn end_impossible_restore(
+        &mut self,
+        at: UnixMs,
+        service: &ServiceName,
+        number: u64,
+        why: &str,
+    ) -> Applied {
+        let stage = self.restores.get(service).filter(|restore| restore.number == number).map(|r| r.stage);
+        if stage != Some(RestoreStage::Filling { held: false }) {
+            return stale(format!("that restore of {service} is over, or at another stage"));
+        }
+        self.restores.remove(service);
+        let text = format!("the restore of {service} ended and has changed nothing: {why}");
+        self.record_event(at, Weight::Mail, &impossible_event_key(service), text);
+        Ok(Outcome::Done)
+    }
+
+    /// Keeps or undoes a restore whose files were swapped in.
+    fn keep_or_undo_restore(&mut self, service: &ServiceName, next: RestoreStage) -> Applied {
+        match self.restores.get_mut(service) {
+            Some(restore) if restore.stage == RestoreStage::Swapped => {
+                restore.stage = next;
+                restore.turn += u32::from(next == RestoreStage::Undoing);
+                Ok(Outcome::Done)
+            }
+            Some(_) => {
+                advise(format!("a restore of {service} is under way"), ": ", "watch `thermidor status`")
+            }
+            None => invalid(format!("no files from before a restore of {service} are kept")),
+        }
+    }
+
+    fn restore_stage_done(
+        &mut self,
+        at: UnixMs,
+        service: &ServiceName,
+        number: u64,
+        stage: RestoreStage,
+        earlier: bool,
+        merged: &str,
+    ) -> Applied {
+        let (is_all_back, has_undo_events) =
+            (self.restores_everything(service), self.has(Feature::UndoEvents));
+        let Some(restore) = self.restores.get_mut(service).filter(|r| r.number == number && r.stage == stage)
+        else {
+            return stale(format!("that restore of {service} is at another stage by now"));
+        };
+        if stage == RestoreStage::Undoing && has_undo_events {
+            restore.stage = RestoreStage::Swapped;
+            restore.trouble.clear();
+            // Under the restore's key it would not be mailed within the hour, and the last mail would name the wrong files.
+            let key = format!("{}/undo/{number}.{}", event_key(service), restore.turn);
+            let text = restore.choice_text(service);
+            self.record_event(at, Weight::Mail, &key, text);
+            return Ok(Outcome::Done);
+        }
+        let merges = restore.wish.path.is_some();
+        let source = restore.source.as_ref().filter(|_| stage != RestoreStage::Undoing);
+        let remarks = source.iter().flat_map(|source| &source.remarks);
+        let remarks = remarks.fold(String::new(), |all, remark| all + ". " + remark);
+        let source = source.map(|source| format!(" (from {source})")).unwrap_or_default();
+        restore.trouble.clear();
+        restore.is_since |= stage.is_before_the_swap() && earlier;
+        let (next, words) = match stage {
+            RestoreStage::Filling { .. } if merges => (Some(RestoreStage::Merging), None),
+            RestoreStage::Filling { .. } => (Some(RestoreStage::Swapping), None),
+            RestoreStage::Merging => (Some(RestoreStage::Cleaning), Some(merged)),
+            RestoreStage::Swapping if earlier => (
+                Some(RestoreStage::Swapped),
+                Some(
+                    "it is restored; its earlier files, with everything newer than that backup, are kept: \
+                     `restore --undo` puts them back, `--keep` deletes them",
+                ),
+            ),
+            RestoreStage::Swapping => (Some(RestoreStage::Cleaning), Some("it is restored")),
+            RestoreStage::Undoing => (Some(RestoreStage::Swapped), Some("its earlier files are back")),
+            RestoreStage::Swapped => return stale("nothing to do until a person decides"),
+            RestoreStage::Cleaning => (None, None),
+        };
+        match next {
+            Some(next) => restore.stage = next,
+            None => {
+                self.restores.remove(service);
+                if is_all_back {
+                    self.unrestored.remove(service);
+                }
+            }
+        }
+        if let Some(words) = words {
+            self.record_event(
+                at,
+                Weight::Mail,
+                &event_key(service),
+                format!("{service}{source}: {words}{remarks}"),
+            );
+        }
+        Ok(Outcome::Done)
+    }
+}

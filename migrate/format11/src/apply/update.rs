@@ -1,0 +1,242 @@
+//! The stages of an update. The versions change only while the service is held, together with the stage that says which
+//! data they get. Only mail, which keeps its data, goes back while it runs.
+
+mod applied;
+
+use super::{Applied, advise, invalid, stale};
+use crate::Feature;
+use crate::command::Outcome;
+use crate::name::{ServiceName, UnixMs};
+use crate::spec::{HomeSpec, ServiceSpec};
+use crate::state::{ImageVersion, State, Weight};
+use crate::update::{
+    FIRST_BUILD, GOING_BACK_GRACE_MS, IF_FULL, StageResult, UPDATE_LIMIT_MAX_S, Update, UpdateEnd,
+    UpdateOrder, UpdateSnapshot, UpdateStage, UpdateWish, WHOLE_SERVICE,
+};
+
+const CANCELLED: &str = "the update was cancelled";
+
+impl State {
+    pub(super) fn update(&mut self, at: UnixMs, service: &ServiceName, order: &UpdateOrder) -> Applied {
+        let next = match order {
+            UpdateOrder::Begin { wish } => return self.begin_update(at, service, wish),
+            UpdateOrder::Cancel => match self.updates.get(service).filter(|u| u.stage.end().is_none()) {
+                None => return invalid(format!("no update of {service} is under way")),
+                Some(update) if update.stage == UpdateStage::Swapping => {
+                    return invalid(format!(
+                        "{service} is going back, which can no longer be cancelled. {IF_FULL}"
+                    ));
+                }
+                Some(update) => given_up(update.clone(), CANCELLED),
+            },
+            UpdateOrder::Report { number, epoch, stage, result } => {
+                let is_of_active = self.services.get(service).is_some_and(|s| s.epoch == *epoch);
+                match self.open_update(service).filter(|u| u.number == *number && u.stage == *stage) {
+                    Some(update) if is_of_active => after(update.clone(), at, *epoch, result),
+                    _ => return stale(format!("the update of {service} has gone on meanwhile")),
+                }
+            }
+            _ if !self.has(Feature::Safeguards) => {
+                return invalid("a radiator with an older version does not know this yet: upgrade it first");
+            }
+            UpdateOrder::Watch { wait_s, timeout_s } => {
+                return self.watch_update(service, *wait_s, *timeout_s);
+            }
+            UpdateOrder::Waive => return self.waive_update(service),
+            UpdateOrder::Adopt { versions } => return self.adopt_versions(service, versions),
+            UpdateOrder::Undo => match self.updates.get(service).filter(|update| update.can_be_undone(at)) {
+                Some(update) => undone(update.clone()),
+                None => {
+                    return advise(
+                        format!("{service} has no snapshot of an update to go back to"),
+                        ": ",
+                        format!("`thermidor backup ls {service}` lists its backups"),
+                    );
+                }
+            },
+        };
+        let before = self.updates.insert(service.clone(), Update { since_ms: at, ..next.clone() });
+        if before.as_ref().is_some_and(|before| has_new_versions(before) != has_new_versions(&next)) {
+            self.set_versions(service, &next);
+        }
+        self.follow_applied_update(service);
+        if let UpdateStage::Cleaning(end) = next.stage {
+            // The script that has applied it has ended long ago.
+            let is_unnoticed =
+                end == UpdateEnd::Unchanged && !next.rolls_back() && *order != UpdateOrder::Cancel;
+            let has_failed = is_unnoticed || matches!(end, UpdateEnd::WentBack | UpdateEnd::StaysNew);
+            let weight = if has_failed { Weight::Mail } else { Weight::Note };
+            self.record_event(at, weight, &format!("update/{service}"), next.description(service));
+        }
+        Ok(Outcome::Done)
+    }
+
+    fn begin_update(&mut self, at: UnixMs, service: &ServiceName, wish: &UpdateWish) -> Applied {
+        if !self.has(Feature::Apps) {
+            return invalid("a radiator with an older version does not know updates yet: upgrade it first");
+        }
+        if let Some(why) = self.update_refusal(service) {
+            return invalid(why);
+        }
+        if wish.changes.is_empty() || wish.wait_s.max(wish.timeout_s) > UPDATE_LIMIT_MAX_S {
+            return invalid(format!(
+                "an update needs a new version, and limits of at most {UPDATE_LIMIT_MAX_S} s"
+            ));
+        }
+        if wish
+            .changes
+            .iter()
+            .any(|(part, c)| self.agreed_version(service, part, &c.image) != c.old.as_deref())
+        {
+            return stale(format!("{service} has another version by now: run the command again"));
+        }
+        // An upgrade renames a recipe's image, and the version of the former name would keep the new one out.
+        if self.has(Feature::LivingApps)
+            && let Some(change) = wish.changes.get(WHOLE_SERVICE).filter(|c| !c.new.starts_with("sha256:"))
+            && let Some(placed) = self.services.get_mut(service)
+        {
+            placed.image_version = placed.image_version.take().filter(|agreed| agreed.image == change.image);
+        }
+        self.restores_begun += 1;
+        let update = Update {
+            number: self.restores_begun,
+            wish: wish.clone(),
+            stage: UpdateStage::Fetching,
+            since_ms: at,
+            snapshot: None,
+            keeps_data: self.keeps_data_in_update(service),
+            why: String::new(),
+            applied: None,
+        };
+        let versions = wish.changes.values().map(|change| match change.old.as_deref() {
+            Some(old) if old != FIRST_BUILD => format!("{} from {old} to {}", change.image, change.new),
+            _ => format!("{} to {}", change.image, change.new),
+        });
+        let text = format!("{service} is being updated: {}", versions.collect::<Vec<_>>().join(", "));
+        self.updates.insert(service.clone(), update);
+        self.record_event(at, Weight::Note, &format!("update/{service}"), text);
+        Ok(Outcome::Done)
+    }
+
+    /// Gives the service the versions of this stage. A container that has another image by now keeps its version.
+    fn set_versions(&mut self, service: &ServiceName, update: &Update) {
+        for (part, change) in &update.wish.changes {
+            let first = (!change.new.starts_with("sha256:")).then(|| FIRST_BUILD.to_owned());
+            let version = if has_new_versions(update) {
+                Some(change.new.clone())
+            } else {
+                change.old.clone().or(first)
+            };
+            let wanted = version.map(|version| ImageVersion { image: change.image.clone(), version });
+            let replace = |agreed: Option<ImageVersion>| match agreed {
+                Some(other) if other.image != change.image => Some(other),
+                _ => wanted,
+            };
+            if part != WHOLE_SERVICE {
+                let parts = self.part_versions.entry(service.clone()).or_default();
+                let agreed = replace(parts.remove(part));
+                parts.extend(agreed.map(|agreed| (part.clone(), agreed)));
+            } else if let Some(placed) = self.services.get_mut(service) {
+                placed.image_version = replace(placed.image_version.take());
+            }
+        }
+    }
+
+    /// Why a declaration can't be applied now: an update needs its service as it is until it is decided. Going back
+    /// would delete files that have arrived since the snapshot, and it can't undo another tag.
+    pub fn interrupted_updates(&self, spec: &HomeSpec) -> Vec<String> {
+        let differ = |was: &ServiceSpec, now: &ServiceSpec| {
+            (&was.app, &was.image, &was.build) != (&now.app, &now.image, &now.build)
+                || !applied::has_same_volumes(was, now)
+        };
+        let torn = self.updates.keys().filter(|name| self.is_update_in_the_way(name)).filter(|name| {
+            match (self.spec().and_then(|s| s.services.get(*name)), spec.services.get(*name)) {
+                (Some(was), Some(now)) => self.is_update_undecided(name) && differ(was, now),
+                (Some(_), None) => self.is_between_versions(name),
+                (None, _) => false,
+            }
+        });
+        let refusal = |name: &ServiceName| {
+            if self.updates[name].stage == UpdateStage::Swapping {
+                return format!(
+                    "{name} must keep its images, files and volumes until it has gone back. {IF_FULL}"
+                );
+            }
+            format!(
+                "{name} must keep its images, files and volumes until its update is over: wait for that, or run \
+                 `thermidor update {name} --cancel`"
+            )
+        };
+        torn.map(refusal).collect()
+    }
+
+    /// Forgets the versions and updates of services that are gone and have no data.
+    pub(super) fn forget_unused_versions(&mut self) {
+        let (services, volumes) = (&self.services, &self.volumes);
+        let is_there = |name: &ServiceName| {
+            services.contains_key(name) || volumes.values().any(|volume| volume.service == *name)
+        };
+        self.part_versions.retain(|name, _| is_there(name));
+        self.updates.retain(|name, update| {
+            is_there(name) && (services.contains_key(name) || update.stage != UpdateStage::Fetching)
+        });
+    }
+}
+
+fn has_new_versions(update: &Update) -> bool {
+    matches!(update.stage, UpdateStage::Trying | UpdateStage::Copying)
+        || matches!(update.stage.end(), Some(UpdateEnd::Good | UpdateEnd::StaysNew))
+}
+
+/// The update after its present stage has had this result.
+fn after(mut update: Update, at: UnixMs, epoch: u64, result: &StageResult) -> Update {
+    let window_ms = (update.wish.timeout_s + update.wish.wait_s) * 1000 + GOING_BACK_GRACE_MS;
+    update.stage = match (update.stage, result) {
+        (UpdateStage::Cleaning(end) | UpdateStage::Over(end), _) => UpdateStage::Over(end),
+        // Nothing is lost by that, however late.
+        (UpdateStage::Trying, StageResult::Failed(why) | StageResult::Unjudged(why)) if update.keeps_data => {
+            update.why.clone_from(why);
+            UpdateStage::Cleaning(UpdateEnd::WentBack)
+        }
+        (UpdateStage::Trying, StageResult::Failed(why)) => {
+            update.why.clone_from(why);
+            if update.snapshot.is_none() {
+                return given_up(update, "it has no snapshot");
+            }
+            if !update.rolls_back() {
+                return Update { stage: UpdateStage::Cleaning(UpdateEnd::StaysNew), ..update };
+            }
+            // No daemon has watched it, and people may have used it for long.
+            if at.abs_diff(update.since_ms) > window_ms {
+                return given_up(update, "it has run too long to go back");
+            }
+            UpdateStage::Copying
+        }
+        (_, StageResult::Failed(why) | StageResult::Unjudged(why)) => return given_up(update, why),
+        (UpdateStage::Fetching, _) => UpdateStage::Stopping,
+        (UpdateStage::Stopping, StageResult::Snapshots(holders)) => {
+            update.snapshot = Some(UpdateSnapshot { epoch, holders: holders.clone() });
+            UpdateStage::Trying
+        }
+        (UpdateStage::Stopping, StageResult::Done) => UpdateStage::Trying,
+        (UpdateStage::Trying, _) => UpdateStage::Cleaning(UpdateEnd::Good),
+        (UpdateStage::Copying, _) => UpdateStage::Swapping,
+        (UpdateStage::Swapping, _) => UpdateStage::Cleaning(UpdateEnd::WentBack),
+    };
+    update
+}
+
+fn undone(mut update: Update) -> Update {
+    update.applied.iter_mut().for_each(|applied| applied.rolls_back = true);
+    if update.why.is_empty() {
+        update.why = "a person has asked for it".into();
+    }
+    Update { stage: UpdateStage::Copying, ..update }
+}
+
+/// Ends an update with the version that belongs to the present data.
+fn given_up(update: Update, why: &str) -> Update {
+    let end = if update.stage.is_before_the_switch() { UpdateEnd::Unchanged } else { UpdateEnd::StaysNew };
+    let why = if update.why.is_empty() { why.to_owned() } else { format!("{}; {why}", update.why) };
+    Update { stage: UpdateStage::Cleaning(end), why, ..update }
+}

@@ -1,0 +1,244 @@
+//! An update that `apply` begins by changing an image. The new declaration counts at once, but its containers start only
+//! after the snapshot. The update keeps the former declaration of the service, and going back puts that in force again.
+
+use super::super::{Applied, advise, invalid};
+use crate::Feature;
+use crate::command::Outcome;
+use crate::image_name::{is_same_image, is_same_repository};
+use crate::name::{ServiceName, UnixMs};
+use crate::spec::{HomeSpec, PartName, ServiceSpec};
+use crate::state::{ImageVersion, State, Weight};
+use crate::update::{
+    AppliedChange, FormerService, ImageChange, TIMEOUT_DEFAULT_S, UPDATE_LIMIT_MAX_S, Update, UpdateEnd,
+    UpdateStage, UpdateWish, WAIT_DEFAULT_S, WHOLE_SERVICE,
+};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// `image:` by part, or by `WHOLE_SERVICE`; empty where there is none.
+fn images(service: &ServiceSpec) -> BTreeMap<&str, &str> {
+    let of_parts = service.app.iter().flat_map(|app| &app.parts).map(|(name, it)| (name.as_str(), &it.image));
+    let whole = service.app.is_none().then_some((WHOLE_SERVICE, &service.image));
+    of_parts.chain(whole).map(|(part, image)| (part, image.as_deref().unwrap_or_default())).collect()
+}
+
+/// A new part with a new image counts too, if it has another tag of an image of the app, or replaces a part.
+fn image_changes(was: &ServiceSpec, now: &ServiceSpec) -> Vec<ImageChange> {
+    let (had, has) = (images(was), images(now));
+    let is_among = |image: &str, all: &BTreeMap<&str, &str>| all.values().any(|it| is_same_image(it, image));
+    let replaced = had.iter().find(|(part, old)| !has.contains_key(*part) && !is_among(old, &has));
+    let change = |(part, new): (&&str, &&str)| {
+        let old = match had.get(part) {
+            Some(old) => old,
+            None if is_among(new, &had) => return None,
+            None => had.values().find(|old| is_same_repository(old, new)).or(replaced.map(|(_, old)| old))?,
+        };
+        let (part, old, new) = ((*part).to_owned(), (*old).to_owned(), (*new).to_owned());
+        (!is_same_image(&old, &new)).then_some(ImageChange { part, old, new })
+    };
+    has.iter().filter_map(change).collect()
+}
+
+pub(super) fn has_same_volumes(was: &ServiceSpec, now: &ServiceSpec) -> bool {
+    was.volumes.iter().map(|mount| &mount.volume).eq(now.volumes.iter().map(|mount| &mount.volume))
+}
+
+/// Takes from a service the ports and sites that others have got since it had them.
+fn give_way(service: &mut ServiceSpec, others: &HomeSpec) {
+    let all = || others.services.values();
+    let tcp = all().flat_map(|other| &other.ports).map(|port| port.published);
+    let tcp: BTreeSet<u16> = tcp.chain(others.sites().map(|(_, site)| site.inner_port)).collect();
+    let of_parts =
+        all().flat_map(|other| &other.app).flat_map(|app| app.parts.values()).flat_map(|it| &it.ports);
+    let udp: BTreeSet<u16> = of_parts.filter(|port| port.udp).map(|port| port.published).collect();
+    service.ports.retain(|port| !tcp.contains(&port.published));
+    for part in service.app.iter_mut().flat_map(|app| app.parts.values_mut()) {
+        part.ports.retain(|port| !(if port.udp { &udp } else { &tcp }).contains(&port.published));
+    }
+    let is_shown = |address: String| others.sites().any(|(_, site)| site.address() == address);
+    service.web.retain(|site| !tcp.contains(&site.inner_port) && !is_shown(site.address()));
+}
+
+impl State {
+    /// The images that a declaration changes, for the services that may have written data.
+    pub fn changed_images(&self, spec: &HomeSpec) -> BTreeMap<ServiceName, Vec<ImageChange>> {
+        let of_service = |(name, now): (&ServiceName, &ServiceSpec)| {
+            let declared = self.spec()?.services.get(name).filter(|declared| *declared != now)?;
+            let has_run = self.services.get(name)?.epoch > 0 && !self.awaits_first_data(name);
+            let changes = image_changes(self.not_yet_replaced(name).map_or(declared, |it| &it.spec), now);
+            (has_run && !changes.is_empty()).then(|| (name.clone(), changes))
+        };
+        spec.services.iter().filter_map(of_service).collect()
+    }
+
+    /// Why a service would start with other images at once, without an update.
+    pub fn why_no_update(&self, name: &ServiceName, now: &ServiceSpec) -> Option<String> {
+        let was = self.spec()?.services.get(name)?;
+        let why = if !self.has(Feature::Safeguards) {
+            "a radiator has an older version of Thermidor"
+        } else if was.recipe.is_some() || now.recipe.is_some() {
+            "it is a recipe"
+        } else if self.restores.contains_key(name) {
+            "a restore of it is under way or undecided"
+        } else if !has_same_volumes(was, now) || was.app.is_some() != now.app.is_some() {
+            "its volumes change too"
+        } else {
+            return self.why_no_snapshots(name);
+        };
+        Some(why.to_owned())
+    }
+
+    /// `HomeSpec::context_hashes` of the declarations to which an update may go back.
+    pub(crate) fn former_context_hashes(&self) -> BTreeSet<(ServiceName, String)> {
+        let former =
+            self.updates.iter().filter_map(|(name, it)| Some((name.clone(), it.former()?.spec.clone())));
+        let services: BTreeMap<ServiceName, ServiceSpec> = former.collect();
+        let present = self.spec().filter(|_| !services.is_empty());
+        present.map(|spec| HomeSpec { services, ..spec.clone() }.context_hashes()).unwrap_or_default()
+    }
+
+    /// The declaration that has run last, if a later one still waits for its snapshot.
+    pub fn not_yet_replaced(&self, name: &ServiceName) -> Option<&FormerService> {
+        self.updates.get(name).filter(|update| update.stage.is_before_the_switch())?.former()
+    }
+
+    /// Called while the former declaration is still in force.
+    pub(in crate::apply) fn begin_applied_updates(&mut self, at: UnixMs, spec: &HomeSpec) {
+        for update in self.updates.values_mut().filter(|it| it.awaits_undo() && !it.can_be_undone(at)) {
+            update.applied.iter_mut().for_each(|applied| applied.former = None);
+        }
+        let mut changed = self.changed_images(spec);
+        for (name, now) in &spec.services {
+            let declared = self.spec().and_then(|spec| spec.services.get(name));
+            let Some(declared) = declared.filter(|declared| *declared != now).cloned() else { continue };
+            let waiting = self.not_yet_replaced(name).cloned();
+            let images = changed.remove(name);
+            if let Some(former) = &waiting {
+                self.set_agreed_versions(name, former.versions.clone());
+            }
+            let end = if images.is_some() { UpdateEnd::StaysNew } else { UpdateEnd::Unchanged };
+            if waiting.is_some() || images.is_some() {
+                self.end_applied_update(name, end, "another declaration was applied");
+            }
+            let Some(images) = images.filter(|_| self.why_no_update(name, now).is_none()) else { continue };
+            let former = waiting
+                .unwrap_or_else(|| FormerService { spec: declared, versions: self.agreed_versions(name) });
+            let listed: Vec<String> = images.iter().map(ToString::to_string).collect();
+            let text = format!("{name} is being updated: {}", listed.join(", "));
+            self.restores_begun += 1;
+            let update = Update {
+                number: self.restores_begun,
+                wish: UpdateWish {
+                    changes: BTreeMap::new(),
+                    wait_s: WAIT_DEFAULT_S,
+                    timeout_s: TIMEOUT_DEFAULT_S,
+                },
+                stage: UpdateStage::Fetching,
+                since_ms: at,
+                snapshot: None,
+                keeps_data: false,
+                why: String::new(),
+                applied: Some(AppliedChange { images, rolls_back: false, former: Some(Box::new(former)) }),
+            };
+            self.updates.insert(name.clone(), update);
+            self.record_event(at, Weight::Note, &format!("update/{name}"), text);
+        }
+    }
+
+    fn agreed_versions(&self, name: &ServiceName) -> BTreeMap<PartName, ImageVersion> {
+        let mut all = self.part_versions.get(name).cloned().unwrap_or_default();
+        let whole = self.services.get(name).and_then(|placed| placed.image_version.clone());
+        all.extend(whole.map(|agreed| (WHOLE_SERVICE.to_owned(), agreed)));
+        all
+    }
+
+    fn set_agreed_versions(&mut self, name: &ServiceName, mut versions: BTreeMap<PartName, ImageVersion>) {
+        let whole = versions.remove(WHOLE_SERVICE);
+        if let Some(placed) = self.services.get_mut(name) {
+            placed.image_version = whole;
+        }
+        self.part_versions.remove(name);
+        self.part_versions.extend((!versions.is_empty()).then(|| (name.clone(), versions)));
+    }
+
+    /// Puts the former declaration in force once an update has come to that, and forgets it once it never will.
+    pub(super) fn follow_applied_update(&mut self, name: &ServiceName) {
+        let Some(update) = self.updates.get_mut(name) else { return };
+        let returns =
+            update.stage == UpdateStage::Swapping || update.stage.end() == Some(UpdateEnd::Unchanged);
+        if !returns && (update.stage.end().is_none() || update.awaits_undo()) {
+            return;
+        }
+        let former = update.applied.as_mut().and_then(|applied| applied.former.take());
+        let (Some(former), Some(declared)) = (former.filter(|_| returns), &mut self.declared) else { return };
+        let Some(now) = declared.spec.services.remove(name) else { return };
+        let FormerService { spec, versions } = *former;
+        let ServiceSpec { heat, place, backup, lan, own_network, app, .. } = now;
+        let mut service = ServiceSpec { heat, place, backup, lan, own_network, ..spec };
+        if let Some((app, applied)) = service.app.as_mut().zip(app) {
+            app.sync_writes = applied.sync_writes;
+        }
+        give_way(&mut service, &declared.spec);
+        declared.spec.services.insert(name.clone(), service);
+        declared.revision += 1;
+        self.set_agreed_versions(name, versions);
+    }
+
+    /// The present declaration stays, and the way back ends. A snapshot is left to grow too old.
+    fn end_applied_update(&mut self, name: &ServiceName, end: UpdateEnd, why: &str) {
+        let Some(update) = self.updates.get_mut(name).filter(|update| update.gives_way()) else { return };
+        if update.stage.end().is_none() {
+            update.why = why.to_owned();
+        }
+        update.stage = UpdateStage::Over(update.stage.end().unwrap_or(end));
+        update.applied.iter_mut().for_each(|applied| applied.former = None);
+    }
+
+    /// Ends the updates that have given way to a command which going back could not undo.
+    pub(in crate::apply) fn end_overtaken_updates(&mut self) {
+        let overtaken = |(name, update): (&ServiceName, &Update)| {
+            let former = update.former();
+            if !update.gives_way() || (former.is_none() && update.stage.is_over()) {
+                return None;
+            }
+            let why = match self.spec().and_then(|spec| spec.services.get(name)) {
+                None => "it has left home.yaml",
+                Some(_) if self.restores.contains_key(name) => "a restore has begun",
+                Some(now) if former.is_some_and(|it| !has_same_volumes(&it.spec, now)) => {
+                    "it has other volumes"
+                }
+                Some(_) if !update.stage.is_before_the_switch() && self.awaits_data(name) => {
+                    "it gets more data"
+                }
+                Some(_) => return None,
+            };
+            Some((name.clone(), why))
+        };
+        for (name, why) in self.updates.iter().filter_map(overtaken).collect::<Vec<_>>() {
+            self.end_applied_update(&name, UpdateEnd::StaysNew, why);
+        }
+    }
+
+    /// From now on the update goes back by itself. One that is decided already stays as it is.
+    pub(super) fn watch_update(&mut self, name: &ServiceName, wait_s: u64, timeout_s: u64) -> Applied {
+        if wait_s.max(timeout_s) > UPDATE_LIMIT_MAX_S {
+            return invalid(format!("an update needs limits of at most {UPDATE_LIMIT_MAX_S} s"));
+        }
+        let Some(Update { applied: Some(applied), wish, stage, .. }) = self.updates.get_mut(name) else {
+            return invalid(format!("`apply` has begun no update of {name}"));
+        };
+        if stage.end().is_none() {
+            (applied.rolls_back, wish.wait_s, wish.timeout_s) = (true, wait_s, timeout_s);
+        }
+        Ok(Outcome::Done)
+    }
+
+    /// Lets the new images start without a snapshot.
+    pub(super) fn waive_update(&mut self, name: &ServiceName) -> Applied {
+        let waits = |update: &Update| update.gives_way() && update.stage.end() != Some(UpdateEnd::Unchanged);
+        if !self.updates.get(name).is_some_and(waits) {
+            return advise(format!("{name} waits for no snapshot"), ": ", "see `thermidor status`");
+        }
+        self.end_applied_update(name, UpdateEnd::StaysNew, "it was applied with `--no-snapshot`");
+        Ok(Outcome::Done)
+    }
+}

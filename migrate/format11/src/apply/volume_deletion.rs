@@ -1,0 +1,99 @@
+//! `thermidor volume rm`: the state drops the volume at once. Each radiator then deletes its image and reports that; a
+//! radiator that is away does so when it returns.
+
+use super::{Applied, invalid, refuse, stale};
+use crate::command::Outcome;
+use crate::name::{NodeId, ReplicaId, ServiceName, UnixMs, VolumeName};
+use crate::state::{RemovedImage, State, Weight};
+use std::collections::BTreeSet;
+
+impl State {
+    /// Why a volume can't be deleted: a service uses it.
+    pub fn use_of_volume(&self, name: &VolumeName) -> Option<String> {
+        if let Some(service) = self.service_of_volume(name) {
+            return Some(format!(
+                "service {service} uses volume {name}: remove the service, or the volume from it, from home.yaml and \
+                 run `thermidor apply home.yaml` first"
+            ));
+        }
+        let volume = self.volumes.get(name)?;
+        let (here, service) = (self.name_of(volume.active?), &volume.service);
+        let until = match self.spec().is_some_and(|s| s.services.contains_key(service)) {
+            true => format!("see `thermidor explain {service}` for when {service} restarts without it"),
+            false => "wait until `thermidor status` shows that its service has stopped".into(),
+        };
+        Some(format!(
+            "{name} is still in use on {here}: {until}, then run `thermidor volume rm {name}` again"
+        ))
+    }
+
+    pub(super) fn remove_volume(&mut self, at: UnixMs, name: &VolumeName) -> Applied {
+        if !self.volumes.contains_key(name) {
+            return refuse(self.unknown_volume(name));
+        }
+        if let Some(why) = self.use_of_volume(name) {
+            return invalid(why);
+        }
+        let Some(volume) = self.volumes.remove(name) else { return stale("gone") };
+        self.forget_left_accounts(&volume.service);
+        self.former_replicas.remove(name);
+        self.rewound.remove(name);
+        let spares = self.spare_images.extract_if(.., |image| image.volume == *name).collect::<Vec<_>>();
+        let images: Vec<_> = volume.images(name).chain(spares).collect();
+        let nodes: BTreeSet<NodeId> = images.iter().map(|image| image.node).collect();
+        let holders: Vec<String> = nodes.into_iter().map(|node| self.name_of(node)).collect();
+        self.removed_images.extend(images);
+        self.memory.degraded.remove(name);
+        let images = match holders.is_empty() {
+            true => "it had no data".into(),
+            false => {
+                // Older members must record the same text.
+                let what = if self.has(crate::Feature::BackupPlaces) { "copies" } else { "images" };
+                format!("its {what} are being deleted on {}", holders.join(", "))
+            }
+        };
+        self.record_event(
+            at,
+            Weight::Mail,
+            &format!("volume/{name}"),
+            format!("volume {name} was deleted: {images}"),
+        );
+        Ok(Outcome::Done)
+    }
+
+    /// The accounts of a mail service that left home.yaml are kept as long as it has a volume.
+    fn forget_left_accounts(&mut self, service: &ServiceName) {
+        let is_declared = self.spec().is_some_and(|s| s.services.contains_key(service));
+        if !is_declared && !self.volumes.values().any(|v| v.service == *service) {
+            self.mail_accounts.remove(service);
+            if self.mail.remove(service).is_some() {
+                self.forget_unused_mail_secrets();
+            }
+        }
+    }
+
+    /// A radiator has deleted an image.
+    pub(super) fn image_removed(
+        &mut self,
+        at: UnixMs,
+        name: &VolumeName,
+        node: NodeId,
+        id: ReplicaId,
+    ) -> Applied {
+        let is_it = |r: &RemovedImage| r.node == node && r.id == id;
+        if !self.removed_images.iter().any(is_it) {
+            return stale(format!("no image {id} is to be removed on {}", self.name_of(node)));
+        }
+        self.removed_images.retain(|r| !is_it(r));
+        let text = format!("the image of {name} on {} is removed", self.name_of(node));
+        self.record_event(at, Weight::Note, &format!("volume/{name}"), text);
+        Ok(Outcome::Done)
+    }
+
+    /// Drops the images of former members: nobody can delete them.
+    pub(super) fn forget_removals(&mut self) {
+        let members = &self.members;
+        self.removed_images.retain(|r| members.contains_key(&r.node));
+        self.spare_images.retain(|r| members.contains_key(&r.node));
+    }
+}

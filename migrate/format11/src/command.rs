@@ -1,0 +1,597 @@
+//! Commands that can be proposed to the home. Each one names what it was computed from (an epoch, a set version, a
+//! revision), and `crate::apply` refuses it if that has changed.
+
+use crate::auto_update::AutoUpdateChange;
+use crate::backup::{BackupRecord, Subject};
+use crate::base64_bytes::SharedBytes;
+use crate::energy_ledger::Ledger;
+use crate::folder_look::KnownFolder;
+use crate::friends::{FriendIdentity, KitClaim, KitRecord, KitSplit, PairingInvitation, PublicKey};
+use crate::mail::MailChange;
+use crate::name::{HomeName, NodeId, RadiatorName, ReplicaId, ServiceName, UnixMs, VolumeName};
+use crate::problem::Problem;
+use crate::replica::Position;
+use crate::restore::RestoreOrder;
+use crate::spec::{HomeSpec, PartName};
+use crate::state::{ImageVersion, MailAccount, Off, Role, Sealed, State, Weight};
+use crate::timing::Timing;
+use crate::update::UpdateOrder;
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
+
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct Proposal {
+    /// Wall clock of the proposer. It is for people and for waits of minutes; safety never depends on it.
+    pub at_ms: UnixMs,
+    pub command: Command,
+}
+
+/// A change of the home's state.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub enum Command {
+    /// The first entry of a home: its founder becomes member 1.
+    Found {
+        home: HomeName,
+        radiator: RadiatorName,
+        address: SocketAddr,
+        /// The authority's certificate, PEM.
+        authority_pem: String,
+        timing: Timing,
+        #[serde(default, skip_serializing_if = "crate::spec::is_default")]
+        feature_level: u32,
+    },
+    /// Every member that takes part understands this feature level.
+    RaiseFeatureLevel {
+        level: u32,
+        /// The index of the last log entry that is in `state`. The command is refused if others came after it.
+        after: u64,
+        /// The leader's state without build contexts. Members of different versions may have applied the same commands
+        /// differently; from here on all of them have this state.
+        state: Box<State>,
+    },
+    Invite {
+        /// BLAKE3 of the token's secret, hex.
+        token_hash: String,
+        expires_ms: UnixMs,
+    },
+    /// Uses an invitation up and adds the member. Answered with `Outcome::Joined`.
+    Join {
+        /// BLAKE3 of the token's secret, hex.
+        token_hash: String,
+        name: RadiatorName,
+        address: SocketAddr,
+        role: Role,
+    },
+    /// Removes a member for good. Refused if it alone has the latest data of a volume.
+    Leave {
+        node: NodeId,
+    },
+    /// A member's listener has a new address.
+    Readdress {
+        node: NodeId,
+        address: SocketAddr,
+    },
+    /// Records a member's public key; refused if another one is recorded.
+    PinKey {
+        node: NodeId,
+        /// BLAKE3 of its public key, hex.
+        key: String,
+    },
+    /// `thermidor leave --stolen`, once the stolen radiator is removed: a new authority and a new home key, which the
+    /// proposer has on its disk. Open invitations become void.
+    ChangeKeys {
+        /// The number of the keys it was computed from.
+        number_was: u64,
+        /// The new authority's certificate, PEM.
+        authority_pem: String,
+        /// BLAKE3 of the new home key, hex.
+        home_key_hash: String,
+    },
+    /// From a member: it has stored its part of the keys with this number.
+    HoldsKeys {
+        node: NodeId,
+        number: u64,
+    },
+    /// The secrets, sealed again under the home key with this number.
+    Reseal {
+        number: u64,
+        /// The secrets it was computed from.
+        secrets_was: BTreeMap<String, Sealed>,
+        /// The same secrets, sealed again.
+        secrets: BTreeMap<String, Sealed>,
+    },
+    /// `thermidor rescue`: raises the generation; members that are not in `remain` are removed.
+    RaiseGeneration {
+        /// The generation it was computed from.
+        generation_was: u64,
+        remain: Vec<NodeId>,
+    },
+    Declare {
+        /// Revision it was computed from; 0 for the first.
+        revision_was: u64,
+        /// The YAML as given.
+        text: String,
+        spec: Box<HomeSpec>,
+        /// Keep overrides made by the CLI; otherwise those that the file names are cleared.
+        keep_overrides: bool,
+        /// Packed build contexts that the home does not have yet, by hash. Empty from feature level 3 on.
+        contexts: BTreeMap<String, SharedBytes>,
+        /// Volumes whose devices can't grow to their declared size, and the size that they have, bytes. Only what was
+        /// never reached can be taken back.
+        #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+        not_grown: BTreeMap<VolumeName, u64>,
+        /// The values for the placeholders in `text` and `spec`, and the source files, by the names of their secrets.
+        #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+        sealed: BTreeMap<String, Sealed>,
+    },
+    /// `thermidor off`. Refused if the radiator alone has the latest data of a volume.
+    Off {
+        node: NodeId,
+        off: Off,
+    },
+    On {
+        node: NodeId,
+    },
+    /// `thermidor target`; `None` clears the override.
+    Target {
+        /// May be a radiator that has not joined yet.
+        radiator: RadiatorName,
+        /// °C
+        celsius: Option<f64>,
+    },
+    /// `thermidor target --until`. From `Feature::Verdict` on.
+    TargetUntil {
+        radiator: RadiatorName,
+        /// °C
+        celsius: f64,
+        until_ms: UnixMs,
+    },
+    /// Clears the targets that have ended. From `Feature::Verdict` on.
+    EndTargets,
+    Wish {
+        service: ServiceName,
+        to: NodeId,
+    },
+    /// `thermidor mode`; from `Feature::Heating` on.
+    SetMode {
+        mode: crate::heat::ModeOverride,
+    },
+    /// `thermidor service stop` and `service start`; from feature level 2 on.
+    SetStopped {
+        service: ServiceName,
+        stopped: bool,
+    },
+    /// From `crate::Feature::StoppedParts` on.
+    SetPartStopped {
+        app: ServiceName,
+        part: crate::spec::PartName,
+        stopped: bool,
+    },
+    /// From `crate::Feature::LivingApps` on.
+    HoldApp {
+        id: u64,
+        hold: crate::app_hold::AppHold,
+    },
+    ReleaseApp {
+        id: u64,
+    },
+    /// From the active: the version of its image, which all radiators run from then on. From feature level 2 on.
+    AgreeImageVersion {
+        service: ServiceName,
+        /// The epoch in which it runs.
+        epoch: u64,
+        image: ImageVersion,
+    },
+    /// `thermidor apply --pull`: all radiators change to these versions. From feature level 2 on.
+    SetImageVersions {
+        images: BTreeMap<ServiceName, ImageVersion>,
+    },
+    /// The same as `Command::AgreeImageVersion` for a part of an app. From feature level 9 on.
+    AgreePartVersion {
+        service: ServiceName,
+        epoch: u64,
+        part: PartName,
+        image: ImageVersion,
+    },
+    /// `thermidor update`. From feature level 9 on.
+    Update {
+        service: ServiceName,
+        order: UpdateOrder,
+    },
+    /// A move that a person asked for is done, or given up.
+    ForgetWish {
+        service: ServiceName,
+        /// The radiator that was asked for.
+        to: NodeId,
+        /// Why it was given up; `None` if it is done.
+        #[serde(default)]
+        why: Option<String>,
+    },
+    SetSecret {
+        name: String,
+        /// Sealed value; `None` removes it.
+        sealed: Option<Sealed>,
+    },
+    /// `thermidor mail account add|password|rm`.
+    SetMailAccount {
+        service: ServiceName,
+        account: String,
+        /// The account; `None` removes it.
+        value: Option<MailAccount>,
+    },
+    /// Changes a record of a mail service.
+    Mail {
+        service: ServiceName,
+        change: Box<MailChange>,
+    },
+    /// Gives a service a new active and raises its epoch and those of its volumes. Answered with `Outcome::Epoch`.
+    /// Refused unless the service's epoch is `epoch_was` and `to` is in sync for each of its volumes.
+    Activate {
+        service: ServiceName,
+        /// The epoch it was decided in.
+        epoch_was: u64,
+        /// The new active; may be the old one, after a crash or a reboot.
+        to: NodeId,
+        /// The set version of each volume from which it was decided.
+        sets: BTreeMap<VolumeName, u64>,
+        why: ActivationReason,
+        /// The explanation that people see.
+        reason: String,
+    },
+    /// Asks the active to stop, for a move or because the service was removed.
+    Stop {
+        service: ServiceName,
+        /// The epoch it was decided in.
+        epoch_was: u64,
+        /// The next active, if that is known.
+        next: Option<NodeId>,
+        /// The explanation that people see.
+        reason: String,
+    },
+    /// From the active: the container has ended, the volumes are flushed and detached, the lease is released. The
+    /// service then has no active.
+    Stopped {
+        service: ServiceName,
+        /// The epoch that ended.
+        epoch_was: u64,
+        /// The sender; must be the active.
+        node: NodeId,
+    },
+    /// The service crashed too often on a radiator: avoid it for a while.
+    Avoid {
+        service: ServiceName,
+        /// The epoch in which it crashed.
+        epoch_was: u64,
+        node: NodeId,
+        until_ms: UnixMs,
+    },
+    /// Adds a replica of a volume. It is not in sync yet, unless it is the very first.
+    AddReplica {
+        volume: VolumeName,
+        /// The set version it was computed from.
+        set_was: u64,
+        node: NodeId,
+        /// A new identity.
+        id: ReplicaId,
+    },
+    /// Removes a replica for good. Refused for the last one in sync.
+    RemoveReplica {
+        volume: VolumeName,
+        /// The set version it was computed from.
+        set_was: u64,
+        node: NodeId,
+    },
+    /// A replica has finished its resync and joins the in-sync set. Answered with `Outcome::Set`.
+    JoinSet {
+        volume: VolumeName,
+        /// The epoch it was computed in.
+        epoch: u64,
+        /// The set version it was computed from.
+        set_was: u64,
+        node: NodeId,
+        id: ReplicaId,
+    },
+    /// A replica is unreachable or failed and leaves the in-sync set. Refused for the last one. Answered with
+    /// `Outcome::Set`.
+    DropFromSet {
+        volume: VolumeName,
+        /// The epoch it was computed in.
+        epoch: u64,
+        /// The set version it was computed from.
+        set_was: u64,
+        node: NodeId,
+        /// Set if the replica may hold later writes than the image that is served: the position of that image. If the
+        /// replica has left the set already: it does hold them.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        passed_over_at: Option<Position>,
+    },
+    /// `thermidor volume promote --accept-loss`: this replica alone becomes the in-sync set.
+    Promote {
+        volume: VolumeName,
+        /// The epoch it was computed in.
+        epoch: u64,
+        /// The set version it was computed from.
+        set_was: u64,
+        node: NodeId,
+    },
+    /// From the active: these contents of an app's volume are copied, and durable. From feature level 9 on.
+    DataArrived {
+        app: ServiceName,
+        /// The volume's epoch in which that was seen.
+        epoch: u64,
+        contents: BTreeSet<String>,
+    },
+    /// `thermidor volume rm`. Refused while a service uses the volume.
+    RemoveVolume {
+        volume: VolumeName,
+    },
+    /// From a radiator: the image of a removed volume is gone from its disk.
+    ImageRemoved {
+        volume: VolumeName,
+        node: NodeId,
+        id: ReplicaId,
+    },
+    Restore {
+        service: ServiceName,
+        order: RestoreOrder,
+    },
+    /// Gives the floating address to another radiator.
+    HoldAddress {
+        /// The epoch it was decided in.
+        epoch_was: u64,
+        /// `None`: no radiator.
+        to: Option<NodeId>,
+    },
+    /// Records an event for people.
+    Tell {
+        weight: Weight,
+        /// Of several events with one key within an hour only one is mailed.
+        key: String,
+        text: String,
+    },
+    /// Events up to this number were mailed.
+    Notified {
+        up_to: u64,
+    },
+    /// Changes nothing: measures a write, or proves that a majority answers.
+    Put {
+        /// Any bytes; they are not stored in the state.
+        #[serde(with = "crate::base64_bytes")]
+        value: Vec<u8>,
+    },
+    /// `thermidor friend invite`: a new pairing code, which replaces the last one.
+    InviteFriend {
+        invitation: PairingInvitation,
+    },
+    /// Somebody tries the pairing code. Refused unless it is the first guess, and in time.
+    BurnPairing {
+        id: u64,
+    },
+    /// A home was paired by code. It becomes a friend once the words are confirmed.
+    MeetFriend {
+        home: HomeName,
+        identity: FriendIdentity,
+        /// Four words that both people compare.
+        words: [String; 4],
+    },
+    /// `thermidor friend confirm`: both people see the same words.
+    ConfirmFriend {
+        home: HomeName,
+        /// The words that were compared.
+        words: [String; 4],
+    },
+    RemoveFriend {
+        /// May be a former friend, to delete what it kept here.
+        home: HomeName,
+        /// Also delete the backups that it kept in this home's vault.
+        #[serde(default)]
+        delete_data: bool,
+    },
+    /// A friend has new addresses.
+    ReaddressFriend {
+        home: HomeName,
+        /// Host and port, the best first.
+        addresses: Vec<String>,
+    },
+    /// The URL of the web server's ACME account. From `Feature::Gateway` on.
+    NoteAcmeAccount {
+        url: String,
+    },
+    /// The home's gateway says what it does for it. From `Feature::Gateway` on.
+    HearGateway {
+        offer: crate::gateway::GatewayOffer,
+    },
+    /// A friend reports a higher generation than the known one.
+    HearGeneration {
+        home: HomeName,
+        generation: u64,
+    },
+    /// `thermidor friend confirm`, for a home that was recovered or rescued.
+    ConfirmGeneration {
+        home: HomeName,
+        generation: u64,
+    },
+    /// Sets the home's recovery kit.
+    SetKit {
+        /// The signing key of the kit that it replaces.
+        was: Option<PublicKey>,
+        record: KitRecord,
+        /// Its entropy, sealed as `crate::friends::KIT_SECRET`.
+        sealed: Sealed,
+    },
+    /// The kit was printed, tried or split.
+    NoteKit {
+        /// When it was printed.
+        printed_ms: Option<UnixMs>,
+        /// When it was tried.
+        rehearsed_ms: Option<UnixMs>,
+        /// How it was split, and when.
+        #[serde(default)]
+        split: Option<KitSplit>,
+    },
+    /// `thermidor kit replace`: a new kit. All friends accept only the old one for now.
+    ReplaceKit {
+        /// The signing key of the kit that it replaces.
+        was: PublicKey,
+        record: KitRecord,
+        /// Its entropy, sealed as `crate::friends::KIT_SECRET`.
+        sealed: Sealed,
+        /// The old kit's entropy, sealed as `crate::friends::OLD_KIT_SECRET`.
+        before: Box<Sealed>,
+        /// All friends, with the words that their person must see.
+        waiting: BTreeMap<HomeName, [String; 4]>,
+    },
+    /// A friend's vault has received the announcement of the kit with this key.
+    AnnouncedKit {
+        friend: HomeName,
+        /// The new kit's signing key.
+        key: PublicKey,
+    },
+    /// A friend has accepted the kit with this key: connections and repositories there now use it.
+    TookKit {
+        friend: HomeName,
+        /// The new kit's signing key.
+        key: PublicKey,
+    },
+    /// The kit with this key opens a spread backup.
+    KitOpensSpread {
+        /// `State::backup_folder` of its subject, which outlasts a rename.
+        folder: String,
+        /// The new kit's signing key.
+        key: PublicKey,
+    },
+    /// A friend reports a new kit, signed with the known one.
+    HearKit {
+        home: HomeName,
+        claim: KitClaim,
+    },
+    /// `thermidor friend confirm`, for a home whose kit was replaced.
+    ConfirmKit {
+        home: HomeName,
+        /// The words that were compared.
+        words: [String; 4],
+    },
+    /// The result of a backup or a test restore, from the radiator that ran it.
+    NoteBackup {
+        subject: Subject,
+        friend: HomeName,
+        /// The record when the work began.
+        was: Box<BackupRecord>,
+        /// The record now.
+        record: Box<BackupRecord>,
+    },
+    /// From a radiator: what it has counted beyond its ledger in the state. From feature level 8 on.
+    NoteEnergy {
+        node: NodeId,
+        ledger: Ledger,
+    },
+    /// This home was recovered or rescued elsewhere; the proposer has verified the notice, which the recovery kit has
+    /// signed. All services stop, and none starts.
+    StandDown {
+        generation: u64,
+        /// When that generation began, by its own clock; 0 if unknown.
+        since_ms: UnixMs,
+        /// The friend whose vault passed the notice on.
+        from: HomeName,
+    },
+    /// A command that its proposer may send again if the answer is lost: it is applied once.
+    Once {
+        /// Random number for this command alone.
+        number: u64,
+        /// Any command but another `Once`.
+        command: Box<Command>,
+    },
+    /// `thermidor resume --kit-was-stolen`: services run again although that generation exists.
+    Overrule {
+        generation: u64,
+    },
+    /// A piece of a packed build context, ahead of the `Declare` that uses it. At feature levels 3 and 4.
+    ContextPiece {
+        hash: String,
+        /// Its position among the pieces, from 0.
+        number: u32,
+        bytes: SharedBytes,
+    },
+    /// A step of the web server's security update. From feature level 10 on.
+    WebAutoUpdate {
+        service: ServiceName,
+        change: AutoUpdateChange,
+    },
+    /// Switches a radiator's heat off, except against frost, or on again. From feature level 10 on.
+    SetHeat {
+        radiator: RadiatorName,
+        on: bool,
+    },
+    /// From `Feature::LeaseExtension` on.
+    ExtendLeases {
+        number: u64,
+    },
+    EndLeaseExtension {
+        number: u64,
+    },
+    /// From `Feature::Page` on.
+    Page {
+        change: crate::page::PageChange,
+    },
+    /// What a folder of an app under `host:` looks like. From `Feature::Safeguards` on.
+    NoteHostFolder {
+        app: ServiceName,
+        path: String,
+        /// The record that it was computed from.
+        was: Option<KnownFolder>,
+        now: KnownFolder,
+        /// The radiator on which a person ran `thermidor service accept-folders`.
+        accepted_on: Option<NodeId>,
+    },
+}
+
+/// Why a service gets a new active.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ActivationReason {
+    Start,
+    Heat,
+    /// A person asked for it, or the old radiator is off.
+    Planned,
+    /// The active's lease ended and its radiator is unreachable: it leaves the in-sync sets as well.
+    Failover,
+    /// The active's lease ended, and its radiator is reachable but can't serve. Also if the new active first has to ask
+    /// the old one whether it holds later writes.
+    Unfit,
+    /// The active lost its lease and gets it again.
+    Again,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Outcome {
+    Done,
+    Joined(NodeId),
+    Epoch(u64),
+    /// The new set version.
+    Set(u64),
+    Refused(Refusal),
+}
+
+impl Command {
+    /// The command itself, also if it is wrapped in `Command::Once`.
+    pub fn inner(&self) -> &Self {
+        match self {
+            Self::Once { command, .. } => command,
+            command => command,
+        }
+    }
+}
+
+/// Why a command has changed nothing.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
+pub enum Refusal {
+    /// The state from which it was computed has changed: decide again.
+    #[error("stale: {0}")]
+    Stale(String),
+    /// It can't be done; the text says what to do instead.
+    #[error("{0}")]
+    Invalid(String),
+    /// The same with a code or a hint, from `Feature::Problems` on.
+    #[error("{0}")]
+    Problem(Box<Problem>),
+}

@@ -1,0 +1,144 @@
+//! Friends: other homes that this one was paired with, and the recovery kit that they know.
+
+use crate::name::{HomeName, UnixMs};
+use crate::state::{Sealed, State};
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Most addresses that are stored of one friend.
+pub const ADDRESSES_MAX: usize = 16;
+
+/// Name of the secret that holds the kit's entropy. People can't set or remove it.
+pub const KIT_SECRET: &str = "thermidor/kit";
+
+/// Name of the secret that holds the old kit's entropy, as long as a friend accepts only that kit.
+pub const OLD_KIT_SECRET: &str = "thermidor/kit-before";
+
+/// Most unconfirmed new kits that are stored of one friend. The first ones are kept; a further one is refused and
+/// replaces none.
+pub const KIT_CLAIMS_MAX: usize = 4;
+
+/// A public key, Ed25519.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub struct PublicKey(pub [u8; 32]);
+
+/// What a friend's home sent about itself when the two were paired.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FriendIdentity {
+    /// Signs its statements to vaults.
+    pub key: PublicKey,
+    /// Identifies it on a connection.
+    pub transport: PublicKey,
+    /// Raised by `rescue` and `recover`.
+    pub generation: u64,
+    /// Host and port, the best first. Empty: it lends no space.
+    pub addresses: Vec<String>,
+    /// What it calls this home, if not by its own name: see `State::name_at`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub calls_us: Option<HomeName>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Friend {
+    pub identity: FriendIdentity,
+    /// Four words that both people compare.
+    pub words: [String; 4],
+    /// When a person here confirmed that the words are the same.
+    pub confirmed_ms: Option<UnixMs>,
+    /// A higher generation that it reported; not accepted until a person has asked.
+    pub claims: Option<u64>,
+    /// New recovery kits that it reported; its known keys stay valid until a person has asked.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub kit_claims: Vec<KitClaim>,
+}
+
+/// A new kit that a friend reported, signed with the known one. A thief with the old paper could report the same.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct KitClaim {
+    /// The new signing key.
+    pub key: PublicKey,
+    /// The new key for connections.
+    pub transport: PublicKey,
+    /// Four words that the friend's person sees if the report is theirs.
+    pub words: [String; 4],
+    /// When the report first arrived.
+    pub heard_ms: UnixMs,
+}
+
+impl Friend {
+    pub fn is_confirmed(&self) -> bool {
+        self.confirmed_ms.is_some()
+    }
+}
+
+impl State {
+    /// The name by which a friend knows this home; `None` before the home is created. Between two friends each goes by
+    /// the name that the other has for it: in a vault's greeting and paths, in signed statements, and in the password of
+    /// a repository.
+    pub fn name_at(&self, friend: &HomeName) -> Option<&HomeName> {
+        let given = self.friends.get(friend).and_then(|known| known.identity.calls_us.as_ref());
+        given.or(self.home.as_ref())
+    }
+}
+
+/// A pairing code that a person here created.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PairingInvitation {
+    /// Random number; a guess names it.
+    pub id: u64,
+    pub sealed: Sealed,
+    pub expires_ms: UnixMs,
+    /// Whether somebody has tried a code: only the first guess counts.
+    pub burnt: bool,
+    /// What this home will call the one that uses the code, if not by its own name.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub name: Option<HomeName>,
+}
+
+/// The home's recovery kit; its entropy is the secret `KIT_SECRET`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct KitRecord {
+    /// When it was created.
+    pub made_ms: UnixMs,
+    /// When it was last printed.
+    pub printed_ms: Option<UnixMs>,
+    /// When a recovery was last tried with it, or done.
+    pub rehearsed_ms: Option<UnixMs>,
+    /// The signing key derived from it.
+    pub key: PublicKey,
+    /// The last split into shares.
+    #[serde(default)]
+    pub split: Option<KitSplit>,
+}
+
+/// A split of the kit into shares for several people: `needed` of them give the kit back.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct KitSplit {
+    pub at_ms: UnixMs,
+    pub needed: u8,
+    pub of: u8,
+}
+
+/// The kit was replaced, but some friends still accept only the old one. Until their person confirms the new kit, this
+/// home uses the old one with them: for connections, and to open its repositories there.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct KitChange {
+    /// When the new kit was created.
+    pub begun_ms: UnixMs,
+    /// The old kit; its entropy is the secret `OLD_KIT_SECRET`.
+    pub before: KitRecord,
+    /// Friends that accept only the old kit.
+    pub waiting: BTreeMap<HomeName, KitAcceptance>,
+    /// The spread backups that the new kit opens, by their folders. The old kit stays until that is all of them.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub opens: BTreeSet<String>,
+}
+
+/// How far a friend is with accepting the new kit.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct KitAcceptance {
+    /// Four words that its person sees for the new kit.
+    pub words: [String; 4],
+    /// When its vault first received the announcement.
+    pub announced_ms: Option<UnixMs>,
+}

@@ -1,0 +1,312 @@
+//! The DKIM keys of a mail service: which one signs, which records belong into the DNS, and what is due next.
+
+use super::{MailEvent, MailView};
+use crate::command::Refusal;
+use crate::feature::Feature;
+use crate::name::UnixMs;
+use crate::state::{Sealed, State, Weight};
+use serde::{Deserialize, Serialize};
+
+const HOUR_MS: u64 = 3_600_000;
+const DAY_MS: u64 = 24 * HOUR_MS;
+
+/// The age at which a key gets a successor.
+const KEY_AGE_MS: u64 = 90 * DAY_MS;
+/// A new record is seen twice, this far apart, before its key signs: a domain has several name servers.
+const SETTLE_MS: u64 = HOUR_MS;
+/// How long a record outlives its key. Mail waits in queues for up to five days.
+const FORMER_MS: u64 = 7 * DAY_MS;
+/// The same after a theft: the thief can sign for as long.
+const EXPOSED_MS: u64 = HOUR_MS;
+/// How long a record that the home writes itself may be missing before a person is told.
+const PATIENCE_MS: u64 = DAY_MS;
+const REMIND_MS: u64 = 30 * DAY_MS;
+/// The first pause between two looks for a record, which is still being written at the first. It doubles.
+const LOOK_FIRST_MS: u64 = 5_000;
+/// How many retired keys are remembered, so that their records can be deleted.
+const RETIRED_MAX: usize = 8;
+
+/// The names of the secrets with private keys start with this.
+pub const DKIM_SECRETS: &str = "thermidor/dkim/";
+
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct DkimRecord {
+    pub signing: Option<DkimKey>,
+    /// Published, and waiting to be seen.
+    pub next: Option<DkimKey>,
+    /// Still published, each with the time from which its week counts.
+    pub former: Vec<(DkimPublic, UnixMs)>,
+    /// Names of keys that are no longer published, oldest first.
+    pub retired: Vec<String>,
+}
+
+/// The public half of a key.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DkimPublic {
+    /// Its selectors start with it.
+    pub name: String,
+    /// Base64, as in the record.
+    pub rsa: String,
+    /// Only older versions publish this key and sign with it.
+    pub ed25519: String,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DkimKey {
+    pub public: DkimPublic,
+    pub made_ms: UnixMs,
+    /// The number of the home key when it was made. The home key is replaced after a theft, and then so is this one.
+    pub home_key: u64,
+    /// When its records were first seen in all domains.
+    pub seen_ms: Option<UnixMs>,
+    /// When a person was last asked to write them.
+    pub told_ms: Option<UnixMs>,
+}
+
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub enum DkimChange {
+    /// `private` is sealed under the name `DkimPublic::secret`.
+    Made { public: DkimPublic, private: Sealed },
+    /// All domains have the records of this key.
+    Seen { name: String },
+    /// These domains lack them.
+    Missing { name: String, domains: Vec<String> },
+    /// Ends the publication of former keys whose week is over.
+    Retire,
+}
+
+/// What the radiator that runs the service does next.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum DkimStep {
+    Make,
+    Retire,
+    /// Looks for the records. If they are missing: says so if `tell`, and looks again after `again_ms`.
+    Look {
+        public: DkimPublic,
+        tell: bool,
+        again_ms: u64,
+    },
+    Wait {
+        for_ms: u64,
+    },
+}
+
+/// The selectors of a key's RSA and Ed25519 records.
+fn dkim_selectors(name: &str) -> [String; 2] {
+    [format!("{name}-rsa"), format!("{name}-ed")]
+}
+
+impl DkimPublic {
+    pub fn secret(&self) -> String {
+        format!("{DKIM_SECRETS}{}", self.name)
+    }
+
+    fn is_well_formed(&self) -> bool {
+        let made_of = |text: &str, max: usize, others: &[u8]| {
+            (1..=max).contains(&text.len())
+                && text.bytes().all(|b| b.is_ascii_alphanumeric() || others.contains(&b))
+        };
+        made_of(&self.name, 50, b"-") && made_of(&self.rsa, 800, b"+/=") && made_of(&self.ed25519, 44, b"+/=")
+    }
+
+    /// The names of the records that the domains need.
+    fn record_names(&self, view: MailView<'_>) -> String {
+        let [rsa, ed25519] = dkim_selectors(&self.name);
+        match view.state.has(Feature::OneSignature) {
+            true => format!("{rsa}._domainkey"),
+            false => format!("{rsa}._domainkey and {ed25519}._domainkey"),
+        }
+    }
+}
+
+/// What is left of a span that began at `since`. A clock that was far ahead then makes nothing wait for years.
+fn left_ms(since: UnixMs, span_ms: u64, now: UnixMs) -> u64 {
+    span_ms.saturating_sub(now.abs_diff(since))
+}
+
+fn is_written_by_hand(view: MailView<'_>) -> bool {
+    view.settings.features.dns.as_ref().is_none_or(|dns| dns.provider.is_none())
+}
+
+fn has_private(key: &DkimKey, state: &State) -> bool {
+    state.secrets.contains_key(&key.public.secret())
+}
+
+fn is_exposed(key: &DkimKey, state: &State) -> bool {
+    key.home_key < state.keys.sealed_under
+}
+
+fn event(view: MailView<'_>, weight: Weight, about: &str, text: &str) -> MailEvent {
+    let service = view.service;
+    MailEvent { weight, key: format!("dkim/{service}/{about}"), text: format!("{service}: {text}") }
+}
+
+impl DkimRecord {
+    /// The names of the secrets that it needs.
+    pub fn secrets(&self) -> Vec<String> {
+        self.keys().map(|key| key.public.secret()).collect()
+    }
+
+    fn keys(&self) -> impl Iterator<Item = &DkimKey> {
+        self.signing.iter().chain(&self.next)
+    }
+
+    /// What is due at `view.at`.
+    pub fn step(&self, view: MailView<'_>) -> DkimStep {
+        let now = view.at;
+        let Some(signing) = self.signing.as_ref().filter(|key| has_private(key, view.state)) else {
+            return DkimStep::Make;
+        };
+        let signs_for_ms = left_ms(signing.made_ms, KEY_AGE_MS, now);
+        let needs_successor = match &self.next {
+            Some(next) => is_exposed(next, view.state) || !has_private(next, view.state),
+            // A person who has not written the first records yet may be copying them just now.
+            None => is_exposed(signing, view.state) || (signs_for_ms == 0 && signing.seen_ms.is_some()),
+        };
+        if needs_successor {
+            return DkimStep::Make;
+        }
+        let retire_in_ms = self.former.iter().map(|(_, since)| left_ms(*since, FORMER_MS, now)).min();
+        if retire_in_ms == Some(0) {
+            return DkimStep::Retire;
+        }
+        let wait = |for_ms: u64| DkimStep::Wait { for_ms: for_ms.min(retire_in_ms.unwrap_or(u64::MAX)) };
+        let newest = self.next.as_ref().unwrap_or(signing);
+        match newest.seen_ms {
+            Some(_) if self.next.is_none() => wait(signs_for_ms),
+            Some(seen) if left_ms(seen, SETTLE_MS, now) > 0 => wait(left_ms(seen, SETTLE_MS, now)),
+            _ => {
+                let tell_in_ms = match newest.told_ms {
+                    Some(told) => left_ms(told, REMIND_MS, now),
+                    None => left_ms(newest.made_ms, PATIENCE_MS, now),
+                };
+                let again_ms = now.abs_diff(newest.made_ms).clamp(LOOK_FIRST_MS, HOUR_MS);
+                DkimStep::Look { public: newest.public.clone(), tell: tell_in_ms == 0, again_ms }
+            }
+        }
+    }
+
+    pub fn change(&mut self, view: MailView<'_>, change: &DkimChange) -> Result<Vec<MailEvent>, Refusal> {
+        let looks_for = |name: &str| {
+            self.keys().last().is_some_and(|key| key.public.name == name && has_private(key, view.state))
+        };
+        match change {
+            DkimChange::Made { public, private } => self.add(view, public, private),
+            DkimChange::Seen { name } if looks_for(name) => Ok(self.seen(view)),
+            DkimChange::Missing { name, domains } if looks_for(name) => Ok(self.missing(view, domains)),
+            DkimChange::Seen { name } | DkimChange::Missing { name, .. } => {
+                Err(Refusal::Stale(format!("{name} is not the newest DKIM key")))
+            }
+            DkimChange::Retire => Ok(self.retire(view)),
+        }
+    }
+
+    fn add(
+        &mut self,
+        view: MailView<'_>,
+        public: &DkimPublic,
+        private: &Sealed,
+    ) -> Result<Vec<MailEvent>, Refusal> {
+        if !public.is_well_formed() || view.state.secrets.contains_key(&public.secret()) {
+            return Err(Refusal::Invalid("this is not a new DKIM key".into()));
+        }
+        let home_key = view.state.keys.sealed_under;
+        if private.key != home_key || self.step(view) != DkimStep::Make {
+            return Err(Refusal::Stale("no DKIM key is needed, or the home key has changed".into()));
+        }
+        let by_hand = is_written_by_hand(view);
+        let told_ms = by_hand.then_some(view.at);
+        let key = DkimKey { public: public.clone(), made_ms: view.at, home_key, seen_ms: None, told_ms };
+        if let Some(unused) = self.next.take() {
+            self.remember_retired(unused.public.name);
+        }
+        // A signature without a record counts as none, so a key without a predecessor has nothing to wait for.
+        let meanwhile = if self.signing.as_ref().is_some_and(|key| has_private(key, view.state)) {
+            self.next = Some(key);
+            "The old key signs until they are seen"
+        } else {
+            self.sign_with(key, view);
+            "It signs already, but nobody can verify that without them"
+        };
+        let names = public.record_names(view);
+        let (weight, what) = match by_hand {
+            true => {
+                (Weight::Mail, format!("write the TXT records {names}, which `thermidor mail dns` shows"))
+            }
+            false => (Weight::Note, format!("the home writes the TXT records {names}")),
+        };
+        let text = format!("there is a new DKIM key: in each domain, {what}. {meanwhile}");
+        Ok(vec![event(view, weight, &public.name, &text)])
+    }
+
+    fn sign_with(&mut self, key: DkimKey, view: MailView<'_>) {
+        let Some(old) = self.signing.replace(key) else { return };
+        let was_stolen = is_exposed(&old, view.state);
+        self.former.push((old.public, view.at));
+        if was_stolen {
+            // Deleted keys may be on the stolen disk too.
+            for (_, since) in &mut self.former {
+                *since = (*since).min(view.at.saturating_sub(FORMER_MS - EXPOSED_MS));
+            }
+        }
+    }
+
+    fn seen(&mut self, view: MailView<'_>) -> Vec<MailEvent> {
+        let is_settled =
+            |next: &mut DkimKey| next.seen_ms.is_some_and(|seen| left_ms(seen, SETTLE_MS, view.at) == 0);
+        if let Some(next) = self.next.take_if(is_settled) {
+            let text = format!("the DKIM key {} signs from now on", next.public.name);
+            self.sign_with(next, view);
+            return vec![event(view, Weight::Note, "signs", &text)];
+        }
+        let newest = self.next.as_mut().or(self.signing.as_mut());
+        let Some(key) = newest.filter(|key| key.seen_ms.is_none()) else { return Vec::new() };
+        key.seen_ms = Some(view.at);
+        let text = format!("all domains have the records of the DKIM key {}", key.public.name);
+        vec![event(view, Weight::Note, "seen", &text)]
+    }
+
+    fn missing(&mut self, view: MailView<'_>, domains: &[String]) -> Vec<MailEvent> {
+        let meanwhile = match self.next {
+            Some(_) => "The old key goes on signing",
+            None => "Nobody can verify the signatures of this home's mail",
+        };
+        let Some(key) = self.next.as_mut().or(self.signing.as_mut()) else { return Vec::new() };
+        (key.seen_ms, key.told_ms) = (None, Some(view.at));
+        let text = format!(
+            "the TXT records {} are missing or wrong in {}: `thermidor mail dns` shows them. {meanwhile}",
+            key.public.record_names(view),
+            domains.join(", ")
+        );
+        vec![event(view, Weight::Mail, &key.public.name, &text)]
+    }
+
+    fn retire(&mut self, view: MailView<'_>) -> Vec<MailEvent> {
+        let (over, kept): (Vec<_>, Vec<_>) =
+            self.former.drain(..).partition(|(_, since)| left_ms(*since, FORMER_MS, view.at) == 0);
+        self.former = kept;
+        let (weight, who) = match is_written_by_hand(view) {
+            true => (Weight::Mail, "delete"),
+            false => (Weight::Note, "the home deletes"),
+        };
+        let mut events = Vec::new();
+        for (public, _) in over {
+            let mut names = public.record_names(view);
+            if view.state.has(Feature::OneSignature) {
+                names.push_str(&format!(", and any others that begin with {}", public.name));
+            }
+            let text = format!("an old DKIM key is out of use: {who} the TXT records {names}");
+            events.push(event(view, weight, &public.name, &text));
+            self.remember_retired(public.name);
+        }
+        events
+    }
+
+    fn remember_retired(&mut self, name: String) {
+        self.retired.push(name);
+        if self.retired.len() > RETIRED_MAX {
+            self.retired.remove(0);
+        }
+    }
+}

@@ -1,0 +1,58 @@
+//! The host names that a mail service had before. Senders deliver to such a name for as long as an MX record has it, so
+//! it stays in the MTA-STS policy and keeps its certificate until then.
+
+use super::{MailEvent, MailView};
+use crate::event::Weight;
+use crate::name::UnixMs;
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// How long a name stays after the last MX record has lost it. Resolvers keep a record for a day at most.
+const KEPT_MS: u64 = 2 * 24 * 3_600_000;
+
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct FormerHostsRecord {
+    /// Since when no MX record has each name. `None`: one has it, or that is not known yet.
+    pub unused_since_ms: BTreeMap<String, Option<UnixMs>>,
+}
+
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct FormerHostsChange {
+    /// The names that were looked for in the MX records of all domains.
+    pub sought: BTreeSet<String>,
+    /// Those of them that are there.
+    pub found: BTreeSet<String>,
+}
+
+impl FormerHostsRecord {
+    pub fn names(&self) -> impl Iterator<Item = &String> {
+        self.unused_since_ms.keys()
+    }
+
+    /// The record after a look at the MX records.
+    pub fn after(&self, look: &FormerHostsChange, at: UnixMs) -> Self {
+        let next = |(name, since): (&String, &Option<UnixMs>)| {
+            let since = match (look.sought.contains(name), look.found.contains(name)) {
+                (false, _) => *since,
+                (true, true) => None,
+                (true, false) if since.is_some_and(|since| at.abs_diff(since) >= KEPT_MS) => return None,
+                (true, false) => since.or(Some(at)),
+            };
+            Some((name.clone(), since))
+        };
+        Self { unused_since_ms: self.unused_since_ms.iter().filter_map(next).collect() }
+    }
+
+    pub fn change(&mut self, view: MailView<'_>, look: &FormerHostsChange) -> Vec<MailEvent> {
+        let (before, service) = (self.clone(), view.service);
+        *self = before.after(look, view.at);
+        let gone = before.names().filter(|name| !self.unused_since_ms.contains_key(*name));
+        gone.map(|name| MailEvent {
+            weight: Weight::Note,
+            key: format!("former-host/{service}/{name}"),
+            text: format!("{service} has given up its former name {name}, which no MX record has any more"),
+        })
+        .collect()
+    }
+}

@@ -1,0 +1,236 @@
+//! What commands add to a mail service's accounts: aliases, quotas and app passwords.
+
+use super::addresses::MailNameError;
+use super::{MailEvent, MailView};
+use crate::command::Refusal;
+use crate::feature::Feature;
+use crate::name::UnixMs;
+use crate::spec::{PROBE_ACCOUNT, is_account_name, is_default};
+use crate::state::Weight;
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+
+/// App passwords of one account. A wrong password is compared with each of them.
+pub const APP_PASSWORDS_MAX: usize = 20;
+/// Length of an app password's label, characters.
+const LABEL_MAX: usize = 40;
+/// A smaller quota is a number without its unit.
+const QUOTA_MIN_BYTES: u64 = 1 << 20;
+/// How long an import from files may log in after it has asked. Its sessions last longer.
+const IMPORTER_MS: u64 = 120_000;
+
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct PeopleRecord {
+    /// The accounts that get the mail of a name, or of a whole address.
+    #[serde(skip_serializing_if = "is_default")]
+    pub aliases: BTreeMap<String, BTreeSet<String>>,
+    /// By account, bytes.
+    #[serde(skip_serializing_if = "is_default")]
+    pub quotas: BTreeMap<String, u64>,
+    /// By account and label.
+    #[serde(skip_serializing_if = "is_default")]
+    pub app_passwords: BTreeMap<String, BTreeMap<String, AppPassword>>,
+    /// The radiators on which an import from files is about to log in, and until when it may.
+    #[serde(skip_serializing_if = "is_default")]
+    pub importers: BTreeMap<IpAddr, UnixMs>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AppPassword {
+    /// SHA512-crypt.
+    pub hash: String,
+    pub made_ms: UnixMs,
+}
+
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub enum PeopleChange {
+    /// Makes an alias, or leads it to further accounts.
+    AddAlias {
+        alias: String,
+        accounts: BTreeSet<String>,
+    },
+    /// Takes these accounts out of an alias; without any, all.
+    RemoveAlias {
+        alias: String,
+        accounts: BTreeSet<String>,
+    },
+    /// With `None` the account has the service's quota again.
+    SetQuota {
+        account: String,
+        bytes: Option<u64>,
+    },
+    AddAppPassword {
+        account: String,
+        label: String,
+        hash: String,
+    },
+    RemoveAppPassword {
+        account: String,
+        label: String,
+    },
+    AdmitImporter {
+        address: IpAddr,
+    },
+    /// Those whose time has run out.
+    DismissImporters,
+}
+
+impl PeopleRecord {
+    pub fn change(&mut self, view: MailView<'_>, change: &PeopleChange) -> Result<Vec<MailEvent>, Refusal> {
+        let done = match change {
+            PeopleChange::AddAlias { alias, accounts } => self.add_alias(view, alias, accounts),
+            PeopleChange::RemoveAlias { alias, accounts } => self.remove_alias(view, alias, accounts),
+            PeopleChange::SetQuota { account, bytes } => self.set_quota(view, account, *bytes),
+            PeopleChange::AddAppPassword { account, label, hash } => {
+                self.add_app_password(view, account, label, hash)
+            }
+            PeopleChange::RemoveAppPassword { account, label } => {
+                self.remove_app_password(view, account, label)
+            }
+            PeopleChange::AdmitImporter { address } => {
+                self.importers.insert(*address, view.at.saturating_add(IMPORTER_MS));
+                Ok(format!("an import from files may log in from {address}"))
+            }
+            PeopleChange::DismissImporters => {
+                self.importers.retain(|_, until_ms| *until_ms > view.at);
+                return Ok(Vec::new());
+            }
+        };
+        let text = format!("{}: {}", view.service, done.map_err(Refusal::Invalid)?);
+        Ok(vec![MailEvent { weight: Weight::Note, key: format!("mail-people/{}", view.service), text }])
+    }
+
+    /// Forgets all other accounts, so that a new one of the same name inherits no password and no alias.
+    pub fn keep_only(&mut self, accounts: &BTreeSet<String>) {
+        self.quotas.retain(|account, _| accounts.contains(account));
+        self.app_passwords.retain(|account, _| accounts.contains(account));
+        self.aliases.retain(|_, to| {
+            to.retain(|account| accounts.contains(account));
+            !to.is_empty()
+        });
+    }
+
+    fn add_alias(
+        &mut self,
+        view: MailView<'_>,
+        alias: &str,
+        to: &BTreeSet<String>,
+    ) -> Result<String, String> {
+        let (name, domain) = alias.split_once('@').unwrap_or((alias, view.settings.domain.as_str()));
+        if !is_account_name(name) || name == PROBE_ACCOUNT {
+            return Err(format!("`{alias}` is not a valid alias: use a-z, 0-9, `.`, `_` and `-`"));
+        }
+        if !view.settings.all_domains().any(|own| own == domain) {
+            return Err(format!(
+                "{domain} is not a domain of {}: add it to `domains` in home.yaml",
+                view.service
+            ));
+        }
+        if domain == view.settings.domain && view.state.mail_account_names(view.service).contains(name) {
+            return Err(MailNameError::IsAccount(name.to_owned()).to_string());
+        }
+        ensure_undeclared(view, alias)?;
+        if to.is_empty() {
+            return Err(format!("name an account that gets the mail of {alias}"));
+        }
+        to.iter().try_for_each(|account| ensure_account(view, account))?;
+        let all = self.aliases.entry(alias.to_owned()).or_default();
+        all.extend(to.iter().cloned());
+        Ok(format!("the alias {alias} leads to {}", Vec::from_iter(all.iter().cloned()).join(", ")))
+    }
+
+    fn remove_alias(
+        &mut self,
+        view: MailView<'_>,
+        alias: &str,
+        leaving: &BTreeSet<String>,
+    ) -> Result<String, String> {
+        let Some(all) = self.aliases.get_mut(alias) else {
+            ensure_undeclared(view, alias)?;
+            return Err(format!(
+                "{} has no alias {alias}: `thermidor mail alias ls` lists all",
+                view.service
+            ));
+        };
+        all.retain(|account| !leaving.is_empty() && !leaving.contains(account));
+        if !all.is_empty() {
+            return Ok(format!(
+                "the alias {alias} leads to {}",
+                Vec::from_iter(all.iter().cloned()).join(", ")
+            ));
+        }
+        self.aliases.remove(alias);
+        Ok(format!("the alias {alias} was deleted"))
+    }
+
+    fn set_quota(&mut self, view: MailView<'_>, account: &str, bytes: Option<u64>) -> Result<String, String> {
+        ensure_account(view, account)?;
+        if view.settings.accounts.contains_key(account) {
+            return Err(declared(account));
+        }
+        match bytes {
+            Some(..QUOTA_MIN_BYTES) => return Err("a quota is at least 1m: write it like `10g`".to_owned()),
+            Some(bytes) => self.quotas.insert(account.to_owned(), bytes),
+            None => self.quotas.remove(account),
+        };
+        Ok(format!("the quota of {account} was changed"))
+    }
+
+    fn add_app_password(
+        &mut self,
+        view: MailView<'_>,
+        account: &str,
+        label: &str,
+        hash: &str,
+    ) -> Result<String, String> {
+        ensure_account(view, account)?;
+        let is_fit = match view.state.has(Feature::FreeLabels) {
+            true => !label.contains(char::is_control),
+            false => label.chars().all(|c| c.is_alphanumeric() || " .-_'".contains(c)),
+        };
+        if !is_fit || label.trim() != label || !(1..=LABEL_MAX).contains(&label.chars().count()) {
+            return Err(format!("a label has 1 to {LABEL_MAX} letters, digits and spaces, like `phone`"));
+        }
+        let own = self.app_passwords.entry(account.to_owned()).or_default();
+        if own.contains_key(label) {
+            return Err(format!("{account} has an app password `{label}` already: choose another label"));
+        }
+        if own.len() >= APP_PASSWORDS_MAX {
+            return Err(format!("{account} has {APP_PASSWORDS_MAX} app passwords: delete one first"));
+        }
+        own.insert(label.to_owned(), AppPassword { hash: hash.to_owned(), made_ms: view.at });
+        Ok(format!("{account} has the new app password `{label}`"))
+    }
+
+    fn remove_app_password(
+        &mut self,
+        view: MailView<'_>,
+        account: &str,
+        label: &str,
+    ) -> Result<String, String> {
+        ensure_account(view, account)?;
+        if self.app_passwords.get_mut(account).and_then(|own| own.remove(label)).is_none() {
+            return Err(format!(
+                "{account} has no such app password: `thermidor mail app-password ls` lists all"
+            ));
+        }
+        self.app_passwords.retain(|_, own| !own.is_empty());
+        Ok(format!("the app password `{label}` of {account} was deleted"))
+    }
+}
+
+fn ensure_account(view: MailView<'_>, account: &str) -> Result<(), String> {
+    view.state.ensure_mail_account(view.service, account).map_err(|e| e.to_string())
+}
+
+fn ensure_undeclared(view: MailView<'_>, alias: &str) -> Result<(), String> {
+    let is_declared =
+        view.state.mail_aliases(view.service).iter().any(|known| known.is_declared && known.name == alias);
+    if is_declared { Err(declared(alias)) } else { Ok(()) }
+}
+
+fn declared(name: &str) -> String {
+    format!("{name} is declared in home.yaml: change it there and run `thermidor apply home.yaml`")
+}

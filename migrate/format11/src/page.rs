@@ -1,0 +1,177 @@
+//! Who may use the home's web page. Of each link and login the home keeps only a hash.
+
+use crate::name::UnixMs;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use std::fmt;
+
+const DAY_MS: u64 = 86_400_000;
+
+/// A device that has not come for so long must log in again, ms. No browser keeps a cookie longer.
+pub const LOGIN_MS: u64 = 400 * DAY_MS;
+
+/// Most logins and tokens of a home, and most links that wait to be used.
+pub const LOGINS_MAX: usize = 200;
+
+/// Most characters in the name of a person, a token or a device.
+pub const LABEL_MAX: usize = 64;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum PageRole {
+    Read,
+    Family,
+    Admin,
+}
+
+impl fmt::Display for PageRole {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(match self {
+            Self::Read => "read",
+            Self::Family => "family",
+            Self::Admin => "admin",
+        })
+    }
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PageLink {
+    pub person: String,
+    pub role: PageRole,
+    pub expires_ms: UnixMs,
+}
+
+/// A device that has used a link, or a program's token.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PageLogin {
+    pub number: u64,
+    pub person: String,
+    pub role: PageRole,
+    pub device: Option<String>,
+    pub over_tls: bool,
+    pub made_ms: UnixMs,
+    pub seen_ms: Option<UnixMs>,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct PageRecords {
+    /// A link or a token was made at some time.
+    pub was_opened: bool,
+    /// By `secret_hash`.
+    pub links: BTreeMap<String, PageLink>,
+    /// By `secret_hash`.
+    pub logins: BTreeMap<String, PageLogin>,
+    pub logins_made: u64,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum PageChange {
+    AddLink {
+        hash: String,
+        link: PageLink,
+    },
+    /// Turns a link into a login.
+    UseLink {
+        link_hash: String,
+        hash: String,
+        device: String,
+        over_tls: bool,
+    },
+    AddToken {
+        hash: String,
+        name: String,
+        role: PageRole,
+    },
+    /// Ends the logins and links that have these hashes.
+    Revoke {
+        hashes: Vec<String>,
+    },
+    Seen {
+        hash: String,
+    },
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum PageRefusal {
+    #[error("this link was used already, or has expired")]
+    NoLink,
+    #[error("the page has {LOGINS_MAX} logins or links already: end some with `thermidor page rm`")]
+    TooMany,
+    #[error("a name must have 1 to {LABEL_MAX} characters on one line, and be no number")]
+    BadName,
+}
+
+/// `thermidor page rm` takes a number for that of a login.
+fn checked(label: &str) -> Result<String, PageRefusal> {
+    let is_fit = (1..=LABEL_MAX).contains(&label.chars().count())
+        && label.trim() == label
+        && !label.contains(char::is_control)
+        && label.parse::<u64>().is_err();
+    is_fit.then(|| label.to_owned()).ok_or(PageRefusal::BadName)
+}
+
+impl PageLogin {
+    fn is_valid(&self, now: UnixMs) -> bool {
+        self.device.is_none() || now < self.seen_ms.unwrap_or(self.made_ms).saturating_add(LOGIN_MS)
+    }
+}
+
+impl PageRecords {
+    /// For a home that goes on from an older state, which may have logins that were revoked since, and after a theft.
+    pub fn end_all(&mut self) {
+        self.links.clear();
+        self.logins.clear();
+    }
+
+    /// Returns the login that it has made, if any. A refused change changes nothing.
+    pub fn change(&mut self, at: UnixMs, change: &PageChange) -> Result<Option<PageLogin>, PageRefusal> {
+        let mut new = self.clone();
+        new.links.retain(|_, link| at < link.expires_ms);
+        let login = |person, role, device: Option<String>, over_tls| PageLogin {
+            number: self.logins_made + 1,
+            person,
+            role,
+            seen_ms: device.as_ref().map(|_| at),
+            device,
+            over_tls,
+            made_ms: at,
+        };
+        let made = match change {
+            PageChange::AddLink { hash, link } => {
+                checked(&link.person)?;
+                new.links.insert(hash.clone(), link.clone());
+                None
+            }
+            PageChange::UseLink { link_hash, hash, device, over_tls } => {
+                let link = new.links.remove(link_hash).ok_or(PageRefusal::NoLink)?;
+                Some((hash, login(link.person, link.role, Some(checked(device)?), *over_tls)))
+            }
+            PageChange::AddToken { hash, name, role } => {
+                Some((hash, login(checked(name)?, *role, None, true)))
+            }
+            PageChange::Revoke { hashes } => {
+                new.links.retain(|hash, _| !hashes.contains(hash));
+                new.logins.retain(|hash, _| !hashes.contains(hash));
+                None
+            }
+            PageChange::Seen { hash } => {
+                new.logins.entry(hash.clone()).and_modify(|login| login.seen_ms = Some(at));
+                None
+            }
+        };
+        if let Some((hash, login)) = &made {
+            new.logins.insert((*hash).clone(), login.clone());
+            new.logins_made = login.number;
+        }
+        // Only when there is no room, so that a clock which is far ahead for a moment logs nobody out.
+        if new.logins.len() > LOGINS_MAX {
+            new.logins.retain(|_, login| login.is_valid(at));
+        }
+        if new.links.len().max(new.logins.len()) > LOGINS_MAX {
+            return Err(PageRefusal::TooMany);
+        }
+        *self = Self { was_opened: true, ..new };
+        Ok(made.map(|(_, login)| login))
+    }
+}

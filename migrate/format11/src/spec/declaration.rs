@@ -1,0 +1,466 @@
+//! The types of what a home.yaml declares. Those for making heat are in `heating`.
+
+use super::app_types::{AppSpec, WebSite};
+use super::comfort::ComfortSpec;
+use super::heating::{HomeHeating, RadiatorHeating};
+use super::mail_types::MailFeatures;
+use super::web_types::WebSpec;
+use crate::backup::{BackupSpec, UploadLimit};
+use crate::name::{HomeName, RadiatorName, ServiceName, VolumeName};
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct HomeSpec {
+    /// `home:`
+    pub home: HomeName,
+    /// `formerly:`, the name from which the home is renamed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub formerly: Option<HomeName>,
+    /// `address:`, the floating address: the router forwards its ports there.
+    pub address: Option<AddressSpec>,
+    /// `router: forward`: the home keeps those forwards itself.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub router_forwards: bool,
+    /// `radiators:`
+    pub radiators: BTreeMap<RadiatorName, RadiatorSpec>,
+    /// `placement:`
+    pub placement: PlacementSpec,
+    /// `services:`
+    pub services: BTreeMap<ServiceName, ServiceSpec>,
+    /// `volumes:`
+    pub volumes: BTreeMap<VolumeName, VolumeSpec>,
+    /// `notify:`
+    pub notify: Option<super::NotifySpec>,
+    /// `silence:`
+    #[serde(default, skip_serializing_if = "std::collections::BTreeSet::is_empty")]
+    pub silence: std::collections::BTreeSet<super::Reminder>,
+    /// `backup.up:`; empty: no limit.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub backup_up: Vec<UploadLimit>,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub backup_places: BTreeMap<HomeName, BackupPlaceSpec>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub heating: HomeHeating,
+    /// `registries:`, by host.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub registries: BTreeMap<String, RegistrySpec>,
+    /// `page:`
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub page: Option<super::PageSpec>,
+    /// `gateway:`
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub gateway: Option<crate::gateway::GatewaySpec>,
+}
+
+/// An entry of `backup_places:`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BackupPlaceSpec {
+    pub address: crate::place_address::PlaceAddress,
+    /// A password, the secret key of a bucket, or a private key for SSH.
+    pub password: Option<SecretName>,
+    /// The keys of an SFTP server, each as `TYPE BASE64`.
+    pub host_keys: Vec<String>,
+}
+
+/// What is as it was before its key existed is not stored, so that older versions store the same.
+pub(crate) fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
+}
+
+/// A login at a registry of images.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RegistrySpec {
+    pub user: String,
+    pub password: SecretName,
+}
+
+/// An address and the prefix length of its network: `192.168.1.50/24`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AddressSpec {
+    pub ip: IpAddr,
+    pub prefix: u8,
+}
+
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct RadiatorSpec {
+    pub heats: Heats,
+    /// Electric power at full load, W.
+    pub power_w: f64,
+    /// Without a sensor the heat demand is unknown.
+    pub sensor: Option<SensorSpec>,
+    pub comfort: Option<ComfortSpec>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub heating: RadiatorHeating,
+}
+
+/// What a radiator heats.
+#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
+pub enum Heats {
+    Room,
+    /// A hot-water tank of this many litres.
+    Water {
+        tank_l: f64,
+    },
+}
+
+/// Source of a temperature, or of another value.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub enum SensorSpec {
+    /// Requests a URL and takes a field of its JSON. An empty `path`: the whole body is the number.
+    Http {
+        url: String,
+        /// Dotted path to the number: `a.b.0.c`.
+        path: String,
+        /// A reading older than this is ignored, s.
+        stale_s: u64,
+        /// Sent as `Authorization: Bearer`.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        token: Option<SecretName>,
+        /// Further headers of the request, by name.
+        #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+        headers: BTreeMap<String, EnvValue>,
+    },
+    /// A command that prints the number.
+    Command {
+        /// Program and arguments, not a shell line.
+        argv: Vec<String>,
+        /// A reading older than this is ignored, s.
+        stale_s: u64,
+    },
+    /// A file that contains the number; the file's modification time is the time of the reading.
+    File {
+        path: String,
+        /// A reading older than this is ignored, s.
+        stale_s: u64,
+    },
+    /// The messages of a topic at the home's broker.
+    Mqtt {
+        topic: String,
+        /// Dotted path into JSON; empty: the whole message, or the usual key of the value.
+        path: String,
+        /// A reading older than this is ignored, s.
+        stale_s: u64,
+    },
+    /// An input of one of the kernel's hardware monitors.
+    Hwmon {
+        /// Its `name`, such as `nct6775`.
+        chip: String,
+        /// A label such as `SYSTIN`, or `temp2`; empty: its first input.
+        input: String,
+    },
+    /// One of the kernel's thermal zones, by its `type`.
+    Thermal { zone: String },
+    /// Another sensor's number times `factor`, plus `offset`: `unit:` and `factor:`, or `offset:` around those.
+    Converted { sensor: Box<SensorSpec>, factor: f64, offset: f64 },
+    /// A simulated room or tank with one heat capacity, heated by the radiator's measured power.
+    Simulated {
+        /// Temperature at the start, °C.
+        start_c: f64,
+        /// Heat loss to outdoors, W/K.
+        loss_w_per_k: f64,
+        /// Heat capacity, kJ/K.
+        capacity_kj_per_k: f64,
+        outdoor_c: f64,
+        /// How many times faster than real time.
+        speed: f64,
+    },
+}
+
+/// Limits on moving services for heat.
+#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
+pub struct PlacementSpec {
+    /// A move must gain at least this much heat, W.
+    pub move_gain_w: f64,
+    /// Shortest stay after a start or a move, s.
+    pub minimum_stay_s: u64,
+    /// Most heat moves of one service in 24 hours.
+    pub moves_per_day: u32,
+}
+
+impl Default for PlacementSpec {
+    fn default() -> Self {
+        Self { move_gain_w: 60.0, minimum_stay_s: 1800, moves_per_day: 6 }
+    }
+}
+
+/// A service: fields of the Compose Specification, and Thermidor's own.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct ServiceSpec {
+    /// `recipe:` and `settings:`. The recipe provides defaults for other fields.
+    pub recipe: Option<RecipeSpec>,
+    /// `image:`
+    pub image: Option<String>,
+    /// `build:`
+    pub build: Option<BuildSpec>,
+    /// `command:`
+    pub command: Option<Vec<String>>,
+    /// `entrypoint:`
+    pub entrypoint: Option<Vec<String>>,
+    /// `environment:` and `env_file:`, merged.
+    pub environment: BTreeMap<String, EnvValue>,
+    /// `ports:`
+    pub ports: Vec<PortSpec>,
+    /// `volumes:`, named ones only.
+    pub volumes: Vec<MountSpec>,
+    /// `healthcheck:`
+    pub healthcheck: Option<HealthSpec>,
+    /// `user:`
+    pub user: Option<String>,
+    /// `working_dir:`
+    pub working_dir: Option<String>,
+    /// `init:`: whether Docker's init is the first process in the container.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub init: bool,
+    pub memory_max_bytes: Option<u64>,
+    /// `cpus:`
+    pub cpus_max: Option<f64>,
+    /// `stop_grace_period:`, s: how long a stop may take in a planned move.
+    pub stop_grace_s: u64,
+    /// Whether a container that ended is started again: `restart:` is not `no`.
+    pub restart: bool,
+    /// `heat:`
+    pub heat: HeatClass,
+    /// `place:`
+    pub place: PlaceSpec,
+    /// `backup:`
+    #[serde(default)]
+    pub backup: Option<BackupSpec>,
+    /// `lan:`, as written; see `ServiceSpec::reaches_lan`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub lan: Option<bool>,
+    /// Whether it has a network of its own instead of the engine's default bridge. No key of home.yaml:
+    /// `separate_networks` sets it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub own_network: bool,
+    /// Set for an entry of `apps:`. Its containers are described here; of the fields above it has only `heat`, `place`,
+    /// `backup`, `lan`, its one volume, its TCP ports, and the time that stopping all its parts may take.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub app: Option<Box<AppSpec>>,
+    /// `web:`
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub web: Vec<WebSite>,
+}
+
+/// Whether a service's work may be adjusted for its heat.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum HeatClass {
+    /// It always runs at full speed.
+    Steady,
+    /// It may be slowed down or sped up for its heat.
+    Elastic,
+}
+
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub enum RecipeSpec {
+    Mail(MailSpec),
+    /// The YaCy search engine.
+    Yacy(super::YacySpec),
+    /// Space for friends' backups.
+    Vault(VaultSpec),
+    /// The web server that shows the sites of `web:`. It reaches each at its own gateway, on the site's `inner_port`.
+    Web(WebSpec),
+    /// Keeps batch jobs, and hands their tasks to radiators.
+    Jobs,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct VaultSpec {
+    /// Where friends reach this home: host, or host and port. Empty: the home's own address.
+    pub addresses: Vec<String>,
+    /// Space for each friend without terms of its own, bytes.
+    pub lend_bytes: u64,
+    pub friends: BTreeMap<HomeName, VaultTermsSpec>,
+    /// The friends whose gateway this home is.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub passes: BTreeMap<HomeName, crate::gateway::Passage>,
+}
+
+/// Terms for the backups of one friend.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub struct VaultTermsSpec {
+    /// Space, bytes; `None`: as for any other friend.
+    pub lend_bytes: Option<u64>,
+    /// Upload limit, bytes a second; `None`: no limit.
+    pub up_bytes_s: Option<u64>,
+    /// Upload limits by spans of the day, in its place.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub up_by_hours: Vec<UploadLimit>,
+    /// Download limit, bytes a second; `None`: no limit.
+    pub down_bytes_s: Option<u64>,
+    /// When it may send backups; empty: at any time.
+    pub hours: Vec<crate::backup::Window>,
+}
+
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct MailSpec {
+    /// The mail domain, `example.org`.
+    pub domain: String,
+    /// Postfix's `myhostname`; by default `mail.` and the domain.
+    pub hostname: String,
+    /// Accounts by local part.
+    pub accounts: BTreeMap<String, MailAccountSpec>,
+    pub message_max_bytes: u64,
+    /// A person's own certificate; `None`: one signed by the home's authority.
+    #[serde(default)]
+    pub certificate: Option<CertificateSpec>,
+    /// How often the probe sends a test message, s.
+    #[serde(default = "probe_every_default_s")]
+    pub probe_every_s: u64,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub features: Box<MailFeatures>,
+}
+
+/// Default interval of the mail probe, s.
+pub const PROBE_EVERY_DEFAULT_S: u64 = 300;
+
+const fn probe_every_default_s() -> u64 {
+    PROBE_EVERY_DEFAULT_S
+}
+
+/// A certificate that a person provides.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CertificateSpec {
+    /// The server's certificate and its issuers, PEM.
+    pub chain_pem: String,
+    /// The sealed secret that contains the private key, PEM.
+    pub key: SecretName,
+    /// The file from which `apply` seals the key; `None`: a person has set the secret.
+    #[serde(skip)]
+    pub key_file: Option<String>,
+}
+
+/// A mail account declared in home.yaml.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MailAccountSpec {
+    /// The secret's name, `mail/marie`.
+    pub password: SecretName,
+    /// Other local parts, or whole addresses, that belong to the account.
+    pub aliases: BTreeSet<String>,
+}
+
+/// The name of a sealed secret, written `secret:NAME` in home.yaml.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub struct SecretName(pub String);
+
+/// A value of an environment variable.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum EnvValue {
+    Plain(String),
+    Secret(SecretName),
+}
+
+/// `build:`: a folder beside home.yaml. `apply` packs it, and the radiators store it by its hash.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BuildSpec {
+    /// The folder as written, relative to home.yaml.
+    pub context: String,
+    /// Path of the Dockerfile in the folder.
+    pub dockerfile: String,
+    pub args: BTreeMap<String, String>,
+    /// BLAKE3 of the packed folder, once `apply` has packed it.
+    pub hash: Option<String>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct PortSpec {
+    /// Port on the home's address and on every radiator.
+    pub published: u16,
+    /// Port in the container.
+    pub target: u16,
+    /// Whether the service expects a PROXY protocol v2 header on this port.
+    pub proxy_protocol: bool,
+}
+
+/// A named volume, mounted in the container.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MountSpec {
+    pub volume: VolumeName,
+    /// Absolute path in the container.
+    pub path: String,
+    /// `:ro`
+    pub read_only: bool,
+    /// `volume.subpath:`, the folder in the volume that is mounted instead of its root: relative, without `.` and `..`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub subpath: Option<String>,
+}
+
+/// `healthcheck:`. An empty test and a 0 are not given: the image's own value counts, else Docker's default.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct HealthSpec {
+    /// As Docker expects it: `["CMD", ...]`, `["CMD-SHELL", line]` or `["NONE"]`.
+    pub test: Vec<String>,
+    /// ms
+    pub interval_ms: u64,
+    /// ms
+    pub timeout_ms: u64,
+    /// ms
+    pub start_period_ms: u64,
+    /// Failures in a row that make the service unhealthy.
+    pub retries: u32,
+}
+
+/// `place:`
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PlaceSpec {
+    /// The only radiators it may run on; empty: all.
+    pub only: BTreeSet<RadiatorName>,
+    /// Radiators it may not run on.
+    pub never: BTreeSet<RadiatorName>,
+}
+
+/// A volume, with defaults filled in.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct VolumeSpec {
+    /// 0 if the volume is a folder without a size.
+    pub size_bytes: u64,
+    /// Number of radiators that hold the data.
+    pub replicas: u32,
+    /// With fewer replicas in sync than this the volume is degraded.
+    pub durability: u32,
+    /// What to do while fewer than `durability` replicas are in sync.
+    pub on_degraded: OnDegraded,
+    pub driver: VolumeDriver,
+}
+
+/// What to do while fewer than `durability` replicas are in sync.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub enum OnDegraded {
+    /// Keep the service running, and report it.
+    Continue,
+    /// Stop the container until enough replicas are in sync; the volume stays attached.
+    Stop,
+}
+
+/// How a volume is stored.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Hash, derive_more::Display, Serialize, Deserialize)]
+pub enum VolumeDriver {
+    /// A replicated block device.
+    #[default]
+    #[display("replicated")]
+    Replicated,
+    /// A plain folder on one radiator: `replication: none`.
+    #[display("on one radiator only")]
+    Local,
+    /// A folder on a file system that all radiators mount: `driver: shared`.
+    #[display("shared in {path}")]
+    Shared {
+        /// Path on each radiator.
+        path: String,
+    },
+}
+
+impl VolumeDriver {
+    /// Whether it is a plain folder. A folder has no size, no volume process and no resync.
+    pub fn is_folder(&self) -> bool {
+        !matches!(self, Self::Replicated)
+    }
+
+    /// The refusal to change the driver of a volume that has data.
+    pub fn driver_change_refusal(&self, wanted: &Self, volume: &VolumeName) -> String {
+        format!(
+            "volume {volume} is {self} and can't become {wanted}: declare another volume, copy the data, and remove this one"
+        )
+    }
+}

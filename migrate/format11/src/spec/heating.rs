@@ -1,0 +1,190 @@
+//! What a home.yaml says about making heat. The defaults are those of a file that says nothing.
+
+use super::{LendingTerms, SecretName, SensorSpec, WorkerSpec};
+use crate::backup::Window;
+use crate::name::{HomeName, RadiatorName, ServiceName};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+
+/// The top-level keys.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct HomeHeating {
+    /// `mqtt:`
+    pub mqtt: Option<MqttSpec>,
+    /// `outdoor:`, °C.
+    pub outdoor: Option<SensorSpec>,
+    /// `presence:`, whether anybody is at home.
+    pub presence: Option<SensorSpec>,
+    /// `energy:`
+    pub energy: EnergySpec,
+    /// `filler:`, the first to get heat first. Elastic services that it does not name come before all of these.
+    pub filler: Vec<FillerSpec>,
+    /// `jobs.for:`
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub lending: BTreeMap<HomeName, LendingTerms>,
+}
+
+/// The home's MQTT broker.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MqttSpec {
+    pub host: String,
+    pub port: u16,
+    pub tls: bool,
+    pub user: Option<String>,
+    pub password: Option<SecretName>,
+    /// The prefix of Home Assistant's discovery; `None`: nothing is published.
+    pub home_assistant: Option<String>,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct EnergySpec {
+    pub price: Option<PriceSpec>,
+    /// What a kWh of one's own would earn if it were sold.
+    pub feed_in: f64,
+    /// The power that the house sends to the grid, W; negative while it buys.
+    pub surplus: Option<SensorSpec>,
+    /// Of bought power, g/kWh.
+    pub co2_g_per_kwh: Option<f64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub limit: Option<HouseLimit>,
+}
+
+/// `energy.limit:` and `energy.shed:`
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct HouseLimit {
+    /// The most that the house buys; without `energy.surplus`, the most that its radiators take, W.
+    pub limit_w: f64,
+    /// Every radiator with an element. The first loses its element first.
+    pub shed: Vec<RadiatorName>,
+}
+
+/// The price of a kWh, in euros.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub enum PriceSpec {
+    /// `usual`, except in these spans of the day, which don't overlap.
+    Fixed { usual: f64, hours: Vec<(Window, f64)> },
+    /// A number, or a list as evcc, Tibber or aWATTar publish it. `add` is added to each price, for fees and taxes.
+    Read { from: SensorSpec, add: f64 },
+}
+
+/// Work that is done for its heat.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum FillerSpec {
+    /// A service with `heat: elastic`, where it runs.
+    Service(ServiceName),
+    /// Volunteer computing, on every radiator.
+    Boinc {
+        project: SecretName,
+        key: SecretName,
+    },
+    Worker(WorkerSpec),
+    /// Computing without a result.
+    Load,
+}
+
+/// The keys of a radiator.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct RadiatorHeating {
+    /// `idle:`, the machine's power without any work, W.
+    pub idle_w: f64,
+    /// `limit:`, the most that the computer takes for heat, W.
+    pub limit_w: Option<f64>,
+    /// `quiet:`, lower limits for the computer in spans of the day, W.
+    pub quiet: Vec<(Window, f64)>,
+    /// `socket:`, the most that computer and element take together, W.
+    pub socket_w: Option<f64>,
+    /// `fallback:`, the heat without a temperature, W; `None`: a tenth of `power`.
+    pub fallback_w: Option<f64>,
+    /// `case:`, the air in the computer's case, °C.
+    pub case: Option<SensorSpec>,
+    /// `case_limit:`, at which the computer makes no more heat, °C; `None`: 35.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub case_limit_c: Option<f64>,
+    /// `meter:`, a plug that measures the computer, W.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub meter: Option<SensorSpec>,
+    /// `element:`
+    pub element: Option<ElementSpec>,
+    /// `comfort.band`: how far price and sun may take a room from its target, K; `None`: 0.5.
+    pub band_k: Option<f64>,
+    /// `comfort.away`, °C; `None`: 16.
+    pub away_c: Option<f64>,
+    /// `comfort.minimum` of a tank, °C; `None`: 45, or the target if that is less.
+    pub minimum_c: Option<f64>,
+    /// `comfort.surplus`, a tank's target with power of one's own, °C; `None`: 60, or the target if that is more.
+    pub surplus_c: Option<f64>,
+    /// `comfort.disinfect`: the longest time between two disinfections of a tank, s; `None`: by its size.
+    pub disinfect_every_s: Option<u64>,
+    /// `air:`
+    pub air: AirSpec,
+    /// `room:`
+    pub room: Option<RoomSpec>,
+}
+
+/// A heater that is switched on and off.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct ElementSpec {
+    pub power_w: f64,
+    pub switch: SwitchSpec,
+    /// Where its plug reports its watts, or whether it is on.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reports: Option<SensorSpec>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum SwitchSpec {
+    /// A topic, and the two payloads.
+    Mqtt { topic: String, on: String, off: String },
+    /// Two URLs. With a `body` they get a POST of that JSON, otherwise a GET.
+    Http { on: String, off: String, body: Option<String>, token: Option<SecretName> },
+    /// Two programs with their arguments.
+    Command { on: Vec<String>, off: Vec<String> },
+}
+
+/// Further sensors of a room.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct AirSpec {
+    /// ppm
+    pub co2: Option<SensorSpec>,
+    /// %
+    pub humidity: Option<SensorSpec>,
+    /// True while it is open.
+    pub window: Option<SensorSpec>,
+    /// True while somebody is in the room.
+    pub presence: Option<SensorSpec>,
+    /// `air.mail`: what is mailed.
+    pub mail: AirMailSpec,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct AirMailSpec {
+    /// `co2:`, above this, ppm.
+    pub co2_ppm: Option<f64>,
+    /// `humidity:`, above this, %.
+    pub humidity_percent: Option<f64>,
+    /// `window:`, open for longer than this, s.
+    pub window_s: Option<u64>,
+    /// `presence:`, somebody is there in these spans of the day.
+    pub presence_hours: Vec<Window>,
+    /// `presence: [away]`, somebody is there while the home is away or on holiday.
+    pub presence_away: bool,
+}
+
+/// A room or a tank as its owner knows it: what is simulated, and what the controller assumes until it has learned.
+#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
+pub struct RoomSpec {
+    pub loss_w_per_k: f64,
+    pub capacity_kj_per_k: f64,
+    /// Area through which the sun heats it, m².
+    pub sun_m2: f64,
+    /// Heat of people and appliances, W.
+    pub gains_w: f64,
+    /// `kwh:`, the heat of a year. The loss is then a first guess, which a simulation fits to its weather.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub year_kwh: Option<f64>,
+}

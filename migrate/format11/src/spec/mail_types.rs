@@ -1,0 +1,187 @@
+//! The settings of the recipe `mail` that make it a household's provider. Without them it only takes in, keeps and sends.
+
+use super::declaration::{SecretName, is_default};
+use crate::name::HomeName;
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct MailFeatures {
+    /// Domains besides the first. Each account has its name and its aliases without `@` in all of them.
+    #[serde(skip_serializing_if = "is_default")]
+    pub domains: BTreeSet<String>,
+    /// The accounts that get the mail of a name, or of a whole address.
+    #[serde(skip_serializing_if = "is_default")]
+    pub aliases: BTreeMap<String, BTreeSet<String>>,
+    /// By domain, the account that gets what is for nobody else.
+    #[serde(skip_serializing_if = "is_default")]
+    pub catch_all: BTreeMap<String, String>,
+    /// The quota of each account that has none of its own.
+    #[serde(skip_serializing_if = "is_default")]
+    pub quota_bytes: Option<u64>,
+    /// The own quotas of accounts in home.yaml.
+    #[serde(skip_serializing_if = "is_default")]
+    pub quotas: BTreeMap<String, u64>,
+    /// `search_index: false`.
+    #[serde(skip_serializing_if = "is_default")]
+    pub no_search_index: bool,
+    /// Whether folder names may contain dots. Mail programs then see `/` between their levels.
+    #[serde(skip_serializing_if = "is_default")]
+    pub dots_in_folders: bool,
+    /// Whether people manage their filters by ManageSieve.
+    #[serde(skip_serializing_if = "is_default")]
+    pub sieve: bool,
+    #[serde(skip_serializing_if = "is_default")]
+    pub dkim: bool,
+    #[serde(skip_serializing_if = "is_default")]
+    pub spam_filter: bool,
+    /// From `crate::Feature::LivingApps` on.
+    #[serde(skip_serializing_if = "is_default")]
+    pub junk: JunkSpec,
+    #[serde(skip_serializing_if = "is_default")]
+    pub relays: Vec<RelaySpec>,
+    /// `None`: no record is written, and nothing is checked at night.
+    #[serde(skip_serializing_if = "is_default")]
+    pub dns: Option<MailDnsSpec>,
+    /// Whether the recipe `web` serves the pages for mail programs, MTA-STS and passwords.
+    #[serde(skip_serializing_if = "is_default")]
+    pub pages: bool,
+    /// `certificate: acme`: mail uses the certificate that the recipe `web` obtains for its host name.
+    #[serde(skip_serializing_if = "is_default")]
+    pub acme: bool,
+    #[serde(skip_serializing_if = "is_default")]
+    pub calendars: bool,
+    #[serde(skip_serializing_if = "is_default")]
+    pub webmail: bool,
+    /// Friends whose homes take this one's mail in while it is off the net.
+    #[serde(skip_serializing_if = "is_default")]
+    pub held_by: BTreeSet<HomeName>,
+    /// Friends for whom this home does so.
+    #[serde(skip_serializing_if = "is_default")]
+    pub holds_for: BTreeSet<HomeName>,
+    /// Whether the image gets Debian's security updates by itself.
+    #[serde(skip_serializing_if = "is_default")]
+    pub auto_update: bool,
+    /// Recipients in other domains in an hour, for each account that has no limit of its own. 0: no limit.
+    #[serde(skip_serializing_if = "is_default")]
+    pub send_limit: Option<u32>,
+    /// The own limits of accounts in home.yaml.
+    #[serde(skip_serializing_if = "is_default")]
+    pub send_limits: BTreeMap<String, u32>,
+}
+
+/// What goes to Junk, and how long messages stay there and in Trash.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct JunkSpec {
+    /// Addresses and domains, like `block`.
+    pub allow: BTreeSet<String>,
+    pub block: BTreeSet<String>,
+    /// Addresses, domains and networks. Only a network has a `/`.
+    pub forwarders: BTreeSet<String>,
+    /// `None`: nothing expires.
+    pub junk_days: Option<u16>,
+    pub trash_days: Option<u16>,
+}
+
+impl JunkSpec {
+    /// Each with its key in home.yaml.
+    pub fn lists(&self) -> [(&'static str, &BTreeSet<String>); 3] {
+        [
+            ("allow_senders", &self.allow),
+            ("block_senders", &self.block),
+            ("trusted_forwarders", &self.forwarders),
+        ]
+    }
+
+    pub(super) fn first_key(&self) -> Option<&'static str> {
+        let list = self.lists().into_iter().find(|(_, list)| !list.is_empty()).map(|(key, _)| key);
+        list.or_else(|| self.junk_days.or(self.trash_days).map(|_| "expire"))
+    }
+}
+
+/// A mail server that sends in this home's place.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RelaySpec {
+    pub host: String,
+    /// TLS from the start on 465, STARTTLS on any other.
+    pub port: u16,
+    pub login: Option<RelayLogin>,
+    pub used_for: RelayUse,
+    /// What the SPF record needs for it, such as `include:spf.example.net`.
+    pub spf: Option<String>,
+    /// The root of its certificate, if Debian does not know it.
+    pub root_pem: Option<String>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RelayLogin {
+    pub user: String,
+    pub password: SecretName,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum RelayUse {
+    All,
+    /// Servers that refuse this home's address or can't be reached from it.
+    Refused,
+    Domains(BTreeSet<String>),
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct MailDnsSpec {
+    /// `None`: a person writes the records.
+    pub provider: Option<DnsProviderSpec>,
+    /// The home's addresses in the internet; found out if there are none.
+    pub addresses: Vec<IpAddr>,
+    /// The resolver that the checks ask, `HOST` or `HOST:PORT`; `None`: the radiator's.
+    pub resolver: Option<String>,
+}
+
+/// Where records are written. `crate::mail::dns_providers` lists the names and their keys.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DnsProviderSpec {
+    pub name: String,
+    pub values: BTreeMap<String, String>,
+    pub secrets: BTreeMap<String, SecretName>,
+}
+
+impl super::MailSpec {
+    /// The first domain, then the others.
+    pub fn all_domains(&self) -> impl Iterator<Item = &str> {
+        std::iter::once(&self.domain).chain(&self.features.domains).map(String::as_str)
+    }
+}
+
+/// The mailbox to which the mail probe sends its test messages; no account may have this name.
+pub const PROBE_ACCOUNT: &str = "thermidor-probe";
+
+/// A domain as it is used; `None` if the text is not a valid domain.
+pub fn mail_domain(given: &str) -> Option<String> {
+    let given = given.trim().trim_end_matches('.').to_ascii_lowercase();
+    (given.contains('.') && is_host(&given)).then_some(given)
+}
+
+/// Whether a text is a host name in lower case.
+pub fn is_host(text: &str) -> bool {
+    let label = |l: &str| {
+        (1..=63).contains(&l.len())
+            && !l.starts_with('-')
+            && !l.ends_with('-')
+            && l.bytes().all(|b| b.is_ascii_lowercase() || b.is_ascii_digit() || b == b'-')
+    };
+    text.len() <= 253 && text.split('.').all(label)
+}
+
+/// Whether a mail account can have this name, the part of its address before the `@`.
+pub fn is_account_name(given: &str) -> bool {
+    let good = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || matches!(c, '.' | '-' | '_');
+    (1..=64).contains(&given.len())
+        && given.chars().all(good)
+        && given.starts_with(|c: char| c.is_ascii_alphanumeric())
+        && !given.ends_with('.')
+        && !given.contains("..")
+}

@@ -1,0 +1,68 @@
+//! How the household hears of problems, and which reminders it does not want.
+
+use super::{EnvValue, SecretName};
+use serde::{Deserialize, Serialize};
+
+/// `notify:`
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NotifySpec {
+    /// Empty without `smtp`.
+    pub to: Vec<String>,
+    /// The sender; by default the SMTP user if that is a mail address, else `thermidor@` and the SMTP host,
+    /// or `HOME.home.arpa` in place of an IP address.
+    pub from: Option<String>,
+    /// The mail server that sends the notifications.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub smtp: Option<SmtpSpec>,
+    /// A topic of ntfy.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ntfy: Option<NotifyUrl>,
+    /// It gets each message as JSON.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub webhook: Option<NotifyUrl>,
+    /// It is fetched every minute while the services run.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub heartbeat: Option<NotifyUrl>,
+}
+
+/// An external SMTP server.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SmtpSpec {
+    /// Host name or address.
+    pub host: String,
+    /// 465 uses TLS from the start, any other port STARTTLS.
+    pub port: u16,
+    /// Whether TLS is required. Only tests on loopback turn it off.
+    pub tls: bool,
+    pub user: Option<String>,
+    pub password: Option<SecretName>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NotifyUrl {
+    /// Many services have their key in it, so it may be a secret.
+    pub url: EnvValue,
+    /// Sent as a bearer token.
+    pub token: Option<SecretName>,
+}
+
+impl NotifySpec {
+    /// The declared URLs, each with its key.
+    pub fn urls(&self) -> impl Iterator<Item = (&'static str, &NotifyUrl)> {
+        let all = [("ntfy", &self.ntfy), ("webhook", &self.webhook), ("heartbeat", &self.heartbeat)];
+        all.into_iter().filter_map(|(key, url)| Some((key, url.as_ref()?)))
+    }
+}
+
+/// An item of the list "To do", which `silence:` can hide.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Reminder {
+    Backup,
+    Kit,
+    Notify,
+    Address,
+    Undeclared,
+    Target,
+    Failover,
+}

@@ -1,0 +1,602 @@
+//! The home's replicated state: what Raft agrees on, and nothing else. Reports from radiators stay out of it, so an
+//! idle home writes next to nothing to disk.
+
+use crate::auto_update::AutoUpdateRecord;
+use crate::backup::{BackupRecord, Subject};
+use crate::base64_bytes::SharedBytes;
+use crate::command::{ActivationReason, Outcome};
+use crate::energy_ledger::RadiatorLedger;
+use crate::feature::Feature;
+use crate::folder_look::KnownFolder;
+use crate::friends::{Friend, KitChange, KitRecord, PairingInvitation};
+use crate::mail::MailRecords;
+use crate::memory::Memory;
+use crate::name::{HomeName, NodeId, RadiatorName, ReplicaId, ServiceName, UnixMs, VolumeName};
+use crate::restore::Restore;
+use crate::spec::{Arrival, HomeSpec, OnDegraded, PartName, ServiceSpec, VolumeDriver};
+use crate::superseded::NewerGeneration;
+use crate::timing::Timing;
+use crate::update::Update;
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+pub use crate::event::{Event, Turn, Weight};
+pub use crate::lease_extension::LeaseExtension;
+pub use crate::replica::PassedOver;
+pub use crate::sealed::Sealed;
+
+/// Version of `State` on disk; an older program refuses to open a newer one.
+pub const STATE_VERSION: u32 = 1;
+
+pub const EVENTS_MAX: usize = 500;
+
+/// How many results of `Command::Once` are remembered. A command sent again after more others
+/// than that is applied again; in practice a sender gives up within seconds.
+pub const ONCE_MAX: usize = 64;
+
+/// Most open invitations.
+pub const TOKENS_MAX: usize = 64;
+
+/// Everything the members agree on.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct State {
+    pub version: u32,
+    /// The feature level that every member of the home understands. What came with a higher one is not used yet.
+    #[serde(default, skip_serializing_if = "crate::spec::is_default")]
+    pub feature_level: u32,
+    /// `None` until the home is founded.
+    pub home: Option<HomeName>,
+    /// Raised by `rescue` and `recover`; members of an older generation must join again.
+    pub generation: u64,
+    /// When this generation began; 0 if unknown.
+    #[serde(default)]
+    pub generation_ms: UnixMs,
+    /// The newer generation of this home, if a notice of one arrived.
+    #[serde(default)]
+    pub outlived: Option<NewerGeneration>,
+    pub timing: Timing,
+    /// The home's certificate authority, PEM (public part).
+    pub authority_pem: String,
+    /// The members' public keys, and the progress of a replacement of the home's keys.
+    #[serde(default)]
+    pub keys: Keys,
+    pub members: BTreeMap<NodeId, Member>,
+    /// The number the next member gets.
+    pub next_node: NodeId,
+    /// Open invitations by the BLAKE3 of their secret, hex.
+    pub tokens: BTreeMap<String, Invitation>,
+    /// The last applied home.yaml.
+    pub declared: Option<Declared>,
+    /// CLI changes to fields that home.yaml also sets.
+    pub overrides: Overrides,
+    pub services: BTreeMap<ServiceName, Service>,
+    /// The last epoch of services that left home.yaml. One that comes back continues from there, because a guard never
+    /// serves an epoch twice.
+    #[serde(default)]
+    pub retired_epochs: BTreeMap<ServiceName, u64>,
+    /// The versions of images that they ran: their data may be too new for others.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub retired_versions: BTreeMap<ServiceName, ImageVersion>,
+    /// The versions of the images of each app's parts. They stay for as long as the app or its volume does.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub part_versions: BTreeMap<ServiceName, BTreeMap<PartName, ImageVersion>>,
+    /// Each service's update that is under way, or its last one.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub updates: BTreeMap<ServiceName, Update>,
+    /// The URL of the web server's ACME account, once the home has had a gateway.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub acme_account: Option<String>,
+    /// The security updates of the web server. Those of mail are in its records.
+    #[serde(default, skip_serializing_if = "crate::spec::is_default")]
+    pub web_auto_update: AutoUpdateRecord,
+    pub volumes: BTreeMap<VolumeName, Volume>,
+    /// What the folders of each app under `host:` look like, by their paths.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub host_folders: BTreeMap<ServiceName, BTreeMap<String, KnownFolder>>,
+    /// Images of deleted volumes that their radiators have not deleted yet.
+    #[serde(default)]
+    pub removed_images: Vec<RemovedImage>,
+    /// Images that stayed when their replicas were removed, because they were in sync or may have later writes. They are
+    /// deleted with their volume.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub spare_images: Vec<RemovedImage>,
+    /// Replicas of members that left, oldest first, for as long as their images have nothing that the volume lacks.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub former_replicas: BTreeMap<VolumeName, Vec<ReplicaId>>,
+    /// When each volume last went on from a replica that may lack acknowledged writes.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub rewound: BTreeMap<VolumeName, UnixMs>,
+    /// Restores from friends that are under way, or whose replaced files are still kept. The restore of a service that
+    /// left home.yaml waits with its volumes.
+    #[serde(default)]
+    pub restores: BTreeMap<ServiceName, Restore>,
+    /// The number of the last restore or update.
+    #[serde(default)]
+    pub restores_begun: u64,
+    /// Services that started with empty volumes instead of waiting for their restore, and when the home was recovered:
+    /// backups made since then lack their earlier data.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub unrestored: BTreeMap<ServiceName, UnixMs>,
+    pub address: Address,
+    #[serde(default, skip_serializing_if = "crate::spec::is_default")]
+    pub lease_extension: LeaseExtension,
+    /// Secrets sealed under the home key, by name.
+    pub secrets: BTreeMap<String, Sealed>,
+    /// Mail accounts made by the CLI, by service and local part. Accounts of a service that left home.yaml are kept
+    /// until its last volume is deleted.
+    pub mail_accounts: BTreeMap<ServiceName, BTreeMap<String, MailAccount>>,
+    /// Kept for as long as the accounts are.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub mail: BTreeMap<ServiceName, MailRecords>,
+    /// Homes that this one was paired with.
+    #[serde(default)]
+    pub friends: BTreeMap<HomeName, Friend>,
+    /// Former friends whose backups the vault deletes, and since when.
+    #[serde(default)]
+    pub parted: BTreeMap<HomeName, UnixMs>,
+    /// It stays while the gateway is away, so that mail waits for it and DNS records go on naming it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub gateway_offer: Option<crate::gateway::GatewayOffer>,
+    /// The last pairing code.
+    #[serde(default)]
+    pub pairing: Option<PairingInvitation>,
+    #[serde(default)]
+    pub kit: Option<KitRecord>,
+    /// The old kit, as long as a friend accepts only that one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub kit_change: Option<KitChange>,
+    /// For the folder of each spread backup that was deleted: the number up to which its heads are void.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub void_heads: BTreeMap<String, u64>,
+    /// Backup records, by friend.
+    #[serde(default, with = "by_subject")]
+    pub backups: BTreeMap<Subject, BTreeMap<HomeName, BackupRecord>>,
+    #[serde(default, skip_serializing_if = "crate::spec::is_default")]
+    pub backup_days: crate::backup_days::BackupDays,
+    /// The folders in the friends' vaults for the backups of services that had another name. Every other service has a
+    /// folder of its own name.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub backup_folders: BTreeMap<ServiceName, ServiceName>,
+    /// Packed build contexts from before feature level 5, by their BLAKE3, hex. Later ones are files on the radiators,
+    /// and are here only in the home's export.
+    pub contexts: BTreeMap<String, SharedBytes>,
+    /// The energy of each radiator, also of former members. Copies of the state share it.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub energy: BTreeMap<NodeId, Arc<RadiatorLedger>>,
+    #[serde(default, skip_serializing_if = "crate::spec::is_default")]
+    pub page: crate::page::PageRecords,
+    /// Results of the last `Command::Once` commands, oldest first, at most `ONCE_MAX`.
+    #[serde(default)]
+    pub once: VecDeque<(u64, Outcome)>,
+    /// Empty below `Feature::Memory`.
+    #[serde(default, skip_serializing_if = "crate::spec::is_default")]
+    pub memory: Memory,
+    /// For people, oldest first, at most `EVENTS_MAX`. No decision depends on them.
+    pub events: VecDeque<Event>,
+    pub next_event: u64,
+    /// Events up to this number were mailed, or need no mail.
+    pub notified: u64,
+}
+
+impl Default for State {
+    fn default() -> Self {
+        Self {
+            version: STATE_VERSION,
+            feature_level: 0,
+            home: None,
+            generation: 1,
+            generation_ms: 0,
+            outlived: None,
+            timing: Timing::default(),
+            authority_pem: String::new(),
+            keys: Keys::default(),
+            members: BTreeMap::new(),
+            next_node: 1,
+            tokens: BTreeMap::new(),
+            declared: None,
+            overrides: Overrides::default(),
+            services: BTreeMap::new(),
+            retired_epochs: BTreeMap::new(),
+            retired_versions: BTreeMap::new(),
+            part_versions: BTreeMap::new(),
+            updates: BTreeMap::new(),
+            web_auto_update: AutoUpdateRecord::default(),
+            volumes: BTreeMap::new(),
+            host_folders: BTreeMap::new(),
+            removed_images: Vec::new(),
+            spare_images: Vec::new(),
+            former_replicas: BTreeMap::new(),
+            rewound: BTreeMap::new(),
+            restores: BTreeMap::new(),
+            restores_begun: 0,
+            unrestored: BTreeMap::new(),
+            address: Address::default(),
+            lease_extension: LeaseExtension::default(),
+            secrets: BTreeMap::new(),
+            mail_accounts: BTreeMap::new(),
+            mail: BTreeMap::new(),
+            friends: BTreeMap::new(),
+            parted: BTreeMap::new(),
+            acme_account: None,
+            gateway_offer: None,
+            pairing: None,
+            kit: None,
+            kit_change: None,
+            void_heads: BTreeMap::new(),
+            backups: BTreeMap::new(),
+            backup_days: Default::default(),
+            backup_folders: BTreeMap::new(),
+            contexts: BTreeMap::new(),
+            energy: BTreeMap::new(),
+            page: Default::default(),
+            once: VecDeque::new(),
+            memory: Memory::default(),
+            events: VecDeque::new(),
+            next_event: 1,
+            notified: 0,
+        }
+    }
+}
+
+/// Serializes a map whose keys are not strings as a list of pairs.
+mod by_subject {
+    use super::{BTreeMap, BackupRecord, HomeName, Subject};
+    use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+    type Map = BTreeMap<Subject, BTreeMap<HomeName, BackupRecord>>;
+
+    pub fn serialize<S: Serializer>(map: &Map, serializer: S) -> Result<S::Ok, S::Error> {
+        map.iter().collect::<Vec<_>>().serialize(serializer)
+    }
+
+    pub fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Map, D::Error> {
+        Vec::<(Subject, BTreeMap<HomeName, BackupRecord>)>::deserialize(deserializer).map(Map::from_iter)
+    }
+}
+
+/// The home's keys: only public parts and hashes.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Keys {
+    /// Raised with each replacement; authority and home key with the same number belong together.
+    pub number: u64,
+    /// BLAKE3 of the home key with this number, hex; empty for number 0, the keys with which the home was founded.
+    pub home_key_hash: String,
+    /// The number of the home key under which the secrets are sealed; lower than `number` during a replacement.
+    pub sealed_under: u64,
+    /// Members that have stored their part of the current keys.
+    pub holders: BTreeSet<NodeId>,
+    /// BLAKE3 of each member's public key, hex. A certificate for another key is not accepted for that member, whoever
+    /// signed it.
+    pub members: BTreeMap<NodeId, String>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Member {
+    pub name: RadiatorName,
+    /// Where the other members reach its listener.
+    pub address: SocketAddr,
+    pub role: Role,
+    /// Set by `thermidor off`.
+    pub off: Option<Off>,
+}
+
+impl Member {
+    /// Whether a person has turned it off in order to cut its power.
+    pub fn is_powered_off(&self) -> bool {
+        self.off.is_some_and(|off| off.power_off)
+    }
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Role {
+    /// Heats, runs services and votes.
+    Radiator,
+    /// Only votes; has neither the home key nor the authority's key.
+    Witness,
+}
+
+/// A radiator that should not heat.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Off {
+    /// It turns on again at this time.
+    pub until_ms: Option<UnixMs>,
+    /// It also gives up its vote, because its power will be cut.
+    pub power_off: bool,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Invitation {
+    pub expires_ms: UnixMs,
+}
+
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct Declared {
+    /// Raised with each `apply`.
+    pub revision: u64,
+    /// The YAML as given.
+    pub text: String,
+    pub spec: HomeSpec,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+pub struct Overrides {
+    /// `thermidor target`, °C, by radiator.
+    pub targets_c: BTreeMap<RadiatorName, f64>,
+    /// When those of `thermidor target --until` end.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub target_ends_ms: BTreeMap<RadiatorName, UnixMs>,
+    /// `thermidor service stop`
+    #[serde(default)]
+    pub stopped: BTreeSet<ServiceName>,
+    /// `thermidor stop APP/PART`. No set is empty.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub stopped_parts: BTreeMap<ServiceName, BTreeSet<crate::spec::PartName>>,
+    /// The commands that work on the volumes of apps, by random numbers.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub holds: BTreeMap<u64, crate::app_hold::AppHold>,
+    /// `thermidor mode`
+    #[serde(default, skip_serializing_if = "crate::spec::is_default")]
+    pub mode: crate::heat::ModeOverride,
+    /// Radiators that heat only against frost, and keep their services.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub heat_off: BTreeSet<RadiatorName>,
+}
+
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct Service {
+    /// Raised each time the service gets an active, even if it is the same one.
+    pub epoch: u64,
+    /// The only radiator that may run the service; `None`: no radiator may.
+    pub active: Option<NodeId>,
+    /// What the active should do.
+    pub phase: Phase,
+    /// When the present active was chosen.
+    pub since_ms: UnixMs,
+    /// Where a person asked to move it (`thermidor move`), until the planner has done or refused that.
+    pub wish: Option<NodeId>,
+    /// When heat moved it in the last 24 hours, at most 32 entries.
+    pub moved_ms: Vec<UnixMs>,
+    /// Radiators on which it crashed too often, and until when it avoids them.
+    pub avoid: BTreeMap<NodeId, UnixMs>,
+    /// A move that has stopped the service and ends with the next active.
+    #[serde(default)]
+    pub moving: Option<Moving>,
+    /// The version of its container's image that every radiator runs; `None`: none is agreed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub image_version: Option<ImageVersion>,
+}
+
+impl Service {
+    /// The agreed version, if it is one of this image.
+    pub(crate) fn version_of(&self, image: &str) -> Option<&str> {
+        let agreed = self.image_version.as_ref().filter(|agreed| agreed.image == image);
+        agreed.map(|agreed| agreed.version.as_str())
+    }
+}
+
+/// A version of a container's image. A tag such as `nextcloud:30` means another one each time the image is published.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ImageVersion {
+    /// The image as home.yaml names it, or the name of one that the radiators build.
+    pub image: String,
+    /// The digest by which its registry keeps this version, or a mark of when the radiators were asked to build it again.
+    pub version: String,
+}
+
+/// A move under way. It is part of the state so that a new leader can complete it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Moving {
+    /// The radiator on which the service was stopped.
+    pub from: NodeId,
+    /// Where it should go.
+    pub to: Option<NodeId>,
+    /// `ActivationReason::Heat`, or `ActivationReason::Planned` for a person's request, a radiator that is off, or
+    /// one on which it crashed.
+    pub why: ActivationReason,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Phase {
+    Run,
+    /// Stop within the time limit, detach the volumes, then send `crate::Command::Stopped`.
+    Stop {
+        /// The next active, if that is known.
+        next: Option<NodeId>,
+    },
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct Volume {
+    /// The service that has it attached; while nobody has, the service to which home.yaml gives it.
+    pub service: ServiceName,
+    /// Size of the device, bytes.
+    pub size_bytes: u64,
+    /// How it is stored. A shared or local folder has a "replica" on each radiator that may serve it, always in sync.
+    #[serde(default)]
+    pub driver: VolumeDriver,
+    pub replicas_wanted: u32,
+    /// With fewer in-sync replicas the volume is degraded.
+    pub durability: u32,
+    pub on_degraded: OnDegraded,
+    /// TCP port of its volume process on every radiator.
+    pub port: u16,
+    /// Raised each time the volume gets an active, even if it is the same one.
+    pub epoch: u64,
+    /// The only radiator whose volume process may take writes.
+    pub active: Option<NodeId>,
+    /// Radiators with a replica, and its identity.
+    pub replicas: BTreeMap<NodeId, ReplicaId>,
+    /// Radiators whose replica has every acknowledged write.
+    pub in_sync: BTreeSet<NodeId>,
+    /// Raised with every change of replicas or in-sync set; a command names the version it was computed from.
+    pub set_version: u64,
+    /// Replicas that may hold later writes than those in sync: after the whole home was off, the volume was served
+    /// again before their radiators were reachable. They stay here, and their images on disk, until they are in sync or
+    /// a person decides.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub passed_over: BTreeMap<NodeId, PassedOver>,
+    /// For an app: the contents that have arrived or on which it may have run, also former ones.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub settled: BTreeMap<String, Arrival>,
+}
+
+impl Volume {
+    /// Removes a replica; returns whether it was in sync.
+    pub(crate) fn lose_replica(&mut self, node: NodeId) -> bool {
+        self.replicas.remove(&node);
+        self.passed_over.remove(&node);
+        self.in_sync.remove(&node)
+    }
+
+    /// Whether a radiator has its only in-sync replica.
+    pub(crate) fn is_only_on(&self, node: NodeId) -> bool {
+        self.in_sync.contains(&node) && self.in_sync.len() == 1
+    }
+
+    /// Whether it has replicas but was never attached, so that they hold nothing.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.epoch == 0 && !self.driver.is_folder() && !self.replicas.is_empty()
+    }
+
+    /// The images that have to be deleted if the volume is.
+    pub(crate) fn images<'a>(&'a self, name: &'a VolumeName) -> impl Iterator<Item = RemovedImage> + 'a {
+        self.replicas.iter().map(|(node, id)| RemovedImage {
+            volume: name.clone(),
+            node: *node,
+            id: *id,
+            driver: self.driver.clone(),
+        })
+    }
+}
+
+/// An image that has to be deleted, or that has to go with its volume.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RemovedImage {
+    pub volume: VolumeName,
+    pub node: NodeId,
+    pub id: ReplicaId,
+    #[serde(default)]
+    pub driver: VolumeDriver,
+}
+
+/// The floating address.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Address {
+    /// Raised with each new holder.
+    pub epoch: u64,
+    pub holder: Option<NodeId>,
+}
+
+/// A mail account made by the CLI.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MailAccount {
+    /// SHA512-crypt, as Dovecot takes it.
+    pub password_hash: String,
+    pub aliases: BTreeSet<String>,
+}
+
+fn uses(service: &ServiceSpec, volume: &VolumeName) -> bool {
+    service.volumes.iter().any(|mount| mount.volume == *volume)
+}
+
+/// The service that uses a volume, according to a declaration.
+pub fn declared_service_of<'a>(spec: &'a HomeSpec, volume: &VolumeName) -> Option<&'a ServiceName> {
+    spec.services.iter().find(|(_, service)| uses(service, volume)).map(|(name, _)| name)
+}
+
+impl State {
+    pub fn has(&self, feature: Feature) -> bool {
+        self.feature_level >= feature.level()
+    }
+
+    pub fn spec(&self) -> Option<&HomeSpec> {
+        self.declared.as_ref().map(|d| &d.spec)
+    }
+
+    /// What home.yaml says of a service.
+    pub fn declared_service(&self, service: &ServiceName) -> Option<&ServiceSpec> {
+        self.spec()?.services.get(service)
+    }
+
+    /// The radiator on which a service is active.
+    pub fn active_radiator(&self, service: &ServiceName) -> Option<NodeId> {
+        self.services.get(service)?.active
+    }
+
+    /// The members without the witnesses.
+    pub fn radiators(&self) -> impl Iterator<Item = (&NodeId, &Member)> {
+        self.members.iter().filter(|(_, member)| member.role == Role::Radiator)
+    }
+
+    /// A member's number by name.
+    pub fn node(&self, name: &RadiatorName) -> Option<NodeId> {
+        self.members.iter().find(|(_, m)| m.name == *name).map(|(id, _)| *id)
+    }
+
+    /// A member's name, or its number if it has left.
+    pub fn name_of(&self, node: NodeId) -> String {
+        self.members.get(&node).map_or_else(|| format!("member {node}"), |m| m.name.to_string())
+    }
+
+    /// Whether a person has turned the member off in order to cut its power.
+    pub fn is_powered_off(&self, node: NodeId) -> bool {
+        self.members.get(&node).is_some_and(Member::is_powered_off)
+    }
+
+    /// The version of an image that a part of an app runs on every radiator; `None`: none is agreed. A part without
+    /// one of its own has that of another part with the same image.
+    pub fn part_version(&self, service: &ServiceName, part: &str, image: &str) -> Option<&str> {
+        let all = self.part_versions.get(service)?;
+        let app = self.declared_app(service).filter(|_| self.has(Feature::Safeguards));
+        let others = app.into_iter().flat_map(|app| app.parts.keys()).filter_map(|other| all.get(other));
+        let agreed = all.get(part).into_iter().chain(others).find(|agreed| agreed.image == image);
+        agreed.map(|agreed| agreed.version.as_str())
+    }
+
+    /// The service to which home.yaml gives a volume.
+    pub fn service_of_volume(&self, volume: &VolumeName) -> Option<&ServiceName> {
+        self.spec().and_then(|spec| declared_service_of(spec, volume))
+    }
+
+    /// The volumes that home.yaml gives a service, attached yet or not. A service that left home.yaml keeps what it
+    /// had.
+    pub fn volumes_of<'a>(
+        &'a self,
+        service: &'a ServiceName,
+    ) -> impl Iterator<Item = (&'a VolumeName, &'a Volume)> + 'a {
+        let volumes: BTreeMap<&VolumeName, &Volume> = match self.declared_service(service) {
+            Some(declared) => {
+                declared.volumes.iter().filter_map(|m| self.volumes.get_key_value(&m.volume)).collect()
+            }
+            None => self.volumes.iter().filter(|(_, volume)| volume.service == *service).collect(),
+        };
+        volumes.into_iter()
+    }
+
+    /// The volumes that are attached for a service's present active. After a change of home.yaml they differ from
+    /// `State::volumes_of` until the service has restarted.
+    pub fn attached_volumes<'a>(
+        &'a self,
+        service: &'a ServiceName,
+    ) -> impl Iterator<Item = (&'a VolumeName, &'a Volume)> + 'a {
+        self.volumes.iter().filter(move |(_, v)| v.service == *service && v.active.is_some())
+    }
+
+    /// Whether a service runs with other volumes than home.yaml gives it now.
+    pub fn is_to_change_volumes(&self, service: &ServiceName) -> bool {
+        let is_declared = self.declared_service(service).is_some();
+        let is_active = self.active_radiator(service).is_some();
+        let has = self.attached_volumes(service).map(|(name, _)| name);
+        is_declared && is_active && !has.eq(self.volumes_of(service).map(|(name, _)| name))
+    }
+
+    /// Members that are in sync for every volume of a service; all radiators if it has none.
+    pub fn members_with_data(&self, service: &ServiceName) -> BTreeSet<NodeId> {
+        let radiators = self.radiators().map(|(id, _)| *id);
+        self.volumes_of(service).fold(radiators.collect(), |set: BTreeSet<NodeId>, (_, v)| {
+            set.intersection(&v.in_sync).copied().collect()
+        })
+    }
+}

@@ -1,0 +1,64 @@
+//! A home that was recovered or rescued elsewhere as a newer generation. Its remaining radiators learn of that from a
+//! notice signed with the recovery kit. Their services stop and their data stays, unless a person overrides the notice.
+
+use crate::command::Command;
+use crate::name::{HomeName, UnixMs};
+use crate::state::State;
+use serde::{Deserialize, Serialize};
+
+/// What this home knows of the newer generation.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NewerGeneration {
+    pub generation: u64,
+    /// When it began, by its own clock; 0 if unknown.
+    pub since_ms: UnixMs,
+    /// The friend whose vault passed the notice on.
+    pub from: HomeName,
+    /// When the notice arrived here.
+    pub heard_ms: UnixMs,
+    /// When a person decided that this home continues all the same.
+    #[serde(default)]
+    pub overruled_ms: Option<UnixMs>,
+}
+
+/// What to do next: shown wherever a message reports that services are stopped.
+const NEXT: &str = "if you did that, let this radiator join the new home (`thermidor invite` there, `thermidor join TOKEN` \
+                    here); if not, somebody has your recovery kit: run `thermidor resume --kit-was-stolen`";
+
+impl NewerGeneration {
+    pub fn next(&self) -> &'static str {
+        NEXT
+    }
+}
+
+impl State {
+    /// What happened, without a date and a full stop: the caller adds the date.
+    pub fn newer_copy_text(&self, newer: &NewerGeneration) -> String {
+        let home = self.home.as_ref().map_or_else(|| "this home".into(), ToString::to_string);
+        let number = self.worded(String::new(), format!(" as generation {}", newer.generation));
+        format!(
+            "{home} was recovered or rescued elsewhere{number}, as a signed notice from {} proves",
+            newer.from
+        )
+    }
+
+    /// The newer generation because of which this home's services are stopped.
+    pub fn superseded_by(&self) -> Option<&NewerGeneration> {
+        self.outlived.as_ref().filter(|known| known.overruled_ms.is_none())
+    }
+
+    /// Whether a command starts a service or decides what runs: refused while the services are stopped.
+    pub(crate) fn is_blocked(&self, command: &Command) -> bool {
+        let places = matches!(
+            command,
+            Command::Activate { .. }
+                | Command::Wish { .. }
+                | Command::Declare { .. }
+                | Command::Restore { .. }
+                | Command::Update { .. }
+                | Command::Promote { .. }
+                | Command::HoldAddress { to: Some(_), .. }
+        );
+        places && self.superseded_by().is_some()
+    }
+}

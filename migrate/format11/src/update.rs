@@ -1,0 +1,383 @@
+//! An update, by `thermidor update` or by a changed image in `apply`, as part of the home's state: the versions before and
+//! after, and the stage. The radiator on which the service is active does each stage; after a failover the next one
+//! continues there.
+
+use crate::name::{NodeId, ServiceName, UnixMs};
+use crate::spec::{PartName, ServiceSpec, is_default};
+use crate::state::{ImageVersion, State};
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+
+/// Stands for the one container of a service where an app has the name of a part.
+pub const WHOLE_SERVICE: &str = "";
+
+/// The version of a built image that was never built again, once the home has gone back to it. Without a version any
+/// build would do, also the one that has failed.
+pub const FIRST_BUILD: &str = "";
+
+/// How long after its time limits an update may still go back, ms: a failover may come in between.
+pub const GOING_BACK_GRACE_MS: u64 = 600_000;
+
+/// Longest `--wait` and `--timeout`, s. Both together are well below the age at which a snapshot is given up.
+pub const UPDATE_LIMIT_MAX_S: u64 = 6 * 3600;
+
+/// `--wait` and `--timeout` unless they are given, s.
+pub const WAIT_DEFAULT_S: u64 = 60;
+pub const TIMEOUT_DEFAULT_S: u64 = 600;
+
+/// How long after its end an update may be undone, ms: no snapshot is kept for longer.
+pub const UNDO_MAX_MS: u64 = 24 * 3_600_000;
+
+/// The way out of `UpdateStage::Swapping`, which can't be cancelled.
+pub const IF_FULL: &str = "If its volume is full, raise `size:` in home.yaml, leave the rest as it was before the update, and apply that";
+
+/// Another version of one image.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct VersionChange {
+    /// As in `crate::state::ImageVersion`.
+    pub image: String,
+    /// `None`: it is built, and was never built again.
+    pub old: Option<String>,
+    pub new: String,
+}
+
+/// What a person asked for.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct UpdateWish {
+    /// By part, or by `WHOLE_SERVICE`.
+    pub changes: BTreeMap<PartName, VersionChange>,
+    /// How long the new version must be healthy, s.
+    pub wait_s: u64,
+    /// How long it may take to become healthy, s.
+    pub timeout_s: u64,
+}
+
+/// Another `image:` in a declaration. An image that is built may have the empty name.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ImageChange {
+    /// Or `WHOLE_SERVICE`.
+    pub part: PartName,
+    pub old: String,
+    pub new: String,
+}
+
+impl fmt::Display for ImageChange {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let [old, new] =
+            [&self.old, &self.new].map(|name| if name.is_empty() { "a built image" } else { name });
+        f.write_str(format!("{} from {old} to {new}", self.part).trim_start())
+    }
+}
+
+/// A service as it was before `apply` changed its images.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct FormerService {
+    pub spec: ServiceSpec,
+    /// By part, or by `WHOLE_SERVICE`.
+    pub versions: BTreeMap<PartName, ImageVersion>,
+}
+
+/// What an update has that `apply` has begun. Its wish names no versions: the declaration changes instead.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct AppliedChange {
+    pub images: Vec<ImageChange>,
+    /// Whether a person has asked for it to go back if it fails.
+    pub rolls_back: bool,
+    /// `None` once it is in force again, or never will be.
+    pub former: Option<Box<FormerService>>,
+}
+
+/// The snapshots of all of a service's volumes, taken while it was stopped.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct UpdateSnapshot {
+    /// The service's epoch at that time.
+    pub epoch: u64,
+    /// The radiators that had theirs before the new version started. One that another radiator has may be later.
+    pub holders: BTreeSet<NodeId>,
+}
+
+/// An update under way, or a service's last one.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct Update {
+    /// Counted together with the restores, because both exchange files by their number.
+    pub number: u64,
+    pub wish: UpdateWish,
+    pub stage: UpdateStage,
+    /// When this stage began.
+    pub since_ms: UnixMs,
+    /// `None` before the switch, and if there is no way back.
+    pub snapshot: Option<UpdateSnapshot>,
+    /// Only the image goes back, and no snapshot is taken: mail that was accepted must stay in its mailboxes.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub keeps_data: bool,
+    /// What has gone wrong; empty if nothing has.
+    pub why: String,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub applied: Option<AppliedChange>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum UpdateStage {
+    /// The radiators get the new images, while the old version runs.
+    Fetching,
+    /// The service is stopped for the snapshot.
+    Stopping,
+    /// The new version runs, and has yet to prove healthy.
+    Trying,
+    /// The service is stopped while the snapshot's files are put beside the present ones.
+    Copying,
+    /// The home has the old versions again; the service is stopped while the files change places.
+    Swapping,
+    /// The service runs, while snapshots and files that are no longer needed are deleted.
+    Cleaning(UpdateEnd),
+    Over(UpdateEnd),
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum UpdateEnd {
+    /// The new version has proved healthy.
+    Good,
+    /// It ended before the switch.
+    Unchanged,
+    /// The old version runs on the snapshot's data, or with `Update::keeps_data` on the present data.
+    WentBack,
+    /// The new version stays although it has not proved healthy.
+    StaysNew,
+}
+
+/// A command about a service's update.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum UpdateOrder {
+    Begin {
+        wish: UpdateWish,
+    },
+    /// `thermidor update --cancel`: the version that the home has now stays.
+    Cancel,
+    /// From the active: what has come of a stage.
+    Report {
+        number: u64,
+        /// The service's epoch in which the stage was done.
+        epoch: u64,
+        stage: UpdateStage,
+        result: StageResult,
+    },
+    /// From `apply`: go back if the new version fails. This order and those below are known from feature level 10 on.
+    Watch {
+        wait_s: u64,
+        timeout_s: u64,
+    },
+    /// `thermidor apply --no-snapshot`
+    Waive,
+    /// `thermidor update --undo`: go back now.
+    Undo,
+    /// From `thermidor import`: the app begins with these versions.
+    Adopt {
+        versions: BTreeMap<PartName, ImageVersion>,
+    },
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum StageResult {
+    Done,
+    /// Ends `Stopping` with a way back: these radiators have the snapshots.
+    Snapshots(BTreeSet<NodeId>),
+    Failed(String),
+    /// Ends `Trying` without going back: nobody could see how the new version is.
+    Unjudged(String),
+}
+
+impl UpdateStage {
+    /// `None` until it is decided which version stays.
+    pub fn end(self) -> Option<UpdateEnd> {
+        match self {
+            Self::Cleaning(end) | Self::Over(end) => Some(end),
+            _ => None,
+        }
+    }
+
+    pub fn is_before_the_switch(self) -> bool {
+        matches!(self, Self::Fetching | Self::Stopping)
+    }
+
+    pub fn is_over(self) -> bool {
+        matches!(self, Self::Over(_))
+    }
+}
+
+impl Update {
+    /// Whether it goes back by itself if the new version fails.
+    pub fn rolls_back(&self) -> bool {
+        self.applied.as_ref().is_none_or(|applied| applied.rolls_back)
+    }
+
+    /// The declaration to which it may still go back.
+    pub fn former(&self) -> Option<&FormerService> {
+        self.applied.as_ref()?.former.as_deref()
+    }
+
+    /// Whether it has failed, and keeps its snapshot for `--undo`.
+    pub fn awaits_undo(&self) -> bool {
+        let has_way_back = self.snapshot.is_some() && self.former().is_some();
+        has_way_back && !self.rolls_back() && self.stage.end() == Some(UpdateEnd::StaysNew)
+    }
+
+    /// Whether `--undo` is accepted.
+    pub fn can_be_undone(&self, now_ms: UnixMs) -> bool {
+        let is_tried = self.stage == UpdateStage::Trying && self.snapshot.is_some();
+        (is_tried || self.awaits_undo()) && now_ms.saturating_sub(self.since_ms) <= UNDO_MAX_MS
+    }
+
+    /// Whether another `apply` or a restore ends it, instead of being refused: a script does not expect an update.
+    pub fn gives_way(&self) -> bool {
+        self.applied.is_some() && (self.stage.is_before_the_switch() || !self.rolls_back())
+    }
+
+    /// What happens or has happened, for people.
+    pub fn description(&self, service: &ServiceName) -> String {
+        let Self { why, wish, .. } = self;
+        let kept = self.kept_data();
+        let undo =
+            format!("`thermidor update {service} --undo` goes back to the version and the data from before");
+        let again =
+            if self.applied.is_some() { ". The next `apply` of the same files tries again" } else { "" };
+        match self.stage {
+            UpdateStage::Fetching if self.applied.is_some() => {
+                format!(
+                    "{service} is being updated: its new version waits for the images and for a snapshot. `thermidor \
+                     update {service} --cancel` keeps the old version"
+                )
+            }
+            UpdateStage::Fetching => {
+                format!("{service} is being updated: the radiators get the new images while it runs")
+            }
+            UpdateStage::Stopping => format!("{service} is being updated: it stops before the switch"),
+            UpdateStage::Trying => {
+                let otherwise = match self.snapshot {
+                    Some(_) if !self.rolls_back() => undo.as_str(),
+                    Some(_) => "If it fails, it goes back and sets aside what is written until then",
+                    None if self.keeps_data => {
+                        &format!("If it fails, it goes back to the old image and keeps all its {kept}")
+                    }
+                    None => "There is no way back",
+                };
+                format!(
+                    "{service} is being updated: the new version must stay healthy for {} s. {otherwise}",
+                    wish.wait_s
+                )
+            }
+            UpdateStage::Copying | UpdateStage::Swapping => {
+                format!("{service} goes back to the version and the data from before its update: {why}")
+            }
+            UpdateStage::Cleaning(end) | UpdateStage::Over(end) => match end {
+                UpdateEnd::Good => format!("{service} was updated"),
+                UpdateEnd::Unchanged => format!("{service} was not updated, and is as before: {why}{again}"),
+                UpdateEnd::WentBack if self.keeps_data => format!(
+                    "{service} went back to the image from before its update, with all its {kept}: {why}. `thermidor \
+                     update {service}` tries again"
+                ),
+                UpdateEnd::StaysNew if self.keeps_data => format!("{service} stays on the new image: {why}"),
+                UpdateEnd::WentBack => format!(
+                    "{service} went back to the version and the data from before its update: {why}. What was \
+                     written while the new version ran is set aside: `thermidor status` says where{again}"
+                ),
+                UpdateEnd::StaysNew if self.awaits_undo() => {
+                    format!("{service} stays on the new version: {why}. For up to a day, {undo}")
+                }
+                UpdateEnd::StaysNew => format!(
+                    "{service} stays on the new version, with its present data: {why}. To go back, {}",
+                    self.way_back_by_hand(service)
+                ),
+            },
+        }
+    }
+
+    fn way_back_by_hand(&self, service: &ServiceName) -> String {
+        let old = self.wish.changes.values().filter_map(|change| {
+            let digest = change.old.as_ref().filter(|old| old.starts_with("sha256:"))?;
+            Some(format!("`image: {}@{digest}`", change.image))
+        });
+        let old: BTreeSet<String> = old.collect();
+        let restore = format!("run `thermidor restore {service}` with a backup from before the update");
+        match old.is_empty() {
+            true if self.applied.is_some() => {
+                format!("apply the former images with `--no-snapshot`, and {restore}")
+            }
+            true => restore,
+            false => {
+                format!("apply {} with `--no-snapshot`, and {restore}", Vec::from_iter(old).join(" and "))
+            }
+        }
+    }
+}
+
+impl State {
+    /// The version that a part runs, or with `WHOLE_SERVICE` a service.
+    pub fn agreed_version(&self, service: &ServiceName, part: &str, image: &str) -> Option<&str> {
+        match part {
+            WHOLE_SERVICE => self.services.get(service)?.version_of(image),
+            part => self.part_version(service, part, image),
+        }
+    }
+
+    /// The update of a service, unless it is over.
+    pub fn open_update(&self, service: &ServiceName) -> Option<&Update> {
+        self.updates.get(service).filter(|update| !update.stage.is_over())
+    }
+
+    /// Whether an update is under way that other commands have to wait for.
+    pub fn is_update_in_the_way(&self, service: &ServiceName) -> bool {
+        self.open_update(service).is_some_and(|update| !update.gives_way())
+    }
+
+    /// Whether the containers of the declaration must not start yet, although those of the former one may run on.
+    pub fn awaits_snapshot(&self, service: &ServiceName) -> bool {
+        self.updates.get(service).is_some_and(|it| it.applied.is_some() && it.stage.is_before_the_switch())
+    }
+
+    /// Whether an update may still change the versions of a service.
+    pub fn is_update_undecided(&self, service: &ServiceName) -> bool {
+        self.updates.get(service).is_some_and(|update| update.stage.end().is_none())
+    }
+
+    /// Whether an update has stopped the service, and it is not decided yet which data stays.
+    pub fn is_between_versions(&self, service: &ServiceName) -> bool {
+        let is_between = |stage: UpdateStage| stage != UpdateStage::Fetching && stage.end().is_none();
+        self.updates.get(service).is_some_and(|update| is_between(update.stage))
+    }
+
+    /// Why a service's volumes can't be put back as they were.
+    pub fn why_no_snapshots(&self, service: &ServiceName) -> Option<String> {
+        let (name, volume) = self.volumes_of(service).find(|(_, volume)| volume.driver.is_folder())?;
+        Some(format!("{name} is {}, and only replicated volumes have snapshots", volume.driver))
+    }
+
+    /// Why a service can't be updated now.
+    pub fn update_refusal(&self, service: &ServiceName) -> Option<String> {
+        let is_declared = self.declared_service(service).is_some();
+        let Some(placed) = self.services.get(service).filter(|_| is_declared) else {
+            return Some(self.unknown_service(service).to_string());
+        };
+        if self.is_shared_folder(service) {
+            return Some(format!("{service} is a shared folder, and has no image to update"));
+        }
+        if self.is_update_in_the_way(service) || self.awaits_snapshot(service) {
+            return Some(format!("an update of {service} is under way: see `thermidor status`"));
+        }
+        if self.restores.contains_key(service) {
+            return Some(format!(
+                "a restore of {service} is under way, or waits for `--keep` or `--undo`: see `thermidor status`"
+            ));
+        }
+        if self.is_to_change_volumes(service) || self.awaits_data(service) {
+            return Some(format!(
+                "{service} has yet to get its new volumes or its data: see `thermidor status`"
+            ));
+        }
+        if self.overrides.stopped_parts.contains_key(service) {
+            return Some(format!("a part of {service} is stopped: run `thermidor start {service}` first"));
+        }
+        let runs = placed.active.is_some() && !self.overrides.stopped.contains(service);
+        (!runs).then(|| format!("{service} runs nowhere: `thermidor explain {service}` says why"))
+    }
+}

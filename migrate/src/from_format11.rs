@@ -1,0 +1,75 @@
+//! From the formats 0 to 11 to format 12.
+//!
+//! The steps work on JSON, so that they stay as they are when the model's types change. The frozen crate has written that
+//! JSON, so it has one form whichever release stored the state. A field with its default value may be missing.
+
+use serde_json::{Value, json};
+use thermidor_format11::OldState;
+
+/// In the order in which they run.
+const STEPS: &[fn(&mut Value)] = &[classify_turns, classify_used_quotas, set_format];
+
+pub(crate) fn convert(stored: &str) -> serde_json::Result<String> {
+    let mut old = OldState::from_json(stored)?;
+    old.fill_memory();
+
+    let mut state = serde_json::from_str(&old.to_json()?)?;
+    for step in STEPS {
+        step(&mut state);
+    }
+    serde_json::to_string(&state)
+}
+
+/// Only an event's text said whether a problem began or ended with it.
+fn classify_turns(state: &mut Value) {
+    const FAILURES: [&str; 3] = [" fails: ", " takes no shares of ", ", below its durability of "];
+
+    for path in ["events/*", "memory/told/*/*"] {
+        for event in find(state, path).into_iter().filter(|event| event["turn"].is_null()) {
+            let text = text(event, "text");
+            if text.ends_with(" works again") || text.contains(" is in sync on ") {
+                event["turn"] = json!("Recovery");
+            } else if FAILURES.iter().any(|words| text.contains(words)) {
+                event["turn"] = json!("Failure");
+            }
+        }
+    }
+}
+
+/// Only a failure's text said that the quota at a friend's is used up.
+fn classify_used_quotas(state: &mut Value) {
+    for failure in find(state, "backups/*/1/*/failure") {
+        if text(failure, "why").contains("has no room left for this home") {
+            failure["quota_used"] = json!(true);
+        }
+    }
+}
+
+fn set_format(state: &mut Value) {
+    state["feature_level"] = json!(12);
+}
+
+/// The values at a path such as `events/*/text`, without those that are null. `*` is every item of a list or map.
+fn find<'a>(root: &'a mut Value, path: &str) -> Vec<&'a mut Value> {
+    let mut found = vec![root];
+    for name in path.split('/') {
+        found = found.into_iter().flat_map(|value| children(value, name)).collect();
+    }
+    found.retain(|value| !value.is_null());
+    found
+}
+
+fn children<'a>(value: &'a mut Value, name: &str) -> Vec<&'a mut Value> {
+    if name != "*" {
+        return Vec::from_iter(value.pointer_mut(&format!("/{name}")));
+    }
+    match value {
+        Value::Array(items) => items.iter_mut().collect(),
+        Value::Object(fields) => fields.values_mut().collect(),
+        _ => Vec::new(),
+    }
+}
+
+fn text<'a>(value: &'a Value, field: &str) -> &'a str {
+    value[field].as_str().unwrap_or_default()
+}
