@@ -7,7 +7,8 @@ use serde_json::{Value, json};
 use thermidor_format11::OldState;
 
 /// In the order in which they run.
-const STEPS: &[fn(&mut Value)] = &[classify_turns, classify_used_quotas, set_format];
+const STEPS: &[fn(&mut Value)] =
+    &[classify_turns, classify_used_quotas, drop_context_pieces, drop_passwords_from_addresses, set_format];
 
 pub(crate) fn convert(stored: &str) -> serde_json::Result<String> {
     let mut old = OldState::from_json(stored)?;
@@ -38,11 +39,39 @@ fn classify_turns(state: &mut Value) {
 
 /// Only a failure's text said that the quota at a friend's is used up.
 fn classify_used_quotas(state: &mut Value) {
-    for failure in find(state, "backups/*/1/*/failure") {
-        if text(failure, "why").contains("has no room left for this home") {
-            failure["quota_used"] = json!(true);
+    for place in ["failure", "drill/failure", "spread/holders/*/trouble"] {
+        // `backups` is a list of pairs: a subject, and its records by friend.
+        for failure in find(state, &format!("backups/*/1/*/{place}")) {
+            if text(failure, "why").contains("has no room left for this home") {
+                failure["quota_used"] = json!(true);
+            }
         }
     }
+}
+
+/// In formats 3 and 4, an interrupted `apply` left pieces among the build contexts, as `HASH/NUMBER`.
+fn drop_context_pieces(state: &mut Value) {
+    if let Some(contexts) = state["contexts"].as_object_mut() {
+        contexts.retain(|hash, _| !hash.contains('/'));
+    }
+}
+
+/// In `rest:https://marie@example.org:sesame@nas/` the password passed for a part of the user. Such an address is refused
+/// now, and the whole state would be refused with it.
+fn drop_passwords_from_addresses(state: &mut Value) {
+    for address in find(state, "declared/spec/backup_places/*/address") {
+        if let Some(shorter) = address.as_str().and_then(without_password) {
+            *address = json!(shorter);
+        }
+    }
+}
+
+fn without_password(address: &str) -> Option<String> {
+    let (scheme, rest) = address.split_once("//")?;
+    let is_url = !address.starts_with('/') && !scheme.contains('@');
+    let (login, _) = rest.split('/').next()?.rsplit_once('@')?;
+    let (user, _) = login.split_once(':')?;
+    is_url.then(|| format!("{scheme}//{user}{}", &rest[login.len()..]))
 }
 
 fn set_format(state: &mut Value) {

@@ -572,16 +572,6 @@ pub enum Outcome {
     Refused(Refusal),
 }
 
-impl Command {
-    /// The command itself, also if it is wrapped in `Command::Once`.
-    pub fn inner(&self) -> &Self {
-        match self {
-            Self::Once { command, .. } => command,
-            command => command,
-        }
-    }
-}
-
 /// Why a command has changed nothing.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum Refusal {
