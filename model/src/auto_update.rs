@@ -1,7 +1,6 @@
 //! Security updates of the images of mail and the web server: when one was last built again, what waits to be taken, and
 //! what has failed.
 
-use crate::Feature;
 use crate::command::{Command, Refusal};
 use crate::mail::MailChange;
 use crate::name::{ServiceName, UnixMs};
@@ -66,7 +65,7 @@ impl State {
         let two_probes = |every_s: u64| (2 * every_s).clamp(WAIT_MIN_S, WAIT_MAX_S);
         let mail = mail.map(|(name, settings)| (name.clone(), two_probes(settings.probe_every_s)));
         let web = self.spec().and_then(|spec| spec.web_server());
-        let web = web.filter(|(.., web)| !web.auto_update_off && self.has(Feature::Safeguards));
+        let web = web.filter(|(.., web)| !web.auto_update_off);
         mail.chain(web.map(|(name, ..)| (name.clone(), WAIT_MIN_S))).collect()
     }
 
@@ -90,8 +89,7 @@ impl State {
     /// Whether only the image goes back if an update fails. Every build of these reads the data of the others, and
     /// accepted mail or a new certificate must not be lost.
     pub fn keeps_data_in_update(&self, service: &ServiceName) -> bool {
-        self.mail_settings(service).is_some()
-            || (self.is_web_server(service) && self.has(Feature::Safeguards))
+        self.mail_settings(service).is_some() || self.is_web_server(service)
     }
 
     pub(crate) fn is_web_server(&self, service: &ServiceName) -> bool {
@@ -215,7 +213,7 @@ mod tests {
     const IMAGE: &str = "thermidor/mail:1";
 
     fn home() -> State {
-        let mut state = State { feature_level: Feature::MailFeatures.level(), ..serving_home(3, 1) };
+        let mut state = serving_home(3, 1);
         let mut recipe = mail_on(box_volume()).recipe;
         if let Some(RecipeSpec::Mail(settings)) = &mut recipe {
             settings.features.auto_update = true;
@@ -311,8 +309,8 @@ mod tests {
     }
 
     /// A home whose only service, whatever its name, is the web server.
-    fn web_home(feature_level: u32, auto_update_off: bool) -> State {
-        let mut state = State { feature_level, ..serving_home(3, 1) };
+    fn web_home(auto_update_off: bool) -> State {
+        let mut state = serving_home(3, 1);
         let recipe = Some(RecipeSpec::Web(WebSpec { auto_update_off, ..WebSpec::default() }));
         state.declared.as_mut().unwrap().spec.services.get_mut(&mail()).unwrap().recipe = recipe;
         state
@@ -320,7 +318,7 @@ mod tests {
 
     #[test]
     fn the_web_server_is_updated_without_a_setting_and_keeps_its_certificates() {
-        let mut state = web_home(Feature::Safeguards.level(), false);
+        let mut state = web_home(false);
         let prepared = build(&mut state, 10, &[("caddy", "2")]).unwrap();
         let (done, failed) = (StageResult::Done, StageResult::Failed("no handshake".into()));
         try_image(&mut state, 11, prepared, &[done.clone(), done.clone(), failed, done]);
@@ -332,14 +330,10 @@ mod tests {
     }
 
     #[test]
-    fn the_web_server_is_left_alone_if_home_yaml_says_so_or_a_member_is_older() {
-        for mut state in
-            [web_home(Feature::Safeguards.level(), true), web_home(Feature::Safeguards.level() - 1, false)]
-        {
-            assert!(state.auto_updated_services().is_empty());
-            assert!(!step(&mut state, 10, AutoUpdateChange::Begin));
-        }
-        assert!(!web_home(Feature::Safeguards.level() - 1, false).keeps_data_in_update(&mail()));
+    fn the_web_server_is_left_alone_if_home_yaml_says_so() {
+        let mut state = web_home(true);
+        assert!(state.auto_updated_services().is_empty());
+        assert!(!step(&mut state, 10, AutoUpdateChange::Begin));
     }
 
     #[test]

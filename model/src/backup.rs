@@ -1,11 +1,9 @@
 //! Backup settings, and the records of what was backed up. The records are part of the home's state, so that any
 //! radiator can continue. The crate `backup` decides when a backup is made.
 
-use crate::Feature;
 use crate::backup_order::BackupOrder;
 use crate::name::{HomeName, NodeId, ServiceName, UnixMs};
 use crate::place_fault::PlaceFault;
-use crate::sentences::older;
 use crate::spread::SpreadRecord;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
@@ -176,7 +174,7 @@ pub struct BackupFailure {
     pub count: u32,
     pub passes: FailureEnds,
     pub why: String,
-    /// This home's quota there is used up. Ask [`Self::is_for_quota`].
+    /// This home's quota there is used up.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub quota_used: bool,
     /// What has to succeed to end it.
@@ -191,10 +189,6 @@ pub struct BackupFailure {
 }
 
 impl BackupFailure {
-    pub fn is_for_quota(&self) -> bool {
-        self.quota_used || older::is_quota_used(&self.why)
-    }
-
     /// The failure after `before`.
     pub fn next(before: Option<&BackupFailure>, at: UnixMs, passes: FailureEnds, why: String) -> Self {
         let since = before.map_or(at, |failure| failure.since.min(at));
@@ -370,30 +364,6 @@ impl ChallengeResults {
 }
 
 impl BackupRecord {
-    /// The record without what some member of a home with that feature level would drop.
-    pub fn at_feature_level(mut self, level: u32) -> Self {
-        if level < Feature::BackupSizes.level() {
-            self.size = None;
-            self.drill = self.drill.map(|drill| TestRestore { part_of: None, ..drill });
-        }
-        if level < Feature::BackupClocks.level() {
-            self.clock_ahead_ms = None;
-        }
-        if level < Feature::OrderedBackups.level() {
-            self.order = None;
-        }
-        if level < Feature::BackupPlaces.level() {
-            let of_test = self.drill.as_mut().and_then(|drill| drill.failure.as_mut());
-            for failure in self.failure.iter_mut().chain(of_test) {
-                (failure.ended_by, failure.last_passes) = (Evidence::Backup, false);
-            }
-        }
-        if level < Feature::Problems.level() {
-            self.failure = self.failure.map(|failure| BackupFailure { quota_used: false, ..failure });
-        }
-        self
-    }
-
     /// The sizes before and now, if this record has a new backup that contains far less than the one in `was`.
     pub fn shrinking_since(&self, was: &Self) -> Option<(BackupSize, BackupSize)> {
         let (before, now) = was.size.zip(self.size)?;
@@ -492,10 +462,6 @@ mod tests {
         let before = r#"{"made":1,"proven":1,"drilled":2,"failure":null,"by":1,"snapshot":null,"content":null,"head":null}"#;
         let read: BackupRecord = serde_json::from_str(before).unwrap();
         assert_eq!((read.drilled, &read.drill), (Some(2), &None));
-        assert!(
-            !serde_json::to_string(&read).unwrap().contains("\"drill\""),
-            "an older program reads it too"
-        );
         let later = before.replace("\"made\"", "\"later\":7,\"made\"");
         assert_eq!(serde_json::from_str::<BackupRecord>(&later).unwrap(), read);
     }

@@ -1,6 +1,5 @@
 //! The order of a subject's backups at all friends. It needs no clock.
 
-use crate::Feature;
 use crate::backup::Subject;
 use crate::kept_backups::Cutoff;
 use crate::state::State;
@@ -28,7 +27,7 @@ impl BackupOrder {
 
 impl State {
     /// The order of a backup that begins now: a number above those that the home has recorded.
-    pub fn next_backup_order(&self, subject: &Subject) -> Option<BackupOrder> {
+    pub fn next_backup_order(&self, subject: &Subject) -> BackupOrder {
         let records = self.backups.get(subject).into_iter().flat_map(|records| records.values());
         // The records go with their places, and a new backup must never pass for one from before a cutoff.
         let cutoffs = self.kept_backups_of(subject).into_iter().filter_map(|kept| match kept.before {
@@ -40,8 +39,7 @@ impl State {
             Subject::Service(service) => self.fetching_restore(service).map_or(0, |r| r.first_number()),
             Subject::HomeItself => 0,
         };
-        let first = BackupOrder { generation: self.generation, number: 1, restore };
-        (self.has(Feature::OrderedBackups)).then(|| first.after(last))
+        BackupOrder { generation: self.generation, number: 1, restore }.after(last)
     }
 }
 
@@ -56,16 +54,17 @@ mod tests {
     fn a_backup_follows_those_at_all_friends_and_those_of_earlier_generations() {
         let (mut state, subject) = (serving_home(3, 2), Subject::Service(mail()));
         let generation = state.generation;
-        let order = |number| Some(BackupOrder { generation, number, restore: 0 });
+        let order = |number| BackupOrder { generation, number, restore: 0 };
         assert_eq!(state.next_backup_order(&subject), order(1));
         let records = [("alpes", 9), ("plaine", 4)].map(|(friend, number)| {
-            (HomeName::new(friend).unwrap(), BackupRecord { order: order(number), ..BackupRecord::default() })
+            (
+                HomeName::new(friend).unwrap(),
+                BackupRecord { order: Some(order(number)), ..BackupRecord::default() },
+            )
         });
         state.backups.insert(subject.clone(), records.into());
         assert_eq!(state.next_backup_order(&subject), order(10));
         state.generation += 1;
         assert!(state.next_backup_order(&subject) > order(u64::MAX));
-        state.feature_level = Feature::OrderedBackups.level() - 1;
-        assert_eq!(state.next_backup_order(&subject), None);
     }
 }

@@ -1,11 +1,11 @@
 //! Where backups can go. A *place* of `backup_places:` is a disk, a server or a bucket. It has records and a schedule like
 //! a friend, and commands name both alike.
 
+use crate::ServiceName;
 use crate::friends::NotLending;
 use crate::name::{HomeName, SPREAD};
 use crate::spec::{BackupPlaceSpec, HomeSpec, RecipeSpec};
 use crate::state::State;
-use crate::{Feature, ServiceName};
 
 impl HomeSpec {
     /// The services whose data can't be made again. A vault holds only backups, the web server gets its certificates
@@ -23,9 +23,6 @@ impl HomeSpec {
 
     /// Why the home can't have these places.
     pub fn places_refusal(&self, state: &State) -> Option<String> {
-        if !self.backup_places.is_empty() && !state.has(Feature::BackupPlaces) {
-            return Some("`backup_places` needs this version on every member: upgrade those that `thermidor status` names".into());
-        }
         let name = self
             .backup_places
             .keys()

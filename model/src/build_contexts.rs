@@ -1,7 +1,6 @@
 //! Build contexts as files on the radiators: which ones a home needs, and how many copies make one safe. The state has
-//! only their hashes. A context from before that feature level stays in [`State::contexts`] for as long as it is used.
+//! only their hashes, except for those that [`State::contexts`] holds whole.
 
-use crate::Feature;
 use crate::name::{NodeId, ServiceName};
 use crate::spec::HomeSpec;
 use crate::state::{Role, State};
@@ -22,14 +21,9 @@ impl HomeSpec {
 }
 
 impl State {
-    /// Whether new build contexts travel outside of the log.
-    pub fn has_context_files(&self) -> bool {
-        self.has(Feature::ContextFiles)
-    }
-
     /// Whether the build context with this hash is to be found in a file.
     pub fn is_context_file(&self, hash: &str) -> bool {
-        self.has_context_files() && !self.contexts.contains_key(hash)
+        !self.contexts.contains_key(hash)
     }
 
     /// The files that a declaration needs.

@@ -3,7 +3,6 @@
 
 use crate::auto_update::AutoUpdateChange;
 use crate::backup::{BackupRecord, Subject};
-use crate::base64_bytes::SharedBytes;
 use crate::energy_ledger::Ledger;
 use crate::folder_look::KnownFolder;
 use crate::friends::{FriendIdentity, KitClaim, KitRecord, KitSplit, PairingInvitation, PublicKey};
@@ -13,7 +12,7 @@ use crate::problem::Problem;
 use crate::replica::Position;
 use crate::restore::RestoreOrder;
 use crate::spec::{HomeSpec, PartName};
-use crate::state::{ImageVersion, MailAccount, Off, Role, Sealed, State, Weight};
+use crate::state::{ImageVersion, MailAccount, Off, Role, Sealed, Weight};
 use crate::timing::Timing;
 use crate::update::UpdateOrder;
 use serde::{Deserialize, Serialize};
@@ -38,17 +37,6 @@ pub enum Command {
         /// The authority's certificate, PEM.
         authority_pem: String,
         timing: Timing,
-        #[serde(default, skip_serializing_if = "crate::spec::is_default")]
-        feature_level: u32,
-    },
-    /// Every member that takes part understands this feature level.
-    RaiseFeatureLevel {
-        level: u32,
-        /// The index of the last log entry that is in `state`. The command is refused if others came after it.
-        after: u64,
-        /// The leader's state without build contexts. Members of different versions may have applied the same commands
-        /// differently; from here on all of them have this state.
-        state: Box<State>,
     },
     Invite {
         /// BLAKE3 of the token's secret, hex.
@@ -115,8 +103,6 @@ pub enum Command {
         spec: Box<HomeSpec>,
         /// Keep overrides made by the CLI; otherwise those that the file names are cleared.
         keep_overrides: bool,
-        /// Packed build contexts that the home does not have yet, by hash. Empty from feature level 3 on.
-        contexts: BTreeMap<String, SharedBytes>,
         /// Volumes whose devices can't grow to their declared size, and the size that they have, bytes. Only what was
         /// never reached can be taken back.
         #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
@@ -140,35 +126,33 @@ pub enum Command {
         /// °C
         celsius: Option<f64>,
     },
-    /// `thermidor target --until`. From `Feature::Verdict` on.
+    /// `thermidor target --until`.
     TargetUntil {
         radiator: RadiatorName,
         /// °C
         celsius: f64,
         until_ms: UnixMs,
     },
-    /// Clears the targets that have ended. From `Feature::Verdict` on.
+    /// Clears the targets that have ended.
     EndTargets,
     Wish {
         service: ServiceName,
         to: NodeId,
     },
-    /// `thermidor mode`; from `Feature::Heating` on.
+    /// `thermidor mode`.
     SetMode {
         mode: crate::heat::ModeOverride,
     },
-    /// `thermidor service stop` and `service start`; from feature level 2 on.
+    /// `thermidor service stop` and `service start`.
     SetStopped {
         service: ServiceName,
         stopped: bool,
     },
-    /// From [`crate::Feature::StoppedParts`] on.
     SetPartStopped {
         app: ServiceName,
         part: crate::spec::PartName,
         stopped: bool,
     },
-    /// From [`crate::Feature::LivingApps`] on.
     HoldApp {
         id: u64,
         hold: crate::app_hold::AppHold,
@@ -176,25 +160,25 @@ pub enum Command {
     ReleaseApp {
         id: u64,
     },
-    /// From the active: the version of its image, which all radiators run from then on. From feature level 2 on.
+    /// From the active: the version of its image, which all radiators run from then on.
     AgreeImageVersion {
         service: ServiceName,
         /// The epoch in which it runs.
         epoch: u64,
         image: ImageVersion,
     },
-    /// `thermidor apply --pull`: all radiators change to these versions. From feature level 2 on.
+    /// `thermidor apply --pull`: all radiators change to these versions.
     SetImageVersions {
         images: BTreeMap<ServiceName, ImageVersion>,
     },
-    /// The same as [`Command::AgreeImageVersion`] for a part of an app. From feature level 9 on.
+    /// The same as [`Command::AgreeImageVersion`] for a part of an app.
     AgreePartVersion {
         service: ServiceName,
         epoch: u64,
         part: PartName,
         image: ImageVersion,
     },
-    /// `thermidor update`. From feature level 9 on.
+    /// `thermidor update`.
     Update {
         service: ServiceName,
         order: UpdateOrder,
@@ -314,12 +298,10 @@ pub enum Command {
         /// The set version it was computed from.
         set_was: u64,
         node: NodeId,
-        /// Where that radiator's replicas of the service's volumes are, for the comparison with the backups. Old logs
-        /// have none.
-        #[serde(default, skip_serializing_if = "Option::is_none")]
-        positions: Option<BTreeMap<VolumeName, Position>>,
+        /// Where that radiator's replicas of the service's volumes are, for the comparison with the backups.
+        positions: BTreeMap<VolumeName, Position>,
     },
-    /// From the active: these contents of an app's volume are copied, and durable. From feature level 9 on.
+    /// From the active: these contents of an app's volume are copied, and durable.
     DataArrived {
         app: ServiceName,
         /// The volume's epoch in which that was seen.
@@ -389,7 +371,6 @@ pub enum Command {
         /// May be a former friend, to delete what it kept here.
         home: HomeName,
         /// Also delete the backups that it kept in this home's vault.
-        #[serde(default)]
         delete_data: bool,
     },
     /// A friend has new addresses.
@@ -398,11 +379,11 @@ pub enum Command {
         /// Host and port, the best first.
         addresses: Vec<String>,
     },
-    /// The URL of the web server's ACME account. From `Feature::Gateway` on.
+    /// The URL of the web server's ACME account.
     NoteAcmeAccount {
         url: String,
     },
-    /// The home's gateway says what it does for it. From `Feature::Gateway` on.
+    /// The home's gateway says what it does for it.
     HearGateway {
         offer: crate::gateway::GatewayOffer,
     },
@@ -490,7 +471,7 @@ pub enum Command {
         service: ServiceName,
         order: crate::kept_backups::KeepOrder,
     },
-    /// From a radiator: what it has counted beyond its ledger in the state. From feature level 8 on.
+    /// From a radiator: what it has counted beyond its ledger in the state.
     NoteEnergy {
         node: NodeId,
         ledger: Ledger,
@@ -515,28 +496,26 @@ pub enum Command {
     Overrule {
         generation: u64,
     },
-    /// A step of the web server's security update. From feature level 10 on.
+    /// A step of the web server's security update.
     WebAutoUpdate {
         service: ServiceName,
         change: AutoUpdateChange,
     },
-    /// Switches a radiator's heat off, except against frost, or on again. From feature level 10 on.
+    /// Switches a radiator's heat off, except against frost, or on again.
     SetHeat {
         radiator: RadiatorName,
         on: bool,
     },
-    /// From `Feature::LeaseExtension` on.
     ExtendLeases {
         number: u64,
     },
     EndLeaseExtension {
         number: u64,
     },
-    /// From `Feature::Page` on.
     Page {
         change: crate::page::PageChange,
     },
-    /// What a folder of an app under `host:` looks like. From `Feature::Safeguards` on.
+    /// What a folder of an app under `host:` looks like.
     NoteHostFolder {
         app: ServiceName,
         path: String,
@@ -600,7 +579,7 @@ pub enum Refusal {
     /// It can't be done; the text says what to do instead.
     #[error("{0}")]
     Invalid(String),
-    /// The same with a code or a hint, from [`Feature::Problems`](crate::Feature::Problems) on.
+    /// The same with a code or a hint.
     #[error("{0}")]
     Problem(Box<Problem>),
 }

@@ -1,13 +1,12 @@
 //! The new state of a home of which only an export is left. What people declared and set stays; members, replicas and
 //! the places of services do not.
 
-use crate::Feature;
 use crate::backup::HOME_EVERY_MS;
 use crate::name::{NodeId, RadiatorName, ServiceName, UnixMs};
 use crate::replica::Position;
 use crate::restore::{Restore, RestoreOptions};
 use crate::spec::VolumeDriver;
-use crate::state::{FEATURE_LEVEL, Member, Phase, Role, State, Weight};
+use crate::state::{Member, Phase, Role, State, Weight};
 use crate::volume_history::Branch;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -38,10 +37,6 @@ impl State {
     pub fn recovered(&self, at: UnixMs, recoverer: &Recoverer) -> (NodeId, State) {
         let mut state = self.clone();
         let node = state.next_node + NUMBERS_APART;
-        state.feature_level = FEATURE_LEVEL;
-        if !self.has(crate::Feature::Memory) {
-            state.memory = crate::sentences::events::memory(self);
-        }
         state.generation += 1;
         state.generation_ms = at;
         state.outlived = None;
@@ -147,8 +142,7 @@ impl State {
     /// recovered by a clock that was ahead, and this backup would pass for one with that data.
     pub(crate) fn redate_loss(&mut self, service: &ServiceName, made: UnixMs) {
         let is_plausible = self.last_backup_of_the_lost_home().is_some_and(|last| last < made);
-        if self.has(Feature::RedatedLoss)
-            && let Some(lost) = self.unrestored.get_mut(service)
+        if let Some(lost) = self.unrestored.get_mut(service)
             && is_plausible
             && lost.saturating_sub(made) > HOME_EVERY_MS
         {
@@ -397,8 +391,8 @@ mod tests {
     #[test]
     fn the_first_backup_corrects_a_loss_that_was_dated_by_a_clock_ahead() {
         const DAY: UnixMs = HOME_EVERY_MS;
-        let after_backup = |feature_level, made| {
-            let mut state = State { feature_level, ..busy() };
+        let after_backup = |made| {
+            let mut state = busy();
             let record = BackupRecord { made: Some(100 * DAY), ..BackupRecord::default() };
             state
                 .backups
@@ -407,9 +401,8 @@ mod tests {
             state.redate_loss(&mail(), made);
             state.unrestored[&mail()] / DAY
         };
-        assert_eq!(after_backup(Feature::RedatedLoss.level(), 103 * DAY), 103);
-        assert_eq!(after_backup(Feature::RedatedLoss.level(), 3 * DAY), 900, "this clock is behind");
-        assert_eq!(after_backup(Feature::RedatedLoss.level(), 901 * DAY), 900);
-        assert_eq!(after_backup(Feature::RedatedLoss.level() - 1, 103 * DAY), 900);
+        assert_eq!(after_backup(103 * DAY), 103);
+        assert_eq!(after_backup(3 * DAY), 900, "this clock is behind");
+        assert_eq!(after_backup(901 * DAY), 900);
     }
 }

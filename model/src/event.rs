@@ -11,11 +11,12 @@ pub struct Event {
     /// `TOPIC/…`. Of several events with one key within an hour only one is mailed.
     pub key: String,
     pub text: String,
+    /// Only for events about a volume's copies, a backup or a friend's shares.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) turn: Option<Turn>,
+    pub turn: Option<Turn>,
 }
 
-/// The state machine records both ends of a problem under one key and with one weight.
+/// The state machine records both ends of a problem under one key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Turn {
     Failure,

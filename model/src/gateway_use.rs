@@ -43,15 +43,6 @@ impl HomeSpec {
             self.services.values().flat_map(|service| service.ports.iter().map(move |port| (service, port)));
         all.filter_map(|(service, port)| accepted(service, port)).collect()
     }
-
-    /// The first key that needs [`Feature::Gateway`](crate::Feature::Gateway).
-    pub(crate) fn first_key_of_gateways(&self) -> Option<String> {
-        let passes = |(name, service): (&ServiceName, &ServiceSpec)| {
-            matches!(&service.recipe, Some(RecipeSpec::Vault(vault)) if !vault.passes.is_empty())
-                .then(|| format!("services.{name}.settings.passes"))
-        };
-        self.gateway.as_ref().map(|_| "gateway".to_owned()).or_else(|| self.services.iter().find_map(passes))
-    }
 }
 
 impl State {

@@ -190,9 +190,8 @@ impl State {
         let subject = Subject::Service(service.clone());
         match order {
             KeepOrder::Keep(reason) => {
-                if let Some(next) = self.next_backup_order(&subject)
-                    && self.needs_keeping(service, reason)
-                {
+                if self.needs_keeping(service, reason) {
+                    let next = self.next_backup_order(&subject);
                     let kept = self.keep_before(at, service, reason.clone(), next);
                     // The results of a repair and of a backup have events of their own.
                     if matches!(reason, KeepReason::Promotion { .. }) {
@@ -285,14 +284,12 @@ mod tests {
     }
 
     fn home() -> State {
-        let mut state = serving_home(3, 1);
-        state.feature_level = crate::state::FEATURE_LEVEL;
-        state
+        serving_home(3, 1)
     }
 
     /// Records the next backup at a place.
     fn back_up(state: &mut State, place: &str, id: &str) -> BackupRecord {
-        let order = state.next_backup_order(&subject());
+        let order = Some(state.next_backup_order(&subject()));
         let record = BackupRecord { made: Some(1), order, snapshot: Some(id.into()), ..Default::default() };
         state.backups.entry(subject()).or_default().insert(place.parse().unwrap(), record.clone());
         record
@@ -369,7 +366,8 @@ mod tests {
         let volume = state.volumes.get_mut(&box_volume()).unwrap();
         volume.in_sync = [1].into();
         let (epoch, set_was) = (volume.epoch, volume.set_version);
-        let promote = Command::Promote { volume: box_volume(), epoch, set_was, node: 2, positions: None };
+        let promote =
+            Command::Promote { volume: box_volume(), epoch, set_was, node: 2, positions: [].into() };
         assert!(state.keeping_before(&promote).is_none(), "it is refused while the volume is active");
 
         state.volumes.get_mut(&box_volume()).unwrap().active = None;
@@ -385,7 +383,7 @@ mod tests {
         let mut state = home();
         let full = ["disk", "bucket"].map(|place| back_up(&mut state, place, "aaaaaaaa"));
         for place in ["disk", "bucket"] {
-            let order = state.next_backup_order(&subject()).unwrap();
+            let order = state.next_backup_order(&subject());
             change(&mut state, KeepOrder::Shrunk { place: place.parse().unwrap(), order });
             back_up(&mut state, place, "bbbbbbbb");
         }

@@ -23,7 +23,6 @@ pub mod disks_in_turn;
 pub mod energy;
 pub mod energy_ledger;
 mod event;
-mod feature;
 pub mod fingerprint;
 pub mod folder_look;
 pub mod friends;
@@ -71,7 +70,6 @@ pub mod volume_history;
 
 pub use backoff::Backoff;
 pub use command::{Command, Outcome, Proposal, Refusal};
-pub use feature::Feature;
 pub use known_since::KnownSince;
 pub use name::{NodeId, RadiatorName, ReplicaId, ServiceName, SnapshotName, VolumeName};
 pub use problem::{Problem, ProblemCode, ProblemSubject};

@@ -1,44 +1,25 @@
-//! Questions about the home's past. Its memory answers them or, while it has an older member, its events.
+//! Questions about the home's past, which its memory answers.
 
-use crate::Feature;
-use crate::event::{Event, Turn, Weight};
+use crate::event::{Event, Weight};
 use crate::name::{NodeId, RadiatorName, UnixMs, VolumeName};
 use crate::problem::{BEGUN_TOPIC, end_key};
-use crate::sentences::{events, older};
 use crate::state::State;
-
-impl Event {
-    /// Only for events about a volume's copies, a backup or a friend's shares.
-    pub fn turn(&self) -> Option<Turn> {
-        self.turn.or_else(|| older::turn(&self.text))
-    }
-}
 
 impl State {
     /// When a member's replica of a volume was removed since home.yaml was last applied, oldest first.
     pub fn replica_removals(&self, volume: &VolumeName, node: NodeId) -> Vec<UnixMs> {
-        match self.has(Feature::Memory) {
-            true => self.memory.replica_removals(volume, node).to_vec(),
-            false => events::replica_removals(self, volume, node),
-        }
+        self.memory.replica_removals(volume, node).to_vec()
     }
 
     /// Whether a member of that name has left the home.
     pub fn has_left(&self, name: &RadiatorName) -> bool {
-        match self.has(Feature::Memory) {
-            true => self.memory.has_left(name),
-            false => events::departures(self).any(|left| left == *name),
-        }
+        self.memory.has_left(name)
     }
 
     /// What was told under the keys that begin so, oldest first. The last event of each key is among it. `start`
     /// contains the whole topic.
     pub fn told_under(&self, start: &str) -> Vec<&Event> {
-        let is_meant = |event: &&Event| event.key.starts_with(start);
-        match self.has(Feature::Memory) {
-            true => self.memory.told(start).iter().filter(is_meant).collect(),
-            false => events::all(self).filter(is_meant).collect(),
-        }
+        self.memory.told(start).iter().filter(|event| event.key.starts_with(start)).collect()
     }
 
     /// The last event with that key.
@@ -72,8 +53,7 @@ impl State {
 mod tests {
     use super::*;
     use crate::Command;
-    use crate::disaster_recovery::Recoverer;
-    use crate::memory::{Memory, TOLD_FOR_MS, TOLD_MAX};
+    use crate::memory::{TOLD_FOR_MS, TOLD_MAX};
     use crate::testing::{box_volume, declare, done, flood, home_spec, serving_home};
 
     fn tell(state: &mut State, weight: Weight, key: &str, text: &str) {
@@ -81,8 +61,8 @@ mod tests {
     }
 
     /// bureau has lost its replica, cave has left, and a backup is late.
-    fn with_a_past(level: u32) -> State {
-        let mut state = State { feature_level: level, memory: Memory::default(), ..serving_home(3, 1) };
+    fn with_a_past() -> State {
+        let mut state = serving_home(3, 1);
         let set_was = state.volumes[&box_volume()].set_version;
         done(&mut state, Command::RemoveReplica { volume: box_volume(), set_was, node: 2 });
         done(&mut state, Command::Leave { node: 3 });
@@ -101,7 +81,7 @@ mod tests {
 
     #[test]
     fn a_flood_of_events_changes_no_answer() {
-        let mut state = with_a_past(Feature::Memory.level());
+        let mut state = with_a_past();
         flood(&mut state);
         assert_eq!(answers(&state), KNOWN);
         assert_eq!(state.told_under("flood/").len(), TOLD_MAX);
@@ -112,19 +92,8 @@ mod tests {
     }
 
     #[test]
-    fn a_home_with_an_older_member_asks_its_events_and_keeps_their_answers_when_it_is_upgraded() {
-        let mut state = with_a_past(Feature::Memory.level() - 1);
-        assert_eq!(answers(&state), KNOWN);
-        assert!(!serde_json::to_string(&state).unwrap().contains("\"memory\":{"), "all store the same");
-        let raise = state.feature_level_raised(Feature::Memory.level(), 7);
-        done(&mut state, raise);
-        flood(&mut state);
-        assert_eq!(answers(&state), KNOWN);
-    }
-
-    #[test]
     fn a_mail_is_forgotten_after_a_month_so_that_its_trouble_is_told_again() {
-        let mut state = with_a_past(Feature::Memory.level());
+        let mut state = with_a_past();
         let mailed = state.last_told("late/mail").unwrap().at_ms;
         state.record_event(mailed + TOLD_FOR_MS, Weight::Note, "other", "a month has passed".into());
         assert_eq!(answers(&state), KNOWN);
@@ -133,16 +102,8 @@ mod tests {
     }
 
     #[test]
-    fn a_home_that_is_recovered_from_an_older_versions_backup_keeps_the_answers_of_its_events() {
-        let (radiator, address) = ("neuf".parse().unwrap(), "192.0.2.9:7946".parse().unwrap());
-        let recoverer = Recoverer { radiator, address, key: "key".into() };
-        let (_, state) = with_a_past(Feature::Memory.level() - 1).recovered(7, &recoverer);
-        assert_eq!(answers(&state), KNOWN);
-    }
-
-    #[test]
     fn notes_of_a_topic_do_not_push_out_its_mails_and_each_finding_is_kept() {
-        let mut state = with_a_past(Feature::Memory.level());
+        let mut state = with_a_past();
         (0..2 * TOLD_MAX).for_each(|n| tell(&mut state, Weight::Note, &format!("late/{n}"), "it is in time"));
         assert_eq!(answers(&state), KNOWN);
         ["one", "two", "one"].iter().for_each(|text| tell(&mut state, Weight::Mail, "check/box", text));
@@ -150,17 +111,5 @@ mod tests {
         let findings: Vec<&str> =
             state.told_under("check/box").iter().map(|event| event.text.as_str()).collect();
         assert_eq!(findings, ["two", "one"]);
-    }
-
-    #[test]
-    fn an_event_has_its_turn_as_a_field_once_all_members_record_that() {
-        for (level, field) in
-            [(Feature::EventTurns.level() - 1, None), (Feature::EventTurns.level(), Some(Turn::Failure))]
-        {
-            let mut state = State { feature_level: level, ..serving_home(3, 1) };
-            state.record_turn(1, Weight::Mail, "backup/usb", "it fails: full".into(), Some(Turn::Failure));
-            let event = state.last_told("backup/usb").unwrap();
-            assert_eq!((event.turn, event.turn()), (field, Some(Turn::Failure)));
-        }
     }
 }

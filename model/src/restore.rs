@@ -1,7 +1,6 @@
 //! Restores from friends, as part of the home's state: what was asked for, and the stage of each. The radiator on which
 //! the service is active copies and swaps the files; after a failover the next active continues at the same stage.
 
-use crate::Feature;
 use crate::backup_check::BackupVerdict;
 use crate::name::{HomeName, ServiceName, UnixMs, VolumeName};
 use crate::spec::RecipeSpec;
@@ -25,11 +24,10 @@ pub struct RestoreOptions {
     pub as_of_s: Option<u64>,
     /// One folder, `VOLUME/PATH`, to merge with the present files; `None`: all files are swapped.
     pub path: Option<String>,
-    /// Restore only what is missing at `path`, from all backups since this time, seconds since the Unix epoch. Only with
-    /// feature level `Feature::RestoreSources`.
+    /// Restore only what is missing at `path`, from all backups since this time, seconds since the Unix epoch.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub deleted_since_s: Option<u64>,
-    /// Finish without the files that are damaged in the backup. Only with feature level `Feature::DamagedRestores`.
+    /// Finish without the files that are damaged in the backup.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub accept_damaged: bool,
     /// Swap the files at `path` with the restored ones, instead of merging them.
@@ -44,8 +42,7 @@ pub struct RestoreSource {
     /// The beginning of the snapshot's id.
     pub snapshot: String,
     pub made_ms: UnixMs,
-    /// Sentences for the end of the restore, about what it may lack. Only with feature level
-    /// `Feature::DamagedRestores`.
+    /// Sentences for the end of the restore, about what it may lack.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub remarks: Vec<String>,
 }
@@ -83,8 +80,7 @@ pub struct Restore {
     /// The backup, once the active has chosen it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub source: Option<RestoreSource>,
-    /// The first of the restores of the same files that this one has replaced. Only with feature level
-    /// `Feature::OrderedBackups`.
+    /// The first of the restores of the same files that this one has replaced.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replaces: Option<u64>,
 }
@@ -135,7 +131,7 @@ pub enum RestoreOrder {
     /// starts with empty volumes, and [`State::unrestored`] remembers that its earlier data is missing. One that is held
     /// after a rescue or a promotion starts on its replica.
     Cancel,
-    /// From the active: it fetches the files from this backup. Only with feature level `Feature::RestoreSources`.
+    /// From the active: it fetches the files from this backup.
     Chosen {
         /// The restore's number.
         number: u64,
@@ -151,7 +147,7 @@ pub enum RestoreOrder {
         /// service started with empty volumes.
         earlier: bool,
     },
-    /// From the active: the merge is complete. Only with feature level `Feature::BackupPlaces`.
+    /// From the active: the merge is complete.
     Merged {
         /// The restore's number.
         number: u64,
@@ -183,8 +179,7 @@ pub enum RestoreOrder {
         number: u64,
         verdict: BackupVerdict,
     },
-    /// From the active: what a person asked for does not exist, so the restore ends before it has changed anything. Only
-    /// with feature level `Feature::RestoresEnd`.
+    /// From the active: what a person asked for does not exist, so the restore ends before it has changed anything.
     Impossible {
         /// The restore's number.
         number: u64,
@@ -381,8 +376,6 @@ impl State {
         let Some(restore) = self.restores.get(service) else { return self.is_between_versions(service) };
         match restore.stage {
             RestoreStage::Swapped => false,
-            // The restore would take such a backup for the newest.
-            _ if !self.has(Feature::OrderedBackups) => true,
             RestoreStage::Filling { held: false } if !restore.wish.merges() => {
                 self.volumes_of(service).any(|(_, volume)| volume.driver.is_folder())
             }

@@ -1,7 +1,6 @@
 //! Volumes that went back in time: they go on from a replica that may lack acknowledged writes. Mail programs remember
 //! numbers that the lost writes gave out, so the folders of such a volume need new ones.
 
-use crate::Feature;
 use crate::name::{ServiceName, UnixMs, VolumeName};
 use crate::state::State;
 
@@ -11,26 +10,19 @@ const VALIDITIES_APART: u64 = 1000;
 const VALIDITY_END: u64 = 4_000_000_000;
 
 impl State {
-    /// Records that a volume goes on from a replica that lacks acknowledged writes.
+    /// Records that a volume goes on from a replica that lacks acknowledged writes. Each mark differs from the one before,
+    /// whatever the clock says.
     pub(crate) fn note_rewind(&mut self, at: UnixMs, volume: &VolumeName) {
-        if self.has(Feature::Safeguards) {
-            self.mark_rewound(at, volume.clone());
-        }
+        let mark = self.rewound.entry(volume.clone()).or_default();
+        *mark = at.max(mark.saturating_add(1));
     }
 
-    /// The same for a rescue, in which any replica may have been left behind without knowing it. A rescue is in no log
-    /// that another member applies, so it needs no feature level.
+    /// The same for a rescue, in which any replica may have been left behind without knowing it.
     pub(crate) fn note_rescue(&mut self, at: UnixMs) {
         let replicated = self.volumes.iter().filter(|(_, volume)| !volume.driver.is_folder());
         for name in replicated.map(|(name, _)| name.clone()).collect::<Vec<_>>() {
-            self.mark_rewound(at, name);
+            self.note_rewind(at, &name);
         }
-    }
-
-    /// Each mark differs from the one before, whatever the clock says.
-    fn mark_rewound(&mut self, at: UnixMs, volume: VolumeName) {
-        let mark = self.rewound.entry(volume).or_default();
-        *mark = at.max(mark.saturating_add(1));
     }
 
     /// When the volume with a mail service's mailboxes last went back in time.
@@ -100,7 +92,6 @@ mod tests {
     /// Mail runs on radiator 1 of 3.
     fn mail_home() -> State {
         let (mut state, mut spec) = (serving_home(3, 1), home_spec(3));
-        state.feature_level = Feature::Safeguards.level();
         spec.services.insert(mail(), mail_on(box_volume()));
         let command = declare(&state, spec);
         done(&mut state, command);
@@ -114,7 +105,7 @@ mod tests {
 
     fn promote(state: &mut State, node: u64) {
         let (epoch, set_was) = (state.volumes[&box_volume()].epoch, state.volumes[&box_volume()].set_version);
-        done(state, Command::Promote { volume: box_volume(), epoch, set_was, node, positions: None });
+        done(state, Command::Promote { volume: box_volume(), epoch, set_was, node, positions: [].into() });
     }
 
     #[test]
@@ -131,9 +122,6 @@ mod tests {
 
         state.volumes.get_mut(&box_volume()).unwrap().active = None;
         state.services.get_mut(&mail()).unwrap().active = None;
-        let mut older = State { feature_level: Feature::Safeguards.level() - 1, ..state.clone() };
-        promote(&mut older, 3);
-        assert!(older.rewound.is_empty(), "a member with an older version would have another state");
         promote(&mut state, 3);
         let mut marks = vec![state.mail_rewound(&mail()).unwrap()];
         for generation_was in [1, 2] {

@@ -27,8 +27,7 @@ pub struct ExtentScan {
     /// BLAKE3; `None`: the disk could not read the extent.
     pub hash: Option<[u8; 32]>,
     pub checksum: ChecksumState,
-    /// A resync has copied it from another replica, and no comparison has verified it since. It must stay the last
-    /// field: older programs neither send nor read it.
+    /// A resync has copied it from another replica, and no comparison has verified it since.
     pub is_copy: bool,
 }
 

@@ -6,7 +6,6 @@ use crate::backup::{BackupRecord, Subject};
 use crate::base64_bytes::SharedBytes;
 use crate::command::{ActivationReason, Outcome};
 use crate::energy_ledger::RadiatorLedger;
-use crate::feature::Feature;
 use crate::folder_look::KnownFolder;
 use crate::friends::{Friend, KitChange, KitRecord, PairingInvitation};
 use crate::mail::MailRecords;
@@ -32,9 +31,8 @@ pub const STATE_VERSION: u32 = 1;
 
 pub const EVENTS_MAX: usize = 500;
 
-/// The highest feature level that this program understands: which commands it knows, and what they do to the state.
-/// `CONTRIBUTING.md` says when to raise it.
-pub const FEATURE_LEVEL: u32 = 11;
+/// The format of this release's state and commands. Each release has its own.
+pub const FORMAT: u32 = 12;
 
 /// How many results of [`Command::Once`](crate::Command::Once) are remembered. A command sent again after more others
 /// than that is applied again; in practice a sender gives up within seconds.
@@ -47,9 +45,9 @@ pub const TOKENS_MAX: usize = 64;
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct State {
     pub version: u32,
-    /// The feature level that every member of the home understands. What came with a higher one is not used yet.
-    #[serde(default, skip_serializing_if = "crate::spec::is_default")]
-    pub feature_level: u32,
+    /// [`FORMAT`]. A stored state with a lower one is migrated before it is used.
+    #[serde(default, rename = "feature_level")]
+    pub format: u32,
     /// `None` until the home is founded.
     pub home: Option<HomeName>,
     /// Raised by `rescue` and `recover`; members of an older generation must join again.
@@ -172,8 +170,8 @@ pub struct State {
     /// folder of its own name.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub backup_folders: BTreeMap<ServiceName, ServiceName>,
-    /// Packed build contexts from before feature level 5, by their BLAKE3, hex. Later ones are files on the radiators,
-    /// and are here only in the home's export.
+    /// Packed build contexts by their BLAKE3, hex: in the home's export, and those that a migrated state came with. All
+    /// others are files on the radiators.
     pub contexts: BTreeMap<String, SharedBytes>,
     /// The energy of each radiator, also of former members. Copies of the state share it.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
@@ -183,7 +181,6 @@ pub struct State {
     /// Results of the last [`Command::Once`](crate::Command::Once) commands, oldest first, at most [`ONCE_MAX`].
     #[serde(default)]
     pub once: VecDeque<(u64, Outcome)>,
-    /// Empty below [`Feature::Memory`].
     #[serde(default, skip_serializing_if = "crate::spec::is_default")]
     pub memory: Memory,
     /// For people, oldest first, at most [`EVENTS_MAX`]. No decision depends on them.
@@ -197,7 +194,7 @@ impl Default for State {
     fn default() -> Self {
         Self {
             version: STATE_VERSION,
-            feature_level: 0,
+            format: FORMAT,
             home: None,
             generation: 1,
             generation_ms: 0,
@@ -537,10 +534,6 @@ pub fn declared_service_of<'a>(spec: &'a HomeSpec, volume: &VolumeName) -> Optio
 }
 
 impl State {
-    pub fn has(&self, feature: Feature) -> bool {
-        self.feature_level >= feature.level()
-    }
-
     pub fn spec(&self) -> Option<&HomeSpec> {
         self.declared.as_ref().map(|d| &d.spec)
     }
@@ -597,7 +590,7 @@ impl State {
     /// one of its own has that of another part with the same image.
     pub fn part_version(&self, service: &ServiceName, part: &str, image: &str) -> Option<&str> {
         let all = self.part_versions.get(service)?;
-        let app = self.declared_app(service).filter(|_| self.has(Feature::Safeguards));
+        let app = self.declared_app(service);
         let others = app.into_iter().flat_map(|app| app.parts.keys()).filter_map(|other| all.get(other));
         let agreed = all.get(part).into_iter().chain(others).find(|agreed| agreed.image == image);
         agreed.map(|agreed| agreed.version.as_str())

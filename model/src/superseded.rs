@@ -35,11 +35,7 @@ impl State {
     /// What happened, without a date and a full stop: the caller adds the date.
     pub fn newer_copy_text(&self, newer: &NewerGeneration) -> String {
         let home = self.home.as_ref().map_or_else(|| "this home".into(), ToString::to_string);
-        let number = self.worded(String::new(), format!(" as generation {}", newer.generation));
-        format!(
-            "{home} was recovered or rescued elsewhere{number}, as a signed notice from {} proves",
-            newer.from
-        )
+        format!("{home} was recovered or rescued elsewhere, as a signed notice from {} proves", newer.from)
     }
 
     /// The newer generation because of which this home's services are stopped.

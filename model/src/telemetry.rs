@@ -6,7 +6,7 @@ use crate::known_since::KnownSince;
 use crate::name::{NodeId, ServiceName, UnixMs, VolumeName};
 use crate::problem::Problem;
 use crate::replica::ResyncMode;
-use crate::sentences::older;
+use crate::sentences::image_failure;
 use crate::spec::{PartName, ServiceSpec};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -54,7 +54,7 @@ pub struct Report {
     /// Services that keep an older container here, because their new image has not arrived.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub awaited_images: BTreeSet<ServiceName>,
-    /// Services that it prepares once more, after a failure. An older version says so only in `images`.
+    /// Services that it prepares once more, after a failure.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub retried_images: BTreeSet<ServiceName>,
     /// Age of the packages in the image of each recipe that is built here and runs here, by its own clock, days.
@@ -87,7 +87,6 @@ pub struct Report {
     pub heat: Option<crate::heat::HeatReport>,
     /// The sentences of `problems`.
     pub troubles: Vec<String>,
-    /// Empty from an older version.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub problems: Vec<Problem>,
 }
@@ -180,7 +179,7 @@ pub struct Instance {
     pub parts: BTreeMap<PartName, PartReport>,
 }
 
-/// What the clients of an instance find, beyond its health. An older version says nothing of it.
+/// What the clients of an instance find, beyond its health.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Serving {
@@ -261,7 +260,8 @@ pub struct ReplicaReport {
 impl ReplicaReport {
     /// Whether it has stopped only because its disk is full: it has its data, and works again once there is room.
     pub fn waits_for_room(&self) -> bool {
-        self.disk_full || matches!(&self.state, ReplicaState::Failed(why) if older::is_disk_full(why))
+        // While its image is being reopened, only the words say so.
+        self.disk_full || matches!(&self.state, ReplicaState::Failed(why) if image_failure::is_disk_full(why))
     }
 }
 

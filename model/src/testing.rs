@@ -8,7 +8,7 @@ use crate::spec::{
     Origin, PartMount, PartSpec, PlacementSpec, RadiatorSpec, RecipeSpec, ServiceSpec, VolumeDriver,
     VolumeSpec,
 };
-use crate::state::{FEATURE_LEVEL, Role};
+use crate::state::{Role, Turn, Weight};
 use crate::timing::Timing;
 use crate::{Command, Outcome, Proposal, State};
 use std::collections::BTreeMap;
@@ -175,6 +175,11 @@ pub fn done(state: &mut State, command: Command) -> Outcome {
     outcome
 }
 
+/// Records a mailed event with which a problem begins or ends, as the state machine does.
+pub fn tell_turn(state: &mut State, at_ms: u64, key: &str, text: &str, turn: Turn) {
+    state.record_turn(at_ms, Weight::Mail, key, text.into(), Some(turn));
+}
+
 /// A home with this many radiators, members 1, 2, ..., and without a declaration.
 pub fn joined(radiators: usize) -> State {
     let mut state = State::default();
@@ -186,7 +191,6 @@ pub fn joined(radiators: usize) -> State {
             address: ([10, 0, 0, 1], 7470).into(),
             authority_pem: String::new(),
             timing: Timing::default(),
-            feature_level: FEATURE_LEVEL,
         },
     );
     for name in &RADIATORS[1..radiators] {
@@ -216,7 +220,6 @@ pub fn declare(state: &State, spec: HomeSpec) -> Command {
         text: String::new(),
         spec: Box::new(spec),
         keep_overrides: false,
-        contexts: BTreeMap::new(),
         not_grown: BTreeMap::new(),
         sealed: BTreeMap::new(),
     }

@@ -162,7 +162,7 @@ pub enum UpdateOrder {
         stage: UpdateStage,
         result: StageResult,
     },
-    /// From `apply`: go back if the new version fails. This order and those below are known from feature level 10 on.
+    /// From `apply`: go back if the new version fails.
     Watch {
         wait_s: u64,
         timeout_s: u64,

@@ -130,7 +130,7 @@ impl HeaterWatch {
         HeaterNews { radiators, draw: None }
     }
 
-    /// Takes the answers to a round of questions. One without news is from an older version, or a daemon that starts.
+    /// Takes the answers to a round of questions. One without news is from a daemon that starts.
     pub fn hear(&mut self, state: &State, asked_ms: i64, answers: BTreeMap<NodeId, Option<HeaterNews>>) {
         // Time in which this radiator has not asked, because it slept or hung, is no silence of the others.
         let gap_ms = stretched_ms(state, OFF_AFTER_MS);

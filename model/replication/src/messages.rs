@@ -198,7 +198,7 @@ pub enum Frame {
         header: ImageHeader,
         marked: Vec<u64>,
         noted: Extents,
-        /// `header.past`, which the header's own encoding leaves out. Older programs send `None`.
+        /// `header.past`, which the header's own encoding leaves out. It is always sent.
         past: Option<ImageHistory>,
     },
     /// Secondary to primary: the session is refused, and ends.
@@ -234,7 +234,7 @@ pub enum Frame {
         line: u64,
         /// The primary's own map, to be added to the replica's.
         noted: Extents,
-        /// What every replica had acknowledged when entries last left the map. Older programs send `None`.
+        /// What every replica had acknowledged when entries last left the map. It is always sent.
         replicas: Option<Position>,
     },
     /// Primary to secondary: hash these extents as they are after all earlier frames.

@@ -44,7 +44,6 @@ impl State {
 
 #[cfg(test)]
 mod tests {
-    use crate::Feature;
     use crate::app_data::UNNAMED;
     use crate::command::{Command, Outcome, Proposal, Refusal};
     use crate::name::ServiceName;
@@ -128,14 +127,5 @@ mod tests {
             reconcile(&state, 1, &actual).remove("wiki").unwrap()
         };
         assert_eq!([step(false), step(true)], [Step::Rest("waits for its data"), Step::Stop { epoch: 1 }]);
-    }
-
-    #[test]
-    fn no_app_is_declared_while_a_member_would_take_it_for_a_service() {
-        let mut state = State { feature_level: Feature::Apps.level() - 1, ..joined(1) };
-        let command = declare(&state, with(&[]));
-        let refused = format!("{:?}", state.apply(&Proposal { at_ms: 0, command }));
-        assert!(refused.contains("`apps.wiki`: a radiator with an older version"), "{refused}");
-        assert!(state.declared.is_none());
     }
 }

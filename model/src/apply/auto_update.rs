@@ -1,7 +1,6 @@
 //! The steps of the web server's security updates. Those of mail are among the changes of its records.
 
 use super::{Applied, invalid};
-use crate::Feature;
 use crate::auto_update::AutoUpdateChange;
 use crate::command::Outcome;
 use crate::name::{ServiceName, UnixMs};
@@ -14,9 +13,6 @@ impl State {
         service: &ServiceName,
         change: &AutoUpdateChange,
     ) -> Applied {
-        if !self.has(Feature::Safeguards) {
-            return invalid("a member of the home has an older version: upgrade it first");
-        }
         if !self.is_web_server(service) {
             return invalid(format!("{service} is not a service with the recipe `web`"));
         }

@@ -1,7 +1,6 @@
 //! The folders in which friends keep a service's backups. A service that gets another name in home.yaml goes on in the
 //! folder that it had, so its backups follow it.
 
-use crate::Feature;
 use crate::backup::{HOME_ITSELF, NOT_FOLDERS, Subject};
 use crate::name::ServiceName;
 use crate::spec::HomeSpec;
@@ -26,9 +25,6 @@ impl State {
 
     /// The renamed services whose backups follow them, old name to new.
     pub fn renamed_with_backups(&self, spec: &HomeSpec) -> BTreeMap<ServiceName, ServiceName> {
-        if !self.has(Feature::BackupsFollowRename) {
-            return BTreeMap::new();
-        }
         let renamed = self.renamed(spec);
         let follows = |old: &ServiceName, new: &ServiceName| {
             // A service that takes the place of several can't go on in the folder of each.

@@ -1,14 +1,10 @@
 //! What people declare: home.yaml, targets, secrets, mail accounts.
 
 use super::{Applied, advise, invalid, refuse, stale};
-use crate::Feature;
-use crate::base64_bytes::SharedBytes;
 use crate::command::Outcome;
 use crate::name::{RadiatorName, ServiceName, UnixMs, VolumeName};
 use crate::restore::RestoreStage;
-use crate::spec::{
-    HomeSpec, RecipeSpec, ServiceSpec, unknown_apps, unknown_mail_features, unknown_newest_keys,
-};
+use crate::spec::{HomeSpec, RecipeSpec, ServiceSpec};
 use crate::state::{
     Declared, MailAccount, Phase, Sealed, Service, State, Volume, Weight, declared_service_of,
 };
@@ -21,7 +17,6 @@ pub const VOLUME_PORT_FIRST: u16 = 7500;
 pub const CONTEXT_MAX_BYTES: usize = 4 << 20;
 
 impl State {
-    #[allow(clippy::too_many_arguments)] // the fields of one command
     pub(super) fn declare(
         &mut self,
         at: UnixMs,
@@ -29,7 +24,6 @@ impl State {
         text: &str,
         spec: &HomeSpec,
         keep_overrides: bool,
-        contexts: &BTreeMap<String, SharedBytes>,
         not_grown: &BTreeMap<VolumeName, u64>,
     ) -> Applied {
         let revision = self.declared.as_ref().map_or(0, |d| d.revision);
@@ -38,10 +32,7 @@ impl State {
                 "the home was changed meanwhile (revision {revision}): run the command again"
             ));
         }
-        let unknown = || {
-            [unknown_mail_features, unknown_apps, unknown_newest_keys].iter().find_map(|why| why(spec, self))
-        };
-        if let Some(why) = self.name_refusal(spec).or_else(unknown).or_else(|| spec.places_refusal(self)) {
+        if let Some(why) = self.name_refusal(spec).or_else(|| spec.places_refusal(self)) {
             return invalid(why);
         }
         for (name, wanted) in &spec.volumes {
@@ -58,12 +49,6 @@ impl State {
                 );
             }
         }
-        if let Some((hash, bytes)) = contexts.iter().find(|(_, b)| b.len() > CONTEXT_MAX_BYTES) {
-            return invalid(format!(
-                "build context {hash} has {} bytes; at most {CONTEXT_MAX_BYTES} are allowed",
-                bytes.len()
-            ));
-        }
         if let Some(why) = self
             .interrupted_restores(spec)
             .into_iter()
@@ -74,10 +59,8 @@ impl State {
             return invalid(why);
         }
         self.home = Some(spec.home.clone());
-        if self.has(Feature::Safeguards) {
-            self.begin_applied_updates(at, spec);
-            self.inherit_versions(spec);
-        }
+        self.begin_applied_updates(at, spec);
+        self.inherit_versions(spec);
         self.rename_accounts(spec);
         self.keep_former_mail_hosts(spec);
         self.rename_backups(spec);
@@ -87,7 +70,7 @@ impl State {
         self.declare_services(at, spec);
         self.declare_volumes(spec);
         self.settle_declared_contents(spec);
-        self.declare_contexts(spec, contexts);
+        self.forget_unused_contexts(spec);
         self.overrides.stopped.retain(|service| spec.services.contains_key(service));
         self.overrides
             .holds
@@ -97,9 +80,8 @@ impl State {
             self.overrides.targets_c.retain(|name, _| !names_target(spec, name));
             self.overrides.target_ends_ms.retain(|name, _| !names_target(spec, name));
         }
-        let changes = self.worded(changed_services(self.spec(), spec), String::new());
-        let stored = if self.has(Feature::Work) { spec.clone() } else { spec.clone().without_implied_work() };
-        self.declared = Some(Declared { revision: revision + 1, text: text.to_string(), spec: stored });
+        let changes = changed_services(self.spec(), spec);
+        self.declared = Some(Declared { revision: revision + 1, text: text.to_string(), spec: spec.clone() });
         self.forget_removed_mail_accounts();
         self.memory.forget_replica_removals();
         self.record_event(
@@ -161,9 +143,6 @@ impl State {
 
     /// A service that a person has stopped does not start because it is renamed.
     fn rename_stopped(&mut self, spec: &HomeSpec) {
-        if !self.has(Feature::StopOutlastsRename) {
-            return;
-        }
         for (old, new) in self.renamed(spec) {
             if self.overrides.stopped.contains(&old) && !self.services.contains_key(&new) {
                 self.overrides.stopped.insert(new);
@@ -291,14 +270,13 @@ impl State {
         }
     }
 
-    fn declare_contexts(&mut self, spec: &HomeSpec, contexts: &BTreeMap<String, SharedBytes>) {
+    fn forget_unused_contexts(&mut self, spec: &HomeSpec) {
         let used: BTreeSet<String> = spec
             .context_hashes()
             .into_iter()
             .chain(self.former_context_hashes())
             .map(|(_, hash)| hash)
             .collect();
-        self.contexts.extend(contexts.iter().map(|(h, b)| (h.clone(), b.clone())));
         self.contexts.retain(|hash, _| used.contains(hash));
     }
 
@@ -361,13 +339,8 @@ impl State {
         }
         match celsius {
             None => {
-                let was_set = self.overrides.targets_c.remove(radiator).is_some();
-                // An older member records nothing here, and all must have the same events.
-                if was_set && self.has(Feature::Heating) {
-                    let text = self.worded(
-                        format!("{radiator} follows the target in home.yaml again"),
-                        format!("target temperature of {radiator} is again the one in home.yaml"),
-                    );
+                if self.overrides.targets_c.remove(radiator).is_some() {
+                    let text = format!("{radiator} follows the target in home.yaml again");
                     self.record_event(at, Weight::Note, &format!("target/{radiator}"), text);
                 }
             }
@@ -393,7 +366,7 @@ impl State {
         if [crate::friends::KIT_SECRET, crate::friends::OLD_KIT_SECRET].contains(&name) {
             return advise("this name is reserved for the recovery kit", ": ", "use `thermidor kit`");
         }
-        if self.seals_declarations() && crate::spec::is_declarations_secret(name) {
+        if crate::spec::is_declarations_secret(name) {
             return invalid("this name is reserved for what `thermidor apply` seals");
         }
         if sealed.is_some() && self.dkim_secrets().iter().any(|own| own == name) {

@@ -1,17 +1,11 @@
 //! The secrets that come and go with a declaration: its sealed values and its source files.
 
 use super::{Applied, invalid, stale};
-use crate::Feature;
 use crate::spec::is_declarations_secret;
 use crate::state::{Sealed, State};
 use std::collections::BTreeMap;
 
 impl State {
-    /// Whether new declarations are sealed, and come with their source files.
-    pub fn seals_declarations(&self) -> bool {
-        self.has(Feature::Safeguards)
-    }
-
     /// The names of all secrets but those of the declaration.
     pub fn secret_names(&self) -> impl Iterator<Item = &String> {
         self.secrets.keys().filter(|name| !is_declarations_secret(name))
@@ -23,9 +17,6 @@ impl State {
         sealed: &BTreeMap<String, Sealed>,
         declare: impl FnOnce(&mut Self) -> Applied,
     ) -> Applied {
-        if !self.seals_declarations() {
-            return declare(self);
-        }
         if !sealed.keys().all(|name| is_declarations_secret(name)) {
             return invalid("a declaration can't set other secrets than its own");
         }
@@ -60,7 +51,7 @@ mod tests {
 
     #[test]
     fn these_secrets_change_with_the_declaration_and_in_no_other_way() {
-        let mut state = State { feature_level: Feature::Safeguards.level(), ..joined(1) };
+        let mut state = joined(1);
         let [first, late] = [(); 2].map(|()| declaration(&state, &[VALUES_SECRET, SOURCES_SECRET], 0));
         assert!(is_done(&mut state, first));
         assert_eq!(Vec::from_iter(state.secrets.keys()), [SOURCES_SECRET, VALUES_SECRET]);

@@ -1,7 +1,6 @@
 //! The radiators' ledgers in the home's state.
 
 use super::{Applied, invalid, stale};
-use crate::Feature;
 use crate::command::Outcome;
 use crate::energy_ledger::{Ledger, RadiatorLedger};
 use crate::name::NodeId;
@@ -13,9 +12,6 @@ const FORMER_LEDGERS_MAX: usize = 16;
 
 impl State {
     pub(super) fn note_energy(&mut self, node: NodeId, news: &Ledger) -> Applied {
-        if !self.has(Feature::Heating) {
-            return invalid("the home keeps no energy until every member has the new version");
-        }
         let Some(member) = self.members.get(&node).filter(|member| member.role == Role::Radiator) else {
             return stale(format!("{} is no radiator of this home", self.name_of(node)));
         };
@@ -58,15 +54,10 @@ mod tests {
     }
 
     #[test]
-    fn only_radiators_of_a_home_that_knows_heating_have_a_ledger() {
+    fn only_radiators_have_a_ledger() {
         let mut state = joined(1);
         let witness = join(&mut state, "pi", Role::Witness);
-        for (feature_level, node) in [
-            (Feature::Heating.level() - 1, 1),
-            (Feature::Heating.level(), witness),
-            (Feature::Heating.level(), 9),
-        ] {
-            state.feature_level = feature_level;
+        for node in [witness, 9] {
             let outcome = state.apply(&Proposal { at_ms: 0, command: note(node, 1.0) });
             assert!(matches!(outcome, Outcome::Refused(_)) && state.energy.is_empty(), "{outcome:?}");
         }

@@ -1,7 +1,6 @@
 //! Which images of radiators that have left may be overwritten when such a machine joins again. An image is listed only
 //! while the volume is known to have every acknowledged write that the image has.
 
-use crate::Feature;
 use crate::name::{NodeId, ReplicaId, VolumeName};
 use crate::state::State;
 
@@ -11,9 +10,6 @@ const FORMER_MAX: usize = 8;
 impl State {
     /// Lists the replicas of a member that leaves, except those that may have later writes than the others.
     pub(super) fn list_former_replicas(&mut self, node: NodeId) {
-        if !self.has(Feature::FormerReplicas) {
-            return;
-        }
         for (name, volume) in &self.volumes {
             // With this member goes the record that the volume may have lost writes, which listed images may have.
             if volume.passed_over.contains_key(&node) {
@@ -68,7 +64,7 @@ mod tests {
     fn promote(state: &mut State, node: NodeId) {
         let (volume, record) = (box_volume(), &state.volumes[&box_volume()]);
         let (epoch, set_was) = (record.epoch, record.set_version);
-        done(state, Command::Promote { volume, epoch, set_was, node, positions: None });
+        done(state, Command::Promote { volume, epoch, set_was, node, positions: [].into() });
     }
 
     fn stop(state: &mut State) {
@@ -121,12 +117,10 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_listed_of_a_replica_that_was_passed_over_or_while_a_member_has_an_earlier_version() {
-        let mut passed_over = serving_home(3, 1);
-        drop_from_set(&mut passed_over, CAVE, Some(Position::default()));
-        for mut state in [passed_over, State { feature_level: 2, ..serving_home(3, 1) }] {
-            done(&mut state, Command::Leave { node: CAVE });
-            assert!(state.former_replicas.is_empty());
-        }
+    fn nothing_is_listed_of_a_replica_that_was_passed_over() {
+        let mut state = serving_home(3, 1);
+        drop_from_set(&mut state, CAVE, Some(Position::default()));
+        done(&mut state, Command::Leave { node: CAVE });
+        assert!(state.former_replicas.is_empty());
     }
 }

@@ -1,7 +1,6 @@
 //! Friends: pairing, confirming and removing them; the recovery kit; the results of backups.
 
 use super::{Applied, advise, invalid, stale};
-use crate::Feature;
 use crate::backup::{BackupRecord, Subject};
 use crate::command::Outcome;
 use crate::friends::{
@@ -10,15 +9,11 @@ use crate::friends::{
 use crate::gateway::{GatewayOffer, PORTS_MAX};
 use crate::kept_backups::NamedBackup;
 use crate::name::{HomeName, ServiceName, UnixMs};
-use crate::spec::older_members::needs_upgrade;
 use crate::state::{Sealed, State, Turn, Weight};
 
 impl State {
     /// Why no friend can be given this name with `--as`, whoever it is.
     pub fn given_name_refusal(&self, name: &HomeName) -> Option<String> {
-        if !self.has(Feature::OtherNames) {
-            return Some(needs_upgrade("`--as`"));
-        }
         (self.home.as_ref() == Some(name))
             .then(|| format!("{name} is this home's own name: `--as` takes a name for the other home"))
     }
@@ -36,9 +31,6 @@ impl State {
         }
         if let Some(why) = self.spread_name_refusal(home) {
             return Some(why);
-        }
-        if identity.calls_us.is_some() && !self.has(Feature::OtherNames) {
-            return Some(needs_upgrade("`--as`"));
         }
         if identity.addresses.len() > ADDRESSES_MAX {
             return Some(format!("{home} reports more than {ADDRESSES_MAX} addresses"));
@@ -193,7 +185,7 @@ impl State {
     /// The gateway alone decides about its offer, so a change is told to the household.
     pub(super) fn record_gateway_offer(&mut self, at: UnixMs, offer: &GatewayOffer) -> Applied {
         let GatewayOffer { via, passage, .. } = offer;
-        if !self.has(crate::Feature::Gateway) || passage.ports.len() > PORTS_MAX {
+        if passage.ports.len() > PORTS_MAX {
             return invalid(format!("the home can't record the offer of {via}"));
         }
         if !self.friends.contains_key(via) {
@@ -225,9 +217,8 @@ impl State {
             return Ok(Outcome::Done);
         }
         friend.claims = Some(generation);
-        let number = self.worded(String::new(), format!(" (generation {generation})"));
         let text = format!(
-            "{home} reports that it was recovered or rescued{number}: it can read its backups here, but \
+            "{home} reports that it was recovered or rescued: it can read its backups here, but \
              not write. Ask its person, but not by mail, then run `thermidor friend confirm {home}`"
         );
         self.record_event(at, Weight::Mail, &format!("friend/{home}"), text);
@@ -241,10 +232,7 @@ impl State {
         }
         friend.identity.generation = generation;
         friend.claims = None;
-        let text = self.worded(
-            format!("the recovery of {home} is confirmed, so it can write backups here again"),
-            format!("generation {generation} of {home} is accepted"),
-        );
+        let text = format!("the recovery of {home} is confirmed, so it can write backups here again");
         self.record_event(at, Weight::Mail, &format!("friend/{home}"), text);
         Ok(Outcome::Done)
     }
@@ -299,7 +287,7 @@ impl State {
         was: &BackupRecord,
         record: &BackupRecord,
     ) -> Applied {
-        let is_spread = self.is_spread(friend) && self.has(Feature::SpreadBackups);
+        let is_spread = self.is_spread(friend);
         if !self.friends.contains_key(friend) && !is_spread && !self.is_place(friend) {
             return unknown_friend(friend);
         }
@@ -321,7 +309,7 @@ impl State {
         };
         match (needs(was), needs(record)) {
             // Backups that were deleted have not begun to work.
-            (Some(_), None) if record.made.is_none() && self.has(Feature::BackupPlaces) => {}
+            (Some(_), None) if record.made.is_none() => {}
             (None, Some(failure)) => {
                 let text = format!("the backup of {subject} to {friend} fails: {}", failure.why);
                 self.record_turn(at, Weight::Mail, &key, text, Some(Turn::Failure));
@@ -352,7 +340,7 @@ impl State {
             self.redate_loss(service, made);
             self.tell_of_shrinking(at, service, friend, was, record);
         }
-        if record.made.is_some() && record.made != was.made && self.has(crate::Feature::Page) {
+        if record.made.is_some() && record.made != was.made {
             self.backup_days.note(subject, friend, at);
         }
         self.backups.entry(subject.clone()).or_default().insert(friend.clone(), record.clone());
@@ -401,8 +389,7 @@ impl State {
         };
         let others = self.backups.iter().filter(|(other, _)| *other != subject && goes_there(other));
         let mut failures = others.filter_map(|(_, records)| records.get(place)?.failure.as_ref());
-        self.has(Feature::BackupPlaces)
-            && self.is_place(place)
+        self.is_place(place)
             && failures.any(|failure| failure.passes == crate::backup::FailureEnds::ByAPerson)
     }
 }

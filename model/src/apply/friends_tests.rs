@@ -130,15 +130,6 @@ fn each_friend_keeps_the_name_that_it_has_for_this_home() {
 }
 
 #[test]
-fn other_names_wait_until_every_member_knows_them() {
-    let mut state = with_alice();
-    state.feature_level = 4;
-    refused(&mut state, 1, invite_as("annas"), "an older version");
-    refused(&mut state, 1, meet_as("annas", 2, "bobs"), "an older version");
-    assert!(!serde_json::to_string(&state).unwrap().contains("calls_us"));
-}
-
-#[test]
 fn removing_a_friend_deletes_its_records_and_allows_pairing_with_other_keys() {
     let mut state = with_alice();
     let record = BackupRecord { made: Some(5), ..BackupRecord::default() };
@@ -169,12 +160,10 @@ fn data_of_a_removed_friend_is_deleted_on_request_unless_it_is_paired_again() {
     assert!(state.parted.contains_key(&home("alice")));
     done(&mut state, Command::ConfirmFriend { home: home("alice"), words: words() });
     assert!(state.parted.is_empty());
-    // A command of an earlier version without `delete_data`.
+    // The data may be deleted after the friendship has ended.
     done(&mut state, remove("alice", false));
     done(&mut state, remove("alice", true));
     assert!(state.parted.contains_key(&home("alice")));
-    let earlier = serde_json::json!({ "RemoveFriend": { "home": "alice" } });
-    assert_eq!(serde_json::from_value::<Command>(earlier).unwrap(), remove("alice", false));
 }
 
 #[test]
@@ -252,7 +241,6 @@ fn a_clock_that_keeps_old_backups_from_being_deleted_is_mailed_once() {
     assert_eq!(told.iter().map(|event| event.weight).collect::<Vec<_>>(), [Weight::Mail, Weight::Note]);
     let text = &told[0].text;
     assert!(text.contains("its clock is 3 days behind") && text.contains("thermidor doctor"), "{text}");
-    assert_eq!(behind(3).at_feature_level(4), right, "an older member would drop it");
 }
 
 #[test]

@@ -1,16 +1,12 @@
 //! Radiators whose heat a person has switched off. No home.yaml names that, so `apply` leaves it as it is.
 
 use super::{Applied, invalid};
-use crate::Feature;
 use crate::command::Outcome;
 use crate::name::{RadiatorName, UnixMs};
 use crate::state::{State, Weight};
 
 impl State {
     pub(super) fn set_heat(&mut self, at: UnixMs, radiator: &RadiatorName, on: bool) -> Applied {
-        if !self.has(Feature::Safeguards) {
-            return invalid("a radiator with an older version does not know this yet: upgrade it first");
-        }
         if !self.spec().is_some_and(|spec| spec.radiators.contains_key(radiator)) {
             return invalid(format!("{radiator} is not in home.yaml, so it makes no heat"));
         }
@@ -64,15 +60,10 @@ mod tests {
     }
 
     #[test]
-    fn an_unknown_radiator_and_a_home_with_an_older_member_are_refused() {
-        for (feature_level, radiator) in
-            [(Feature::Safeguards.level(), "attic"), (Feature::Safeguards.level() - 1, "salon")]
-        {
-            let before = State { feature_level, ..home_of(1) };
-            let mut state = before.clone();
-            let outcome = state.apply(&Proposal { at_ms: 0, command: set(radiator, false) });
-            assert!(matches!(outcome, Outcome::Refused(_)), "{outcome:?}");
-            assert_eq!(state, before);
-        }
+    fn an_unknown_radiator_is_refused() {
+        let mut state = home_of(1);
+        let outcome = state.apply(&Proposal { at_ms: 0, command: set("attic", false) });
+        assert!(matches!(outcome, Outcome::Refused(_)), "{outcome:?}");
+        assert_eq!(state, home_of(1));
     }
 }

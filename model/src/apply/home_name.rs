@@ -3,9 +3,7 @@
 //!
 //! Only the state's name changes. The one in a member's identity stays; it labels containers, certificates and tokens.
 
-use crate::Feature;
 use crate::spec::HomeSpec;
-use crate::spec::older_members::needs_upgrade;
 use crate::state::State;
 
 impl State {
@@ -24,9 +22,7 @@ impl State {
         }
         let volumes = self.volumes.iter().map(|(name, volume)| (name, &volume.driver));
         let removed = self.removed_images.iter().map(|image| (&image.volume, &image.driver));
-        let why = if !self.has(Feature::FormerHomeName) {
-            needs_upgrade("`formerly`")
-        } else if let Some(friend) = self.friends.keys().next() {
+        let why = if let Some(friend) = self.friends.keys().next() {
             format!(
                 "its friend {friend} knows it by that name. If they keep no backups of each other yet, run `thermidor \
                  friend rm {friend}` and pair again afterwards"

@@ -1,7 +1,6 @@
 //! What the home remembers of the folders that apps have under `host:`.
 
 use super::{Applied, invalid, stale};
-use crate::Feature;
 use crate::command::Outcome;
 use crate::folder_look::{FolderLook, KnownFolder};
 use crate::name::{NodeId, ServiceName, UnixMs};
@@ -9,10 +8,9 @@ use crate::state::{State, Weight};
 use std::collections::BTreeMap;
 
 impl State {
-    /// Each folder of an app under `host:`, with what is known of it. Empty while a member would not know the record.
+    /// Each folder of an app under `host:`, with what is known of it.
     pub fn host_folders_of(&self, app: &ServiceName) -> BTreeMap<&str, Option<&KnownFolder>> {
-        let declared = self.declared_app(app).filter(|_| self.has(Feature::Safeguards));
-        let paths = declared.into_iter().flat_map(|declared| declared.host_folders());
+        let paths = self.declared_app(app).into_iter().flat_map(|declared| declared.host_folders());
         paths.map(|path| (path, self.host_folders.get(app).and_then(|known| known.get(path)))).collect()
     }
 
@@ -100,24 +98,5 @@ mod tests {
         apply(&mut state, home_spec(1));
         done(&mut state, Command::RemoveVolume { volume: "photos".parse().unwrap() });
         assert!(state.host_folders.is_empty());
-    }
-
-    #[test]
-    fn during_an_upgrade_no_folder_is_awaited_and_the_new_keys_are_refused() {
-        let mut state = State { feature_level: Feature::Safeguards.level() - 1, ..joined(1) };
-        apply(&mut state, home_with_app("photos", app()));
-        assert!(state.least_in_host_folders(&photos(), 1).is_empty());
-        for (key, app) in [
-            ("host", AppSpec { shared_paths: [USB.to_owned()].into(), ..app() }),
-            ("sync_writes", AppSpec { sync_writes: true, ..app() }),
-            ("auto_update", AppSpec { auto_update: true, ..app() }),
-        ] {
-            let command = declare(&state, home_with_app("photos", app));
-            let refused = format!("{:?}", state.apply(&Proposal { at_ms: 0, command }));
-            assert!(
-                refused.contains(&format!("`apps.photos.{key}")) && refused.contains("older"),
-                "{refused}"
-            );
-        }
     }
 }

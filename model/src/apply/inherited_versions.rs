@@ -92,7 +92,6 @@ impl State {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::Feature;
     use crate::app_data::UNNAMED;
     use crate::command::{Command, Proposal};
     use crate::spec::{Arrival, PartSpec};
@@ -164,13 +163,11 @@ mod tests {
     }
 
     #[test]
-    fn parts_that_share_a_built_image_share_its_version_once_all_members_know_that() {
+    fn parts_that_share_a_built_image_share_its_version() {
         let (mut state, built) = (joined(1), "thermidor/wiki.app:0123");
         apply_parts(&mut state, &[("app", "mine"), ("cron", "mine")]);
         set(&mut state, "app", built, "1700000000");
         assert_eq!(state.part_version(&wiki(), "cron", built), Some("1700000000"));
-        state.feature_level = Feature::Safeguards.level() - 1;
-        assert_eq!(state.part_version(&wiki(), "cron", built), None);
     }
 
     #[test]

@@ -1,7 +1,6 @@
 //! Changes of a mail service's records.
 
 use super::{Applied, invalid};
-use crate::Feature;
 use crate::command::Outcome;
 use crate::mail::dkim::{DKIM_SECRETS, DkimChange};
 use crate::mail::imports::{IMPORT_SECRETS, ImportsChange, import_secret};
@@ -12,9 +11,6 @@ use crate::state::State;
 
 impl State {
     pub(super) fn change_mail(&mut self, at: UnixMs, service: &ServiceName, change: &MailChange) -> Applied {
-        if !self.has(Feature::MailFeatures) {
-            return invalid("a member of the home has an older version: upgrade it first");
-        }
         let Some(settings) = self.mail_settings(service) else {
             return invalid(format!("{service} is not a service with the recipe `mail`"));
         };
@@ -61,9 +57,6 @@ impl State {
     /// Before `new` is declared: remembers each host name that it replaces, if the MX record of a domain that stays may
     /// have that name.
     pub(super) fn keep_former_mail_hosts(&mut self, new: &HomeSpec) {
-        if !self.has(Feature::Safeguards) {
-            return;
-        }
         let renamed = self.renamed(new);
         for (name, service) in &new.services {
             let Some(RecipeSpec::Mail(now)) = &service.recipe else { continue };

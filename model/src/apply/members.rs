@@ -1,7 +1,6 @@
 //! Members: founding the home, invitations, joining, leaving, off and on, generations.
 
 use super::{Applied, advise, invalid, no_member, refuse, stale};
-use crate::Feature;
 use crate::command::Outcome;
 use crate::name::{HomeName, NodeId, RadiatorName, UnixMs, VolumeName};
 use crate::problem::{Problem, ProblemCode};
@@ -90,7 +89,7 @@ impl State {
     /// Whether a member is known to have no data of a volume. One that a rescue has left powered off may have used the
     /// volume without this state knowing.
     pub fn is_empty_on(&self, volume: &Volume, node: NodeId) -> bool {
-        self.has(Feature::EmptyVolumes) && volume.is_empty() && !self.is_powered_off(node)
+        volume.is_empty() && !self.is_powered_off(node)
     }
 
     /// Lets the empty volumes that depend on a member be created elsewhere. No image is deleted.
@@ -165,22 +164,17 @@ impl State {
         self.forget_keys();
         self.forget_removals();
         self.record_event(at, Weight::Mail, "home", format!("{name} left the home"));
-        self.remember(|memory| memory.note_departure(name));
+        self.memory.note_departure(name);
         Ok(Outcome::Done)
     }
 
+    /// The address may be another member's: a router gives that of a radiator that is off to another one.
     pub(super) fn readdress(&mut self, at: UnixMs, node: NodeId, address: SocketAddr) -> Applied {
-        // A router gives the address of a radiator that is off to another one. The member that has it reports it itself.
-        let may_take = self.has(Feature::ReusedAddresses);
-        let twin = self.members.iter().find(|(id, m)| **id != node && m.address == address);
-        if let Some((_, twin)) = twin.filter(|_| !may_take) {
-            return invalid(format!("{} already uses the address {address}", twin.name));
-        }
         let Some(member) = self.members.get_mut(&node) else {
             return invalid(format!("there is no member {node}"));
         };
         let (name, old) = (member.name.clone(), std::mem::replace(&mut member.address, address));
-        if may_take && old.ip() != address.ip() {
+        if old.ip() != address.ip() {
             let text = format!("{name} has another address: {}, before {}", address.ip(), old.ip());
             self.record_event(at, Weight::Note, "home", text);
         }
@@ -240,16 +234,8 @@ impl State {
                 volume.active = None;
             }
         }
-        let generation = self.generation;
-        self.record_event(
-            at,
-            Weight::Mail,
-            "home",
-            self.worded(
-                "the home was rescued, and goes on without its lost members".into(),
-                format!("the home was rescued: it is now generation {generation}"),
-            ),
-        );
+        let text = "the home was rescued, and goes on without its lost members";
+        self.record_event(at, Weight::Mail, "home", text.into());
         Ok(Outcome::Done)
     }
 

@@ -9,7 +9,6 @@ mod backup_folders;
 mod declare;
 mod declared_secrets;
 mod energy;
-mod feature_level;
 mod former_replicas;
 mod friends;
 mod heat_off;
@@ -38,9 +37,7 @@ mod volume_deletion;
 pub use backup_check::Survivor;
 pub use declare::{CONTEXT_MAX_BYTES, VOLUME_PORT_FIRST};
 
-use crate::Feature;
 use crate::command::{Command, Outcome, Proposal, Refusal};
-use crate::memory::Memory;
 use crate::name::{NodeId, UnixMs};
 use crate::problem::{Problem, ProblemCode};
 use crate::state::{EVENTS_MAX, Event, State, Turn, Weight};
@@ -78,14 +75,7 @@ impl State {
             self.forget_unused_versions();
             self.forget_unused_host_folders();
         }
-        applied.unwrap_or_else(|refusal| {
-            Outcome::Refused(match refusal {
-                Refusal::Problem(problem) if !self.has(Feature::Problems) => {
-                    Refusal::Invalid(problem.to_string())
-                }
-                refusal => refusal,
-            })
-        })
+        applied.unwrap_or_else(Outcome::Refused)
     }
 
     /// Every handler checks first and changes afterwards, so that a refusal leaves the state as it was.
@@ -95,12 +85,9 @@ impl State {
             return refuse(problem.advise(": ", outlived.next()).without_command());
         }
         match command {
-            Command::Found { home, radiator, address, authority_pem, timing, feature_level } => {
-                let founded = self.create_home(at, home, radiator, *address, authority_pem, *timing)?;
-                self.feature_level = *feature_level;
-                Ok(founded)
+            Command::Found { home, radiator, address, authority_pem, timing } => {
+                self.create_home(at, home, radiator, *address, authority_pem, *timing)
             }
-            Command::RaiseFeatureLevel { level, after: _, state } => self.raise_feature_level(*level, state),
             Command::Invite { token_hash, expires_ms } => self.invite(at, token_hash, *expires_ms),
             Command::Join { token_hash, name, address, role } => {
                 self.join(at, token_hash, name, *address, *role)
@@ -120,13 +107,12 @@ impl State {
             }
             Command::Off { node, off } => self.turn_off(at, *node, *off),
             Command::On { node } => self.turn_on(at, *node),
-            Command::Declare { revision_was, text, spec, keep_overrides, contexts, not_grown, sealed } => {
-                self.minding_passwords(at, |state| {
+            Command::Declare { revision_was, text, spec, keep_overrides, not_grown, sealed } => self
+                .minding_passwords(at, |state| {
                     state.with_declared_secrets(sealed, |state| {
-                        state.declare(at, *revision_was, text, spec, *keep_overrides, contexts, not_grown)
+                        state.declare(at, *revision_was, text, spec, *keep_overrides, not_grown)
                     })
-                })
-            }
+                }),
             Command::Target { radiator, celsius } => self.target(at, radiator, *celsius),
             Command::TargetUntil { radiator, celsius, until_ms } => {
                 self.target_until(at, radiator, *celsius, *until_ms)
@@ -184,7 +170,7 @@ impl State {
                 self.drop_from_set(at, volume, *epoch, *set_was, *node, *passed_over_at)
             }
             Command::Promote { volume, epoch, set_was, node, positions } => {
-                self.promote(at, volume, *epoch, *set_was, *node, positions.as_ref())
+                self.promote(at, volume, *epoch, *set_was, *node, positions)
             }
             Command::RemoveVolume { volume } => self.remove_volume(at, volume),
             Command::ImageRemoved { volume, node, id } => self.image_removed(at, volume, *node, *id),
@@ -246,18 +232,6 @@ impl State {
         }
     }
 
-    /// Changes the memory, unless an older member would not.
-    fn remember(&mut self, change: impl FnOnce(&mut Memory)) {
-        if self.has(Feature::Memory) {
-            change(&mut self.memory);
-        }
-    }
-
-    /// The words of an event. All members must record the same, so the `older` ones stay until all are upgraded.
-    pub(crate) fn worded(&self, words: String, older: String) -> String {
-        if self.has(crate::Feature::Verdict) { words } else { older }
-    }
-
     /// Records an event, and deletes the oldest beyond [`EVENTS_MAX`].
     pub(crate) fn record_event(&mut self, at_ms: UnixMs, weight: Weight, key: &str, text: String) {
         self.record_turn(at_ms, weight, key, text, None);
@@ -272,11 +246,10 @@ impl State {
         text: String,
         turn: Option<Turn>,
     ) {
-        let turn = turn.filter(|_| self.has(Feature::EventTurns));
         let number = self.next_event;
         self.next_event += 1;
         let event = Event { number, at_ms, weight, key: key.to_string(), text, turn };
-        self.remember(|memory| memory.note_event(&event));
+        self.memory.note_event(&event);
         self.events.push_back(event);
         while self.events.len() > EVENTS_MAX {
             self.events.pop_front();

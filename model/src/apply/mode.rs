@@ -1,7 +1,6 @@
 //! The mode of the whole home. No home.yaml names it, so `apply` leaves it as it is.
 
 use super::{Applied, advise, invalid};
-use crate::Feature;
 use crate::command::Outcome;
 use crate::heat::{Mode, ModeOverride};
 use crate::name::UnixMs;
@@ -34,9 +33,6 @@ impl State {
 
     pub(super) fn set_mode(&mut self, at: UnixMs, wanted: ModeOverride) -> Applied {
         let word = wanted.mode.word();
-        if !self.has(Feature::Heating) {
-            return invalid("a radiator with an older version does not know modes yet: upgrade it first");
-        }
         match wanted.until_ms {
             Some(_) if wanted.mode == Mode::Home => {
                 return advise(
@@ -96,13 +92,11 @@ mod tests {
     }
 
     #[test]
-    fn an_end_that_makes_no_sense_and_a_home_with_an_older_member_are_refused() {
-        for (level, mode, until_ms, why) in [
-            (Feature::Heating.level(), Mode::Away, Some(NOW), "can't end in the past"),
-            (Feature::Heating.level(), Mode::Home, Some(NOW + 1), "has no end"),
-            (Feature::Heating.level() - 1, Mode::Away, None, "older version"),
-        ] {
-            let before = State { feature_level: level, ..home_of(1) };
+    fn an_end_that_makes_no_sense_is_refused() {
+        for (mode, until_ms, why) in
+            [(Mode::Away, Some(NOW), "can't end in the past"), (Mode::Home, Some(NOW + 1), "has no end")]
+        {
+            let before = home_of(1);
             let mut state = before.clone();
             let command = Command::SetMode { mode: ModeOverride { mode, until_ms } };
             let outcome = state.apply(&Proposal { at_ms: NOW, command });

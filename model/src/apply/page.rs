@@ -1,7 +1,6 @@
 //! Links and logins of the home's web page.
 
-use super::{Applied, invalid};
-use crate::Feature;
+use super::Applied;
 use crate::command::{Outcome, Refusal};
 use crate::name::UnixMs;
 use crate::page::{PageChange, PageLogin, PageRole};
@@ -40,9 +39,6 @@ impl State {
     }
 
     pub(super) fn change_page(&mut self, at: UnixMs, change: &PageChange) -> Applied {
-        if !self.has(Feature::Page) {
-            return invalid("a radiator with an older version does not know this yet: upgrade it first");
-        }
         let made = self.page.change(at, change).map_err(|why| Refusal::Invalid(why.to_string()))?;
         if let Some(PageLogin { number, person, role, device, .. }) = made {
             let what = match device {
@@ -60,9 +56,9 @@ impl State {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::Command;
     use crate::spec::{PAGE_PORT, PageSpec};
     use crate::testing::{declare, done, home_of, home_spec};
-    use crate::{Command, Proposal};
 
     fn token(role: PageRole) -> Command {
         Command::Page {
@@ -86,15 +82,12 @@ mod tests {
     }
 
     #[test]
-    fn a_new_admin_is_notified_and_an_older_member_keeps_the_page_closed() {
+    fn a_new_admin_is_notified() {
         let mut state = home_of(1);
         for (role, weight) in [(PageRole::Family, Weight::Note), (PageRole::Admin, Weight::Mail)] {
             done(&mut state, token(role));
             assert_eq!(state.events.back().unwrap().weight, weight);
         }
-        let mut older = State { feature_level: Feature::Page.level() - 1, ..home_of(1) };
-        let outcome = older.apply(&Proposal { at_ms: 0, command: token(PageRole::Read) });
-        assert!(matches!(outcome, Outcome::Refused(_)) && older.page_port().is_none());
     }
 
     #[test]

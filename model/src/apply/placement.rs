@@ -1,7 +1,6 @@
 //! Which radiator runs a service, and which one holds the floating address.
 
 use super::{Applied, advise, invalid, no_member, refuse, stale};
-use crate::Feature;
 use crate::command::{ActivationReason, Outcome, Refusal};
 use crate::name::{NodeId, ServiceName, UnixMs, VolumeName};
 use crate::state::{Moving, Phase, Role, Service, State, Weight};
@@ -119,7 +118,6 @@ impl State {
             self.leave_sets(at, service, lost)?;
         }
         let epoch = epoch_was + 1;
-        let forgets_future = self.has(Feature::ForgottenFuture);
         if let Some(s) = self.services.get_mut(service) {
             s.epoch = epoch;
             s.active = Some(to);
@@ -127,12 +125,9 @@ impl State {
             s.since_ms = at;
             s.wish = s.wish.filter(|w| *w != to);
             s.moving = None;
-            s.avoid.retain(|_, until| *until > at);
-            s.moved_ms.retain(|moved| moved + DAY_MS > at);
-            if forgets_future {
-                s.avoid.retain(|_, until| *until <= at + DAY_MS);
-                s.moved_ms.retain(|moved| *moved <= at + DAY_MS);
-            }
+            // Times from a clock that was far ahead are forgotten too. They would keep moves for heat from being counted.
+            s.avoid.retain(|_, until| at < *until && *until <= at + DAY_MS);
+            s.moved_ms.retain(|moved| at < moved + DAY_MS && *moved <= at + DAY_MS);
             if why == ActivationReason::Heat && s.moved_ms.len() < MOVES_KEPT {
                 s.moved_ms.push(at);
             }

@@ -1,7 +1,6 @@
 //! Replicas and in-sync sets. Every command names the epoch and the set version it was computed from.
 
 use super::{Applied, advise, invalid, refuse, stale};
-use crate::Feature;
 use crate::command::{Outcome, Refusal};
 use crate::name::{NodeId, ReplicaId, ServiceName, UnixMs, VolumeName};
 use crate::replica::Position;
@@ -22,7 +21,7 @@ impl State {
         }
     }
 
-    /// Changes a volume, raises its set version, and records an event that describes the new state. The `turn`
+    /// Changes a volume, raises its set version, and records an event that describes the new state. A failure
     /// counts only if that event is mailed.
     fn change_set(
         &mut self,
@@ -37,11 +36,11 @@ impl State {
         volume.set_version += 1;
         let version = volume.set_version;
         let (weight, text) = words(self, &self.volumes[name]);
-        let turn = turn.filter(|_| weight == Weight::Mail);
+        let turn = turn.filter(|turn| *turn == Turn::Recovery || weight == Weight::Mail);
         self.record_turn(at, weight, &format!("volume/{name}"), text, turn);
-        if turn == Some(Turn::Recovery) {
+        if turn == Some(Turn::Recovery) && weight == Weight::Mail {
             self.memory.degraded.remove(name);
-        } else if turn == Some(Turn::Failure) && self.has(Feature::EventTurns) {
+        } else if turn == Some(Turn::Failure) {
             self.memory.degraded.insert(name.clone());
         }
         Ok(Outcome::Set(version))
@@ -90,9 +89,7 @@ impl State {
 
     /// Lists images that stay on their radiators until the volume is deleted. A shared folder has one copy for all.
     pub(super) fn list_spare_images(&mut self, images: Vec<RemovedImage>) {
-        if self.has(Feature::SpareImages) {
-            self.spare_images.extend(images.into_iter().filter(|image| !image.driver.is_folder()));
-        }
+        self.spare_images.extend(images.into_iter().filter(|image| !image.driver.is_folder()));
     }
 
     pub(super) fn remove_replica(
@@ -123,12 +120,8 @@ impl State {
         let remove = |volume: &mut Volume| {
             volume.lose_replica(node);
         };
-        self.remember(|memory| memory.note_replica_removal(name, node, at));
-        let there = self.name_of(node);
-        let text = self.worded(
-            format!("{there} no longer keeps a copy of {name}"),
-            format!("{name} is kept on {there} no more"),
-        );
+        self.memory.note_replica_removal(name, node, at);
+        let text = format!("{} no longer keeps a copy of {name}", self.name_of(node));
         self.change_set(at, name, None, remove, |_, _| (Weight::Note, text))
     }
 
@@ -157,7 +150,7 @@ impl State {
                 volume.replicas_wanted
             );
             // Enough replicas again is worth a mail, but not while a new volume gets its first ones.
-            let last = state.last_told(&format!("volume/{name}")).filter(|_| state.has(Feature::Verdict));
+            let last = state.last_told(&format!("volume/{name}"));
             let was_told = state.memory.degraded.contains(name)
                 || last.is_some_and(|event| event.weight == Weight::Mail);
             let fixed = there == volume.durability && (volume.set_version > 8 || was_told);
@@ -245,11 +238,8 @@ impl State {
         self.change_set(at, name, Some(Turn::Failure), remove, |state, volume| {
             let (left, durability) = (volume.in_sync.len() as u32, volume.durability);
             let (there, wanted) = (state.name_of(node), volume.replicas_wanted);
-            let text = state.worded(
-                format!(
-                    "the copy of {name} on {there} is out of date, which leaves {left} of {wanted} copies"
-                ),
-                format!("{there} is behind for {name}: {left} in sync"),
+            let text = format!(
+                "the copy of {name} on {there} is out of date, which leaves {left} of {wanted} copies"
             );
             if left < durability {
                 return (Weight::Mail, format!("{text}, below its durability of {durability}"));
@@ -265,7 +255,7 @@ impl State {
         epoch: u64,
         set_was: u64,
         node: NodeId,
-        positions: Option<&BTreeMap<VolumeName, Position>>,
+        positions: &BTreeMap<VolumeName, Position>,
     ) -> Applied {
         let volume = self.volume_at(name, Some(epoch), set_was)?;
         if !volume.replicas.contains_key(&node) {
@@ -293,9 +283,7 @@ impl State {
         self.list_spare_images(others);
         self.note_rewind(at, name);
         self.former_replicas.remove(name);
-        if let Some(positions) = positions {
-            self.check_backups_for_promotion(at, name, node, positions);
-        }
+        self.check_backups_for_promotion(at, name, node, positions);
         // The other replicas may hold newer writes and no longer belong to this history, so they are removed. When they
         // are created again, each finds a foreign image on its disk and sets that aside.
         let only = |volume: &mut Volume| {

@@ -1,7 +1,6 @@
 //! The stages of a restore: each one follows only from the one before it.
 
 use super::{Applied, advise, invalid, refuse, stale};
-use crate::Feature;
 use crate::command::Outcome;
 use crate::name::{ServiceName, UnixMs};
 use crate::restore::{Restore, RestoreOptions, RestoreOrder, RestoreStage, event_key, impossible_event_key};
@@ -109,12 +108,10 @@ impl State {
         // For a service that waits for its data this is the time since when it has had nothing that could be backed up.
         let begun_ms = known.filter(|_| held).map_or(at, |r| r.begun_ms);
         self.restores_begun += 1;
-        let replaced = self.fetching_restore_of(service, wish).filter(|_| self.has(Feature::OrderedBackups));
-        let replaces = replaced.map(Restore::first_number);
+        let replaces = self.fetching_restore_of(service, wish).map(Restore::first_number);
         let restore = Restore { replaces, ..Restore::new(self.restores_begun, wish.clone(), held, begun_ms) };
         self.restores.insert(service.clone(), restore);
-        let any = if self.has(Feature::BackupPlaces) { "a backup" } else { "a friend" };
-        let from = wish.from.as_ref().map_or_else(|| any.into(), ToString::to_string);
+        let from = wish.from.as_ref().map_or_else(|| "a backup".into(), ToString::to_string);
         let text = format!("{service} is being restored from {from}");
         self.record_event(at, Weight::Note, &event_key(service), text);
         Ok(Outcome::Done)
@@ -146,7 +143,7 @@ impl State {
                 self.record_event(at, Weight::Note, &event_key(service), text);
                 Ok(Outcome::Done)
             }
-            Some((RestoreStage::Merging, _)) if self.has(Feature::BackupPlaces) => {
+            Some((RestoreStage::Merging, _)) => {
                 self.restores.remove(service);
                 let text = format!("the restore of {service} was cancelled; the files that are back stay");
                 self.record_event(at, Weight::Note, &event_key(service), text);
@@ -194,13 +191,12 @@ impl State {
         earlier: bool,
         merged: &str,
     ) -> Applied {
-        let (is_all_back, has_undo_events) =
-            (self.restores_everything(service), self.has(Feature::UndoEvents));
+        let is_all_back = self.restores_everything(service);
         let Some(restore) = self.restores.get_mut(service).filter(|r| r.number == number && r.stage == stage)
         else {
             return stale(format!("that restore of {service} is at another stage by now"));
         };
-        if stage == RestoreStage::Undoing && has_undo_events {
+        if stage == RestoreStage::Undoing {
             restore.stage = RestoreStage::Swapped;
             restore.trouble.clear();
             // Under the restore's key it would not be mailed within the hour, and the last mail would name the wrong files.
@@ -210,10 +206,9 @@ impl State {
             return Ok(Outcome::Done);
         }
         let merges = restore.wish.merges();
-        let source = restore.source.as_ref().filter(|_| stage != RestoreStage::Undoing);
-        let remarks = source.iter().flat_map(|source| &source.remarks);
+        let remarks = restore.source.iter().flat_map(|source| &source.remarks);
         let remarks = remarks.fold(String::new(), |all, remark| all + ". " + remark);
-        let source = source.map(|source| format!(" (from {source})")).unwrap_or_default();
+        let source = restore.source.as_ref().map(|source| format!(" (from {source})")).unwrap_or_default();
         restore.trouble.clear();
         restore.obstacle = None;
         restore.is_since |= stage.is_before_the_swap() && earlier;
@@ -229,8 +224,10 @@ impl State {
                 ),
             ),
             RestoreStage::Swapping => (Some(RestoreStage::Cleaning), Some("it is restored")),
-            RestoreStage::Undoing => (Some(RestoreStage::Swapped), Some("its earlier files are back")),
-            RestoreStage::Swapped => return stale("nothing to do until a person decides"),
+            // An undo has ended above.
+            RestoreStage::Swapped | RestoreStage::Undoing => {
+                return stale("nothing to do until a person decides");
+            }
             RestoreStage::Cleaning => (None, None),
         };
         match next {

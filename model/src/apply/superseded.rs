@@ -30,9 +30,8 @@ impl State {
                 service.phase = Phase::Stop { next: None };
             }
         }
-        let data = self.worded("is kept".into(), "stay".into());
         let (what, next) = (self.newer_copy_text(&outlived), outlived.next());
-        let text = format!("{what}: its services are stopped here, its data {data}; {next}");
+        let text = format!("{what}: its services are stopped here, its data is kept; {next}");
         self.outlived = Some(outlived);
         self.record_event(at, Weight::Mail, "outlived", text);
         Ok(Outcome::Done)
@@ -48,15 +47,9 @@ impl State {
         }
         if known.overruled_ms.is_none() {
             known.overruled_ms = Some(at);
-            let beside = self.worded(
-                "the newer copy of this home: friends that accept that copy".into(),
-                format!("generation {generation} of this home: friends that accept that generation"),
-            );
-            let text = format!(
-                "services run again beside {beside} take no more backups from here, and anyone who has the recovery kit \
-                 can read every backup"
-            );
-            self.record_event(at, Weight::Mail, "outlived", text);
+            let text = "services run again beside the newer copy of this home: friends that accept that copy take no more \
+                        backups from here, and anyone who has the recovery kit can read every backup";
+            self.record_event(at, Weight::Mail, "outlived", text.into());
         }
         Ok(Outcome::Done)
     }

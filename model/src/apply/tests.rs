@@ -96,14 +96,9 @@ fn a_join_token_works_once_and_expires() {
 #[test]
 fn a_member_can_get_the_address_of_another_one() {
     let mut home = TestHome::of_three();
-    let take = || Command::Readdress { node: 2, address: at(3) };
-    assert_eq!(home.apply(take()), Outcome::Done);
+    assert_eq!(home.apply(Command::Readdress { node: 2, address: at(3) }), Outcome::Done);
     assert_eq!((home.0.members[&2].address, home.0.members[&3].address), (at(3), at(3)));
     assert!(home.0.events.back().unwrap().text.contains("has another address"));
-    // As every member of an older version does it.
-    let mut older = TestHome::of_three();
-    older.0.feature_level = 1;
-    older.refuses(take(), "already uses the address");
 }
 
 #[test]
@@ -206,20 +201,16 @@ fn a_failover_removes_the_old_active_from_the_in_sync_set_unless_it_is_the_last(
 
 #[test]
 fn missing_copies_get_their_all_clear_although_a_note_has_replaced_their_event() {
-    let level = crate::Feature::EventTurns.level();
-    for (level, weight) in [(level, Weight::Mail), (level - 1, Weight::Note)] {
-        let mut home = TestHome::with_mail();
-        home.0.feature_level = level;
-        home.activate(0, 1, ActivationReason::Start);
-        home.join_set(2);
-        assert_eq!(home.0.events.back().unwrap().weight, Weight::Note, "the volume is new");
-        home.activate(1, 2, ActivationReason::Failover);
-        let set_was = home.set();
-        home.apply(Command::RemoveReplica { volume: box_volume(), set_was, node: 1 });
-        assert_eq!(home.join_set(3), Outcome::Set(7));
-        assert_eq!(home.0.events.back().unwrap().weight, weight);
-        assert!(home.0.memory.degraded.is_empty());
-    }
+    let mut home = TestHome::with_mail();
+    home.activate(0, 1, ActivationReason::Start);
+    home.join_set(2);
+    assert_eq!(home.0.events.back().unwrap().weight, Weight::Note, "the volume is new");
+    home.activate(1, 2, ActivationReason::Failover);
+    let set_was = home.set();
+    home.apply(Command::RemoveReplica { volume: box_volume(), set_was, node: 1 });
+    assert_eq!(home.join_set(3), Outcome::Set(7));
+    assert_eq!(home.0.events.back().unwrap().weight, Weight::Mail);
+    assert!(home.0.memory.degraded.is_empty());
 }
 
 #[test]
@@ -288,10 +279,7 @@ fn a_volume_that_was_never_attached_is_created_again_when_its_first_radiator_goe
     let mut rescued = TestHome::with_mail();
     rescued.apply(Command::RaiseGeneration { generation_was: 1, remain: vec![2] });
     rescued.refuses(Command::Leave { node: 1 }, "volume promote");
-    rescued.refuses(off.clone(), "alone has the latest data of box");
-    let mut older = TestHome::with_mail();
-    older.0.feature_level = crate::feature::Feature::EmptyVolumes.level() - 1;
-    older.refuses(off, "alone has the latest data of box");
+    rescued.refuses(off, "alone has the latest data of box");
 }
 
 #[test]
@@ -338,7 +326,7 @@ fn a_rescue_raises_the_generation_and_keeps_members_with_the_only_data() {
     home.refuses(Command::RaiseGeneration { generation_was: 1, remain: vec![2] }, "generation is 2");
     let (epoch, set_was) = (home.0.volumes[&box_volume()].epoch, home.set());
     assert!(matches!(
-        home.apply(Command::Promote { volume: box_volume(), epoch, set_was, node: 2, positions: None }),
+        home.apply(Command::Promote { volume: box_volume(), epoch, set_was, node: 2, positions: [].into() }),
         Outcome::Set(_)
     ));
     let replicas = &home.0.volumes[&box_volume()].replicas;
@@ -439,7 +427,7 @@ fn a_shared_folder_stays_in_sync_on_all_radiators_after_a_failover() {
         epoch: volume.epoch,
         set_was: volume.set_version,
         node: 3,
-        positions: None,
+        positions: [].into(),
     };
     home.refuses(promote, "no older replica");
 }
@@ -470,7 +458,7 @@ fn a_replica_with_later_writes_is_kept_until_a_person_decides() {
         epoch,
         set_was: home.set(),
         node,
-        positions: None,
+        positions: [].into(),
     };
     home.refuses(promote(&home, 2), "is active");
     assert!(matches!(home.apply(promote(&home, 1)), Outcome::Set(_)), "a person goes on without it");
@@ -495,7 +483,7 @@ fn a_promotion_reports_where_the_later_writes_are() {
         epoch: 1,
         set_was: home.set(),
         node: 2,
-        positions: None,
+        positions: [].into(),
     });
     let said = &home.0.events.back().unwrap().text;
     let words = "later writes are lost; a later copy stays in the data folder of salon \
@@ -556,23 +544,18 @@ fn deleting_a_volume_also_deletes_images_of_earlier_replicas() {
 
 #[test]
 fn deleting_a_volume_also_deletes_images_left_by_a_promotion() {
-    let promoted = |feature_level: u32| {
-        let mut home = TestHome::with_mail();
-        home.0.feature_level = feature_level;
-        home.activate(0, 1, ActivationReason::Start);
-        home.apply(Command::Stop { service: mail(), epoch_was: 1, next: None, reason: "so".into() });
-        home.apply(Command::Stopped { service: mail(), epoch_was: 1, node: 1 });
-        home.apply(Command::Promote {
-            volume: box_volume(),
-            epoch: 1,
-            set_was: home.set(),
-            node: 2,
-            positions: None,
-        });
-        home.0.spare_images.iter().map(|r| r.node).collect::<Vec<_>>()
-    };
-    assert_eq!(promoted(2), [1, 3]);
-    assert!(promoted(1).is_empty(), "members of an older version do not list them");
+    let mut home = TestHome::with_mail();
+    home.activate(0, 1, ActivationReason::Start);
+    home.apply(Command::Stop { service: mail(), epoch_was: 1, next: None, reason: "so".into() });
+    home.apply(Command::Stopped { service: mail(), epoch_was: 1, node: 1 });
+    home.apply(Command::Promote {
+        volume: box_volume(),
+        epoch: 1,
+        set_was: home.set(),
+        node: 2,
+        positions: [].into(),
+    });
+    assert_eq!(home.0.spare_images.iter().map(|r| r.node).collect::<Vec<_>>(), [1, 3]);
 }
 
 fn sealed(key: u64, byte: u8) -> Sealed {

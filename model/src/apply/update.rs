@@ -4,7 +4,6 @@
 mod applied;
 
 use super::{Applied, advise, invalid, stale};
-use crate::Feature;
 use crate::command::Outcome;
 use crate::name::{ServiceName, UnixMs};
 use crate::spec::{HomeSpec, ServiceSpec};
@@ -35,9 +34,6 @@ impl State {
                     Some(update) if is_of_active => after(update.clone(), at, *epoch, result),
                     _ => return stale(format!("the update of {service} has gone on meanwhile")),
                 }
-            }
-            _ if !self.has(Feature::Safeguards) => {
-                return invalid("a radiator with an older version does not know this yet: upgrade it first");
             }
             UpdateOrder::Watch { wait_s, timeout_s } => {
                 return self.watch_update(service, *wait_s, *timeout_s);
@@ -72,9 +68,6 @@ impl State {
     }
 
     fn begin_update(&mut self, at: UnixMs, service: &ServiceName, wish: &UpdateWish) -> Applied {
-        if !self.has(Feature::Apps) {
-            return invalid("a radiator with an older version does not know updates yet: upgrade it first");
-        }
         if let Some(why) = self.update_refusal(service) {
             return invalid(why);
         }
@@ -91,8 +84,7 @@ impl State {
             return stale(format!("{service} has another version by now: run the command again"));
         }
         // An upgrade renames a recipe's image, and the version of the former name would keep the new one out.
-        if self.has(Feature::LivingApps)
-            && let Some(change) = wish.changes.get(WHOLE_SERVICE).filter(|c| !c.new.starts_with("sha256:"))
+        if let Some(change) = wish.changes.get(WHOLE_SERVICE).filter(|c| !c.new.starts_with("sha256:"))
             && let Some(placed) = self.services.get_mut(service)
         {
             placed.image_version = placed.image_version.take().filter(|agreed| agreed.image == change.image);

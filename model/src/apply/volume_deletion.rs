@@ -47,11 +47,7 @@ impl State {
         self.memory.degraded.remove(name);
         let images = match holders.is_empty() {
             true => "it had no data".into(),
-            false => {
-                // Older members must record the same text.
-                let what = if self.has(crate::Feature::BackupPlaces) { "copies" } else { "images" };
-                format!("its {what} are being deleted on {}", holders.join(", "))
-            }
+            false => format!("its copies are being deleted on {}", holders.join(", ")),
         };
         self.record_event(
             at,

@@ -71,13 +71,13 @@ fn rescued(mut state: State, survivor: Survivor) -> State {
 }
 
 /// The replica of radiator 2 has fallen behind, and the others are lost.
-fn promoted(mut state: State, positions: Option<Position>) -> State {
+fn promoted(mut state: State, position: Position) -> State {
     state.services.get_mut(&mail()).unwrap().active = None;
     let volume = state.volumes.get_mut(&box_volume()).unwrap();
     volume.active = None;
     volume.in_sync.remove(&2);
     let (epoch, set_was) = (volume.epoch, volume.set_version);
-    let positions = positions.map(|position| [(box_volume(), position)].into());
+    let positions = [(box_volume(), position)].into();
     done(&mut state, Command::Promote { volume: box_volume(), epoch, set_was, node: 2, positions });
     state
 }
@@ -154,7 +154,7 @@ fn a_place_that_was_rolled_back_does_not_vouch_for_a_replica() {
     let mut state = home();
     record(&mut state, "disk", 8, SUMMER);
     let shown = [backup("disk", 3, WINTER), backup("far", 3, WINTER)];
-    assert_eq!(verdict(&promoted(state, Some(SPRING)), &shown), unasked(&["disk"], None));
+    assert_eq!(verdict(&promoted(state, SPRING), &shown), unasked(&["disk"], None));
 }
 
 #[test]
@@ -176,10 +176,10 @@ fn the_backup_of_a_volume_that_was_created_again_is_not_taken_for_an_older_one()
 #[test]
 fn a_promotion_waits_only_for_a_place_whose_recorded_backup_is_newer_than_all_else() {
     let mut state = home();
-    assert_eq!(verdict(&promoted(state.clone(), Some(SPRING)), &[]), BackupVerdict::Serve);
+    assert_eq!(verdict(&promoted(state.clone(), SPRING), &[]), BackupVerdict::Serve);
 
     record(&mut state, "disk", 8, SUMMER);
-    let held = promoted(state.clone(), Some(SPRING));
+    let held = promoted(state.clone(), SPRING);
     let later = backup("far", 9, AUTUMN);
     assert_eq!(verdict(&held, &[]), unasked(&["disk"], None));
     assert_eq!(verdict(&held, std::slice::from_ref(&later)), BackupVerdict::Restore(later.source.clone()));
@@ -187,15 +187,14 @@ fn a_promotion_waits_only_for_a_place_whose_recorded_backup_is_newer_than_all_el
     let passed_over = PassedOver { at: WINTER, epoch: 2, is_later: true };
     state.volumes.get_mut(&box_volume()).unwrap().passed_over.insert(2, passed_over);
     let both = BackupVerdict::Ask(Question::BothHaveWrites(later.source.clone()));
-    assert_eq!(verdict(&promoted(state.clone(), Some(SPRING)), &[later]), both);
-    assert!(promoted(state, None).backup_checks.is_empty(), "an old log replays as it did");
+    assert_eq!(verdict(&promoted(state, SPRING), &[later]), both);
 }
 
 #[test]
 fn a_promotion_after_a_rescue_does_not_believe_the_old_records() {
     let mut state = home();
     state.volumes.get_mut(&box_volume()).unwrap().in_sync = [1].into();
-    let state = promoted(rescued(state, survivor()), Some(SPRING));
+    let state = promoted(rescued(state, survivor()), SPRING);
     assert_eq!(state.backup_checks.len(), 1);
     assert_eq!(verdict(&state, &[]), unasked(&["disk", "far"], None));
 }
@@ -214,7 +213,7 @@ fn the_backup_that_a_replica_leaves_behind_stays_kept_after_a_person_has_chosen_
 
     let [kept] = state.releasable_backups(&mail()) else { panic!("{:?}", state.kept_backups) };
     assert!(kept.before.is_after(backup("disk", 800, SUMMER).order, 0));
-    assert!(!kept.before.is_after(state.next_backup_order(&Subject::Service(mail())), 0));
+    assert!(!kept.before.is_after(Some(state.next_backup_order(&Subject::Service(mail()))), 0));
 }
 
 #[test]

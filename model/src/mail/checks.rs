@@ -48,7 +48,7 @@ pub enum ChecksChange {
     Written {
         trouble: Option<String>,
     },
-    /// The host's record now leads to this gateway, or to none. From `Feature::Gateway` on.
+    /// The host's record now leads to this gateway, or to none.
     Routed {
         gateway: Option<HomeName>,
     },

@@ -2,7 +2,6 @@
 
 use super::{MailEvent, MailView};
 use crate::command::Refusal;
-use crate::feature::Feature;
 use crate::name::UnixMs;
 use crate::state::{Sealed, State, Weight};
 use serde::{Deserialize, Serialize};
@@ -122,13 +121,10 @@ impl DkimPublic {
         made_of(&self.name, 50, b"-") && made_of(&self.rsa, 800, b"+/=") && made_of(&self.ed25519, 44, b"+/=")
     }
 
-    /// The names of the records that the domains need.
-    fn record_names(&self, view: MailView<'_>) -> String {
-        let [rsa, ed25519] = dkim_selectors(&self.name);
-        match view.state.has(Feature::OneSignature) {
-            true => format!("{rsa}._domainkey"),
-            false => format!("{rsa}._domainkey and {ed25519}._domainkey"),
-        }
+    /// The name of the record that the domains need.
+    fn record_name(&self) -> String {
+        let [rsa, _] = dkim_selectors(&self.name);
+        format!("{rsa}._domainkey")
     }
 }
 
@@ -264,7 +260,7 @@ impl DkimRecord {
             self.sign_with(key, view);
             "It signs already, but nobody can verify that without them"
         };
-        let names = public.record_names(view);
+        let names = public.record_name();
         let (weight, what) = match by_hand {
             true => {
                 (Weight::Mail, format!("write the TXT records {names}, which `thermidor mail dns` shows"))
@@ -311,7 +307,7 @@ impl DkimRecord {
         (key.seen_ms, key.told_ms) = (None, Some(view.at));
         let text = format!(
             "the TXT records {} are missing or wrong in {}: `thermidor mail dns` shows them. {meanwhile}",
-            key.public.record_names(view),
+            key.public.record_name(),
             domains.join(", ")
         );
         vec![event(view, Weight::Mail, &key.public.name, &text)]
@@ -327,10 +323,7 @@ impl DkimRecord {
         };
         let mut events = Vec::new();
         for (public, _) in over {
-            let mut names = public.record_names(view);
-            if view.state.has(Feature::OneSignature) {
-                names.push_str(&format!(", and any others that begin with {}", public.name));
-            }
+            let names = format!("{}, and any others that begin with {}", public.record_name(), public.name);
             let text = format!("an old DKIM key is out of use: {who} the TXT records {names}");
             events.push(event(view, weight, &public.name, &text));
             self.remember_retired(public.name);

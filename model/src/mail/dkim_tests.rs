@@ -164,16 +164,6 @@ fn without_a_provider_a_person_is_told_at_once_and_monthly_and_the_first_key_sta
 }
 
 #[test]
-fn a_home_with_an_older_member_records_the_events_that_this_member_does() {
-    let mut home = SigningHome::new(false);
-    home.0.feature_level = Feature::OneSignature.level() - 1;
-    for change in [made("a"), missing("a")] {
-        let told = home.change(0, change).unwrap();
-        assert!(told[0].contains("the TXT records a-rsa._domainkey and a-ed._domainkey"), "{told:?}");
-    }
-}
-
-#[test]
 fn a_deleted_key_is_replaced_at_once_and_none_can_be_set_by_hand() {
     let mut home = SigningHome::signing();
     let set = |sealed| Command::SetSecret { name: public("a").secret(), sealed };

@@ -3,7 +3,7 @@
 use super::*;
 use crate::mail::MailChange;
 use crate::testing::{box_volume, declare, done, home_spec, joined, mail, mail_on};
-use crate::{Command, Feature, State};
+use crate::{Command, State};
 
 fn change(state: &mut State, change: ImportsChange) {
     done(state, Command::Mail { service: mail(), change: Box::new(MailChange::Imports(change)) });
@@ -26,7 +26,6 @@ fn importing() -> State {
     spec.services.insert(mail(), mail_on(box_volume()));
     let command = declare(&state, spec);
     done(&mut state, command);
-    state.feature_level = Feature::MailFeatures.level();
     start(&mut state, 1);
     state
 }

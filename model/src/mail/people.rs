@@ -3,7 +3,6 @@
 use super::addresses::MailNameError;
 use super::{MailEvent, MailView};
 use crate::command::Refusal;
-use crate::feature::Feature;
 use crate::name::UnixMs;
 use crate::spec::{PROBE_ACCOUNT, is_account_name, is_default};
 use crate::state::Weight;
@@ -188,11 +187,10 @@ impl PeopleRecord {
         hash: &str,
     ) -> Result<String, String> {
         ensure_account(view, account)?;
-        let is_fit = match view.state.has(Feature::FreeLabels) {
-            true => !label.contains(char::is_control),
-            false => label.chars().all(|c| c.is_alphanumeric() || " .-_'".contains(c)),
-        };
-        if !is_fit || label.trim() != label || !(1..=LABEL_MAX).contains(&label.chars().count()) {
+        if label.contains(char::is_control)
+            || label.trim() != label
+            || !(1..=LABEL_MAX).contains(&label.chars().count())
+        {
             return Err(format!("a label has 1 to {LABEL_MAX} letters, digits and spaces, like `phone`"));
         }
         let own = self.app_passwords.entry(account.to_owned()).or_default();

@@ -5,7 +5,7 @@ use crate::mail::people::{APP_PASSWORDS_MAX, PeopleChange};
 use crate::spec::{MailAccountSpec, MailSpec, RecipeSpec, SecretName};
 use crate::state::{MailAccount, Sealed};
 use crate::testing::{box_volume, declare, done, home_spec, joined, mail_on};
-use crate::{Command, Feature, Outcome, Proposal, ServiceName, State};
+use crate::{Command, Outcome, Proposal, ServiceName, State};
 
 fn mail() -> ServiceName {
     ServiceName::new("mail").unwrap()
@@ -115,12 +115,9 @@ fn bad_changes_are_refused_with_their_reason() {
 }
 
 #[test]
-fn a_device_has_the_name_that_its_owner_types_once_every_member_takes_it() {
+fn a_device_has_the_name_that_its_owner_types() {
     let mut state = home(|_| {});
     for label in ["Marie’s iPhone", "iPad (2)", "Zoe\u{301} & Paul 📱"] {
-        state.feature_level = Feature::FreeLabels.level() - 1;
-        assert!(change(&mut state, app_password("marie", label)).is_err());
-        state.feature_level = Feature::FreeLabels.level();
         change(&mut state, app_password("marie", label)).unwrap();
         assert!(state.mail[&mail()].people.app_passwords["marie"].contains_key(label));
     }

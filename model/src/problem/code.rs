@@ -12,7 +12,7 @@ crate::open_enum! {
         LastMember = "last-member",
         OlderMember = "older-member",
         NoQuorum = "no-quorum",
-        /// An older version has sent only the sentence.
+/// No other code fits.
         Unclassified = "unclassified",
         /// The home can't bear the loss of another voter.
         Voters = "voters",

@@ -27,7 +27,7 @@ pub fn end_key(key: &str) -> Option<String> {
 /// How long a problem must last before it is told, ms: a machine that restarts is back by then.
 pub const BEGUN_AFTER_MS: u64 = 120_000;
 
-/// It is displayed as the one sentence that `warnings`, `troubles` and older versions have of it.
+/// It is displayed as the one sentence that `warnings` and `troubles` have of it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 pub struct Problem {
     pub code: ProblemCode,
@@ -241,7 +241,7 @@ pub fn marked_command(text: &str) -> Option<&str> {
     text.split('`').skip(1).step_by(2).find(|code| code.split(' ').next() == Some("thermidor"))
 }
 
-/// The sentence of each, for the lists that older versions read.
+/// The sentence of each, for `warnings` and `troubles`.
 pub fn sentences_of(problems: &[Problem]) -> Vec<String> {
     problems.iter().map(Problem::to_string).collect()
 }

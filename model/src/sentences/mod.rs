@@ -1,9 +1,6 @@
 //! The only module that reads Thermidor's own English, which a test enforces.
-//!
-//! Older versions sent and stored sentences where this one has codes and fields. The phrases in [`older`] and `events` are
-//! theirs, and stay when a message is reworded. [`reasons`] has what every version sends as text.
 
 pub mod advice;
-pub(crate) mod events;
-pub mod older;
+pub mod image_failure;
 pub mod reasons;
+pub mod refusal;

@@ -3,7 +3,6 @@
 
 use super::units::size_text;
 use super::{HomeSpec, RecipeSpec, ServiceSpec, VaultSpec};
-use crate::Feature;
 use crate::backup::{BackupMode, NOT_FOLDERS, Subject};
 use crate::name::{HomeName, SPREAD, ServiceName, VolumeName};
 use crate::state::State;
@@ -47,32 +46,10 @@ impl HomeSpec {
         warnings
     }
 
-    /// Why the home can't store this file's keys about backups yet.
+    /// Why the home can't make the spread backups that this file asks for.
     pub fn backup_refusals(&self, state: &State) -> Vec<String> {
-        let has_mode =
-            |service: &ServiceSpec| service.backup.as_ref().is_some_and(|backup| backup.mode.is_some());
-        let early =
-            self.services.iter().filter(|(_, service)| !state.has(Feature::BackupModes) && has_mode(service));
-        let mut keys: Vec<String> = early.map(|(name, _)| format!("services.{name}.backup.while")).collect();
-        if !state.has(Feature::UploadLimits) && !self.backup_up.is_empty() {
-            keys.push("backup.up".into());
-        }
-        for (name, service) in self.services.iter().filter(|_| !state.has(Feature::FriendsUploadSpans)) {
-            let Some(RecipeSpec::Vault(vault)) = &service.recipe else { continue };
-            let by_hours = vault.friends.iter().filter(|(_, terms)| !terms.up_by_hours.is_empty());
-            keys.extend(by_hours.map(|(friend, _)| format!("services.{name}.settings.friends.{friend}.up")));
-        }
         let spreading = || self.services.iter().filter_map(|(name, s)| Some((name, s.backup.as_ref()?)));
         let spreading = || spreading().filter(|(_, backup)| !backup.spread.is_empty());
-        if !state.has(Feature::SpreadBackups) {
-            keys.extend(spreading().map(|(name, _)| format!("services.{name}.backup.spread")));
-        }
-        let words = |key| {
-            format!(
-                "`{key}` needs this version on every member: upgrade those that `thermidor status` names, or leave it out \
-                 until then"
-            )
-        };
         let at_places = spreading().filter_map(|(name, backup)| {
             let place = backup.spread.iter().find(|it| self.backup_places.contains_key(*it))?;
             Some(format!(
@@ -80,7 +57,7 @@ impl HomeSpec {
             ))
         });
         let unfit = spreading().filter_map(|(name, backup)| spread_refusal(state, name, &backup.spread));
-        keys.into_iter().map(words).chain(unfit).chain(at_places).collect()
+        unfit.chain(at_places).collect()
     }
 
     /// Warnings about vaults whose volume can't hold what they lend. The size of a folder is not known here.

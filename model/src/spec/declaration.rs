@@ -83,7 +83,7 @@ impl BackupPlaceSpec {
     }
 }
 
-/// What is as it was before its key existed is not stored, so that older versions store the same.
+/// For fields that are not stored while they have their default.
 pub(crate) fn is_default<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
 }

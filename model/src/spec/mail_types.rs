@@ -37,7 +37,6 @@ pub struct MailFeatures {
     pub dkim: bool,
     #[serde(skip_serializing_if = "is_default")]
     pub spam_filter: bool,
-    /// From [`crate::Feature::LivingApps`] on.
     #[serde(skip_serializing_if = "is_default")]
     pub junk: JunkSpec,
     #[serde(skip_serializing_if = "is_default")]
@@ -94,11 +93,6 @@ impl JunkSpec {
             ("block_senders", &self.block),
             ("trusted_forwarders", &self.forwarders),
         ]
-    }
-
-    pub(super) fn first_key(&self) -> Option<&'static str> {
-        let list = self.lists().into_iter().find(|(_, list)| !list.is_empty()).map(|(key, _)| key);
-        list.or_else(|| self.junk_days.or(self.trash_days).map(|_| "expire"))
     }
 }
 

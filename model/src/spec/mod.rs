@@ -13,7 +13,6 @@ pub mod masks;
 mod mount_places;
 mod nas_volumes;
 mod notify;
-pub mod older_members;
 mod page;
 mod sealed_values;
 mod secrets;
@@ -52,7 +51,6 @@ pub use mail_types::{
 pub use masks::ValueMask;
 pub use nas_volumes::NAS_TYPES;
 pub use notify::{NotifySpec, NotifyUrl, PAGE_NTFY_SECRET, Reminder, SmtpSpec};
-pub use older_members::{unknown_apps, unknown_mail_features, unknown_newest_keys};
 pub use page::{PAGE_PORT, PageSpec};
 pub use sealed_values::{
     SOURCES_SECRET, SealedValues, UnknownPlaceholder, VALUES_SECRET, is_declarations_secret, is_sealed_text,

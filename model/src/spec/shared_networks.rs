@@ -40,12 +40,6 @@ impl HomeSpec {
             .then(|| app.project.clone())
     }
 
-    /// Makes every network private to its app, as older members have it. Returns whether any was shared.
-    pub fn unshare_networks(&mut self) -> bool {
-        let apps = self.services.values_mut().filter_map(|service| service.app.as_deref_mut());
-        apps.flat_map(|app| app.networks.values_mut()).filter_map(|network| network.shared.take()).count() > 0
-    }
-
     /// Each app on a shared network, with its key and its settings for it.
     fn apps_on<'a>(
         &'a self,

@@ -1,7 +1,7 @@
 //! Work that makes heat: YaCy's crawler, any image as filler, jobs, and the computing that friends may use.
 
 use super::declaration::is_default;
-use super::{EnvValue, FillerSpec, HomeSpec, RecipeSpec, SecretName, ServiceSpec};
+use super::{EnvValue, HomeSpec, RecipeSpec, SecretName, ServiceSpec};
 use crate::name::ServiceName;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -118,33 +118,6 @@ impl HomeSpec {
     /// If there are several, the first counts.
     pub fn jobs_service(&self) -> Option<(&ServiceName, &ServiceSpec)> {
         self.services.iter().find(|(_, service)| service.recipe == Some(RecipeSpec::Jobs))
-    }
-
-    /// The first key that needs [`Feature::Work`](crate::Feature::Work).
-    pub(crate) fn first_key_of_work(&self) -> Option<String> {
-        let of_service = self.services.iter().find_map(|(name, service)| match service.recipe.as_ref()? {
-            RecipeSpec::Jobs => Some(format!("services.{name}.recipe")),
-            RecipeSpec::Yacy(yacy) if !yacy.sites.is_empty() => {
-                Some(format!("services.{name}.settings.sites"))
-            }
-            RecipeSpec::Yacy(yacy) => {
-                yacy.contributes.map(|_| format!("services.{name}.settings.contribute"))
-            }
-            _ => None,
-        });
-        let has_worker = self.heating.filler.iter().any(|filler| matches!(filler, FillerSpec::Worker(_)));
-        let of_home = [("filler.image", has_worker), ("jobs", !self.heating.lending.is_empty())];
-        of_service.or_else(|| of_home.iter().find(|(_, is_used)| *is_used).map(|(key, _)| key.to_string()))
-    }
-
-    /// As a member without that feature reads it.
-    pub(crate) fn without_implied_work(mut self) -> Self {
-        for service in self.services.values_mut() {
-            if let Some(RecipeSpec::Yacy(yacy)) = &mut service.recipe {
-                (yacy.names_defaults, yacy.follows_port) = Default::default();
-            }
-        }
-        self
     }
 }
 

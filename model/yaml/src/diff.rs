@@ -13,19 +13,17 @@ mod value_text;
 mod volumes;
 
 pub use changes::{Change, Difference, Kind};
-pub use heating::unknown_to_a_member;
 use thermidor_model::spec::{
     BackupPlaceSpec, Heats, HomeSpec, PageSpec, PortSpec, RadiatorSpec, RecipeSpec, ServiceSpec,
-    exact_size_text, unknown_apps,
+    exact_size_text,
 };
 
-use mounts::{handed_on, hidden_files, mounts, unknown_subpath};
+use mounts::{handed_on, hidden_files, mounts};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use thermidor_model::backup::{BackupSpec, RETRY_DEFAULT_MS, Subject};
-use thermidor_model::spec::older_members::unknown_key;
 use thermidor_model::spec::units::{duration_text, size_text, span_text};
-use thermidor_model::{Feature, ServiceName, State};
+use thermidor_model::{ServiceName, State};
 
 /// Compares the present declaration with a new one, and with the home's state.
 pub fn difference(old: Option<&HomeSpec>, new: &HomeSpec, state: &State) -> Difference {
@@ -73,11 +71,7 @@ pub fn difference(old: Option<&HomeSpec>, new: &HomeSpec, state: &State) -> Diff
     compare_backup_places(old, new, &mut out);
     overrides(new, state, &mut out);
     out.refusals.extend(new.places_refusal(state));
-    out.refusals.extend(unknown_subpath(new, state));
-    out.refusals.extend(unknown_to_a_member(new, state));
-    out.refusals.extend(unknown_apps(new, state));
     out.refusals.extend(mail_refusals::of_home(new, state));
-    out.refusals.extend(unknown_lan(new, state));
     out.refusals.extend(hidden_files(old, new, state));
     out.refusals.extend(state.interrupted_restores(new).into_iter().chain(state.interrupted_updates(new)));
     out.refusals.extend(state.services_without_complete_radiator(new));
@@ -300,14 +294,6 @@ fn lan_field(name: &ServiceName, was: &ServiceSpec, now: &ServiceSpec, out: &mut
     let text = |service: &ServiceSpec| service.lan.map_or_else(String::new, |lan| lan.to_string());
     let consequence = if was.reaches_lan() == now.reaches_lan() { "" } else { RESTARTS };
     out.field(format!("services.{name}.lan"), text(was), text(now), consequence);
-}
-
-/// Why `lan:` can't be used yet, during an upgrade.
-fn unknown_lan(new: &HomeSpec, state: &State) -> Option<String> {
-    let (name, _) = new.services.iter().find(|(_, service)| service.lan.is_some())?;
-    (state.home.is_some() && !state.has(Feature::OwnNetworks)).then(|| {
-        unknown_key(&format!("services.{name}.lan"), "it") + ". Until then every service reaches the LAN"
-    })
 }
 
 fn service_fields(name: &ServiceName, was: &ServiceSpec, now: &ServiceSpec, out: &mut Difference) {

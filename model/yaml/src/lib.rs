@@ -66,7 +66,6 @@ pub use app::project::HOME_FOLDER_VARIABLE;
 pub use changed_keys::{with_comfort, with_place_key, without_app};
 pub use comfort::{tank_notice, target_refusal};
 pub use diagnostics::{Notice, Place, Problem, SpecErrors};
-pub use diff::heating::unknown_to_a_member;
 pub use diff::networks::separate_networks;
 pub use diff::{Change, Difference, Kind, compare_stores, difference};
 pub use emptied_variables::FormerDeclaration;

@@ -58,7 +58,6 @@ mod tests {
     use std::collections::BTreeMap;
     use thermidor_model::spec::HomeSpec;
     use thermidor_model::testing::joined;
-    use thermidor_model::{Feature, State};
 
     fn read(registries: &str) -> Result<HomeSpec, String> {
         let text = format!("home: maison\nregistries:\n  {registries}\n");
@@ -67,14 +66,11 @@ mod tests {
     }
 
     #[test]
-    fn a_login_refers_to_a_secret_and_needs_members_that_know_it() {
+    fn a_login_refers_to_a_secret() {
         let spec = read("ghcr.io: { user: marie, password: \"secret:ghcr\" }").unwrap();
         assert_eq!(spec.secrets()["ghcr"], ["registries.ghcr.io.password"]);
-        let shown = |feature_level| difference(None, &spec, &State { feature_level, ..joined(1) });
         let line = "+ registries.ghcr.io: user marie, password secret:ghcr";
-        assert!(shown(Feature::Apps.level()).to_string().contains(line));
-        let is_refused = |level| shown(level).refusals.iter().any(|why| why.starts_with("`registries`"));
-        assert!(is_refused(Feature::Apps.level() - 1) && !is_refused(Feature::Apps.level()));
+        assert!(difference(None, &spec, &joined(1)).to_string().contains(line));
         let hub = read("index.docker.io: { user: marie, password: \"secret:hub\" }").unwrap();
         assert!(hub.registries.contains_key("docker.io"));
     }

@@ -22,7 +22,7 @@ pub(super) fn read(node: &Node, address: Option<AddressSpec>, findings: &mut Fin
 
 #[cfg(test)]
 mod tests {
-    use thermidor_model::spec::{HomeSpec, unknown_newest_keys};
+    use thermidor_model::spec::HomeSpec;
 
     fn read(keys: &str) -> Result<HomeSpec, String> {
         let text = format!("home: maison\nradiators: {{ salon: {{ heats: room, power: 35 }} }}\n{keys}\n");
@@ -31,12 +31,10 @@ mod tests {
     }
 
     #[test]
-    fn forwards_are_off_by_default_and_need_an_ipv4_address_and_members_that_know_them() {
+    fn forwards_are_off_by_default_and_need_an_ipv4_address() {
         assert!(["", "router: manual"].iter().all(|keys| !read(keys).unwrap().router_forwards));
         let home = read("address: 10.0.0.50/24\nrouter: forward").unwrap();
         assert!(home.router_forwards);
-        let older = thermidor_model::State { feature_level: 9, ..thermidor_model::testing::home_of(1) };
-        assert!(unknown_newest_keys(&home, &older).unwrap().starts_with("`router`"));
         for keys in ["router: forward", "address: fd00::50/64\nrouter: forward"] {
             assert!(read(keys).unwrap_err().contains("needs a floating IPv4 address"), "{keys}");
         }

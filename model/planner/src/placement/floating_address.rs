@@ -8,7 +8,7 @@ use super::Action;
 use super::view::{View, principal, within};
 use thermidor_model::state::{Phase, Service};
 use thermidor_model::telemetry::LeaseState;
-use thermidor_model::{Command, Feature, NodeId, ServiceName, State};
+use thermidor_model::{Command, NodeId, ServiceName, State};
 
 /// How long a new leader keeps an address without a holder for the principal service, which may be starting, ms.
 const IDLE_WAIT_MS: u64 = 10_000;
@@ -16,10 +16,9 @@ const IDLE_WAIT_MS: u64 = 10_000;
 /// How long the principal service must have run in one place before the address follows it, ms.
 const SETTLED_MS: u64 = 5_000;
 
-/// The principal service while it moves, and the radiator to which it takes the address along. Earlier versions would
-/// reset the clients that wait for a slow move, so with them the address follows later.
+/// The principal service while it moves, and the radiator to which it takes the address along.
 pub fn moves_with_address(state: &State) -> Option<(&ServiceName, NodeId)> {
-    let spec = state.spec().filter(|spec| spec.address.is_some() && state.has(Feature::Safeguards))?;
+    let spec = state.spec().filter(|spec| spec.address.is_some())?;
     let name = principal(spec)?;
     Some((name, state.services.get(name)?.moving?.to?))
 }

@@ -60,7 +60,7 @@ pub struct Reason {
     /// Set if no radiator can run the service: what a person can do; empty if the sentence says it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub remedy: Option<String>,
-    /// Whether that remedy is to wait. An older leader does not say.
+    /// Whether that remedy is to wait.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub passes: bool,
 }

@@ -6,7 +6,7 @@ use crate::placement::{Action, Now, may_move_for_heat, plan};
 use std::collections::BTreeMap;
 use thermidor_model::name::UnixMs;
 use thermidor_model::spec::HomeSpec;
-use thermidor_model::state::{FEATURE_LEVEL, Phase, Role};
+use thermidor_model::state::{Phase, Role};
 use thermidor_model::telemetry::{LeaseState, Observed, Report};
 use thermidor_model::timing::Timing;
 use thermidor_model::{Command, Outcome, Proposal, Refusal, State};
@@ -36,7 +36,6 @@ impl SimulatedLeader {
                     address,
                     authority_pem: String::new(),
                     timing: Timing::default(),
-                    feature_level: FEATURE_LEVEL,
                 };
                 leader.apply(at_ms, found)?;
             } else {
@@ -53,7 +52,6 @@ impl SimulatedLeader {
             text: String::new(),
             spec: Box::new(spec),
             keep_overrides: false,
-            contexts: BTreeMap::new(),
             not_grown: BTreeMap::new(),
             sealed: BTreeMap::new(),
         };

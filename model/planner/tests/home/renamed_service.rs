@@ -128,8 +128,6 @@ fn a_rename_that_leaves_backups_behind_explains_how_to_restore_them() {
     };
     let mut state = serving_home(3, 1);
     backed_up(&mut state, "mail", 7);
-    // A member with an older version would look for them in another folder.
-    stay(State { feature_level: 1, ..state.clone() }, with_mail_as("post"), "post");
     // In a vault this name means something else.
     stay(state.clone(), with_mail_as("data"), "data");
     // One service takes the place of two.

@@ -147,7 +147,7 @@ fn after_a_promotion_the_newer_replica_is_set_aside() {
     let (epoch, set_was) = (home.volume().epoch, home.volume().set_version);
     home.accept_loss(2);
     let promoted =
-        home.apply(Command::Promote { volume: box_volume(), epoch, set_was, node: 2, positions: None });
+        home.apply(Command::Promote { volume: box_volume(), epoch, set_was, node: 2, positions: [].into() });
     assert!(matches!(promoted, Outcome::Set(_)), "{promoted:?}");
     home.activate(2);
     assert_eq!(home.heal(), Ok(()));

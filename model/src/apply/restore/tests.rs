@@ -69,7 +69,6 @@ fn a_restore_fetches_swaps_and_waits_for_a_persons_decision() {
 #[test]
 fn each_undo_says_which_files_are_in_use_and_which_would_be_deleted() {
     let mut state = serving_home(3, 1);
-    state.feature_level = Feature::UndoEvents.level();
     order(&mut state, RestoreOrder::Begin { wish: wish(None) });
     ended(&mut state, 1, false);
     ended(&mut state, 1, true);
@@ -161,16 +160,13 @@ fn backups_go_on_until_files_are_exchanged_and_are_marked_with_the_first_restore
     let mark_after = |path| {
         order(&mut state, RestoreOrder::Begin { wish: wish(path) });
         assert!(!state.pauses_backups(&mail()));
-        state.next_backup_order(&subject).unwrap().restore
+        state.next_backup_order(&subject).restore
     };
     assert_eq!([Some("box/marie"), Some("box/marie"), None].map(mark_after), [1, 1, 3]);
     let fetching = state.clone();
     let mut other = state.clone();
     other.volumes.get_mut(&box_volume()).unwrap().driver = crate::spec::VolumeDriver::Local;
     assert!(other.pauses_backups(&mail()), "a folder may be read while it is exchanged");
-    let mut older = state.clone();
-    older.feature_level = Feature::OrderedBackups.level() - 1;
-    assert!(older.pauses_backups(&mail()));
     assert!(!state.has_swapped_since(&fetching, &mail()));
     ended(&mut state, 3, false);
     assert!(state.pauses_backups(&mail()));
@@ -357,7 +353,7 @@ fn a_restore_needs_a_declared_service_with_volumes() {
 
 #[test]
 fn a_merge_can_be_cancelled() {
-    let mut state = State { feature_level: Feature::BackupPlaces.level(), ..serving_home(3, 1) };
+    let mut state = serving_home(3, 1);
     order(&mut state, RestoreOrder::Begin { wish: wish(Some("box/a")) });
     ended(&mut state, 1, false);
     assert_eq!(stage(&state), Some(RestoreStage::Merging));

@@ -2,7 +2,6 @@
 //! after the snapshot. The update keeps the former declaration of the service, and going back puts that in force again.
 
 use super::super::{Applied, advise, invalid};
-use crate::Feature;
 use crate::command::Outcome;
 use crate::image_name::{is_same_image, is_same_repository};
 use crate::name::{ServiceName, UnixMs};
@@ -83,9 +82,7 @@ impl State {
     /// Why a service would start with other images at once, without an update.
     pub fn why_no_update(&self, name: &ServiceName, now: &ServiceSpec) -> Option<String> {
         let was = self.spec()?.services.get(name)?;
-        let why = if !self.has(Feature::Safeguards) {
-            "a radiator has an older version of Thermidor"
-        } else if was.recipe.is_some() || now.recipe.is_some() {
+        let why = if was.recipe.is_some() || now.recipe.is_some() {
             "it is a recipe"
         } else if self.restores.contains_key(name) {
             "a restore of it is under way or undecided"

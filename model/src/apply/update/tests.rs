@@ -1,7 +1,6 @@
 //! Every way through an update, and what must wait for it.
 
 use super::*;
-use crate::Feature;
 use crate::command::{Command, Proposal, Refusal};
 use crate::restore::{RestoreOptions, RestoreOrder};
 use crate::testing::{declare, done, mail, serving_home};
@@ -31,7 +30,7 @@ fn begin(part: &str) -> Command {
 }
 
 fn agreed(part: &str) -> State {
-    let mut state = State { feature_level: Feature::Apps.level(), ..serving_home(3, 1) };
+    let mut state = serving_home(3, 1);
     let image = ImageVersion { image: IMAGE.into(), version: OLD.into() };
     let agree = match part {
         WHOLE_SERVICE => Command::AgreeImageVersion { service: mail(), epoch: 1, image },
@@ -183,9 +182,8 @@ fn what_would_change_the_same_data_or_versions_waits() {
 }
 
 #[test]
-fn it_begins_only_from_the_version_that_was_shown_and_if_all_members_know_it() {
+fn it_begins_only_from_the_version_that_was_shown() {
     assert!(is_refused(&mut agreed("db"), begin("web")));
-    assert!(is_refused(&mut State { feature_level: Feature::Apps.level() - 1, ..agreed("db") }, begin("db")));
 }
 
 #[test]
@@ -202,7 +200,7 @@ fn the_first_version_of_a_part_stays_until_its_tag_changes() {
 
 #[test]
 fn going_back_from_the_first_rebuild_names_the_build_before() {
-    let mut state = State { feature_level: Feature::Apps.level(), ..serving_home(3, 1) };
+    let mut state = serving_home(3, 1);
     let change = VersionChange { image: IMAGE.into(), old: None, new: "1700000000".into() };
     let wish =
         UpdateWish { changes: [(WHOLE_SERVICE.to_owned(), change)].into(), wait_s: 60, timeout_s: 600 };
@@ -216,7 +214,7 @@ fn going_back_from_the_first_rebuild_names_the_build_before() {
 
 #[test]
 fn a_rebuild_takes_effect_although_the_image_before_an_upgrade_had_a_version() {
-    let mut state = State { feature_level: Feature::LivingApps.level(), ..agreed(WHOLE_SERVICE) };
+    let mut state = agreed(WHOLE_SERVICE);
     let change = VersionChange { image: "thermidor/mail:b".into(), old: None, new: "7".into() };
     let wish =
         UpdateWish { changes: [(WHOLE_SERVICE.to_owned(), change)].into(), wait_s: 60, timeout_s: 600 };

@@ -1,5 +1,5 @@
-//! Changes of apps, and their refusal during an upgrade. Values are shown only for images, ports, mounts and devices: a Compose
-//! file may put a password from its `.env` anywhere else.
+//! Changes of apps. Values are shown only for images, ports, mounts and devices: a Compose file may put a password from
+//! its `.env` anywhere else.
 
 use super::value_text::listed;
 use super::{Difference, Kind, common_fields, set, words_of};
@@ -313,11 +313,8 @@ fn mounts(
 mod tests {
     use super::super::difference;
     use super::*;
-    use thermidor_model::Feature;
-    use thermidor_model::spec::{EnvValue, WebSite, unknown_apps};
-    use thermidor_model::testing::{
-        app_with_contents, declare, done, home_spec, home_with_app, joined, mail,
-    };
+    use thermidor_model::spec::EnvValue;
+    use thermidor_model::testing::{app_with_contents, declare, done, home_spec, home_with_app, joined};
 
     fn wiki() -> AppSpec {
         app_with_contents(&[("folder/data", Arrival::Empty)])
@@ -419,18 +416,5 @@ mod tests {
         let changes =
             difference(Some(&home_with_app("wiki", app)), &home_with_app("wiki", wiki()), &joined(1));
         assert!(changes.to_string().contains("may be older") && changes.needs_consent(), "{changes}");
-    }
-
-    #[test]
-    fn a_web_site_waits_for_the_upgrade_of_all_members() {
-        let at = |feature_level| State { feature_level, ..joined(1) };
-        let mut spec = home_spec(1);
-        assert_eq!(unknown_apps(&spec, &at(Feature::Apps.level() - 1)), None);
-        let site = WebSite { name: "example.org".into(), port: 80, inner_port: 7600, ..WebSite::default() };
-        spec.services.get_mut(&mail()).unwrap().web = vec![site];
-        assert!(
-            unknown_apps(&spec, &at(Feature::Apps.level() - 1)).unwrap().starts_with("`services.mail.web`")
-        );
-        assert_eq!(unknown_apps(&spec, &at(Feature::Apps.level())), None);
     }
 }

@@ -1,15 +1,14 @@
-//! Changes of the keys for making heat, each key by itself, and their refusal during an upgrade.
+//! Changes of the keys for making heat, each key by itself.
 
 use super::value_text::{line, listed, sensor};
 use super::{Difference, words_of};
+use thermidor_model::RadiatorName;
 use thermidor_model::backup::Window;
-use thermidor_model::spec::older_members::unknown_key;
 use thermidor_model::spec::units::{duration_text, span_text};
 use thermidor_model::spec::{
     AirMailSpec, ElementSpec, FillerSpec, HomeHeating, HomeSpec, LendingTerms, MqttSpec, PriceSpec,
-    RadiatorHeating, RadiatorSpec, RoomSpec, SensorSpec, SwitchSpec, exact_size_text,
+    RadiatorHeating, RadiatorSpec, RoomSpec, SwitchSpec, exact_size_text,
 };
-use thermidor_model::{Feature, RadiatorName, State};
 
 const LEFT_ALONE: &str = "the heater is no longer switched: see that it is off";
 
@@ -42,51 +41,6 @@ pub(super) fn of_removed_member(old: Option<&HomeSpec>, radiator: &RadiatorSpec)
     } else {
         "stays a member, but runs no services"
     }
-}
-
-/// Why keys can't be used yet, during an upgrade.
-pub fn unknown_to_a_member(new: &HomeSpec, state: &State) -> Option<String> {
-    let lacks = |feature| state.home.is_some() && !state.has(feature);
-    let (path, what) = match first_new_key(new).filter(|_| lacks(Feature::Heating)) {
-        Some(path) => (path, "it"),
-        None if lacks(Feature::Safeguards) && first_case_limit(new).is_some() => {
-            (first_case_limit(new)?, "it")
-        }
-        None if !new.registries.is_empty() && lacks(Feature::Apps) => ("registries".into(), "it"),
-        None => (first_login(new).filter(|_| lacks(Feature::SensorLogins))?, "`token` and `headers`"),
-    };
-    Some(unknown_key(&path, what))
-}
-
-fn first_case_limit(spec: &HomeSpec) -> Option<String> {
-    let (name, _) = spec.radiators.iter().find(|(_, radiator)| radiator.heating.case_limit_c.is_some())?;
-    Some(format!("radiators.{name}.case_limit"))
-}
-
-fn first_login(spec: &HomeSpec) -> Option<String> {
-    let (path, _) = spec.sensors().into_iter().find(|(_, sensor)| {
-        matches!(sensor, SensorSpec::Http { token, headers, .. } if token.is_some() || !headers.is_empty())
-    })?;
-    Some(path)
-}
-
-fn first_new_key(spec: &HomeSpec) -> Option<String> {
-    let given = |keys: KeyTexts| keys.into_iter().find(|(_, text)| !text.is_empty()).map(|(key, _)| key);
-    let of_radiators = spec.radiators.iter().find_map(|(name, radiator)| {
-        let of_sensor = radiator.sensor.as_ref().and_then(|sensor| match sensor {
-            SensorSpec::Mqtt { .. } => Some("sensor.mqtt"),
-            SensorSpec::Hwmon { .. } => Some("sensor.hwmon"),
-            SensorSpec::Thermal { .. } => Some("sensor.thermal"),
-            SensorSpec::Converted { .. } => Some("sensor"),
-            SensorSpec::Http { .. }
-            | SensorSpec::Command { .. }
-            | SensorSpec::File { .. }
-            | SensorSpec::Simulated { .. } => None,
-        });
-        let key = of_sensor.or_else(|| given(radiator_keys(&radiator.heating)))?;
-        Some(format!("radiators.{name}.{key}"))
-    });
-    given(home_keys(&spec.heating)).map(str::to_string).or(of_radiators)
 }
 
 /// Each key with the words for its value, which are empty if it is not given.

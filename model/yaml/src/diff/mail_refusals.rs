@@ -2,17 +2,14 @@
 
 use std::collections::BTreeMap;
 use thermidor_model::State;
-use thermidor_model::spec::older_members::mail_of;
-use thermidor_model::spec::{
-    HomeSpec, MailFeatures, MailSpec, nearest, unknown_mail_features, unknown_newest_keys,
-};
+use thermidor_model::spec::{HomeSpec, MailFeatures, MailSpec, RecipeSpec, nearest};
 use thermidor_model::state::MailAccount;
 
 pub(super) fn of_home(new: &HomeSpec, state: &State) -> Vec<String> {
-    let mut refusals = Vec::from_iter(unknown_mail_features(new, state));
-    refusals.extend(unknown_newest_keys(new, state));
+    let mut refusals = Vec::new();
     let renamed = state.renamed(new);
-    for (name, settings) in mail_of(new) {
+    for (name, service) in &new.services {
+        let Some(RecipeSpec::Mail(settings)) = &service.recipe else { continue };
         let former = renamed.iter().filter(|(_, heir)| *heir == name).map(|(was, _)| was);
         let by_command: BTreeMap<&String, &MailAccount> =
             former.chain([name]).filter_map(|name| state.mail_accounts.get(name)).flatten().collect();

@@ -2,10 +2,9 @@
 
 use super::{Difference, RESTARTS};
 use std::collections::BTreeSet;
-use thermidor_model::spec::older_members::unknown_key;
 use thermidor_model::spec::{HomeSpec, MountSpec, ServiceSpec};
 use thermidor_model::state::declared_service_of;
-use thermidor_model::{Feature, ServiceName, State};
+use thermidor_model::{ServiceName, State};
 
 /// Why a subfolder can't take the place of a volume's root. Release 8816656 ignored `subpath`, so a service that has one
 /// may have its files in the root.
@@ -30,14 +29,6 @@ pub(super) fn hidden_files(old: Option<&HomeSpec>, new: &HomeSpec, state: &State
         }
     }
     refusals
-}
-
-/// Why a folder of a volume can't be mounted yet, during an upgrade.
-pub(super) fn unknown_subpath(new: &HomeSpec, state: &State) -> Option<String> {
-    let has_subpath = |service: &ServiceSpec| service.volumes.iter().any(|mount| mount.subpath.is_some());
-    let (name, _) = new.services.iter().find(|(_, service)| has_subpath(service))?;
-    let is_known = state.home.is_none() || state.has(Feature::Subpaths);
-    (!is_known).then(|| unknown_key(&format!("services.{name}.volumes"), "`subpath`"))
 }
 
 fn mount_text(mount: &MountSpec) -> String {

@@ -2,15 +2,12 @@
 //! and an upgrade alone does not change that.
 
 use super::{Difference, RESTARTS};
+use thermidor_model::State;
 use thermidor_model::spec::HomeSpec;
-use thermidor_model::{Feature, State};
 
 /// Gives every service its own network, and adds those that run without one to the plan. If the plan is empty they
 /// stay as they are: the same file means the same after an upgrade.
 pub fn separate_networks(spec: &mut HomeSpec, state: &State, plan: &mut Difference) {
-    if !state.has(Feature::OwnNetworks) {
-        return;
-    }
     let changes = !plan.changes.is_empty();
     let renamed = state.renamed(spec);
     for (name, service) in &mut spec.services {

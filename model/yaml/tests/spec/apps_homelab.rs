@@ -12,7 +12,7 @@ fn home(compose: &str) -> HomeSpec {
 }
 
 #[test]
-fn log_options_and_inactive_parts_are_sealed_and_wait_for_the_upgrade() {
+fn log_options_and_inactive_parts_are_sealed() {
     let compose = service("logging: { driver: splunk, options: { splunk-token: hunter2 } }")
         + "  b: { image: x, profiles: [ cli ], privileged: true, environment: { A: hunter2 } }\n";
     let mut spec = home(&compose);
@@ -20,8 +20,6 @@ fn log_options_and_inactive_parts_are_sealed_and_wait_for_the_upgrade() {
     assert_eq!(serde_json::to_string(&spec).unwrap().matches("hunter2").count(), 2);
     SealedValues::take(&mut spec, &[0; 32]);
     assert!(!serde_json::to_string(&spec).unwrap().contains("hunter2"));
-    assert!(spec.drop_newer_compose_keys());
-    assert_eq!(spec, home(&service("")));
 }
 
 #[test]
@@ -193,23 +191,11 @@ fn an_env_file_that_a_part_can_write_gets_one_warning() {
 }
 
 #[test]
-fn the_files_and_network_of_an_inactive_part_wait_for_the_upgrade() {
-    let active = service("network_mode: none, volumes: [ './data:/data' ]");
-    let compose = format!("{active}  b: {{ image: x, profiles: [ b ], volumes: [ './own:/own' ] }}");
-    let (mut spec, _) =
-        read("apps: { wiki: { compose: ./wiki, on_demand: b } }", &[("wiki/compose.yaml", &compose)])
-            .unwrap();
-    assert!(spec.drop_newer_compose_keys());
-    assert_eq!(spec, home(&active));
-}
-
-#[test]
 fn a_loopback_port_is_opened_unless_its_number_is_taken() {
     let wiki = service("ports: [ '127.0.0.1:81-84:91-94', '127.0.0.1:7470:1', '127.0.0.1:85:1/udp' ]");
     let blog = service("ports: [ '82:80', '127.0.0.1:83:80' ]");
     let lines = "apps: { wiki: { compose: ./wiki, ports: { 84: none } }, blog: ./blog }";
-    let (mut spec, notices) =
-        read(lines, &[("wiki/compose.yaml", &wiki), ("blog/compose.yaml", &blog)]).unwrap();
+    let (spec, notices) = read(lines, &[("wiki/compose.yaml", &wiki), ("blog/compose.yaml", &blog)]).unwrap();
     let opened = |spec: &HomeSpec| {
         let apps = spec.services.values().filter_map(|service| service.app.as_deref());
         Vec::from_iter(apps.flat_map(|app| &app.loopback_ports).map(|(_, it)| (it.published, it.target)))
@@ -217,7 +203,6 @@ fn a_loopback_port_is_opened_unless_its_number_is_taken() {
     assert_eq!(opened(&spec), [(81, 91)]);
     assert!(spec.services["wiki"].ports.is_empty());
     assert!(notices.iter().any(|notice| notice.message.contains("82, 83, 7470")), "{notices:?}");
-    assert!(spec.drop_newer_compose_keys() && opened(&spec).is_empty());
 }
 
 #[test]

@@ -1,9 +1,8 @@
 //! Apps that share networks and folders.
 
 use super::apps::{read, service};
-use thermidor_model::spec::{HomeSpec, MountSource, PartNetwork, unknown_apps, unknown_newest_keys};
+use thermidor_model::spec::{HomeSpec, MountSource, PartNetwork};
 use thermidor_model::testing::{declare, done, joined};
-use thermidor_model::{Feature, State};
 use thermidor_yaml::difference;
 
 const MEDIA: &str = r#"media: { folder: "./media" }"#;
@@ -35,14 +34,11 @@ fn a_network_is_shared_if_it_has_one_name_and_is_external_somewhere() {
         (on("name: back"), on("name: back"), None),
         (on(""), on("external: true"), None),
     ] {
-        let (mut spec, _) = pair(&one, &two, "").unwrap();
+        let (spec, _) = pair(&one, &two, "").unwrap();
         let shown = difference(None, &spec, &joined(1)).to_string();
         let line = shared.map(|name| format!("+ together: one, two  (they share the network {name}, so they run, move and fail over together)"));
         assert_eq!(shown.lines().find(|line| line.contains("together")), line.as_deref(), "{one}\n{two}");
         assert!(difference(Some(&spec), &spec, &joined(1)).is_empty());
-        let older = State { feature_level: Feature::LivingApps.level() - 1, ..joined(1) };
-        assert_eq!(unknown_newest_keys(&spec, &older).is_some(), shared.is_some());
-        assert_eq!((spec.unshare_networks(), spec.groups().len()), (shared.is_some(), 0));
     }
 }
 
@@ -76,8 +72,6 @@ fn the_line_that_the_warning_names_shares_the_folder() {
         MountSource::Shared { folder: "media".parse().unwrap(), at: "folder/films".into() }
     );
     assert!(two.contents.is_empty());
-    let older = State { feature_level: Feature::LivingApps.level() - 1, ..joined(1) };
-    assert!(unknown_apps(&spec, &older).unwrap().starts_with("`apps.media.folder`"));
 }
 
 #[test]

@@ -43,16 +43,6 @@ fn a_folder_that_is_read_while_it_changes_is_a_warning_until_a_person_has_chosen
 }
 
 #[test]
-fn a_mode_is_refused_until_every_member_stores_it() {
-    let at = |feature_level| State { feature_level, ..State::default() };
-    let paused = wiki("'a:/a'", ", while: paused");
-    assert!(paused.backup_refusals(&at(2))[0].contains("`services.wiki.backup.while` needs this version"));
-    assert!(
-        paused.backup_refusals(&at(3)).is_empty() && wiki("'a:/a'", "").backup_refusals(&at(2)).is_empty()
-    );
-}
-
-#[test]
 fn a_vault_needs_twice_what_it_lends_to_all_friends() {
     let vault = |terms: &str, volume: &str| {
         let service =
@@ -77,14 +67,12 @@ fn a_vault_needs_twice_what_it_lends_to_all_friends() {
 }
 
 #[test]
-fn a_spread_backup_needs_this_version_and_more_friends_than_it_was_cut_for() {
+fn a_spread_backup_needs_more_friends_than_it_was_cut_for() {
     let spread = |friends: &str| {
         spec(&format!("wiki: {{ image: x, backup: {{ every: 1h, spread: [{friends}] }} }}"), "")
     };
     let (six, four) = (spread("a, b, c, d, e, f"), spread("a, b, c, d"));
-    let mut state = State { feature_level: 9, ..State::default() };
-    assert!(six.backup_refusals(&state)[0].starts_with("`services.wiki.backup.spread` needs this version"));
-    state.feature_level = 10;
+    let mut state = State::default();
     assert_eq!(four.backup_refusals(&state), [""; 0]);
     let wiki = ServiceName::new("wiki").unwrap();
     assert!(spread("a, b, c").backup_refusals(&state)[0].contains("needs 4 friends to begin with"));

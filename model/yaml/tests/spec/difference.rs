@@ -338,7 +338,7 @@ fn a_health_check_that_an_earlier_version_stored_with_its_defaults_is_the_same()
 }
 
 #[test]
-fn a_subpath_is_shown_and_refused_during_an_upgrade() {
+fn a_subpath_is_shown() {
     let home = |options: &str| {
         spec(&format!(
             "home: maison\nradiators: {{ salon: {{ heats: room, power: 250 }} }}\nservices: {{ web: {{ image: web, volumes: [{{ source: data, target: /data{options} }}] }} }}\nvolumes: {{ data: }}\n"
@@ -350,13 +350,6 @@ fn a_subpath_is_shown_and_refused_during_an_upgrade() {
 + services.web.volumes: data/one:/data  (the service restarts; the files that it has there now stay in data)
 ";
     assert_eq!(difference(Some(&root), &folder, &State::default()).to_string(), expected);
-
-    let upgrading = State { home: Some("maison".parse().unwrap()), feature_level: 1, ..State::default() };
-    let refused = |new: &HomeSpec, state: &State| {
-        difference(Some(&root), new, state).refusals.iter().any(|refusal| refusal.contains("`subpath`"))
-    };
-    assert!(refused(&folder, &upgrading) && !refused(&root, &upgrading));
-    assert!(!refused(&folder, &State { feature_level: 2, ..upgrading.clone() }));
 }
 
 #[test]
@@ -371,7 +364,7 @@ fn an_empty_command_is_not_the_same_as_none() {
 }
 
 #[test]
-fn the_login_of_a_sensor_is_shown_and_refused_during_an_upgrade() {
+fn the_login_of_a_sensor_is_shown() {
     let home = |keys: &str| {
         let sensor = format!("{{ http: {{ url: \"http://ha/x\"{keys} }} }}");
         spec(&format!(
@@ -379,17 +372,13 @@ fn the_login_of_a_sensor_is_shown_and_refused_during_an_upgrade() {
         ))
     };
     let (old, new) = (home(""), home(", token: secret:ha, headers: { Key: secret:key, Unit: C }"));
-    let mut state = joined(1);
-    let shown = difference(Some(&old), &new, &state);
+    let shown = difference(Some(&old), &new, &joined(1));
     assert!(
         shown.to_string().contains("-> http://ha/x, token secret:ha, Key: secret:key, Unit: C, valid"),
         "{shown}"
     );
     assert!(shown.refusals.is_empty());
     assert_eq!(new.secrets().into_keys().collect::<Vec<_>>(), ["ha", "key"]);
-    state.feature_level = 2;
-    assert!(difference(Some(&old), &new, &state).refusals[0].contains("does not know `token`"));
-    assert!(difference(Some(&new), &old, &state).refusals.is_empty());
 }
 
 const BACKUP: &str = ", backup: { every: 1h, to: [alice] }";

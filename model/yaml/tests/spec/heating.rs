@@ -1,13 +1,13 @@
-//! The keys for making heat: what they become, their secrets, their changes, and their refusal during an upgrade.
+//! The keys for making heat: what they become, their secrets and their changes.
 
 use std::collections::BTreeMap;
+use thermidor_model::Command;
 use thermidor_model::backup::Window;
 use thermidor_model::spec::{
     AirMailSpec, FillerSpec, HomeSpec, MqttSpec, PriceSpec, RoomSpec, SecretName, SensorSpec, SwitchSpec,
 };
 use thermidor_model::state::State;
 use thermidor_model::testing::{done, joined};
-use thermidor_model::{Command, Feature};
 use thermidor_yaml::{Entry, adds_only, difference, extended, no_files, parse};
 
 fn read(text: &str) -> (HomeSpec, Vec<String>) {
@@ -296,37 +296,6 @@ volumes: { mail: , vault: }
 }
 
 #[test]
-fn whatever_is_new_is_refused_during_an_upgrade() {
-    let refusals = |spec: &HomeSpec, feature_level| {
-        difference(None, spec, &State { feature_level, ..joined(1) }).refusals
-    };
-    let cases = [
-        ("", "mqtt: b", "mqtt"),
-        ("", "outdoor: { file: /t }", "outdoor"),
-        ("", "presence: { file: /t }", "presence"),
-        ("", "energy: { price: 0 }", "energy.price"),
-        ("", "filler: [load]", "filler"),
-        ("limit: 0", "", "radiators.salon.limit"),
-        ("comfort: { target: 20, band: 0.5 }", "", "radiators.salon.comfort.band"),
-        ("air: { co2: { file: /t } }", "", "radiators.salon.air.co2"),
-        ("sensor: { hwmon: k10temp }", "", "radiators.salon.sensor.hwmon"),
-        ("sensor: { thermal: acpitz }", "", "radiators.salon.sensor.thermal"),
-        ("sensor: { file: /t, unit: C }", "", "radiators.salon.sensor"),
-    ];
-    for (keys, top, path) in cases {
-        let spec = home(keys, top);
-        let refusal = format!(
-            "`{path}`: a radiator with an older version does not know it: upgrade those that `thermidor status` names"
-        );
-        assert_eq!(refusals(&spec, Feature::Heating.level() - 1), [refusal]);
-        assert_eq!(refusals(&spec, Feature::Heating.level()), Vec::<String>::new());
-    }
-    let released =
-        home("sensor: { file: /t }, comfort: { target: 20 }", "services: { a: { image: a, heat: elastic } }");
-    assert_eq!(refusals(&released, Feature::Heating.level() - 1), Vec::<String>::new());
-}
-
-#[test]
 fn adding_a_service_leaves_the_filler_as_it_is() {
     let entry = Entry { section: "services", lines: vec!["crawl: { image: crawl, heat: elastic }".into()] };
     let (grown, _) = extended(ALL, &[entry]).unwrap();
@@ -334,14 +303,12 @@ fn adding_a_service_leaves_the_filler_as_it_is() {
 }
 
 #[test]
-fn the_return_to_the_declared_target_is_an_event_once_every_member_records_it() {
-    for (feature_level, events) in [(Feature::Heating.level() - 1, 1), (Feature::Heating.level(), 2)] {
-        let mut state = State { feature_level, ..joined(1) };
-        for celsius in [Some(21.0), None, None] {
-            done(&mut state, Command::Target { radiator: "salon".parse().unwrap(), celsius });
-        }
-        assert_eq!(state.events.iter().filter(|event| event.key == "target/salon").count(), events);
+fn the_return_to_the_declared_target_is_an_event() {
+    let mut state = joined(1);
+    for celsius in [Some(21.0), None, None] {
+        done(&mut state, Command::Target { radiator: "salon".parse().unwrap(), celsius });
     }
+    assert_eq!(state.events.iter().filter(|event| event.key == "target/salon").count(), 2);
 }
 
 #[test]
@@ -399,35 +366,17 @@ fn a_plug_without_a_timer_gets_a_notice() {
 }
 
 #[test]
-fn a_case_limit_is_stored_only_if_it_is_given_and_refused_during_an_upgrade() {
+fn a_case_limit_is_stored_only_if_it_is_given() {
     assert!(!serde_json::to_string(&home("case: { file: /t }", "")).unwrap().contains("case_limit"));
     let spec = home("case: { file: /t }, case_limit: 60", "");
     assert_eq!(spec.radiators["salon"].heating.case_limit_c, Some(60.0));
-    let refusals = |feature_level| difference(None, &spec, &State { feature_level, ..joined(1) }).refusals;
-    assert!(
-        refusals(Feature::Safeguards.level() - 1)[0]
-            .starts_with("`radiators.salon.case_limit`: a radiator with")
-    );
-    assert_eq!(refusals(Feature::Safeguards.level()), Vec::<String>::new());
 }
 
 #[test]
-fn a_room_follows_from_its_area_and_age_and_older_members_refuse_the_newest_keys() {
+fn a_room_follows_from_its_area_and_age() {
     let room = home("room: { area: 20, built: 1975 }", "").radiators["salon"].heating.room.unwrap();
     assert_eq!(
         (room.loss_w_per_k, room.capacity_kj_per_k, room.sun_m2, room.gains_w),
         (62.0, 3300.0, 0.8, 56.0)
     );
-    let older = State { feature_level: 9, ..thermidor_model::testing::home_of(1) };
-    for (keys, top, refused) in [
-        ("comfort: { target: 20, schedule: { weekend: 21 } }", "", "comfort.schedule"),
-        ("meter: { file: /run/w }", "", "meter"),
-        ("room: { kwh: 900 }", "", "room.kwh"),
-        ("", "energy: { limit: 3000 }", "energy.limit"),
-    ] {
-        let why = thermidor_model::spec::unknown_newest_keys(&home(keys, top), &older).unwrap();
-        assert!(why.contains(refused), "{why}");
-    }
-    let known = home("sensor: { file: /run/t, offset: -1 }, room: { area: 9, built: 2020 }", "");
-    assert_eq!(thermidor_model::spec::unknown_newest_keys(&known, &older), None);
 }

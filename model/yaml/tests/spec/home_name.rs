@@ -32,7 +32,6 @@ fn a_home_is_renamed_only_on_purpose_and_while_nothing_depends_on_its_name() {
     for other in ["", "plaine"] {
         assert_eq!(renamed(other, |_| {}), "this home is maison, but the file declares alpes");
     }
-    assert!(renamed("maison", |state| state.feature_level = 2).contains("an older version"));
     let folder =
         |state: &mut State| state.volumes.get_mut(&box_volume()).unwrap().driver = VolumeDriver::Local;
     assert!(renamed("maison", folder).contains("volume box is a folder"));

@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 use thermidor_model::mail::certificates::{AcmeChange, acme_secret};
 use thermidor_model::mail::former_hosts::FormerHostsChange;
 use thermidor_model::mail::{MailChange, sts};
-use thermidor_model::spec::{HomeSpec, MailSpec, RecipeSpec, RelayUse, unknown_mail_features};
+use thermidor_model::spec::{HomeSpec, MailSpec, RecipeSpec, RelayUse};
 use thermidor_model::state::{MailAccount, Sealed, State};
 use thermidor_model::testing::{declare, done, joined};
-use thermidor_model::{Command, Feature, ServiceName};
+use thermidor_model::{Command, ServiceName};
 use thermidor_yaml::{difference, no_files, parse};
 
 const ALL: &str = r#"domains: [ Example.NET ]
@@ -83,7 +83,7 @@ fn every_setting_is_read() {
 }
 
 #[test]
-fn lists_and_expiry_are_read_and_shown_and_wait_for_every_member() {
+fn lists_and_expiry_are_read_and_shown() {
     let lists =
         "allow_senders: Ann@A.example\ntrusted_forwarders: [ 192.0.2.7, \"2001:db8::/32\", b.example ]";
     let junk = mail(lists).features.junk;
@@ -100,12 +100,6 @@ fn lists_and_expiry_are_read_and_shown_and_wait_for_every_member() {
     assert!(changes("", lists).to_string().contains("allow_senders: ann@a.example"));
     assert!(changes("", month).needs_consent() && changes(month, week).needs_consent());
     assert!(!changes(week, month).needs_consent() && !changes(week, "").needs_consent());
-
-    let at = |feature_level| {
-        thermidor_model::spec::unknown_newest_keys(&home(month), &State { feature_level, ..joined(1) })
-    };
-    assert!(at(Feature::LivingApps.level() - 1).unwrap().contains("settings.expire`"));
-    assert_eq!(at(Feature::LivingApps.level()), None);
 }
 
 #[test]
@@ -208,39 +202,14 @@ shows the records to write)
 }
 
 #[test]
-fn the_search_index_can_be_switched_off_once_all_members_know_it() {
-    let refusal = |settings: &str, feature_level| {
-        let state = State { home: "maison".parse().ok(), feature_level, ..State::default() };
-        thermidor_model::spec::unknown_newest_keys(&home(settings), &state)
-    };
-    let level = Feature::LivingApps.level();
-    assert!(refusal("search_index: false", level - 1).unwrap().contains("settings.search_index`"));
-    assert_eq!(refusal("search_index: true", level - 1), None);
-    assert_eq!(refusal("search_index: false", level), None);
+fn the_search_index_can_be_switched_off() {
+    assert!(mail("search_index: false").features.no_search_index);
+    assert_eq!(mail("search_index: true"), mail(""));
 }
 
 #[test]
-fn a_home_with_an_older_member_refuses_only_the_new_settings() {
-    let at = |feature_level| State { home: "maison".parse().ok(), feature_level, ..State::default() };
-    let older =
-        |settings: &str| unknown_mail_features(&home(settings), &at(Feature::MailFeatures.level() - 1));
-    let marie = |more: &str| format!("accounts: {{ marie: {{ password: \"secret:m\", {more} }} }}");
-    assert_eq!(older(&marie("aliases: [ info ]")), None);
-    assert!(older(&marie("aliases: [ info@example.org ]")).unwrap().contains("accounts.marie.aliases`"));
-    assert!(older(&marie("quota: 1g")).unwrap().contains("accounts.marie.quota`"));
-    assert!(older("dkim: true").unwrap().starts_with("`services.mail.settings.dkim`"));
-    assert_eq!(unknown_mail_features(&home(ALL), &at(Feature::MailFeatures.level())), None);
-}
-
-#[test]
-fn dots_in_folders_wait_for_all_members_and_say_what_changes() {
+fn dots_in_folders_say_what_changes() {
     let (off, on) = (home("dots_in_folders: false"), home("dots_in_folders: true"));
-    let refusal = |feature_level| {
-        let state = State { home: "maison".parse().ok(), feature_level, ..State::default() };
-        thermidor_model::spec::unknown_newest_keys(&on, &state)
-    };
-    assert!(refusal(Feature::LivingApps.level() - 1).unwrap().contains("settings.dots_in_folders`"));
-    assert_eq!(refusal(Feature::LivingApps.level()), None);
     assert!(difference(Some(&off), &on, &State::default()).to_string().contains("`A.B` becomes `A/B`"));
     assert!(difference(Some(&on), &off, &State::default()).to_string().contains("`^2e`"));
 }
@@ -258,9 +227,9 @@ fn aliases_may_name_accounts_that_were_made_by_command_but_no_others() {
 }
 
 #[test]
-fn send_limits_are_read_and_shown_and_wait_for_every_member() {
+fn send_limits_are_read_and_shown() {
     let marie = |more: &str| format!("accounts: {{ marie: {{ password: \"secret:m\", {more} }} }}");
-    let (own, both) = (marie("send_limit: none"), marie("send_limit: none") + "\nsend_limit: 50");
+    let both = marie("send_limit: none") + "\nsend_limit: 50";
     let features = mail(&both).features;
     assert_eq!((features.send_limit, features.send_limits["marie"]), (Some(50), 0));
     assert!(!serde_json::to_string(&mail(ALL)).unwrap().contains("send_limit"));
@@ -269,13 +238,6 @@ fn send_limits_are_read_and_shown_and_wait_for_every_member() {
         changes.contains("marie.send_limit: none  (whoever") && changes.contains("s.send_limit: 50"),
         "{changes}"
     );
-
-    let at = |feature_level| State { home: "maison".parse().ok(), feature_level, ..State::default() };
-    let older = |settings: &str| {
-        unknown_mail_features(&home(settings), &at(Feature::Safeguards.level() - 1)).unwrap()
-    };
-    assert!(older(&both).contains("settings.send_limit`") && older(&own).contains("marie.send_limit`"));
-    assert_eq!(unknown_mail_features(&home(&both), &at(Feature::Safeguards.level())), None);
 }
 
 #[test]
@@ -286,8 +248,8 @@ fn a_former_host_name_stays_in_the_policy_until_no_mx_record_has_it() {
             .replace("domain: example.org", "domain: example.net"),
     )
     .0;
-    let declared = |feature_level, homes: &[&HomeSpec]| {
-        let mut state = State { feature_level, ..joined(1) };
+    let declared = |homes: &[&HomeSpec]| {
+        let mut state = joined(1);
         for home in homes {
             let command = declare(&state, (*home).clone());
             done(&mut state, command);
@@ -301,15 +263,11 @@ fn a_former_host_name_stays_in_the_policy_until_no_mx_record_has_it() {
     };
     let policy = |state: &State| Vec::from_iter(sts::policy(state, &name()).lines().skip(1)).join(", ");
     let (first, other) = (home(pages), read(&file(pages).replace("example.org", "example.com")).0);
-    assert!(declared(Feature::Safeguards.level() - 1, &[&first, &moved]).mail.is_empty());
-    assert!(
-        declared(Feature::Safeguards.level(), &[&first, &first, &other]).mail.is_empty(),
-        "no domain stays"
-    );
-    let back = declared(Feature::Safeguards.level(), &[&first, &moved, &first]);
+    assert!(declared(&[&first, &first, &other]).mail.is_empty(), "no domain stays");
+    let back = declared(&[&first, &moved, &first]);
     assert_eq!(back.former_mail_hosts(&name()), ["mail.example.net"]);
 
-    let mut state = declared(Feature::Safeguards.level(), &[&first, &moved]);
+    let mut state = declared(&[&first, &moved]);
     certify(&mut state, "mail.example.net");
     assert!(policy(&state).starts_with("mode: testing"), "the former name has no public certificate");
     certify(&mut state, "mail.example.org");

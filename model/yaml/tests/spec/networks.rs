@@ -34,6 +34,14 @@ fn has_own_network(state: &State) -> bool {
     state.spec().unwrap().services["notes"].own_network
 }
 
+/// A home whose services share a network, as in a migrated state.
+fn with_shared_network(text: &str) -> State {
+    let mut state = joined(1);
+    let declared = declare(&state, spec(text));
+    done(&mut state, declared);
+    state
+}
+
 fn with_lan(lan: bool) -> String {
     HOME.replace("image: notes", &format!("image: notes, lan: {lan}"))
 }
@@ -54,12 +62,7 @@ fn a_new_service_has_its_own_network_and_the_lan_only_as_declared() {
 
 #[test]
 fn an_upgraded_home_keeps_its_shared_network_until_a_plan_says_otherwise() {
-    let mut state = State { feature_level: 5, ..joined(1) };
-    apply(&mut state, HOME);
-    assert!(!has_own_network(&state), "an older member would run it on the default bridge");
-    assert!(apply(&mut state, &with_lan(true)).refusals[0].contains("an older version"));
-
-    state.feature_level = 6;
+    let mut state = with_shared_network(HOME);
     assert!(apply(&mut state, HOME).is_empty() && !has_own_network(&state));
     let plan = apply(&mut state, &HOME.replace("250", "300"));
     assert_eq!(
@@ -75,9 +78,7 @@ fn an_upgraded_home_keeps_its_shared_network_until_a_plan_says_otherwise() {
 fn a_service_that_loses_the_lan_under_a_new_name_is_listed_too() {
     let text = HOME.replace("image: notes", "image: notes, mem_limit: 1g, volumes: [\"data:/data\"]")
         + "volumes: { data: }\n";
-    let mut state = State { feature_level: 5, ..joined(1) };
-    apply(&mut state, &text);
-    state.feature_level = 6;
+    let mut state = with_shared_network(&text);
     let plan = apply(&mut state, &text.replace("  notes:", "  wiki:")).to_string();
     assert!(plan.contains("services.wiki: shared network -> its own"), "{plan}");
     assert!(!plan.contains("three quarters"), "{plan}");

@@ -43,17 +43,14 @@ fn a_wrong_span_and_a_rate_that_would_look_like_a_stall_are_refused() {
 }
 
 #[test]
-fn a_change_is_shown_and_refused_until_every_member_keeps_to_it() {
+fn a_change_is_shown() {
     let (old, new) = (with_up("1m").unwrap(), with_up("{ '07:00-23:00': 256k }").unwrap());
     let shown = difference(Some(&old), &new, &State::default()).to_string();
     assert!(shown.contains("backup.up") && shown.contains("256 KiB/s at 07:00-23:00"), "{shown}");
-    let refusals = |feature_level| new.backup_refusals(&State { feature_level, ..State::default() });
-    assert!(refusals(3)[0].starts_with("`backup.up` needs this version on every member"));
-    assert!(refusals(4).is_empty());
 }
 
 #[test]
-fn a_friends_limit_by_hours_is_read_shown_and_refused_until_every_member_stores_it() {
+fn a_friends_limit_by_hours_is_read_and_shown() {
     let (old, new) = (with_friends_up("1m").unwrap(), with_friends_up("{ '07:00-23:00': 256k }").unwrap());
     let Some(RecipeSpec::Vault(vault)) = &new.services["vault"].recipe else { panic!("no vault") };
     let (_, terms) = vault.terms(&"alpes".parse().unwrap());
@@ -66,8 +63,5 @@ fn a_friends_limit_by_hours_is_read_shown_and_refused_until_every_member_stores_
 
     let shown = difference(Some(&old), &new, &State::default()).to_string();
     assert!(shown.contains("up 256 KiB/s at 07:00-23:00"), "{shown}");
-    let at = |feature_level| State { feature_level, ..State::default() };
-    assert!(new.backup_refusals(&at(5))[0].starts_with("`services.vault.settings.friends.alpes.up` needs"));
-    assert!(new.backup_refusals(&at(6)).is_empty() && old.backup_refusals(&at(5)).is_empty());
     assert!(!serde_json::to_string(&old).unwrap().contains("up_by_hours"), "it is stored as before");
 }

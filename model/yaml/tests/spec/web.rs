@@ -1,12 +1,10 @@
 //! `web:`, and the web server that it brings.
 
 use std::collections::BTreeMap;
-use thermidor_model::Feature;
 use thermidor_model::mail::certificates::{AcmeChange, acme_secret};
 use thermidor_model::mail::sts;
-use thermidor_model::spec::older_members::unknown_newest_keys;
 use thermidor_model::spec::{HomeSpec, WebSite};
-use thermidor_model::state::{Sealed, State};
+use thermidor_model::state::Sealed;
 use thermidor_model::testing::{declare, done, joined};
 use thermidor_yaml::{Notice, SpecErrors, difference, no_files, parse};
 
@@ -53,13 +51,9 @@ fn security_updates_are_on_unless_home_yaml_turns_them_off() {
     let plain = spec(&["web: { recipe: web }"]);
     assert_eq!(with("true"), plain);
     assert!(!serde_json::to_string(&plain).unwrap().contains("auto_update"), "an upgrade changes nothing");
-    let mut state = joined(1);
-    state.feature_level = Feature::Safeguards.level();
-    let off = difference(Some(&plain), &with("false"), &state);
+    let off = difference(Some(&plain), &with("false"), &joined(1));
     assert!(off.changes.iter().any(|change| change.what.ends_with("auto_update")), "{off:?}");
     assert!(!off.refusals.concat().contains("auto_update"), "{off:?}");
-    state.feature_level -= 1;
-    assert!(difference(Some(&plain), &with("false"), &state).refusals.concat().contains("auto_update"));
     assert_refused(&["web: { recipe: web, settings: { auto_update: weekly } }"], "auto_update");
 }
 
@@ -237,13 +231,10 @@ fn mail_brings_the_web_server_for_what_it_needs() {
 }
 
 #[test]
-fn webmail_is_a_path_of_the_host_name_and_waits_for_the_upgrade_of_all_members() {
+fn webmail_is_a_path_of_the_host_name() {
     let service = mail("domain: example.org, webmail: true");
     let home = spec(&[&service]);
     assert_eq!(site(&home, "mail.example.org").address(), "mail.example.org/webmail");
-    let at = |feature_level| unknown_newest_keys(&home, &State { feature_level, ..joined(1) });
-    assert!(at(Feature::LivingApps.level() - 1).unwrap().contains("settings.webmail"));
-    assert_eq!(at(Feature::LivingApps.level()), None);
     let published = service.replace("recipe: mail,", "recipe: mail, ports: [ \"25:25\", \"8080:5280\" ],");
     assert!(read(&[&published]).unwrap_err().to_string().contains("can't lead to 5280"));
 }

@@ -1,9 +1,7 @@
 //! Sites with paths, and the line of `web:` that Traefik's labels lead to.
 
 use super::apps::{app, read};
-use thermidor_model::spec::{HomeSpec, unknown_newest_keys};
-use thermidor_model::testing::joined;
-use thermidor_model::{Feature, State};
+use thermidor_model::spec::HomeSpec;
 use thermidor_yaml::SpecErrors;
 
 const LABELLED: &str = "\
@@ -63,13 +61,4 @@ fn a_path_is_plain_and_unique_and_does_not_open_the_rest_of_its_name() {
         .unwrap_err();
         assert!(errors.to_string().contains(why), "{errors}");
     }
-}
-
-#[test]
-fn a_path_waits_for_the_upgrade_of_all_members() {
-    let at = |feature_level| {
-        unknown_newest_keys(&with_web(PROPOSED).unwrap(), &State { feature_level, ..joined(1) })
-    };
-    assert!(at(Feature::LivingApps.level() - 1).unwrap().contains("web.path"));
-    assert_eq!(at(Feature::LivingApps.level()), None);
 }

@@ -226,7 +226,7 @@ fn a_stop_is_recorded_when_the_last_in_sync_radiator_stays_silent_so_that_an_old
     let promote = |home: &Home| {
         let v = &home.state.volumes[&volume];
         let (epoch, set_was) = (v.epoch, v.set_version);
-        Command::Promote { volume: volume.clone(), epoch, set_was, node: BUREAU, positions: None }
+        Command::Promote { volume: volume.clone(), epoch, set_was, node: BUREAU, positions: [].into() }
     };
     let apply = |home: &mut Home, command: Command| {
         let outcome = home.state.apply(&Proposal { at_ms: home.now_ms, command });

@@ -65,7 +65,7 @@ fn an_elastic_service_covers_no_demand_where_it_yields() {
         let view = View::new(&home.state, &home.observed, home.now(), home.state.spec().unwrap());
         [mail(), batch.clone()].map(|name| worth_on(&view, &name, SALON).unwrap())
     };
-    assert_eq!(worths(&mut home), [20.0, 90.0], "an older version throttles nothing");
+    assert_eq!(worths(&mut home), [20.0, 90.0], "a radiator that reports no heat throttles nothing");
     home.heat = [(SALON, heat(100.0, 250.0))].into();
     assert_eq!(worths(&mut home), [100.0, 90.0]);
 }

@@ -5,7 +5,7 @@ use crate::placement::{Action, replica_id};
 use thermidor_model::replica::Position;
 use thermidor_model::state::{Off, Role};
 use thermidor_model::telemetry::LeaseState;
-use thermidor_model::{Command, Feature, ReplicaId, testing};
+use thermidor_model::{Command, ReplicaId, testing};
 
 #[test]
 fn a_broken_replica_is_dropped_removed_and_created_again() {
@@ -213,7 +213,6 @@ fn a_radiator_that_briefly_lost_the_address_gets_it_back_in_a_new_epoch() {
 fn the_address_moves_only_after_its_lease_has_ended() {
     let mut home = Home::running_in(SALON);
     assert_eq!(home.state.address.holder, Some(SALON), "with the first service");
-    home.state.feature_level = Feature::Safeguards.level() - 1;
     home.apply(home.stop(BUREAU, "so"));
     home.run(1_000);
     assert_eq!((home.active(), home.state.address.holder), (Some(BUREAU), Some(SALON)), "it stays");
@@ -233,8 +232,6 @@ fn the_address_moves_only_after_its_lease_has_ended() {
 #[test]
 fn a_radiator_that_is_switched_off_keeps_the_address_until_the_services_run_elsewhere_or_fail_to_start() {
     let mut home = Home::running_in(SALON);
-    // From this level on, the address goes along with mail.
-    home.state.feature_level = Feature::Safeguards.level() - 1;
     home.apply(Command::Off { node: SALON, off: Off { until_ms: None, power_off: false } });
     home.apply(home.stop(BUREAU, "so"));
     assert_eq!(home.commands(), vec![], "it is stopping");
@@ -253,13 +250,10 @@ fn a_radiator_that_is_switched_off_keeps_the_address_until_the_services_run_else
 }
 
 #[test]
-fn the_address_goes_along_with_a_planned_move_once_every_member_can_drain_it() {
+fn the_address_goes_along_with_a_planned_move() {
     let mut home = Home::running_in(SALON);
     home.apply(home.stop(BUREAU, "so"));
     let epoch_was = home.state.address.epoch;
-    home.state.feature_level = Feature::Safeguards.level() - 1;
-    assert_eq!(home.commands(), vec![]);
-    home.state.feature_level = Feature::Safeguards.level();
     let release = Command::HoldAddress { epoch_was, to: None };
     assert_eq!(home.commands(), vec![release.clone()]);
     home.apply(release);

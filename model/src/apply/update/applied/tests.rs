@@ -1,7 +1,6 @@
 //! A changed image in `apply`: the snapshot first, the way back, and what a script may do meanwhile.
 
 use super::*;
-use crate::Feature;
 use crate::command::{Command, Proposal};
 use crate::reconcile::{Actual, Container, Device, Step, reconcile};
 use crate::restore::{RestoreOptions, RestoreOrder};
@@ -230,13 +229,10 @@ fn the_files_of_the_former_declaration_are_kept_for_as_long_as_it_may_return() {
 }
 
 #[test]
-fn no_update_begins_before_the_first_start_or_while_a_member_would_not_know_it() {
-    for mut state in
-        [home_of(3), State { feature_level: Feature::Safeguards.level() - 1, ..serving_home(3, 1) }]
-    {
-        apply_image(&mut state, NEW);
-        assert!(state.updates.is_empty());
-    }
+fn no_update_begins_before_the_first_start() {
+    let mut state = home_of(3);
+    apply_image(&mut state, NEW);
+    assert!(state.updates.is_empty());
 }
 
 #[test]
