@@ -11,11 +11,12 @@ use serde::Deserialize;
 use serde_json::value::RawValue;
 use thermidor_format11::OldState;
 use thermidor_model::State;
-
-const FORMAT: u32 = 12;
+use thermidor_model::state::FORMAT;
 
 /// The last format whose log [`replay`] can apply. A later one is replayed by the program that wrote it.
 pub const LAST_FROZEN: u32 = 11;
+
+const _: () = assert!(FORMAT == 12, "`state` needs a conversion from the format before this one");
 
 /// A log entry of a format up to [`LAST_FROZEN`] that holds a command.
 #[derive(Debug, Clone, Copy)]
