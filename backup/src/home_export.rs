@@ -15,8 +15,9 @@ use std::fmt;
 use std::io;
 use std::path::Path;
 use thermidor_host::durable_file;
+use thermidor_migrate::MigrateError;
 use thermidor_model::State;
-use thermidor_model::state::{FEATURE_LEVEL, STATE_VERSION};
+use thermidor_model::state::{FORMAT, STATE_VERSION};
 use zeroize::Zeroizing;
 
 /// Folder of its repository in a friend's vault. No service can have this name.
@@ -200,10 +201,15 @@ impl HomeExport {
             Some(_) => {}
             None => return Err(ExportError::Unsound("the state has no version")),
         }
-        let state: State = serde_json::from_value(file.state).map_err(ExportError::Damaged)?;
-        if state.feature_level > FEATURE_LEVEL {
-            return Err(ExportError::Newer(state.feature_level, FEATURE_LEVEL));
-        }
+        let stored = serde_json::value::to_raw_value(&file.state).map_err(ExportError::Damaged)?;
+        let state = thermidor_migrate::state(&stored).map_err(|e| match e {
+            MigrateError::Newer(format) | MigrateError::NotFrozen(format) => {
+                ExportError::Newer(format, FORMAT)
+            }
+            MigrateError::DamagedState(source) | MigrateError::DamagedEntry { source, .. } => {
+                ExportError::Damaged(source)
+            }
+        })?;
         Ok(Self { state, home_keys, authority_key_pem: Zeroizing::new(authority) })
     }
 

@@ -6,6 +6,7 @@
 #![forbid(unsafe_code)]
 
 mod from_format11;
+pub mod redb_log;
 
 use serde::Deserialize;
 use serde_json::value::RawValue;

@@ -7,6 +7,8 @@ use crate::propose::{Attempt, LOOK_AGAIN, ProposeError, attempt_from, encode_pro
 use crate::rpc::connection::{Lane, RequestError};
 use crate::rpc::connection_pool::ConnectionPool;
 use crate::rpc::dispatch::LEADER;
+use crate::rpc::versioned_verb::UPGRADE;
+use crate::version::{Standing, trial};
 use bytes::Bytes;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
@@ -39,9 +41,21 @@ pub enum ClientError {
     /// No member answered as leader before the deadline.
     #[error("no leader answered: {0}")]
     NoLeader(String),
-    /// The leader's handler returned this error.
+    /// The member that was asked did not answer.
+    #[error("no answer: {0}")]
+    NoAnswer(String),
+    /// The handler returned this error.
     #[error("{0}")]
     Failed(String),
+}
+
+impl From<RequestError> for ClientError {
+    fn from(error: RequestError) -> Self {
+        match error {
+            RequestError::NotSent(why) | RequestError::Lost(why) => Self::NoAnswer(why),
+            e => Self::Failed(e.to_string()),
+        }
+    }
 }
 
 /// A client of the home.
@@ -169,6 +183,21 @@ impl HomeClient {
         }
     }
 
+    /// Asks a member of any version. `None`: it runs 0.2.0 or an earlier release, or refuses this member.
+    pub async fn standing(&self, member: NodeId, deadline: Instant) -> Result<Option<Standing>, ClientError> {
+        Ok(trial::ask(&self.pool, member, deadline).await?)
+    }
+
+    /// Sends a step of an upgrade to a member of any version. That needs no leader.
+    pub async fn call_upgrade(
+        &self,
+        member: NodeId,
+        body: Bytes,
+        deadline: Instant,
+    ) -> Result<Bytes, ClientError> {
+        Ok(self.pool.call(member, Lane::Call, UPGRADE, body, deadline).await?)
+    }
+
     /// Whether the last known leader applied a proposal so recently that it need not be asked whether it leads.
     fn leads_surely(&self) -> bool {
         let led = *self.led.lock();
@@ -178,7 +207,7 @@ impl HomeClient {
     /// Proposes a command. The leader is found first, by a request without effect, unless it has just applied another
     /// proposal. The command is then sent once, and again only if it was certainly not applied.
     pub async fn propose(&self, command: Command, deadline: Instant) -> Result<Outcome, ProposeError> {
-        let (_, bytes) = encode_proposal(command)?;
+        let bytes = encode_proposal(command)?;
         let mut last = String::from("no member is known");
         let mut sure = self.leads_surely();
         while Instant::now() < deadline {

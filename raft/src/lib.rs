@@ -16,6 +16,7 @@ mod rpc;
 mod run_length;
 pub mod storage;
 pub mod type_config;
+pub mod version;
 
 pub use client::{ClientError, HomeClient};
 pub use identity::key_rotation::RotationError;
@@ -23,7 +24,6 @@ pub use identity::{ExportedKeys, HomeKey, Identity, IdentityError};
 pub use leadership::Leadership;
 pub use members_file::{last_known_members, last_known_name};
 pub use membership::bootstrap::{InitError, InitOptions, init};
-pub use membership::feature_level::LIMIT_FILE as FEATURE_LEVEL_LIMIT_FILE;
 pub use membership::identity_status::{IdentityStatus, identity_status};
 pub use membership::join::{JoinError, JoinOptions, join, join_on_own_port};
 pub use membership::join_code::{CodeError, token_of};

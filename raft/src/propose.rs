@@ -4,6 +4,8 @@ use crate::codec;
 use crate::node::{Node, decode, encode};
 use crate::rpc::connection::{Lane, RequestError};
 use crate::rpc::witness_limits::{self, is_witness, may_propose};
+use crate::storage::log_entry::Logged;
+use crate::version::trial::ON_TRIAL;
 use bytes::Bytes;
 use openraft::errors::{ClientWriteError, RaftError};
 use serde::{Deserialize, Serialize};
@@ -50,12 +52,12 @@ pub(crate) enum Attempt {
     Elsewhere(Option<NodeId>, String),
 }
 
-/// A proposal with its encoding. Checks that it decodes to an equal value, since the log must return what was applied.
-pub(crate) fn encode_proposal(command: Command) -> Result<(Proposal, Bytes), ProposeError> {
+/// Checks that the proposal decodes to an equal value, since it is applied as it is in the log.
+pub(crate) fn encode_proposal(command: Command) -> Result<Bytes, ProposeError> {
     encode_proposal_at(unix_ms(), command)
 }
 
-fn encode_proposal_at(at_ms: UnixMs, command: Command) -> Result<(Proposal, Bytes), ProposeError> {
+fn encode_proposal_at(at_ms: UnixMs, command: Command) -> Result<Bytes, ProposeError> {
     let proposal = Proposal { at_ms, command };
     let refused = |e: codec::CodecError| ProposeError::Refused(e.to_string());
     let bytes = codec::encode(&proposal).map_err(refused)?;
@@ -63,7 +65,7 @@ fn encode_proposal_at(at_ms: UnixMs, command: Command) -> Result<(Proposal, Byte
     if back != proposal {
         return Err(ProposeError::Refused("it contains a value that can't be stored exactly".into()));
     }
-    Ok((proposal, Bytes::from(bytes)))
+    Ok(Bytes::from(bytes))
 }
 
 /// The result of an attempt over a connection.
@@ -102,7 +104,7 @@ impl Node {
         command: Command,
         deadline: Instant,
     ) -> Result<Outcome, ProposeError> {
-        let (proposal, bytes) = encode_proposal_at(at_ms, command)?;
+        let bytes = encode_proposal_at(at_ms, command)?;
         let mut leadership = self.leadership();
         let mut hint = None;
         let mut guesses = self.guesses();
@@ -114,7 +116,7 @@ impl Node {
             let known = leadership.borrow_and_update().leader;
             let attempt = match hint.take().or(known).or_else(|| guesses.next()) {
                 None => Attempt::Elsewhere(None, last.clone()),
-                Some(leader) if leader == self.id() => self.propose_here(proposal.clone(), deadline).await,
+                Some(leader) if leader == self.id() => self.propose_here(&bytes, deadline).await,
                 Some(leader) => attempt_from(
                     self.pool().call(leader, Lane::App, "home/propose", bytes.clone(), deadline).await,
                 ),
@@ -174,8 +176,7 @@ impl Node {
         command: Command,
         deadline: Instant,
     ) -> Result<Outcome, ProposeError> {
-        let (proposal, _) = encode_proposal(command)?;
-        match self.propose_here(proposal, deadline).await {
+        match self.propose_here(&encode_proposal(command)?, deadline).await {
             Attempt::Over(result) => result,
             Attempt::Elsewhere(_, why) => Err(ProposeError::NoLeader(why)),
         }
@@ -189,7 +190,15 @@ impl Node {
     }
 
     /// Proposes on this member, which must lead.
-    pub(crate) async fn propose_here(&self, proposal: Proposal, deadline: Instant) -> Attempt {
+    pub(crate) async fn propose_here(&self, encoded: &[u8], deadline: Instant) -> Attempt {
+        if !self.has_begun() {
+            return Attempt::Elsewhere(None, ON_TRIAL.into());
+        }
+        let proposal = match Logged::of(encoded, self.version()) {
+            Ok(proposal) => proposal,
+            Err(e) => return Attempt::Over(Err(ProposeError::Refused(e.to_string()))),
+        };
+
         let unknown = |why: String| Attempt::Over(Err(ProposeError::Unknown(why)));
         let Ok(_under_way) = timeout_at(deadline, self.proposal_lock().read()).await else {
             return Attempt::Elsewhere(None, "leadership is being transferred".into());
@@ -217,7 +226,7 @@ impl Node {
         let is_allowed = !is_witness(&self.state().borrow(), from) || may_propose(from, &proposal.command);
         let attempt = match is_allowed {
             true => {
-                let proposing = pin!(self.propose_here(proposal, deadline));
+                let proposing = pin!(self.propose_here(&bytes, deadline));
                 proposing.await
             }
             false => Attempt::Over(Ok(refused_to_witness())),

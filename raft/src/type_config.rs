@@ -1,13 +1,14 @@
 //! openraft's type configuration: the contents of log entries and the answers to them.
 
+pub use crate::storage::log_entry::Logged;
 use crate::storage::state_machine::StateMachine;
 use openraft::alias::SerdeInstantOf;
 use std::time::Duration;
-use thermidor_model::{Outcome, Proposal};
+use thermidor_model::Outcome;
 
 openraft::declare_raft_types!(
-    /// The home's Raft: entries are [`Proposal`]s, answers are [`Outcome`]s.
-    pub C: D = Proposal, R = Outcome
+    /// The home's Raft: entries are [`Logged`] proposals, answers are [`Outcome`]s.
+    pub C: D = Logged, R = Outcome
 );
 
 /// The home's consensus engine.

@@ -158,7 +158,7 @@ impl Node {
     }
 }
 
-/// Stores this member's public key in the state if it is missing there, as in a home founded by an older version.
+/// Stores this member's public key in the state if it is missing there, as after an interrupted join.
 pub(crate) async fn store_own_key(node: Node) {
     let mut state = node.state();
     loop {

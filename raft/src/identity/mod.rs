@@ -25,6 +25,7 @@ pub use tls::server_name;
 
 use crate::codec;
 use crate::rpc::addresses::Addresses;
+use crate::version::Version;
 use certificate::hash_of_key;
 use ring::signature::{ECDSA_P256_SHA256_ASN1, UnparsedPublicKey};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer, pem::PemObject};
@@ -61,6 +62,8 @@ pub struct Identity {
     pub own: LocalMember,
     /// The home's generation when its certificate was issued.
     pub generation: u64,
+    /// The version of this process, which it shows to other members.
+    pub version: Version,
     /// The authority's certificate, PEM.
     pub authority_pem: String,
     /// The home key; a witness has none.
@@ -136,7 +139,7 @@ impl Identity {
 
     /// Reads the identity of a data folder.
     pub fn load(data: &Path) -> Result<Self, IdentityError> {
-        Self::read(&dir_of(data)).map_err(|e| match e {
+        Self::read(data, &dir_of(data)).map_err(|e| match e {
             IdentityError::Io(_, cause) if cause.kind() == io::ErrorKind::NotFound => {
                 IdentityError::Missing(data.to_path_buf())
             }
@@ -146,10 +149,10 @@ impl Identity {
 
     /// The identity that is prepared to replace this one, if it is complete.
     pub(crate) fn ready(data: &Path) -> Option<Self> {
-        Self::read(&prepared_dir(data)).ok()
+        Self::read(data, &prepared_dir(data)).ok()
     }
 
-    fn read(dir: &Path) -> Result<Self, IdentityError> {
+    fn read(data: &Path, dir: &Path) -> Result<Self, IdentityError> {
         let bytes = |name: &str| std::fs::read(dir.join(name)).map_err(io_error(&dir.join(name)));
         let optional =
             |name: &str| durable_file::read_if_there(&dir.join(name)).map_err(io_error(&dir.join(name)));
@@ -185,6 +188,7 @@ impl Identity {
             addresses: Addresses::default(),
             own,
             generation,
+            version: Version::of_this_program(data).map_err(io_error(data))?,
             authority_pem,
             home_keys,
             authority_key,
@@ -235,6 +239,7 @@ impl Identity {
         before.credentials.set_own(self.certified.clone());
         self.credentials = before.credentials.clone();
         self.addresses = before.addresses.clone();
+        self.version = before.version;
         self
     }
 

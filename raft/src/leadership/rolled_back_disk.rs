@@ -19,7 +19,7 @@ use thermidor_model::NodeId;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
-/// The request between members. One of an earlier version does not know it.
+/// The request between members.
 pub(crate) const VERB: &str = "home/applied";
 /// How long the other members have to answer before an election. If one is off, the home starts this much later.
 const ANSWER_MAX: Duration = Duration::from_secs(1);
@@ -41,26 +41,22 @@ struct Applied {
     index: u64,
     /// Its name, since the caller may not have read its own state yet.
     name: String,
-    /// If it leads alone without having heard the caller: the index of its last log entry before that. Members of an
-    /// earlier version never say this.
+    /// If it leads alone without having heard the caller: the index of its last log entry before that.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     alone_from: Option<u64>,
-    /// Empty from an earlier version. The request has the caller's.
-    #[serde(default)]
+    /// The request has the caller's.
     lineage: Lineage,
 }
 
 /// What a member answered.
 enum Answer {
     Has(Applied),
-    /// It is of an earlier version, and can't say.
-    CannotSay,
     OtherHistory,
 }
 
 /// Returns how much of the log this member has.
 pub(crate) async fn answer(node: &Node, from: NodeId, body: &[u8]) -> Result<Bytes, RequestError> {
-    let is_split = !body.is_empty() && split_home::compare(node, &decode(body)?);
+    let is_split = split_home::compare(node, &decode(body)?);
     let index = if is_split { 0 } else { committed_index(node).await.map_err(RequestError::Failed)? };
     let state = node.state().borrow();
     let name = state.members.get(&node.id()).map_or_else(|| node.id().to_string(), |m| m.name.to_string());
@@ -241,14 +237,14 @@ async fn ask(node: &Node, id: NodeId) -> Option<Answer> {
     loop {
         match node.pool().call(id, Lane::App, VERB, request.clone(), deadline).await {
             Ok(answer) => {
-                return Some(match decode::<Applied>(&answer) {
-                    Ok(other) if split_home::compare(node, &other.lineage) => Answer::OtherHistory,
-                    other => other.map_or(Answer::CannotSay, Answer::Has),
-                });
+                let other: Applied = decode(&answer).inspect_err(|e| tracing::error!("{e}")).ok()?;
+                let is_split = split_home::compare(node, &other.lineage);
+                return Some(if is_split { Answer::OtherHistory } else { Answer::Has(other) });
             }
-            Err(RequestError::NotSent(_)) if Instant::now() + ASK_AGAIN < deadline => sleep(ASK_AGAIN).await,
-            Err(RequestError::NotSent(_) | RequestError::Lost(_)) => return None,
-            Err(_) => return Some(Answer::CannotSay),
+            Err(RequestError::Lost(_)) => return None,
+            // A member that refuses, as one of another version does, counts as off.
+            Err(_) if Instant::now() + ASK_AGAIN < deadline => sleep(ASK_AGAIN).await,
+            Err(_) => return None,
         }
     }
 }

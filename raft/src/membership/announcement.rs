@@ -7,7 +7,7 @@ use crate::identity::Signature;
 use mdns_sd::{ResolvedService, ServiceInfo, TxtProperty};
 use rustls::sign::CertifiedKey;
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
-use thermidor_model::{Feature, NodeId};
+use thermidor_model::NodeId;
 
 pub(super) const SERVICE: &str = "_thermidor._tcp.local.";
 /// Bytes of a signed address; one of IPv4 is mapped to IPv6.
@@ -68,12 +68,11 @@ fn octets(ip: IpAddr) -> [u8; IP_BYTES] {
     ip.octets()
 }
 
-/// What to believe of an announcement, in a home with this identifier and feature level. `key_of` gives the hash of a
+/// What to believe of an announcement, in a home with this identifier. `key_of` gives the hash of a
 /// member's key.
 pub(super) fn believed(
     service: &ResolvedService,
     own_id: &str,
-    feature_level: u32,
     key_of: impl Fn(NodeId) -> Option<String>,
 ) -> Option<Sighting> {
     let member: NodeId = service.get_property_val_str("member")?.parse().ok()?;
@@ -84,9 +83,8 @@ pub(super) fn believed(
         addresses.retain(|address| signed.chunks(IP_BYTES).any(|ip| *ip == octets(address.ip())));
         return Some(Sighting { member, addresses, is_signed: true });
     }
-    let must_sign = feature_level >= Feature::SignedAnnouncements.level() && key.is_some();
     let is_of_this_home = service.get_property_val_str("id") == Some(own_id);
-    (is_of_this_home && !must_sign).then_some(Sighting { member, addresses, is_signed: false })
+    (is_of_this_home && key.is_none()).then_some(Sighting { member, addresses, is_signed: false })
 }
 
 /// The addresses in an announcement, if the key with this hash has signed them.
@@ -142,7 +140,6 @@ mod tests {
         announcement.service(own).unwrap().as_resolved_service()
     }
 
-    /// What a version without signatures announces.
     fn unsigned() -> ResolvedService {
         let properties = [("home", "maison"), ("member", "2"), ("id", ID)];
         let info =
@@ -167,25 +164,15 @@ mod tests {
     fn a_signed_announcement_is_believed_also_across_a_key_rotation() {
         let (own, hash) = key();
         let service = announced(&own, &ips());
-        for (id, level) in [
-            (ID, Feature::SignedAnnouncements.level()),
-            (ID, 0),
-            ("after a rotation", Feature::SignedAnnouncements.level()),
-        ] {
-            assert_eq!(
-                believed(&service, id, level, |_| Some(hash.clone())),
-                sighting(true),
-                "{id}, {level}"
-            );
+        for id in [ID, "after a rotation"] {
+            assert_eq!(believed(&service, id, |_| Some(hash.clone())), sighting(true), "{id}");
         }
     }
 
     #[test]
     fn nothing_is_believed_that_the_members_key_has_not_signed() {
         let ((own, hash), (other, _)) = (key(), key());
-        let believe = |service: &ResolvedService| {
-            believed(service, ID, Feature::SignedAnnouncements.level(), |_| Some(hash.clone()))
-        };
+        let believe = |service: &ResolvedService| believed(service, ID, |_| Some(hash.clone()));
         let real = || announced(&own, &ips());
         let elsewhere: IpAddr = "192.168.178.2".parse().unwrap();
         let mut other_port = real();
@@ -208,36 +195,16 @@ mod tests {
     }
 
     #[test]
-    fn an_unsigned_announcement_counts_while_its_member_may_not_sign_or_its_key_is_unknown() {
-        let (_, hash) = key();
-        assert_eq!(
-            believed(&unsigned(), ID, Feature::SignedAnnouncements.level() - 1, |_| Some(hash.clone())),
-            sighting(false)
-        );
-        assert_eq!(
-            believed(&unsigned(), ID, Feature::SignedAnnouncements.level(), |_| None),
-            sighting(false)
-        );
-        assert_eq!(believed(&unsigned(), "another home", 0, |_| None), None);
-    }
-
-    #[test]
-    fn a_version_without_signatures_finds_what_it_reads() {
-        let (signed, earlier) = (announced(&key().0, &ips()), unsigned());
-        for name in ["home", "member", "id"] {
-            assert_eq!(signed.get_property_val_str(name), earlier.get_property_val_str(name), "{name}");
-        }
-        assert_eq!(addresses(&signed), addresses(&earlier));
+    fn an_unsigned_announcement_counts_only_while_its_members_key_is_unknown() {
+        assert_eq!(believed(&unsigned(), ID, |_| None), sighting(false));
+        assert_eq!(believed(&unsigned(), "another home", |_| None), None);
     }
 
     #[test]
     fn a_machine_with_very_many_addresses_signs_the_first_ones() {
         let (own, hash) = key();
         let many: Vec<IpAddr> = (1..=40).map(|host: u8| IpAddr::from([10, 0, 0, host])).collect();
-        let seen = believed(&announced(&own, &many), ID, Feature::SignedAnnouncements.level(), |_| {
-            Some(hash.clone())
-        })
-        .unwrap();
+        let seen = believed(&announced(&own, &many), ID, |_| Some(hash.clone())).unwrap();
         assert_eq!(seen.addresses.len(), IPS_MAX);
     }
 }

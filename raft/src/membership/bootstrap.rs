@@ -114,6 +114,10 @@ pub(crate) async fn bootstrap_if_new(node: &Node) -> Result<(), StartError> {
     let file = path(&node.0.data);
     let io = |e| StartError::Io(format!("{} can't be read", file.display()), e);
     let Some(bytes) = durable_file::read_if_there(&file).map_err(io)? else { return Ok(()) };
+    if !node.has_begun() {
+        // The previous version has founded the home.
+        return durable_file::remove_if_there(&file).map(drop).map_err(io);
+    }
     let founding: BootstrapProposal = codec::decode(&bytes).map_err(|e| io(e.into()))?;
     let raft_error = |e: &dyn std::error::Error| StartError::Raft(e.to_string());
     if !node.raft().is_initialized().await.map_err(|e| raft_error(&e))? {
@@ -127,7 +131,6 @@ pub(crate) async fn bootstrap_if_new(node: &Node) -> Result<(), StartError> {
         address: node.address(),
         authority_pem: founding.authority_pem,
         timing: founding.timing,
-        feature_level: node.feature_level(),
     };
     let deadline = Instant::now() + FOUNDING_MAX;
     // Refused: an earlier start founded the home and could not remove the file.

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use thermidor_model::NodeId;
 
-/// The request needs no certificate: the caller's may be refused. A member of an earlier version does not know it.
+/// The request needs no certificate: the caller's may be refused.
 pub(crate) const VERB: &str = "home/standing";
 
 #[derive(Serialize, Deserialize)]
@@ -53,12 +53,8 @@ impl IdentityAnswer {
 /// Asks the home of a token about this identity. The token is not used up, and its secret is not sent.
 pub async fn identity_status(identity: &Identity, token: &Token) -> Result<IdentityStatus, JoinError> {
     let request = IdentityRequest { node: identity.node(), key: identity.member_key.clone() };
-    match ask_anyone::<IdentityAnswer>(token, VERB, &request).await {
-        Ok(answer) => Ok(answer.status(identity.generation, token.fingerprint == identity.fingerprint())),
-        // A member of an earlier version.
-        Err(JoinError::Refused(_)) => Ok(IdentityStatus::Unknown),
-        Err(e) => Err(e),
-    }
+    let answer: IdentityAnswer = ask_anyone(token, VERB, &request).await?;
+    Ok(answer.status(identity.generation, token.fingerprint == identity.fingerprint()))
 }
 
 pub(crate) fn answer(node: &Node, body: &[u8]) -> Result<Bytes, RequestError> {

@@ -14,21 +14,22 @@ use crate::node::{Node, decode, encode};
 use crate::rpc::connection::RequestError;
 use crate::rpc::dial::tune;
 use crate::rpc::frame::{FRAME_MAX, Frame, framing};
+use crate::version::{Version, VersionFile};
 use bytes::Bytes;
 use futures::{SinkExt, StreamExt};
 use openraft::async_runtime::watch::WatchReceiver;
 use rustls::ClientConfig;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 use thermidor_host::clock::boottime_ns;
 use thermidor_host::durable_file;
-use thermidor_model::sentences::older;
-use thermidor_model::state::{FEATURE_LEVEL, Role};
+use thermidor_model::sentences::refusal;
+use thermidor_model::state::{FORMAT, Role};
 use thermidor_model::{Command, NodeId, Outcome, RadiatorName};
 use thermidor_model::{Problem, ProblemCode, Refusal};
 use tokio::net::{TcpListener, TcpStream};
@@ -104,8 +105,7 @@ pub(super) enum AskError {
     Request(#[from] RequestError),
 }
 
-/// The answer in place of a welcome. Only a home with [`Feature::Problems`](thermidor_model::Feature::Problems) sends it,
-/// and that has turned older machines away before.
+/// The answer in place of a welcome.
 #[derive(Serialize, Deserialize)]
 struct JoinRefusal {
     refused: Box<Problem>,
@@ -118,9 +118,9 @@ struct JoinRequest {
     address: SocketAddr,
     witness: bool,
     request_pem: String,
-    /// The highest feature level that the new machine understands.
-    #[serde(default)]
-    feature_level: u32,
+    /// That of the new machine's program. Every release must be able to read it.
+    #[serde(default, rename = "feature_level")]
+    format: u32,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -128,8 +128,8 @@ struct Welcome {
     parts: Parts,
     members: BTreeMap<NodeId, SocketAddr>,
     /// BLAKE3 of their public keys, hex.
-    #[serde(default)]
     keys: BTreeMap<NodeId, String>,
+    version: Version,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -180,11 +180,13 @@ async fn join_at(options: &JoinOptions, token: &Token, address: SocketAddr) -> R
         address,
         witness: *witness || token.role == Role::Witness,
         request_pem: key.request()?,
-        feature_level: FEATURE_LEVEL,
+        format: FORMAT,
     };
     let welcome: Welcome = ask_anyone(token, VERB, &request).await?;
     members_file::write(data, name.clone(), welcome.members, welcome.keys)
         .map_err(io(format!("can't write {}", data.display())))?;
+    let version = VersionFile { version: welcome.version, participants: BTreeSet::new() };
+    version.write(data).map_err(io(format!("can't write {}", data.display())))?;
     let node = welcome.parts.own.node;
     welcome.parts.store(&key.pem(), &dir_of(data))?;
     Ok(node)
@@ -207,7 +209,7 @@ pub(super) async fn ask_anyone<T: DeserializeOwned>(
                 return codec::decode(&bytes).map_err(|e| JoinError::Refused(e.to_string()));
             }
             Ok(Err(AskError::Request(RequestError::Failed(why)))) => {
-                return Err(JoinError::refused(&older::refusal(&why).code, why));
+                return Err(JoinError::refused(&refusal::problem(&why).code, why));
             }
             Ok(Err(e @ AskError::Stranger(_))) => last = JoinError::Stranger(format!("{address}: {e}")),
             Ok(Err(e)) => last = JoinError::Unreachable(format!("{address}: {e}")),
@@ -256,15 +258,15 @@ pub(crate) async fn admit(node: &Node, body: &[u8], deadline: Instant) -> Result
     let request: JoinRequest = decode(body)?;
     let failed = |e: &dyn std::fmt::Display| RequestError::Failed(e.to_string());
     let identity = node.identity();
-    if !identity.may_issue() || identity.own.keys != node.state().borrow().keys.number {
+    if !node.has_begun() || !identity.may_issue() || identity.own.keys != node.state().borrow().keys.number {
         // Not a refusal: the new machine then asks the next member that its token names.
         return Err(RequestError::NotLeader(None));
     }
-    if request.feature_level < node.state().borrow().feature_level {
-        return Err(RequestError::Failed(
-            "it runs an older version of thermidor than the home: install the home's version on it first"
-                .into(),
-        ));
+    if request.format != FORMAT {
+        let age = if request.format < FORMAT { "an older" } else { "a newer" };
+        return Err(RequestError::Failed(format!(
+            "it runs {age} version of thermidor than the home: install the home's version on it first"
+        )));
     }
     let authority = identity.authority().map_err(|e| failed(&e))?;
     let role = if request.witness { Role::Witness } else { Role::Radiator };
@@ -313,6 +315,7 @@ pub(crate) async fn admit(node: &Node, body: &[u8], deadline: Instant) -> Result
         },
         members: state.members.iter().map(|(id, m)| (*id, m.address)).collect(),
         keys: state.keys.members.clone(),
+        version: identity.version,
     };
     tracing::info!(member = joined, "a machine joined the home");
     encode(&welcome)

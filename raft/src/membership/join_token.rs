@@ -10,7 +10,7 @@ use thermidor_model::state::Role;
 
 /// The beginning of every token: its kind and version.
 const PREFIX: &str = "thermidor-1";
-/// Follows it in a witness's token. Earlier versions read such a token like any other.
+/// Follows it in a witness's token.
 const FOR_WITNESS: &str = "-witness";
 
 /// Why a token is invalid, or could not be created.

@@ -149,9 +149,8 @@ async fn listen(node: &Node, own_id: &str, found: &mdns_sd::Receiver<ServiceEven
 }
 
 fn take(node: &Node, own_id: &str, service: &ResolvedService) {
-    let (identity, state) = (node.identity(), node.state().borrow());
-    let seen =
-        believed(service, own_id, state.feature_level, |member| identity.credentials().key_of_member(member));
+    let identity = node.identity();
+    let seen = believed(service, own_id, |member| identity.credentials().key_of_member(member));
     let Some(Sighting { member, mut addresses, is_signed }) = seen else { return };
     if member == node.id() {
         return;

@@ -2,7 +2,6 @@
 
 mod announcement;
 pub mod bootstrap;
-pub(crate) mod feature_level;
 pub(crate) mod identity_status;
 pub(crate) mod invitation;
 pub(crate) mod join;

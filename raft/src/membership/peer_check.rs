@@ -14,7 +14,7 @@ use thermidor_model::name::UnixMs;
 use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout};
 
-/// The request between members. A member of an earlier version does not know it.
+/// The request between members.
 pub(crate) const VERB: &str = "home/check";
 /// The most ports that are tried for one request.
 const PORTS_MAX: usize = 64;

@@ -5,7 +5,8 @@ use crate::identity::{
     Authority, ExportedKeys, Identity, IdentityError, LocalMember, MemberKey, Parts, dir_of,
 };
 use crate::membership::rescue::{build_raft, make_only_member, new_dir, raft_dir};
-use crate::storage::state_machine::Stored;
+use crate::storage::stored::Stored;
+use crate::version::Version;
 use std::io;
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -80,7 +81,7 @@ pub async fn recover_at(options: RecoverOptions, now: UnixMs) -> Result<State, R
         keys: state.keys.number,
     };
 
-    let mut stored = Stored::default();
+    let mut stored = Stored::empty(Version::of_this_program(&data)?);
     stored.state = Arc::new(state.clone());
     make_only_member(&mut stored, node, 0);
     build_raft(&data, &stored).await?;

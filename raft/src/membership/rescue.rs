@@ -6,7 +6,7 @@ use crate::codec;
 use crate::identity::{Identity, IdentityError, MemberKey, Parts, dir_of};
 use crate::storage::disk_reserve::Reserve;
 use crate::storage::log_store::LogStore;
-use crate::storage::state_machine::{Stored, refuse_newer_entry};
+use crate::storage::stored::{SNAPSHOT, Stored};
 use crate::type_config::C;
 use openraft::alias::{LogIdOf, StoredMembershipOf, VoteOf};
 use openraft::entry::RaftEntry;
@@ -22,7 +22,6 @@ use thermidor_host::clock::unix_ms;
 use thermidor_host::durable_file;
 use thermidor_model::apply::Survivor;
 use thermidor_model::replica::Position;
-use thermidor_model::state::FEATURE_LEVEL;
 use thermidor_model::{Command, NodeId, Outcome, Proposal, VolumeName};
 
 #[derive(Debug, Clone, Default)]
@@ -102,20 +101,15 @@ pub async fn rescue(options: &RescueOptions) -> Result<RescueReport, RescueError
     let identity = Identity::load(data)?;
     let authority = identity.authority()?;
     let me = identity.node();
-    let mut stored = Stored::read(&raft_dir(data).join("snapshot"))?;
     let mut log = LogStore::open(&raft_dir(data), &Reserve::open(data)?)?;
     let committed = log.read_committed().await?;
     let vote = log.read_vote().await?;
-    let mut uncertain = 0;
-    for entry in log.entries() {
-        if Some(entry.log_id()) > stored.applied {
-            uncertain += u64::from(Some(entry.log_id()) > committed);
-            refuse_newer_entry(&entry, FEATURE_LEVEL)?;
-            stored.apply(entry);
-        }
-    }
+    let entries = log.entries();
     close(&log).await?;
     drop(log);
+    let uncertain = entries.iter().filter(|entry| Some(entry.log_id()) > committed).count() as u64;
+    let mut stored = Stored::after_all(&raft_dir(data), entries)?;
+    stored.begin_with(identity.version);
 
     let before = stored.state.clone();
     let name_of = |id: &NodeId| before.name_of(*id);
@@ -199,7 +193,7 @@ pub(crate) async fn build_raft(data: &Path, stored: &Stored) -> io::Result<()> {
     let building = new_dir(data);
     durable_file::remove_dir_if_there(&building)?;
     durable_file::make_dir(&building)?;
-    durable_file::write_atomic(&building.join("snapshot"), &codec::encode(stored)?)?;
+    durable_file::write_atomic(&building.join(SNAPSHOT), &stored.to_bytes()?)?;
     let mut log = LogStore::open(&building, &Reserve::open(data)?)?;
     if let Some(id) = stored.applied {
         log.save_vote(&VoteOf::<C>::new(id.leader_id.term, id.leader_id.node_id)).await?;

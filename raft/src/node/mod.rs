@@ -115,7 +115,10 @@ pub(crate) struct Inner {
     /// See [`crate::leadership::split_home`].
     pub(crate) has_split: AtomicBool,
     pub(crate) machine: StateMachine,
-    feature_level: u32,
+    /// False during a trial of this version.
+    pub(crate) has_begun: watch::Sender<bool>,
+    /// Whether the daemon lets the trial end.
+    pub(crate) is_ready: AtomicBool,
     /// On the leader: members that run an older version of this program.
     pub(crate) older: watch::Sender<BTreeSet<NodeId>>,
     pub(crate) awaited_members: AwaitedMembers,
@@ -136,6 +139,15 @@ pub struct Node(pub(crate) Arc<Inner>);
 impl Node {
     pub(crate) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
         tokio::spawn(self.0.stop.clone().run_until_cancelled_owned(task));
+    }
+
+    /// Spawns a task that changes the home, and so must wait for the end of a trial.
+    pub(crate) fn spawn_when_begun(&self, task: impl Future<Output = ()> + Send + 'static) {
+        let node = self.clone();
+        self.spawn(async move {
+            node.begun().await;
+            task.await;
+        });
     }
 
     /// Spawns a task that may block or compute for long, and so must stay off the thread of consensus. Its result is
@@ -212,16 +224,6 @@ impl Node {
         let mut callers = self.0.outdated_callers.lock();
         callers.retain(|_, at| at.elapsed() < within);
         callers.keys().copied().collect()
-    }
-
-    /// The highest feature level that this member understands.
-    pub(crate) fn feature_level(&self) -> u32 {
-        self.0.feature_level
-    }
-
-    /// On the leader: members that run an older version of this program than the leader does.
-    pub fn older_members(&self) -> BTreeSet<NodeId> {
-        self.0.older.borrow().clone()
     }
 
     /// The applied state; the receiver is notified of changes.

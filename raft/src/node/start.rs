@@ -9,7 +9,7 @@ use crate::leadership::linearizable::ReadIndexRounds;
 use crate::leadership::{
     check_quorum, heartbeats, only_voter, previous_leaders, rolled_back_disk, split_home,
 };
-use crate::membership::{bootstrap, feature_level, lan_discovery, learners, own_address, own_status, rescue};
+use crate::membership::{bootstrap, lan_discovery, learners, own_address, own_status, rescue};
 use crate::raft_config::{SNAPSHOT_EVERY, config};
 use crate::rpc::connection_pool::ConnectionPool;
 use crate::rpc::raft_network::Network;
@@ -18,6 +18,7 @@ use crate::storage::disk_reserve::Reserve;
 use crate::storage::log_store::LogStore;
 use crate::storage::state_machine::StateMachine;
 use crate::type_config::Raft;
+use crate::version::{Version, trial};
 use crate::{leadership, members_file};
 use futures::future::BoxFuture;
 use parking_lot::{Mutex, RwLock};
@@ -29,8 +30,6 @@ use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 use thermidor_host::clock::boottime_ns;
 use thermidor_host::durable_file;
-use thermidor_model::Feature;
-use thermidor_model::state::FEATURE_LEVEL;
 use tokio::sync::watch;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -47,8 +46,6 @@ pub struct StartOptions {
     pub handlers: BTreeMap<&'static str, Handler>,
     /// Log entries between two snapshots; `None`: 5000.
     pub snapshot_every: Option<u64>,
-    /// The highest feature level that this member understands; `None`: [`FEATURE_LEVEL`]. Tests of upgrades set it.
-    pub feature_level: Option<u32>,
 }
 
 fn io(what: impl Into<String>) -> impl FnOnce(std::io::Error) -> StartError {
@@ -69,7 +66,7 @@ impl Node {
     }
 
     async fn start_on(thread: ConsensusThread, options: StartOptions) -> Result<Self, StartError> {
-        let StartOptions { data, listen, advertise, handlers, snapshot_every, feature_level } = options;
+        let StartOptions { data, listen, advertise, handlers, snapshot_every } = options;
         let started_ns = boottime_ns();
         rescue::finish(&data).map_err(io("can't finish an interrupted `thermidor rescue`"))?;
         let identity = Identity::load(&data)?;
@@ -90,9 +87,7 @@ impl Node {
         };
         let reserve =
             Reserve::open(&data).map_err(io("can't open the disk space reserved for the home's log"))?;
-        let (log, machine) = open_storage(&data, &reserve).await?;
-        let feature_level = feature_level.unwrap_or(FEATURE_LEVEL);
-        let machine = machine.with_feature_level(feature_level);
+        let (log, machine) = open_storage(&data, &reserve, identity.version).await?;
 
         let every = snapshot_every.unwrap_or(SNAPSHOT_EVERY);
         let timing = identity.own.timing;
@@ -108,6 +103,8 @@ impl Node {
             .await
             .map_err(|e| StartError::Raft(e.to_string()))?;
 
+        let has_begun =
+            machine.version().min(log.oldest_version().unwrap_or(identity.version)) == identity.version;
         let has_split = split_home::marker(&data).try_exists().map_err(io("can't open the home's log"))?;
         let stop = CancellationToken::new();
         let belongs = MemberStatus {
@@ -131,7 +128,8 @@ impl Node {
             has_split: has_split.into(),
             machine,
             outdated_callers: Mutex::default(),
-            feature_level,
+            has_begun: watch::Sender::new(has_begun),
+            is_ready: false.into(),
             older: watch::Sender::default(),
             awaited_members,
             read_index_rounds: ReadIndexRounds::start(raft.clone(), muted, stop.clone()),
@@ -161,15 +159,14 @@ impl Node {
         if !listen.ip().is_loopback() {
             node.spawn_aside(lan_discovery::follow(node.clone(), port));
         }
-        node.spawn(convert_log(node.clone()));
-        node.spawn(learners::follow(node.clone()));
+        node.spawn_when_begun(learners::follow(node.clone()));
         node.spawn(previous_leaders::follow(node.clone()));
         node.spawn(own_status::watch(node.clone()));
-        node.spawn_aside(feature_level::follow(node.clone()));
+        node.spawn_aside(trial::follow(node.clone()));
         bootstrap::bootstrap_if_new(&node).await?;
-        node.spawn(own_address::publish(node.clone()));
-        node.spawn(key_rotation::store_own_key(node.clone()));
-        node.spawn(key_rotation::follow(node.clone()));
+        node.spawn_when_begun(own_address::publish(node.clone()));
+        node.spawn_when_begun(key_rotation::store_own_key(node.clone()));
+        node.spawn_when_begun(key_rotation::follow(node.clone()));
         node.spawn(vouching::follow(node.clone()));
         let electing = node.clone();
         node.spawn(async move {
@@ -184,25 +181,18 @@ impl Node {
     }
 }
 
-/// Converts the log as soon as no earlier version can follow the home any more.
-async fn convert_log(node: Node) {
-    let mut state = node.state();
-    let is_due = state.wait_for(|state| state.has(Feature::LogFile)).await.is_ok();
-    if is_due && let Err(e) = node.0.log.convert().await {
-        tracing::warn!(error = %e, "can't convert the home's log; trying again at the next start");
-    }
-}
-
 /// Opens log and snapshot on a thread that may block.
 async fn open_storage(
     data: &std::path::Path,
     reserve: &Reserve,
+    version: Version,
 ) -> Result<(LogStore, StateMachine), StartError> {
     let (dir, kept) = (rescue::raft_dir(data), reserve.clone());
     let opening = tokio::task::spawn_blocking(move || {
         durable_file::make_dir(&dir)?;
         let log = LogStore::open(&dir, &kept)?;
-        Ok((log, StateMachine::open(dir.join("snapshot"), kept)?))
+        let machine = StateMachine::open(&dir, &log, kept, version).inspect_err(|_| log.close())?;
+        Ok((log, machine))
     });
     let opened = opening.await.map_err(std::io::Error::other).and_then(|result| result);
     opened.map_err(io("can't open the home's log"))

@@ -176,7 +176,7 @@ mod tests {
         assert_eq!(
             addresses.to_try_here(1, 1),
             Some(at("192.168.1.10:7470")),
-            "an older daemon listens only there"
+            "a daemon may listen only there"
         );
         assert_eq!(addresses.to_try_here(2, 0), Some(at("[::1]:7470")));
         assert_eq!(addresses.to_try_here(3, 0), Some(at("127.0.0.3:99")));

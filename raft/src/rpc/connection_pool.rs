@@ -5,6 +5,7 @@ use crate::rpc::addresses::Addresses;
 use crate::rpc::connection::{Connection, Lane, RequestError};
 use crate::rpc::dial::Dial;
 use crate::rpc::hedge::{Punctuality, hedged};
+use crate::rpc::versioned_verb::VerbVersion;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use rustls::ClientConfig;
@@ -81,6 +82,7 @@ pub(crate) struct ConnectionPool {
     /// The member on this machine.
     here: NodeId,
     generation: u64,
+    pub(crate) version: VerbVersion,
     heartbeat: Duration,
     pub(crate) addresses: Addresses,
     lines: Mutex<BTreeMap<(NodeId, Lane), Arc<Lines>>>,
@@ -99,6 +101,7 @@ impl ConnectionPool {
             tls: identity.client_config()?,
             here: identity.node(),
             generation: identity.generation,
+            version: VerbVersion::of(identity.version),
             heartbeat: Duration::from_millis(identity.own.timing.heartbeat_ms),
             addresses: identity.addresses().clone(),
             lines: Mutex::default(),
@@ -187,7 +190,7 @@ impl ConnectionPool {
             true => self.lines(target, lane).large.get_or_init(|| self.open(target, lane, true)).clone(),
             false => self.connection(target, lane),
         };
-        let answer = line.call(verb, body, Duration::ZERO, deadline).await;
+        let answer = line.call(&self.version.added_to(verb), body, Duration::ZERO, deadline).await;
         self.note_expelled(&answer);
         answer
     }
@@ -217,10 +220,11 @@ impl ConnectionPool {
         let reached = |_| (0..WAYS).any(|way| lines.is_up(way));
         let grace = if verb == LEASE && lines.can_wait() { self.heartbeat } else { Duration::ZERO };
         let grace_ends = Instant::now() + grace;
+        let sent_verb = self.version.added_to(verb);
         let ask = |way: usize| {
             let left = grace_ends.saturating_duration_since(Instant::now());
             lines.ways[way].get_or_init(|| self.open(target, lane, false)).call(
-                verb,
+                &sent_verb,
                 body.clone(),
                 left,
                 deadline,

@@ -2,17 +2,18 @@
 
 use crate::identity::{Credentials, PeerCertificate, key_rotation, vouching};
 use crate::leadership::rolled_back_disk;
-use crate::membership::{feature_level, identity_status, join, join_code, peer_check};
+use crate::membership::{identity_status, join, join_code, peer_check};
 use crate::node::{Node, decode, encode};
 use crate::rpc::connection::RequestError;
 use crate::rpc::member_calls::CallError;
-use crate::rpc::raft_messages::{AppendAnswer, VoteMessage};
+use crate::rpc::raft_messages::AppendAnswer;
+use crate::rpc::versioned_verb;
 use crate::rpc::witness_limits::{self, is_witness};
 use crate::type_config::C;
+use crate::version::trial;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use openraft::alias::VoteOf;
-use openraft::async_runtime::watch::WatchReceiver;
 use openraft::raft::{AppendEntriesRequest, TransferLeaderRequest, VoteRequest};
 use std::future::ready;
 use std::pin::pin;
@@ -84,10 +85,11 @@ fn at_once<'a>(answer: Result<Bytes, RequestError>) -> Answering<'a> {
 pub(crate) fn serve<'a>(
     node: &'a Node,
     asker: &Requester,
-    verb: &'a str,
+    sent_verb: &'a str,
     body: Bytes,
     deadline: Instant,
 ) -> Answering<'a> {
+    let verb = versioned_verb::plain(sent_verb);
     let identity = node.identity();
     let ours = identity.generation;
     let state = node.state().borrow();
@@ -114,6 +116,13 @@ pub(crate) fn serve<'a>(
         Admission::Left => return at_once(Err(RequestError::Expelled)),
         Admission::Unknown => return failed("the caller has no valid certificate of this home"),
     };
+    if !node.pool().version.is_understood(sent_verb) {
+        // The caller must get an answer: one that hears nobody takes the others for dead, and switches their heaters off.
+        return match is_for_the_leader(verb) {
+            true => at_once(Err(RequestError::NotLeader(None))),
+            false => failed("it runs another version of thermidor"),
+        };
+    }
     match verb {
         "home/propose" => Box::pin(node.handle_proposal(from, body, deadline)),
         "home/unborn" if is_witness(&state, from) => failed(witness_limits::REFUSAL),
@@ -129,6 +138,11 @@ pub(crate) fn serve<'a>(
     }
 }
 
+/// Whether the caller asks another member after the answer that this one does not lead.
+fn is_for_the_leader(verb: &str) -> bool {
+    verb.starts_with("lead/") || [LEADER, "home/propose"].contains(&verb)
+}
+
 /// Answers requests that are not part of consensus, from another member or from this one.
 pub(crate) async fn answer(
     node: &Node,
@@ -137,6 +151,7 @@ pub(crate) async fn answer(
     body: Bytes,
 ) -> Result<Bytes, RequestError> {
     match verb.split_once('/') {
+        _ if !node.has_begun() && is_for_the_leader(verb) => Err(RequestError::NotLeader(None)),
         _ if verb == LEADER => {
             let index = node.read_index().await.map_err(|e| match e {
                 CallError::NotLeader(leader) => RequestError::NotLeader(leader),
@@ -147,7 +162,7 @@ pub(crate) async fn answer(
         Some(("raft", "quiet")) => node.answer_last_contact(&body),
         Some(("home", "unborn")) => join::remove_interrupted_join(node, &body).await,
         Some(("home", "applied")) => rolled_back_disk::answer(node, from, &body).await,
-        _ if verb == feature_level::VERB => feature_level::answer(node),
+        _ if verb == trial::VERB => trial::answer(node),
         _ if verb == peer_check::VERB => peer_check::answer(node, from, &body).await,
         Some(("home", "key")) => vouching::answer(node, &body),
         Some(("home", "keys")) => key_rotation::send_keys(node, from, &body),
@@ -178,9 +193,8 @@ async fn raft(node: &Node, from: NodeId, verb: &str, body: Bytes) -> Result<Byte
     };
     match verb {
         "raft/vote" => {
-            let message: VoteMessage = decode(&body)?;
-            may_vote(message.leadership_transfer)?;
-            let request = message.into_request(raft.metrics().borrow_watched().vote);
+            let request: VoteRequest<C> = decode(&body)?;
+            may_vote(request.leadership_transfer_from.is_some())?;
             encode(&raft.vote(request).await.map_err(|e| failed(&e))?)
         }
         "raft/pre-vote" => {

@@ -5,8 +5,10 @@ use crate::propose::LOOK_AGAIN;
 use crate::rpc::connection::{Lane, RequestError};
 use crate::rpc::dispatch;
 use crate::rpc::dispatch::LEADER;
+use crate::rpc::versioned_verb::UPGRADE;
 use crate::rpc::witness_limits::{self, is_witness, may_call};
 use crate::type_config::C;
+use crate::version::trial::ON_TRIAL;
 use bytes::Bytes;
 use openraft::RaftMetrics;
 use std::sync::Arc;
@@ -75,14 +77,11 @@ impl Node {
     /// be older.
     pub async fn current_state(&self, deadline: Instant) -> Result<Arc<State>, CallError> {
         let answer = self.ask_leader(LEADER, Bytes::new(), deadline).await?;
-        // A leader of an earlier version returns no index: then this is only the state applied here.
-        if !answer.is_empty() {
-            let index: u64 = decode(&answer)?;
-            let left = deadline.saturating_duration_since(Instant::now());
-            let is_there = |m: &RaftMetrics<C>| m.last_applied.is_some_and(|id| id.index >= index);
-            let waited = self.raft().wait(Some(left)).metrics(is_there, "what the leader has applied").await;
-            waited.map_err(|e| CallError::Lost(e.to_string()))?;
-        }
+        let index: u64 = decode(&answer)?;
+        let left = deadline.saturating_duration_since(Instant::now());
+        let is_there = |m: &RaftMetrics<C>| m.last_applied.is_some_and(|id| id.index >= index);
+        let waited = self.raft().wait(Some(left)).metrics(is_there, "what the leader has applied").await;
+        waited.map_err(|e| CallError::Lost(e.to_string()))?;
         Ok(self.state().borrow())
     }
 
@@ -117,6 +116,9 @@ impl Node {
     pub(crate) async fn handle(&self, from: NodeId, kind: &str, body: Bytes) -> Result<Bytes, RequestError> {
         if is_witness(&self.state().borrow(), from) && !may_call(from, kind, &body) {
             return Err(RequestError::Failed(witness_limits::REFUSAL.into()));
+        }
+        if !self.has_begun() && UPGRADE.strip_prefix("app/") != Some(kind) {
+            return Err(RequestError::Failed(ON_TRIAL.into()));
         }
         match self.0.handlers.get(kind) {
             Some(handler) => handler(from, body).await.map_err(RequestError::Failed),

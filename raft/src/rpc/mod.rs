@@ -15,4 +15,5 @@ mod raft_messages;
 pub(crate) mod raft_network;
 pub(crate) mod server;
 pub(crate) mod snapshot_transfer;
+pub(crate) mod versioned_verb;
 pub(crate) mod witness_limits;

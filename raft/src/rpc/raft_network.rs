@@ -5,12 +5,12 @@ use crate::codec;
 use crate::leadership::awaited_members::AwaitedMembers;
 use crate::rpc::connection::{Lane, RequestError};
 use crate::rpc::connection_pool::ConnectionPool;
-use crate::rpc::raft_messages::{AppendAnswer, VoteMessage};
+use crate::rpc::raft_messages::AppendAnswer;
 use crate::rpc::{commit_notices, snapshot_transfer};
 use crate::type_config::C;
 use bytes::Bytes;
 use futures::{Stream, StreamExt};
-use openraft::alias::{EntryOf, SnapshotOf, VoteOf};
+use openraft::alias::{SnapshotOf, VoteOf};
 use openraft::base::{BoxFuture, BoxStream};
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::{Backoff, RPCOption, stream_append_sequential};
@@ -18,13 +18,13 @@ use openraft::raft::{
     AppendEntriesRequest, AppendResult, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse,
     VoteRequest, VoteResponse,
 };
-use openraft::{BasicNode, EntryPayload, OptionalSend, RaftNetworkFactory, RaftNetworkV2};
+use openraft::{BasicNode, OptionalSend, RaftNetworkFactory, RaftNetworkV2};
 use serde::{Serialize, de::DeserializeOwned};
 use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 use thermidor_host::slowness;
-use thermidor_model::{Command, NodeId};
+use thermidor_model::NodeId;
 use tokio::time::Instant;
 
 /// The longest that appending entries may take once they have arrived: the other member's disk may be a slow SD card.
@@ -86,12 +86,6 @@ fn time_on_the_line(lane: Lane, bytes: usize) -> Duration {
     }
 }
 
-/// Whether an entry contains a whole declaration or state, which may have build contexts inside.
-fn may_be_large(entry: &EntryOf<C>) -> bool {
-    let EntryPayload::Normal(proposal) = &entry.payload else { return false };
-    matches!(proposal.command.inner(), Command::Declare { .. } | Command::RaiseFeatureLevel { .. })
-}
-
 /// After `Unreachable` openraft pauses before it tries again; after a network error it does not.
 fn rpc_error(error: &RequestError) -> RPCError<C> {
     match error {
@@ -132,14 +126,7 @@ impl Peer {
             }
             _ => slowness::stretched(APPEND_MAX),
         };
-        if !request.entries.iter().any(may_be_large) {
-            return self.ask(self.lane, "raft/append", &request, time).await;
-        }
-        // On the thread of consensus, encoding megabytes would hold up the heartbeats.
-        let encoded = tokio::task::spawn_blocking(move || codec::encode(&request)).await;
-        let encoded = encoded.map_err(|e| RPCError::from(Unreachable::new(&e)))?;
-        let body = encoded.map_err(|e| RPCError::from(Unreachable::new(&e)))?;
-        self.send(self.lane, "raft/append", body, time).await
+        self.ask(self.lane, "raft/append", &request, time).await
     }
 
     async fn ask<Q: Serialize, A: DeserializeOwned>(
@@ -150,16 +137,6 @@ impl Peer {
         time: Duration,
     ) -> Result<A, RPCError<C>> {
         let body = codec::encode(request).map_err(|e| RPCError::from(Unreachable::new(&e)))?;
-        self.send(lane, verb, body, time).await
-    }
-
-    async fn send<A: DeserializeOwned>(
-        &self,
-        lane: Lane,
-        verb: &str,
-        body: Vec<u8>,
-        time: Duration,
-    ) -> Result<A, RPCError<C>> {
         let deadline = Instant::now() + time + time_on_the_line(lane, body.len());
         // Raft's messages are idempotent, so they can be hedged.
         let answer = self.pool.call_hedged(self.target, lane, verb, Bytes::from(body), deadline).await;
@@ -200,7 +177,7 @@ impl RaftNetworkV2<C> for Peer {
         request: VoteRequest<C>,
         option: RPCOption,
     ) -> Result<VoteResponse<C>, RPCError<C>> {
-        self.ask(Lane::Beat, "raft/vote", &VoteMessage::of(request), option.hard_ttl()).await
+        self.ask(Lane::Beat, "raft/vote", &request, option.hard_ttl()).await
     }
 
     async fn pre_vote(
@@ -228,9 +205,10 @@ impl RaftNetworkV2<C> for Peer {
     ) -> Result<SnapshotResponse<C>, StreamingError<C>> {
         self.may_send()?;
         let line = self.pool.connection(self.target, Lane::Snapshot);
+        let verb = self.pool.version.added_to("raft/snapshot");
         tokio::select! {
             closed = cancel => Err(closed.into()),
-            sent = snapshot_transfer::send(&line, vote, snapshot) => sent.map_err(|e| match e {
+            sent = snapshot_transfer::send(&line, &verb, vote, snapshot) => sent.map_err(|e| match e {
                 RequestError::Lost(_) => NetworkError::new(&e).into(),
                 _ => Unreachable::new(&e).into(),
             }),

@@ -9,6 +9,7 @@ use crate::rpc::dispatch;
 use crate::rpc::dispatch::{LEADER, Requester};
 use crate::rpc::flow::FrameReader;
 use crate::rpc::frame::{FRAME_MAX, Frame, STRANGER_FRAME_MAX, framing};
+use crate::rpc::versioned_verb;
 use bytes::Bytes;
 use futures::StreamExt;
 use std::net::{IpAddr, SocketAddr};
@@ -183,7 +184,7 @@ async fn read_requests(
                 let Ok(place) = places.clone().acquire_owned().await else { return Ok(()) };
                 let time = Duration::from_millis(u64::from(deadline_ms)).min(REQUEST_MAX);
                 let deadline = Instant::now() + time;
-                let stays = stays_with_consensus(&verb, body.len());
+                let stays = stays_with_consensus(versioned_verb::plain(&verb), body.len());
                 let request = Request {
                     node: node.clone(),
                     asker: asker.clone(),

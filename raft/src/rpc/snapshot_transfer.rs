@@ -39,6 +39,7 @@ fn piece(head: &Head, bytes: &[u8]) -> Result<Bytes, RequestError> {
 
 pub(crate) async fn send(
     line: &Connection,
+    verb: &str,
     vote: VoteOf<C>,
     snapshot: SnapshotOf<C, Bytes>,
 ) -> Result<SnapshotResponse<C>, RequestError> {
@@ -47,7 +48,7 @@ pub(crate) async fn send(
     let mut answer = Bytes::new();
     for bytes in whole.chunks(PIECE) {
         let body = piece(&head, bytes)?;
-        answer = line.call("raft/snapshot", body, Duration::ZERO, Instant::now() + PIECE_MAX).await?;
+        answer = line.call(verb, body, Duration::ZERO, Instant::now() + PIECE_MAX).await?;
         head.offset += bytes.len() as u64;
     }
     codec::decode(&answer).map_err(|e| RequestError::Failed(e.to_string()))

@@ -3,12 +3,9 @@
 //! problem.
 
 use parking_lot::Mutex;
-use redb::backends::FileBackend;
-use redb::{BackendError, StorageBackend};
 use rustix::fs::{FallocateFlags, fallocate};
 use std::fs::{File, OpenOptions};
 use std::io;
-use std::ops::Bound;
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::Path;
 use std::sync::Arc;
@@ -91,73 +88,6 @@ impl Reserve {
             file.set_len(left.saturating_sub(PIECE_BYTES))?;
         }
         Ok(left > 0)
-    }
-}
-
-/// redb's file, whose writes can use the reserve.
-#[derive(Debug)]
-pub(crate) struct Backend {
-    file: FileBackend,
-    reserve: Reserve,
-}
-
-impl Backend {
-    pub(crate) fn open(path: &Path, reserve: Reserve) -> Result<Self, redb::DatabaseError> {
-        let file = OpenOptions::new().read(true).write(true).create(true).truncate(false).open(path)?;
-        Ok(Self { file: FileBackend::new(file)?, reserve })
-    }
-}
-
-type Range = Bound<u64>;
-
-impl StorageBackend for Backend {
-    fn len(&self) -> io::Result<u64> {
-        self.file.len()
-    }
-
-    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
-        self.file.read(offset, out)
-    }
-
-    fn set_len(&self, len: u64) -> io::Result<()> {
-        self.reserve.write_with_reserve(|| self.file.set_len(len))
-    }
-
-    /// Not repeated after an error: the kernel may have dropped the data that it could not write.
-    fn sync_data(&self) -> io::Result<()> {
-        self.file.sync_data()
-    }
-
-    fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
-        self.reserve.write_with_reserve(|| self.file.write(offset, data))
-    }
-
-    fn close(&self) -> io::Result<()> {
-        self.file.close()
-    }
-
-    fn try_lock_range(&self, start: Range, end: Range) -> Result<bool, BackendError> {
-        self.file.try_lock_range(start, end)
-    }
-
-    fn try_lock_shared_range(&self, start: Range, end: Range) -> Result<bool, BackendError> {
-        self.file.try_lock_shared_range(start, end)
-    }
-
-    fn lock_range(&self, start: Range, end: Range) -> Result<(), BackendError> {
-        self.file.lock_range(start, end)
-    }
-
-    fn lock_shared_range(&self, start: Range, end: Range) -> Result<(), BackendError> {
-        self.file.lock_shared_range(start, end)
-    }
-
-    fn unlock_range(&self, start: Range, end: Range) -> Result<(), BackendError> {
-        self.file.unlock_range(start, end)
-    }
-
-    fn query_lock_range(&self, start: Range, end: Range) -> Result<bool, BackendError> {
-        self.file.query_lock_range(start, end)
     }
 }
 

@@ -64,15 +64,16 @@ impl Lineage {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::storage::log_entry::Logged;
     use openraft::alias::{LeaderIdOf, LogIdOf};
     use openraft::vote::RaftLeaderId;
-    use thermidor_model::{Command, Proposal};
 
     /// `E` is an election, a digit is a proposal at that time, and after `|` there is one voter. `-` was not applied.
     fn lineage(log: &str) -> Lineage {
         let mut lineage = Lineage::default();
         for (index, sign) in log.char_indices().filter(|(_, sign)| *sign != '-') {
-            let proposal = Proposal { at_ms: u64::from(sign), command: Command::Leave { node: 9 } };
+            let text = format!(r#"{{ "at_ms": {}, "command": "EndTargets" }}"#, u64::from(sign));
+            let proposal: Logged = serde_json::from_str(&text).unwrap();
             let payload = if sign == 'E' { EntryPayload::Blank } else { EntryPayload::Normal(proposal) };
             let log_id = LogIdOf::<C>::new(LeaderIdOf::<C>::new(1, 1).to_committed(), index as u64);
             lineage.apply(&EntryOf::<C> { log_id, payload }, if log[..index].contains('|') { 1 } else { 3 });

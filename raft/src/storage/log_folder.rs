@@ -1,34 +1,24 @@
-//! The folder of the log: its lock, which of the two forms the log has, and the conversion from redb to the file.
+//! The folder of the log: its lock, and the log that early releases have left there in redb.
 
 use super::disk_reserve::Reserve;
 use super::log_change::{Change, Contents};
 use super::log_file::{self, LogFile};
 use super::log_records::Records;
-use super::log_redb::{RETIRED, RedbLog};
 use rustix::fs::{FlockOperation, flock};
 use rustix::io::Errno;
 use std::fs::File;
 use std::io;
-use std::path::{Path, PathBuf};
-use std::thread::JoinHandle;
+use std::path::Path;
 use thermidor_host::durable_file;
+use thermidor_migrate::redb_log::{self, RedbLog};
 
-/// The file during the conversion. It is the log from the moment at which redb's is retired.
-const CONVERTED: &str = "log.converted";
-
-enum Form {
-    Redb(Box<RedbLog>),
-    File(Box<LogFile>),
-}
+/// The file while it is created. It is the log from the moment at which one in redb is retired.
+const PREPARED: &str = "log.converted";
 
 pub(super) struct LogFolder {
-    form: Form,
-    dir: PathBuf,
-    reserve: Reserve,
+    log: LogFile,
     /// Why nothing more is written: after a failed write or flush it is unknown what the disk has.
     failure: Option<String>,
-    /// The thread that compacts redb's file after the conversion.
-    compacting: Option<JoinHandle<()>>,
     /// Last, so that it is released after the files are closed.
     _lock: Lock,
 }
@@ -56,76 +46,39 @@ impl Drop for Lock {
 }
 
 impl LogFolder {
-    /// Opens the log, or creates one in redb. Finishes an interrupted conversion.
+    /// Opens the log, or creates it.
     pub(super) fn open(dir: &Path, reserve: &Reserve) -> io::Result<(Self, Contents)> {
         let lock = Lock::take(dir)?;
-        let (form, contents) = open_form(dir, reserve)?;
-        Ok((
-            Self {
-                form,
-                dir: dir.to_owned(),
-                reserve: reserve.clone(),
-                failure: None,
-                compacting: None,
-                _lock: lock,
-            },
-            contents,
-        ))
+        let path = dir.join(log_file::NAME);
+        let named = |e: io::Error| io::Error::new(e.kind(), format!("{}: {e}", path.display()));
+        if !path.try_exists()? {
+            prepare(dir, reserve)?;
+            std::fs::rename(dir.join(PREPARED), &path).map_err(named)?;
+        }
+        durable_file::remove_if_there(&dir.join(log_file::SHORTER))?;
+        // A daemon may have been killed between a rename and its flush.
+        durable_file::sync_dir(dir)?;
+
+        let (records, contents) = Records::open(&path).map_err(named)?;
+        let log = LogFile::new(dir, records, reserve.clone());
+        Ok((Self { log, failure: None, _lock: lock }, contents))
     }
 
     /// Stores all of these changes or none, and flushes them.
     pub(super) fn write(&mut self, changes: Vec<Change>) -> io::Result<()> {
-        self.unless_failed(|form| match form {
-            // Only the file needs an empty record.
-            Form::Redb(_) if changes.is_empty() => Ok(()),
-            Form::Redb(log) => log.write(&changes),
-            Form::File(log) => log.write(changes),
-        })
+        self.unless_failed(|log| log.write(changes))
     }
 
     /// Releases space, if that is due. A failure is logged, and is the result of the next write.
     pub(super) fn shorten(&mut self) {
-        drop(self.unless_failed(|form| match form {
-            Form::Redb(_) => Ok(()),
-            Form::File(log) => log.shorten(),
-        }));
+        drop(self.unless_failed(LogFile::shorten));
     }
 
-    /// Moves the log from redb to the file. If that can't be written, the log goes on in redb.
-    pub(super) fn convert(&mut self) -> io::Result<()> {
-        self.check()?;
-        let Form::Redb(old) = &self.form else { return Ok(()) };
-        let (dir, reserve) = (self.dir.clone(), self.reserve.clone());
-        let records = Records::create(&dir.join(CONVERTED), old.read()?, &reserve)?;
-        durable_file::sync_dir(&dir)?;
-        let mut retired = None;
-        self.unless_failed(|form| {
-            if let Form::Redb(old) = form {
-                old.retire()?;
-            }
-            std::fs::rename(dir.join(CONVERTED), dir.join(log_file::NAME))?;
-            durable_file::sync_dir(&dir)?;
-            let file = Form::File(Box::new(LogFile::new(&dir, records, reserve)));
-            retired = Some(std::mem::replace(form, file));
-            Ok(())
-        })?;
-        // All members convert at the same time, and answers to heartbeats wait for entries that wait for the writer.
-        if let Some(Form::Redb(old)) = retired {
-            match std::thread::Builder::new().name("raft-compact".into()).spawn(move || old.compact()) {
-                Ok(thread) => self.compacting = Some(thread),
-                Err(e) => tracing::warn!(error = %e, "can't release the space of the log in redb"),
-            }
+    fn unless_failed(&mut self, work: impl FnOnce(&mut LogFile) -> io::Result<()>) -> io::Result<()> {
+        if let Some(why) = &self.failure {
+            return Err(io::Error::other(why.clone()));
         }
-        Ok(())
-    }
-
-    fn check(&self) -> io::Result<()> {
-        self.failure.as_ref().map_or(Ok(()), |why| Err(io::Error::other(why.clone())))
-    }
-
-    fn unless_failed(&mut self, work: impl FnOnce(&mut Form) -> io::Result<()>) -> io::Result<()> {
-        self.check()?;
-        let result = work(&mut self.form);
+        let result = work(&mut self.log);
         if let Err(e) = &result {
             tracing::error!(error = %e, "can't write the home's log: this radiator stops taking part in consensus");
             self.failure = Some(e.to_string());
@@ -134,126 +87,124 @@ impl LogFolder {
     }
 }
 
-impl Drop for LogFolder {
-    /// Waits for the thread, which has redb's file locked.
-    fn drop(&mut self) {
-        if let Some(thread) = self.compacting.take()
-            && thread.join().is_err()
-        {
-            tracing::error!("the thread that compacts the log in redb had panicked");
+/// Writes the first file of a folder. It is empty, or has the log that was in redb.
+fn prepare(dir: &Path, reserve: &Reserve) -> io::Result<()> {
+    let prepared = dir.join(PREPARED);
+    match redb_log::lock_and_read(dir)? {
+        RedbLog::Absent => Records::create(&prepared, Contents::default(), reserve).map(drop),
+        RedbLog::Retired => Ok(()),
+        RedbLog::InUse(old) => {
+            Records::create(&prepared, contents_of(old), reserve)?;
+            durable_file::sync_dir(dir)?;
+            reserve.write_with_reserve(|| {
+                durable_file::write_atomic(&dir.join(redb_log::NAME), redb_log::RETIRED)
+            })
         }
     }
 }
 
-fn open_form(dir: &Path, reserve: &Reserve) -> io::Result<(Form, Contents)> {
+/// Reads the log while a daemon may write to it.
+pub(super) fn read(dir: &Path) -> io::Result<Contents> {
     let path = dir.join(log_file::NAME);
-    let named = |e: io::Error| io::Error::new(e.kind(), format!("{}: {e}", path.display()));
-    if !path.try_exists()? {
-        let old = RedbLog::open(dir, reserve)?;
-        let contents = old.read()?;
-        if contents.vote.as_deref() != Some(RETIRED) {
-            return Ok((Form::Redb(Box::new(old)), contents));
-        }
-        std::fs::rename(dir.join(CONVERTED), &path).map_err(named)?;
+    if path.try_exists()? {
+        return Records::read(&path);
     }
-    durable_file::remove_if_there(&dir.join(log_file::SHORTER))?;
-    // A daemon may have been killed between a rename and its flush.
-    durable_file::sync_dir(dir)?;
-    let (records, contents) = Records::open(&path).map_err(named)?;
-    Ok((Form::File(Box::new(LogFile::new(dir, records, reserve.clone()))), contents))
+    match redb_log::read(dir)? {
+        RedbLog::Absent => Ok(Contents::default()),
+        RedbLog::Retired => Records::read(&dir.join(PREPARED)),
+        RedbLog::InUse(old) => Ok(contents_of(old)),
+    }
+}
+
+fn contents_of(old: redb_log::Contents) -> Contents {
+    Contents { entries: old.entries, vote: old.vote, committed: old.committed, purged: old.purged }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::storage::log_change::testing::{after, entry, history};
+    use redb::{Database, TableDefinition};
 
     fn open(dir: &Path) -> io::Result<(LogFolder, Contents)> {
         LogFolder::open(dir, &Reserve::open(dir).unwrap())
     }
 
-    fn in_redb(dir: &Path) -> LogFolder {
-        let (mut log, _) = open(dir).unwrap();
+    /// Writes the log as 8816656 did, and keeps it open like that release's daemon.
+    fn in_redb(dir: &Path, contents: &Contents) -> Database {
+        let database = Database::create(dir.join(redb_log::NAME)).unwrap();
+        let writing = database.begin_write().unwrap();
+        {
+            let mut entries = writing.open_table(TableDefinition::<u64, &[u8]>::new("entries")).unwrap();
+            for (index, bytes) in &contents.entries {
+                entries.insert(index, bytes.as_slice()).unwrap();
+            }
+            let mut marks = writing.open_table(TableDefinition::<&str, &[u8]>::new("marks")).unwrap();
+            for (name, mark) in
+                [("vote", &contents.vote), ("committed", &contents.committed), ("purged", &contents.purged)]
+            {
+                marks.insert(name, mark.as_deref().unwrap()).unwrap();
+            }
+        }
+        writing.commit().unwrap();
+        database
+    }
+
+    #[test]
+    fn a_new_log_is_locked_and_can_be_read_meanwhile() {
+        let dir = tempfile::tempdir().unwrap();
+        let (mut log, _) = open(dir.path()).unwrap();
         for batch in history() {
             log.write(batch).unwrap();
         }
-        log
+        assert!(open(dir.path()).is_err());
+        assert_eq!(read(dir.path()).unwrap(), after(&history()));
+        drop(log);
+        assert_eq!(open(dir.path()).unwrap().1, after(&history()));
     }
 
     #[test]
-    fn a_log_has_the_same_contents_whenever_it_was_converted() {
-        for converted_before in 0..=history().len() {
-            let dir = tempfile::tempdir().unwrap();
-            let (mut log, _) = open(dir.path()).unwrap();
-            for (nth, batch) in history().into_iter().enumerate() {
-                if nth >= converted_before {
-                    log.convert().unwrap();
-                }
-                log.write(batch).unwrap();
-                assert!(open(dir.path()).is_err(), "it is locked");
-            }
-            drop(log);
-            assert_eq!(dir.path().join(log_file::NAME).exists(), converted_before < history().len());
-            assert_eq!(open(dir.path()).unwrap().1, after(&history()));
-        }
-    }
-
-    #[test]
-    fn an_earlier_version_refuses_a_converted_log_and_this_one_never_returns_to_redb() {
+    fn a_log_in_redb_is_converted_once_its_daemon_has_ended_and_never_used_again() {
         let dir = tempfile::tempdir().unwrap();
-        in_redb(dir.path()).convert().unwrap();
-        let old = RedbLog::open(dir.path(), &Reserve::open(dir.path()).unwrap()).unwrap().read().unwrap();
-        let refusal = crate::codec::decode::<()>(&old.vote.unwrap()).unwrap_err();
-        assert!(refusal.to_string().ends_with("install the newer thermidor"), "{refusal}");
+        let daemon = in_redb(dir.path(), &after(&history()));
+        assert_eq!(read(dir.path()).unwrap(), after(&history()));
+        assert!(open(dir.path()).is_err());
+        drop(daemon);
+
+        let (mut log, mut contents) = open(dir.path()).unwrap();
+        assert_eq!(contents, after(&history()));
+        log.write(vec![entry(3, 10)]).unwrap();
+        contents.apply(entry(3, 10));
+        drop(log);
+        assert_eq!(open(dir.path()).unwrap().1, contents);
+
+        assert!(
+            Database::create(dir.path().join(redb_log::NAME)).is_err(),
+            "8816656 would start without a log"
+        );
         std::fs::remove_file(dir.path().join(log_file::NAME)).unwrap();
         assert_eq!(open(dir.path()).err().unwrap().kind(), io::ErrorKind::NotFound);
     }
 
     #[test]
-    fn another_thread_releases_the_space_in_redb_before_the_log_is_closed() {
-        let dir = tempfile::tempdir().unwrap();
-        let redb_bytes = || std::fs::metadata(dir.path().join("log.redb")).unwrap().len();
-        let mut log = in_redb(dir.path());
-        log.write((3..70).map(|index| entry(index, 60_000)).collect()).unwrap();
-        let before = redb_bytes();
-        log.convert().unwrap();
-        assert!(log.compacting.is_some());
-        log.write(vec![entry(70, 10)]).unwrap();
-        drop(log);
-        assert!(redb_bytes() < before / 2, "{} of {before} bytes", redb_bytes());
-        assert_eq!(open(dir.path()).unwrap().1.entries.len(), 70);
-    }
-
-    #[test]
-    fn until_redb_is_retired_the_log_goes_on_there() {
-        let dir = tempfile::tempdir().unwrap();
-        let (mut log, converted) = (in_redb(dir.path()), dir.path().join(CONVERTED));
-        std::fs::create_dir(&converted).unwrap();
-        assert!(log.convert().is_err());
-        std::fs::remove_dir(&converted).unwrap();
-        // What a crash leaves. An earlier version, which knows nothing of it, may write on.
-        Records::create(&converted, after(&history()), &log.reserve).unwrap();
-        log.write(vec![entry(3, 10)]).unwrap();
-        drop(log);
-        let mut expected = after(&history());
-        expected.apply(entry(3, 10));
-        for _ in 0..2 {
-            let (mut log, contents) = open(dir.path()).unwrap();
-            assert_eq!(contents, expected);
-            log.convert().unwrap();
+    fn an_interrupted_conversion_is_repeated_or_finished() {
+        let (whole, retired_by_a_release) =
+            (after(&history()), Contents { vote: Some(vec![2]), entries: [].into(), ..after(&history()) });
+        // What is in redb, whether that file was replaced, and what was prepared.
+        for (old, is_replaced, prepared) in [
+            (&whole, false, after(&history()[..2])),
+            (&whole, true, whole.clone()),
+            (&retired_by_a_release, false, whole.clone()),
+        ] {
+            let dir = tempfile::tempdir().unwrap();
+            drop(in_redb(dir.path(), old));
+            Records::create(&dir.path().join(PREPARED), prepared, &Reserve::open(dir.path()).unwrap())
+                .unwrap();
+            if is_replaced {
+                std::fs::write(dir.path().join(redb_log::NAME), redb_log::RETIRED).unwrap();
+            }
+            assert_eq!(read(dir.path()).unwrap(), whole);
+            assert_eq!(open(dir.path()).unwrap().1, whole);
         }
-    }
-
-    #[test]
-    fn after_a_failure_nothing_is_written_and_the_next_start_finishes_the_conversion() {
-        let dir = tempfile::tempdir().unwrap();
-        let (mut log, in_the_way) = (in_redb(dir.path()), dir.path().join(log_file::NAME));
-        std::fs::create_dir(&in_the_way).unwrap();
-        assert!(log.convert().is_err());
-        std::fs::remove_dir(&in_the_way).unwrap();
-        assert!(log.write(vec![entry(3, 10)]).is_err());
-        assert!(log.convert().is_err());
-        drop(log);
-        assert_eq!(open(dir.path()).unwrap().1, after(&history()));
     }
 }

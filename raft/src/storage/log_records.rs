@@ -85,6 +85,14 @@ impl Records {
         Ok((records, contents))
     }
 
+    /// Reads a file up to its first invalid record, which another process may just be writing.
+    pub(super) fn read(path: &Path) -> io::Result<Contents> {
+        let file = File::open(path)?;
+        let length = file.metadata()?.len();
+        let records = Self { salt: read_salt(&file, length)?, file, end: 0, length };
+        Ok(records.replay(length)?.0)
+    }
+
     /// Writes one record and flushes it. After an error nothing more may be appended.
     pub(super) fn append(&mut self, changes: &[Change], reserve: &Reserve) -> io::Result<()> {
         let mut record = vec![0; PREFIX_BYTES];

@@ -4,12 +4,13 @@
 use crate::codec;
 use crate::storage::disk_reserve::Reserve;
 use crate::storage::log_change::{Change, Contents};
-use crate::storage::log_folder::LogFolder;
+use crate::storage::log_folder::{self, LogFolder};
 use crate::type_config::C;
-use openraft::OptionalSend;
+use crate::version::Version;
 use openraft::alias::{EntryOf, LogIdOf, VoteOf};
 use openraft::entry::RaftEntry;
 use openraft::storage::{IOFlushed, LogState, RaftLogReader, RaftLogStorage};
+use openraft::{EntryPayload, OptionalSend};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::fmt::Debug;
@@ -39,7 +40,6 @@ type Done = oneshot::Sender<io::Result<()>>;
 enum Job {
     Append(Vec<Arc<EntryOf<C>>>, IOFlushed<C>),
     Change(Change, Done),
-    Convert(Done),
     /// The commit index has risen.
     Committed,
     Close,
@@ -98,6 +98,21 @@ impl Memory {
     }
 }
 
+/// A log as it is on the disk now.
+pub(super) struct LogCopy {
+    /// The oldest first.
+    pub(super) entries: Vec<EntryOf<C>>,
+    pub(super) committed: Option<LogIdOf<C>>,
+}
+
+impl LogCopy {
+    /// A daemon may have the log open meanwhile.
+    pub(super) fn read(dir: &Path) -> io::Result<Self> {
+        let Memory { entries, committed, .. } = Memory::decode(log_folder::read(dir)?)?;
+        Ok(Self { entries: entries.values().map(CachedEntry::to_entry).collect(), committed })
+    }
+}
+
 /// The log. Clones share it.
 #[derive(Clone)]
 pub struct LogStore {
@@ -119,11 +134,6 @@ impl LogStore {
             Writer { folder, memory: memory.clone(), commits: commits.clone(), committed, needs_seal: false };
         let thread = std::thread::Builder::new().name("raft-log".into()).spawn(move || writer.run(&queue))?;
         Ok(Self { memory, jobs, writer: Arc::new(Mutex::new(Some(thread))), commits })
-    }
-
-    /// Moves the log from redb to a file of records, which is faster. Versions below feature level 7 then refuse it.
-    pub async fn convert(&self) -> io::Result<()> {
-        self.write(Job::Convert).await
     }
 
     /// How many batches were written since the start.
@@ -161,6 +171,14 @@ impl LogStore {
         answer.await.map_err(io::Error::other)?
     }
 
+    /// The version of the oldest proposal.
+    pub(crate) fn oldest_version(&self) -> Option<Version> {
+        self.memory.lock().entries.values().find_map(|kept| match &kept.entry.payload {
+            EntryPayload::Normal(logged) => Some(logged.version),
+            _ => None,
+        })
+    }
+
     /// All entries, oldest first; for `rescue`.
     pub(crate) fn entries(&self) -> Vec<EntryOf<C>> {
         self.memory.lock().entries.values().map(CachedEntry::to_entry).collect()
@@ -186,8 +204,6 @@ impl Writer {
             for job in std::iter::once(first).chain(queue.try_iter()).take(BATCH_MAX) {
                 match job {
                     Job::Append(..) | Job::Change(..) => batch.push(job),
-                    // An error means that the caller was shut down while it waited.
-                    Job::Convert(done) => drop(done.send(self.folder.convert())),
                     Job::Committed => {}
                     Job::Close => {
                         self.write_and_answer(batch);
@@ -216,7 +232,7 @@ impl Writer {
             match job {
                 Job::Append(_, flushed) => flushed.io_completed(result),
                 Job::Change(_, done) => drop(done.send(result)),
-                Job::Convert(_) | Job::Committed | Job::Close => {}
+                Job::Committed | Job::Close => {}
             }
         }
     }
@@ -237,7 +253,7 @@ impl Writer {
         memory.committed.filter(|mark| Some(*mark) != self.committed && memory.has_written(mark))
     }
 
-    /// Entries are encoded here, since a build context takes long and consensus waits for `append`.
+    /// Entries are encoded here, since consensus waits for `append`.
     fn encode(&self, batch: &[Job]) -> io::Result<Vec<Change>> {
         let mut changes = Vec::new();
         for job in batch {
@@ -252,7 +268,7 @@ impl Writer {
                     }
                 }
                 Job::Change(change, _) => changes.push(change.clone()),
-                Job::Convert(_) | Job::Committed | Job::Close => {}
+                Job::Committed | Job::Close => {}
             }
         }
         Ok(changes)
@@ -370,11 +386,8 @@ mod tests {
     }
 
     /// A log with the entries 0 to 3, and a vote.
-    async fn filled(dir: &Path, is_file: bool) -> LogStore {
+    async fn filled(dir: &Path) -> LogStore {
         let mut log = open(dir).unwrap();
-        if is_file {
-            log.convert().await.unwrap();
-        }
         let entries = (0..4).map(|index| EntryOf::<C>::new_blank(log_id::<C>(1, 1, index)));
         log.append(entries, IOFlushed::noop()).await.unwrap();
         log.save_vote(&VoteOf::<C>::new(1, 1)).await.unwrap();
@@ -403,7 +416,7 @@ mod tests {
             [(log_id::<C>(1, 1, 2), true), (log_id::<C>(2, 1, 2), false), (log_id::<C>(1, 1, 9), false)]
         {
             let dir = tempfile::tempdir().unwrap();
-            let log = filled(dir.path(), false).await;
+            let log = filled(dir.path()).await;
             // Without a look at the entries, as earlier versions wrote it.
             let planted = Change::Committed(codec::encode(&Some(mark)).unwrap());
             log.write(|done| Job::Change(planted, done)).await.unwrap();
@@ -415,15 +428,13 @@ mod tests {
     #[tokio::test]
     async fn the_commit_mark_is_written_although_no_entry_follows_and_never_goes_back() {
         let (dir, after_crash) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-        let mut log = filled(dir.path(), true).await;
+        let mut log = filled(dir.path()).await;
         // The first while the writer still waits for more jobs, the second when it sleeps.
         for index in [2, 3] {
             until(|| index == 2 || !log.memory.lock().writer_will_look).await;
             let mark = Some(log_id::<C>(1, 1, index));
             log.save_committed(mark).await.unwrap();
-            until(|| !log.memory.lock().writer_will_look).await;
-            // This writes nothing, and is answered after what the writer is doing.
-            log.convert().await.unwrap();
+            until(|| LogCopy::read(dir.path()).unwrap().committed == mark).await;
             std::fs::copy(dir.path().join("log"), after_crash.path().join("log")).unwrap();
             assert_eq!(mark_after_restart(after_crash.path()).await, mark);
         }
@@ -436,7 +447,7 @@ mod tests {
     #[tokio::test]
     async fn damage_to_the_last_vote_is_an_error_and_no_forgotten_vote() {
         let dir = tempfile::tempdir().unwrap();
-        filled(dir.path(), true).await.close();
+        filled(dir.path()).await.close();
         let path = dir.path().join("log");
         let (mut bytes, vote) =
             (std::fs::read(&path).unwrap(), codec::encode(&Some(VoteOf::<C>::new(1, 1))).unwrap());

@@ -3,10 +3,12 @@
 pub mod disk_reserve;
 pub(crate) mod lineage;
 mod log_change;
+pub(crate) mod log_entry;
 mod log_file;
 mod log_folder;
 mod log_records;
-mod log_redb;
 pub mod log_store;
 mod published_state;
+pub(crate) mod reading;
 pub mod state_machine;
+pub(crate) mod stored;

@@ -1,101 +1,26 @@
-//! Raft's state machine: applies log entries to the model's `State`, publishes that, and writes a snapshot file. What
-//! an entry does is decided in `thermidor_model` alone.
+//! Raft's state machine: applies log entries, publishes the state, and writes a snapshot file.
 
-use crate::codec;
 use crate::storage::disk_reserve::Reserve;
 use crate::storage::lineage::Lineage;
+use crate::storage::log_entry::Logged;
+use crate::storage::log_store::LogStore;
 use crate::storage::published_state::PublishedState;
+use crate::storage::stored::{SNAPSHOT, Stored};
 use crate::type_config::C;
+use crate::version::Version;
 use bytes::Bytes;
 use futures::{Stream, TryStreamExt};
+use openraft::OptionalSend;
 use openraft::alias::{EntryOf, LogIdOf, SnapshotMetaOf, SnapshotOf, StoredMembershipOf};
-use openraft::entry::RaftEntry;
 use openraft::storage::{EntryResponder, RaftSnapshotBuilder, RaftStateMachine};
-use openraft::{EntryPayload, OptionalSend};
 use parking_lot::Mutex;
-use serde::{Deserialize, Serialize};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use thermidor_host::durable_file;
-use thermidor_model::state::{FEATURE_LEVEL, STATE_VERSION};
-use thermidor_model::{Command, Outcome, Proposal, Refusal, State};
+use thermidor_model::{Outcome, State};
 use tokio::sync::watch;
 use tokio::time::Instant;
-
-/// A snapshot, as it is sent and stored.
-#[derive(Clone, Default, Serialize, Deserialize)]
-pub(crate) struct Stored {
-    pub(crate) applied: Option<LogIdOf<C>>,
-    pub(crate) membership: StoredMembershipOf<C>,
-    pub(crate) state: Arc<State>,
-    #[serde(default)]
-    lineage: Lineage,
-}
-
-/// Refuses a feature level above the one that this member understands.
-fn refuse_newer(level: u32, understands: u32) -> io::Result<()> {
-    if level <= understands {
-        return Ok(());
-    }
-    Err(io::Error::other(format!(
-        "the home uses features of level {level} and this program knows those up to {understands}: install the newer \
-         thermidor"
-    )))
-}
-
-/// The same for a log entry that raises the level.
-pub(crate) fn refuse_newer_entry(entry: &EntryOf<C>, understands: u32) -> io::Result<()> {
-    match &entry.payload {
-        EntryPayload::Normal(Proposal { command: Command::RaiseFeatureLevel { level, .. }, .. }) => {
-            refuse_newer(*level, understands)
-        }
-        _ => Ok(()),
-    }
-}
-
-impl Stored {
-    pub(crate) fn from_bytes(bytes: &[u8]) -> io::Result<Self> {
-        let stored: Self = codec::decode(bytes)?;
-        if stored.state.version > STATE_VERSION {
-            return Err(io::Error::other(format!(
-                "the home's state has version {} and this program reads up to version {STATE_VERSION}: install the newer thermidor",
-                stored.state.version
-            )));
-        }
-        refuse_newer(stored.state.feature_level, FEATURE_LEVEL)?;
-        Ok(stored)
-    }
-
-    pub(crate) fn read(path: &Path) -> io::Result<Self> {
-        durable_file::read_if_there(path)?
-            .map_or_else(|| Ok(Self::default()), |bytes| Self::from_bytes(&bytes))
-    }
-
-    /// Applies one entry. The state is copied only if another thread still reads it, and then once for many entries.
-    pub(crate) fn apply(&mut self, entry: EntryOf<C>) -> Outcome {
-        let before = self.applied.map_or(0, |id| id.index);
-        self.applied = Some(entry.log_id());
-        self.lineage.apply(&entry, self.membership.voter_ids().count());
-        match entry.payload {
-            EntryPayload::Blank => Outcome::Done,
-            EntryPayload::Normal(Proposal { command: Command::RaiseFeatureLevel { after, .. }, .. })
-                if after != before =>
-            {
-                Outcome::Refused(Refusal::Stale("other entries came first".into()))
-            }
-            EntryPayload::Normal(proposal) => Arc::make_mut(&mut self.state).apply(&proposal),
-            EntryPayload::Membership(membership) => {
-                self.membership = StoredMembershipOf::<C>::new(Some(entry.log_id), membership);
-                Outcome::Done
-            }
-        }
-    }
-
-    fn meta(&self) -> SnapshotMetaOf<C> {
-        SnapshotMetaOf::<C> { last_log_id: self.applied, last_membership: self.membership.clone() }
-    }
-}
 
 /// The state machine. Clones share it.
 #[derive(Clone)]
@@ -106,15 +31,27 @@ pub struct StateMachine {
     file: PathBuf,
     reserve: Reserve,
     published: Arc<PublishedState>,
-    /// The highest feature level that this member understands.
-    feature_level: u32,
+    /// The version of this member's program.
+    program: Version,
 }
 
 impl StateMachine {
-    /// Starts from the snapshot file, or empty. openraft then applies the log after the snapshot. On a full disk,
-    /// writing a snapshot uses the reserve.
-    pub fn open(file: PathBuf, reserve: Reserve) -> io::Result<Self> {
-        let stored = Stored::read(&file)?;
+    /// Starts from the snapshot in the log's folder. openraft then applies the log after it. On a full disk, writing a
+    /// snapshot uses the reserve.
+    pub fn open(dir: &Path, log: &LogStore, reserve: Reserve, program: Version) -> io::Result<Self> {
+        let file = dir.join(SNAPSHOT);
+        let stored = match Stored::read(&file, program)? {
+            Some(stored) => stored,
+            None => {
+                let empty = Stored::empty(log.oldest_version().unwrap_or(program));
+                // By this an older program knows that the log is not for it.
+                if !empty.version().is_frozen() {
+                    reserve.write_with_reserve(|| durable_file::write_atomic(&file, &empty.to_bytes()?))?;
+                }
+                empty
+            }
+        };
+
         let published = PublishedState::new(stored.state.clone());
         Ok(Self {
             saved: Arc::new(Mutex::new(stored.applied)),
@@ -122,13 +59,39 @@ impl StateMachine {
             file,
             reserve,
             published,
-            feature_level: FEATURE_LEVEL,
+            program,
         })
     }
 
-    /// The same for a member that understands this feature level.
-    pub(crate) fn with_feature_level(self, feature_level: u32) -> Self {
-        Self { feature_level, ..self }
+    /// The version with which the home has last begun.
+    pub(crate) fn version(&self) -> Version {
+        self.held.lock().version()
+    }
+
+    pub(crate) fn applied_index(&self) -> u64 {
+        self.held.lock().applied.map_or(0, |id| id.index)
+    }
+
+    /// The `Begin` of this program's version, to follow the entry with that index.
+    pub(crate) fn begin_entry(&self, after: u64) -> io::Result<Logged> {
+        let stored = self.held.lock().clone();
+        Logged::begin(self.program, after, &stored.stored_state()?)
+    }
+
+    /// Replaying and migrating take long, so this blocks. A `Begin` is in the snapshot before anything is done because of it.
+    fn apply_on_trial(&self, entries: Vec<EntryOf<C>>) -> io::Result<()> {
+        let mut stored = self.held.lock().clone();
+        let before = stored.version();
+        for entry in entries {
+            stored.apply(entry, self.program)?;
+        }
+        stored.replay()?;
+
+        if stored.version() != before {
+            self.save(stored.applied, &stored.to_bytes()?)?;
+        }
+        *self.held.lock() = stored;
+        Ok(())
     }
 
     /// The applied state; the receiver is notified of changes.
@@ -159,7 +122,7 @@ impl RaftSnapshotBuilder<C> for StateMachine {
         let stored = self.held.lock().clone();
         let machine = self.clone();
         let building = tokio::task::spawn_blocking(move || {
-            let bytes = codec::encode(&stored)?;
+            let bytes = stored.to_bytes()?;
             machine.save(stored.applied, &bytes)?;
             Ok(SnapshotOf::<C, Bytes> { meta: stored.meta(), snapshot: Bytes::from(bytes) })
         });
@@ -181,13 +144,20 @@ impl RaftStateMachine<C> for StateMachine {
         S: Stream<Item = Result<EntryResponder<C>, io::Error>> + Unpin + OptionalSend,
     {
         let mut answers = Vec::new();
-        while let Some((entry, responder)) = entries.try_next().await? {
-            refuse_newer_entry(&entry, self.feature_level)?;
-            let outcome = self.held.lock().apply(entry);
-            if let Some(responder) = responder {
-                answers.push((responder, outcome));
+        if self.version() == self.program {
+            while let Some((entry, responder)) = entries.try_next().await? {
+                let outcome = self.held.lock().apply(entry, self.program)?;
+                answers.extend(responder.map(|responder| (responder, outcome)));
             }
+        } else {
+            // A member on trial takes no proposal, so nobody waits for what one has done.
+            let (entries, responders): (Vec<_>, Vec<_>) = entries.try_collect().await?;
+            let machine = self.clone();
+            let applying = tokio::task::spawn_blocking(move || machine.apply_on_trial(entries));
+            applying.await.map_err(io::Error::other)??;
+            answers.extend(responders.into_iter().flatten().map(|responder| (responder, Outcome::Done)));
         }
+
         // Published before the callers are answered, so that a caller with an answer sees its effect in the state.
         let state = self.held.lock().state.clone();
         self.published.publish(state, Instant::now());
@@ -204,7 +174,7 @@ impl RaftStateMachine<C> for StateMachine {
     async fn install_snapshot(&mut self, _meta: &SnapshotMetaOf<C>, bytes: Bytes) -> Result<(), io::Error> {
         let machine = self.clone();
         let installing = tokio::task::spawn_blocking(move || {
-            let stored = Stored::from_bytes(&bytes)?;
+            let stored = Stored::from_bytes(&bytes, machine.program)?;
             machine.save(stored.applied, &bytes)?;
             Ok::<_, io::Error>(stored)
         });
@@ -215,11 +185,12 @@ impl RaftStateMachine<C> for StateMachine {
     }
 
     async fn get_current_snapshot(&mut self) -> Result<Option<SnapshotOf<C, Bytes>>, io::Error> {
-        let file = self.file.clone();
+        let (file, program) = (self.file.clone(), self.program);
         let reading = tokio::task::spawn_blocking(move || {
             let Some(bytes) = durable_file::read_if_there(&file)? else { return Ok(None) };
-            let stored = Stored::from_bytes(&bytes)?;
-            Ok(Some(SnapshotOf::<C, Bytes> { meta: stored.meta(), snapshot: Bytes::from(bytes) }))
+            let stored = Stored::from_bytes(&bytes, program)?;
+            let snapshot = SnapshotOf::<C, Bytes> { meta: stored.meta(), snapshot: Bytes::from(bytes) };
+            Ok(stored.applied.map(|_| snapshot))
         });
         reading.await.map_err(io::Error::other)?
     }

@@ -31,7 +31,7 @@ async fn a_witness_invites_nobody_and_changes_nothing_but_itself_even_while_it_l
     let home = new_home(None).await;
     let witness = add(&home.node, "temoin", true, None).await;
     eventually("its state is here", || state(&witness.node).members.len() == 2).await;
-    // As a witness with an earlier version would, which does not check itself.
+    // As a witness would whose program does not check itself.
     let client = HomeClient::open(&witness.data()).unwrap();
     let invite = Command::Invite { token_hash: "its own".into(), expires_ms: u64::MAX };
     for command in [invite, Command::Leave { node: 1 }, event("from the witness")] {

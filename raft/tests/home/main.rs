@@ -1,7 +1,6 @@
 //! Homes of real members on loopback.
 
 mod cluster;
-mod feature_level;
 mod harness;
 mod idle;
 mod invitations;
@@ -11,3 +10,4 @@ mod network;
 mod recovery;
 mod seasons;
 mod storage;
+mod upgrade;

@@ -382,13 +382,11 @@ async fn invalid_input_closes_only_its_own_connection() {
     shut_all(machines).await;
 }
 
-/// A large entry: a declaration with a build context of this size inside, as before feature level 3.
-fn with_context(lead: &Node, size: usize) -> Command {
+/// A large entry: a declaration with a comment of this size.
+fn large_declaration(lead: &Node, size: usize) -> Command {
     let mut command = declare(&state(lead), home_spec(3));
-    let Command::Declare { contexts, .. } = &mut command else { unreachable!() };
-    let mut noise = vec![0; size];
-    blake3::Hasher::new().finalize_xof().fill(&mut noise);
-    contexts.insert("context".into(), noise.into());
+    let Command::Declare { text, .. } = &mut command else { unreachable!() };
+    text.push_str(&"#".repeat(size));
     command
 }
 
@@ -399,7 +397,7 @@ async fn a_small_entry_follows_a_large_one(bytes_a_s: u32) {
     let nodes: Vec<&Node> = members.iter().map(|member| member.node()).collect();
     let lead = leader(&nodes).await.clone();
 
-    let large = with_context(&lead, 3 << 20);
+    let large = large_declaration(&lead, 3 << 20);
     let applying = tokio::spawn({
         let lead = lead.clone();
         async move { lead.propose_once(large, deadline()).await }
@@ -435,7 +433,7 @@ async fn leadership_is_not_offered_to_a_voter_that_lacks_the_last_entries() {
     let (lead, heir) = (members[0].node(), members[2].node());
     let (term, until) = (lead.leadership().borrow().term, deadline());
     for _ in 0..8 {
-        done(lead, with_context(lead, 64 << 10)).await;
+        done(lead, large_declaration(lead, 64 << 10)).await;
     }
     // A refusal changes nothing, whereas an offer that fails leaves the home without a leader.
     while let Err(e) = lead.transfer_leader(heir.id(), until).await {
@@ -463,7 +461,7 @@ async fn a_member_that_was_away_fetches_many_large_entries_over_a_slow_line() {
     let away = members.iter().position(|member| member.node().id() != lead.id()).unwrap();
     members[away].node().shutdown().await;
     for revision in 1..=6 {
-        let applied = lead.propose_once(with_context(&lead, 1 << 20), deadline()).await;
+        let applied = lead.propose_once(large_declaration(&lead, 1 << 20), deadline()).await;
         assert_eq!(applied, Ok(Outcome::Done));
         let is_here = || state(&lead).declared.as_ref().is_some_and(|declared| declared.revision == revision);
         eventually("the leader's own state has it", is_here).await;

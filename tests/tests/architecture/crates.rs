@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::fs;
 
 /// The product's crates, each with those that it may use. It may also use whatever those may.
-const ARROWS: [(&str, &[&str]); 28] = [
+const ARROWS: [(&str, &[&str]); 30] = [
     ("model", &[]),
     ("yaml", &["model"]),
     ("replication", &["model"]),
@@ -15,8 +15,10 @@ const ARROWS: [(&str, &[&str]); 28] = [
     ("tls", &[]),
     ("dns", &[]),
     ("histogram", &[]),
-    ("raft", &["model", "host", "tls"]),
-    ("backup", &["model", "host", "tls"]),
+    ("format11", &[]),
+    ("migrate", &["model", "format11"]),
+    ("raft", &["migrate", "host", "tls"]),
+    ("backup", &["migrate", "host", "tls"]),
     ("fence", &["model", "host", "tls"]),
     ("network", &["host"]),
     ("volume", &["replication", "fence", "network"]),

@@ -100,7 +100,14 @@ pub fn handlers(who: &'static str) -> BTreeMap<&'static str, Handler> {
             Err("not today".to_string())
         })
     });
-    BTreeMap::from([("echo", echo), ("grumble", grumble), ("sleep", sleep), ("slow", slow), ("sulk", sulk)])
+    BTreeMap::from([
+        ("upgrade", echo.clone()),
+        ("echo", echo),
+        ("grumble", grumble),
+        ("sleep", sleep),
+        ("slow", slow),
+        ("sulk", sulk),
+    ])
 }
 
 pub async fn start(data: PathBuf, snapshot_every: Option<u64>) -> Node {
@@ -109,18 +116,8 @@ pub async fn start(data: PathBuf, snapshot_every: Option<u64>) -> Node {
 
 /// Starts a member on a known address, so that all members can restart at once.
 pub async fn start_at(data: PathBuf, listen: SocketAddr, snapshot_every: Option<u64>) -> Node {
-    start_with(data, listen, snapshot_every, None).await
-}
-
-/// Starts a member of another version.
-pub async fn start_with(
-    data: PathBuf,
-    listen: SocketAddr,
-    snapshot_every: Option<u64>,
-    feature_level: Option<u32>,
-) -> Node {
     let handlers = handlers("someone");
-    let options = StartOptions { data, listen, advertise: None, handlers, snapshot_every, feature_level };
+    let options = StartOptions { data, listen, advertise: None, handlers, snapshot_every };
     Node::start(options).await.expect("a member starts")
 }
 

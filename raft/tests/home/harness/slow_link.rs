@@ -72,14 +72,7 @@ fn line(to: SocketAddr, bytes_a_s: u32, delay: Delay) -> SocketAddr {
 
 async fn start(data: std::path::PathBuf, listen: SocketAddr, advertise: SocketAddr) -> Node {
     let handlers = handlers("someone");
-    let options = StartOptions {
-        data,
-        listen,
-        advertise: Some(advertise),
-        handlers,
-        snapshot_every: None,
-        feature_level: None,
-    };
+    let options = StartOptions { data, listen, advertise: Some(advertise), handlers, snapshot_every: None };
     Node::start(options).await.expect("a member starts")
 }
 

@@ -1,0 +1,53 @@
+//! A request names its sender's version after its verb, as in `raft/append@12.0`. So a member of another version can't take it
+//! for one that it knows, not even a release that has never heard of versions.
+
+use crate::version::{Version, trial};
+
+/// The request for a step of an upgrade.
+pub(crate) const UPGRADE: &str = "app/upgrade";
+
+/// The requests that lead from one version to the next. They name no version, and are fixed for ever.
+const FOR_ANY_VERSION: [&str; 2] = [trial::VERB, UPGRADE];
+
+/// What this process adds to its verbs.
+pub(crate) struct VerbVersion(String);
+
+impl VerbVersion {
+    pub(crate) fn of(version: Version) -> Self {
+        Self(version.to_string())
+    }
+
+    pub(crate) fn added_to(&self, verb: &str) -> String {
+        if FOR_ANY_VERSION.contains(&verb) { verb.to_owned() } else { [verb, "@", &self.0].concat() }
+    }
+
+    pub(crate) fn is_understood(&self, sent_verb: &str) -> bool {
+        match sent_verb.split_once('@') {
+            Some((_, version)) => version == self.0,
+            None => FOR_ANY_VERSION.contains(&sent_verb),
+        }
+    }
+}
+
+/// The verb without its version.
+pub(crate) fn plain(sent_verb: &str) -> &str {
+    sent_verb.split_once('@').map_or(sent_verb, |(verb, _)| verb)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_an_upgrades_requests_are_understood_by_another_version() {
+        let [one, next] = [0, 1].map(|round| VerbVersion::of(Version { format: 12, round }));
+        let vote = one.added_to("raft/vote");
+        assert_eq!(plain(&vote), "raft/vote");
+        assert!(one.is_understood(&vote) && !next.is_understood(&vote));
+        assert!(!one.is_understood("raft/vote"), "0.2.0 sends this");
+        for verb in FOR_ANY_VERSION {
+            assert_eq!(one.added_to(verb), verb);
+            assert!(next.is_understood(verb));
+        }
+    }
+}

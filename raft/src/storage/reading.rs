@@ -1,0 +1,35 @@
+//! What a disk says about its home, for an upgrade. Nothing is written or locked, so a daemon of any version may run meanwhile.
+
+use super::log_store::LogCopy;
+use super::stored::{SNAPSHOT, Stored, version_of_snapshot};
+use crate::membership::rescue::raft_dir;
+use crate::version::Version;
+use openraft::EntryPayload;
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+use thermidor_host::durable_file;
+use thermidor_model::State;
+
+/// The newest version with which the home has begun, as far as this disk knows.
+pub fn committed(data: &Path) -> io::Result<Version> {
+    let dir = raft_dir(data);
+    // The log first: entries leave it only after a snapshot has them.
+    let log = LogCopy::read(&dir)?;
+    let snapshot = durable_file::read_if_there(&dir.join(SNAPSHOT))?;
+    let stored = snapshot.map_or(Ok(Version::FROZEN), |bytes| version_of_snapshot(&bytes))?;
+
+    let committed = log.entries.into_iter().filter(|entry| Some(entry.log_id) <= log.committed);
+    let versions = committed.filter_map(|entry| match entry.payload {
+        EntryPayload::Normal(logged) => Some(logged.version),
+        _ => None,
+    });
+    Ok(versions.fold(stored, Version::max))
+}
+
+/// The state that this program would make of the disk's whole log.
+pub fn rehearse(data: &Path) -> io::Result<State> {
+    let dir = raft_dir(data);
+    let log = LogCopy::read(&dir)?;
+    Ok(Arc::unwrap_or_clone(Stored::after_all(&dir, log.entries)?.state))
+}

@@ -1,0 +1,109 @@
+use super::*;
+use openraft::testing::log_id;
+use serde_json::{Value, json};
+use thermidor_model::state::Weight;
+use thermidor_model::timing::Timing;
+use thermidor_model::{Command, Proposal};
+
+const THIS: Version = Version { format: FORMAT, round: 0 };
+
+fn tell(text: &str) -> Command {
+    Command::Tell { weight: Weight::Note, key: "test".into(), text: text.into() }
+}
+
+/// As 0.2.0 has it in its log.
+fn old(command: Value) -> Logged {
+    serde_json::from_str(&json!({ "at_ms": 1, "command": command }).to_string()).unwrap()
+}
+
+fn new(command: Command, version: Version) -> Logged {
+    Logged::of(&codec::encode(&Proposal { at_ms: 2, command }).unwrap(), version).unwrap()
+}
+
+fn apply(stored: &mut Stored, logged: Logged) -> io::Result<()> {
+    let log_id = log_id::<C>(1, 1, stored.applied.map_or(0, |id| id.index + 1));
+    stored.apply(EntryOf::<C> { log_id, payload: EntryPayload::Normal(logged) }, THIS)?;
+    stored.replay()
+}
+
+fn told(stored: &Stored) -> Vec<&str> {
+    stored.state.events.iter().filter(|event| event.key == "test").map(|event| event.text.as_str()).collect()
+}
+
+fn old_home() -> Stored {
+    let mut stored = Stored::empty(Version::FROZEN);
+    let found = json!({ "Found": {
+        "home": "maison", "radiator": "salon", "address": "192.0.2.1:7470", "authority_pem": "pem",
+        "timing": Timing::default(), "feature_level": 11,
+    } });
+    apply(&mut stored, old(found)).unwrap();
+    apply(&mut stored, old(json!(tell("before")))).unwrap();
+    stored
+}
+
+fn begin_after(leader: &Stored, version: Version) -> Logged {
+    Logged::begin(version, leader.applied.unwrap().index, &leader.stored_state().unwrap()).unwrap()
+}
+
+fn as_json(bytes: &[u8]) -> Value {
+    codec::decode(bytes).unwrap()
+}
+
+#[test]
+fn a_trial_knows_the_home_and_writes_only_what_the_old_program_reads() {
+    let stored = old_home();
+    assert_eq!((told(&stored), stored.state.members.len()), (vec!["before"], 1));
+
+    let snapshot = stored.to_bytes().unwrap();
+    assert_eq!(as_json(&snapshot)["state"]["feature_level"], 11);
+    let mut restarted = Stored::from_bytes(&snapshot, THIS).unwrap();
+    assert_eq!((restarted.version(), &restarted.state), (Version::FROZEN, &stored.state));
+    apply(&mut restarted, old(json!(tell("the tail")))).unwrap();
+    assert_eq!(told(&restarted), ["before", "the tail"]);
+
+    assert_eq!(json!(old(json!("EndTargets"))), json!({ "at_ms": 1, "command": "EndTargets" }));
+    let raise = &json!(begin_after(&stored, THIS))["command"]["RaiseFeatureLevel"];
+    assert_eq!((&raise["level"], &raise["after"]), (&json!(FORMAT), &json!(1)));
+    assert_eq!(raise["state"], as_json(&snapshot)["state"]);
+}
+
+#[test]
+fn every_member_begins_with_the_leaders_state_and_ignores_what_an_old_leader_added() {
+    let (mut leader, mut other) = (old_home(), old_home());
+    apply(&mut leader, old(json!(tell("its words")))).unwrap();
+    apply(&mut other, old(json!(tell("another release's words")))).unwrap();
+    let begin = begin_after(&leader, THIS);
+
+    for member in [&mut leader, &mut other] {
+        for logged in
+            [begin.clone(), old(json!(tell("never answered"))), new(tell("after"), THIS), begin.clone()]
+        {
+            apply(member, logged).unwrap();
+        }
+        assert_eq!((member.version(), told(member)), (THIS, vec!["before", "its words", "after"]));
+    }
+    assert_eq!(leader.to_bytes().unwrap(), other.to_bytes().unwrap());
+    assert_eq!(as_json(&leader.to_bytes().unwrap())["state"]["feature_level"], FORMAT);
+}
+
+#[test]
+fn a_program_stops_at_the_begin_of_a_newer_one_and_refuses_its_snapshot() {
+    for newer in [THIS.next(FORMAT), THIS.next(FORMAT + 1)] {
+        let mut stored = old_home();
+        let (begin, before) = (begin_after(&stored, newer), stored.applied);
+        let refusals = [
+            apply(&mut stored, begin).unwrap_err(),
+            Stored::from_bytes(&Stored::empty(newer).to_bytes().unwrap(), THIS).err().unwrap(),
+        ];
+        assert!(
+            refusals.iter().all(|e| e.to_string().ends_with("install the newer thermidor")),
+            "{refusals:?}"
+        );
+        assert_eq!(stored.applied, before);
+    }
+}
+
+#[test]
+fn a_new_member_makes_no_state_of_another_versions_entries() {
+    assert!(apply(&mut Stored::empty(THIS), old(json!(tell("old")))).is_err());
+}

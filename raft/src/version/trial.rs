@@ -1,0 +1,196 @@
+//! A member whose program is newer than its state is on trial. It takes part in elections and settles the end of the old log,
+//! but adds nothing to it that the old program could not read. The trial ends when the home commits a `Begin`.
+
+use super::{Version, VersionFile};
+use crate::node::{Node, decode, encode};
+use crate::rpc::connection::{Lane, RequestError};
+use crate::rpc::connection_pool::ConnectionPool;
+use crate::rpc::member_calls::CallError;
+use crate::type_config::C;
+use bytes::Bytes;
+use futures::future::join_all;
+use openraft::RaftMetrics;
+use openraft::async_runtime::watch::WatchReceiver;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
+use std::io;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+use thermidor_host::slowness;
+use thermidor_model::NodeId;
+use tokio::time::{Instant, sleep, timeout};
+
+/// The request for a member's [`Standing`]. Every version answers it.
+pub(crate) const VERB: &str = "home/version";
+/// Why a member on trial refuses a request.
+pub(crate) const ON_TRIAL: &str = "the home is switching to a new version";
+/// Pause between two questions to members that are not known to have the home's version.
+const ASK_EVERY: Duration = Duration::from_secs(5);
+const ANSWER_MAX: Duration = Duration::from_secs(2);
+/// Pause between two looks at a trial, during which no service runs.
+const LOOK_EVERY: Duration = Duration::from_millis(100);
+
+/// How far a member is with its version.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Standing {
+    pub version: Version,
+    /// Its daemon has found that it can run this version.
+    pub is_ready: bool,
+    /// It knows that the home has begun with this version. There is no way back then.
+    pub has_begun: bool,
+}
+
+impl Node {
+    pub fn version(&self) -> Version {
+        self.identity().version
+    }
+
+    /// False while this member is on trial. It refuses all proposals then, and all calls but those for the upgrade.
+    pub fn has_begun(&self) -> bool {
+        *self.0.has_begun.borrow()
+    }
+
+    /// Waits for the end of the trial, if there is one.
+    pub async fn begun(&self) {
+        // It can't fail, for this member has the sender.
+        drop(self.0.has_begun.subscribe().wait_for(|has_begun| *has_begun).await);
+    }
+
+    /// Lets the home begin with this version, as far as this member is concerned.
+    pub fn set_ready_to_begin(&self) {
+        self.0.is_ready.store(true, Ordering::Relaxed);
+    }
+
+    /// Asks a member of any version. `None`: it runs 0.2.0 or an earlier release, or refuses this member.
+    pub async fn standing(&self, member: NodeId, deadline: Instant) -> Result<Option<Standing>, CallError> {
+        match member == self.id() {
+            true => Ok(Some(own_standing(self))),
+            false => Ok(ask(self.pool(), member, deadline).await?),
+        }
+    }
+
+    /// On the leader: the members that answer with an older version than the home's.
+    pub fn older_members(&self) -> BTreeSet<NodeId> {
+        self.0.older.borrow().clone()
+    }
+}
+
+fn own_standing(node: &Node) -> Standing {
+    let has_begun = node.has_begun();
+    let is_ready = has_begun || node.0.is_ready.load(Ordering::Relaxed);
+    Standing { version: node.version(), is_ready, has_begun }
+}
+
+pub(crate) fn answer(node: &Node) -> Result<Bytes, RequestError> {
+    encode(&own_standing(node))
+}
+
+pub(crate) async fn ask(
+    pool: &ConnectionPool,
+    member: NodeId,
+    deadline: Instant,
+) -> Result<Option<Standing>, RequestError> {
+    match pool.call(member, Lane::App, VERB, Bytes::new(), deadline).await {
+        Ok(answer) => decode(&answer).map(Some),
+        Err(RequestError::Failed(_)) => Ok(None),
+        Err(e) => Err(e),
+    }
+}
+
+/// Leads through the trial, and then watches for members that return with an older version.
+pub(crate) async fn follow(node: Node) {
+    while !node.has_begun() {
+        let step = match node.0.machine.version() == node.version() {
+            true => finish(&node).await,
+            false => begin_if_ready(&node).await,
+        };
+        if let Err(e) = step {
+            tracing::warn!(error = %e, "the home can't begin with this version yet");
+        }
+        sleep(LOOK_EVERY).await;
+    }
+    watch_for_older_members(&node).await;
+}
+
+/// On the leader: proposes the `Begin` once all participants are ready.
+async fn begin_if_ready(node: &Node) -> io::Result<()> {
+    if !node.leadership().borrow().is_me {
+        return Ok(());
+    }
+    let mut awaited = VersionFile::read(&node.0.data)?
+        .filter(|file| file.version == node.version())
+        .map_or_else(BTreeSet::new, |file| file.participants);
+    awaited.insert(node.id());
+    let deadline = Instant::now() + slowness::stretched(ANSWER_MAX);
+    let standings = join_all(awaited.into_iter().map(|member| node.standing(member, deadline))).await;
+    let is_ready = |standing: Standing| standing.version == node.version() && standing.is_ready;
+    if !standings.into_iter().all(|answer| answer.is_ok_and(|standing| standing.is_some_and(is_ready))) {
+        return Ok(());
+    }
+
+    // Once a leader has applied its own first entry, the state can't change during its term.
+    let settled = {
+        let metrics = node.raft().metrics();
+        let metrics = metrics.borrow_watched();
+        metrics.last_applied.filter(|applied| {
+            Some(applied.index) == metrics.last_log_index && applied.leader_id.term == metrics.current_term
+        })
+    };
+    let Some(last) = settled else { return Ok(()) };
+    let begin = node.0.machine.begin_entry(last.index)?;
+    tracing::info!(version = %node.version(), "all members that take part are ready: the home begins with this version");
+    node.raft().write(begin).with_leader(last.leader_id).await.map_err(io::Error::other)
+}
+
+/// After the `Begin`: drops the old entries, so that they are sent to no member that joins, and ends the trial.
+async fn finish(node: &Node) -> io::Result<()> {
+    let applied = node.0.machine.applied_index();
+    node.raft().trigger().snapshot().await.map_err(io::Error::other)?;
+    let has_snapshot = |metrics: &RaftMetrics<C>| metrics.snapshot.is_some_and(|last| last.index >= applied);
+    let waiting = node.raft().wait(Some(slowness::stretched(ANSWER_MAX)));
+    waiting.metrics(has_snapshot, "a snapshot of the new version").await.map_err(io::Error::other)?;
+    node.raft().trigger().purge_log(applied).await.map_err(io::Error::other)?;
+
+    node.0.has_begun.send_replace(true);
+    Ok(())
+}
+
+/// Runs until the member stops. Only the leader asks.
+async fn watch_for_older_members(node: &Node) {
+    let mut leadership = node.leadership();
+    let mut up_to_date = BTreeSet::new();
+    loop {
+        if leadership.borrow_and_update().is_me {
+            node.0.older.send_replace(find_older(node, &mut up_to_date).await);
+        } else {
+            up_to_date.clear();
+            node.0.older.send_replace(BTreeSet::new());
+        }
+        if let Ok(Err(_)) = timeout(ASK_EVERY, leadership.changed()).await {
+            return;
+        }
+    }
+}
+
+/// Asks the members that are not in `up_to_date` yet.
+async fn find_older(node: &Node, up_to_date: &mut BTreeSet<NodeId>) -> BTreeSet<NodeId> {
+    let members: BTreeSet<NodeId> = node.state().borrow().members.keys().copied().collect();
+    let deadline = Instant::now() + slowness::stretched(ANSWER_MAX);
+    let asked =
+        members.difference(up_to_date).map(|id| async move { (*id, node.standing(*id, deadline).await) });
+
+    let mut older = BTreeSet::new();
+    for (id, answer) in join_all(asked).await {
+        match answer {
+            Ok(Some(standing)) if standing.version >= node.version() && standing.has_begun => {
+                up_to_date.insert(id);
+            }
+            Ok(standing) if standing.is_none_or(|standing| standing.version < node.version()) => {
+                older.insert(id);
+            }
+            // It is off, busy or on trial, and is asked again.
+            _ => {}
+        }
+    }
+    older
+}
