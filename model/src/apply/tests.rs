@@ -205,6 +205,7 @@ fn missing_copies_get_their_all_clear_although_a_note_has_replaced_their_event()
     home.activate(0, 1, ActivationReason::Start);
     home.join_set(2);
     assert_eq!(home.0.events.back().unwrap().weight, Weight::Note, "the volume is new");
+    assert_eq!(home.0.events.back().unwrap().turn, Some(crate::state::Turn::Recovery));
     home.activate(1, 2, ActivationReason::Failover);
     let set_was = home.set();
     home.apply(Command::RemoveReplica { volume: box_volume(), set_was, node: 1 });

@@ -47,7 +47,7 @@ pub struct DkimPublic {
     pub name: String,
     /// Base64, as in the record.
     pub rsa: String,
-    /// Only older versions publish this key and sign with it.
+    /// It is neither published nor used to sign.
     pub ed25519: String,
 }
 

@@ -214,6 +214,10 @@ fn the_address_moves_only_after_its_lease_has_ended() {
     let mut home = Home::running_in(SALON);
     assert_eq!(home.state.address.holder, Some(SALON), "with the first service");
     home.apply(home.stop(BUREAU, "so"));
+    // The move ends before the address was asked to go along.
+    home.apply(Command::Stopped { service: mail(), epoch_was: 1, node: SALON });
+    let start = home.commands().into_iter().find(|it| matches!(it, Command::Activate { .. }));
+    home.apply(start.unwrap());
     home.run(1_000);
     assert_eq!((home.active(), home.state.address.holder), (Some(BUREAU), Some(SALON)), "it stays");
     home.observed.address_lease = LeaseState::Ended;
@@ -233,7 +237,8 @@ fn the_address_moves_only_after_its_lease_has_ended() {
 fn a_radiator_that_is_switched_off_keeps_the_address_until_the_services_run_elsewhere_or_fail_to_start() {
     let mut home = Home::running_in(SALON);
     home.apply(Command::Off { node: SALON, off: Off { until_ms: None, power_off: false } });
-    home.apply(home.stop(BUREAU, "so"));
+    // Without a next radiator, the address can't go along.
+    home.apply(Command::Stop { service: mail(), epoch_was: 1, next: None, reason: "so".into() });
     assert_eq!(home.commands(), vec![], "it is stopping");
     home.apply(Command::Stopped { service: mail(), epoch_was: 1, node: SALON });
     let start = home.commands();
