@@ -75,6 +75,7 @@ fn without_password(address: &str) -> Option<String> {
 }
 
 fn set_format(state: &mut Value) {
+    state["version"] = json!(2);
     state["feature_level"] = json!(12);
 }
 

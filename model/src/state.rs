@@ -26,8 +26,8 @@ pub use crate::lease_extension::LeaseExtension;
 pub use crate::replica::PassedOver;
 pub use crate::sealed::Sealed;
 
-/// Version of [`State`] on disk; an older program refuses to open a newer one.
-pub const STATE_VERSION: u32 = 1;
+/// Above 1, so that 8816656 refuses the state too, which knows no [`FORMAT`].
+pub const STATE_VERSION: u32 = 2;
 
 pub const EVENTS_MAX: usize = 500;
 

@@ -19,7 +19,7 @@ use thermidor_model::NodeId;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
-/// The request between members.
+/// The request between members of any version.
 pub(crate) const VERB: &str = "home/applied";
 /// How long the other members have to answer before an election. If one is off, the home starts this much later.
 const ANSWER_MAX: Duration = Duration::from_secs(1);
@@ -44,7 +44,8 @@ struct Applied {
     /// If it leads alone without having heard the caller: the index of its last log entry before that.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     alone_from: Option<u64>,
-    /// The request has the caller's.
+    /// The request has the caller's. Before 0.2.0 both lack it.
+    #[serde(default)]
     lineage: Lineage,
 }
 
@@ -56,7 +57,7 @@ enum Answer {
 
 /// Returns how much of the log this member has.
 pub(crate) async fn answer(node: &Node, from: NodeId, body: &[u8]) -> Result<Bytes, RequestError> {
-    let is_split = split_home::compare(node, &decode(body)?);
+    let is_split = !body.is_empty() && split_home::compare(node, &decode(body)?);
     let index = if is_split { 0 } else { committed_index(node).await.map_err(RequestError::Failed)? };
     let state = node.state().borrow();
     let name = state.members.get(&node.id()).map_or_else(|| node.id().to_string(), |m| m.name.to_string());
@@ -242,7 +243,7 @@ async fn ask(node: &Node, id: NodeId) -> Option<Answer> {
                 return Some(if is_split { Answer::OtherHistory } else { Answer::Has(other) });
             }
             Err(RequestError::Lost(_)) => return None,
-            // A member that refuses, as one of another version does, counts as off.
+            // A member that refuses counts as off.
             Err(_) if Instant::now() + ASK_AGAIN < deadline => sleep(ASK_AGAIN).await,
             Err(_) => return None,
         }

@@ -109,6 +109,11 @@ pub fn init(options: &InitOptions) -> Result<(), InitError> {
     Ok(())
 }
 
+/// Whether the first start after `init` is still to come, or was interrupted.
+pub(crate) fn is_unfinished(data: &Path) -> std::io::Result<bool> {
+    path(data).try_exists()
+}
+
 /// Founds the home if this folder was just initialised, or if an earlier first start was interrupted.
 pub(crate) async fn bootstrap_if_new(node: &Node) -> Result<(), StartError> {
     let file = path(&node.0.data);

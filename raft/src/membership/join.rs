@@ -10,10 +10,12 @@ use crate::members_file;
 use crate::membership::bootstrap::advertised;
 use crate::membership::invitation::ShownInvitation;
 use crate::membership::join_token::{Token, TokenError};
+use crate::membership::rescue::raft_dir;
 use crate::node::{Node, decode, encode};
 use crate::rpc::connection::RequestError;
 use crate::rpc::dial::tune;
 use crate::rpc::frame::{FRAME_MAX, Frame, framing};
+use crate::storage::stored::Stored;
 use crate::version::{Version, VersionFile};
 use bytes::Bytes;
 use futures::{SinkExt, StreamExt};
@@ -187,6 +189,8 @@ async fn join_at(options: &JoinOptions, token: &Token, address: SocketAddr) -> R
         .map_err(io(format!("can't write {}", data.display())))?;
     let version = VersionFile { version: welcome.version, participants: BTreeSet::new() };
     version.write(data).map_err(io(format!("can't write {}", data.display())))?;
+    Stored::create(&raft_dir(data), welcome.version)
+        .map_err(io(format!("can't write {}", data.display())))?;
     let node = welcome.parts.own.node;
     welcome.parts.store(&key.pem(), &dir_of(data))?;
     Ok(node)

@@ -137,6 +137,9 @@ impl Node {
         change: ChangeMembers<NodeId, BasicNode>,
         deadline: Instant,
     ) -> Result<(), MembershipError> {
+        if !self.has_begun() {
+            return Err(MembershipError::NotLeader(None));
+        }
         loop {
             let changing = self.raft().change_membership(change.clone(), true);
             match timeout_at(deadline, changing).await {

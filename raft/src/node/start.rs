@@ -17,6 +17,7 @@ use crate::rpc::{listener, server};
 use crate::storage::disk_reserve::Reserve;
 use crate::storage::log_store::LogStore;
 use crate::storage::state_machine::StateMachine;
+use crate::storage::stored::Stored;
 use crate::type_config::Raft;
 use crate::version::{Version, trial};
 use crate::{leadership, members_file};
@@ -188,9 +189,13 @@ async fn open_storage(
     version: Version,
 ) -> Result<(LogStore, StateMachine), StartError> {
     let (dir, kept) = (rescue::raft_dir(data), reserve.clone());
+    let is_being_founded = bootstrap::is_unfinished(data).map_err(io("can't open the home's log"))?;
     let opening = tokio::task::spawn_blocking(move || {
         durable_file::make_dir(&dir)?;
         let log = LogStore::open(&dir, &kept)?;
+        if is_being_founded && log.oldest_version().is_none() {
+            Stored::create(&dir, version).inspect_err(|_| log.close())?;
+        }
         let machine = StateMachine::open(&dir, &log, kept, version).inspect_err(|_| log.close())?;
         Ok((log, machine))
     });

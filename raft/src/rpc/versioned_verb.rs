@@ -1,13 +1,15 @@
 //! A request names its sender's version after its verb, as in `raft/append@12.0`. So a member of another version can't take it
 //! for one that it knows, not even a release that has never heard of versions.
 
+use crate::leadership::rolled_back_disk;
 use crate::version::{Version, trial};
 
 /// The request for a step of an upgrade.
 pub(crate) const UPGRADE: &str = "app/upgrade";
 
-/// The requests that lead from one version to the next. They name no version, and are fixed for ever.
-const FOR_ANY_VERSION: [&str; 2] = [trial::VERB, UPGRADE];
+/// These name no version, and are fixed for ever. Two lead from one version to the next. By the third, a disk that was put
+/// back to before an upgrade learns that it must not lead.
+const FOR_ANY_VERSION: [&str; 3] = [trial::VERB, UPGRADE, rolled_back_disk::VERB];
 
 /// What this process adds to its verbs.
 pub(crate) struct VerbVersion(String);

@@ -3,6 +3,7 @@
 
 use crate::codec;
 use crate::version::Version;
+use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 use serde_json::value::{RawValue, to_raw_value};
 use std::collections::BTreeMap;
@@ -14,15 +15,41 @@ use thermidor_model::name::UnixMs;
 
 #[derive(Debug, Clone, Serialize, Deserialize, derive_more::Display)]
 #[display("a proposal of version {version}")]
+#[serde(try_from = "Envelope")]
 pub struct Logged {
     pub(crate) at_ms: UnixMs,
     pub(crate) command: Arc<RawValue>,
     /// That of the leader which has added it.
-    #[serde(default = "Version::frozen", skip_serializing_if = "Version::is_frozen")]
+    #[serde(skip_serializing_if = "Version::is_frozen")]
     pub(crate) version: Version,
     /// Whether it is the `Begin` of its version.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) begins: bool,
+}
+
+/// An entry as any release may have written it.
+#[derive(Deserialize)]
+struct Envelope {
+    at_ms: UnixMs,
+    command: Arc<RawValue>,
+    version: Option<Version>,
+    #[serde(default)]
+    begins: bool,
+}
+
+impl TryFrom<Envelope> for Logged {
+    type Error = serde_json::Error;
+
+    fn try_from(Envelope { at_ms, command, version, begins }: Envelope) -> serde_json::Result<Self> {
+        // An old leader passes a `Begin` on without the fields that it does not know.
+        if version.is_none() && command.get().starts_with(r#"{"RaiseFeatureLevel":"#) {
+            let Begin::<IgnoredAny>::RaiseFeatureLevel { level, .. } = serde_json::from_str(command.get())?;
+            if level > Version::FROZEN.format {
+                return Ok(Self { at_ms, command, version: Version::FROZEN.next(level), begins: true });
+            }
+        }
+        Ok(Self { at_ms, command, version: version.unwrap_or(Version::FROZEN), begins })
+    }
 }
 
 /// The command of a `Begin`. Under this name the releases from 1b6871b6 to 0.2.0 can have it in their log, and stop when

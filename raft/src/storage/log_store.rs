@@ -171,6 +171,10 @@ impl LogStore {
         answer.await.map_err(io::Error::other)?
     }
 
+    pub(crate) fn committed(&self) -> Option<LogIdOf<C>> {
+        self.memory.lock().committed
+    }
+
     /// The version of the oldest proposal.
     pub(crate) fn oldest_version(&self) -> Option<Version> {
         self.memory.lock().entries.values().find_map(|kept| match &kept.entry.payload {

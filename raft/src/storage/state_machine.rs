@@ -33,6 +33,8 @@ pub struct StateMachine {
     published: Arc<PublishedState>,
     /// The version of this member's program.
     program: Version,
+    /// openraft applies the log up to here in many small batches, before it does anything else.
+    committed_at_start: Option<LogIdOf<C>>,
 }
 
 impl StateMachine {
@@ -40,18 +42,7 @@ impl StateMachine {
     /// snapshot uses the reserve.
     pub fn open(dir: &Path, log: &LogStore, reserve: Reserve, program: Version) -> io::Result<Self> {
         let file = dir.join(SNAPSHOT);
-        let stored = match Stored::read(&file, program)? {
-            Some(stored) => stored,
-            None => {
-                let empty = Stored::empty(log.oldest_version().unwrap_or(program));
-                // By this an older program knows that the log is not for it.
-                if !empty.version().is_frozen() {
-                    reserve.write_with_reserve(|| durable_file::write_atomic(&file, &empty.to_bytes()?))?;
-                }
-                empty
-            }
-        };
-
+        let stored = Stored::read(&file, program)?.unwrap_or_else(|| Stored::empty(Version::FROZEN));
         let published = PublishedState::new(stored.state.clone());
         Ok(Self {
             saved: Arc::new(Mutex::new(stored.applied)),
@@ -60,6 +51,7 @@ impl StateMachine {
             reserve,
             published,
             program,
+            committed_at_start: log.committed(),
         })
     }
 
@@ -85,7 +77,9 @@ impl StateMachine {
         for entry in entries {
             stored.apply(entry, self.program)?;
         }
-        stored.replay()?;
+        if stored.applied >= self.committed_at_start {
+            stored.replay()?;
+        }
 
         if stored.version() != before {
             self.save(stored.applied, &stored.to_bytes()?)?;

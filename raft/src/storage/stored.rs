@@ -80,6 +80,13 @@ impl Stored {
         }
     }
 
+    /// Gives a new member its first snapshot. A log without one is that of 0.2.0 or an earlier release, and those refuse
+    /// a folder with this one.
+    pub(crate) fn create(dir: &Path, version: Version) -> io::Result<()> {
+        durable_file::make_dir(dir)?;
+        durable_file::write_atomic(&dir.join(SNAPSHOT), &Self::empty(version).to_bytes()?)
+    }
+
     /// Refuses the snapshot of a newer version than `program`.
     pub(super) fn from_bytes(bytes: &[u8], program: Version) -> io::Result<Self> {
         let Snapshot::<Arc<RawValue>> { applied, membership, state, lineage, version } =
@@ -128,6 +135,9 @@ impl Stored {
     }
 
     pub(super) fn stored_state(&self) -> io::Result<Arc<RawValue>> {
+        if !self.unreplayed.is_empty() {
+            return Err(io::Error::other("the old log is still being replayed"));
+        }
         Ok(match &self.old_state {
             Some(old) => old.clone(),
             None if self.version.is_frozen() => thermidor_migrate::replay(None, &[])?.into(),

@@ -5,6 +5,7 @@ use bytes::Bytes;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use std::collections::BTreeSet;
+use std::process::Command;
 use std::time::Duration;
 use thermidor_model::NodeId;
 use thermidor_model::state::FORMAT;
@@ -127,6 +128,27 @@ async fn the_former_leader_returns_two_versions_late_and_hears_only_the_upgrade(
     begin(&machines).await;
     same_states(&nodes(&machines)).await;
     eventually("none is older", || nodes(&machines).iter().all(|node| node.older_members().is_empty())).await;
+    shut_all(machines).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_only_voter_whose_disk_is_put_back_to_before_an_upgrade_does_not_lead() {
+    let voter = new_home(None).await;
+    let other = add(&voter.node, "bureau", false, None).await;
+    same_states(&[&voter.node, &other.node]).await;
+    voter.node.shutdown().await;
+    let (data, image) = (voter.data(), voter.dir.path().join("image"));
+    assert!(Command::new("cp").arg("-a").args([&data, &image]).status().unwrap().success());
+
+    let mut machines = switch_all(vec![voter, other], NEW, &[1, 2]).await;
+    begin(&machines).await;
+    let voter = machines.remove(0);
+    voter.node.shutdown().await;
+    std::fs::remove_dir_all(&data).unwrap();
+    std::fs::rename(&image, &data).unwrap();
+
+    machines.push(restart(voter).await);
+    eventually("it refuses to lead", || machines[1].node.rolled_back_disk_warning().is_some()).await;
     shut_all(machines).await;
 }
 

@@ -87,6 +87,14 @@ fn every_member_begins_with_the_leaders_state_and_ignores_what_an_old_leader_add
 }
 
 #[test]
+fn a_begin_that_an_old_leader_has_passed_on_is_still_one() {
+    let mut stored = old_home();
+    let begin = begin_after(&stored, THIS);
+    apply(&mut stored, old(json!(begin.command))).unwrap();
+    assert_eq!((stored.version(), told(&stored)), (THIS, vec!["before"]));
+}
+
+#[test]
 fn a_program_stops_at_the_begin_of_a_newer_one_and_refuses_its_snapshot() {
     for newer in [THIS.next(FORMAT), THIS.next(FORMAT + 1)] {
         let mut stored = old_home();
