@@ -202,6 +202,39 @@ fn a_person_chooses_between_a_replica_and_a_backup_that_both_have_commits_of_the
     summer.expect_commits(IN_SPRING + 1)
 }
 
+/// The replica's files leave no room for the backup's. The rescued home says so, and waits.
+fn rescued_without_room(test: &str) -> Result<Summer> {
+    let mut summer = Summer::begin(test, "wal", &["salon", "bureau"])?;
+    summer.in_db(&summer.active, "head -c 130m /dev/zero > /data/photos; sync -f /data")?;
+    summer.pass()?;
+    summer.plug_in()?;
+    summer.rescue()?;
+
+    let status = summer.await_status("has no room for both")?;
+    ensure!(
+        status.contains("Raise its `size`") && status.contains("thermidor restore db --cancel"),
+        "{status}"
+    );
+    ensure!(summer.in_db(&summer.standby, "true").is_err(), "it runs on the spring's data");
+    Ok(summer)
+}
+
+#[test]
+fn without_room_for_the_newer_backup_a_person_can_enlarge_the_volume() -> Result<()> {
+    let summer = rescued_without_room("summer-grow")?;
+    let declared = summer.home.run_here(&["home-yaml"])?;
+    summer.home.apply(&declared.replace("size: 256m", "size: 512m"))?;
+    summer.await_the_summer()
+}
+
+#[test]
+fn without_room_for_the_newer_backup_a_person_can_choose_the_replica() -> Result<()> {
+    let summer = rescued_without_room("summer-full")?;
+    expect(summer.run(&["restore", "db", "--cancel"])?, true, "starts on its replica")?;
+    summer.expect_commits(IN_SPRING)?;
+    expect(summer.run(&["backup", "ls", "db"])?, true, "before the rescue").map(drop)
+}
+
 #[test]
 fn a_replica_that_was_in_sync_moments_ago_does_not_wait_for_the_disk() -> Result<()> {
     let mut summer = Summer::begin("summer-none", "delete", &["salon", "bureau"])?;
