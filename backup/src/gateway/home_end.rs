@@ -66,8 +66,7 @@ pub enum LineError {
     Certificate(OwnCertificateError),
     #[error("is out of reach: {0}")]
     Dial(DialError),
-    /// An earlier version closes the connection when it is asked for a protocol that it does not know.
-    #[error("closes the connection, so its vault is stopped or has an older version")]
+    #[error("closes the connection, so its vault is stopped")]
     Closed,
     #[error("refuses this home: {0}")]
     Refused(String),

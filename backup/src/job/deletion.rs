@@ -28,12 +28,12 @@ impl Announced {
 impl VaultJob<'_> {
     /// Whether the vault accepts enough deletions to go on with an unfinished one.
     pub(super) async fn accepts_deletions(&self) -> Result<bool, JobError> {
-        let capacity = self.vault_client().await?.capacity_for_deletion().await?;
-        Ok(capacity.is_none_or(|there| there.deletable >= Some(there.used / WORTHWHILE_PART)))
+        let capacity = self.vault_client().await?.capacity().await?;
+        Ok(capacity.deletable >= capacity.used / WORTHWHILE_PART)
     }
 
     pub(super) async fn is_append_only(&self) -> Result<bool, JobError> {
-        Ok(self.is_place && self.vault_client().await?.capacity().await?.deletable == Some(0))
+        Ok(self.is_place && self.vault_client().await?.capacity().await?.deletable == 0)
     }
 
     pub(super) async fn ensure_deletable(&self) -> Result<(), JobError> {
@@ -49,15 +49,15 @@ impl VaultJob<'_> {
     ) -> Result<bool, JobError> {
         self.ensure_deletable().await?;
         let repository = self.repository(None)?;
-        let capacity = self.vault_client().await?.capacity_for_deletion().await?;
+        let capacity = self.vault_client().await?.capacity().await?;
         // What is packed again needs room, and frees some only once the old packs are on a list.
-        let repack_max = capacity.map(|there| (there.room() / 2).min(there.deletable.unwrap_or(u64::MAX)));
-        let repack_max = repack_max.into_iter().chain(self.metered_repack_max().await?).min();
+        let repack_max = (capacity.room() / 2).min(capacity.deletable);
+        let repack_max = repack_max.min(self.metered_repack_max().await?.unwrap_or(u64::MAX));
         let plan = match self
-            .unlocking(&repository, || self.restic.plan_prune(&repository, going, repack_max))
+            .unlocking(&repository, || self.restic.plan_prune(&repository, going, Some(repack_max)))
             .await
         {
-            Err(ResticError::NoRoom) if repack_max != Some(0) => {
+            Err(ResticError::NoRoom) if repack_max != 0 => {
                 self.unlocking(&repository, || self.restic.plan_prune(&repository, going, Some(0))).await?
             }
             plan => plan?,
@@ -103,8 +103,7 @@ impl VaultJob<'_> {
     ) -> Result<Announced, JobError> {
         self.ensure_deletable().await?;
         let mut client = self.vault_client().await?;
-        let deletable = client.capacity_for_deletion().await?.and_then(|there| there.deletable);
-        let part = listing.first_part(blobs, deletable.unwrap_or(u64::MAX));
+        let part = listing.first_part(blobs, client.capacity().await?.deletable);
         let named: BTreeSet<_> = part.iter().collect();
         let waits = |blob: &(BlobKind, BlobName)| listing.sizes.contains_key(blob) && !named.contains(blob);
         let announced =

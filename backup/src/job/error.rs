@@ -63,11 +63,6 @@ pub enum JobError {
          ask its admin to check it there"
     )]
     ClockUnconfirmed(HomeName),
-    #[error(
-        "{0}'s version of thermidor can't delete the last backup of a service, so only the older ones are deleted. Ask \
-         its admin to upgrade, then run the command again"
-    )]
-    KeepsLastBackup(HomeName),
     /// The friend lends more than its disk holds.
     #[error(
         "{vault}'s vault has no room left: its disk is full ({} MiB are free), although {} of this home's {} MiB are \

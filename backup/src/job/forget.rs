@@ -83,14 +83,6 @@ impl VaultJob<'_> {
             *record = BackupRecord::default();
             return Ok(());
         };
-        let knows_abandoning = match self.vault_client().await?.capacity().await {
-            Err(e) if e.is_not_found() => false,
-            capacity => capacity?.deletable.is_some(),
-        };
-        if !knows_abandoning {
-            self.forget_before(UnixMs::MAX, &[], record, now).await?;
-            return Err(JobError::KeepsLastBackup(self.vault.clone()));
-        }
         self.abandon(&listing, record, now).await
     }
 

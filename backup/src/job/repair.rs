@@ -69,8 +69,7 @@ impl VaultJob<'_> {
         self.read_back(record, Proof::Full).await
     }
 
-    /// The vault reads each file itself. Doubtful packs are fetched. From a vault of an early version all files are
-    /// fetched, but of the packs only the doubtful ones if there are any.
+    /// The vault reads each file itself. Doubtful packs are fetched.
     async fn damaged_blobs(
         &self,
         listing: &Listing,
@@ -80,21 +79,19 @@ impl VaultJob<'_> {
         let is_doubtful = |name: BlobName| {
             record.asked.as_ref().is_some_and(|asked| asked.doubtful.contains(&name.to_string()))
         };
-        let has_doubts = listing.names(BlobKind::Data).any(is_doubtful);
         let mut damaged = Vec::new();
         for &(kind, name) in listing.sizes.keys().filter(|(kind, _)| *kind != BlobKind::Keys) {
-            let is_intact = match client.verify_blob(&folder, kind, name).await? {
-                Some(is_intact) if !is_intact || !is_doubtful(name) => is_intact,
-                None if kind == BlobKind::Data && has_doubts && !is_doubtful(name) => true,
-                _ => match client.is_blob_intact(&folder, kind, name).await {
+            let mut is_intact = client.verify_blob(&folder, kind, name).await?;
+            if is_intact && is_doubtful(name) {
+                is_intact = match client.is_blob_intact(&folder, kind, name).await {
                     // A pack that is withheld is as good as lost.
-                    Err(e) if e.is_from_vault() && is_doubtful(name) => {
+                    Err(e) if e.is_from_vault() => {
                         client = self.vault_client().await?;
                         false
                     }
                     is_intact => is_intact?,
-                },
-            };
+                };
+            }
             if !is_intact {
                 damaged.push((kind, name));
             }
@@ -102,7 +99,7 @@ impl VaultJob<'_> {
         // A disk may have failed only for a while. What the vault calls intact by now counts once it was fetched.
         let mut lasting = Vec::new();
         for (kind, name) in damaged {
-            let has_returned = client.verify_blob(&folder, kind, name).await? == Some(true)
+            let has_returned = client.verify_blob(&folder, kind, name).await?
                 && !is_doubtful(name)
                 && client.is_blob_intact(&folder, kind, name).await?;
             if !has_returned {
@@ -118,15 +115,11 @@ impl VaultJob<'_> {
         let (mut client, folder) = (self.vault_client().await?, self.folder()?);
         let packs: Vec<_> = client.listing(&folder).await?.names(BlobKind::Data).collect();
         for name in packs {
-            match client.verify_blob(&folder, BlobKind::Data, name).await? {
-                Some(true) => {}
-                Some(false) => {
-                    let doubtful = &mut record.asked.get_or_insert_default().doubtful;
-                    if doubtful.len() < DOUBTS_MAX {
-                        doubtful.insert(name.to_string());
-                    }
+            if !client.verify_blob(&folder, BlobKind::Data, name).await? {
+                let doubtful = &mut record.asked.get_or_insert_default().doubtful;
+                if doubtful.len() < DOUBTS_MAX {
+                    doubtful.insert(name.to_string());
                 }
-                None => break,
             }
         }
         Ok(())

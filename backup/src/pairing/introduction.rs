@@ -11,9 +11,8 @@ const ADDRESSES_MAX: usize = 16;
 /// Maximum length of an address, in bytes.
 const ADDRESS_MAX: usize = 255;
 
-/// Follows the JSON of a home that takes another name. A field would not do: some released versions refuse those that
-/// they don't know, and must still be able to pair.
-const TAKES_OTHER_NAME: u8 = b'\n';
+/// Follows the JSON. Without it, a home of version 0.2.0 would refuse to give this one another name.
+const END: u8 = b'\n';
 
 /// A home's description of itself.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -32,9 +31,6 @@ pub struct Introduction {
     /// What it calls the other home, if not by that home's own name.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub calls_you: Option<HomeName>,
-    /// Whether it can go by a name that the other home gives it. Earlier versions can't.
-    #[serde(skip)]
-    pub takes_other_name: bool,
 }
 
 /// Why a friend's introduction is refused.
@@ -51,11 +47,6 @@ pub enum IntroductionError {
          invite --as NAME` in one home and `thermidor friend accept CODE ADDRESS --as NAME` in the other"
     )]
     SameName(HomeName),
-    #[error(
-        "a home with an older version can't be given another name with `--as`: upgrade all radiators of both homes, \
-         and pair again"
-    )]
-    KeepsItsName,
     /// The text of this home's [`Objection`](super::Objection).
     #[error("{0}")]
     Objected(String),
@@ -76,29 +67,24 @@ impl Introduction {
     /// The bytes that are sent.
     pub(super) fn text(&self) -> Result<Vec<u8>, IntroductionError> {
         let mut text = serde_json::to_vec(self).map_err(|e| IntroductionError::Unreadable(e.to_string()))?;
-        text.extend(self.takes_other_name.then_some(TAKES_OTHER_NAME));
+        text.push(END);
         Ok(text)
     }
 
     /// Reads and checks a friend's introduction; `own` is this home's.
     pub(super) fn read(text: &[u8], own: &Self) -> Result<Self, IntroductionError> {
-        let mut it: Self =
+        let it: Self =
             serde_json::from_slice(text).map_err(|e| IntroductionError::Unreadable(e.to_string()))?;
-        it.takes_other_name = text.ends_with(&[TAKES_OTHER_NAME]);
         if it.version != Self::VERSION {
             return Err(IntroductionError::Version(it.version));
         }
         if it.key == own.key || it.transport == own.transport {
             return Err(IntroductionError::Myself);
         }
-        // Both directions are checked on both sides: a home of an earlier version checks neither.
         for (naming, named) in [(own, &it), (&it, own)] {
             let name = naming.name_for(named);
             if *name == naming.home {
                 return Err(IntroductionError::SameName(name.clone()));
-            }
-            if *name != named.home && !named.takes_other_name {
-                return Err(IntroductionError::KeepsItsName);
             }
         }
         let is_one = |text: &String| {

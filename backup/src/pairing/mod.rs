@@ -101,13 +101,12 @@ impl From<Unspecified> for PairingError {
 impl PairingError {
     /// Whether it is about the homes' names. Only a home that knows the code can cause such an error in a host.
     pub fn is_about_names(&self) -> bool {
-        use IntroductionError::{KeepsItsName, Objected, SameName};
-        matches!(self, Self::NameRefused | Self::NotTaken(SameName(_) | KeepsItsName | Objected(_)))
+        use IntroductionError::{Objected, SameName};
+        matches!(self, Self::NameRefused | Self::NotTaken(SameName(_) | Objected(_)))
     }
 }
 
 /// The reason that is sent to the other side: enough for its person, and nothing about the code or about other friends.
-/// Earlier versions send and read one byte only.
 fn reason(error: &PairingError) -> &'static [u8] {
     match error {
         PairingError::Burnt => &[1],
@@ -115,7 +114,6 @@ fn reason(error: &PairingError) -> &'static [u8] {
         PairingError::WrongCode => &[3],
         PairingError::Version(_) => &[4],
         PairingError::NotTaken(IntroductionError::SameName(_)) => &[5, 1],
-        PairingError::NotTaken(IntroductionError::KeepsItsName) => &[5, 2],
         PairingError::NotTaken(IntroductionError::Objected(_)) => &[5, 3],
         PairingError::NotTaken(_) => &[5, 0],
         _ => &[0],
@@ -345,9 +343,7 @@ impl Pairing {
             [3, ..] => PairingError::WrongCode,
             [4, ..] => PairingError::VersionRefused,
             [5, 1, ..] if self.spent => IntroductionError::SameName(self.own.home.clone()).into(),
-            [5, 2, ..] if self.spent => IntroductionError::KeepsItsName.into(),
             [5, 3, ..] if self.spent => PairingError::NameRefused,
-            [5] if self.spent && self.own.calls_you.is_some() => IntroductionError::KeepsItsName.into(),
             [5, ..] => PairingError::NotWanted,
             _ => PairingError::Cut { spent: self.spent },
         }

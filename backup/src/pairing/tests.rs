@@ -20,7 +20,6 @@ fn home(name: &str, n: u8) -> Introduction {
         transport: TransportKey([n + 100; 32]),
         addresses: vec![format!("{name}.example:7474")],
         calls_you: None,
-        takes_other_name: true,
     }
 }
 
@@ -423,14 +422,6 @@ async fn an_objection_of_either_home_ends_the_pairing_in_both() {
 }
 
 #[test]
-fn a_home_of_an_earlier_version_pairs_under_its_own_name_only() {
-    // Without `--as` it gets no field that it does not know.
-    let sent: serde_json::Map<String, serde_json::Value> =
-        serde_json::from_slice(&bob().text().unwrap()).unwrap();
-    assert_eq!(sent.len(), 6, "{sent:?}");
-    let earlier = serde_json::to_vec(&sent).unwrap();
-    let read = |own: Introduction| Introduction::read(&earlier, &own);
-    assert_eq!(read(alice()), Ok(Introduction { takes_other_name: false, ..bob() }));
-    assert!(read(calling("bob", alice())).is_ok());
-    assert_eq!(read(calling("annas", alice())), Err(IntroductionError::KeepsItsName));
+fn an_introduction_ends_with_the_newline_that_version_0_2_0_looks_for() {
+    assert!(bob().text().unwrap().ends_with(b"}\n"));
 }

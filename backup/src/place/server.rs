@@ -311,7 +311,7 @@ impl PlaceSession {
             }
             (Endpoint::Head | Endpoint::Deletions, &Method::POST) => self.accept_statement(body).await,
             (Endpoint::Capacity, &Method::GET) => {
-                let deletable = Some(if place.is_append_only().await? { 0 } else { u64::MAX });
+                let deletable = if place.is_append_only().await? { 0 } else { u64::MAX };
                 json(&Capacity {
                     quota: u64::MAX,
                     free: self.room().await?,

@@ -83,7 +83,7 @@ impl Spread {
             let said = Holder::visit(holder, |mut client| async move {
                 client.verify_blob(&holder.folder, kind, name).await
             });
-            let is_damaged = matches!(said.await, Ok(Some(false) | None));
+            let is_damaged = matches!(said.await, Ok(false));
             if is_damaged && holder.takes_new_files() {
                 holder.blame_for(blob);
             }

@@ -31,7 +31,7 @@ impl Spread {
             all.extend(capacity.inspect_err(|error| holder.note(error)));
         }
         let is_everyone = self.all_answer() && all.len() == answering.len();
-        let least = all.iter().map(|there| there.deletable.unwrap_or_default()).min().filter(|_| is_everyone);
+        let least = all.iter().map(|there| there.deletable).min().filter(|_| is_everyone);
         // A list takes a share of each pack from a friend, but headers and all other files in full.
         let uncut =
             |(blob, size): (&Blob, &u64)| if blob.0 == BlobKind::Data { HEADER as u64 + 1 } else { *size };
@@ -41,7 +41,7 @@ impl Spread {
         let there = all.get(self.quorum() - 1).ok_or_else(|| self.too_few("a backup", self.quorum()))?;
         let [quota, used, free] =
             [there.quota, there.used, there.free].map(|bytes| bytes.saturating_mul(times));
-        Ok(Capacity { quota, used, free, deletable: Some(deletable), ..*there })
+        Ok(Capacity { quota, used, free, deletable, ..*there })
     }
 
     pub(super) async fn delete(
@@ -112,7 +112,7 @@ impl Spread {
     ) -> Result<Vec<Blob>, CallError> {
         let mut going = going.to_vec();
         if going.iter().any(|blob| blob.0 == BlobKind::Data && !named.contains(blob)) {
-            let accepted = listing.first_part(&going, holder.capacity().await?.deletable.unwrap_or_default());
+            let accepted = listing.first_part(&going, holder.capacity().await?.deletable);
             let accepted: BTreeSet<Blob> = accepted.into_iter().collect();
             going.retain(|blob| named.contains(blob) || accepted.contains(blob));
         }

@@ -89,14 +89,7 @@ impl Spread {
             (Ok(_), Some(config)) => post("config", config).await,
             (created, _) => created,
         };
-        match &stored {
-            Ok(_) => {}
-            Err(error) if error.is_not_found() => for_a_person(
-                "runs a version of thermidor that keeps only full copies: ask its admin to upgrade",
-            ),
-            Err(error) => holder.note(error),
-        }
-        stored.is_ok()
+        stored.inspect_err(|error| holder.note(error)).is_ok()
     }
 
     /// Reads the signed files that count as lost only because of earlier errors, which may have passed. Returns whether one
@@ -233,7 +226,7 @@ impl Holder {
             for &(kind, name) in survey.whole.sizes.keys() {
                 if kind != BlobKind::Locks
                     && survey.has(self, (kind, name))
-                    && client.verify_blob(&self.folder, kind, name).await? == Some(false)
+                    && !client.verify_blob(&self.folder, kind, name).await?
                 {
                     self.blame_for((kind, name));
                 }

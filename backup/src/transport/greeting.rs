@@ -59,7 +59,6 @@ pub async fn welcome(io: &mut (impl AsyncWrite + Unpin), welcome: Welcome) -> io
 }
 
 /// Refuses a caller with a reason, sends the claim of a later generation if there is one, and closes the connection.
-/// Early versions read the reason only.
 pub async fn refuse(
     io: &mut (impl AsyncWrite + Unpin),
     why: &str,

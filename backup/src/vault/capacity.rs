@@ -14,15 +14,14 @@ pub struct Capacity {
     pub used: u64,
     /// What is free on the vault's disk.
     pub free: u64,
-    /// How many more files fit on that disk; `None`: without limit, or the vault has an early version.
+    /// How many more files fit on that disk; `None`: without limit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub free_files: Option<u64>,
-    /// How many more files the quota allows; `None`: the vault has an early version, which counts none.
+    /// How many more files the quota allows; `None`: it counts none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub files_left: Option<u64>,
-    /// How much may be announced for deletion now; `None`: the vault has an early version.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub deletable: Option<u64>,
+    /// How much may be announced for deletion now.
+    pub deletable: u64,
     /// Whether it stands for a bucket, whose provider counts reads and downloaded bytes.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_metered: bool,
@@ -93,11 +92,5 @@ mod tests {
         assert_eq!(files(Some(10_000)), None);
         let counted = Capacity { files_left: Some(0), ..mib(1000, 0, 500) };
         assert_eq!(counted.reached_limit(), Some(ReachedLimit::FileQuota));
-    }
-
-    #[test]
-    fn the_capacity_of_an_early_version_is_read() {
-        let early: Capacity = serde_json::from_str(r#"{"quota":3,"used":2,"free":1}"#).unwrap();
-        assert_eq!(early, Capacity { quota: 3, used: 2, free: 1, ..Capacity::default() });
     }
 }

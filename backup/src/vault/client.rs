@@ -11,7 +11,6 @@ use super::pending_deletions::DeletionList;
 use super::request_path::Folder;
 use super::signed_statement::{HomeKey, SignatureError, SignedStatement, StatementBody};
 use super::statement_error::StatementError;
-use super::terms::Terms;
 use super::verification::{VerifyReply, VerifyRequest};
 use crate::recovery_kit::rotation::Announcement;
 use bytes::Bytes;
@@ -81,7 +80,7 @@ impl VaultClientError {
         matches!(self, Self::Refused { status: StatusCode::PRECONDITION_FAILED, .. })
     }
 
-    /// Whether the vault has no such repository, or does not know the request.
+    /// Whether the vault has no such repository or file.
     pub fn is_not_found(&self) -> bool {
         matches!(self, Self::Refused { status: StatusCode::NOT_FOUND, .. })
     }
@@ -255,38 +254,21 @@ impl VaultClient {
         self.ask(Method::POST, &endpoint_path("deletions", &Folder::ROOT), json(signed)?).await.map(|_| ())
     }
 
-    /// The space that this home has in the vault. Early versions of the vault don't know this request.
+    /// The space that this home has in the vault.
     pub async fn capacity(&mut self) -> Result<Capacity, VaultClientError> {
         read(&self.ask(Method::GET, &endpoint_path("room", &Folder::ROOT), Vec::new()).await?)
     }
 
-    /// The same with `deletable`, which is computed for a vault that does not report it: all of these have the default
-    /// terms. `None` for a vault that reports nothing.
-    pub async fn capacity_for_deletion(&mut self) -> Result<Option<Capacity>, VaultClientError> {
-        let mut capacity = match self.capacity().await {
-            Err(e) if e.is_not_found() => return Ok(None),
-            capacity => capacity?,
-        };
-        if capacity.deletable.is_none() {
-            let waiting =
-                self.deletions().await?.iter().map(DeletionList::bytes).fold(0, u64::saturating_add);
-            capacity.deletable = Some(Terms::new(capacity.quota).deletable(capacity.used, waiting));
-        }
-        Ok(Some(capacity))
-    }
-
-    /// Whether a blob matches its name, according to the vault; `None` if the vault has an early version.
+    /// Whether a blob matches its name, according to the vault.
     pub async fn verify_blob(
         &mut self,
         folder: &Folder,
         kind: BlobKind,
         name: BlobName,
-    ) -> Result<Option<bool>, VaultClientError> {
+    ) -> Result<bool, VaultClientError> {
         let asked = json(&VerifyRequest { kind, name })?;
-        match self.ask(Method::POST, &endpoint_path("verify", folder), asked).await {
-            Err(e) if e.is_not_found() => Ok(None),
-            answer => Ok(Some(read::<VerifyReply>(&answer?)?.intact)),
-        }
+        let answer = self.ask(Method::POST, &endpoint_path("verify", folder), asked).await?;
+        Ok(read::<VerifyReply>(&answer)?.intact)
     }
 
     /// The deletion lists that wait.
@@ -310,7 +292,7 @@ impl VaultClient {
         self.ask(Method::POST, &endpoint_path("kit", &Folder::ROOT), json(reply)?).await.map(drop)
     }
 
-    /// Asks the friend to hold this home's mail. Refused with 403 if it has not agreed, with 404 by an older vault.
+    /// Asks the friend to hold this home's mail. Refused with 403 if it has not agreed.
     pub async fn ask_to_hold(&mut self, request: &HoldRequest) -> Result<HoldOffer, VaultClientError> {
         read(&self.ask(Method::POST, &endpoint_path("mail", &Folder::ROOT), json(request)?).await?)
     }

@@ -147,7 +147,7 @@ impl FriendSpace {
             free: disk.free,
             free_files: disk.free_files,
             files_left: Some(books.files_left(terms.files_max())),
-            deletable: Some(terms.deletable(books.used, books.waiting)),
+            deletable: terms.deletable(books.used, books.waiting),
         })
     }
 

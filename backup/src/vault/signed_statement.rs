@@ -41,7 +41,7 @@ pub struct Statement {
     /// Folder of the repository, empty for the one at the top.
     pub folder: String,
     pub says: StatementBody,
-    /// Only for a deletion list. Early versions of the vault ignore it.
+    /// Only for a deletion list.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub scope: Option<DeletionScope>,
 }

@@ -37,7 +37,7 @@ pub struct VaultConfig {
     seed_before: Option<String>,
     /// The homes that are lent space.
     pub friends: BTreeMap<HomeName, FriendConfig>,
-    /// Homes whose data is to be deleted. Left out if empty, since earlier versions of the vault don't know this field.
+    /// Homes whose data is to be deleted.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub gone: BTreeSet<HomeName>,
     /// For the friends whose mail this home has agreed to hold.
@@ -73,7 +73,7 @@ pub struct FriendConfig {
     pub keep_s: u64,
     /// Bytes per second that the vault accepts; `None` is unlimited.
     pub up: Option<u64>,
-    /// The same by spans of the day. Left out if empty, since earlier versions of the vault don't know this field.
+    /// The same by spans of the day.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub up_by_hours: Vec<UploadLimit>,
     /// Bytes per second that the vault sends; `None` is unlimited.
@@ -270,8 +270,6 @@ mod tests {
         let config = config.with_removed_homes([HomeName::new("bob").unwrap()].into());
         assert!(config.write(dir.path()).unwrap());
         assert_eq!(seen.read_if_changed(dir.path()).unwrap(), Some(config.clone()));
-        let text = serde_json::to_string(&VaultConfig { gone: BTreeSet::new(), ..config.clone() }).unwrap();
-        assert!(!text.contains("gone"), "an earlier program can read it as long as the field is empty");
         // An invalid file is reported once, and the previous configuration stays.
         fs::write(dir.path().join(FILE), "{").unwrap();
         assert!(matches!(seen.read_if_changed(dir.path()), Err(ConfigError::Unreadable(..))));

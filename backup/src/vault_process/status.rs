@@ -21,7 +21,6 @@ pub struct Status {
     pub version: u8,
     pub friends: BTreeMap<HomeName, FriendStatus>,
     /// Bytes of each home that is no longer a friend; `None` until they are counted.
-    #[serde(default)]
     pub left: Option<BTreeMap<HomeName, u64>>,
 }
 
@@ -41,7 +40,6 @@ pub struct FriendStatus {
     /// The highest generation that it has shown with its key since the vault's start; 0 if it has shown none.
     pub generation_heard: u64,
     /// The keys of a new kit that it has announced, signed with the confirmed one.
-    #[serde(default)]
     pub kit_said: Option<NewKeys>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub hold_request: Option<HoldRequest>,

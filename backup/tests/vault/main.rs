@@ -10,7 +10,6 @@ mod challenges;
 mod client;
 mod clients;
 mod clock_ahead;
-mod early_vault;
 mod faults;
 mod fetch;
 mod fixture;

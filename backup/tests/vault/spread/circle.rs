@@ -47,8 +47,6 @@ pub enum Door {
     Lying,
     /// Can't read its shares.
     Failing,
-    /// Knows no folder of shares, like a released vault.
-    Old,
     /// Acknowledges each share, and drops it.
     Dropping,
     /// Lists its files, but hangs up at each challenge.
@@ -391,9 +389,6 @@ impl Keeper {
         }
         if door == Door::Failing && is_share {
             return Ok(Response::builder().status(500).body(Full::default()).unwrap());
-        }
-        if door == Door::Old {
-            path = path.replace(".spread", ".unknown");
         }
         let body = body.collect().await.map_err(io::Error::other)?.to_bytes();
         if door == Door::Dropping && is_share && method == "POST" {

@@ -382,7 +382,6 @@ fn introduction(name: &str, n: u8) -> Introduction {
         transport: key(n).public(),
         addresses: vec![format!("{name}.example")],
         calls_you: None,
-        takes_other_name: true,
     }
 }
 
@@ -515,7 +514,7 @@ async fn during_a_kit_rotation_each_friend_sees_the_key_that_it_expects() {
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
     assert_eq!(expects(Some(1)).await.unwrap(), key(1).public());
-    // A caller that names no key, as an early version does, gets the certificate that it knows.
+    // A caller that names no key gets the certificate that it knows.
     assert_eq!(expects(None).await.unwrap(), key(1).public());
     assert!(expects(Some(8)).await.is_err());
     config.write(&vault.dir.path().join("config")).unwrap();

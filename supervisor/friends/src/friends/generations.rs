@@ -202,7 +202,6 @@ async fn leave_word(
             Ok(true)
         }
         Err(why) => {
-            // A vault of an earlier version does not know such statements.
             debug!(friend = %between.vault, "can't leave the statement about this generation there: {why}");
             Ok(false)
         }

@@ -21,11 +21,11 @@ use std::time::Duration;
 use thermidor_backup::pairing::Introduction;
 use thermidor_backup::recovery_kit::Kit;
 use thermidor_backup::transport::OwnCertificate;
+use thermidor_model::ServiceName;
 use thermidor_model::friends::ADDRESSES_MAX;
 use thermidor_model::name::HomeName;
 use thermidor_model::spec::{RecipeSpec, ServiceSpec, VAULT_PORT, VaultSpec};
 use thermidor_model::state::State;
-use thermidor_model::{Feature, ServiceName};
 use thermidor_services::recipe;
 
 /// Time limit for each message of a pairing.
@@ -65,7 +65,6 @@ fn introduction(kit: &Kit, state: &State, calls_you: Option<HomeName>) -> anyhow
         transport: kit.transport()?.public(),
         addresses: own_addresses(state),
         calls_you,
-        takes_other_name: state.has(Feature::OtherNames),
     })
 }
 

@@ -170,16 +170,7 @@ impl Change<'_> {
         let said = Announcement::sign(self.before, self.new, &between, self.state.generation)?;
         let mut client =
             VaultClient::handshake(to.stream, self.home.clone(), friend.clone(), PATIENCE).await?;
-        match client.announce_kit(&said).await {
-            Ok(()) => {}
-            Err(VaultClientError::Refused { status, .. }) if status.as_u16() == 404 => {
-                anyhow::bail!(
-                    "its version of thermidor is too old to replace a recovery kit: ask somebody there \
-                     to upgrade"
-                );
-            }
-            Err(e) => return Err(e.into()),
-        }
+        client.announce_kit(&said).await?;
         let waits = self.state.kit_change.as_ref().and_then(|change| change.waiting.get(friend));
         if waits.is_some_and(|waits| waits.announced_ms.is_none()) {
             self.note(Command::AnnouncedKit { friend: friend.clone(), key: self.key }).await?;

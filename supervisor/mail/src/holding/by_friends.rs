@@ -124,10 +124,6 @@ async fn ask(
     let mut client = VaultClient::handshake(stream, home, vault, PATIENCE).await?;
     match client.ask_to_hold(request).await {
         Ok(offer) => Ok(holder_of(&request.order, &offer)),
-        Err(e) if e.is_not_found() => Ok(Some(troubled(
-            None,
-            "its vault is too old. Ask somebody there to upgrade, and to restart the vault",
-        ))),
         Err(VaultClientError::Refused { status, .. }) if status.as_u16() == 403 && !connection.read_only => {
             let why =
                 format!("it has not agreed. Its mail service needs `holds_for: [ {} ]`", connection.home);

@@ -59,24 +59,9 @@ async fn one_full_friend_is_left_out_and_two_use_up_the_quota() {
     bob.lend("lac", 200_000);
     bob.photo("second", 2, 400_000);
     bob.try_backup().await.unwrap();
-    assert!(bob.record.failure.as_ref().unwrap().is_for_quota(), "{:?}", bob.record.failure);
+    assert!(bob.record.failure.as_ref().unwrap().quota_used, "{:?}", bob.record.failure);
     FIVE.iter().for_each(|friend| bob.lend(friend, 1 << 30));
     bob.back_up().await;
-    assert_eq!((bob.spread().bears, bob.spread().needs_filling(), bob.named().len()), (Some(2), false, 0));
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_friend_with_an_old_version_is_told_to_upgrade_and_filled_afterwards() {
-    let mut bob = Circle::new().await;
-    bob.set(&["lac"], Door::Old);
-    bob.back_up().await;
-    let why = &bob.holder("lac").trouble.as_ref().unwrap().why;
-    assert!(
-        why.contains("keeps only full copies: ask its admin to upgrade") && !bob.folder("lac").exists(),
-        "{why}"
-    );
-    bob.set(&["lac"], Door::Open);
-    bob.fill().await;
     assert_eq!((bob.spread().bears, bob.spread().needs_filling(), bob.named().len()), (Some(2), false, 0));
 }
 
