@@ -7,7 +7,7 @@
 //! one on without gaps, and a lease stays in its slot until it has ended.
 
 use parking_lot::Mutex;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fs::{File, OpenOptions};
 use std::io;
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
@@ -21,8 +21,7 @@ const SLOT: usize = 80;
 const NAME: usize = 48;
 /// A slot that was never used.
 const EMPTY: [u8; SLOT] = [0; SLOT];
-/// The slots of a new page. It gets more only when all are in use, because earlier versions read just these, and resume
-/// no page of another length.
+/// The slots of a new page. It gets more only when all are in use.
 const FIRST_SLOTS: usize = 64;
 const FIRST_BYTES: u64 = (SLOT * FIRST_SLOTS) as u64;
 const SLOTS_MAX: usize = 2048;
@@ -81,15 +80,8 @@ impl LeasePage {
         let whole = count * SLOT == bytes && (FIRST_SLOTS..=SLOTS_MAX).contains(&count);
         let page = Self::of(file);
         let slots = whole.then(|| (0..count).map(|slot| page.read(slot)).collect::<io::Result<Vec<_>>>());
-        let Some(Ok(mut slots)) = slots else { return Ok((Self::create(path)?, Vec::new())) };
-        // A guard of an earlier version empties only the first slots.
-        if slots[..FIRST_SLOTS].contains(&None) {
-            page.file.set_len(FIRST_BYTES)?;
-            slots.truncate(FIRST_SLOTS);
-        }
-        // If it has filled them again, a name may be there twice. Its first slot is the one in use.
-        let mut names = BTreeSet::new();
-        Ok((page, slots.into_iter().flatten().filter(|(name, _)| names.insert(name.clone())).collect()))
+        let Some(Ok(slots)) = slots else { return Ok((Self::create(path)?, Vec::new())) };
+        Ok((page, slots.into_iter().map_while(|slot| slot).collect()))
     }
 
     /// Opens the page for reading.
@@ -109,11 +101,7 @@ impl LeasePage {
 
     /// The lease of that name at `now_ns`; `None`: none, or it has ended.
     pub fn held(&self, name: &str, now_ns: u64) -> Option<PageLease> {
-        // A guard of an earlier version leaves the later slots as they are, and writes the name into an earlier one.
-        let known = self
-            .in_known_slot(name)
-            .filter(|(slot, held)| *slot < FIRST_SLOTS || held.until_ns > boottime_ns());
-        let found = known.map(|(_, held)| held).or_else(|| self.search(name));
+        let found = self.in_known_slot(name).map(|(_, held)| held).or_else(|| self.search(name));
         found.filter(|held| held.until_ns > now_ns)
     }
 
@@ -299,7 +287,7 @@ mod tests {
         }
         guard.set("service-7", PageLease { epoch: 1, until_ns: 0 }).unwrap();
         guard.set("one-more", held).unwrap();
-        assert_eq!(guard.file.metadata().unwrap().len(), FIRST_BYTES, "earlier versions can resume it");
+        assert_eq!(guard.file.metadata().unwrap().len(), FIRST_BYTES, "the page has not grown");
         guard.file.write_all_at(&[9], 2).unwrap();
         let reader = LeasePage::open(&path).unwrap();
         assert!(reader.holds("one-more", 1) && reader.holds("service-9", 1) && !reader.holds("service-7", 1));
@@ -345,33 +333,6 @@ mod tests {
         guard.file.write_all_at(&[0; SLOT], 0).unwrap();
         guard.set("service-99", PageLease { epoch: 2, ..LASTING }).unwrap();
         assert!(reader.holds("service-99", 2) && !reader.holds("service-98", 1));
-    }
-
-    #[test]
-    fn slots_that_a_guard_of_an_earlier_version_did_not_empty_are_not_resumed() {
-        let dir = tempfile::tempdir().unwrap();
-        let path = dir.path().join("leases");
-        let earlier = page_of_a_hundred(&path);
-        earlier.file.write_all_at(&[0; SLOT * FIRST_SLOTS], 0).unwrap();
-        earlier.write(0, "mail", LASTING).unwrap();
-        assert_eq!(LeasePage::resume(&path).unwrap().1, [("mail".to_string(), LASTING)]);
-        assert!(!earlier.holds("service-99", 1));
-    }
-
-    #[test]
-    fn a_slot_that_a_guard_of_an_earlier_version_left_hides_no_later_lease() {
-        let dir = tempfile::tempdir().unwrap();
-        let path = dir.path().join("leases");
-        let earlier = page_of_a_hundred(&path);
-        let reader = LeasePage::open(&path).unwrap();
-        assert!(reader.holds("service-99", 1));
-        earlier.set("service-99", PageLease { epoch: 1, until_ns: 5 }).unwrap();
-        let later = PageLease { epoch: 2, ..LASTING };
-        earlier.write(0, "service-99", later).unwrap();
-        assert!(reader.holds("service-99", 2));
-        let (_, mut left) = LeasePage::resume(&path).unwrap();
-        left.retain(|(name, _)| name == "service-99");
-        assert_eq!(left, [("service-99".to_string(), later)]);
     }
 
     #[test]

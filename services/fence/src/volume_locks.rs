@@ -53,7 +53,7 @@ impl VolumeLock {
     }
 }
 
-/// The locks of a service's volumes in one epoch. A volume process of an earlier version has none.
+/// The locks of a service's volumes in one epoch.
 #[derive(Debug, Default)]
 pub struct ServiceVolumes(Vec<File>);
 

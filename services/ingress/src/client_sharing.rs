@@ -34,7 +34,7 @@ pub const SHARING_OPENING: [u8; 6] = *b"TMC1\0\0";
 const LIST_MAX: u32 = 4 << 20;
 /// The shortest time between two lists. A client that connects within it before a power cut stays unknown.
 const LIST_PAUSE: Duration = Duration::from_millis(100);
-/// Pause before a link is opened again. It doubles while the member refuses, as an ingress of an earlier version does.
+/// Pause before a link is opened again. It doubles while the member refuses.
 const BACKOFF: Backoff = Backoff::from_secs(1, 64);
 /// How soon the kernel notices that a member has restarted or gone, and so has lost its list.
 const SILENCE_MAX: Duration = Duration::from_secs(3);

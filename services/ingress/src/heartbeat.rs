@@ -28,7 +28,7 @@ pub const SILENT_INGRESS: &str = "the ingress does not answer, so clients get no
 pub struct LastBeat(pub u64);
 
 impl LastBeat {
-    /// `None`: that process has written no beat. It has just started, or is of an earlier version.
+    /// `None`: that process has written no beat. It has just started.
     pub fn of(run_dir: &Path, pid: i32) -> Option<Self> {
         let text = std::fs::read_to_string(run_dir.join(HEARTBEAT_FILE)).ok()?;
         let (writer, at_ns) = text.trim_end().split_once(' ')?;
@@ -79,7 +79,7 @@ impl Heartbeat {
     }
 }
 
-/// The next program in this process may be of a version without a heartbeat.
+/// The next program in this process has the same pid, and must not be judged by these beats.
 impl Drop for Heartbeat {
     fn drop(&mut self) {
         if let Err(e) = remove_if_there(&self.path) {

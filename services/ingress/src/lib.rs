@@ -146,9 +146,6 @@ pub struct IngressStatus {
     /// Set while the routing table names an address that is leaving.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub drain: Option<DrainStatus>,
-    /// Whether this version reads [`Route::parts`].
-    #[serde(default)]
-    pub knows_apps: bool,
     /// `listening` and `failed` are about TCP.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub listening_udp: Vec<SocketAddr>,
@@ -160,7 +157,7 @@ pub struct IngressStatus {
     /// How many clients of the floating address's holder this ingress would reset if it got the address.
     #[serde(default)]
     pub clients_elsewhere: usize,
-    /// Set while the daemon names a gateway, if this version knows gateways.
+    /// Set while the daemon names a gateway.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub gateway: Option<GatewayStatus>,
 }
@@ -281,7 +278,6 @@ pub async fn run_until_handover(
             failed: listeners.failed(false),
             table_fault: table_fault.clone(),
             drain: drain.as_ref().map(AddressDrain::status),
-            knows_apps: true,
             listening_udp: listeners.listening(true),
             failed_udp: listeners.failed(true),
             clients_unseen: clients_unseen(&shared),

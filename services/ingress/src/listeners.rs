@@ -214,7 +214,7 @@ impl Listeners {
 
     /// Stops serving the UDP ports or the others, and returns their sockets. New connections and datagrams wait there.
     pub async fn release(&mut self, udp: bool) -> Vec<Arc<dyn AsFd + Send + Sync>> {
-        // The next ingress may be of a version that would never remove the filter.
+        // The next ingress does not know of the filter.
         self.hold_back(|_| None);
         let (released, kept): (BTreeMap<_, _>, _) =
             std::mem::take(&mut self.open).into_iter().partition(|(port, _)| port.is_udp() == udp);

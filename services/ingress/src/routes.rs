@@ -39,7 +39,7 @@ pub struct Routes {
     /// If there are any, port 53 is opened at these addresses only.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub dns_addresses: BTreeSet<IpAddr>,
-    /// Set once every member's version can share the clients of this address.
+    /// The home's address, whose clients the ingresses share with one another.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub floating_address: Option<IpAddr>,
     /// The services that are being stopped for a move. Their new clients wait for the next container.
@@ -85,7 +85,7 @@ pub struct PortRoute {
     pub proxy_protocol: bool,
 }
 
-/// The ports that lead to one container, beyond a service's TCP ports. An ingress of a version without apps ignores it.
+/// The ports that lead to one container, beyond a service's TCP ports.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct PartRoute {

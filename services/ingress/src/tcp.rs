@@ -16,7 +16,7 @@ pub fn set_options(socket: &impl AsFd) -> io::Result<()> {
     socket.set_tcp_keepalive(&alive.with_retries(3))
 }
 
-/// A client may have connected before its listener had the options, as at an ingress of an earlier version.
+/// A client may have connected before its listener had the options.
 pub fn set_options_unless_inherited(client: &TcpStream) -> io::Result<()> {
     if SockRef::from(client).keepalive()? { Ok(()) } else { set_options(client) }
 }

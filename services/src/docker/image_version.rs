@@ -24,11 +24,9 @@ impl Engine {
         if found.plan_hash != plan.hash() {
             return false;
         }
-        // Earlier versions created containers of images that this processor can't run. Their installers would put
-        // them back if a radiator were no longer ready for such a service.
+        // Earlier versions have left containers of images that this processor can't run.
         if !found.running
             && matches!(self.check_processor(&found.image, &plan.image).await, Err(EngineError::Unfit(_)))
-            && !self.config.upgrade_marker.as_ref().is_some_and(|marker| marker.exists())
         {
             return false;
         }
@@ -352,7 +350,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_container_for_another_processor_is_not_current_once_an_upgrade_is_over() {
+    async fn a_container_for_another_processor_is_not_current() {
         let dir = tempfile::tempdir().unwrap();
         let (engine, _) = stand_in(dir.path(), |requests| match requests {
             all if asks(all, "/version") => API,
@@ -360,18 +358,13 @@ mod tests {
             all if asks(all, "/archive") => (200, archive_of_a_foreign_program()),
             _ => (200, r#"{"Id":"sha256:1","Architecture":"unheard-of"}"#),
         });
-        let marker = dir.path().join("upgrade");
-        let config = EngineConfig { upgrade_marker: Some(marker.clone()), ..(*engine.config).clone() };
-        let (engine, plan) =
-            (Engine::new(config).unwrap(), ContainerSpec { image: ImageSource::pull("notes:1"), ..plan() });
+        let plan = ContainerSpec { image: ImageSource::pull("notes:1"), ..plan() };
         let found = ContainerStatus {
             plan_hash: plan.hash(),
             image: "sha256:1".into(),
             ..engine.container_status(plan.service.clone(), &Inspected::default())
         };
         assert!(!engine.is_current(&found, &plan).await);
-        std::fs::write(marker, "10").unwrap();
-        assert!(engine.is_current(&found, &plan).await);
     }
 
     #[tokio::test]

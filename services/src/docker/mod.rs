@@ -134,8 +134,6 @@ pub struct EngineConfig {
     pub epochs: PathBuf,
     /// The folder in which the next daemon finds the control groups that were left paused.
     pub pause_markers: Option<PathBuf>,
-    /// A file that exists while an installer tries this version of the program.
-    pub upgrade_marker: Option<PathBuf>,
     /// The network for builds (`host` where containers cannot reach the internet); `None`: the engine's default.
     pub build_network: Option<String>,
     /// The parent control group for containers; `None`: the engine's default, and for apps the root.
@@ -155,7 +153,6 @@ impl EngineConfig {
             home: home.into(),
             epochs: data.join("epochs"),
             pause_markers: None,
-            upgrade_marker: None,
             build_network: None,
             cgroup_parent: std::env::var("THERMIDOR_CGROUP_PARENT").ok().filter(|parent| !parent.is_empty()),
             docker_settings: registries::settings_folder(),

@@ -87,7 +87,7 @@ pub fn resolve(
         None => compose::resolve(service, spec, inputs),
         Some(RecipeSpec::Mail(_)) => mail::resolve(service, spec, inputs),
         Some(RecipeSpec::Yacy(settings)) => yacy::resolve(service, spec, settings, inputs),
-        Some(RecipeSpec::Vault(settings)) => vault::resolve(service, spec, settings, inputs),
+        Some(RecipeSpec::Vault(_)) => vault::resolve(service, spec, inputs),
         Some(RecipeSpec::Web(_)) => web::resolve(service, spec, inputs),
         Some(RecipeSpec::Jobs) => {
             demand_volume_at(service, spec, JOBS_DATA)?;

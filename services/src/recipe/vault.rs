@@ -27,7 +27,6 @@ pub(super) fn ports(declared: &[PortSpec]) -> Vec<PortSpec> {
 pub(super) fn resolve(
     service: &ServiceName,
     spec: &ServiceSpec,
-    settings: &VaultSpec,
     inputs: &ResolveInputs<'_>,
 ) -> Result<ContainerSpec, RecipeError> {
     demand_volume_at(service, spec, DATA)?;
@@ -38,10 +37,6 @@ pub(super) fn resolve(
     plan.mounts.push(BindMount::plain(inputs.program, PROGRAM, true));
     plan.entrypoint = Some(vec![PROGRAM.to_owned()]);
     plan.command = Some(vec![VERB.to_owned()]);
-    // A container that has run since before an upgrade has a program that passes nothing on. This replaces it.
-    if !settings.passes.is_empty() {
-        plan.environment.insert("THERMIDOR_GATEWAY".into(), "1".into());
-    }
     plan.tmpfs =
         BTreeMap::from([("/tmp".to_owned(), "rw,nosuid,nodev,noexec,mode=1777,size=16m".to_owned())]);
     // Runs as root, because only root can read the file; it needs none of root's capabilities.

@@ -55,7 +55,7 @@ pub enum Request {
     /// Return how long the device's requests wait; answered with [`Reply::Activity`].
     Activity,
     /// Return the status once it differs from this one; after [`AWAIT_MAX`] at the latest. Each reply counts as the
-    /// next such request, until the caller disconnects. A process of an earlier version disconnects after one.
+    /// next such request, until the caller disconnects.
     Await(Status),
     /// Free blocks that the mounted file system does not use; answered with [`Reply::Trimmed`].
     Trim,
@@ -345,8 +345,8 @@ impl VolumeControl {
         Ok(kill_process(pid, Signal::KILL)?)
     }
 
-    /// Waits until the status differs from `seen`, for up to [`AWAIT_MAX`]. A process of an earlier version refuses
-    /// this. A caller that goes on waiting passes the last answer, and the same `connection`.
+    /// Waits until the status differs from `seen`, for up to [`AWAIT_MAX`]. A caller that goes on waiting
+    /// passes the last answer, and the same `connection`.
     pub async fn changed(&self, seen: &Status, connection: &mut Connection) -> Result<Status, ControlError> {
         let within = AWAIT_MAX + slowness::stretched(QUICK);
         match self.ask_over(connection, &Request::Await(seen.clone()), within).await? {

@@ -29,15 +29,6 @@ pub fn encode(frame: &Frame, to: &mut Vec<u8>) -> io::Result<()> {
     Ok(())
 }
 
-/// Fields that were added to the end of a frame are missing if an older program sent it, and are read as empty. An
-/// older program in turn ignores fields that it does not know there.
-fn read(bytes: &[u8]) -> postcard::Result<Frame> {
-    match postcard::from_bytes(bytes) {
-        Err(postcard::Error::DeserializeUnexpectedEnd) => postcard::from_bytes(&[bytes, &[0]].concat()),
-        other => other,
-    }
-}
-
 /// Takes a frame and its payload from the received bytes; `None`: the rest has not arrived yet.
 pub fn decode(received: &mut BytesMut) -> io::Result<Option<(Frame, Bytes)>> {
     let invalid = |words: &'static str| io::Error::new(io::ErrorKind::InvalidData, words);
@@ -47,7 +38,7 @@ pub fn decode(received: &mut BytesMut) -> io::Result<Option<(Frame, Bytes)>> {
         return Err(invalid("a frame is too long"));
     }
     let Some(bytes) = received.get(LENGTH_BYTES..LENGTH_BYTES + length) else { return Ok(None) };
-    let frame = read(bytes).map_err(|_| invalid("a frame is invalid"))?;
+    let frame: Frame = postcard::from_bytes(bytes).map_err(|_| invalid("a frame is invalid"))?;
     let payload = frame.payload();
     if payload > PAYLOAD_MAX_BYTES {
         return Err(invalid("a payload is too long"));
@@ -64,9 +55,7 @@ pub fn decode(received: &mut BytesMut) -> io::Result<Option<(Frame, Bytes)>> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use thermidor_model::scrub::{ChecksumState, ExtentScan};
-    use thermidor_model::{ReplicaId, VolumeName};
-    use thermidor_replication::{Extents, ImageHeader, ImageHistory, Op, OpKind, Position};
+    use thermidor_replication::{Op, OpKind};
 
     fn op(len: u64) -> Frame {
         Frame::Op { seq: 9, op: Op { kind: OpKind::Write, offset: 4096, len } }
@@ -88,33 +77,6 @@ mod tests {
             }
             assert_eq!(found, [(op(3), Bytes::from_static(b"abc")), (Frame::Ping, Bytes::new())]);
             assert!(received.is_empty());
-        }
-    }
-
-    #[test]
-    fn fields_missing_in_frames_of_an_older_version_get_defaults() {
-        let image = ImageHeader::new(VolumeName::new("mail").unwrap(), ReplicaId(7), 1 << 20);
-        let noted: Extents = [3, 70].into_iter().collect();
-        let present =
-            |past| Frame::Present { header: image.clone(), marked: vec![1], noted: noted.clone(), past };
-        let map = |replicas| Frame::Map { line: 2, noted: noted.clone(), replicas };
-        let scan = |is_copy| ExtentScan { hash: Some([1; 32]), checksum: ChecksumState::Whole, is_copy };
-        let scrubbed = |is_copy| Frame::Scrubbed { seq: 4, found: scan(is_copy) };
-        for (now, old) in [
-            (scrubbed(true), scrubbed(false)),
-            (present(Some(ImageHistory::default())), present(None)),
-            (map(Some(Position::default())), map(None)),
-        ] {
-            let mut whole = vec![];
-            encode(&old, &mut whole).unwrap();
-            let length = whole.len() - LENGTH_BYTES - 1;
-            let mut older = (length as u32).to_le_bytes().to_vec();
-            older.extend_from_slice(&whole[LENGTH_BYTES..LENGTH_BYTES + length]);
-            let read = |bytes: &[u8]| decode(&mut BytesMut::from(bytes)).unwrap().unwrap().0;
-            assert_eq!(read(&older), old);
-            let mut whole = vec![];
-            encode(&now, &mut whole).unwrap();
-            assert_eq!(read(&whole), now);
         }
     }
 

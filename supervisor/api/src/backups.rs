@@ -17,7 +17,7 @@ pub struct BackupList {
     pub items: Vec<BackupLine>,
     /// Radiators that did not report what they are doing, and why.
     pub silent: Vec<String>,
-    /// The last of each kind. A line's `ended` may be that of a later task. Earlier versions report none.
+    /// The last of each kind. A line's `ended` may be that of a later task.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub ended_requests: Vec<EndedRequest>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]

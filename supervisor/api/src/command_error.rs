@@ -1,7 +1,7 @@
 //! Why a command has failed, as the daemon sends it and the command line prints it.
 
 use serde::{Deserialize, Serialize};
-use thermidor_model::sentences::older;
+use thermidor_model::sentences::refusal;
 use thermidor_model::{Problem, ProblemCode, Refusal};
 
 const EXIT_FAILED: u8 = 1;
@@ -50,7 +50,7 @@ impl CommandError {
     pub fn problem(&self) -> Problem {
         // A caller may have added to the text.
         let origin = self.origin.as_deref().filter(|origin| origin.to_string() == self.text);
-        let mut problem = origin.cloned().unwrap_or_else(|| older::refusal(&self.text));
+        let mut problem = origin.cloned().unwrap_or_else(|| refusal::problem(&self.text));
         match self.exit {
             EXIT_USAGE => problem.code = ProblemCode::Usage,
             EXIT_NO_QUORUM => problem.code = ProblemCode::NoQuorum,
@@ -83,25 +83,16 @@ impl From<Refusal> for CommandError {
 mod tests {
     use super::*;
     use thermidor_model::testing::serving_home;
-    use thermidor_model::{Command, Feature, Outcome, ProblemSubject, Proposal, State};
-
-    /// What the command line gets when a home with that feature level refuses to stop `mial`.
-    fn refused_at(feature_level: u32) -> CommandError {
-        let command = Command::SetStopped { service: "mial".parse().unwrap(), stopped: true };
-        let outcome = State { feature_level, ..serving_home(3, 1) }.apply(&Proposal { at_ms: 0, command });
-        let sent = serde_json::to_string(&outcome).unwrap();
-        assert_eq!(sent.contains("Invalid"), feature_level < Feature::Problems.level(), "{sent}");
-        let Outcome::Refused(refusal) = serde_json::from_str(&sent).unwrap() else { panic!("{sent}") };
-        serde_json::from_value(serde_json::to_value(CommandError::from(refusal)).unwrap()).unwrap()
-    }
+    use thermidor_model::{Command, Outcome, ProblemSubject, Proposal};
 
     #[test]
-    fn a_refusal_of_the_state_arrives_with_its_code_and_in_the_words_of_older_versions() {
-        let (older, newer) =
-            (refused_at(Feature::Problems.level() - 1), refused_at(Feature::Problems.level()));
-        assert_eq!((&older.text, &older.hint, older.exit), (&newer.text, &newer.hint, newer.exit));
-        let (guessed, given) = (older.problem(), newer.problem());
-        assert_eq!((guessed.text, guessed.hint), (given.text, given.hint));
+    fn a_refusal_of_the_state_arrives_with_its_code() {
+        let command = Command::SetStopped { service: "mial".parse().unwrap(), stopped: true };
+        let outcome = serving_home(3, 1).apply(&Proposal { at_ms: 0, command });
+        let sent = serde_json::to_string(&outcome).unwrap();
+        let Outcome::Refused(refusal) = serde_json::from_str(&sent).unwrap() else { panic!("{sent}") };
+        let sent = serde_json::to_value(CommandError::from(refusal)).unwrap();
+        let given = serde_json::from_value::<CommandError>(sent).unwrap().problem();
         assert_eq!(given.code, ProblemCode::UnknownName);
         assert_eq!(given.subject, ProblemSubject::Service { name: "mial".into() });
         assert_eq!(given.command.as_deref(), Some("thermidor service ls"));

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use thermidor_model::state::{State, Volume};
 use thermidor_model::telemetry::Report;
-use thermidor_model::{Feature, NodeId, ServiceName, VolumeName};
+use thermidor_model::{NodeId, ServiceName, VolumeName};
 use thermidor_planner::placement::Reason;
 
 /// What only the leader knows, in addition to the replicated state.
@@ -16,7 +16,6 @@ pub struct LeaderView {
     /// Time since each member's last report, ms.
     pub silent_ms: BTreeMap<NodeId, u64>,
     /// Time since this leader was elected, ms: a member without a report has been silent at least that long.
-    #[serde(default)]
     pub leading_ms: u64,
     pub voters: BTreeSet<NodeId>,
     /// Members that run an older version of this program than the leader does.
@@ -41,12 +40,8 @@ impl LeaderView {
         }
     }
 
-    /// The volumes whose devices can't grow to their declared size, and the size that they have, bytes. Empty while a
-    /// member's program is too old to understand that: it would refuse a declaration that the others apply.
+    /// The volumes whose devices can't grow to their declared size, and the size that they have, bytes.
     pub fn undersized_volumes(&self, state: &State) -> BTreeMap<VolumeName, u64> {
-        if !state.has(Feature::ShrinkingDeclaration) {
-            return BTreeMap::new();
-        }
         let known = |(name, volume): (&VolumeName, &Volume)| {
             Some((name.clone(), self.undersized_bytes(name.as_str(), volume)?))
         };

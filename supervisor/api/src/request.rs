@@ -130,7 +130,7 @@ requests! {
         Move { service: ServiceName, radiator: RadiatorName } -> Done,
         /// Stops a service until a person starts it again, or starts it.
         SetStopped { service: ServiceName, stopped: bool } -> Done,
-        /// The same for one part. An older daemon would ignore a further field, and stop the whole app.
+        /// The same for one part.
         SetPartStopped { app: ServiceName, part: String, stopped: bool } -> Done,
         /// Takes an app's folders under `host:` as they are on this radiator. Answered with a sentence for each change.
         AcceptFolders { app: ServiceName } -> Vec<String>,
@@ -187,10 +187,8 @@ requests! {
         CheckVolume {
             volume: VolumeName,
             /// The radiator whose failed replica is checked; needed if several have failed.
-            #[serde(default)]
             on: Option<RadiatorName>,
             /// Use the last copy again even if parts of it are lost.
-            #[serde(default)]
             accept_loss: bool,
         } -> StartedCheck,
         /// The check of a failed replica.
@@ -259,7 +257,6 @@ requests! {
         RemoveFriend {
             home: HomeName,
             /// Also deletes its backups here; `home` may then be a friend that was removed before.
-            #[serde(default)]
             delete_data: bool,
         } -> Done,
         /// All backups of a service, as the friends list them.

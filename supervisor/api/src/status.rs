@@ -10,12 +10,10 @@ pub use no_majority::MissingVoters;
 pub use radiators::{RadiatorLine, has_filler};
 use serde::{Deserialize, Serialize};
 pub use snapshots::{SnapshotLine, SnapshotList};
-use std::borrow::Cow;
 use thermidor_host::clock::unix_ms;
 use thermidor_model::heat::{Mode, ModeOverride};
 use thermidor_model::name::UnixMs;
 use thermidor_model::problem::{Problem, sentences_of};
-use thermidor_model::sentences::older;
 use thermidor_model::spec::{OnDegraded, ServiceSpec, VolumeDriver};
 use thermidor_model::state::{Phase, Service, State, Volume};
 use thermidor_model::superseded::NewerGeneration;
@@ -65,10 +63,10 @@ pub struct HomeStatus {
     pub refused: Option<String>,
     /// The sentences of `problems`.
     pub warnings: Vec<String>,
-    /// What the user should know or do. An older daemon leaves this out, so ask [`Self::home_problems`].
+    /// What the user should know or do.
     #[serde(default)]
     pub problems: Vec<Problem>,
-    /// An older daemon leaves this out, so ask [`Verdict::in_status`].
+    /// The daemon adds it last. Read it with [`Verdict::in_status`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub verdict: Option<Verdict>,
     /// Without a quorum: for how long this member has had no leader, ms.
@@ -132,7 +130,7 @@ pub struct ServiceLine {
     /// Of a YaCy that runs.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub crawler: Option<CrawlerReport>,
-    /// Whether it was stopped by command, or has ended with `restart: no`; `None`: the daemon's version does not say.
+    /// Whether it was stopped by command, or has ended with `restart: no`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub down_on_purpose: Option<bool>,
     /// Its container runs, and its probe has not succeeded yet, or its port is not open yet.
@@ -177,7 +175,7 @@ pub struct VolumeLine {
     pub not_grown_bytes: Option<u64>,
     /// The volume is degraded with fewer in-sync replicas than this.
     pub durability: u32,
-    /// Its `replicas` in home.yaml; 0: the daemon's version does not say.
+    /// Its `replicas` in home.yaml.
     #[serde(default)]
     pub replicas_wanted: u32,
     /// The radiator with the primary replica.
@@ -297,32 +295,12 @@ impl HomeStatus {
             own_secret_channels: Vec::new(),
         };
         home.add_problems(problems::of_home(state, leader, &home));
-        let reported: Vec<_> = home.radiators.iter().map(|radiator| home.problems_on(radiator)).collect();
-        home.radiators.iter_mut().zip(reported).for_each(|(radiator, problems)| radiator.problems = problems);
         home
     }
 
     pub fn add_problems(&mut self, problems: impl IntoIterator<Item = Problem>) {
         self.problems.extend(problems);
         self.warnings = sentences_of(&self.problems);
-    }
-
-    /// The home's problems, also if an older daemon has sent only their sentences.
-    pub fn home_problems(&self) -> Cow<'_, [Problem]> {
-        if !self.problems.is_empty() {
-            return Cow::Borrowed(&self.problems);
-        }
-        let services: Vec<_> = self.services.iter().map(|s| (s.name.as_str(), s.reason.as_str())).collect();
-        self.warnings.iter().map(|sentence| older::warning(sentence, &services)).collect()
-    }
-
-    /// The same for what a radiator reports.
-    pub fn problems_on(&self, radiator: &RadiatorLine) -> Vec<Problem> {
-        if !radiator.problems.is_empty() {
-            return radiator.problems.clone();
-        }
-        let services: Vec<_> = self.services.iter().map(|service| service.name.as_str()).collect();
-        radiator.troubles.iter().map(|sentence| older::trouble(sentence, &radiator.name, &services)).collect()
     }
 }
 

@@ -22,7 +22,7 @@ requests! {
         Cancel { service: ServiceName } -> UpdateLine,
         /// The update under way, or the last one.
         Show { service: ServiceName } -> Option<UpdateLine>,
-        /// One of the orders of feature level 10. The answer is that of `Show`.
+        /// Any other order. The answer is that of `Show`.
         Order { service: ServiceName, order: UpdateOrder } -> Option<UpdateLine>,
         /// Why the app's radiator could not start it in these versions yet.
         Prepared { service: ServiceName, versions: BTreeMap<PartName, ImageVersion> } -> Option<String>,

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use thermidor_model::image_name::is_same_image;
 use thermidor_model::spec::{AppSpec, PartName};
 use thermidor_model::state::ImageVersion;
-use thermidor_model::{Feature, ServiceName, State};
+use thermidor_model::{ServiceName, State};
 use thermidor_services::docker::compose_project::RanImage;
 
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -28,7 +28,7 @@ pub fn first_versions(
     app: &AppSpec,
     ran: &BTreeMap<PartName, RanImage>,
 ) -> FirstVersions {
-    let may_adopt = state.awaits_first_data(name) && state.has(Feature::Safeguards);
+    let may_adopt = state.awaits_first_data(name);
     let mut first = FirstVersions::default();
     for part in app.parts.keys() {
         let (image, found) = match (app.pulled_image(part), ran.get(part)) {
@@ -39,7 +39,7 @@ pub fn first_versions(
                     .push(format!("{part} ran {}, and is built again on today's base image", found.name));
                 continue;
             }
-            (Some(image), None) if state.awaits_first_data(name) => {
+            (Some(image), None) if may_adopt => {
                 first
                     .unlike
                     .push(format!("Docker does not know what {part} ran, so it gets today's {image}"));
@@ -92,9 +92,8 @@ mod tests {
     const IMAGE: &str = "example/web:1";
 
     /// The app waits for its project, and its radiator has agreed on what the tag means today.
-    fn first(feature_level: u32, ran: Option<RanImage>) -> FirstVersions {
-        let (mut state, wiki) =
-            (State { feature_level, ..joined(2) }, "wiki".parse::<ServiceName>().unwrap());
+    fn first(ran: Option<RanImage>) -> FirstVersions {
+        let (mut state, wiki) = (joined(2), "wiki".parse::<ServiceName>().unwrap());
         let app = app_with_contents(&[(UNNAMED, Arrival::CopiedOnce)]);
         let command = declare(&state, home_with_app("wiki", app.clone()));
         done(&mut state, command);
@@ -129,30 +128,17 @@ mod tests {
                 shown: vec![format!("= web: {name} at 1111  (as the project ran it{later})")],
                 unlike: vec![],
             };
-            assert_eq!(first(Feature::Safeguards.level(), ran(name, Some("sha256:1111"))), wanted);
+            assert_eq!(first(ran(name, Some("sha256:1111"))), wanted);
         }
     }
 
     #[test]
     fn a_version_that_cannot_be_handed_on_is_shown_beside_the_one_that_would_run() {
-        for (level, ran, text) in [
-            (
-                Feature::Safeguards.level(),
-                ran("mine", None),
-                "web ran mine at aaaa, and gets example/web:1 at 3333",
-            ),
-            (
-                Feature::Safeguards.level(),
-                None,
-                "Docker does not know what web ran, so it gets today's example/web:1",
-            ),
-            (
-                9,
-                ran(IMAGE, Some("sha256:1111")),
-                "web ran example/web:1 at 1111, and gets example/web:1 at 3333",
-            ),
+        for (ran, text) in [
+            (ran("mine", None), "web ran mine at aaaa, and gets example/web:1 at 3333"),
+            (None, "Docker does not know what web ran, so it gets today's example/web:1"),
         ] {
-            assert_eq!(first(level, ran), FirstVersions { unlike: vec![text.into()], ..Default::default() });
+            assert_eq!(first(ran), FirstVersions { unlike: vec![text.into()], ..Default::default() });
         }
         assert_eq!(first(9, ran(IMAGE, Some("sha256:3333"))), FirstVersions::default());
     }

@@ -16,8 +16,7 @@ use thermidor_host::{durable_file, slowness};
 use thermidor_model::energy::EnergySample;
 use thermidor_model::energy_ledger::{CalendarMonth, Ledger, RadiatorLedger};
 use thermidor_model::state::Role;
-use thermidor_model::{Command, Feature, NodeId, Outcome, ServiceName, State};
-use thermidor_radiator::empty_body;
+use thermidor_model::{Command, NodeId, Outcome, ServiceName, State};
 use thermidor_radiator::member_call::{MemberCall, call};
 use thermidor_raft::Node;
 use tracing::warn;
@@ -86,7 +85,7 @@ impl EnergyRecorder {
                 .noted
                 .as_ref()
                 .is_none_or(|noted| news.counted_s - noted.ledger.counted_s >= NOTE_EVERY_S);
-            let home = (state.has(Feature::Heating) && (is_due || goes_off)).then(|| self.node.clone());
+            let home = (is_due || goes_off).then(|| self.node.clone());
             tokio::spawn(keep(self.file.clone(), news, home));
         }
     }
@@ -183,10 +182,9 @@ impl LedgerFile {
     }
 }
 
-empty_body! {
-    /// Asks a radiator for its ledger.
-    ShowLedger
-}
+/// Asks a radiator for its ledger.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct ShowLedger;
 
 impl MemberCall for ShowLedger {
     const NAME: &'static str = "energy";
@@ -251,15 +249,9 @@ mod tests {
         Some(home.state().energy.get(&home.node.id())?.ledger.total_kwh)
     }
 
-    async fn founded() -> SmallHome {
-        let home = SmallHome::new().await;
-        until(|| home.state().has(Feature::Heating)).await;
-        home
-    }
-
     #[tokio::test(flavor = "multi_thread")]
     async fn the_total_survives_a_stop_a_crash_and_a_damaged_file() {
-        let home = founded().await;
+        let home = SmallHome::new().await;
         let path = home.paths.data.join(FILE);
         drop(start(&home));
         let mut recorder = start(&home);
@@ -288,7 +280,7 @@ mod tests {
 
     #[tokio::test(flavor = "multi_thread")]
     async fn the_home_is_told_every_six_hours_and_when_the_radiator_goes_off() {
-        let home = founded().await;
+        let home = SmallHome::new().await;
         let mut recorder = start(&home);
         heat(&mut recorder, 1.0);
         until(|| noted_kwh(&home) == Some(1.0)).await;

@@ -5,6 +5,7 @@ use crate::element::{ForeignPlug, Switch};
 use crate::shared::SharedHeat;
 use anyhow::Context as _;
 use futures::future::join_all;
+use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::time::Duration;
 use thermidor_host::clock::boottime_ns;
@@ -12,7 +13,6 @@ use thermidor_host::slowness;
 use thermidor_host::ticks::{tick, within};
 use thermidor_model::state::Weight;
 use thermidor_model::{Command, NodeId, State};
-use thermidor_radiator::empty_body;
 use thermidor_radiator::home_keys::open_named;
 use thermidor_radiator::member_call::{MemberCall, MemberError, call};
 use thermidor_radiator::notify::notifier;
@@ -22,7 +22,8 @@ use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
 use tracing::{debug, info, warn};
 
-empty_body!(ShowHeaters);
+#[derive(Debug, Serialize, Deserialize)]
+pub struct ShowHeaters;
 
 impl MemberCall for ShowHeaters {
     const NAME: &'static str = "heaters";

@@ -2,13 +2,11 @@
 
 use thermidor_api::{CommandError, Done};
 use thermidor_model::heat::ModeOverride;
-use thermidor_model::{Command, Feature, RadiatorName};
-use thermidor_radiator::command_support::{ensure_clock_agrees, ensure_feature, member, propose_command};
+use thermidor_model::{Command, RadiatorName};
+use thermidor_radiator::command_support::{ensure_clock_agrees, member, propose_command};
 use thermidor_raft::Node;
 
 pub async fn set_mode(node: &Node, mode: ModeOverride) -> Result<Done, CommandError> {
-    // An older member could not even read the command.
-    ensure_feature(&node.state().borrow(), Feature::Heating)?;
     if mode.until_ms.is_some() {
         ensure_clock_agrees(node, "--until").await?;
     }
@@ -18,7 +16,6 @@ pub async fn set_mode(node: &Node, mode: ModeOverride) -> Result<Done, CommandEr
 /// `thermidor heat`
 pub async fn set_heat(node: &Node, radiator: RadiatorName, on: bool) -> Result<Done, CommandError> {
     let state = node.state().borrow();
-    ensure_feature(&state, Feature::Safeguards)?;
     member(&state, &radiator)?;
     propose_command(node, Command::SetHeat { radiator, on }).await
 }

@@ -6,8 +6,8 @@ use thermidor_api::{CommandError, Done, Warned};
 use thermidor_host::clock::unix_ms;
 use thermidor_model::heat::Mode;
 use thermidor_model::spec::{ComfortSpec, Heats, RadiatorSpec, minute_of_week};
-use thermidor_model::{Command, Feature, RadiatorName, State};
-use thermidor_radiator::command_support::{ensure_clock_agrees, ensure_feature, propose_command};
+use thermidor_model::{Command, RadiatorName, State};
+use thermidor_radiator::command_support::{ensure_clock_agrees, propose_command};
 use thermidor_radiator::leader::now;
 use thermidor_raft::Node;
 use thermidor_regulator::{FROST_C, boosted_c, target_in_mode};
@@ -34,7 +34,6 @@ pub async fn set_target_until(
     until_ms: u64,
 ) -> Result<Warned<Done>, CommandError> {
     let state = node.state().borrow();
-    ensure_feature(&state, Feature::Verdict)?;
     if until_ms <= unix_ms() {
         return Err(
             CommandError::new("that time has passed").with_hint("give a later one, such as `--until 2h`")
@@ -98,13 +97,11 @@ pub async fn boost(
     Ok(Warned { answer: SetTarget { celsius, until_ms: Some(until_ms) }, warnings })
 }
 
-/// Returns the warnings. The range is checked before the log, whose commands every version must apply alike.
+/// Returns the warnings.
 fn check(state: &State, radiator: &RadiatorName, target_c: f64) -> Result<Vec<String>, CommandError> {
     let Some(home) = state.spec() else { return Ok(Vec::new()) };
     let Some(spec) = home.radiators.get(radiator) else { return Ok(Vec::new()) };
-    // A home with neither key takes what released versions took.
-    let is_strict = spec.heating.element.is_some() || !home.heating.filler.is_empty();
-    if let Some(why) = target_refusal(spec.heats, target_c).filter(|_| is_strict) {
+    if let Some(why) = target_refusal(spec.heats, target_c) {
         return Err(CommandError::new(why));
     }
     let is_tank = matches!(spec.heats, Heats::Water { .. });
@@ -121,8 +118,6 @@ fn held_instead(spec: &RadiatorSpec, target_c: f64, mode: Mode) -> Option<(f64, 
     let held_c = target_in_mode(spec, target_c, mode);
     let why = if held_c < target_in_mode(spec, target_c, Mode::Home) {
         format!("the mode is {}", mode.word())
-    } else if held_c < target_c {
-        "no room is heated further".to_owned()
     } else if held_c > target_c.max(FROST_C) {
         "that is its `comfort.minimum`".to_owned()
     } else if held_c > target_c {
@@ -136,14 +131,12 @@ fn held_instead(spec: &RadiatorSpec, target_c: f64, mode: Mode) -> Option<(f64, 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use thermidor_model::spec::FillerSpec;
     use thermidor_model::testing::home_of;
 
     /// The salon is a room, the bureau a tank.
-    fn home(filler: &[FillerSpec]) -> State {
+    fn home() -> State {
         let mut state = home_of(2);
         let spec = &mut state.declared.as_mut().unwrap().spec;
-        spec.heating.filler = filler.to_vec();
         let tank = spec.radiators.get_mut(&RadiatorName::new("bureau").unwrap()).unwrap();
         (tank.heats, tank.heating.minimum_c) = (Heats::Water { tank_l: 200.0 }, Some(45.0));
         state
@@ -154,8 +147,8 @@ mod tests {
     }
 
     #[test]
-    fn a_radiator_that_makes_heat_takes_only_the_targets_of_a_home_yaml() {
-        let state = home(&[FillerSpec::Load]);
+    fn a_radiator_takes_only_the_targets_of_a_home_yaml() {
+        let state = home();
         assert_eq!(
             checked(&state, "salon", 68.0).unwrap_err(),
             "68 °C is out of range: give 5 to 30 for a room; temperatures are in °C: 68 °F is 20.0"
@@ -169,7 +162,6 @@ mod tests {
             checked(&state, "bureau", 70.0).unwrap(),
             ["the target of bureau is 70 °C, but all heat stops at 65 °C: write 62 or less"]
         );
-        assert!(checked(&home(&[]), "salon", 68.0).is_ok());
     }
 
     #[test]
@@ -189,7 +181,7 @@ mod tests {
 
     #[test]
     fn a_target_that_does_not_hold_names_the_one_that_does() {
-        let mut state = home(&[]);
+        let mut state = home();
         for (mode, radiator, target_c, said) in [
             (
                 Mode::Home,
@@ -197,8 +189,7 @@ mod tests {
                 21.0,
                 "bureau is kept at 45 °C instead of 21 °C: that is its `comfort.minimum`",
             ),
-            (Mode::Home, "salon", 3.0, "salon is kept at 7 °C instead of 3 °C: that is frost protection"),
-            (Mode::Home, "salon", 68.0, "salon is kept at 30 °C instead of 68 °C: no room is heated further"),
+            (Mode::Home, "salon", 5.0, "salon is kept at 7 °C instead of 5 °C: that is frost protection"),
             (Mode::Away, "salon", 21.0, "salon is kept at 16 °C instead of 21 °C: the mode is away"),
         ] {
             state.overrides.mode.mode = mode;

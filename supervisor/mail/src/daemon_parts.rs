@@ -4,8 +4,8 @@ use super::config::MailConfigs;
 use thermidor_api::{CommandError, Done};
 use thermidor_host::paths::Paths;
 use thermidor_model::mail::MailChange;
-use thermidor_model::{Command, Feature, ServiceName};
-use thermidor_radiator::command_support::{ensure_feature, propose_command};
+use thermidor_model::{Command, ServiceName};
+use thermidor_radiator::command_support::propose_command;
 use thermidor_radiator::observed::SharedObserved;
 use thermidor_raft::Node;
 use thermidor_services::docker::Engine;
@@ -27,7 +27,6 @@ impl MailParts {
         service: &ServiceName,
         change: MailChange,
     ) -> Result<Done, CommandError> {
-        ensure_feature(&self.node.state().borrow(), Feature::MailFeatures)?;
         propose_command(&self.node, Command::Mail { service: service.clone(), change: Box::new(change) })
             .await
     }

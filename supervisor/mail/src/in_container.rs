@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use std::net::IpAddr;
 use std::time::Duration;
 use thermidor_api::CommandError;
-use thermidor_model::{Feature, ServiceName};
+use thermidor_model::ServiceName;
 use thermidor_radiator::member_call::{MemberCall, MemberError, call};
 use thermidor_services::docker::ExecError;
 use thermidor_services::recipe::mail_filter::MAKE_KEYS;
@@ -37,14 +37,9 @@ const USED_SPACE: [&str; 12] = [
     "-A",
 ];
 
-/// Where Debian lists the installed packages.
-const DPKG_STATUS: &str = "/var/lib/dpkg/status";
-
 /// Values become single arguments, never a part of a shell's line. None may be a secret.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum Tool {
-    /// Prints [`DPKG_STATUS`], for a radiator below feature level 10.
-    ListPackages,
     /// Prints a table of the space that each account uses.
     UsedSpace,
     /// Prints from where the login for imports works.
@@ -79,7 +74,6 @@ pub(super) enum Tool {
 impl Tool {
     fn command(self) -> Vec<String> {
         let (fixed, values): (&[&str], Vec<String>) = match self {
-            Self::ListPackages => (&["cat", DPKG_STATUS], Vec::new()),
             Self::UsedSpace => (&USED_SPACE, Vec::new()),
             Self::ListMailboxes => (&["ls", "-1A", "/srv/mail/boxes"], Vec::new()),
             Self::ListImportClients => (&["cat", "/run/thermidor/current/importers"], Vec::new()),
@@ -133,8 +127,6 @@ pub(super) enum ToolError {
     UnknownService(String),
     #[error("{0} is not running on any radiator: see `thermidor explain {0}`")]
     NotRunning(ServiceName),
-    #[error("a member of the home has an older version: upgrade it first")]
-    OlderMember,
     #[error("{radiator} runs it but does not answer: {why}")]
     Silent { radiator: String, why: MemberError },
     #[error(transparent)]
@@ -162,9 +154,6 @@ pub(super) async fn run_in(
     let asked = ToolRequest { service: service.clone(), tool };
     if active == parts.node.id() {
         return Ok(answer_member(parts, asked).await?);
-    }
-    if !state.has(Feature::MailFeatures) {
-        return Err(ToolError::OlderMember);
     }
     let said = call(&parts.node, active, &asked, CALL_MAX).await;
     Ok(said.map_err(|why| ToolError::Silent { radiator: state.name_of(active), why })??)

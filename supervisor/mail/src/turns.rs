@@ -9,7 +9,7 @@ use thermidor_host::ticks::tick;
 use thermidor_model::mail::MailChange;
 use thermidor_model::spec::MailSpec;
 use thermidor_model::state::State;
-use thermidor_model::{Command, Feature, ServiceName};
+use thermidor_model::{Command, ServiceName};
 use thermidor_radiator::command_support::propose_command;
 use thermidor_radiator::home_keys;
 
@@ -25,10 +25,7 @@ pub(super) async fn next_turn(
         let state = applied.borrow_and_update();
         let mut due = Vec::new();
         for (name, settings) in state.mail_services() {
-            if state.is_active_on(name, parts.node.id())
-                && state.has(Feature::MailFeatures)
-                && has_work(&state, name, settings)
-            {
+            if state.is_active_on(name, parts.node.id()) && has_work(&state, name, settings) {
                 due.push((name.clone(), settings.clone()));
             }
         }

@@ -12,7 +12,7 @@ use thermidor_model::name::UnixMs;
 use thermidor_model::problem::{Problem, ProblemCode};
 use thermidor_model::state::{Phase, Volume, Weight};
 use thermidor_model::timing::CLOCKS_APART_MAX_MS;
-use thermidor_model::{Command, Feature, NodeId, Outcome, RadiatorName, ServiceName, State, VolumeName};
+use thermidor_model::{Command, NodeId, Outcome, RadiatorName, ServiceName, State, VolumeName};
 use thermidor_raft::{Node, ProposeError};
 use tokio::net::UnixStream;
 use tokio::time::timeout;
@@ -32,18 +32,6 @@ pub fn member(state: &State, name: &RadiatorName) -> Result<NodeId, CommandError
 pub fn find_volume<'a>(state: &'a State, volume: &VolumeName) -> Result<&'a Volume, CommandError> {
     let unknown = || CommandError::from(state.unknown_volume(volume));
     state.volumes.get(volume).ok_or_else(unknown)
-}
-
-/// Why a command of a later feature level can't be used yet.
-pub fn older_member() -> CommandError {
-    Problem::new(ProblemCode::OlderMember, "a radiator with an older version does not know this yet")
-        .with_hint("`thermidor status` names it: upgrade it first")
-        .into()
-}
-
-/// Refuses a command until every member knows its feature.
-pub fn ensure_feature(state: &State, feature: Feature) -> Result<(), CommandError> {
-    if state.has(feature) { Ok(()) } else { Err(older_member()) }
 }
 
 /// Refuses an option that names a time, if this machine's clock is not that of most members.

@@ -210,19 +210,12 @@ impl ContainerSpecs {
             context: &|_| packed.clone(),
         };
         let mut plan = recipe::resolve(name, spec, &ground)?;
-        if matches!(spec.recipe, Some(RecipeSpec::Vault(_))) {
-            // A vault reads the home's name only at its start, so a renamed home needs another container.
-            if let Some(home) = state.home.as_ref().filter(|home| **home != self.node.identity().own.home) {
-                plan.environment.insert("THERMIDOR_HOME_NAME".into(), home.to_string());
-            }
-            // A vault keeps running during an upgrade, and one of an earlier version has one name for all friends.
-            if state.friends.values().any(|it| it.is_confirmed() && it.identity.calls_us.is_some()) {
-                plan.environment.insert("THERMIDOR_OTHER_NAMES".into(), "1".into());
-            }
-            // Nor does one of an earlier version let friends work on jobs.
-            if state.spec().is_some_and(|home| home.jobs_service().is_some()) {
-                plan.environment.insert("THERMIDOR_JOBS".into(), "1".into());
-            }
+        // A vault reads the home's name only at its start, so a renamed home needs another container.
+        if matches!(spec.recipe, Some(RecipeSpec::Vault(_)))
+            && let Some(home) = &state.home
+            && *home != self.node.identity().own.home
+        {
+            plan.environment.insert("THERMIDOR_HOME_NAME".into(), home.to_string());
         }
         // Mail folders get their new numbers at a start, so mail that runs needs another container.
         if let Some(rewound) = state.mail_rewound(name) {

@@ -2,8 +2,8 @@
 
 use bytes::Bytes;
 use futures::FutureExt;
-use serde::Serialize;
 use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::future::ready;
@@ -13,7 +13,7 @@ use thermidor_model::NodeId;
 use thermidor_raft::{CallError, Handler, Node};
 use tokio::time::Instant;
 
-/// A request to a member. Members of several versions share a home, so name and bytes never change.
+/// A request to a member.
 pub trait MemberCall: Body + Send + 'static {
     /// Several calls may share a name if none can be read as another.
     const NAME: &'static str;
@@ -32,8 +32,6 @@ pub enum BodyError {
     Json(#[from] serde_json::Error),
     #[error("the request is incomplete")]
     Incomplete,
-    #[error("`{0}` is not a valid name")]
-    Name(String),
 }
 
 impl<T: Serialize + DeserializeOwned> Body for T {
@@ -46,30 +44,9 @@ impl<T: Serialize + DeserializeOwned> Body for T {
     }
 }
 
-/// Declares a type that travels as no bytes at all. What a newer version sends in its place is ignored.
-#[macro_export]
-macro_rules! empty_body {
-    ($(#[$doc:meta])* $name:ident) => {
-        $(#[$doc])*
-        #[derive(Debug)]
-        pub struct $name;
-
-        impl $crate::member_call::Body for $name {
-            fn to_bytes(&self) -> Result<bytes::Bytes, $crate::member_call::BodyError> {
-                Ok(bytes::Bytes::new())
-            }
-
-            fn from_bytes(_: bytes::Bytes) -> Result<Self, $crate::member_call::BodyError> {
-                Ok(Self)
-            }
-        }
-    };
-}
-
-empty_body! {
-    /// The answer that only says that the call has succeeded.
-    Acknowledged
-}
+/// The answer that only says that the call has succeeded.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct Acknowledged;
 
 /// An answer that is a part of a file, or what a program has printed.
 #[derive(Debug)]
@@ -83,12 +60,6 @@ impl Body for RawBytes {
     fn from_bytes(bytes: Bytes) -> Result<Self, BodyError> {
         Ok(Self(bytes))
     }
-}
-
-/// Reads a body that is nothing but a name.
-pub fn bare_name<T: std::str::FromStr>(bytes: &[u8]) -> Result<T, BodyError> {
-    let text = String::from_utf8_lossy(bytes);
-    text.parse().map_err(|_| BodyError::Name(text.to_string()))
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -167,7 +138,6 @@ fn encoded<A: Body, E: Display>(answer: Result<A, E>) -> Result<Bytes, String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use serde::Deserialize;
 
     #[derive(Serialize, Deserialize)]
     struct Halve(u64);
@@ -199,7 +169,7 @@ mod tests {
         parts.set(Arc::new(())).unwrap();
         assert_eq!(ask("4").await.unwrap(), "2");
         assert_eq!(ask("3").await.unwrap_err(), "it is odd");
-        assert_eq!(ask("\"salon\"").await.unwrap(), "");
+        assert_eq!(ask("\"salon\"").await.unwrap(), "null");
         assert!(ask("{}").await.unwrap_err().contains("invalid type"));
     }
 }

@@ -22,7 +22,7 @@ fn is_placed_alike(a: &State, b: &State) -> bool {
     // the containers, which follows every change.
     alike! {
         compared: next_event, services, volumes, address, members, restores, overrides, declared, version,
-            feature_level, home, generation, generation_ms, outlived, timing, authority_pem, keys, next_node, tokens,
+            format, home, generation, generation_ms, outlived, timing, authority_pem, keys, next_node, tokens,
             retired_epochs, retired_versions, removed_images, spare_images, former_replicas, restores_begun, host_folders,
             part_versions, updates, unrestored, friends, parted, pairing, kit, kit_change, backup_folders, rewound,
             gateway_offer, volume_branches, backup_checks;

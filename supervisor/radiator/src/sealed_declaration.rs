@@ -49,8 +49,7 @@ impl SealedDeclaration {
         self.node.identity().own.role == Role::Witness
     }
 
-    /// Puts placeholders into a new declaration, and returns its secrets. While a member has an earlier version, which
-    /// would hand placeholders to its containers, the declaration stays as it is.
+    /// Puts placeholders into a new declaration, and returns its secrets.
     pub fn seal(
         &self,
         state: &State,
@@ -59,9 +58,6 @@ impl SealedDeclaration {
         sources: Option<&SourceFiles>,
         removed: &RemovedProjects,
     ) -> Result<BTreeMap<String, Sealed>, CommandError> {
-        if !state.seals_declarations() {
-            return Ok(BTreeMap::new());
-        }
         if self.is_witness() {
             return Err(CommandError::new(NOT_ON_A_WITNESS));
         }
@@ -242,9 +238,9 @@ mod tests {
     use super::*;
     use crate::container_specs::ContainerSpecs;
     use crate::images::build_contexts::BuildContexts;
+    use thermidor_model::Command;
     use thermidor_model::testing::declare;
     use thermidor_model::update::{Update, UpdateStage, UpdateWish};
-    use thermidor_model::{Command, Feature};
     use thermidor_testing::small_home::SmallHome;
 
     fn declared() -> HomeSpec {
@@ -281,12 +277,6 @@ mod tests {
             SourceFiles { files: [(".env".into(), "PW=hunter2".into())].into(), ..Default::default() };
         let mut again = declare(&home.state(), declared());
         let Command::Declare { text, spec, sealed, .. } = &mut again else { unreachable!() };
-        let upgrading =
-            State { feature_level: Feature::Safeguards.level() - 1, ..State::clone(&home.state()) };
-        assert!(
-            specs.sealed.seal(&upgrading, text, spec, Some(&sources), &BTreeMap::new()).unwrap().is_empty()
-        );
-        assert_eq!(**spec, declared());
         *sealed = specs.sealed.seal(&home.state(), text, spec, Some(&sources), &BTreeMap::new()).unwrap();
         home.apply(again).await;
         assert!(!is_in_clear());

@@ -3,7 +3,7 @@
 //! goes back.
 
 use anyhow::{Context as _, anyhow, ensure};
-use bytes::Bytes;
+use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::{Duration, Instant};
@@ -17,23 +17,13 @@ use thermidor_model::update::{UpdateOrder, UpdateWish, VersionChange, WHOLE_SERV
 use thermidor_model::{Command, NodeId, ServiceName, State};
 use thermidor_radiator::command_support::propose_command;
 use thermidor_radiator::containers::Containers;
-use thermidor_radiator::member_call::{Body, BodyError, MemberCall, RawBytes, bare_name, call};
+use thermidor_radiator::member_call::{MemberCall, RawBytes, call};
 use thermidor_services::docker::ImageSource;
 use tracing::{info, warn};
 
-/// Answered with [`DPKG_STATUS`] of the service's container. It travels as the bare name.
-#[derive(Debug)]
+/// Answered with [`DPKG_STATUS`] of the service's container.
+#[derive(Debug, Serialize, Deserialize)]
 pub struct ListPackages(ServiceName);
-
-impl Body for ListPackages {
-    fn to_bytes(&self) -> Result<Bytes, BodyError> {
-        Ok(self.0.to_string().into())
-    }
-
-    fn from_bytes(bytes: Bytes) -> Result<Self, BodyError> {
-        bare_name(&bytes).map(Self)
-    }
-}
 
 impl MemberCall for ListPackages {
     const NAME: &'static str = "packages";

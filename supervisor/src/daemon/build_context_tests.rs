@@ -53,7 +53,6 @@ impl TestMember {
             advertise: None,
             handlers: handlers(&here),
             snapshot_every: None,
-            feature_level: None,
         };
         let node = Node::start(start).await.unwrap();
         let options = RunOptions { paths, listen, advertise: None, engine_socket: "/nowhere".into() };

@@ -16,14 +16,12 @@ use thermidor_heat::sensor::trial;
 use thermidor_heat::target::{boost, dial, set_target, set_target_until};
 use thermidor_heat::{energy, history};
 use thermidor_model::kept_backups::KeepOrder;
-use thermidor_model::spec::{
-    HomeSpec, unknown_apps, unknown_mail_features, unknown_name, unknown_newest_keys,
-};
+use thermidor_model::spec::unknown_name;
 use thermidor_model::state::Off;
 use thermidor_model::telemetry::ReplicaState;
-use thermidor_model::{Command, Feature, NodeId, RadiatorName, ServiceName, State, VolumeName};
+use thermidor_model::{Command, NodeId, RadiatorName, ServiceName, State, VolumeName};
 use thermidor_radiator::apps::{container_names, host_folders};
-use thermidor_radiator::command_support::{ensure_feature, find_volume, member, propose_command};
+use thermidor_radiator::command_support::{find_volume, member, propose_command};
 use thermidor_radiator::ingress::web_config;
 use thermidor_radiator::leader::Leader;
 use thermidor_radiator::volumes::scrub::check_volume;
@@ -33,7 +31,6 @@ use thermidor_radiator::volumes::{failed_volume, repair};
 use thermidor_radiator::{command_support, home_keys};
 use thermidor_raft::Node;
 use thermidor_services::docker::Engine;
-use thermidor_yaml::unknown_to_a_member;
 
 /// A radiator that was silent for longer does not count as a holder of data when another one leaves, ms.
 const HOLDER_SILENT_MAX_MS: u64 = 10_000;
@@ -89,9 +86,7 @@ async fn execute(context: &Context, request: Request) -> Result<EncodedAnswer, C
         Request::BackupHistory { subject, reply } => {
             reply.with(context.restores.history(&state, &subject).await?)
         }
-        Request::Explain { service, reply } => {
-            reply.with(explain(node, leader, &context.engine, &state, service).await?)
-        }
+        Request::Explain { service, reply } => reply.with(explain(node, leader, &state, service).await?),
         Request::Jobs(reply) => reply.with(thermidor_work::access::of_home(node, &state)?),
         Request::History { radiator, from_ms, until_ms, reply } => {
             reply.with(history::piece(node, &state, radiator, from_ms..until_ms).await?)
@@ -183,25 +178,21 @@ async fn execute(context: &Context, request: Request) -> Result<EncodedAnswer, C
         Request::Promote { volume, radiator, reply } => {
             let mut command = promote(&state, volume, &radiator, leader.ask_view().await.as_ref())?;
             if let Command::Promote { volume, node: holder, positions, .. } = &mut command {
-                *positions = Some(restores::positions_for_promotion(node, &state, volume, *holder).await?);
+                *positions = restores::positions_for_promotion(node, &state, volume, *holder).await?;
             }
             if let Some(keep) = state.keeping_before(&command) {
                 propose(keep).await?;
             }
             reply.with(propose(command).await?)
         }
-        Request::Apply { revision_was, mut text, mut spec, keep_overrides, mut contexts, sources, reply } => {
-            fit_to_older_members(&mut spec, &state)?;
+        Request::Apply { revision_was, mut text, mut spec, keep_overrides, contexts, sources, reply } => {
             let specs = &context.containers.specs;
             let removed = specs.removed_after(&state, &spec);
             let sealed = specs.sealed.seal(&state, &mut text, &mut spec, sources.as_deref(), &removed)?;
-            if state.has_context_files() {
-                context.build_contexts.distribute(&state, &spec, std::mem::take(&mut contexts)).await?;
-            }
+            context.build_contexts.distribute(&state, &spec, contexts).await?;
             let view = leader.ask_view().await;
             let not_grown = view.map(|leader| leader.undersized_volumes(&state)).unwrap_or_default();
-            let declare =
-                Command::Declare { revision_was, text, spec, keep_overrides, contexts, not_grown, sealed };
+            let declare = Command::Declare { revision_was, text, spec, keep_overrides, not_grown, sealed };
             reply.with(propose(declare).await?)
         }
         Request::Mail { service, ask } => thermidor_mail::answer(&context.mail(), service, ask).await,
@@ -258,7 +249,6 @@ async fn execute(context: &Context, request: Request) -> Result<EncodedAnswer, C
             reply.with(propose(set_stopped(&state, service, stopped)?).await?)
         }
         Request::SetPartStopped { app, part, stopped, reply } => {
-            ensure_feature(&state, Feature::StoppedParts)?;
             reply.with(propose(Command::SetPartStopped { app, part, stopped }).await?)
         }
         Request::SetSecret { name, value, reply } => {
@@ -299,23 +289,7 @@ async fn execute(context: &Context, request: Request) -> Result<EncodedAnswer, C
     }
 }
 
-/// Makes a declaration mean the same to every member, or refuses it.
-fn fit_to_older_members(spec: &mut HomeSpec, state: &State) -> Result<(), CommandError> {
-    let unknown = [unknown_to_a_member, unknown_mail_features, unknown_apps, unknown_newest_keys];
-    if let Some(why) = unknown.iter().find_map(|unknown| unknown(spec, state)) {
-        return Err(CommandError::new(why));
-    }
-    if !state.has(Feature::HealthDefaultsOfImage) {
-        // Older radiators would see another container in each health check that leaves something out.
-        for service in spec.services.values_mut() {
-            service.healthcheck = service.healthcheck.take().map(|health| health.with_defaults());
-        }
-    }
-    Ok(())
-}
-
 fn set_stopped(state: &State, service: ServiceName, stopped: bool) -> Result<Command, CommandError> {
-    ensure_feature(state, Feature::StoppedServices)?;
     if stopped && state.is_restoring(&service) {
         return Err(CommandError::new(format!("a restore of {service} is under way, and needs its volumes"))
             .with_hint(format!("wait for its end, or run `thermidor restore {service} --cancel` first")));
@@ -379,7 +353,6 @@ async fn ensure_data_stays(
 async fn explain(
     node: &Node,
     leader: &Leader,
-    engine: &Engine,
     state: &State,
     service: ServiceName,
 ) -> Result<Explanation, CommandError> {
@@ -391,7 +364,7 @@ async fn explain(
             version: VERSION,
             service: service.to_string(),
             reason: reason.clone(),
-            containers: container_names::on_active(node, engine, state, &service).await,
+            containers: container_names::on_active(node, state, &service).await,
             obstacles: status::app_obstacles(state, &view, &service),
         }),
         None => {
@@ -445,27 +418,21 @@ fn promote(
              complete replica is on {others}: turn that on again, or restore the service from its backup"
         )));
     }
-    Ok(Command::Promote { epoch: v.epoch, set_was: v.set_version, volume, node, positions: None })
+    Ok(Command::Promote {
+        epoch: v.epoch,
+        set_was: v.set_version,
+        volume,
+        node,
+        positions: Default::default(),
+    })
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use std::collections::BTreeMap;
-    use thermidor_model::spec::FillerSpec;
     use thermidor_model::telemetry::{ReplicaReport, Report};
-    use thermidor_model::testing::{box_volume, home_spec, joined, serving_home};
-
-    #[test]
-    fn keys_that_an_older_member_would_drop_are_not_proposed() {
-        let at = |feature_level| State { feature_level, ..joined(1) };
-        let mut spec = home_spec(1);
-        fit_to_older_members(&mut spec, &at(Feature::Heating.level() - 1)).unwrap();
-        spec.heating.filler = vec![FillerSpec::Load];
-        let refused = fit_to_older_members(&mut spec, &at(Feature::Heating.level() - 1)).unwrap_err();
-        assert!(refused.text.starts_with("`filler`: a radiator with an older version"), "{refused}");
-        fit_to_older_members(&mut spec, &at(Feature::Heating.level())).unwrap();
-    }
+    use thermidor_model::testing::{box_volume, serving_home};
 
     #[test]
     fn a_copy_that_was_interrupted_is_never_promoted() {

@@ -49,7 +49,6 @@ impl SmallHome {
             advertise: None,
             handlers,
             snapshot_every: None,
-            feature_level: None,
         };
         Self { node: Node::start(start).await.unwrap(), paths, dir }
     }

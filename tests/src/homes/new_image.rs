@@ -117,7 +117,7 @@ fn mail_is_not_stopped(home: &Home) -> Result<()> {
     for name in PLACES {
         ensure!(said.contains(&format!("{name}: left out: mail stays as it is")), "{said}");
     }
-    // The night's restart does the same, and so does the installer of an earlier version.
+    // The night's restart does the same.
     let active = wait_until_both_are_ready(home)?;
     let restart = request::Upgrade { radiator: None, step: RestartOutdated };
     client::ask(&home.lab.radiator(&active)?.paths()?, restart)?;

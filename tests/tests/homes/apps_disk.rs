@@ -1,12 +1,12 @@
 //! An app with a disk under `host:`. One radiator has the disk, the others only its empty mount point.
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 use std::path::Path;
+use thermidor_lab::Radiator;
 use thermidor_lab::home::{Home, Status};
-use thermidor_lab::{Lab, Radiator};
 use thermidor_tests::homes::apps::{
     APP_PATIENCE_S, container_of, declare_apps, eventually, form_patient_with_examples, in_projects,
-    options_with_stand_ins, radiator_of, wait_until_whole, write_project_file,
+    radiator_of, wait_until_whole, write_project_file,
 };
 use thermidor_tests::homes::three_radiators::RADIATORS;
 
@@ -84,42 +84,6 @@ fn an_app_follows_its_disk_and_starts_on_an_empty_mount_point_only_by_command() 
         ensure!(explanation.contains(UNMOUNTED), "{explanation}");
         Ok(())
     })
-}
-
-#[test]
-#[ignore = "needs 1b6871b6, which knows apps but not their disks: make test TIER=upgrade FROM=1b6871b6"]
-fn an_upgraded_home_learns_the_disk_from_the_running_app() -> Result<()> {
-    let mut options = options_with_stand_ins()?;
-    let released = std::env::var_os("THERMIDOR_RELEASED").context("THERMIDOR_RELEASED is not set")?;
-    let new = std::mem::replace(&mut options.binary, released.into());
-    let lab = Lab::new(&format!("apps-disk-upgrade-{}", std::process::id()), &RADIATORS, options)?;
-    let home = Home::new(lab, "salon");
-    home.form()?;
-    write_project_file(&home, "photos/compose.yaml", COMPOSE)?;
-    let (bureau, disk) = (home.lab.radiator("bureau")?, in_projects(&home, "disk")?);
-    std::fs::create_dir(&disk)?;
-    bureau.run("mkdir", &["-p", USB])?;
-    mount(bureau, &disk)?;
-    declare_apps(&home, &[PHOTOS])?;
-    wait_until_whole(&home, "photos")?;
-    wait_for_files(bureau, 1)?;
-
-    for radiator in home.lab.radiators() {
-        radiator.run("mkdir", &["-p", USB])?;
-        radiator.install(&new);
-        radiator.unit("run", |unit| unit.down())??;
-        radiator.unit("run", |unit| unit.up())?;
-        eventually("its daemon", || {
-            home.status_on(radiator.name())?.filter(|s| s.quorum).context("no majority")
-        })?;
-    }
-    eventually("the other radiators to lack the disk", || {
-        let explanation = home.run_here(&["explain", "photos"])?;
-        ensure!(explanation.matches(UNMOUNTED).count() >= 2, "{explanation}");
-        Ok(())
-    })?;
-    assert_eq!((radiator_of(&home, "photos")?.name(), files(bureau)?), ("bureau", 1), "it was started once");
-    Ok(())
 }
 
 fn mount(radiator: &Radiator, disk: &Path) -> Result<()> {

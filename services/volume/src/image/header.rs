@@ -2,7 +2,7 @@
 //! so a torn write damages only the newer slot.
 
 use serde::{Deserialize, Serialize};
-use thermidor_model::sentences::older;
+use thermidor_model::sentences::image_failure;
 use thermidor_replication::{ImageHeader, ImageHistory};
 
 /// The first bytes of a slot.
@@ -66,7 +66,7 @@ impl Header {
 
     /// Earlier versions marked an image as failed for good when its disk was full, although it was intact.
     pub fn clear_full_disk_failure(&mut self) {
-        if self.image.failed && older::is_disk_full(&self.words) {
+        if self.image.failed && image_failure::is_disk_full(&self.words) {
             self.image.failed = false;
             self.words.clear();
         }

@@ -1,4 +1,4 @@
-//! Pins the lines on the socket: the command line and the daemon may be of different versions.
+//! Pins the lines on the socket: during an upgrade, the command line and the daemon are of different versions.
 
 use super::*;
 use crate::backups::BackupChange;
@@ -54,12 +54,10 @@ fn requests_inside_others_are_sent_as_released_versions_send_them() {
 }
 
 #[test]
-fn fields_of_newer_versions_are_ignored_and_those_that_older_ones_lack_have_defaults() {
+fn unknown_fields_are_ignored() {
     let read = |line: &str| serde_json::from_str::<Request>(line).unwrap();
     assert!(matches!(read(r#"{"do":"status","later":1}"#), Request::Status(_)));
     assert!(matches!(read(r#"{"do":"invite","ttl_s":1,"reply":2}"#), Request::Invite { ttl_s: 1, .. }));
-    let check = read(r#"{"do":"check-volume","volume":"box"}"#);
-    assert!(matches!(check, Request::CheckVolume { on: None, accept_loss: false, .. }));
 }
 
 #[test]

@@ -3,7 +3,6 @@
 use crate::leader_view::LeaderView;
 use thermidor_model::host_needs::is_lack;
 use thermidor_model::problem::Severity;
-use thermidor_model::sentences::older;
 use thermidor_model::sentences::reasons::without_last_output;
 use thermidor_model::telemetry::{Readiness, Report};
 use thermidor_model::{Problem, ProblemCode, ServiceName, State};
@@ -16,8 +15,8 @@ pub(super) fn warnings(state: &State, leader: &LeaderView, service: &ServiceName
 
 /// Whether a radiator is preparing a service once more, after a failure.
 pub(super) fn is_retrying(report: &Report, service: &ServiceName) -> bool {
-    let Some(Readiness::Preparing(why)) = report.images.get(service) else { return false };
-    report.retried_images.contains(service) || older::is_retry(why)
+    matches!(report.images.get(service), Some(Readiness::Preparing(_)))
+        && report.retried_images.contains(service)
 }
 
 /// Radiators that are silent, lack its data or lack one of its devices have warnings of their own.

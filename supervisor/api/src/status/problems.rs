@@ -7,7 +7,6 @@ use crate::recovery::RestoreLine;
 use crate::states::VolumeState;
 use std::collections::BTreeMap;
 use thermidor_model::mail::home_address::{lacks_floating_address, no_floating_address};
-use thermidor_model::sentences::older;
 use thermidor_model::state::{FEATURE_LEVEL, Phase, Service, State};
 use thermidor_model::{Problem, ProblemCode, ProblemSubject, ServiceName};
 
@@ -169,8 +168,7 @@ fn sick(service: &ServiceLine) -> Option<Problem> {
 fn down(leader: &LeaderView, name: &ServiceName) -> Option<Problem> {
     let reason = leader.reasons.get(name)?;
     let remedy = reason.remedy.as_ref()?;
-    let passes = reason.passes || older::is_to_wait(remedy);
-    let code = if passes { ProblemCode::ServiceWaiting } else { ProblemCode::ServiceDown };
+    let code = if reason.passes { ProblemCode::ServiceWaiting } else { ProblemCode::ServiceDown };
     let problem = Problem::new(code, &reason.sentence).about(name);
     Some(if remedy.is_empty() { problem } else { problem.advise(". ", remedy) })
 }

@@ -5,6 +5,7 @@ use crate::states::{RadiatorState, RadiatorUse};
 use serde::{Deserialize, Serialize};
 use thermidor_model::heat::HeatReport;
 use thermidor_model::name::UnixMs;
+use thermidor_model::problem::sentences_of;
 use thermidor_model::spec::{HeatClass, Heats, RadiatorSpec};
 use thermidor_model::state::{Role, State};
 use thermidor_model::{NodeId, Problem, RadiatorName};
@@ -54,7 +55,7 @@ pub struct RadiatorLine {
     pub disk_free_bytes: Option<u64>,
     /// The sentences of `problems`.
     pub troubles: Vec<String>,
-    /// What it reports. An older daemon leaves this out, so ask [`HomeStatus::problems_on`](super::HomeStatus::problems_on).
+    /// What it reports.
     #[serde(default)]
     pub problems: Vec<Problem>,
 }
@@ -119,7 +120,7 @@ fn radiator_line(
         unheard_ms: leader.zip(node).map(|(l, node)| l.silence_ms(*node)),
         disk_size_bytes: report.and_then(|r| r.disk_size_bytes),
         disk_free_bytes: report.and_then(|r| r.disk_free_bytes),
-        troubles: report.map(|r| r.troubles.clone()).unwrap_or_default(),
+        troubles: report.map(|r| sentences_of(&r.problems)).unwrap_or_default(),
         problems: report.map(|r| r.problems.clone()).unwrap_or_default(),
     }
 }

@@ -26,11 +26,6 @@ fn a_device_is_known_to_be_small_by_its_active_replica_or_by_all() {
         let size = |node| sizes.iter().find(|(known, _)| *known == node).map_or(0, |(_, size)| *size);
         let reports = (1..=3).map(|node| (node, report(node, size(node)))).collect();
         let leader = LeaderView { reports, ..LeaderView::default() };
-        let earlier = State { feature_level: 0, ..state.clone() };
-        assert!(
-            leader.undersized_volumes(&earlier).is_empty(),
-            "an earlier program would refuse the declaration"
-        );
         leader.undersized_volumes(state).get(&box_volume()).copied()
     };
     assert_eq!(
@@ -154,9 +149,6 @@ fn a_disk_that_is_too_small_for_a_missing_replica_is_a_warning() {
     let words = "cave's disk is too small for another replica of box: 70 MiB are needed, and 3 MiB are free";
     let leader = LeaderView { small_disks: vec![words.into()], ..LeaderView::default() };
     assert_eq!(HomeStatus::of(&serving_home(3, 1), Some(&leader)).warnings, [words]);
-    let earlier = serde_json::to_value(LeaderView::default()).unwrap();
-    assert_eq!(earlier.get("small_disks"), None, "what an earlier version sends has no such field");
-    assert!(serde_json::from_value::<LeaderView>(earlier).unwrap().small_disks.is_empty());
 }
 
 #[test]

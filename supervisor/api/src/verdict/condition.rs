@@ -32,8 +32,7 @@ pub enum Condition {
 impl Condition {
     pub fn of(home: &HomeStatus, line: &ServiceLine) -> Self {
         let has = |code: ProblemCode| {
-            let problems = home.home_problems();
-            let mut all = problems.iter().chain(home.radiators.iter().flat_map(|it| &it.problems));
+            let mut all = home.problems.iter().chain(home.radiators.iter().flat_map(|it| &it.problems));
             all.any(|it| it.code == code && it.service() == Some(&line.name))
         };
         let active = home.radiators.iter().find(|radiator| line.active.as_ref() == Some(&radiator.name));

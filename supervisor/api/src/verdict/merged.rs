@@ -64,8 +64,8 @@ fn reworded(problem: &Problem, sentence: String) -> Problem {
 
 /// The home's warnings; services that are down for the same reason share one.
 fn warnings(home: &HomeStatus) -> Vec<Problem> {
-    let (problems, mut lines) = (home.home_problems(), Vec::<(Vec<&str>, &str, &Problem)>::new());
-    for (problem, warning) in problems.iter().zip(&home.warnings) {
+    let mut lines = Vec::<(Vec<&str>, &str, &Problem)>::new();
+    for (problem, warning) in home.problems.iter().zip(&home.warnings) {
         let is_down = matches!(problem.code, ProblemCode::ServiceDown | ProblemCode::ServiceWaiting);
         let Some((service, why)) = service_and_cause(problem, warning).filter(|_| is_down) else {
             lines.push((vec![], warning.as_str(), problem));
@@ -106,7 +106,7 @@ fn service_and_cause<'a>(problem: &'a Problem, sentence: &'a str) -> Option<(&'a
 fn failures(home: &HomeStatus) -> Vec<Failure<'_>> {
     let mut all: Vec<Failure<'_>> = Vec::new();
     for radiator in &home.radiators {
-        for (problem, trouble) in home.problems_on(radiator).iter().zip(&radiator.troubles) {
+        for (problem, trouble) in radiator.problems.iter().zip(&radiator.troubles) {
             let about = service_and_cause(problem, trouble);
             let (service, why) = about.map_or((None, trouble.as_str()), |(name, why)| (Some(name), why));
             let is_alike = |other: &str| without_last_output(other) == without_last_output(why);
@@ -145,17 +145,25 @@ mod tests {
         thermidor_model::problem::sentences_of(&merged_problems(home))
     }
 
-    /// A home of salon, bureau and cave with the services mail and notes, as an older daemon describes it.
+    /// A problem with that sentence. It is about mail or notes if it begins with the name.
+    fn problem(sentence: &str) -> Problem {
+        let code =
+            if sentence.contains(" is down: ") { ProblemCode::ServiceDown } else { ProblemCode::StepFailed };
+        match ["mail", "notes"].into_iter().find(|name| sentence.starts_with(name)) {
+            Some(name) => Problem::new(code, sentence).about(service_named(name)),
+            None => Problem::new(code, sentence),
+        }
+    }
+
+    /// A home of salon, bureau and cave.
     fn home(warnings: &[&str], troubles: [&[&str]; 3]) -> HomeStatus {
         let mut home = HomeStatus::of(&serving_home(3, 1), None);
-        let mut notes = home.services[0].clone();
-        notes.name = "notes".into();
-        home.services.push(notes);
         home.problems.clear();
-        home.warnings = warnings.iter().map(|text| text.to_string()).collect();
+        home.add_problems(warnings.iter().copied().map(problem));
         for (name, texts) in ["salon", "bureau", "cave"].iter().zip(troubles) {
             let radiator = home.radiators.iter_mut().find(|radiator| radiator.name == *name).unwrap();
             radiator.troubles = texts.iter().map(|text| text.to_string()).collect();
+            radiator.problems = texts.iter().copied().map(problem).collect();
         }
         home
     }

@@ -116,7 +116,7 @@ impl Verdict {
         self.consequences(cause).iter().map(|it| &it.severity).fold(&cause.severity, Ord::min).clone()
     }
 
-    /// What the daemon has sent, or what follows from the status of an older one.
+    /// What the daemon has added to the status, or else what follows from the status alone.
     pub fn in_status(home: &HomeStatus, now: UnixMs) -> Self {
         home.verdict.clone().map_or_else(|| Self::of(home, None, now), Self::worded)
     }
@@ -262,7 +262,7 @@ fn unreachable(home: &HomeStatus, line: &RadiatorLine, now: UnixMs) -> Problem {
 }
 
 fn has_code(home: &HomeStatus, code: &ProblemCode) -> bool {
-    home.home_problems().iter().any(|problem| problem.code == *code)
+    home.problems.iter().any(|problem| problem.code == *code)
 }
 
 fn silent_names(home: &HomeStatus) -> Vec<&str> {

@@ -48,7 +48,7 @@ table! {
         "You may not hear of other problems.",
         "correct `notify:` with `thermidor edit`, then run `thermidor notify test`";
     OlderMember: "An upgrade is not finished", "Une mise à jour n’est pas terminée", "Ein Upgrade ist nicht abgeschlossen",
-        "New features wait until every machine has the new version.",
+        "A machine with an older version takes no part in the home.",
         "install the new version on the machines that `thermidor upgrade` names";
     KeysMissing: "The home's keys are not fully replaced", "Les clés ne sont pas toutes remplacées", "Die Schlüssel sind nicht ganz ersetzt",
         "A radiator without the new keys still trusts the stolen machine.",

@@ -19,7 +19,7 @@ use thermidor_app_data::live::database_copy::DatabaseRefusal;
 use thermidor_host::clock::unix_ms;
 use thermidor_host::paths::Paths;
 use thermidor_model::spec::AppSpec;
-use thermidor_model::{Feature, ServiceName, State};
+use thermidor_model::{ServiceName, State};
 
 /// How long it waits for the app's volume, as in a failover.
 const PATIENCE: Duration = Duration::from_secs(120);
@@ -74,9 +74,7 @@ fn app_side(args: &CpArgs) -> Result<(AppPath<'_>, bool), CommandError> {
 
 fn declared<'a>(state: &'a State, name: &ServiceName) -> Result<&'a AppSpec, CommandError> {
     match state.declared_app(name) {
-        Some(app) if state.has(Feature::LivingApps) => Ok(app),
-        Some(_) => Err(refused("a radiator with an older version does not know `cp` yet")
-            .with_hint("`thermidor status` names it: upgrade it first")),
+        Some(app) => Ok(app),
         None if state.services.contains_key(name) => {
             Err(refused(format!("{name} is a service, and `cp` is for apps"))
                 .with_hint(format!("run `tar` or `cat` with `thermidor exec {name}`")))

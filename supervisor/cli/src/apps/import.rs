@@ -141,9 +141,7 @@ pub fn main(paths: &Paths, args: &ImportArgs) -> Result<(), CommandError> {
     imported.map_err(|e| {
         refused(e).with_hint(format!("`thermidor import {name}` goes on where this has ended"))
     })?;
-    if state.has(thermidor_model::Feature::LivingApps) {
-        crate::apps::data_copy::record_copied(paths, name, app, &copy);
-    }
+    crate::apps::data_copy::record_copied(paths, name, app, &copy);
     say(&format!(
         "{name} has its data, and starts: `thermidor status` shows it. The old containers and their data are still \
          there; don't start them again.\n"

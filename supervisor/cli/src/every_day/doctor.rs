@@ -13,7 +13,7 @@ use thermidor_api::{CommandError, client, request, status};
 use thermidor_host::clock::unix_ms;
 use thermidor_host::paths::{HOME_PORT, Paths};
 use thermidor_ingress::{IngressStatus, LastBeat, Routes, SILENT_INGRESS};
-use thermidor_machine::replaced_program::{NO_INGRESS, may_run_first_ingress, running_process};
+use thermidor_machine::replaced_program::{NO_INGRESS, running_process};
 
 #[derive(Serialize)]
 struct Findings {
@@ -79,11 +79,12 @@ fn member(paths: &Paths, is_witness: bool) -> Vec<Finding> {
     match Routes::read(&paths.run).filter(|_| !is_witness) {
         Some(Ok(table)) if table.has_ports() => {
             let ingress = running_process(paths, "ingress");
-            let runs = ingress.is_some() || may_run_first_ingress(paths);
             let beat = ingress.and_then(|pid| LastBeat::of(&paths.run, pid.as_raw_nonzero().get()));
             let silent = beat.is_some_and(LastBeat::is_overdue).then_some(SILENT_INGRESS);
-            findings
-                .push(Finding::new("ingress", (!runs).then_some(NO_INGRESS).or(silent).map(str::to_owned)));
+            findings.push(Finding::new(
+                "ingress",
+                ingress.is_none().then_some(NO_INGRESS).or(silent).map(str::to_owned),
+            ));
         }
         Some(Err(e)) => {
             findings.push(Finding::new("ingress", Some(format!("{e}; run `systemctl restart thermidor`"))))

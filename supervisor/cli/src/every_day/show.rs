@@ -332,7 +332,10 @@ mod tests {
         let mut home = HomeStatus::of(&thermidor_model::testing::serving_home(3, 1), None);
         let failed = |id: usize| format!("the build returned code 7; last output: Running in {id}");
         for (id, radiator) in home.radiators.iter_mut().enumerate() {
-            radiator.troubles = vec![format!("mail: {}", failed(id))];
+            let text = format!("mail: {}", failed(id));
+            let problem = thermidor_model::Problem::new(thermidor_model::ProblemCode::StepFailed, &text);
+            radiator.problems = vec![problem.about(&thermidor_model::testing::mail())];
+            radiator.troubles = vec![text];
         }
         let text = status_text(&home);
         assert_eq!(text.matches("code 7").count(), 1, "an earlier image still runs: {text}");

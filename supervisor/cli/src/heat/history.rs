@@ -12,7 +12,7 @@ use thermidor_host::clock::unix_ms;
 use thermidor_host::paths::Paths;
 use thermidor_model::name::UnixMs;
 use thermidor_model::state::Role;
-use thermidor_model::{Feature, RadiatorName, State};
+use thermidor_model::{RadiatorName, State};
 
 const HOUR_MS: u64 = 3_600_000;
 const DAY_MS: u64 = 24 * HOUR_MS;
@@ -76,9 +76,6 @@ pub fn main(paths: &Paths, args: &HistoryArgs) -> Result<(), CommandError> {
         None if rows.means.is_empty() => return Err(state.unknown_radiator(radiator).into()),
         Some(id) if state.members[&id].role != Role::Radiator => {
             return Err(CommandError::new(format!("{radiator} is a witness and heats no room")));
-        }
-        Some(_) if !is_current && !state.has(Feature::Verdict) => {
-            eprintln!("warning: {radiator} does not answer, or runs a version that keeps no history")
         }
         Some(_) if !is_current => {
             eprintln!("warning: {radiator} does not answer, so its last minutes may be missing")

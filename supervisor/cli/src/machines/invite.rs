@@ -22,7 +22,6 @@ pub struct InviteArgs {
 pub fn invite(paths: &Paths, args: &InviteArgs) -> Result<(), CommandError> {
     let InviteArgs { ttl, witness } = args;
     let ttl_s = duration_s(ttl)?;
-    // A request of its own: a daemon of an earlier version must refuse it, and not invite a radiator instead.
     let (token, machine) = match witness {
         true => (client::ask(paths, request::InviteWitness { ttl_s })?, "witness"),
         false => (client::ask(paths, request::Invite { ttl_s })?, "machine"),

@@ -17,7 +17,7 @@ const ATTEMPTS: u32 = 3;
 
 /// How a machine in the same network can join without the token.
 pub fn join_hint(paths: &Paths) -> Option<String> {
-    // A daemon of an older version has no codes.
+    // The token is enough without it.
     let code: Option<String> = client::ask(paths, request::JoinCode).ok()?;
     Some(format!("In this network, run `thermidor join` there and enter this code: {}", code?))
 }

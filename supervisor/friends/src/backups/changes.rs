@@ -64,8 +64,7 @@ pub async fn start_change(
 
 fn not_begun(subject: &Subject, why: Option<String>) -> CommandError {
     match why {
-        Some(why) => CommandError::new(why)
-            .with_hint("`thermidor status` names radiators that are away or have an older version"),
+        Some(why) => CommandError::new(why).with_hint("`thermidor status` names radiators that are away"),
         None => CommandError::new(format!("no radiator holds {subject} in sync"))
             .with_hint(format!("see `thermidor explain {subject}`")),
     }
@@ -148,7 +147,7 @@ fn keeps_shares(state: &State, (subject, friend): &JobKey) -> bool {
 /// For `status`: backups that home.yaml no longer asks for, at friends whose quota is used up.
 pub(super) fn ways_to_room(state: &State) -> Vec<Problem> {
     let (known, wishes) = (records(state), wanted_backups(state));
-    let is_full = |record: &BackupRecord| record.failure.as_ref().is_some_and(BackupFailure::is_for_quota);
+    let is_full = |record: &BackupRecord| record.failure.as_ref().is_some_and(|it| it.quota_used);
     let full: BTreeSet<_> = known
         .iter()
         .filter(|(pair, record)| is_full(record) && is_wanted(&wishes, pair))

@@ -35,16 +35,9 @@ const ENDED_SHOWN_MS: u64 = 60_000;
 pub enum BackupRequest {
     /// Report what it is doing.
     Running,
-    /// Back that up soon, or only read a part of the backup back, or test a restore of it. A program that knows no test
-    /// restores reads a part back.
-    Do {
-        subject: Subject,
-        friend: HomeName,
-        prove: bool,
-        #[serde(default)]
-        drill: bool,
-    },
-    /// Delete backups, or repair the repository if `forget` is `None`. Early versions refuse it.
+    /// Back that up soon, or only read a part of the backup back, or test a restore of it.
+    Do { subject: Subject, friend: HomeName, prove: bool, drill: bool },
+    /// Delete backups, or repair the repository if `forget` is `None`.
     Change { subject: Subject, friend: HomeName, forget: Option<Forget> },
 }
 

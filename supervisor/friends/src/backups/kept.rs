@@ -101,7 +101,6 @@ mod tests {
     #[test]
     fn the_backup_before_a_sharp_shrinking_is_kept_and_named_in_the_mail() {
         let mut state = state();
-        state.feature_level = thermidor_model::state::FEATURE_LEVEL;
         let subject = Subject::Service(mail());
         let mut records = vec![BackupRecord::default()];
         for (made, files) in [(1, 1000), (2, 900), (3, 12), (4, 13)] {

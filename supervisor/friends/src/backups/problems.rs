@@ -107,7 +107,7 @@ fn failing_place(state: &State, wishes: &[BackupSchedule], place: &HomeName, now
         Some(fault) => Problem::new(ProblemCode::BackupAtRisk, text)
             .advise("; ", fault.remedy(place, state.backup_place(place)?)),
         // The text says how to make room.
-        None if worst.is_for_quota() => at_risk(text, format!("then run {run}")),
+        None if worst.quota_used => at_risk(text, format!("then run {run}")),
         // The cause is on the radiator that makes the backup.
         None => at_risk(text, format!("{run} tries again, and `thermidor doctor` checks the radiator")),
     };

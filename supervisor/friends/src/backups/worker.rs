@@ -191,7 +191,6 @@ impl PairTask {
 
     async fn note(&self, node: &Node, was: &BackupRecord, record: BackupRecord) {
         let friend = &self.friend;
-        let record = record.at_feature_level(node.state().borrow().feature_level);
         if record == *was {
             return;
         }
@@ -358,11 +357,10 @@ impl JobContext<'_> {
             Ok(stage) => stage,
             Err(e) => return failed(was, FailureEnds::ByItself, format!("{e:#}")),
         };
-        let order = state.next_backup_order(&pair.subject);
         let files = FrozenFiles {
             dir: &stage.dir,
             taken: source.taken,
-            order,
+            order: Some(state.next_backup_order(&pair.subject)),
             by: node.id(),
             is_scheduled: !pair.is_requested,
             progress: &pair.progress,

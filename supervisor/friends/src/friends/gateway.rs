@@ -81,8 +81,6 @@ pub async fn run(node: Node, paths: Paths, shared: SharedObserved) {
                 record_at = Instant::now() + pause;
                 record(&node, offer).await;
             }
-        } else if status.is_none() && state.gateway().is_some() {
-            routes::ask_ingress_to_renew(&paths);
         }
         let seen = Seen { unsaved: saved.err(), status, is_away: connected_at.elapsed() > AWAY_MAX };
         let problems = problems(&state, declared, &seen).into_iter().map(|it| it.about(&declared.via));

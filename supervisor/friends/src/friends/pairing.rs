@@ -50,7 +50,6 @@ pub async fn invite_friend(
     name: Option<HomeName>,
 ) -> Result<FriendInvitation, CommandError> {
     let state = node.state().borrow();
-    // Before the proposal: an older member would apply it without the name.
     check_given_name(&state, name.as_ref())?;
     let Some((vault, _, _)) = vault_of(&state) else {
         return Err(CommandError::advised(

@@ -46,11 +46,7 @@ fn known_to(status: &Status, home: &HomeName) -> Result<(), String> {
             "{home} is not a friend and has left no data here: `thermidor friend ls` lists those \
                  that have"
         )),
-        None => {
-            Err("the vault is still counting the data of removed friends, or runs an earlier version: try \
-             again in a moment"
-                .into())
-        }
+        None => Err("the vault is still counting the data of removed friends: try again in a moment".into()),
     }
 }
 

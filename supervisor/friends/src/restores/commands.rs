@@ -5,8 +5,7 @@ use thermidor_api::{CommandError, RestoreRequest};
 use thermidor_backup::restic::SnapshotId;
 use thermidor_model::backup::Subject;
 use thermidor_model::restore::{RestoreOptions, RestoreOrder};
-use thermidor_model::{Feature, ServiceName, State};
-use thermidor_radiator::command_support::{ensure_feature, older_member};
+use thermidor_model::{ServiceName, State};
 
 /// What a request stands for.
 pub fn resolve_request(
@@ -71,16 +70,12 @@ fn with_implied_path(
     wish: RestoreOptions,
 ) -> Result<RestoreOptions, CommandError> {
     let mut wish = validate_request(state, service, wish)?;
-    if wish.accept_damaged && !state.has(Feature::DamagedRestores) {
-        return Err(older_member());
-    }
     if wish.deleted_since_s.is_none() {
         if state.adds_to_new_data(service, &wish) {
             wish.path = state.mailboxes(service);
         }
         return Ok(wish);
     }
-    ensure_feature(state, Feature::RestoreSources)?;
     // A database's temporary files would come back too, so only for mail it is clear what is meant.
     wish.path = wish.path.or_else(|| state.mailboxes(service));
     if wish.path.is_none() {
@@ -220,8 +215,6 @@ mod tests {
         assert_eq!(path(&state, Some("box/.")), Ok("box/.".into()));
         state.declared.as_mut().unwrap().spec.services.insert(mail(), mail_on(box_volume()));
         assert_eq!(path(&state, None), Ok("box/boxes".into()));
-        state.feature_level = Feature::RestoreSources.level() - 1;
-        assert!(path(&state, None).unwrap_err().contains("older version"));
     }
 
     #[test]

@@ -5,7 +5,6 @@ use super::*;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use thermidor_api::RestoreRequest;
-use thermidor_model::Feature;
 use thermidor_model::backup::{BackupRecord, Subject};
 use thermidor_model::restore::RestoreOptions;
 use thermidor_model::testing::mail;
@@ -63,8 +62,6 @@ async fn a_person_can_let_a_restore_finish_without_a_damaged_file() {
     );
 
     let wish = RestoreOptions { accept_damaged: true, ..Default::default() };
-    let older = State { feature_level: Feature::DamagedRestores.level() - 1, ..(*home.state()).clone() };
-    assert!(resolve_request(&older, &mail(), RestoreRequest::Begin { wish: wish.clone() }).is_err());
     home.begin(wish).await;
     home.until_stage(Some(RestoreStage::Swapped)).await;
     assert_eq!(home.read("small").as_deref(), Some("early"));

@@ -18,7 +18,7 @@ use thermidor_backup::restore::{self, Contents, DamagedFiles, FetchProgress, Pre
 use thermidor_host::disk_space::DiskSpace;
 use thermidor_host::ticks::within;
 use thermidor_model::restore::{Restore, RestoreOptions, RestoreOrder};
-use thermidor_model::{Command, Feature, ServiceName, State};
+use thermidor_model::{Command, ServiceName, State};
 
 /// Pause before damaged files are fetched once more.
 const DAMAGE_AGAIN: Duration = Duration::from_secs(if cfg!(test) { 0 } else { 60 });
@@ -46,12 +46,9 @@ impl Restores {
         let plan =
             self.plan(state, service, wish, held.then_some(wanted.begun_ms), ReadPurpose::Home).await?;
         let (offer, mut source) = (&plan.offer, plan.offer.source());
-        let has_remarks = state.has(Feature::DamagedRestores);
-        if has_remarks {
-            source.remarks = offer.absences();
-        }
+        source.remarks = offer.absences();
         tracing::info!(%service, "restoring from {source}{}", offer.remark());
-        if state.has(Feature::RestoreSources) && wanted.source.as_ref() != Some(&source) {
+        if wanted.source.as_ref() != Some(&source) {
             self.tell_restore(service, RestoreOrder::Chosen { number, source: source.clone() }).await;
         }
         let fetches = self.make_room(state, service, wish, &plan).await?;

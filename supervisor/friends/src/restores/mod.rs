@@ -35,7 +35,7 @@ use thermidor_host::paths::Paths;
 use thermidor_host::ticks::within;
 use thermidor_model::restore::{Obstacle, Restore, RestoreOrder, RestoreStage};
 use thermidor_model::state::{Phase, Weight};
-use thermidor_model::{Command, Feature, Outcome, ServiceName, State};
+use thermidor_model::{Command, Outcome, ServiceName, State};
 use thermidor_radiator::command_support::tell;
 use thermidor_radiator::observed::SharedObserved;
 use thermidor_raft::Node;
@@ -135,15 +135,7 @@ impl Restores {
     async fn work_on(&self, home: &State, service: &ServiceName, restore: &Restore) {
         let (number, stage) = (restore.number, restore.stage);
         let mut rest = AGAIN.min(Duration::from_millis(retry_ms(home)));
-        let done = if stage == RestoreStage::Merging && home.has(Feature::BackupPlaces) {
-            self.merge(home, service, restore).await.map(|summary| RestoreOrder::Merged { number, summary })
-        } else {
-            self.do_stage(home, service, restore).await.map(|earlier| RestoreOrder::Done {
-                number,
-                stage,
-                earlier,
-            })
-        };
+        let done = self.do_stage(home, service, restore).await;
         let is_done = done.is_ok();
         let order = match done {
             Ok(order) => {
@@ -153,7 +145,7 @@ impl Restores {
             Err(e) if e.is::<NothingMissing>() => {
                 RestoreOrder::NothingMissing { number, summary: e.to_string() }
             }
-            Err(e) if e.is::<MissingPath>() && home.has(Feature::RestoresEnd) && !stage.holds() => {
+            Err(e) if e.is::<MissingPath>() && !stage.holds() => {
                 let why = format!("{e:#}");
                 info!(%service, "its restore ends: {why}");
                 RestoreOrder::Impossible { number, why }

@@ -16,7 +16,7 @@ impl MailHome {
     /// Makes and records a backup as the daemon does, by a clock that shows `time_ms`. Returns its short id.
     async fn back_up_next(&self, friend: &Friend, time_ms: u64) -> String {
         let (state, subject) = (self.state(), Subject::Service(mail()));
-        let order = state.next_backup_order(&subject);
+        let order = Some(state.next_backup_order(&subject));
         let id = self.back_up_in_order(friend, time_ms, order).await;
         let was = state.backups.get(&subject).and_then(|records| records.get(&friend.name));
         let was = Box::new(was.cloned().unwrap_or_default());

@@ -67,36 +67,40 @@ impl Restores {
         attached && !(stage.holds() && runs)
     }
 
-    /// Does a stage, or finishes it if it was interrupted. Returns whether earlier files are kept; for `Filling`,
-    /// whether the restored snapshot was made after the service started without its earlier data.
+    /// Does a stage, or finishes it if it was interrupted. Returns the order that records its result.
     pub(super) async fn do_stage(
         &self,
         state: &State,
         service: &ServiceName,
         restore: &Restore,
-    ) -> anyhow::Result<bool> {
-        match restore.stage {
+    ) -> anyhow::Result<RestoreOrder> {
+        let Restore { number, stage, .. } = *restore;
+        // Whether earlier files are kept. For `Filling`: whether the restored snapshot was made after the service
+        // started without its earlier data.
+        let earlier = match stage {
             RestoreStage::Filling { held } => {
-                self.despite_starts(state, service, || self.fill(state, service, restore, held)).await
+                self.despite_starts(state, service, || self.fill(state, service, restore, held)).await?
             }
-            RestoreStage::Merging => self.merge(state, service, restore).await.map(|_| false),
+            RestoreStage::Merging => {
+                let summary = self.merge(state, service, restore).await?;
+                return Ok(RestoreOrder::Merged { number, summary });
+            }
             RestoreStage::Swapping | RestoreStage::Undoing => {
                 // If the service was starting when it was held, its container appears first.
                 tokio::time::sleep(SETTLED).await;
                 let _no_start = self.no_start(state, service).await?;
-                anyhow::ensure!(
-                    self.is_ready(state, service, restore.stage),
-                    "its container has not stopped yet"
-                );
+                anyhow::ensure!(self.is_ready(state, service, stage), "its container has not stopped yet");
                 let has_earlier = self.swap(state, service, restore).await?;
                 tell_restored(&self.node, &self.paths, state, service).await?;
-                Ok(has_earlier)
+                has_earlier
             }
             RestoreStage::Cleaning => {
-                self.clean_volumes(state, service, restore::delete_kept_files).await.map(|()| false)
+                self.clean_volumes(state, service, restore::delete_kept_files).await?;
+                false
             }
-            RestoreStage::Swapped => Ok(true),
-        }
+            RestoreStage::Swapped => true,
+        };
+        Ok(RestoreOrder::Done { number, stage, earlier })
     }
 
     async fn swap(&self, state: &State, service: &ServiceName, wanted: &Restore) -> anyhow::Result<bool> {

@@ -321,7 +321,8 @@ async fn a_person_chooses_the_snapshot_of_a_service_that_started_empty() {
     let fill = async |state: &State, wish: RestoreOptions| {
         let done = home.restores.do_stage(state, &mail(), &Restore::new(1, wish, false, lost)).await;
         let staged = home.read(&format!("{STAGING}/volumes/box/a")).unwrap_or_default();
-        done.map(|is_since| (staged, is_since)).map_err(|e| format!("{e:#}"))
+        done.map(|order| (staged, matches!(order, RestoreOrder::Done { earlier: true, .. })))
+            .map_err(|e| format!("{e:#}"))
     };
     // There is no backup of the present data yet.
     let asked = fill(&state, wish()).await.unwrap_err();

@@ -21,7 +21,7 @@ use thermidor_host::clock::unix_ms;
 use thermidor_host::slowness;
 use thermidor_host::ticks::tick;
 use thermidor_model::name::UnixMs;
-use thermidor_model::{Feature, NodeId, RadiatorName, State};
+use thermidor_model::{NodeId, RadiatorName, State};
 use thermidor_radiator::member_call::{MemberCall, MemberError, RawBytes, call};
 use thermidor_raft::Node;
 use tokio::time::timeout;
@@ -192,8 +192,7 @@ pub async fn run(node: Node, data: PathBuf, heat: SharedHeat) {
     tokio::time::sleep(FIRST_AFTER).await;
     for round in 1_u32.. {
         let state = node.state().borrow();
-        for (id, name) in radiators(&state).filter(|(id, _)| *id != node.id() && state.has(Feature::Verdict))
-        {
+        for (id, name) in radiators(&state).filter(|(id, _)| *id != node.id()) {
             if let Err(why) = fetch(&node, &data, &heat, (id, name)).await {
                 debug!("can't fetch the history of {name} now: {why:#}");
             } else if let Some(own) = state.members.get(&node.id()).filter(|_| !has_own_from.contains(&id)) {

@@ -18,7 +18,7 @@ use thermidor_model::heat::{Mode, ModeOverride};
 use thermidor_model::spec::MqttSpec;
 use thermidor_model::state::{Off, Role, Sealed, Weight};
 use thermidor_model::telemetry::Report;
-use thermidor_model::{Command, Feature, NodeId, Outcome, RadiatorName, State};
+use thermidor_model::{Command, NodeId, Outcome, RadiatorName, State};
 use thermidor_radiator::command_support::{propose_command, tell};
 use thermidor_radiator::leader::Leader;
 use thermidor_radiator::observed::SharedObserved;
@@ -302,7 +302,7 @@ impl AssistantBridge {
     async fn store_heat(&self) {
         let Some(off) = self.heat.lock().unstored_heat_off else { return };
         let (mut states, radiator) = (self.node.state(), &self.settings.radiator);
-        if !states.borrow().has(Feature::Safeguards) || self.speaks_for_home().is_none() {
+        if self.speaks_for_home().is_none() {
             return;
         }
         let command = Command::SetHeat { radiator: radiator.clone(), on: !off };

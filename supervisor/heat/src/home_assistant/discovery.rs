@@ -2,10 +2,10 @@
 
 use super::topics::{DECLARED_TARGET, DeviceTopics, RetainedPayloads, mode_when_on};
 use serde_json::{Value, json};
+use thermidor_model::State;
 use thermidor_model::heat::Mode;
 use thermidor_model::spec::Heats;
 use thermidor_model::state::Role;
-use thermidor_model::{Feature, State};
 
 /// Component, name within its device, and the keys that are its own.
 type Entity = (&'static str, &'static str, Value);
@@ -38,8 +38,6 @@ pub fn discovery(state: &State, prefix: &str, home: &DeviceTopics) -> RetainedPa
             messages.insert(format!("{prefix}/{component}/{}/{id}/config", home.id()), config.to_string());
         }
     };
-    // An older radiator does not listen to the topics `heat`, `dial` and `boost`.
-    let is_new = state.has(Feature::Safeguards);
     let mut wills = Vec::new();
     for (name, heats, topics) in radiators(state, home) {
         let will = json!({ "topic": topics.state("availability") });
@@ -47,7 +45,7 @@ pub fn discovery(state: &State, prefix: &str, home: &DeviceTopics) -> RetainedPa
             "identifiers": [topics.id()], "name": name, "manufacturer": "Thermidor", "model": "Radiator",
             "via_device": home.id(),
         });
-        add(&topics, device, json!([will]), of_radiator(heats, is_new, &topics, home));
+        add(&topics, device, json!([will]), of_radiator(heats, &topics, home));
         wills.push(will);
     }
     if !wills.is_empty() {
@@ -69,7 +67,7 @@ fn of_home(home: &DeviceTopics) -> Vec<Entity> {
     vec![("select", "mode", mode), ("switch", "summer", control("Summer", "summer"))]
 }
 
-fn of_radiator(heats: Heats, is_new: bool, topics: &DeviceTopics, home: &DeviceTopics) -> Vec<Entity> {
+fn of_radiator(heats: Heats, topics: &DeviceTopics, home: &DeviceTopics) -> Vec<Entity> {
     let text = |what: &'static str, name: &str| -> Entity {
         ("sensor", what, json!({ "name": name, "state_topic": topics.state(what) }))
     };
@@ -89,8 +87,8 @@ fn of_radiator(heats: Heats, is_new: bool, topics: &DeviceTopics, home: &DeviceT
         "command_topic": topics.command("mode"), "payload_on": mode_when_on(heats), "payload_off": "off",
     });
     let boost = json!({ "name": "Boost", "command_topic": topics.command("boost"), "payload_press": "1h" });
-    let mut entities = vec![
-        thermostat(heats, is_new, topics, home),
+    vec![
+        thermostat(heats, topics, home),
         ("switch", "in_service", in_service),
         ("button", "schedule", schedule),
         figure("temperature", "Temperature", "°C", "measurement"),
@@ -98,13 +96,11 @@ fn of_radiator(heats: Heats, is_new: bool, topics: &DeviceTopics, home: &DeviceT
         figure("energy", "Energy", "kWh", "total_increasing"),
         text("services", "Services"),
         text("activity", "Activity"),
-    ];
-    entities.extend(is_new.then_some(("button", "boost", boost)));
-    entities
+        ("button", "boost", boost),
+    ]
 }
 
-fn thermostat(heats: Heats, is_new: bool, topics: &DeviceTopics, home: &DeviceTopics) -> Entity {
-    let (switch, dial) = if is_new { ("heat", "dial") } else { ("mode", "target") };
+fn thermostat(heats: Heats, topics: &DeviceTopics, home: &DeviceTopics) -> Entity {
     let (component, min_c, max_c) = match heats {
         Heats::Room => ("climate", 5, 30),
         Heats::Water { .. } => ("water_heater", 20, 65),
@@ -113,9 +109,9 @@ fn thermostat(heats: Heats, is_new: bool, topics: &DeviceTopics, home: &DeviceTo
         "name": null,
         "current_temperature_topic": topics.state("temperature"),
         "temperature_state_topic": topics.state("target"),
-        "temperature_command_topic": topics.command(dial),
-        "mode_state_topic": topics.state(switch),
-        "mode_command_topic": topics.command(switch),
+        "temperature_command_topic": topics.command("dial"),
+        "mode_state_topic": topics.state("heat"),
+        "mode_command_topic": topics.command("heat"),
         "modes": ["off", mode_when_on(heats)],
         "min_temp": min_c,
         "max_temp": max_c,
@@ -130,7 +126,7 @@ fn thermostat(heats: Heats, is_new: bool, topics: &DeviceTopics, home: &DeviceTo
         config["preset_mode_command_topic"] = json!(home.command("mode"));
     } else {
         // Without these a water heater has no `turn_on` and `turn_off`.
-        config["power_command_topic"] = json!(topics.command(switch));
+        config["power_command_topic"] = json!(topics.command("heat"));
         config["payload_on"] = json!(mode_when_on(heats));
         config["payload_off"] = json!("off");
     }

@@ -14,7 +14,7 @@ use thermidor_model::state::Off;
 use thermidor_model::superseded::NewerGeneration;
 use thermidor_model::telemetry::Report;
 use thermidor_model::testing::{done, home_of};
-use thermidor_model::{Command, Feature, State};
+use thermidor_model::{Command, State};
 
 const CLIMATE: &str = "ha/climate/thermidor_maison/thermidor_maison_salon_thermostat/config";
 
@@ -200,13 +200,6 @@ fn a_radiator_that_died_with_the_broker_is_said_to_be_offline() {
     assert!(silent(2000).is_empty(), "a new leader has not heard everyone yet");
     let will = ("thermidor/maison/bureau/availability".to_string(), "offline".to_string());
     assert_eq!(silent(60_000), RetainedPayloads::from([will]));
-}
-
-#[test]
-fn the_thermostat_keeps_its_old_topic_until_every_radiator_knows_the_new_one() {
-    let state = State { feature_level: Feature::Safeguards.level() - 1, ..home_of(1) };
-    let climate: Value = serde_json::from_str(&discovery(&state, "ha", &home())[CLIMATE]).unwrap();
-    assert_eq!(climate["mode_command_topic"], "thermidor/maison/salon/mode/set");
 }
 
 #[test]

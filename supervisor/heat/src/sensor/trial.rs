@@ -5,6 +5,7 @@ use super::quantity::{Quantity, SensorValue};
 use super::readings::{Readings, SensorRole};
 use super::running::RunningSensor;
 use futures::future::join_all;
+use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,12 +15,12 @@ use thermidor_host::slowness;
 use thermidor_model::heat::Prices;
 use thermidor_model::{RadiatorName, State};
 use thermidor_radiator::command_support::member;
-use thermidor_radiator::empty_body;
 use thermidor_radiator::leader::now;
 use thermidor_radiator::member_call::{MemberCall, call};
 use thermidor_raft::Node;
 
-empty_body!(ShowSensors);
+#[derive(Debug, Serialize, Deserialize)]
+pub struct ShowSensors;
 
 impl MemberCall for ShowSensors {
     const NAME: &'static str = "sensors";

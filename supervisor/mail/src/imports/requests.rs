@@ -9,8 +9,7 @@ use thermidor_api::mail::imports::{ImportView, ImportsRequest};
 use thermidor_api::{CommandError, EncodedAnswer};
 use thermidor_model::mail::MailChange;
 use thermidor_model::mail::imports::{ImportJob, ImportSource, ImportsChange, import_secret};
-use thermidor_model::{Feature, ServiceName, State};
-use thermidor_radiator::command_support::ensure_feature;
+use thermidor_model::{ServiceName, State};
 use thermidor_radiator::home_keys;
 use thermidor_radiator::ingress::routes::client_address;
 use thermidor_raft::Node;
@@ -31,7 +30,6 @@ pub async fn answer(
         return Err(CommandError::new(format!("{service} is not a service with the recipe `mail`"))
             .with_hint("name the mail service with `--service`"));
     };
-    ensure_feature(&state, Feature::MailFeatures)?;
     match ask {
         ImportsRequest::List { account, reply } => {
             let views: Vec<ImportView> =

@@ -1,12 +1,12 @@
 //! Holds apps for the commands that are given on this member: see [`thermidor_model::app_hold`].
 
-use crate::command_support::{ensure_feature, propose_command};
+use crate::command_support::propose_command;
 use std::collections::BTreeSet;
 use std::time::Duration;
 use thermidor_api::CommandError;
 use thermidor_model::app_hold::AppHold;
 use thermidor_model::spec::PartName;
-use thermidor_model::{Command, Feature, ServiceName};
+use thermidor_model::{Command, ServiceName};
 use thermidor_raft::Node;
 use tokio::sync::watch;
 
@@ -39,7 +39,6 @@ impl AppHolds {
 
     /// Returns once the home has recorded the hold. A stopped app gets its radiator and its mount a moment later.
     pub async fn hold(&self, app: &ServiceName, parts: BTreeSet<PartName>) -> Result<HeldApp, CommandError> {
-        ensure_feature(&self.node.state().borrow(), Feature::LivingApps)?;
         let held = HeldApp { id: rand::random(), in_use: self.in_use.clone() };
         self.in_use.send_if_modified(|ids| ids.insert(held.id));
         let hold = AppHold { app: app.clone(), holder: self.node.id(), parts };

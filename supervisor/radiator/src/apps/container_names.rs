@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 use thermidor_host::slowness;
 use thermidor_model::spec::PartName;
-use thermidor_model::{Feature, ServiceName, State};
+use thermidor_model::{ServiceName, State};
 use thermidor_raft::Node;
 use thermidor_services::docker::{Engine, EngineError};
 
@@ -34,18 +34,9 @@ pub async fn answer(
 }
 
 /// Empty if the app has no active radiator, or if that does not answer: a guess could name somebody else's container.
-pub async fn on_active(
-    node: &Node,
-    engine: &Engine,
-    state: &State,
-    app: &ServiceName,
-) -> BTreeMap<PartName, String> {
+pub async fn on_active(node: &Node, state: &State, app: &ServiceName) -> BTreeMap<PartName, String> {
     let active = state.active_radiator(app);
     let Some((active, declared)) = active.zip(state.declared_app(app)) else { return BTreeMap::new() };
-    // Older members don't know the call, and no container is renamed while the home has one.
-    if !state.has(Feature::LivingApps) {
-        return declared.parts.keys().map(|part| (part.clone(), engine.part_container(app, part))).collect();
-    }
     let ask = ContainerNamesRequest { app: app.clone(), parts: declared.parts.keys().cloned().collect() };
     call(node, active, &ask, slowness::stretched(ANSWER_MAX)).await.unwrap_or_else(|e| {
         tracing::warn!(%app, "can't get the names of its containers from {}: {e}", state.name_of(active));

@@ -2,7 +2,7 @@
 //! app uses yet, the leader gets this radiator's look with its report.
 
 use crate::apps::host_mounts::MountWatch;
-use crate::command_support::{COMMAND_TIMEOUT, current_state, ensure_feature, propose_command};
+use crate::command_support::{COMMAND_TIMEOUT, current_state, propose_command};
 use crate::containers::Containers;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -10,7 +10,7 @@ use thermidor_api::CommandError;
 use thermidor_host::ticks::{tick, within};
 use thermidor_model::folder_look::{FolderLook, KnownFolder};
 use thermidor_model::state::Role;
-use thermidor_model::{Command, Feature, Outcome, ServiceName, State};
+use thermidor_model::{Command, Outcome, ServiceName, State};
 use tracing::debug;
 
 /// How often a folder is looked at while the home does not know it, and an app waits for that.
@@ -118,7 +118,6 @@ pub async fn accept(containers: &Containers, app: ServiceName) -> Result<Vec<Str
     if !state.services.contains_key(&app) {
         return Err(CommandError::from(state.unknown_service(&app)));
     }
-    ensure_feature(&state, Feature::Safeguards)?;
     let (folders, here) = (state.host_folders_of(&app), state.name_of(node.id()));
     if folders.is_empty() {
         return Err(CommandError::new(format!("{app} has no folders under `host:` in home.yaml")));

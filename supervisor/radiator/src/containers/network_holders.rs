@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use thermidor_host::slowness;
 use thermidor_host::ticks::tick;
-use thermidor_model::{Feature, ServiceName, State};
+use thermidor_model::{ServiceName, State};
 use thermidor_services::docker::EngineError;
 use tracing::{debug, warn};
 
@@ -27,9 +27,9 @@ pub(super) fn chosen(state: &State, plans: &(Arc<ContainerPlans>, Arc<AppPlans>)
 
 /// Recipes such as mail come first, and then services with volumes.
 fn first_among(state: &State, wants_holder: impl Fn(&ServiceName) -> bool) -> Vec<ServiceName> {
-    // A single radiator has no failovers. After a rollback, an older version would not find the container's address.
+    // A single radiator has no failovers.
     let radiators = state.radiators().count();
-    let spec = state.spec().filter(|_| radiators > 1 && state.has(Feature::Safeguards));
+    let spec = state.spec().filter(|_| radiators > 1);
     let mut services = Vec::from_iter(spec.iter().flat_map(|spec| &spec.services));
     services.retain(|(name, _)| wants_holder(name));
     services.sort_by_key(|(_, service)| (service.recipe.is_none(), service.volumes.is_empty()));
@@ -90,7 +90,6 @@ mod tests {
     #[test]
     fn a_large_home_has_holders_for_mail_and_a_few_more() {
         let mut state = home_with_mail_dns(None);
-        state.feature_level = thermidor_model::state::FEATURE_LEVEL;
         let services = &mut state.declared.as_mut().unwrap().spec.services;
         let mail = services[&"mail".parse::<ServiceName>().unwrap()].clone();
         for number in 1..100 {

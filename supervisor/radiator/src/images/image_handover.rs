@@ -13,7 +13,7 @@ use std::env::consts::ARCH;
 use std::io;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-use thermidor_model::{Feature, NodeId, ServiceName, State};
+use thermidor_model::{NodeId, ServiceName, State};
 use thermidor_raft::Node;
 use thermidor_services::docker::{
     Engine, EngineError, Fetching, ImageSupply, OfferedImage, RegistryLogin, WantedImage,
@@ -196,9 +196,6 @@ impl ImageHandover {
     /// Returns whether the image is here now.
     async fn get_from_members(&self, image: &WantedImage) -> bool {
         let (state, me) = (self.node.state().borrow(), self.node.id());
-        if !state.has(Feature::Apps) {
-            return false;
-        }
         let radiators = state.radiators().filter(|(id, _)| **id != me);
         let mut others: BTreeSet<NodeId> = radiators.map(|(id, _)| *id).collect();
         let began = Instant::now();

@@ -1,9 +1,7 @@
 //! Keeps the home on one version of each image. The radiator that runs a service tells the home which version that is, and
 //! all others get the same one. `thermidor apply --pull` changes the home to the newest versions.
 
-use crate::command_support::{
-    ApiConnection, COMMAND_TIMEOUT, current_state, ensure_feature, propose_command, send_reply,
-};
+use crate::command_support::{ApiConnection, COMMAND_TIMEOUT, current_state, propose_command, send_reply};
 use crate::containers::Containers;
 use crate::observed::ObservedContainer;
 use anyhow::bail;
@@ -14,7 +12,7 @@ use thermidor_host::ticks::within;
 use thermidor_model::spec::PartName;
 use thermidor_model::state::{ImageVersion, Role};
 use thermidor_model::update::{Update, WHOLE_SERVICE};
-use thermidor_model::{Backoff, Command, Feature, NodeId, Outcome, ServiceName, State};
+use thermidor_model::{Backoff, Command, NodeId, Outcome, ServiceName, State};
 use thermidor_services::docker::{ContainerStatus, ImageSource};
 use tracing::{debug, info};
 
@@ -167,9 +165,6 @@ fn unagreed(
     containers: &BTreeMap<ServiceName, ObservedContainer>,
     images: BTreeMap<ServiceName, BTreeMap<PartName, ImageSource>>,
 ) -> Vec<UnagreedImage> {
-    if !state.has(Feature::ImageVersions) {
-        return Vec::new();
-    }
     let all =
         images.into_iter().flat_map(|(name, parts)| parts.into_iter().map(move |part| (name.clone(), part)));
     let unagreed = all.filter_map(|(service, (part, source))| {
@@ -188,11 +183,7 @@ fn unagreed(
 /// other radiators could not get that.
 async fn agree(containers: &Containers, image: &UnagreedImage) -> anyhow::Result<bool> {
     // The others can get it from here while the registry is away, and must not start what they have under its tag.
-    let is_handed_on = containers.node.state().borrow().has(Feature::Apps);
-    let mut version = None;
-    if is_handed_on {
-        version = containers.engine.pulled_digest(&image.id, &image.source).await?;
-    }
+    let mut version = containers.engine.pulled_digest(&image.id, &image.source).await?;
     if version.is_none() {
         version = containers.engine.registry_digest(&image.id, &image.source).await?;
     }
@@ -232,7 +223,6 @@ async fn change_to_newest(containers: &Containers, line: &mut ApiConnection) -> 
     }
     // What was applied a moment ago may not be known here yet.
     let state = current_state(node).await?;
-    ensure_feature(&state, Feature::ImageVersions)?;
     let mut wanted: BTreeMap<String, (ImageSource, Vec<ServiceName>)> = BTreeMap::new();
     let mut failed = Vec::new();
     for (service, plan) in containers.specs.plans().iter() {
@@ -353,8 +343,6 @@ mod tests {
         assert_eq!(asked(&state, 2, 1, "nextcloud:30"), [], "a standby");
         assert_eq!(asked(&state, 1, 0, "nextcloud:30"), [], "what runs is of an earlier epoch");
         assert_eq!(asked(&state, 1, 1, "nextcloud@sha256:a"), [], "home.yaml names the version");
-        let older = State { feature_level: 1, ..state.clone() };
-        assert_eq!(asked(&older, 1, 1, "nextcloud:30"), [], "another member would not know the command");
 
         let image = ImageVersion { image: "nextcloud:30".into(), version: "sha256:a".into() };
         done(&mut state, Command::AgreeImageVersion { service: mail(), epoch: 1, image });

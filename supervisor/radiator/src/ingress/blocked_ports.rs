@@ -104,7 +104,7 @@ fn unpublished(state: &State, kind: PortKind, port: u16, why: &str) -> Option<Pr
         let text = format!(
             "port {port} of {app} is not open on 127.0.0.1: {why}; the app's `ports: {{ {port}: none }}` leaves it out"
         );
-        // Most apps work without it, and earlier versions did not open it.
+        // Most apps work without it.
         return Some(Problem {
             severity: Severity::Notice,
             meaning: Some("Only programs on this radiator are affected.".into()),

@@ -1,4 +1,4 @@
-//! Writes the routing table of the ingress whenever it changes, and notices an ingress that is missing or too old.
+//! Writes the routing table of the ingress whenever it changes, and notices an ingress that is missing.
 
 use super::address_release::EarlyDrain;
 use super::hung_ingress;
@@ -6,18 +6,15 @@ use super::part_routes::{PartRoutes, RunningPart};
 use crate::guard_client::GuardConnection;
 use crate::observed::SharedObserved;
 use crate::placement_changes::placement_changed;
-use rustix::process::{Signal, kill_process};
 use std::net::{IpAddr, SocketAddr};
 use std::time::{Duration, Instant};
 use thermidor_host::paths::{Paths, TUNNEL_PORT};
 use thermidor_host::ticks::tick;
-use thermidor_ingress::{IngressStatus, PortRoute, Route, Routes, SILENT_INGRESS};
-use thermidor_machine::replaced_program::{
-    NO_INGRESS, may_run_first_ingress, outdated_process, running_process,
-};
+use thermidor_ingress::{PortRoute, Route, Routes, SILENT_INGRESS};
+use thermidor_machine::replaced_program::{NO_INGRESS, running_process};
 use thermidor_model::spec::ServiceSpec;
 use thermidor_model::state::{Phase, State};
-use thermidor_model::{Feature, NodeId, ServiceName};
+use thermidor_model::{NodeId, ServiceName};
 use thermidor_planner::placement::moves_with_address;
 use thermidor_raft::Node;
 use thermidor_services::recipe;
@@ -36,8 +33,6 @@ const RESTART_MAX_MS: u64 = 60_000;
 const SLOWNESS_MAX: u64 = 5;
 /// A restart takes less.
 const MISSING_TOLD_AFTER: Duration = Duration::from_secs(5);
-const OLDER_INGRESS: &str = "the ingress here is of an earlier version, which does not serve all ports of apps; if this stays, run \
-                             `systemctl restart thermidor-ingress`";
 
 /// Writes the table and watches the ingress for as long as the daemon lives.
 pub async fn run(node: Node, paths: Paths, shared: SharedObserved, guard: GuardConnection) {
@@ -78,21 +73,14 @@ async fn write_tables(
         }
         parts.add_dns_addresses(&mut table, &home, node.id()).await;
         table.leaving_address = early.leaving(&home, node.id(), *leaving.borrow_and_update());
-        let outdated = renew_ingress_for(&table, &paths);
-        // Versions whose ingress has no such file may refuse a table with fields that they don't know.
         let lacks_ingress = running_process(&paths, "ingress").is_none();
-        if lacks_ingress {
-            keep_to_first_fields(&mut table, outdated.is_some());
-        }
         let is_missed = lacks_ingress && table.has_ports();
-        let trouble = missing.trouble(&paths, is_missed, Instant::now());
+        let trouble = missing.trouble(is_missed, Instant::now());
         let silent = is_silent.borrow_and_update().then(|| SILENT_INGRESS.to_owned());
         let trouble = trouble.or(silent);
         shared
             .lock()
             .set_problems(thermidor_model::ProblemCode::ClientsUnseen, Vec::from_iter(parts.trouble()));
-        let limit = outdated.filter(|_| trouble.is_none());
-        shared.lock().set_troubles(thermidor_model::ProblemCode::IngressLimited, limit);
         shared.lock().ingress_trouble = trouble;
         let mut is_troubled = lacks_ingress || shared.lock().engine_trouble.is_some();
         if written.as_ref() != Some(&table) {
@@ -125,21 +113,6 @@ async fn write_tables(
     }
 }
 
-/// Leaves out what the first released ingress does not know. What apps need stays unless an older one has run: the next
-/// ingress must not open port 53 on all addresses, or close the UDP ports that it inherits.
-fn keep_to_first_fields(table: &mut Routes, is_older: bool) {
-    if is_older {
-        table.web_server = None;
-        table.dns_addresses.clear();
-        table.services.iter_mut().for_each(|route| route.parts.clear());
-    }
-    table.leaving_address = None;
-    table.floating_address = None;
-    table.stopping.clear();
-    table.moves_with_address = None;
-    table.services.iter_mut().for_each(|route| route.park_max_ms = None);
-}
-
 fn draw(state: &State, node: NodeId, backend: impl Fn(&ServiceName) -> Option<std::net::IpAddr>) -> Routes {
     let spec = state.spec();
     let slowness = u64::from(state.timing.slowness()).min(SLOWNESS_MAX);
@@ -164,13 +137,12 @@ fn draw(state: &State, node: NodeId, backend: impl Fn(&ServiceName) -> Option<st
     });
     let stopping =
         state.services.iter().filter(|(_, service)| matches!(service.phase, Phase::Stop { next: Some(_) }));
-    let shared_address = spec.and_then(|spec| spec.address).filter(|_| state.has(Feature::Safeguards));
     Routes {
         version: thermidor_ingress::ROUTES_VERSION,
         park_max_ms: state.timing.park_max_ms,
         members: state.radiators().map(|(n, m)| (*n, SocketAddr::new(m.address.ip(), TUNNEL_PORT))).collect(),
         services: services.collect(),
-        floating_address: shared_address.map(|address| address.ip),
+        floating_address: spec.and_then(|spec| spec.address).map(|address| address.ip),
         stopping: stopping.map(|(name, _)| name.clone()).collect(),
         moves_with_address: moves_with_address(state).map(|(name, _)| name.clone()),
         ..Routes::default()
@@ -185,31 +157,9 @@ struct MissingIngress {
 
 impl MissingIngress {
     /// `is_missed`: the home publishes ports, and no pid file names a running ingress.
-    fn trouble(&mut self, paths: &Paths, is_missed: bool, now: Instant) -> Option<String> {
-        self.since = (is_missed && !may_run_first_ingress(paths)).then_some(self.since.unwrap_or(now));
+    fn trouble(&mut self, is_missed: bool, now: Instant) -> Option<String> {
+        self.since = is_missed.then_some(self.since.unwrap_or(now));
         (now.duration_since(self.since?) >= MISSING_TOLD_AFTER).then(|| NO_INGRESS.to_owned())
-    }
-}
-
-/// Whether the ingress that ran last is of a version without apps.
-fn ingress_is_older(paths: &Paths) -> bool {
-    IngressStatus::read(&paths.run).is_some_and(|status| !status.knows_apps)
-}
-
-/// Asks an ingress that can't follow this table to change its program. Returns the trouble until it has.
-fn renew_ingress_for(table: &Routes, paths: &Paths) -> Option<String> {
-    if table.parts().next().is_none() || !ingress_is_older(paths) {
-        return None;
-    }
-    ask_ingress_to_renew(paths);
-    Some(OLDER_INGRESS.to_owned())
-}
-
-/// Does nothing if the ingress runs the present program. An ingress that is never idle changes to a new program only at
-/// night. Apps and a gateway can't wait for that.
-pub fn ask_ingress_to_renew(paths: &Paths) {
-    if let Some(Err(e)) = outdated_process(paths, "ingress").map(|pid| kill_process(pid, Signal::HUP)) {
-        warn!("can't ask the ingress to change to the new program: {e}");
     }
 }
 
@@ -223,9 +173,7 @@ pub fn client_address(state: &State, own: IpAddr, spec: &ServiceSpec, targets: &
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::collections::BTreeSet;
-    use thermidor_ingress::{LeavingAddress, PartRoute, STATUS_FILE};
-    use thermidor_machine::replaced_program::pid_file;
+    use thermidor_ingress::PartRoute;
     use thermidor_model::spec::{AppPort, AppSpec, PartName, PartNetwork, PartSpec, PortSpec, WebSite};
     use thermidor_model::testing::{mail, plain_service, serving_home};
 
@@ -238,13 +186,6 @@ mod tests {
         let mut table = draw(state, node, |_| None);
         PartRoutes::default().add_to(&mut table, state, node, running);
         table
-    }
-
-    #[test]
-    fn the_table_of_a_home_without_apps_has_nothing_about_them() {
-        let state = serving_home(3, 1);
-        let written = serde_json::to_string(&table_with_parts(&state, 1)).unwrap();
-        assert!(["parts", "web_server", "dns"].iter().all(|key| !written.contains(key)), "{written}");
     }
 
     #[test]
@@ -289,29 +230,6 @@ mod tests {
     }
 
     #[test]
-    fn the_first_released_ingress_gets_only_fields_that_it_knows() {
-        let mut table = draw(&serving_home(3, 1), 1, |_| None);
-        table.leaving_address = Some(LeavingAddress { ip: "10.0.0.50".parse().unwrap(), epoch: 1 });
-        table.floating_address = "10.0.0.50".parse().ok();
-        (table.stopping, table.moves_with_address) = ([mail()].into(), Some(mail()));
-        table.web_server = "172.16.240.2".parse().ok();
-        table.services[0].parts.push(PartRoute::default());
-        keep_to_first_fields(&mut table, true);
-        let keys =
-            |value: &serde_json::Value| value.as_object().unwrap().keys().cloned().collect::<BTreeSet<_>>();
-        let named = |names: &[&str]| names.iter().map(ToString::to_string).collect::<BTreeSet<_>>();
-        let written = serde_json::to_value(&table).unwrap();
-        assert!(
-            keys(&written).is_subset(&named(&["version", "park_max_ms", "members", "services"])),
-            "{written}"
-        );
-        assert!(
-            keys(&written["services"][0]).is_subset(&named(&["name", "epoch", "active", "backend", "ports"])),
-            "{written}"
-        );
-    }
-
-    #[test]
     fn clients_wait_longer_for_a_service_that_has_a_radiator() {
         let mut state = serving_home(3, 1);
         let own_limit = |state: &State| draw(state, 1, |_| None).services[0].park_max_ms;
@@ -323,18 +241,17 @@ mod tests {
     }
 
     #[test]
-    fn an_ingress_that_stays_away_is_a_trouble_but_one_that_restarts_or_is_old_is_none() {
-        let dir = tempfile::tempdir().unwrap();
-        let paths = Paths { data: dir.path().into(), run: dir.path().into() };
+    fn an_ingress_that_stays_away_is_a_trouble_but_one_that_restarts_is_none() {
         let (mut missing, began) = (MissingIngress::default(), Instant::now());
         let mut is_told = |(after_s, is_missed): (u64, bool)| {
-            missing.trouble(&paths, is_missed, began + Duration::from_secs(after_s)).is_some()
+            missing.trouble(is_missed, began + Duration::from_secs(after_s)).is_some()
         };
         assert_eq!([(0, true), (5, true)].map(&mut is_told), [false, true], "it was never started");
-        std::fs::write(paths.run.join(STATUS_FILE), "{}").unwrap();
-        assert_eq!([(6, true), (20, true)].map(&mut is_told), [false, false], "it may be an old one");
-        std::fs::write(pid_file(&paths, "ingress"), "1").unwrap();
-        assert_eq!([(21, true), (24, false), (27, true)].map(&mut is_told), [false; 3], "it restarts");
+        assert_eq!(
+            [(20, false), (21, true), (24, false), (27, true)].map(&mut is_told),
+            [false; 4],
+            "it restarts"
+        );
         assert_eq!([(32, true), (33, false)].map(&mut is_told), [true, false], "it was killed");
     }
 }

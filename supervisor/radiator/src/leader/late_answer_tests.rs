@@ -13,8 +13,7 @@ pub(super) async fn test_leader(dir: &std::path::Path) -> Leader {
     let (home, radiator, timing) = ("maison".parse().unwrap(), "salon".parse().unwrap(), Default::default());
     init(&InitOptions { data: data.clone(), home, radiator, listen, advertise: None, timing }).unwrap();
     let handlers = Default::default();
-    let options =
-        StartOptions { data, listen, advertise: None, handlers, snapshot_every: None, feature_level: None };
+    let options = StartOptions { data, listen, advertise: None, handlers, snapshot_every: None };
     Leader::new(Node::start(options).await.unwrap())
 }
 

@@ -19,7 +19,7 @@ use thermidor_host::slowness;
 use thermidor_host::ticks::within;
 use thermidor_model::lease::{GrantedLeases, LeaseScope, TermStart};
 use thermidor_model::telemetry::{LeaseGrant, LeaseRequest, LeaseState, Observed, Report};
-use thermidor_model::{Command, Feature, KnownSince, NodeId, Outcome, Proposal, ServiceName, State};
+use thermidor_model::{Command, KnownSince, NodeId, Outcome, Proposal, ServiceName, State};
 use thermidor_planner::placement::{Action, Now, Reason, UNREACHABLE_MAX_MS, plan, small_disks};
 use thermidor_planner::voters;
 use thermidor_raft::{Leadership, Node};
@@ -202,7 +202,7 @@ impl Leader {
     pub async fn extend_leases(&self) -> anyhow::Result<()> {
         let state = self.node.state().borrow();
         let alone = self.leadership().ok().filter(|it| it.voters.iter().eq([&self.node.id()]));
-        let Some(leadership) = alone.filter(|_| state.has(Feature::LeaseExtension)) else { return Ok(()) };
+        let Some(leadership) = alone else { return Ok(()) };
         let command = self.book(&leadership)?.ledger.begin_extension(&state);
         let deadline = within(slowness::stretched(PROPOSE_MAX));
         if let Outcome::Refused(refusal) = self.node.propose_as_leader(command, deadline).await? {

@@ -2,7 +2,6 @@
 
 use super::Leader;
 use crate::command_support::COMMAND_TIMEOUT;
-use crate::empty_body;
 use crate::member_call::{Acknowledged, MemberCall, MemberError, call_leader};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
@@ -76,7 +75,8 @@ impl MemberCall for RemoveMember {
     type Answer = Acknowledged;
 }
 
-empty_body!(ShowView);
+#[derive(Debug, Serialize, Deserialize)]
+pub struct ShowView;
 
 impl MemberCall for ShowView {
     const NAME: &'static str = "view";

@@ -8,7 +8,7 @@ use thermidor_model::name::UnixMs;
 use thermidor_model::problem::{BEGUN_TOPIC, ENDED_TOPIC, Severity, end_key};
 use thermidor_model::sentences::reasons::is_closing;
 use thermidor_model::state::{Event, State, Turn, Weight};
-use thermidor_model::{Command, Feature, ProblemCode};
+use thermidor_model::{Command, ProblemCode};
 
 /// Of several events with the same key within this time only one is mailed, ms.
 const SAME_KEY_MS: u64 = 3_600_000;
@@ -72,7 +72,7 @@ impl Headline {
             ["away" | "backup" | "late" | "unpaired", name, ..] => {
                 (ProblemCode::BackupAtRisk, Some(name).filter(|it| *it != Subject::HomeItself.as_str()))
             }
-            ["volume", name] if event.turn().is_some() || is_all_clear(event) => {
+            ["volume", name] if event.turn.is_some() || is_all_clear(event) => {
                 (ProblemCode::VolumeDegraded, Some(name))
             }
             ["clock", name] => (ProblemCode::FriendClock, Some(name)),
@@ -91,7 +91,7 @@ fn topic(event: &Event) -> &str {
 fn is_all_clear(event: &Event) -> bool {
     match topic(event) {
         ENDED_TOPIC | "well" => true,
-        "backup" | "volume" if event.turn() == Some(Turn::Recovery) => true,
+        "backup" | "volume" if event.turn == Some(Turn::Recovery) => true,
         _ => event.weight == Weight::Note,
     }
 }
@@ -130,7 +130,7 @@ pub(crate) fn stand_in_key(key: &str) -> Option<String> {
 
 /// Other news of a volume has the same key as its missing copies, and is always sent.
 fn stand_in_of(event: &Event) -> Option<String> {
-    stand_in_key(&event.key).filter(|_| topic(event) != "volume" || event.turn().is_some())
+    stand_in_key(&event.key).filter(|_| topic(event) != "volume" || event.turn.is_some())
 }
 
 /// Whether it waits for the tracker to take it over. The margin lets the tracker's event arrive.
@@ -143,9 +143,7 @@ fn awaits_cause(event: &Event, now_ms: UnixMs) -> bool {
 /// Whether the tracker may still take a failure over: nobody has heard of it, so nobody waits for its all-clear.
 pub(crate) fn may_be_folded(state: &State, event: &Event, now_ms: UnixMs) -> bool {
     let is_alike = |other: &&Event| stand_in_of(other) == stand_in_of(event);
-    // An older member would call the tracker's note solved, and never send the failure.
-    state.has(Feature::EventTurns)
-        && event.number > state.notified
+    event.number > state.notified
         && awaits_cause(event, now_ms)
         && within(event.at_ms, now_ms, CAUSE_SOUGHT_MS)
         && arrived(state).into_iter().rfind(is_alike).is_none_or(is_all_clear)
@@ -270,6 +268,7 @@ pub fn last_word(state: &State, now_ms: UnixMs) -> Option<Command> {
 mod tests {
     use super::*;
     use thermidor_model::Proposal;
+    use thermidor_model::testing::tell_turn;
 
     fn tell(state: &mut State, at_ms: u64, weight: Weight, key: &str, text: &str) {
         state.apply(&Proposal {
@@ -309,7 +308,11 @@ mod tests {
             ),
             (Weight::Note, "clock/alpes", "it is right", 2, "The clock here or at alpes is wrong (ended)"),
         ] {
-            tell(&mut state, 1_000, weight, key, text);
+            match key {
+                "backup/usb" if urgency == 2 => tell_turn(&mut state, 1_000, key, text, Turn::Recovery),
+                "backup/usb" => tell_turn(&mut state, 1_000, key, text, Turn::Failure),
+                _ => tell(&mut state, 1_000, weight, key, text),
+            }
             let Digest { up_to, body, headline, .. } = due_mail(&state, 99_000).unwrap();
             state.notified = up_to;
             assert_eq!(

@@ -136,7 +136,7 @@ fn stand_in(
     let open = state.open_event(&key);
     // It has failed once more under the same note, or just as that was closed. Waiting anew each time might never end.
     let is_relapse = open.is_none_or(|it| it.number < event.number)
-        && event.turn() != Some(Turn::Recovery)
+        && event.turn != Some(Turn::Recovery)
         && is_folded(state, event);
     let sighting = if open.is_some() && is_cause_sent {
         Sighting::Consequence(Duration::ZERO, text)
@@ -217,7 +217,7 @@ fn without_watcher(state: &State) -> Sightings {
         state.members.values().any(|it| it.name.as_str() == name)
             && state.spec().is_some_and(|spec| spec.radiators.contains_key(name))
     };
-    let is_failure = |key: &str| state.last_told(key).is_some_and(|it| it.turn() == Some(Turn::Failure));
+    let is_failure = |key: &str| state.last_told(key).is_some_and(|it| it.turn == Some(Turn::Failure));
     let mail =
         |service: &str| state.mail_services().find(|(name, _)| name.as_str() == service).map(|(_, it)| it);
     let open = ["sick/", "heat/", "air/", "dkim/", "relay/", "certificate/", "volume/", "backup/", "shares/"]
@@ -310,6 +310,11 @@ mod tests {
         fn tell(&mut self, weight: Weight, key: &str, text: &str) {
             let command = Command::Tell { weight, key: key.into(), text: text.into() };
             self.state.apply(&Proposal { at_ms: self.now, command });
+        }
+
+        /// Records an event as the state machine does.
+        fn tell_turn(&mut self, turn: Turn, key: &str, text: &str) {
+            thermidor_model::testing::tell_turn(&mut self.state, self.now, key, text, turn);
         }
 
         fn declare(&mut self, name: &str, service: ServiceSpec) {
@@ -422,7 +427,7 @@ mod tests {
         for (key, text) in
             [("volume/box", "1 in sync, below its durability of 2"), ("backup/usb", "it fails: full")]
         {
-            watched.tell(Weight::Mail, key, text);
+            watched.tell_turn(Turn::Failure, key, text);
         }
         assert_eq!(watched.pass(5, false), ["this no longer applies: it fails: full"]);
         watched.state.volumes.get_mut(&volume).unwrap().durability = 1;
@@ -435,10 +440,10 @@ mod tests {
         let mut watched = Watched::new();
         watched.home.services.clear();
         watched.state.volumes.get_mut(&box_volume()).unwrap().in_sync = [1].into();
-        watched.tell(Weight::Mail, "volume/box", "1 in sync, below its durability of 2");
+        watched.tell_turn(Turn::Failure, "volume/box", "1 in sync, below its durability of 2");
         watched.pass_with(90, vec![full_disk(), consequence(ProblemCode::VolumeDegraded, &box_volume())]);
         watched.state.volumes.get_mut(&box_volume()).unwrap().in_sync = [1, 2].into();
-        watched.tell(Weight::Mail, "volume/box", "box is in sync on cave");
+        watched.tell_turn(Turn::Recovery, "volume/box", "box is in sync on cave");
         watched.pass(90, false);
         assert_eq!(watched.sent, [WITH_RESULT, "solved after 90 min: cave: the disk is nearly full"]);
     }
@@ -448,7 +453,7 @@ mod tests {
         let mut watched = Watched::new();
         watched.home.services.clear();
         watched.state.volumes.get_mut(&box_volume()).unwrap().in_sync = [1].into();
-        watched.tell(Weight::Mail, "volume/box", "1 in sync, below its durability of 2");
+        watched.tell_turn(Turn::Failure, "volume/box", "1 in sync, below its durability of 2");
         watched.now += thermidor_model::memory::TOLD_FOR_MS / 2;
         watched.tell(Weight::Mail, "problem/volume-degraded/volume/box", "it has one copy");
         watched.now += thermidor_model::memory::TOLD_FOR_MS / 2 + HOUR_MS;
@@ -536,16 +541,13 @@ mod tests {
     }
 
     #[test]
-    fn missing_copies_are_sent_after_an_old_cause_with_an_older_member_and_if_copying_does_not_end() {
-        let (level, text) = (thermidor_model::Feature::EventTurns.level(), "1, below its durability of 2");
-        for (full_minutes, level, last) in
-            [(9, level, text), (0, level - 1, text), (0, level, "it suffers. Look at it.")]
-        {
+    fn missing_copies_are_sent_after_an_old_cause_and_if_copying_does_not_end() {
+        let text = "1, below its durability of 2";
+        for (full_minutes, last) in [(9, text), (0, "it suffers. Look at it.")] {
             let mut watched = Watched::new();
-            watched.state.feature_level = level;
             watched.pass(full_minutes, true);
             watched.state.volumes.get_mut(&box_volume()).unwrap().in_sync = [1].into();
-            watched.tell(Weight::Mail, "volume/box", text);
+            watched.tell_turn(Turn::Failure, "volume/box", text);
             let degraded = consequence(ProblemCode::VolumeDegraded, &box_volume());
             watched.pass_with(1, vec![full_disk(), degraded.clone()]);
             let severity = thermidor_model::problem::Severity::Notice;

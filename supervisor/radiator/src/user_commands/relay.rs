@@ -2,7 +2,7 @@
 
 use super::sessions::{POLL_MAX, SILENT_MAX, SessionCall, failure};
 use crate::apps::app_holds::AppHolds;
-use crate::command_support::{ApiConnection, COMMAND_TIMEOUT, older_member};
+use crate::command_support::{ApiConnection, COMMAND_TIMEOUT};
 use crate::leader::Leader;
 use crate::member_call::call;
 use anyhow::{Context as _, bail, ensure};
@@ -16,7 +16,7 @@ use thermidor_api::leader_view::LeaderView;
 use thermidor_host::slowness;
 use thermidor_model::state::Phase;
 use thermidor_model::telemetry::Readiness;
-use thermidor_model::{Feature, NodeId, ServiceName, State};
+use thermidor_model::{NodeId, ServiceName, State};
 use thermidor_raft::Node;
 use tokio::net::UnixStream;
 use tokio::time::{sleep, timeout};
@@ -66,7 +66,6 @@ async fn serve(
         bail!("there is no command")
     };
     let (state, service) = (node.state().borrow(), &order.service);
-    ensure!(state.has(Feature::LivingApps), older_member());
     let _held = match order.place {
         CommandPlace::Exec => None,
         CommandPlace::OneOff { with_dependencies } => {

@@ -189,10 +189,6 @@ impl Volumes {
                     }
                     seen = status;
                 }
-                // The process is of an earlier version: it outlives the daemon that started it.
-                Err(ControlError::Refused { .. }) => {
-                    return tokio::time::sleep(slowness::stretched_less(LOOK_EVERY)).await;
-                }
                 Err(_) => return,
             }
         }

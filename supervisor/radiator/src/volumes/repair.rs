@@ -262,7 +262,6 @@ mod tests {
     #[test]
     fn a_backup_is_kept_from_the_start_of_a_repair_unless_that_finds_nothing() {
         let mut state = serving_home(3, 1);
-        state.feature_level = thermidor_model::state::FEATURE_LEVEL;
         let record = BackupRecord { made: Some(1), ..BackupRecord::default() };
         state.backups.insert(Subject::Service(mail()), [("disk".parse().unwrap(), record)].into());
         let mut kept_after = |damage, checked, is_news| {

@@ -1,12 +1,12 @@
 //! Writes back what programs did not fsync: before each snapshot, wherever that is taken, and twice a second. The
 //! kernel alone would keep it in the active radiator's memory for half a minute.
 
-use crate::member_call::{Acknowledged, Body, BodyError, MemberCall, bare_name, call};
+use crate::member_call::{Acknowledged, MemberCall, call};
 use anyhow::anyhow;
-use bytes::Bytes;
 use futures::future::join_all;
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt};
+use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::io;
 use std::time::Duration;
@@ -29,8 +29,8 @@ const WRITE_BACK_MAX: Duration = Duration::from_secs(20);
 const EVERY: Duration = Duration::from_millis(500);
 
 /// Has the active radiator write a service's volumes back, so that snapshots taken afterwards on any in-sync replica
-/// contain all that it has written. Returns a warning if that failed, for example because that radiator is away or runs
-/// an older version: snapshots then still have everything that was fsynced.
+/// contain all that it has written. Returns a warning if that failed, for example because that radiator is away:
+/// snapshots then still have everything that was fsynced.
 pub async fn before_snapshot(node: &Node, state: &State, service: &ServiceName) -> Option<String> {
     let asked = attached(state).filter(|(_, volume, _)| volume.service == *service);
     let asked = asked.map(|(name, _, active)| async move {
@@ -50,19 +50,8 @@ pub async fn here(paths: &Paths, volume: &VolumeName) -> io::Result<()> {
     tokio::task::spawn_blocking(write_back).await?
 }
 
-/// It travels as the bare name.
-#[derive(Debug)]
+#[derive(Debug, Serialize, Deserialize)]
 pub struct WriteBack(VolumeName);
-
-impl Body for WriteBack {
-    fn to_bytes(&self) -> Result<Bytes, BodyError> {
-        Ok(self.0.to_string().into())
-    }
-
-    fn from_bytes(bytes: Bytes) -> Result<Self, BodyError> {
-        bare_name(&bytes).map(Self)
-    }
-}
 
 impl MemberCall for WriteBack {
     const NAME: &'static str = "write-back";
@@ -164,7 +153,7 @@ mod tests {
     }
 
     #[tokio::test(flavor = "multi_thread")]
-    async fn an_active_radiator_that_is_older_or_unreachable_causes_only_a_warning() {
+    async fn an_active_radiator_that_refuses_or_is_unreachable_causes_only_a_warning() {
         // Its only member does not know the request, and has no address of any other.
         let home = SmallHome::new().await;
         for (active, name) in [(1, "salon"), (2, "bureau")] {

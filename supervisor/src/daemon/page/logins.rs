@@ -13,8 +13,8 @@ use thermidor_model::page::{
 };
 use thermidor_model::spec::{PAGE_PORT, unknown_name};
 use thermidor_model::state::Role;
-use thermidor_model::{Command, Feature, State};
-use thermidor_radiator::command_support::{ensure_feature, propose_command};
+use thermidor_model::{Command, State};
+use thermidor_radiator::command_support::propose_command;
 use thermidor_radiator::ingress::web_config::{authority, ensure_authority};
 use thermidor_radiator::leader::Leader;
 use thermidor_raft::Node;
@@ -152,7 +152,7 @@ impl Logins {
             return Err(CommandError::new("home.yaml closes the page")
                 .with_hint("remove `page: false` with `thermidor edit`"));
         }
-        ensure_feature(&state, Feature::Page)
+        Ok(())
     }
 
     /// Makes the change, and the home's root certificate if there is none yet.

@@ -65,14 +65,11 @@ async fn knock(
     let own = OwnCertificate::new(key, generation).map_err(|e| e.to_string())?;
     match dial_vault(&[address.to_string()], &own, Pin::Key(key.public()), patience).await {
         Ok(_) => Ok(()),
-        Err(DialError(failed)) if failed.iter().any(|(_, why)| is_vaults_own(why)) => Ok(()),
+        Err(DialError(failed)) if failed.iter().any(|(_, why)| matches!(why, ConnectError::Refused(_))) => {
+            Ok(())
+        }
         Err(why) => Err(format!("no friend can connect: {why}")),
     }
-}
-
-/// A vault of an earlier version, which keeps running during an upgrade, treats its own home like any stranger.
-fn is_vaults_own(why: &ConnectError) -> bool {
-    matches!(why, ConnectError::Refused(_) | ConnectError::NotKnown)
 }
 
 /// Checks that the space of each friend is open.

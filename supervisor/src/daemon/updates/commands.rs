@@ -9,8 +9,8 @@ use thermidor_api::{CommandError, EncodedAnswer};
 use thermidor_host::clock::unix_ms;
 use thermidor_model::state::Role;
 use thermidor_model::update::{UpdateOrder, VersionChange};
-use thermidor_model::{Command, Feature, ServiceName, State};
-use thermidor_radiator::command_support::{current_state, ensure_feature, older_member, propose_command};
+use thermidor_model::{Command, ServiceName, State};
+use thermidor_radiator::command_support::{current_state, propose_command};
 use thermidor_radiator::images::image_versions::images_of;
 use thermidor_services::docker::ImageSource;
 
@@ -22,7 +22,6 @@ impl Updates {
             return Err(CommandError::new("a witness runs no services, so it can't look for their images")
                 .with_hint("run `thermidor update` on a radiator"));
         }
-        ensure_feature(state, Feature::Apps)?;
         match request {
             UpdateRequest::Check { service, reply } => reply.with(self.check(service).await?),
             UpdateRequest::Show { service, reply } => reply.with(line(state, &service)),
@@ -34,7 +33,6 @@ impl Updates {
                 let cancelled = self.order(&service, UpdateOrder::Cancel).await?;
                 reply.with(cancelled.ok_or_else(|| no_update(&service))?)
             }
-            _ if !state.has(Feature::Safeguards) => Err(older_member()),
             UpdateRequest::Order { service, order, reply } => reply.with(self.order(&service, order).await?),
             UpdateRequest::Prepared { service, versions, reply } => {
                 reply.with(self.ask_active(state, PreparedQuestion { service, versions }).await)

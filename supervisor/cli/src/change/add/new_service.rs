@@ -8,11 +8,11 @@ use clap::{Args, ValueEnum};
 use std::io::IsTerminal;
 use thermidor_api::CommandError;
 use thermidor_api::status::HomeStatus;
+use thermidor_model::ServiceName;
 use thermidor_model::spec::{
     self, CrawledSite, HomeSpec, JOBS_DATA, PROBE_ACCOUNT, RecipeSpec, YACY_NETWORKS,
 };
 use thermidor_model::state::State;
-use thermidor_model::{Feature, ServiceName};
 use thermidor_yaml::Entry;
 
 /// Column of the comments in home.yaml, from the beginning of an entry.
@@ -144,7 +144,7 @@ impl Recipe {
                 let account = first_account("add", account, &domain)?;
                 let login = FirstLogin::of_mail(&account, &domain);
                 (
-                    mail_lines(name, &domain, &account, state),
+                    mail_lines(name, &domain, &account),
                     Some(login),
                     Endpoint::Mail { hostname: format!("mail.{domain}") },
                     50,
@@ -185,22 +185,17 @@ pub(super) fn remarked(line: &str, comment: &str) -> String {
     format!("{line:<width$}# {comment}", width = COMMENTS_AT.max(line.chars().count() + 1))
 }
 
-fn mail_lines(name: &str, domain: &str, account: &str, state: &State) -> Vec<String> {
-    let mut lines = vec![
+fn mail_lines(name: &str, domain: &str, account: &str) -> Vec<String> {
+    vec![
         format!("{name}:"),
         remarked("  recipe: mail", "SMTP on 25, 465 and 587, IMAP on 993"),
         "  settings:".into(),
         remarked(&format!("    domain: {domain}"), &format!("its MX record names mail.{domain}")),
-    ];
-    if state.has(Feature::LivingApps) {
-        lines.push(remarked("    dots_in_folders: true", "allows names such as Dr. Weber"));
-    }
-    lines.extend([
+        remarked("    dots_in_folders: true", "allows names such as Dr. Weber"),
         "    accounts:".into(),
         account_line(account, ""),
         remarked(&format!("  volumes: [ \"{name}:/srv/mail\" ]"), "mailboxes, queue and keys"),
-    ]);
-    lines
+    ]
 }
 
 /// `more`: further keys, each after a comma.

@@ -165,8 +165,7 @@ pub fn address(home: &HomeStatus, service: &ServiceName) -> Option<IpAddr> {
 
 /// What is wrong with the service on any radiator although it answers, such as a port that another program has.
 fn troubles(home: &HomeStatus, service: &ServiceName) -> Vec<(ProblemCode, String)> {
-    let all =
-        home.radiators.iter().flat_map(|r| home.problems_on(r).into_iter().map(move |it| (&r.name, it)));
+    let all = home.radiators.iter().flat_map(|r| r.problems.iter().map(move |it| (&r.name, it)));
     all.filter(|(_, problem)| problem.service() == Some(service.as_str()))
         .map(|(radiator, problem)| (problem.code.clone(), format!("{radiator}: {problem}")))
         .collect()
@@ -232,8 +231,7 @@ fn obstacle(home: &HomeStatus, service: &ServiceName) -> Obstacle {
     };
     // These have the planner's sentence, and what a person can do.
     let explaining = [ProblemCode::ServiceDown, ProblemCode::ServiceWaiting, ProblemCode::DataAwaited];
-    let problems = home.home_problems();
-    let problem = problems.iter().find(|problem| {
+    let problem = home.problems.iter().find(|problem| {
         problem.service() == Some(service.as_str())
             && (found.reason.is_empty() || explaining.contains(&problem.code))
     });
@@ -317,7 +315,8 @@ mod tests {
     fn a_service_that_does_not_answer_is_shown_with_the_program_that_has_its_port() {
         let mut home = home();
         assert!(Obstacle::silent(&home, &mail(), "no greeting").passes);
-        home.radiators[0].troubles = vec!["port 993 of mail is not open: dovecot (process 7) uses it".into()];
+        let text = "port 993 of mail is not open: dovecot (process 7) uses it";
+        home.radiators[0].problems = vec![Problem::new(ProblemCode::PortBlocked, text).about(&mail())];
         let found = Obstacle::silent(&home, &mail(), "no greeting");
         assert!(!found.passes && found.words.starts_with("salon: port 993 of mail"), "{found:?}");
     }

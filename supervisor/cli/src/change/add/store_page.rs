@@ -20,7 +20,7 @@ use thermidor_model::spec::HomeSpec;
 const LISTING_MAX_BYTES: usize = 60 << 10;
 
 fn stores(paths: &Paths, state: &State) -> Result<Stores, CommandError> {
-    let folder = apply::kept_sources(paths, state)?.map(|sources| sources.folder).unwrap_or_default();
+    let folder = client::ask(paths, request::Sources)?.map(|sources| sources.folder).unwrap_or_default();
     Stores::of_home(paths, state.declared.as_ref().map_or("", |it| &it.text), Path::new(&folder))
 }
 

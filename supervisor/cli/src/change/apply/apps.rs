@@ -22,7 +22,7 @@ use thermidor_host::paths::Paths;
 use thermidor_model::app_data::{UNNAMED, needs_import};
 use thermidor_model::base64_bytes::SharedBytes;
 use thermidor_model::spec::{AppSpec, HomeSpec, Origin};
-use thermidor_model::{Feature, ServiceName, State};
+use thermidor_model::{ServiceName, State};
 use thermidor_services::docker::EngineError;
 use thermidor_services::docker::compose_project::ComposeProject;
 use thermidor_yaml::{Change, Difference, Kind};
@@ -53,8 +53,7 @@ pub struct PendingCopies {
 struct PendingCopy {
     name: ServiceName,
     copy: DataCopy,
-    /// The app, if the home can record what it was sent.
-    followed: Option<AppSpec>,
+    app: AppSpec,
 }
 
 impl AppFolders {
@@ -66,17 +65,6 @@ impl AppFolders {
         state: Option<&State>,
     ) -> Result<Self, CommandError> {
         let mut folders = Self::default();
-        if state.is_some_and(|state| !state.has(Feature::LivingApps)) && spec.unshare_networks() {
-            eprintln!(
-                "warning: apps share no networks until all radiators are upgraded: apply this again then"
-            );
-        }
-        if state.is_some_and(|state| !state.has(Feature::LivingApps)) && spec.drop_newer_compose_keys() {
-            eprintln!(
-                "warning: containers' names, log drivers, loopback ports and inactive profiles are ignored until all \
-                 radiators are upgraded: apply this again then"
-            );
-        }
         for (name, service) in &mut spec.services {
             let Some(app) = service.app.as_deref_mut() else { continue };
             let size =
@@ -116,10 +104,7 @@ impl AppFolders {
         } else {
             ComposeProject::default()
         };
-        match state.has(Feature::ComposeNames) {
-            true => app.started_as = project.started_as(app, former),
-            false => app.network_names.clear(),
-        }
+        app.started_as = project.started_as(app, former);
         for volume in app.adopt_nas_volumes(&project.shares, former, settled) {
             self.show(
                 name,
@@ -205,8 +190,7 @@ impl AppFolders {
                     self.show(name, format!("from {from}, {}", bytes(survey.bytes)), &once);
                 }
                 warn_of_skipped(name, &copy);
-                let followed = state.has(Feature::LivingApps).then(|| app.clone());
-                self.copies.copies.push(PendingCopy { name: name.clone(), copy, followed });
+                self.copies.copies.push(PendingCopy { name: name.clone(), copy, app: app.clone() });
             }
             None => {
                 if let Some(words) = state.awaited_data_text(name).filter(|_| !awaited.is_empty()) {
@@ -268,7 +252,7 @@ fn project_of(
 
 impl PendingCopy {
     fn run(self, paths: &Paths, shown_bytes: u64) -> anyhow::Result<()> {
-        let Self { name, mut copy, followed } = self;
+        let Self { name, mut copy, app } = self;
         say(&format!(
             "Copying the data of {name}, {}. After an interruption `thermidor apply` goes on.\n",
             bytes(copy.bytes())
@@ -278,9 +262,7 @@ impl PendingCopy {
         to.end_stage();
         warn_of_kept(&name, &copy);
         copied.with_context(|| format!("{name} still waits for its data"))?;
-        if let Some(app) = &followed {
-            record_copied(paths, &name, app, &copy);
-        }
+        record_copied(paths, &name, &app, &copy);
         say(&format!("{name} has its data.\n"));
         Ok(())
     }

@@ -168,13 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn an_image_that_gets_no_snapshot_is_a_warning() {
-        let (order, notes) = told(&State { feature_level: 9, ..serving_home(3, 1) }, &[], true);
-        assert!(order.is_none() && notes.starts_with("warning: mail gets another image without"), "{notes}");
-    }
-
-    #[test]
-    fn so_is_that_of_a_service_that_is_renamed_at_the_same_time() {
+    fn the_new_image_of_a_renamed_service_gets_no_snapshot_but_a_warning() {
         let (state, args) = (serving_home(3, 1), ApplyLine::parse_from(["apply"]).args);
         let mut spec = state.spec().unwrap().clone();
         let mut service = spec.services.remove(&mail()).unwrap();

@@ -16,7 +16,7 @@ use thermidor_app_data::live::writers::WrittenFiles;
 use thermidor_app_data::media::{LARGE_BYTES, MediaFolder, host_advice};
 use thermidor_host::paths::Paths;
 use thermidor_model::spec::HomeSpec;
-use thermidor_model::{Feature, ServiceName, State};
+use thermidor_model::{ServiceName, State};
 use thermidor_yaml::{Change, Kind};
 
 /// How long to wait for an app's volume. `apply` may be what mends an app that has none.
@@ -198,7 +198,6 @@ impl FollowedApp {
         written: &WrittenFiles,
     ) -> anyhow::Result<FolderEdits> {
         let (name, origin) = (&self.name, &folder.source.origin);
-        anyhow::ensure!(state.has(Feature::LivingApps), "a radiator has an older version: upgrade it first");
         anyhow::ensure!(
             !state.is_restoring(name) && !state.is_between_versions(name) && !state.awaits_data(name),
             "a restore, an update or a copy is under way: run `thermidor apply` again after it"

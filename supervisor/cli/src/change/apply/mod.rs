@@ -172,11 +172,6 @@ pub fn carry_out(
     }
 }
 
-/// What the last `apply` has read, if the home has kept that.
-pub fn kept_sources(paths: &Paths, state: &State) -> Result<Option<SourceFiles>, CommandError> {
-    if state.seals_declarations() { client::ask(paths, request::Sources) } else { Ok(None) }
-}
-
 /// Points to the home's copy of a file that this machine lacks.
 fn with_hint_of_sources(paths: &Paths, reader: &HomeReader<'_>, error: CommandError) -> CommandError {
     // Errors in the file are reported without a daemon too.
@@ -253,7 +248,7 @@ impl Proposal {
         };
         contexts.retain(|hash, _| !is_here(hash.as_str()));
         let keys = certificates::read_keys(file, &text, &spec)?;
-        let kept_sources = if is_witness(paths) { None } else { kept_sources(paths, &state)? };
+        let kept_sources = if is_witness(paths) { None } else { client::ask(paths, request::Sources)? };
         if state.declared.as_mut().is_some_and(|declared| declared.spec.assume_values_of(&spec)) {
             eprintln!(
                 "warning: a witness can't see whether a variable or a command has changed, and applies nothing: run this on a radiator"
@@ -482,8 +477,7 @@ impl Proposal {
         // The paths in the declaration are of that folder.
         self.keep_folder();
         let Self { file, text, sources, kept_sources, state, .. } = self;
-        let is_possible = state.seals_declarations() && !is_witness(paths);
-        let Some(declared) = state.declared.filter(|_| is_possible) else { return false };
+        let Some(declared) = state.declared.filter(|_| !is_witness(paths)) else { return false };
         if declared.text != text || kept_sources.as_ref() != Some(&sources) {
             let again = request::Apply {
                 revision_was: declared.revision,

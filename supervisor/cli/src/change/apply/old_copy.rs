@@ -25,22 +25,26 @@ pub fn of_all(
         return Ok(None);
     }
     let copy = HomeCopy::of(paths, state)?;
-    let (files, name) = (LocalFiles::of(&copy, file)?, file.display());
-    let what = of_text(&files, state, file, text)
+    Ok(of_files(&LocalFiles::of(&copy, file)?, state, file, text))
+}
+
+fn of_files(files: &LocalFiles<'_>, state: &State, file: &Path, text: &str) -> Option<Warning> {
+    let name = file.display();
+    let what = of_text(files, state, file, text)
         .or_else(|| Some(format!("the home has a newer version of {}", files.outdated().first()?.display())));
     let remedy = format!("`thermidor home-yaml --update {name}` brings your files up to date");
     if let Some(what) = what {
-        return Ok(Some(Warning {
+        return Some(Warning {
             words: format!("{what}, so this may undo a change. {remedy}"),
             is_certain: true,
-        }));
+        });
     }
     let doubtful = Vec::from_iter(files.doubtful(text).iter().map(|path| path.display().to_string()));
     let words = format!(
         "the home can't tell whether {} began as its latest version. If the plan shows only your own changes, all is well. Otherwise {remedy}",
         doubtful.join(" or ")
     );
-    Ok((!doubtful.is_empty()).then_some(Warning { words, is_certain: false }))
+    (!doubtful.is_empty()).then_some(Warning { words, is_certain: false })
 }
 
 /// Returns the text to apply, and a warning that is of use only beside a plan. A script applies its files as they
@@ -94,15 +98,16 @@ mod tests {
         let (paths, file, mut state) = (Paths::of(dir.path()), dir.path().join("home.yaml"), home_of(1));
         std::fs::write(&file, "").unwrap();
         state.declared.as_mut().unwrap().text = "a: 1\n".into();
-        // At this level the home keeps no other files, so no daemon is asked.
-        state.feature_level = 0;
-        let warning = |state: &State, text: &str| of_all(&paths, state, &file, text).unwrap();
+        let warning = |state: &State, text: &str| {
+            let copy = HomeCopy::without_files(&paths, state);
+            of_files(&LocalFiles::of(&copy, &file).unwrap(), state, &file, text)
+        };
         assert!(
             !warning(&state, "a: 2\n").unwrap().is_certain,
             "it is an edit, or a new clone of an old file"
         );
         assert_eq!(warning(&state, "a: 1\nb: 1\n"), None, "it only adds to the home's");
-        LocalFiles::of(&HomeCopy::of(&paths, &state).unwrap(), &file).unwrap().note("a: 1\n").unwrap();
+        LocalFiles::of(&HomeCopy::without_files(&paths, &state), &file).unwrap().note("a: 1\n").unwrap();
         state.declared.as_mut().unwrap().revision += 1;
         assert_eq!(warning(&state, "a: 2\n"), None, "it is an edit of the present text");
         state.declared.as_mut().unwrap().text = "a: 1\nb: 1\n".into();

@@ -104,15 +104,21 @@ pub fn scratch_folder(paths: &Paths) -> Result<tempfile::TempDir, CommandError> 
 pub struct HomeCopy<'a> {
     paths: &'a Paths,
     state: &'a State,
-    /// A witness and a home of an earlier version have none.
+    /// A witness has none, and neither has a declaration that an early release has applied.
     tree: Option<SourceTree>,
 }
 
 impl<'a> HomeCopy<'a> {
     pub fn of(paths: &'a Paths, state: &'a State) -> Result<Self, CommandError> {
-        let may_have_files = state.declared.is_some() && !crate::every_day::checks::is_witness(paths);
-        let sources = if may_have_files { apply::kept_sources(paths, state)? } else { None };
+        if state.declared.is_none() || crate::every_day::checks::is_witness(paths) {
+            return Ok(Self::without_files(paths, state));
+        }
+        let sources = client::ask(paths, request::Sources)?;
         Ok(Self { paths, state, tree: sources.map(|it| tree(paths, state, &it)).transpose()? })
+    }
+
+    pub fn without_files(paths: &'a Paths, state: &'a State) -> Self {
+        Self { paths, state, tree: None }
     }
 
     /// Returns the path of home.yaml.
@@ -121,7 +127,7 @@ impl<'a> HomeCopy<'a> {
             Some(tree) => tree.write(folder),
             None => {
                 // A witness gets its refusal here.
-                let sources = apply::kept_sources(self.paths, self.state)?
+                let sources = client::ask(self.paths, request::Sources)?
                     .unwrap_or_else(|| SourceFiles { name: "home.yaml".into(), ..SourceFiles::default() });
                 eprintln!(
                     "warning: an earlier version has applied home.yaml, and has kept no Compose files or env files. \

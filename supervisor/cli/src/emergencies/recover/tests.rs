@@ -73,7 +73,7 @@ async fn keep(dir: &Path, kit: &Kit, at: &Friend, home: &HomeExport, sealed_by: 
     thermidor_backup::home_export::make_private(&folder).unwrap();
     home.write_into(&folder, sealed_by).unwrap();
     let is_ordered = home.state.backups.contains_key(&Subject::HomeItself);
-    let order = home.state.next_backup_order(&Subject::HomeItself).filter(|_| is_ordered);
+    let order = is_ordered.then(|| home.state.next_backup_order(&Subject::HomeItself));
     let source = Source {
         dir: folder,
         home: repository.home.clone(),
@@ -204,7 +204,7 @@ async fn the_last_export_is_taken_although_its_clock_was_behind() {
         (Friend::new("alice", &stage.kit, 3).await, Friend::new("carol", &stage.kit, 3).await);
     stage.home.state.backups.insert(Subject::HomeItself, Default::default());
     stage.keep(&alice, |_| {}).await;
-    let order = stage.home.state.next_backup_order(&Subject::HomeItself);
+    let order = Some(stage.home.state.next_backup_order(&Subject::HomeItself));
     let records = [(alice.name.clone(), BackupRecord { order, ..BackupRecord::default() })];
     stage.home.state.backups.insert(Subject::HomeItself, records.into());
     stage.kept(400, &carol, |_| {}).await;

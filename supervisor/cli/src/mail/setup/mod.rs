@@ -26,7 +26,7 @@ use thermidor_api::{CommandError, client, request};
 use thermidor_host::paths::Paths;
 use thermidor_model::mail::findings::{CheckFinding, CheckVerdict};
 use thermidor_model::spec::{HomeSpec, MailSpec, RecipeSpec};
-use thermidor_model::{Feature, ServiceName, State};
+use thermidor_model::{ServiceName, State};
 use thermidor_yaml::NewKey;
 
 #[derive(Debug, Args)]
@@ -72,10 +72,6 @@ struct MailDraft<'a> {
 
 pub fn setup(paths: &Paths, service: ServiceName, args: SetupArgs) -> Result<(), CommandError> {
     let state: State = client::ask(paths, request::State)?;
-    if !state.has(Feature::MailFeatures) {
-        return Err(CommandError::new("a member of the home has an older version; nothing was changed")
-            .with_hint("upgrade those that `thermidor status` names"));
-    }
     let home: HomeStatus = client::ask(paths, request::Status)?;
     let home_file = HomeFile::open(paths, &args.file, &state, &args.consent)?;
     let mut draft = MailDraft::of(&home_file.text, &service, &args, &state, &home)?;
