@@ -5,7 +5,7 @@ use super::{RecipeError, ResolveInputs, compose, config_files, demand_volume_at}
 use crate::docker::{BindMount, ContainerSpec, ImageSource};
 use std::collections::BTreeMap;
 use thermidor_model::ServiceName;
-use thermidor_model::spec::{PortSpec, ServiceSpec, VAULT_PORT, VaultSpec};
+use thermidor_model::spec::{PortSpec, ServiceSpec, VAULT_PORT};
 
 /// The default image. Only its C library is used.
 pub const IMAGE: &str = "debian:trixie-slim";

@@ -93,8 +93,11 @@ mod tests {
 
     /// The app waits for its project, and its radiator has agreed on what the tag means today.
     fn first(ran: Option<RanImage>) -> FirstVersions {
+        first_of(app_with_contents(&[(UNNAMED, Arrival::CopiedOnce)]), ran)
+    }
+
+    fn first_of(app: AppSpec, ran: Option<RanImage>) -> FirstVersions {
         let (mut state, wiki) = (joined(2), "wiki".parse::<ServiceName>().unwrap());
-        let app = app_with_contents(&[(UNNAMED, Arrival::CopiedOnce)]);
         let command = declare(&state, home_with_app("wiki", app.clone()));
         done(&mut state, command);
         let today = ImageVersion { image: IMAGE.into(), version: "sha256:3333".into() };
@@ -140,6 +143,13 @@ mod tests {
         ] {
             assert_eq!(first(ran), FirstVersions { unlike: vec![text.into()], ..Default::default() });
         }
-        assert_eq!(first(9, ran(IMAGE, Some("sha256:3333"))), FirstVersions::default());
+
+        // An app that waits for no data keeps the home's version.
+        let started = |digest| first_of(app_with_contents(&[]), ran(IMAGE, Some(digest)));
+        assert_eq!(
+            started("sha256:1111").unlike,
+            ["web ran example/web:1 at 1111, and gets example/web:1 at 3333"]
+        );
+        assert_eq!(started("sha256:3333"), FirstVersions::default());
     }
 }

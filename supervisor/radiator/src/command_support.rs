@@ -9,7 +9,6 @@ use thermidor_api::{CommandError, Done, Reply, Request};
 use thermidor_host::clock::unix_ms;
 use thermidor_host::ticks::within;
 use thermidor_model::name::UnixMs;
-use thermidor_model::problem::{Problem, ProblemCode};
 use thermidor_model::state::{Phase, Volume, Weight};
 use thermidor_model::timing::CLOCKS_APART_MAX_MS;
 use thermidor_model::{Command, NodeId, Outcome, RadiatorName, ServiceName, State, VolumeName};

@@ -30,7 +30,6 @@ use thermidor_radiator::volumes::trim::trim;
 use thermidor_radiator::volumes::{failed_volume, repair};
 use thermidor_radiator::{command_support, home_keys};
 use thermidor_raft::Node;
-use thermidor_services::docker::Engine;
 
 /// A radiator that was silent for longer does not count as a holder of data when another one leaves, ms.
 const HOLDER_SILENT_MAX_MS: u64 = 10_000;

@@ -375,7 +375,7 @@ impl Keeper {
 
     async fn pass(self, request: Request<Incoming>) -> io::Result<Response<Full<Bytes>>> {
         let (parts, body) = request.into_parts();
-        let (method, mut path) = (parts.method.as_str(), parts.uri.to_string());
+        let (method, path) = (parts.method.as_str(), parts.uri.to_string());
         let is_share = path.contains("/data/") && !path.ends_with('/');
         let door = *self.door.lock();
         if door == Door::Closed || door == Door::Breaking && is_share && method == "POST" {

@@ -252,7 +252,7 @@ async fn the_vaults_port_is_shared_by_the_name_or_the_key_that_a_caller_asks_for
     closed.dial(2, &closed.access).await.unwrap();
     let (alpes, gateway) = (OwnCertificate::new(&alpes, 1).unwrap(), closed.porte.at.to_string());
     let (named, pinned) = (format!("{gateway}/maison"), Pin::Key(vault.key.public()));
-    // A backup, a recovery, and a backup of an earlier version, which knows no names in addresses.
+    // A backup, a recovery, and a backup to an address without a name.
     for (address, pin) in [(&named, pinned), (&named, Pin::Anybody), (&gateway, pinned)] {
         let met = dial_vault(std::slice::from_ref(address), &alpes, pin, PATIENCE).await.unwrap();
         assert_eq!((met.welcome.vault.as_str(), met.key), ("maison", vault.key.public()));

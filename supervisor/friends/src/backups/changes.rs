@@ -11,7 +11,7 @@ use thermidor_api::format::timestamp;
 use thermidor_backup::job::{Forget, Repaired};
 use thermidor_backup::restic::Snapshot;
 use thermidor_backup::schedule::JobKey;
-use thermidor_model::backup::{BackupFailure, BackupRecord, Subject};
+use thermidor_model::backup::{BackupRecord, Subject};
 use thermidor_model::name::UnixMs;
 use thermidor_model::problem::{Problem, ProblemCode};
 use thermidor_model::state::{State, Weight};
@@ -220,6 +220,7 @@ mod tests {
     use super::super::wanted::tests::{home, state};
     use super::*;
     use thermidor_model::ServiceName;
+    use thermidor_model::backup::BackupFailure;
     use thermidor_model::backup::FailureEnds;
 
     fn service(name: &str) -> Subject {

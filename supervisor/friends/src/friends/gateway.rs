@@ -14,7 +14,6 @@ use thermidor_model::gateway::{GatewayOffer, GatewaySpec, PORTS_MAX};
 use thermidor_model::spec::VAULT_PORT;
 use thermidor_model::state::State;
 use thermidor_model::{Backoff, Command, Outcome, Problem, ProblemCode};
-use thermidor_radiator::ingress::routes;
 use thermidor_radiator::observed::SharedObserved;
 use thermidor_raft::Node;
 use tokio::time::Instant;

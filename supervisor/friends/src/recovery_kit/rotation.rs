@@ -18,7 +18,7 @@ use thermidor_backup::restic::Restic;
 use thermidor_backup::schedule::Task;
 use thermidor_backup::spread::sign_again;
 use thermidor_backup::transport::{VaultStream, dial_vault};
-use thermidor_backup::vault::{VaultClient, VaultClientError};
+use thermidor_backup::vault::VaultClient;
 use thermidor_backup::vault_connection::VaultConnection;
 use thermidor_host::clock::unix_ms;
 use thermidor_host::paths::Paths;

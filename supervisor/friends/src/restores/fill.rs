@@ -62,7 +62,7 @@ impl Restores {
         let total = fetches.iter().map(|fetch| fetch.bytes).sum();
         let counter = self.progress.begin(service, total);
         // Bringing deleted files back replaces nothing, so one damaged backup among many needs no decision.
-        let accepts_damage = has_remarks && (wish.accept_damaged || wish.deleted_since_s.is_some());
+        let accepts_damage = wish.accept_damaged || wish.deleted_since_s.is_some();
         let (mut left_out, mut read_anew) = (Vec::new(), None);
         loop {
             let progress = Arc::<FetchProgress>::default();

@@ -11,7 +11,7 @@ use thermidor_backup::restore::{self, OpenFolder, PresentMail};
 use thermidor_host::clock::unix_ms;
 use thermidor_host::paths::Paths;
 use thermidor_model::reconcile::Device;
-use thermidor_model::restore::{Restore, RestoreStage};
+use thermidor_model::restore::{Restore, RestoreOrder, RestoreStage};
 use thermidor_model::restore_part::MAILDIR;
 use thermidor_model::{ServiceName, State, VolumeName};
 use thermidor_radiator::apps::app_files::tell_restored;

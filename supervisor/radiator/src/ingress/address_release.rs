@@ -10,8 +10,7 @@ use thermidor_model::state::Phase;
 use thermidor_model::{NodeId, State};
 use thermidor_planner::placement::moves_with_address;
 
-/// An ingress that has not begun by then does not run, or is of a version that drains nothing. One that drains has its
-/// own limit, and so has the leader.
+/// An ingress that has not begun by then does not run. One that drains has its own limit, and so has the leader.
 const BEGIN_MAX: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Default)]

@@ -72,7 +72,9 @@ pub async fn begin(
 fn failed_copies(volume: &VolumeName, record: &Volume, leader: Option<&LeaderView>) -> BTreeSet<NodeId> {
     let has_failed = |node: &NodeId| {
         let report = leader.and_then(|leader| leader.reports.get(node)?.replicas.get(volume));
-        report.is_some_and(|replica| matches!(replica.state, ReplicaState::Failed(_)) && !replica.disk_full)
+        report.is_some_and(|replica| {
+            matches!(replica.state, ReplicaState::Failed(_)) && !replica.waits_for_room()
+        })
     };
     match !record.driver.is_folder() && record.in_sync.iter().all(has_failed) {
         true => record.in_sync.clone(),
@@ -160,5 +162,6 @@ mod tests {
             !failed_copies(&volume, &state.volumes[&volume], Some(&leader)).is_empty()
         };
         assert!(is_checked("no room", false) && !is_checked("no room", true));
+        assert!(!is_checked("the disk is full: free some space", false), "its image is being opened again");
     }
 }

@@ -2,7 +2,7 @@
 
 mod kills;
 
-use super::circle::{Circle, Door, FIVE, FOLDER, files_below};
+use super::circle::{Circle, FIVE, FOLDER, files_below};
 use super::name_of;
 use crate::fixture::ask;
 use std::fs;
