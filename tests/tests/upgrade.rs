@@ -11,7 +11,7 @@ use thermidor_lab::command::{LabError, until};
 use thermidor_lab::home::Home;
 use thermidor_lab::images::{BuildSource, Image};
 use thermidor_lab::{Lab, Options, home_images};
-use thermidor_model::state::FEATURE_LEVEL;
+use thermidor_model::state::FORMAT;
 use thermidor_services::docker::ImageSource;
 use thermidor_services::recipe::image_context::{Asset, image};
 use thermidor_services::recipe::mail::mail_image;
@@ -64,7 +64,7 @@ fn images_of_both() -> Result<Vec<Image>> {
 /// Whether the released version has this version's feature level, so that an upgrade raises none.
 fn has_same_level() -> Result<bool> {
     let commit = std::env::var(COMMIT).context("run `make test TIER=upgrade`")?;
-    let line = format!("pub const FEATURE_LEVEL: u32 = {FEATURE_LEVEL};");
+    let line = format!("pub const FORMAT: u32 = {FORMAT};");
     let found =
         Command::new("git").args(["grep", "--quiet", "-F", &line, &commit, "--", ":/model"]).status()?;
     Ok(found.success())

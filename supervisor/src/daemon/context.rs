@@ -105,13 +105,7 @@ impl Context {
         let (leader, paths) = (Leader::new(node.clone()), options.paths);
         let config = EngineConfig::new(node.identity().own.home.to_string(), &paths.data);
         let pause_markers = Some(paths.pause_markers());
-        let upgrade_marker = Some(paths.data.join(thermidor_raft::FEATURE_LEVEL_LIMIT_FILE));
-        let engine = Engine::new(EngineConfig {
-            socket: options.engine_socket,
-            pause_markers,
-            upgrade_marker,
-            ..config
-        })?;
+        let engine = Engine::new(EngineConfig { socket: options.engine_socket, pause_markers, ..config })?;
         let shared = SharedObserved::default();
         shared.lock().apps = AppRuns::load(&paths.run);
         let build_contexts = BuildContexts::new(node.clone(), &paths);

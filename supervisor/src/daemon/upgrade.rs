@@ -23,8 +23,7 @@ use thermidor_machine::systemd;
 use thermidor_machine::upgrade::dpkg::PackageFile;
 use thermidor_machine::upgrade::record::InstallationRecord;
 use thermidor_machine::upgrade::{dpkg, installer, record};
-use thermidor_model::sentences::older;
-use thermidor_model::state::{FEATURE_LEVEL, Role, Weight};
+use thermidor_model::state::{FORMAT, Role, Weight};
 use thermidor_model::telemetry::Readiness;
 use thermidor_model::{Command, NodeId, RadiatorName, ServiceName};
 use thermidor_radiator::command_support::{member, propose_command, restart_here};
@@ -105,7 +104,7 @@ pub async fn forward(
     };
     match call(node, to, &UpgradeCall { step, part: part.into() }, ANSWER_MAX).await {
         Ok(answer) => Ok(answer),
-        Err(MemberError::Call(CallError::Failed(why))) if older::is_unknown_request(&why) => {
+        Err(MemberError::Call(CallError::Failed(why))) if why.contains("does not know the request") => {
             Err(CommandError::advised(
                 "its version does not have `thermidor upgrade` yet",
                 ": ",
@@ -325,12 +324,6 @@ fn record_installation(paths: &Paths, hash: &str, patience_s: u64) -> Result<()>
     installer::clean_up(paths)?;
     let stage = InstallationStage::Installing;
     let installation = Installation { version: package.version, previous: installed.version, stage };
-    InstallationRecord {
-        installation,
-        patience_s,
-        feature_level: FEATURE_LEVEL,
-        before: None,
-        reported: false,
-    }
-    .write(paths)
+    InstallationRecord { installation, patience_s, feature_level: FORMAT, before: None, reported: false }
+        .write(paths)
 }

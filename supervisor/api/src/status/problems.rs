@@ -7,7 +7,7 @@ use crate::recovery::RestoreLine;
 use crate::states::VolumeState;
 use std::collections::BTreeMap;
 use thermidor_model::mail::home_address::{lacks_floating_address, no_floating_address};
-use thermidor_model::state::{FEATURE_LEVEL, Phase, Service, State};
+use thermidor_model::state::{FORMAT, Phase, Service, State};
 use thermidor_model::{Problem, ProblemCode, ProblemSubject, ServiceName};
 
 /// Digits of an image's id, as `docker images` shows it.
@@ -74,7 +74,7 @@ fn older_members(state: &State, leader: &LeaderView) -> Option<Problem> {
         let text = "the home still works like an older version of thermidor, until every member has been on with the \
                     new one";
         let hint = "`thermidor upgrade` shows who is missing, and `thermidor leave` removes one that is gone";
-        return (state.home.is_some() && state.feature_level < FEATURE_LEVEL)
+        return (state.home.is_some() && state.format < FORMAT)
             .then(|| Problem::new(ProblemCode::OlderMember, text).advise(": ", hint));
     }
     let (names, run) = (listed(&names), if names.len() == 1 { "runs" } else { "run" });

@@ -6,7 +6,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use thermidor_api::states::{RadiatorState, ReplicaCondition, ServiceState};
 use thermidor_api::status::{HomeStatus, ServiceLine};
 use thermidor_api::upgrade::Software;
-use thermidor_model::sentences::older;
 
 /// What works, as one member sees it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -160,7 +159,7 @@ impl MemberHealth {
 /// A daemon of an earlier version has only the leader's sentence. An installer of such a version reads nothing else, so
 /// these words must stay in it.
 fn is_down_on_purpose(service: &ServiceLine) -> bool {
-    service.down_on_purpose.unwrap_or_else(|| older::is_down_on_purpose(&service.reason))
+    service.down_on_purpose.unwrap_or(false)
 }
 
 /// The closest that a member has come to being healthy. What only goes back and forth is no progress.

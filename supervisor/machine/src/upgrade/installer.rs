@@ -14,7 +14,6 @@ use thermidor_api::upgrade::{Inspect, InstallationStage, Report, RestartOutdated
 use thermidor_api::{Ask, CommandError, client, request};
 use thermidor_host::durable_file::{remove_if_there, write_atomic, write_atomic_with_mode};
 use thermidor_host::paths::Paths;
-use thermidor_raft::FEATURE_LEVEL_LIMIT_FILE;
 use tracing::{info, warn};
 
 const CHECK_EVERY: Duration = Duration::from_millis(500);
@@ -75,7 +74,7 @@ pub fn run(paths: &Paths, member: &str) -> Result<()> {
 
 /// Removes what only an installation needs that is not over. The previous package stays if it could not be put back.
 pub fn clean_up(paths: &Paths) -> Result<()> {
-    remove_if_there(&paths.data.join(FEATURE_LEVEL_LIMIT_FILE))?;
+    remove_if_there(&paths.data.join("feature-level-limit"))?;
     let stage = InstallationRecord::read(paths)?.map(|record| record.installation.stage);
     if !matches!(stage, Some(InstallationStage::Failed { .. })) {
         remove_if_there(&record::previous_package(paths))?;
@@ -117,7 +116,7 @@ impl Installer<'_> {
         dpkg::repack(&record::previous_package(self.paths))
             .context("can't keep a copy of the installed version")?;
         self.keep_program().context("can't prepare for a power cut")?;
-        let limit = self.paths.data.join(FEATURE_LEVEL_LIMIT_FILE);
+        let limit = self.paths.data.join("feature-level-limit");
         write_atomic(&limit, self.record.feature_level.to_string().as_bytes())
             .with_context(|| format!("can't write {}", limit.display()))?;
         let before = self.present_health()?;
