@@ -14,7 +14,6 @@ use thermidor_model::gateway::{GatewayOffer, GatewaySpec, PORTS_MAX};
 use thermidor_model::spec::VAULT_PORT;
 use thermidor_model::state::State;
 use thermidor_model::{Backoff, Command, Outcome, Problem, ProblemCode};
-use thermidor_radiator::ingress::routes;
 use thermidor_radiator::observed::SharedObserved;
 use thermidor_raft::Node;
 use tokio::time::Instant;
@@ -81,8 +80,6 @@ pub async fn run(node: Node, paths: Paths, shared: SharedObserved) {
                 record_at = Instant::now() + pause;
                 record(&node, offer).await;
             }
-        } else if status.is_none() && state.gateway().is_some() {
-            routes::ask_ingress_to_renew(&paths);
         }
         let seen = Seen { unsaved: saved.err(), status, is_away: connected_at.elapsed() > AWAY_MAX };
         let problems = problems(&state, declared, &seen).into_iter().map(|it| it.about(&declared.via));

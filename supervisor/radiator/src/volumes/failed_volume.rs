@@ -162,6 +162,6 @@ mod tests {
             !failed_copies(&volume, &state.volumes[&volume], Some(&leader)).is_empty()
         };
         assert!(is_checked("no room", false) && !is_checked("no room", true));
-        assert!(!is_checked("the disk is full: free some space", false), "from an earlier version");
+        assert!(!is_checked("the disk is full: free some space", false), "its image is being opened again");
     }
 }
