@@ -1,27 +1,41 @@
-//! The home whose disks are stored for each released version: its home.yaml, its data, and the commands that are run
-//! on it.
+//! The home whose disks are stored for each released version: its machines, its data, and the commands that are run on it.
 
-use anyhow::{Context, Result, ensure};
+use super::script::IMAGES;
+use anyhow::{Context, Result, bail, ensure};
+use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::collections::BTreeMap;
+use std::fs;
 use std::io::Write;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
 use std::time::Duration;
+use thermidor_lab::client::imap::Imap;
 use thermidor_lab::home::{Home, Status};
+use thermidor_lab::images::{BASE, Image};
 use thermidor_lab::{Lab, Options};
+use thermidor_tests::homes::apps::eventually;
+use thermidor_tests::homes::mail_clients::{PASSWORD, USER};
 use thermidor_tests::program;
 
-/// Maison's radiators; commands are run on the first.
+/// The releases before 0.2.0. Their data is promised to open, but their commands and sentences may have changed.
+pub const EARLY_RELEASES: [&str; 3] = ["8816656", "1b6871b", "9c9b665"];
+
+/// Maison's radiators that are on; commands are run on the first.
 pub const MAISON: [&str; 2] = ["salon", "bureau"];
+/// Its third member, which is switched off.
+pub const CAVE: &str = "cave";
+pub const MEMBERS: [&str; 3] = [MAISON[0], MAISON[1], CAVE];
 /// The radiator of the friend alpes, which keeps maison's backups.
 pub const CHALET: &str = "chalet";
+/// In the order of their addresses, which are on their disks.
+pub const MACHINES: [&str; 4] = [MAISON[0], MAISON[1], CHALET, CAVE];
 pub const NOTES: &str = "notes";
 /// The contents of its file: in the friend's backup, and before the restore.
 pub const RESTORED: &str = "written, backed up and restored";
 pub const SET_ASIDE: &str = "written after the backup";
 /// How long one command may take, s.
-pub const COMMAND_S: u64 = 120;
+pub const COMMAND_S: u64 = 240;
 /// How long automatic actions may take.
 pub const PATIENCE: Duration = Duration::from_secs(120);
 
@@ -47,9 +61,59 @@ pub const JSON_COMMANDS: [&str; 18] = [
     "doctor",
 ];
 
+/// What a release's folder holds: its `contents.json`.
+#[derive(Serialize, Deserialize)]
+pub struct Contents {
+    /// The members that were switched off and unplugged before the others.
+    pub off: Vec<String>,
+    /// By member: the file with the state at the end of its log, as the released daemon has answered it.
+    pub states: BTreeMap<String, String>,
+    /// The secrets that are set by entries which only the leader has.
+    pub uncommitted_secrets: Vec<String>,
+    pub backed_up: Holdings,
+    pub on_disks: Holdings,
+}
+
+/// The data of maison's services, apart from the notes' letter.
+#[derive(Clone, Serialize, Deserialize)]
+pub struct Holdings {
+    /// The Message-IDs in marie's inbox.
+    pub messages: Vec<String>,
+    pub files: Vec<StoredFile>,
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+pub struct StoredFile {
+    pub container: String,
+    pub path: String,
+    pub text: String,
+}
+
+impl Contents {
+    pub fn of(release: &str) -> Result<Self> {
+        let path = kept().join(release).join("contents.json");
+        Ok(serde_json::from_slice(&fs::read(&path).with_context(|| format!("read {}", path.display()))?)?)
+    }
+
+    pub fn members(&self) -> Vec<&str> {
+        MAISON.into_iter().chain(self.off.iter().map(String::as_str)).collect()
+    }
+}
+
+/// The folder with the files of all releases.
+pub fn kept() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("released")
+}
+
+/// Unpacks a folder of a stored disk, such as `./raft`, or all of it with `.`.
+pub fn unpack(release: &str, machine: &str, data: &Path, part: &str) -> Result<()> {
+    let packed = kept().join(release).join(format!("{machine}.tar.xz"));
+    tar(&["-C", &data.to_string_lossy(), "-xJf", &packed.to_string_lossy(), part])
+}
+
 /// A lab with these machines, which run this program.
-pub fn lab(name: &str, machines: &[&str], binary: PathBuf) -> Result<Lab> {
-    let options = Options::beside(&program("thermidor")?).with_images(&[], &|text| eprintln!("{text}"))?;
+pub fn lab(name: &str, machines: &[&str], binary: PathBuf, images: &[Image]) -> Result<Lab> {
+    let options = Options::beside(&program("thermidor")?).with_images(images, &|text| eprintln!("{text}"))?;
     let name = format!("{name}-{}", std::process::id());
     let lab = Lab::new(&name, machines, Options { binary, ..options })?;
     lab.engines_ready()?;
@@ -59,51 +123,10 @@ pub fn lab(name: &str, machines: &[&str], binary: PathBuf) -> Result<Lab> {
 
 /// The released homes name Debian 12's image, but need only a shell and a C library. So the lab's base stands in.
 pub fn tag_released_base(lab: &Lab, machine: &str) -> Result<()> {
-    lab.radiator(machine)?.run("docker", &["tag", thermidor_lab::images::BASE, "debian:bookworm-slim"])?;
+    for image in IMAGES {
+        lab.radiator(machine)?.run("docker", &["tag", BASE, image])?;
+    }
     Ok(())
-}
-
-/// Maison's `home.yaml`. Mail and the site wait for a radiator that has not joined.
-pub fn maison(floating: &str) -> String {
-    format!(
-        r#"home: maison
-address: {floating}/24
-radiators:
-  salon:
-    heats: room
-    power: 250
-    sensor: {{ file: {{ path: /run/temperature, stale: 10m }} }}
-    comfort: {{ target: 20, schedule: {{ "22:00-06:00": 17 }} }}
-  bureau: {{ heats: room, power: 250 }}
-  grenier: {{ heats: water, tank: 200, power: 1000 }}
-placement: {{ move_gain_w: 80, minimum_stay: 1h, moves_per_day: 4 }}
-services:
-  notes:
-    image: debian:bookworm-slim
-    command: [ sleep, infinity ]
-    environment: {{ TOKEN: "secret:notes/token", LANG: C.UTF-8 }}
-    volumes: [ "notes:/data" ]
-    mem_limit: 64m
-    stop_grace_period: 1s
-    backup: {{ every: 12h, to: [ alpes ], drill: never, retry: 5s }}
-  mail:
-    recipe: mail
-    settings:
-      domain: example.org
-      accounts: {{ marie: {{ password: "secret:mail/marie", aliases: [ contact ] }} }}
-    volumes: [ mail ]
-    place: {{ only: [ grenier ] }}
-  site:
-    image: example.org/site:1
-    ports: [ "8080:80" ]
-    healthcheck: {{ test: "true", interval: 30s }}
-    heat: elastic
-    place: {{ only: [ grenier ] }}
-volumes:
-  notes: {{ size: 32m, replicas: 2, durability: 1, on_degraded: continue }}
-  mail: {{ size: 32m }}
-"#
-    )
 }
 
 /// Runs a command on a machine, with this standard input.
@@ -137,14 +160,57 @@ pub fn json_outputs(home: &Home) -> Result<BTreeMap<String, Value>> {
     all
 }
 
-/// Runs a shell script in the notes' container.
-pub fn in_notes(home: &Home, machine: &str, script: &str) -> Result<String> {
-    let args = ["exec", "thermidor.maison.notes", "sh", "-ec", script];
-    Ok(home.lab.radiator(machine)?.run("docker", &args)?.trim().to_owned())
+pub fn container(service: &str) -> String {
+    format!("thermidor.maison.{service}")
 }
 
-/// Waits until the notes run and are in sync on these radiators; returns where they run.
-pub fn notes_run(home: &Home, in_sync: &[&str]) -> Result<String> {
+/// Runs a shell script in a container, on whichever of these machines it runs.
+pub fn in_container(home: &Home, machines: &[&str], container: &str, script: &str) -> Result<String> {
+    let mut errors = Vec::new();
+    for machine in machines {
+        match home.lab.radiator(machine)?.run("docker", &["exec", container, "sh", "-ec", script]) {
+            Ok(output) => return Ok(output.trim().to_owned()),
+            Err(error) => errors.push(format!("{machine}: {error}")),
+        }
+    }
+    bail!("{}", errors.join("\n"))
+}
+
+/// Waits until a script prints this text in a container, which may just be starting.
+fn prints(home: &Home, machines: &[&str], container: &str, script: &str, text: &str) -> Result<()> {
+    let found = eventually(&format!("`{script}` to print {text:?} in {container}"), || {
+        std::thread::sleep(Duration::from_millis(200));
+        let printed = in_container(home, machines, container, script)?;
+        ensure!(printed == text, "it prints {printed:?}");
+        Ok(())
+    });
+    found.with_context(|| format!("{:?}", home.status()))
+}
+
+/// Waits until the notes run on one of these machines and their file has these contents.
+pub fn notes_say(home: &Home, machines: &[&str], letter: &str) -> Result<()> {
+    prints(home, machines, &container(NOTES), "seq 5000 | cmp - /data/numbers; cat /data/letter", letter)
+}
+
+/// Waits until the services on these machines have this data.
+pub fn holds(home: &Home, machines: &[&str], holdings: &Holdings) -> Result<()> {
+    for StoredFile { container, path, text } in &holdings.files {
+        prints(home, machines, container, &format!("cat {path}"), text)?;
+    }
+    let address = (home.lab.floating(), 993).into();
+    for message in &holdings.messages {
+        let found = eventually(&format!("the message {message}"), || {
+            let inbox = home.lab.as_client(|| Imap::open(address, USER, PASSWORD)?.into_inbox_ids())??;
+            ensure!(inbox.contains(message), "the inbox has {inbox:?}");
+            Ok(())
+        });
+        found.with_context(|| format!("{:?}", home.status()))?;
+    }
+    Ok(())
+}
+
+/// Waits until the notes run and are in sync on these radiators.
+pub fn notes_run(home: &Home, in_sync: &[&str]) -> Result<()> {
     let is_up = |s: &Status| {
         let holds = |radiator: &&str| {
             let mut replicas = s.volumes.iter().filter(|v| v.name == NOTES).flat_map(|v| &v.replicas);
@@ -152,8 +218,7 @@ pub fn notes_run(home: &Home, in_sync: &[&str]) -> Result<String> {
         };
         s.runs_on(NOTES).is_some() && in_sync.iter().all(holds)
     };
-    let status = home.wait(PATIENCE.as_secs(), "the notes to run", is_up)?;
-    Ok(status.runs_on(NOTES).context("the notes run")?.to_owned())
+    home.wait(PATIENCE.as_secs(), "the notes to run", is_up).map(drop)
 }
 
 pub fn tar(args: &[&str]) -> Result<()> {

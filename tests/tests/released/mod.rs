@@ -3,19 +3,24 @@
 
 mod home;
 mod make;
+mod replay;
+mod script;
 
 use anyhow::{Context, Result, bail, ensure};
 use home::{
-    CHALET, MAISON, NOTES, PATIENCE, RESTORED, SET_ASIDE, in_notes, json_output, json_outputs, lab,
-    notes_run, tar,
+    CHALET, Contents, EARLY_RELEASES, MACHINES, MAISON, NOTES, PATIENCE, RESTORED, SET_ASIDE, holds,
+    json_output, json_outputs, kept, lab, notes_run, notes_say, unpack,
 };
 use serde_json::Value;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
-use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant};
-use thermidor_lab::command::until;
-use thermidor_lab::home::Home;
+use std::path::Path;
+use std::process::Command;
+use std::time::Instant;
+use thermidor_api::states::RadiatorState;
+use thermidor_lab::command::{output, until};
+use thermidor_lab::home::{Home, Status};
+use thermidor_lab::home_images;
 use thermidor_tests::program;
 
 const BARE: &str = "neuf";
@@ -35,6 +40,11 @@ fn version_9c9b665_opens_whole() {
     opens_whole("9c9b665").unwrap();
 }
 
+#[test]
+fn version_0377839_opens_whole() {
+    opens_whole("0377839").unwrap();
+}
+
 /// The JSON output of a version, by command.
 type Answers = BTreeMap<String, Value>;
 
@@ -44,40 +54,56 @@ fn answers(version: &str) -> Result<Answers> {
 
 /// The script that made a version's files runs with that version's program and with today's, which answers with the same keys.
 pub fn script_runs_with_both(version: &str, released: &Path) -> Result<()> {
-    make::run_script("script-then", released).context("the script fails with the released program")?;
-    let (home, _) = make::run_script("script-now", &program("thermidor")?)?;
-    says_all_it_said(&home, &answers(version)?)
+    let run = |name, binary: &Path, images: &[_]| script::run(name, version, binary, images, |_| Ok(()));
+    run("script-then", released, &[make::mail_image_of(version)?])
+        .context("the script fails with the released program")?;
+    let now = run("script-now", &program("thermidor")?, &home_images())?;
+    says_all_it_said(&now.home, version)
 }
 
+/// Starts the current program on the stopped disks, as after it was replaced by hand.
 fn opens_whole(version: &str) -> Result<()> {
-    let (folder, then) = (kept().join(version), answers(version)?);
-    let machines = [MAISON[0], MAISON[1], CHALET, BARE];
-    let mut home = Home::new(lab(&format!("released-{version}"), &machines, program("thermidor")?)?, CHALET);
+    let (folder, then, contents) = (kept().join(version), answers(version)?, Contents::of(version)?);
+    let machines = [&MACHINES[..], &[BARE]].concat();
+    let lab = lab(&format!("released-{version}"), &machines, program("thermidor")?, &home_images())?;
+    let mut home = Home::new(lab, CHALET);
+    let began = Instant::now();
+    let passed = |step: &str| println!("{} s: {step}", began.elapsed().as_secs());
 
-    starts_with_its_disk(&home, &folder, CHALET)?;
+    starts_with_its_disk(&home, version, CHALET)?;
     home.wait(PATIENCE.as_secs(), "the friend's vault", |s| s.runs_on("vault") == Some(CHALET))?;
-    comes_back_from_its_kit(&mut home, &folder, &then)?;
+    comes_back_from_its_kit(&mut home, &folder, &then, &contents)?;
+    passed("the home is recovered from its kit");
 
     home.switch_to(MAISON[0]);
-    MAISON.iter().try_for_each(|radiator| starts_with_its_disk(&home, &folder, radiator))?;
+    MAISON.iter().try_for_each(|radiator| starts_with_its_disk(&home, version, radiator))?;
     notes_run(&home, &MAISON)?;
-    says_all_it_said(&home, &then)?;
-    knows_all_it_knew(&home, &folder, &then)?;
-    holds_its_files(&home)?;
+    holds(&home, &MAISON, &contents.on_disks)?;
+    passed("the disks have their data");
+    contents.off.iter().try_for_each(|member| returns(&home, version, member))?;
+    passed("all members are on");
+
+    says_all_it_said(&home, version)?;
+    knows_all_it_knew(&home, &folder, &then, &contents)?;
+    passed("the state is the same");
+    holds_its_files(&home, &contents.members())?;
     a_script_applies_a_change(&home, &folder)
 }
 
-/// A script applies the first change after the upgrade, which restarts nothing. Only in a home of the first release does
-/// it need `--yes`, because the services then get networks of their own.
+/// A script applies the first change after the upgrade, and nothing else changes with it. In a home of the first release
+/// the services also restart in networks of their own, which needs `--yes`.
 fn a_script_applies_a_change(home: &Home, folder: &Path) -> Result<()> {
     let radiator = home.lab.radiator(MAISON[0])?;
-    let (file, text) = (radiator.dir().join("changed.yaml"), fs::read_to_string(folder.join("home.yaml"))?);
+    let project = radiator.dir().join("project");
+    output(Command::new("cp").arg("-r").arg(folder).arg(&project))?;
+    let file = project.join("home.yaml");
+    let text = fs::read_to_string(&file)?;
     ensure!(text.contains("power: 250"), "{text}");
     fs::write(&file, text.replacen("power: 250", "power: 240", 1))?;
     let file = file.to_string_lossy();
     let done = radiator.thermidor(&["apply", &file], home::COMMAND_S)?;
     let (changes, said) = (String::from_utf8_lossy(&done.stdout), String::from_utf8_lossy(&done.stderr));
-    if !folder.ends_with("8816656") {
+    if !folder.ends_with(script::FIRST_RELEASE) {
         ensure!(done.status.success() && changes.trim().lines().count() == 1, "{changes}{said}");
         return Ok(());
     }
@@ -89,21 +115,28 @@ fn a_script_applies_a_change(home: &Home, folder: &Path) -> Result<()> {
     Ok(())
 }
 
-/// The folder with the files of all releases.
-fn kept() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("released")
-}
-
 /// Gives a machine the stored disk and starts the current program on it.
-fn starts_with_its_disk(home: &Home, folder: &Path, machine: &str) -> Result<()> {
-    let data = home.lab.radiator(machine)?.dir().join("data");
-    let packed = folder.join(format!("{machine}.tar.xz"));
-    tar(&["-C", &data.to_string_lossy(), "-xJf", &packed.to_string_lossy()])?;
+fn starts_with_its_disk(home: &Home, version: &str, machine: &str) -> Result<()> {
+    unpack(version, machine, &home.lab.radiator(machine)?.dir().join("data"), ".")?;
     home.start_units(machine, true)
 }
 
+/// A member that was off gets the current program after the others, and catches up.
+fn returns(home: &Home, version: &str, member: &str) -> Result<()> {
+    starts_with_its_disk(home, version, member)?;
+    home.run_here(&["on", member])?;
+    let is_back =
+        |s: &Status| s.member(member).is_some_and(|it| it.state == RadiatorState::On) && s.in_sync(member);
+    home.wait(PATIENCE.as_secs(), &format!("{member} to catch up"), is_back).map(drop)
+}
+
 /// An empty machine becomes the home, from the printed page and the friend's vault.
-fn comes_back_from_its_kit(home: &mut Home, folder: &Path, then: &Answers) -> Result<()> {
+fn comes_back_from_its_kit(
+    home: &mut Home,
+    folder: &Path,
+    then: &Answers,
+    contents: &Contents,
+) -> Result<()> {
     let (kit, listen) = (folder.join("kit.txt"), home.listener(BARE)?);
     let kit = kit.to_string_lossy();
     let args =
@@ -120,6 +153,7 @@ fn comes_back_from_its_kit(home: &mut Home, folder: &Path, then: &Answers) -> Re
     home.start_units(BARE, true)?;
     notes_run(home, &[])?;
     notes_say(home, &[BARE], RESTORED)?;
+    holds(home, &[BARE], &contents.backed_up)?;
     for line in ["mail account ls", "secret ls"] {
         same(then, line, &json_output(home, BARE, line)?)?;
     }
@@ -133,10 +167,15 @@ fn same(then: &Answers, line: &str, now: &Value) -> Result<()> {
 }
 
 /// Checks the state: accounts, secrets, events, friends, backups, an override, the kit, and home.yaml.
-fn knows_all_it_knew(home: &Home, folder: &Path, then: &Answers) -> Result<()> {
-    for line in ["mail account ls", "secret ls"] {
-        same(then, line, &json_output(home, MAISON[0], line)?)?;
-    }
+fn knows_all_it_knew(home: &Home, folder: &Path, then: &Answers, contents: &Contents) -> Result<()> {
+    same(then, "mail account ls", &json_output(home, MAISON[0], "mail account ls")?)?;
+    // Of the two members that came back first, only the one with the longer log could be elected.
+    let names = |answer: &Value| serde_json::from_value::<BTreeSet<String>>(answer["items"].clone());
+    let mut expected = names(&then["secret ls"])?;
+    expected.extend(contents.uncommitted_secrets.iter().cloned());
+    let secrets = names(&json_output(home, MAISON[0], "secret ls")?)?;
+    ensure!(secrets == expected, "the secrets are {secrets:?} instead of {expected:?}");
+
     let told = |answer: &Value, keys: &[&str]| -> Vec<Vec<Value>> {
         // Events are one JSON value per line.
         let items = answer.get("items").unwrap_or(answer).as_array().cloned().unwrap_or_default();
@@ -169,13 +208,17 @@ fn knows_all_it_knew(home: &Home, folder: &Path, then: &Answers) -> Result<()> {
 }
 
 /// Every key of the JSON output still exists and has the same type of value, once the home has collected all data.
-fn says_all_it_said(home: &Home, then: &Answers) -> Result<()> {
+fn says_all_it_said(home: &Home, version: &str) -> Result<()> {
+    if EARLY_RELEASES.contains(&version) {
+        return Ok(());
+    }
+    let then = answers(version)?;
     let mut missing = Vec::new();
     let began = Instant::now();
     while began.elapsed() < PATIENCE {
         let now = json_outputs(home)?;
         missing.clear();
-        for (line, said) in then {
+        for (line, said) in &then {
             let still = now.get(line).map(keys).unwrap_or_default();
             let is_there =
                 |path: &str, kind: &str| still.get(path).is_some_and(|is| is.is_empty() || *is == kind);
@@ -188,19 +231,6 @@ fn says_all_it_said(home: &Home, then: &Answers) -> Result<()> {
         }
     }
     bail!("no longer answered:\n{}", missing.join("\n"))
-}
-
-/// Waits until the notes run on one of these machines and their file has these contents.
-fn notes_say(home: &Home, machines: &[&str], letter: &str) -> Result<()> {
-    let script = "seq 5000 | cmp - /data/numbers; cat /data/letter";
-    let mut last = None;
-    let told = until(PATIENCE, "the notes as they should be", || {
-        // The container may just be restarting.
-        std::thread::sleep(Duration::from_millis(300));
-        last = machines.iter().find_map(|machine| in_notes(home, machine, script).ok());
-        Ok((last.as_deref() == Some(letter)).then_some(()))
-    });
-    told.with_context(|| format!("the notes contain {last:?} instead of {letter}"))
 }
 
 /// The type of the value under each key of a JSON value, by paths like `.items[].name`; an empty text for `null`.
@@ -234,13 +264,13 @@ fn keys(value: &Value) -> BTreeMap<String, &'static str> {
 
 /// Checks the volume: its file system, all replicas, and the files that a restore has set aside. Backups continue in
 /// the same repository.
-fn holds_its_files(home: &Home) -> Result<()> {
-    notes_say(home, &MAISON, RESTORED)?;
+fn holds_its_files(home: &Home, members: &[&str]) -> Result<()> {
+    notes_say(home, members, RESTORED)?;
     home.run_here(&["volume", "check", NOTES])?;
     home.run_here(&["restore", NOTES, "--undo"])?;
-    notes_say(home, &MAISON, SET_ASIDE)?;
+    notes_say(home, members, SET_ASIDE)?;
     home.run_here(&["restore", NOTES, "--keep"])?;
-    notes_run(home, &MAISON)?;
+    notes_run(home, members)?;
     home.run_here(&["backup", "run", NOTES])?;
     home.run_here(&["backup", "check", NOTES]).map(drop)
 }
