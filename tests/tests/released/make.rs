@@ -21,6 +21,7 @@ use thermidor_lab::home::{Home, Status};
 use thermidor_lab::images::{BuildSource, Image};
 use thermidor_services::docker::ImageSource;
 use thermidor_services::recipe::image_context::{Asset, image};
+use thermidor_tests::homes::apps::eventually;
 use thermidor_tests::image_registry::stdout;
 
 /// The secret that the uncommitted entry sets.
@@ -59,7 +60,7 @@ fn make(release: &str, binary: &Path, folder: &Path) -> Result<()> {
     write("kit.txt", &kit)?;
     let is_whole = |s: &Status| all_run_on(s, &MEMBERS) && MEMBERS.iter().all(|member| s.in_sync(member));
     home.wait(COMMAND_S, "the home to be whole", is_whole)?;
-    write("answers.json", &(serde_json::to_string_pretty(&json_outputs(&home)?)? + "\n"))?;
+    write("answers.json", &(serde_json::to_string_pretty(&settled_answers(&home)?)? + "\n"))?;
 
     let on_disks = go_on_without_cave(&home, backed_up.clone())?;
     log_refused_commands(&home)?;
@@ -80,6 +81,18 @@ fn make(release: &str, binary: &Path, folder: &Path) -> Result<()> {
         on_disks,
     };
     write("contents.json", &(serde_json::to_string_pretty(&contents)? + "\n"))
+}
+
+/// The answers once they have no key that a service has only for a moment.
+fn settled_answers(home: &Home) -> Result<BTreeMap<String, Value>> {
+    eventually("the services to settle", || {
+        let answers = json_outputs(home)?;
+        let text = serde_json::to_string(&answers)?;
+        for key in ["awaits_answer", "held_for_backup", "outdated", "retries_image"] {
+            ensure!(!text.contains(&format!("\"{key}\":true")), "a service has {key}");
+        }
+        Ok(answers)
+    })
 }
 
 /// The mail image of a release. A lab's radiators can't build it themselves, for they have no internet.

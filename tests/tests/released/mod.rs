@@ -212,7 +212,10 @@ fn says_all_it_said(home: &Home, version: &str) -> Result<()> {
     if EARLY_RELEASES.contains(&version) {
         return Ok(());
     }
-    let then = answers(version)?;
+    let mut then = answers(version)?;
+    // An update that is over is shown only for a while.
+    then.get_mut("status").and_then(Value::as_object_mut).context("no status was kept")?.remove("updates");
+
     let mut missing = Vec::new();
     let began = Instant::now();
     while began.elapsed() < PATIENCE {
