@@ -336,6 +336,11 @@ pub enum Command {
         key: String,
         text: String,
     },
+    /// Records the event with this number once more, in these words.
+    Repeat {
+        number: u64,
+        text: String,
+    },
     /// Events up to this number were mailed.
     Notified {
         up_to: u64,

@@ -21,7 +21,7 @@ fn every_old_format_becomes_the_present_one() {
         assert_eq!(converted_json(&state), state);
 
         let mut old = founded(format);
-        for changed in ["feature_level", "memory"] {
+        for changed in ["version", "feature_level", "memory"] {
             state[changed] = json!(null);
             old[changed] = json!(null);
         }

@@ -183,6 +183,7 @@ impl State {
                 self.record_event(at, *weight, key, text.clone());
                 Ok(Outcome::Done)
             }
+            Command::Repeat { number, text } => self.repeat_event(at, *number, text),
             Command::Notified { up_to } => {
                 self.notified = self.notified.max((*up_to).min(self.next_event - 1));
                 Ok(Outcome::Done)
@@ -230,6 +231,14 @@ impl State {
             Command::Once { number, command } => self.apply_once(at, *number, command),
             Command::Overrule { generation } => self.overrule(at, *generation),
         }
+    }
+
+    fn repeat_event(&mut self, at_ms: UnixMs, number: u64, text: &str) -> Applied {
+        let Some(event) = self.events.iter().find(|event| event.number == number).cloned() else {
+            return stale(format!("event {number} is no longer kept"));
+        };
+        self.record_turn(at_ms, event.weight, &event.key, text.into(), event.turn);
+        Ok(Outcome::Done)
     }
 
     /// Records an event, and deletes the oldest beyond [`EVENTS_MAX`].

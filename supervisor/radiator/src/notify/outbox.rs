@@ -261,7 +261,7 @@ pub fn last_word(state: &State, now_ms: UnixMs) -> Option<Command> {
     })?;
     // A closing note is sent only because of its first words.
     let when = if is_closing(&last.text) { "" } else { "an hour ago: " };
-    Some(Command::Tell { weight: last.weight, key: last.key.clone(), text: format!("{when}{}", last.text) })
+    Some(Command::Repeat { number: last.number, text: format!("{when}{}", last.text) })
 }
 
 #[cfg(test)]
@@ -340,6 +340,19 @@ mod tests {
             }
         }
         sent
+    }
+
+    #[test]
+    fn a_repeated_event_still_says_whether_its_problem_begins_or_ends() {
+        let mut state = State::default();
+        for (at, turn) in [(0, Turn::Failure), (5, Turn::Recovery), (20, Turn::Failure)] {
+            tell_turn(&mut state, at * MINUTE, "backup/mail/usb", &format!("{turn:?}"), turn);
+            state.notified = state.next_event - 1;
+        }
+        let at_ms = 81 * MINUTE;
+        state.apply(&Proposal { at_ms, command: last_word(&state, at_ms).unwrap() });
+        let repeated = state.events.back().unwrap();
+        assert_eq!((repeated.text.as_str(), repeated.turn), ("an hour ago: Failure", Some(Turn::Failure)));
     }
 
     #[test]
