@@ -6,7 +6,6 @@ use rustix::fs::{FlockOperation, flock};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::os::fd::AsFd;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 use thermidor_api::CommandError;
 use thermidor_backup::vault_process;
@@ -15,15 +14,13 @@ use thermidor_cli::arguments::refused;
 use thermidor_cli::machines::listen_address::saved_address;
 use thermidor_cli::machines::waiting_daemon::{HOME_AGAIN, waiting_file};
 use thermidor_cli::process_commands::{ProcessCommand, RunArgs, VolumeArgs};
-use thermidor_fence::lease_page::LeasePage;
 use thermidor_fence::peer_tls::PeerTls;
 use thermidor_heat::filler;
-use thermidor_host::clock::boottime_ns;
 use thermidor_host::paths::{HOME_PORT, Paths, TUNNEL_PORT};
 use thermidor_host::{confinement, descriptors, memory_cgroup, priority, slowness};
-use thermidor_ingress::{Handover, IngressOptions};
+use thermidor_ingress::IngressOptions;
 use thermidor_machine::guard::GuardOptions;
-use thermidor_machine::replaced_program::{change_to, new_program, terminate, when_replaced};
+use thermidor_machine::replaced_program::{terminate, write_pid_file};
 use thermidor_machine::{guard, membership, systemd, upgrade};
 use thermidor_model::scrub::Pace;
 use thermidor_model::telemetry::LeaseRequest;
@@ -54,8 +51,9 @@ pub fn run(paths: &Paths, process: ProcessCommand) -> Result<(), CommandError> {
     match process {
         ProcessCommand::Run(args) => rested(run_daemon(paths, args)),
         ProcessCommand::Guard => rested(run_guard(paths)),
-        ProcessCommand::Ingress { inherit } => rested(run_ingress(paths, inherit)),
-        ProcessCommand::InstallPackage { member } => upgrade::installer::run(paths, &member).map_err(refused),
+        ProcessCommand::Ingress => rested(run_ingress(paths)),
+        ProcessCommand::Switch => upgrade::switcher::run(paths).map_err(refused),
+        ProcessCommand::Replay => thermidor_raft::version::replay_main().map_err(refused),
         ProcessCommand::VolumeProcess(args) => volume(paths, args),
         ProcessCommand::VaultProcess => vault(),
         ProcessCommand::PageProcess => page(paths),
@@ -203,15 +201,11 @@ fn run_guard(paths: &Paths) -> Result<(), CommandError> {
         timing: identity.own.timing,
         raise: true,
     };
-    let leases = paths.lease_page();
     small_runtime()?.block_on(async {
         let client = Arc::new(home_client(paths, &identity).await?);
         end_when_outdated(&client);
-        let is_idle = move || LeasePage::open(&leases).is_ok_and(|page| page.is_idle(boottime_ns()));
         let ending = ending();
-        let ending_or_replaced = ending.child_token();
-        let replaced = ending_or_replaced.clone();
-        when_replaced(paths, "guard", is_idle, move || replaced.cancel()).map_err(refused)?;
+        write_pid_file(paths, "guard").map_err(refused)?;
         let ask_max = options.request_timeout();
         let ask = move |request: LeaseRequest| {
             let client = client.clone();
@@ -224,26 +218,17 @@ fn run_guard(paths: &Paths) -> Result<(), CommandError> {
                     e => e.to_string(),
                 })?;
                 let grant = <LeaseRequest as MemberCall>::Answer::from_bytes(answer)
-                    .map_err(|e| format!("can't read the leader's answer (another version?): {e}"))?;
+                    .map_err(|e| format!("can't read the leader's answer: {e}"))?;
                 client.set_members(grant.members.clone());
                 Ok::<_, String>(grant)
             }
             .boxed()
         };
-        guard::run(options, ask, ending_or_replaced).await.map_err(refused)?;
-        if ending.is_cancelled() {
-            return Ok(());
-        }
-        // The next guard takes over the leases. They might run out during a restart by systemd.
-        let error = change_to(paths, "guard", &mut new_program(paths, "guard").map_err(refused)?);
-        Err(CommandError::new(format!("can't start the new guard: {error}")))
+        guard::run(options, ask, ending).await.map_err(refused)
     })
 }
 
-fn run_ingress(paths: &Paths, inherit: bool) -> Result<(), CommandError> {
-    let inherited =
-        if inherit { descriptors::unpack(std::io::stdin()).map_err(refused)? } else { Vec::new() };
-    let handover = Handover { inherited, ..Handover::default() };
+fn run_ingress(paths: &Paths) -> Result<(), CommandError> {
     let _alone = run_alone(paths, "ingress")?;
     membership::hold(paths).map_err(refused)?;
     wait_for_home(paths);
@@ -252,19 +237,9 @@ fn run_ingress(paths: &Paths, inherit: bool) -> Result<(), CommandError> {
     let tunnel = SocketAddr::new(listening_ip(identity.own.advertise_ip), TUNNEL_PORT);
     let mut options = IngressOptions::new(&paths.run, &paths.lease_page(), link(&identity)?, tunnel);
     options.listen = usable_addresses(&options.listen, listening_ip(Ipv4Addr::UNSPECIFIED.into()));
-    let idle = options.idle.clone();
-    runtime(1)?.block_on(async {
-        let requested = handover.requested.clone();
-        when_replaced(paths, "ingress", move || idle.load(Ordering::Relaxed), move || requested.cancel())
-            .map_err(refused)?;
-        let Some(sockets) = thermidor_ingress::run_until_handover(options, ending(), handover).await else {
-            return Ok(());
-        };
-        let mut next = new_program(paths, "ingress").map_err(refused)?;
-        next.arg("--inherit").stdin(descriptors::pack(&sockets).map_err(refused)?);
-        let error = change_to(paths, "ingress", &mut next);
-        Err(CommandError::new(format!("can't start the new ingress: {error}")))
-    })
+    write_pid_file(paths, "ingress").map_err(refused)?;
+    runtime(1)?.block_on(async { thermidor_ingress::run(options, ending()).await });
+    Ok(())
 }
 
 /// Leaves IPv6 out on a machine whose address for "all addresses" is IPv4: every port would be reported as not open.

@@ -1,11 +1,12 @@
-//! The steps of `thermidor upgrade`. The command and the daemons run different versions meanwhile, so only optional
-//! fields may be added here.
+//! The steps of `thermidor upgrade`, and what members tell one another about a switch of versions. Programs of different
+//! releases exchange these, from 0.2.0 on, so only optional fields may be added.
 
 use crate::answer::requests;
+use crate::format::listed;
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
+use std::fmt;
 use std::path::PathBuf;
-use thermidor_model::telemetry::Readiness;
 
 /// The error of a step for a member that can't be reached.
 pub const NO_ANSWER: &str = "it does not answer";
@@ -18,16 +19,19 @@ requests! {
         Inspect -> Software,
         /// Stores a part of a package file of the machine on which the command runs. The answer is the next offset.
         Receive { file: PathBuf, offset: u64 } -> u64,
-        /// Starts to install the package that was received; [`Software::installation`] shows how that goes.
+        /// Starts to install the package that was received, which stages its program.
         Install {
             /// BLAKE3 of the package, hex.
             hash: String,
-            /// How long the new version may take to become healthy, s.
+            /// How long the services may take to stop, s.
             patience_s: u64,
+            /// The members for which the home does not wait.
+            #[serde(default)]
+            left_out: BTreeSet<String>,
         } -> (),
-        /// Restarts the first of [`Software::outdated`].
-        RestartOutdated -> (),
-        /// Records the result of the last installation as an event, unless that was done.
+        /// Tells a member for its `status` that a staged version waits.
+        Announce { release: Release, obstacle: Obstacle } -> (),
+        /// Records the result of the last switch as an event, unless that was done.
         Report -> (),
     }
 }
@@ -35,18 +39,16 @@ requests! {
 /// The Thermidor of one member.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Software {
-    /// `None`: its program does not come from the package.
+    /// What dpkg has installed, which may only be staged. `None`: its program does not come from the package.
     pub package: Option<InstalledPackage>,
-    /// What still runs a program that was replaced: `the daemon`, `the guard`, `the ingress`, names of services.
-    /// A service is listed only once it could start again at once.
-    pub outdated: Vec<String>,
-    /// The services that can't change to this version yet, mostly because their new image is missing, and why.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub unready: BTreeMap<String, Readiness>,
-    /// The ids of the processes `daemon`, `guard` and `ingress` that run.
-    pub processes: BTreeMap<String, i32>,
-    /// The last installation by `thermidor upgrade`.
+    /// What its daemon runs. 0.2.0 does not say.
+    #[serde(default)]
+    pub running: Option<Release>,
+    /// Set while apt installs a package that was sent. 0.2.0 keeps it afterwards.
     pub installation: Option<Installation>,
+    /// Its last switch. Ask [`Self::progress`], because 0.2.0 has it elsewhere.
+    #[serde(default)]
+    pub switch: Option<Progress>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -67,42 +69,85 @@ pub struct Installation {
     pub stage: InstallationStage,
 }
 
+/// Only 0.2.0 has other stages than the first.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum InstallationStage {
-    /// The new version is being installed, or is on trial.
     Installing,
-    /// The new version failed, and the previous one is being put back.
-    RollingBack {
-        why: String,
-    },
+    RollingBack { why: String },
     Done,
-    /// The previous version runs, as before.
-    RolledBack {
+    RolledBack { why: String },
+    Failed { why: String, rollback: String },
+}
+
+/// A program, whatever its architecture is.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Release {
+    pub commit: String,
+    /// The version of its package, if it came in one.
+    pub package: Option<String>,
+}
+
+/// How far a member is with the switch to a staged program.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Progress {
+    pub release: Release,
+    pub phase: Phase,
+    /// The members for which it does not wait.
+    pub left_out: BTreeSet<String>,
+    /// Why it stays [`Phase::Ready`].
+    pub obstacle: Option<Obstacle>,
+}
+
+/// The phases of a switch on one member, in their order.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Phase {
+    /// The staged program migrates a copy of the state and builds its images.
+    Rehearsing,
+    /// It waits for the other members.
+    Ready,
+    /// It has recorded which services run. None is stopped before all participants have done that.
+    Armed,
+    Stopping,
+    /// The new program runs, and the home has not begun with it.
+    Trial,
+    /// The home has begun with the new program. The services are still to be started.
+    Starting,
+    Done,
+    /// The previous program runs again. The services are still to be started.
+    Returning {
         why: String,
     },
-    /// Neither version became healthy.
     Failed {
         why: String,
-        rollback: String,
     },
 }
 
+/// Why the home does not switch yet. It names members, or else a service.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Obstacle {
+    NotStaged(Vec<String>),
+    FailedOn(Vec<String>),
+    NotReady(Vec<String>),
+    NoMajority,
+    /// Too few of the members that would switch have this service's data.
+    DataElsewhere(String),
+    /// A restore, an update or a command works on this service.
+    Busy(String),
+}
+
 impl Software {
-    /// The unready services whose first attempt is still under way, and what is being done.
-    pub fn preparing(&self) -> impl Iterator<Item = (&String, &String)> {
-        self.unready.iter().filter_map(|(service, ready)| match ready {
-            Readiness::Preparing(what) => Some((service, what)),
-            _ => None,
-        })
+    /// Its last switch. 0.2.0 shows only its record of an installation, so the switcher puts this into that.
+    pub fn progress(&self) -> Option<Progress> {
+        let carried = || serde_json::from_str(&self.installation.as_ref()?.previous).ok();
+        self.switch.clone().or_else(carried)
     }
 
-    /// Those for which an attempt has failed, and why.
-    pub fn failed(&self) -> impl Iterator<Item = (&String, &String)> {
-        self.unready.iter().filter_map(|(service, ready)| match ready {
-            Readiness::Failed(why) => Some((service, why)),
-            _ => None,
-        })
+    /// Whether apt, or the installer of 0.2.0, is at work.
+    pub fn is_installing(&self) -> bool {
+        self.installation.as_ref().is_some_and(|installation| !installation.is_over())
     }
 }
 
@@ -111,21 +156,91 @@ impl Installation {
         !matches!(self.stage, InstallationStage::Installing | InstallationStage::RollingBack { .. })
     }
 
-    /// One sentence about it on this member.
-    pub fn describe(&self, member: &str) -> String {
-        let Self { version, previous, stage } = self;
-        match stage {
-            InstallationStage::Installing => format!("{member} is installing version {version}"),
-            InstallationStage::RollingBack { why } => {
-                format!("version {version} failed on {member} ({why}); it is going back to {previous}")
-            }
-            InstallationStage::Done => format!("{member} was upgraded from version {previous} to {version}"),
-            InstallationStage::RolledBack { why } => {
-                format!("version {version} failed on {member} ({why}); it runs {previous} again")
-            }
-            InstallationStage::Failed { why, rollback } => format!(
-                "version {version} failed on {member} ({why}), and going back to {previous} failed too ({rollback})"
-            ),
+    /// The record from which [`Software::progress`] reads this progress.
+    pub fn carrying(progress: &Progress) -> serde_json::Result<Self> {
+        let previous = serde_json::to_string(progress)?;
+        Ok(Self { version: progress.release.to_string(), previous, stage: InstallationStage::Done })
+    }
+}
+
+impl Release {
+    /// Members with and without the package may share a home.
+    pub fn matches(&self, other: &Self) -> bool {
+        let packages = self.package.as_ref().zip(other.package.as_ref());
+        self.commit == other.commit && packages.is_none_or(|(own, others)| own == others)
+    }
+}
+
+impl fmt::Display for Release {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.package.as_ref().unwrap_or(&self.commit))
+    }
+}
+
+impl Phase {
+    pub fn is_over(&self) -> bool {
+        matches!(self, Self::Done | Self::Failed { .. })
+    }
+
+    /// Whether services may be stopped because of it.
+    pub fn is_under_way(&self) -> bool {
+        !self.is_over() && !matches!(self, Self::Rehearsing | Self::Ready)
+    }
+
+    /// Why the member has given this version up.
+    pub fn failure(&self) -> Option<&str> {
+        match self {
+            Self::Returning { why } | Self::Failed { why } => Some(why),
+            _ => None,
         }
+    }
+}
+
+impl fmt::Display for Phase {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Rehearsing => f.write_str("checks the data and builds the images"),
+            Self::Ready => f.write_str("is ready"),
+            Self::Armed | Self::Stopping => f.write_str("stops the services"),
+            Self::Trial => f.write_str("starts the new version"),
+            Self::Starting => f.write_str("starts the services"),
+            Self::Done => f.write_str("runs the new version"),
+            Self::Returning { why } => write!(f, "goes back to the previous version: {why}"),
+            Self::Failed { why } => write!(f, "keeps the previous version: {why}"),
+        }
+    }
+}
+
+impl fmt::Display for Obstacle {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::NotStaged(members) => write!(f, "it is not installed on {}", listed(members)),
+            Self::FailedOn(members) => write!(f, "it has failed on {}", listed(members)),
+            Self::NotReady(members) => write!(f, "it is not ready on {}", listed(members)),
+            Self::NoMajority => f.write_str("too few voters are on and have it"),
+            Self::DataElsewhere(service) => {
+                write!(f, "too few of the members that have it hold the data of {service}")
+            }
+            Self::Busy(service) => write!(f, "a restore, an update or a command works on {service}"),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_progress_of_a_member_with_the_rolling_installer_is_read_from_its_record() {
+        let answer = |previous: &str| -> Software {
+            let installation = serde_json::json!({ "version": "2.0", "previous": previous, "stage": "done" });
+            let answer = serde_json::json!({ "package": null, "outdated": [], "installation": installation });
+            serde_json::from_value(answer).unwrap()
+        };
+        assert_eq!(answer("0.2.0").progress(), None);
+
+        let release = Release { commit: "abc".into(), package: Some("2.0".into()) };
+        let progress = Progress { release, phase: Phase::Ready, left_out: BTreeSet::new(), obstacle: None };
+        assert_eq!(answer(&Installation::carrying(&progress).unwrap().previous).progress(), Some(progress));
     }
 }

@@ -165,9 +165,7 @@ mod tests {
     #[test]
     fn the_parser_of_processes_agrees_with_that_of_all_commands() {
         let words = |line: &'static str| std::iter::once("thermidor").chain(line.split(' '));
-        for line in
-            ["guard", "--data /a ingress --inherit", "volume-process mail --data /b", "run", "run site ls"]
-        {
+        for line in ["guard", "--data /a ingress", "volume-process mail --data /b", "run", "run site ls"] {
             let short = Cli::from(ProcessCli::try_parse_from(words(line)).unwrap());
             assert_eq!(format!("{short:?}"), format!("{:?}", Cli::try_parse_from(words(line)).unwrap()));
         }

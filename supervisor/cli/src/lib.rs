@@ -61,7 +61,7 @@ enum CliCommand {
     System(machines::system::SystemCommand),
     /// Upgrade Thermidor on every machine of the home.
     ///
-    /// It upgrades one after another, and puts the previous version back where the new one fails.
+    /// All switch together, and all go back if the new version does not come up.
     Upgrade(machines::upgrade::UpgradeArgs),
     /// Create a home with this machine as its first radiator.
     Init(machines::init::InitArgs),
@@ -324,7 +324,7 @@ pub fn main(cli: Cli, run_process: RunProcess, commit: &str) -> Result<(), Comma
     match cli.verb {
         CliCommand::Lab(command) => Err(command.hand_over()),
         CliCommand::Doctor(output) => every_day::doctor::main(paths, output.format),
-        CliCommand::System(verb) => machines::system::main(paths, &verb),
+        CliCommand::System(verb) => machines::system::main(paths, &verb, commit),
         CliCommand::Upgrade(args) => machines::upgrade::main(paths, &args),
         CliCommand::Init(args) => machines::init::init(paths, args),
         CliCommand::Invite(args) => machines::invite::invite(paths, &args),

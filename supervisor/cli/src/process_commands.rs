@@ -21,17 +21,13 @@ pub enum ProcessCommand {
     Guard,
     /// Run the ingress, which forwards connections to the radiator on which a service runs.
     #[command(hide = true)]
-    Ingress {
-        /// Take the listening sockets of the previous ingress from standard input.
-        #[arg(long, hide = true)]
-        inherit: bool,
-    },
-    /// Install the package that `thermidor upgrade` has sent; the daemon starts it.
+    Ingress,
+    /// Switch to the staged program together with the other members; staging starts it.
     #[command(hide = true)]
-    InstallPackage {
-        /// Name of this member.
-        member: String,
-    },
+    Switch,
+    /// Apply the log entries on standard input, which this program wrote; the next release starts it.
+    #[command(hide = true)]
+    Replay,
     /// Run the process of one local replica; the daemon starts it.
     #[command(hide = true)]
     VolumeProcess(VolumeArgs),

@@ -1,4 +1,4 @@
-//! What runs beside the daemon: the guard, the installer, and systemd's part.
+//! What runs beside the daemon: the guard, the switcher, and systemd's part.
 
 #![forbid(unsafe_code)]
 

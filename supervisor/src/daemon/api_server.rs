@@ -2,6 +2,7 @@
 
 use super::commands;
 use super::page::PageParts;
+use super::upgrade::trial;
 use crate::daemon::context::Context;
 use anyhow::Context as _;
 use futures::{FutureExt, StreamExt};
@@ -96,6 +97,10 @@ pub fn for_page(context: &Context) -> PageParts {
 
 async fn respond(context: Context, mut line: ApiConnection, request: Request) -> anyhow::Result<()> {
     match request {
+        request if !context.node.has_begun() => {
+            let answer = trial::answer(&context.node, request).await;
+            send_reply(&mut line, answer.map_or_else(Reply::Refused, Reply::Ok)).await
+        }
         Request::Logs { service, part, follow, tail, since_ms, .. } => {
             // In the form of the engine's stamps, which are compared as text.
             let after = since_ms.and_then(thermidor_api::format::timestamp).map(|at| format!("{at:.9}"));

@@ -73,6 +73,7 @@ pub struct Context {
     pub build_contexts: BuildContexts,
     pub images: Arc<ImageHandover>,
     pub updates: Updates,
+    pub upgrades: Upgrades,
     pub command_sessions: CommandSessions,
     pub logins: super::page::Logins,
     mail_configs: MailConfigs,
@@ -105,13 +106,7 @@ impl Context {
         let (leader, paths) = (Leader::new(node.clone()), options.paths);
         let config = EngineConfig::new(node.identity().own.home.to_string(), &paths.data);
         let pause_markers = Some(paths.pause_markers());
-        let upgrade_marker = Some(paths.data.join(thermidor_raft::FEATURE_LEVEL_LIMIT_FILE));
-        let engine = Engine::new(EngineConfig {
-            socket: options.engine_socket,
-            pause_markers,
-            upgrade_marker,
-            ..config
-        })?;
+        let engine = Engine::new(EngineConfig { socket: options.engine_socket, pause_markers, ..config })?;
         let shared = SharedObserved::default();
         shared.lock().apps = AppRuns::load(&paths.run);
         let build_contexts = BuildContexts::new(node.clone(), &paths);
@@ -156,7 +151,9 @@ impl Context {
         let updates =
             Updates { containers: containers.clone(), restores: restores.clone(), fetches: Arc::default() };
         let heat = SharedHeat::default();
+        let upgrades = Upgrades::new(node.clone(), paths.clone());
         let watch = HomeWatch {
+            upgrades: upgrades.clone(),
             node: node.clone(),
             leader: leader.clone(),
             heat: heat.clone(),
@@ -182,13 +179,9 @@ impl Context {
             build_contexts,
             images,
             updates,
+            upgrades,
             mail_configs,
         })
-    }
-
-    pub fn upgrades(&self) -> Upgrades {
-        let Self { node, paths, volumes, containers, .. } = self.clone();
-        Upgrades { node, paths, volumes, containers }
     }
 }
 

@@ -2,6 +2,7 @@
 //! heartbeat, the message of a radiator that has no leader, and the record of an outage.
 
 use super::last_lead::LastLead;
+use super::upgrade::Upgrades;
 use parking_lot::Mutex;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -48,6 +49,7 @@ pub struct HomeWatch {
     pub node: Node,
     pub leader: Leader,
     pub heat: SharedHeat,
+    pub upgrades: Upgrades,
     /// This radiator's last report, whether or not a leader got it.
     pub reports: watch::Sender<Option<Report>>,
     /// Since when this member has known no leader.
@@ -70,6 +72,7 @@ pub fn status(parts: &HomeWatch, state: &State, view: Option<&LeaderView>) -> Ho
     let (statuses, warnings) = backups::backup_statuses(state);
     home.backups = statuses;
     home.add_problems(warnings);
+    home.add_problems(parts.upgrades.problem());
     home.add_problems(backups::untested_problem(state, unix_ms()));
     let heaters = parts.heat.lock().heaters.warnings(state, node.id());
     home.add_problems(heaters.into_iter().map(|text| Problem::new(ProblemCode::HeaterUnwatched, text)));

@@ -60,9 +60,9 @@ pub async fn run(options: RunOptions) -> anyhow::Result<()> {
         advertise: options.advertise,
         handlers: handlers(&here),
         snapshot_every: None,
-        feature_level: None,
     })
     .await?;
+    let is_on_trial = !node.has_begun();
     info!(node = node.id(), address = %node.address(), "this radiator is up");
 
     let context = Context::new(options, node.clone())?;
@@ -71,22 +71,38 @@ pub async fn run(options: RunOptions) -> anyhow::Result<()> {
     refusal::forget(&context.paths);
     let (paths, leader, shared) = (context.paths.clone(), context.leader.clone(), context.shared.clone());
     let mut tasks = JoinSet::new();
-    tasks.spawn(context.leader.clone().run());
     tasks.spawn(api_server::run(context.clone(), listener));
+    tasks.spawn(systemd::run(node.clone()));
+    tasks.spawn(context.upgrades.clone().run());
+
+    // One future for all of the daemon's life, so that no signal falls between two.
+    let mut stop = std::pin::pin!(async {
+        tokio::select! {
+            stop = shutdown::stop_signal() => stop.context("waiting for signals"),
+            why = must_end(&node, &paths) => Err(anyhow::anyhow!(why)),
+        }
+    });
+    tokio::select! {
+        ended = &mut stop => {
+            tasks.shutdown().await;
+            node.shutdown().await;
+            return ended.map(drop);
+        }
+        passed = upgrade::trial::pass(&context, is_on_trial) => passed?,
+    }
+
+    tasks.spawn(context.leader.clone().run());
     tasks.spawn(context.app_holds.clone().run());
     tasks.spawn(notifier::run(node.clone(), context.leader.clone(), context.shared.clone()));
     tasks.spawn(home_watch::run(context.watch.clone(), context.paths.clone(), shared.tracker.clone()));
     tasks.spawn(shared.tracker.clone().run(node.clone()));
-    tasks.spawn(systemd::run(node.clone()));
-    tasks.spawn(context.upgrades().run());
     let thermostat_stop = ThermostatStop::default();
     let is_radiator = node.identity().own.role == Role::Radiator;
     if is_radiator {
         start_radiator(&mut tasks, context, &thermostat_stop);
     }
     let ended = tokio::select! {
-        stop = shutdown::stop_signal() => stop.context("waiting for signals"),
-        why = must_end(&node, &paths) => Err(anyhow::anyhow!(why)),
+        ended = &mut stop => ended,
         Some(task) = tasks.join_next() => Err(anyhow::anyhow!("a task of the daemon ended unexpectedly: {task:?}")),
     };
     systemd::notify("STOPPING=1");
@@ -116,6 +132,7 @@ fn start_radiator(tasks: &mut JoinSet<()>, context: Context, thermostat_stop: &T
     tasks.spawn(page::run(api_server::for_page(&context)));
     tasks.spawn(thermidor_work::run(context.work()));
     tasks.spawn(context.command_sessions.clone().run());
+    tasks.spawn(upgrade::push::run(context.upgrades.clone(), context.leader.clone()));
     let Context {
         node,
         leader,
@@ -204,7 +221,7 @@ fn handlers(here: &Arc<OnceLock<Arc<Context>>>) -> BTreeMap<&'static str, Handle
         .with(|c, _, ask: ShowProgress| async move { unfailing(restores::answer(&c.restores, &ask)) })
         .with(|c, _, ask: ShowPositions| async move { ask.answer(c.paths.clone()).await })
         .with(|c, _, ask| async move { friends::answer(&c.paths, ask).await })
-        .with(|c, from, ask| async move { c.upgrades().answer(from, ask).await })
+        .with(|c, from, ask| async move { c.upgrades.answer(from, ask).await })
         .with(|c, _, ask| async move { c.build_contexts.answer_read(ask).await })
         .with(|c, from, ask| async move { c.build_contexts.answer_hold(from, ask).await })
         .with(|c, _, ask| async move { app_files::answer(&c.containers, ask).await })

@@ -14,7 +14,7 @@ use tracing::{info, warn};
 
 const HANDOVER_MAX: Duration = Duration::from_secs(90);
 
-/// How long it waits for a leader that knows of the shutdown. One of an earlier version never does.
+/// How long it waits for a leader that knows of the shutdown.
 const UNHEARD_MAX: Duration = Duration::from_secs(3);
 
 const LOOK_EVERY: Duration = Duration::from_millis(100);
@@ -57,9 +57,7 @@ pub async fn hand_over(node: &Node, leader: &Leader, shared: &SharedObserved, th
         let Some(observed) = leader.ask_observed().await.filter(|it| it.shutdown_ms(node.id()).is_some())
         else {
             if heard.elapsed() > stretched(UNHEARD_MAX) {
-                return warn!(
-                    "nothing more is handed over: the home has no leader, or one of an earlier version"
-                );
+                return warn!("nothing more is handed over: the home has no leader");
             }
             continue;
         };

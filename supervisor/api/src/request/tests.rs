@@ -48,8 +48,8 @@ fn requests_inside_others_are_sent_as_released_versions_send_them() {
         r#"{"do":"update","ask":{"show":{"service":"mail"}}}"#,
     );
     assert_sent_as(
-        Upgrade { radiator: None, step: upgrade::RestartOutdated },
-        r#"{"do":"upgrade","radiator":null,"step":"restart-outdated"}"#,
+        Upgrade { radiator: None, step: upgrade::Report },
+        r#"{"do":"upgrade","radiator":null,"step":"report"}"#,
     );
 }
 

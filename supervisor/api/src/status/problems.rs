@@ -67,20 +67,18 @@ fn of_services(state: &State, leader: Option<&LeaderView>, lines: &[ServiceLine]
     all
 }
 
-/// Which radiators still have to be upgraded, as far as that is known: an older leader can't say.
+/// The members that were off during an upgrade, and are refused until they have its version.
 fn older_members(state: &State, leader: &LeaderView) -> Option<Problem> {
     let names: Vec<String> = leader.older.iter().map(|node| state.name_of(*node)).collect();
-    if names.is_empty() {
-        let text = "the home still works like an older version of thermidor, until every member has been on with the \
-                    new one";
-        let hint = "`thermidor upgrade` shows who is missing, and `thermidor leave` removes one that is gone";
-        return (state.home.is_some() && state.feature_level < FEATURE_LEVEL)
-            .then(|| Problem::new(ProblemCode::OlderMember, text).advise(": ", hint));
-    }
-    let (names, run) = (listed(&names), if names.len() == 1 { "runs" } else { "run" });
-    let problem =
-        Problem::new(ProblemCode::OlderMember, format!("{names} {run} an older version of thermidor"));
-    Some(problem.advise(": ", "install the new one there. What it adds is used once all have it"))
+    let (runs, takes) = match names.len() {
+        0 => return None,
+        1 => ("runs", "takes"),
+        _ => ("run", "take"),
+    };
+    let text =
+        format!("{} {runs} an older version of thermidor, and {takes} no part in the home", listed(&names));
+    let hint = "if that has not changed after five minutes, install the home's version there";
+    Some(Problem::new(ProblemCode::OlderMember, text).advise(": ", hint))
 }
 
 /// A newer generation of this home exists.

@@ -18,11 +18,13 @@ use thermidor_volume::image::delete::{RemovalError, release};
 const PREFIX: &str = "former.";
 
 /// What belongs to one membership in the data folder, also with any extension. The identity goes last.
-const OF_MEMBERSHIP: [&str; 12] = [
+const OF_MEMBERSHIP: [&str; 14] = [
     "members",
     "found",
     "rescue",
     "raft",
+    "version",
+    "upgrade",
     "listen",
     "refused",
     "epochs",

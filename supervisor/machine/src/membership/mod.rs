@@ -32,6 +32,8 @@ const NUMBER_FILE: &str = "former";
 
 const IDENTITY: &str = "identity";
 
+pub(crate) const MEMBERSHIP_LOCK: &str = "membership.lock";
+
 fn prepared_dir(paths: &Paths) -> PathBuf {
     paths.data.join("next")
 }
@@ -58,7 +60,7 @@ pub fn lock_file(paths: &Paths, name: &str) -> anyhow::Result<File> {
 
 /// Shared by the processes that use the identity, and exclusive while it is replaced.
 fn membership_lock(paths: &Paths) -> anyhow::Result<File> {
-    lock_file(paths, "membership.lock")
+    lock_file(paths, MEMBERSHIP_LOCK)
 }
 
 /// `false` if another process has the lock.

@@ -12,13 +12,16 @@ use thermidor_api::upgrade::InstalledPackage;
 
 const NAME: &str = "thermidor";
 
-/// Where the package puts the program.
+/// The program that the package's units run. It belongs to no package: only a switch replaces it.
 pub const PROGRAM: &str = "/usr/bin/thermidor";
+
+/// Where the package puts its program.
+pub const STAGED_PROGRAM: &str = "/usr/lib/thermidor/thermidor";
 
 /// Where dpkg notes the steps of a run until that is over.
 const JOURNAL: &str = "/var/lib/dpkg/updates";
 
-/// How long apt or dpkg may run, with the wait for another one: the package's scripts wait for the daemon.
+/// How long apt or dpkg may run, with the wait for another one: the package's scripts wait for a switch that is under way.
 const RUN_MAX: &str = "15m";
 
 /// How long dpkg waits for another one, such as that of unattended upgrades.
@@ -39,7 +42,6 @@ pub struct PackageFile {
 fn run(command: &mut Command) -> Result<String> {
     let program = command.get_program().to_string_lossy().into_owned();
     command.env("LC_ALL", "C").env("DEBIAN_FRONTEND", "noninteractive").stdin(Stdio::null());
-    // The version that is put back may have no exception from needrestart.
     command.env("NEEDRESTART_SUSPEND", "1");
     let done = command.output().with_context(|| format!("can't run {program}"))?;
     let (output, errors) = (String::from_utf8_lossy(&done.stdout), String::from_utf8_lossy(&done.stderr));
@@ -113,22 +115,29 @@ pub fn install(package: &Path) -> Result<()> {
     if has_entries(Path::new(JOURNAL)) || installed()?.is_some_and(|present| !present.complete) {
         configure_pending();
     }
-    let mut apt = Command::new("timeout");
-    apt.args(["--kill-after=10", RUN_MAX, "apt-get", "install", "--yes", "--quiet", "--reinstall"]);
-    apt.args(["--no-install-recommends", "--no-remove"]);
+    // The daemon's priority is too high for it.
+    let mut apt = Command::new("nice");
+    apt.args([
+        "-n",
+        "10",
+        "timeout",
+        "--kill-after=10",
+        RUN_MAX,
+        "apt-get",
+        "install",
+        "--yes",
+        "--quiet",
+        "--reinstall",
+    ]);
+    apt.args(["--no-install-recommends", "--no-remove", "--allow-downgrades"]);
     // Without a terminal of its own, dpkg ends with apt when the time is over.
     apt.args(["-o", "DPkg::Lock::Timeout=300", "-o", "Dpkg::Use-Pty=0", "-o", "APT::Sandbox::User=root"]);
     run(apt.arg(package)).map(|output| tracing::info!("{output}"))
 }
 
-/// Installs a package whose dependencies are there. Unlike apt, dpkg does that after an interrupted run too.
-pub fn reinstall(package: &Path) -> Result<()> {
-    run_when_unlocked(&[OsStr::new("--install"), package.as_os_str()])
-}
-
 /// Waits for an apt or dpkg that runs, and finishes what an interrupted one has left. Changed configuration files stay.
 /// A failure is only logged: the next installation may mend its cause, or else names it.
-pub fn configure_pending() {
+fn configure_pending() {
     let arguments = ["--force-confdef", "--force-confold", "--configure", "--pending"];
     if let Err(e) = run_when_unlocked(&arguments.map(OsStr::new)) {
         tracing::warn!("dpkg can't finish an interrupted run: {e:#}");
@@ -162,7 +171,9 @@ fn is_locked_out(error: &anyhow::Error) -> bool {
 
 /// Makes a package of the installed files: apt keeps no copy of a package that was installed from a file.
 pub fn repack(package: &Path) -> Result<()> {
-    let folder = tempfile::tempdir_in(package.parent().context("the package has no folder")?)?;
+    let parent = package.parent().context("the package has no folder")?;
+    thermidor_host::durable_file::make_dir(parent)?;
+    let folder = tempfile::tempdir_in(parent)?;
     let (root, built) = (folder.path().join("root"), folder.path().join("built.deb"));
     let control = root.join("DEBIAN");
     fs::create_dir_all(&control)?;

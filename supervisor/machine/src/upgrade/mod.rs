@@ -1,8 +1,14 @@
-//! Installs a package on this machine, and puts the previous one back if the new one does not become healthy.
-//! `cli/upgrade.rs` takes the members in turn, and `daemon/upgrade.rs` answers for each of them.
+//! Switches this machine to a staged program, together with the other members. `staging` starts the `switcher`, which
+//! does what `plan` decides. `DESIGN.md` has the protocol.
 
-pub mod boot_unit;
+mod boot_unit;
 pub mod dpkg;
-pub mod health;
-pub mod installer;
+mod home;
+mod peers;
+mod plan;
+pub mod programs;
 pub mod record;
+mod rehearsal;
+mod rolling_installer;
+pub mod staging;
+pub mod switcher;

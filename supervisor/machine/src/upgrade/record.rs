@@ -1,27 +1,65 @@
-//! The files of an installation, in `DATA/upgrade`. They let it go on after a power cut.
+//! The files of an upgrade, in `DATA/upgrade`. They let it go on after a power cut. The staged and the running program
+//! both read them, so only optional fields may be added.
 
-use super::health::MemberHealth;
+use super::dpkg;
 use anyhow::{Context as _, Result};
-use rustix::fs::{FlockOperation, flock};
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use std::fs::File;
-use std::path::PathBuf;
-use thermidor_api::upgrade::Installation;
-use thermidor_host::durable_file::{read_if_there, write_atomic};
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
+use thermidor_api::upgrade::{Phase, Progress};
+use thermidor_host::durable_file::{make_dir, read_if_there, write_atomic};
 use thermidor_host::paths::Paths;
+use thermidor_model::{NodeId, ServiceName};
+use thermidor_raft::version::Version;
 
-/// The last installation.
+/// The last switch on this machine.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct InstallationRecord {
-    pub installation: Installation,
-    /// How long a version may take to become healthy, s.
+pub struct SwitchRecord {
+    pub progress: Progress,
+    pub locations: ProgramLocations,
+    /// The version of the package that ran before, if it was one.
+    pub previous: Option<String>,
+    /// The staged program is the one that runs, so there is nothing to do unless the other members are ahead.
+    pub runs_already: bool,
+    pub from: Version,
+    pub to: Version,
+    /// How long the services may take to stop, s.
     pub patience_s: u64,
-    /// The highest feature level that the previous version understands.
-    pub feature_level: u32,
-    /// What worked before; `None`: nothing was changed yet.
-    pub before: Option<MemberHealth>,
+    /// The members that switch together.
+    pub participants: BTreeSet<NodeId>,
+    /// The services that no person had stopped, until they are started again.
+    pub services: BTreeMap<ServiceName, PausedService>,
     /// Whether the home has an event about its result.
     pub reported: bool,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ProgramLocations {
+    pub staged: PathBuf,
+    /// The file that the units run.
+    pub installed: PathBuf,
+    /// The socket of the container engine.
+    pub engine: PathBuf,
+}
+
+/// A service that is stopped for the switch, and started afterwards.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PausedService {
+    /// Its epoch before the stop. With a higher one it may have been started, and stopped by a person.
+    pub epoch: u64,
+    /// Mail stops last and starts first.
+    pub is_mail: bool,
+    /// The parts to start, if a person had stopped others.
+    pub parts: Option<BTreeSet<String>>,
+}
+
+/// An order to install [`new_package`]. It is removed when apt has ended.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct InstallOrder {
+    pub version: String,
+    pub patience_s: u64,
+    pub left_out: BTreeSet<String>,
 }
 
 pub fn folder(paths: &Paths) -> PathBuf {
@@ -32,50 +70,74 @@ pub fn new_package(paths: &Paths) -> PathBuf {
     folder(paths).join("new.deb")
 }
 
-pub fn previous_package(paths: &Paths) -> PathBuf {
-    folder(paths).join("previous.deb")
+/// The package of the version that runs, for members that were off. dpkg may have a later one by the time they return.
+pub fn running_package(paths: &Paths) -> PathBuf {
+    folder(paths).join("running.deb")
 }
 
-/// A copy of the program that began the installation, which ends it too.
-pub fn previous_program(paths: &Paths) -> PathBuf {
-    folder(paths).join("thermidor")
-}
-
-/// What the installer, apt and dpkg printed.
+/// What the switcher printed.
 pub fn log(paths: &Paths) -> PathBuf {
     folder(paths).join("log")
 }
 
-impl InstallationRecord {
+impl ProgramLocations {
+    pub fn of_package(engine: &Path) -> Self {
+        Self { staged: dpkg::STAGED_PROGRAM.into(), installed: dpkg::PROGRAM.into(), engine: engine.into() }
+    }
+}
+
+impl SwitchRecord {
     fn path(paths: &Paths) -> PathBuf {
-        folder(paths).join("installation.json")
+        folder(paths).join("switch.json")
     }
 
     pub fn read(paths: &Paths) -> Result<Option<Self>> {
-        let path = Self::path(paths);
-        let read =
-            || anyhow::Ok(read_if_there(&path)?.map(|text| serde_json::from_slice(&text)).transpose()?);
-        read().with_context(|| format!("can't read {}", path.display()))
+        read_json(&Self::path(paths))
     }
 
     pub fn write(&self, paths: &Paths) -> Result<()> {
-        let path = Self::path(paths);
-        write_atomic(&path, &serde_json::to_vec(self)?)
-            .with_context(|| format!("can't write {}", path.display()))
+        write_json(paths, &Self::path(paths), self)
+    }
+
+    /// The version of the package that this machine runs while its processes have that version.
+    pub fn package_at(&self, version: Version) -> Option<&String> {
+        if version >= self.to { self.progress.release.package.as_ref() } else { self.previous.as_ref() }
+    }
+
+    /// The sentence about its result, once it has one.
+    pub fn result(&self, member: &str) -> Option<String> {
+        let release = &self.progress.release;
+        match &self.progress.phase {
+            Phase::Done => Some(format!("{member} was upgraded to version {release}")),
+            Phase::Failed { why } => {
+                Some(format!("version {release} failed on {member} ({why}); it keeps the previous version"))
+            }
+            _ => None,
+        }
     }
 }
 
-fn lock_file(paths: &Paths) -> PathBuf {
-    paths.run.join("installer.lock")
+impl InstallOrder {
+    pub fn path(paths: &Paths) -> PathBuf {
+        folder(paths).join("order.json")
+    }
+
+    pub fn read(paths: &Paths) -> Result<Option<Self>> {
+        read_json(&Self::path(paths))
+    }
+
+    pub fn write(&self, paths: &Paths) -> Result<()> {
+        write_json(paths, &Self::path(paths), self)
+    }
 }
 
-/// Waits until no other installer runs. This process counts as the installer until the file is closed.
-pub fn lock(paths: &Paths) -> std::io::Result<File> {
-    let file = File::create(lock_file(paths))?;
-    flock(&file, FlockOperation::LockExclusive)?;
-    Ok(file)
+pub(super) fn read_json<T: DeserializeOwned>(path: &Path) -> Result<Option<T>> {
+    let read = || anyhow::Ok(read_if_there(path)?.map(|text| serde_json::from_slice(&text)).transpose()?);
+    read().with_context(|| format!("can't read {}", path.display()))
 }
 
-pub fn installer_runs(paths: &Paths) -> bool {
-    File::open(lock_file(paths)).is_ok_and(|file| flock(file, FlockOperation::NonBlockingLockShared).is_err())
+pub(super) fn write_json(paths: &Paths, path: &Path, value: &impl Serialize) -> Result<()> {
+    let bytes = serde_json::to_vec(value)?;
+    let written = make_dir(&folder(paths)).and_then(|()| write_atomic(path, &bytes));
+    written.with_context(|| format!("can't write {}", path.display()))
 }

@@ -11,53 +11,6 @@ use thermidor_model::{NodeId, ServiceName, State};
 use thermidor_services::docker::{ContainerStatus, ImageSource};
 
 impl Containers {
-    /// Whether this radiator has what a service's container is created from. A container that stands in does not count.
-    pub async fn replacement_readiness(&self, service: &ServiceName) -> Readiness {
-        if self.shared.lock().engine_trouble.is_some() {
-            return self.shared.lock().readiness(service, Instant::now());
-        }
-        let plans = self.specs.all_plans();
-        let plan = match Planned::of(&plans, service) {
-            Some(Ok(plan)) => plan,
-            Some(Err(why)) => return readiness_without_plan(why),
-            // Nothing replaces a service that has left home.yaml.
-            None => return Readiness::Ready,
-        };
-        if let Some(lack) = plan.lack(&self.engine).await {
-            return Readiness::Failed(lack);
-        }
-        if let Planned::Service(plan) = plan
-            && let Some(problem) = self.image_problem(plan)
-        {
-            return Readiness::Failed(problem.to_string());
-        }
-        let found = self.shared.lock().containers.get(service).map(|seen| seen.found.clone());
-        if let Some(found) = found
-            && plan.is_current(&self.engine, &found).await
-        {
-            return Readiness::Ready;
-        }
-        match plan.has_images(&self.engine).await {
-            Ok(true) => Readiness::Ready,
-            Ok(false) => self.shared.lock().services.edit(service).readiness_without_image(&plan.images()),
-            Err(e) => Readiness::Preparing(e.to_string()),
-        }
-    }
-
-    /// The services that may run here and whose images are built from this program's files, so that a new version of it
-    /// may need new ones.
-    pub fn services_with_own_images(&self) -> Vec<ServiceName> {
-        let (state, plans) = (self.node.state().borrow(), self.specs.plans());
-        let me = state.members.get(&self.node.id()).filter(|me| me.role == Role::Radiator);
-        let Some((me, spec)) = me.zip(state.spec()) else { return Vec::new() };
-        let is_built = |name: &ServiceName| {
-            let plan = plans.get(name).and_then(|plan| plan.as_ref().ok());
-            plan.is_some_and(|plan| matches!(plan.image, ImageSource::Build { .. }))
-        };
-        let recipes = spec.services.iter().filter(|(_, s)| s.recipe.is_some() && s.place.allows(&me.name));
-        recipes.map(|(name, _)| name.clone()).filter(is_built).collect()
-    }
-
     /// Whether a container may start in place of the planned one, while the image of that can't be had.
     pub(super) async fn may_stand_in(
         &self,

@@ -457,21 +457,6 @@ impl Volumes {
         true
     }
 
-    /// The services that have to stop for a moment before the processes of their volumes can restart. One that is being
-    /// restored is left alone.
-    pub async fn services_with_outdated_process(&self) -> BTreeSet<ServiceName> {
-        let state = self.state.borrow();
-        let mut services = BTreeSet::new();
-        for (name, volume) in state.volumes.iter().filter(|(_, volume)| volume.active == Some(self.node)) {
-            if !state.is_restoring(&volume.service)
-                && self.control(name).status().await.is_ok_and(|status| is_outdated(&status))
-            {
-                services.insert(volume.service.clone());
-            }
-        }
-        services
-    }
-
     async fn start(&self, volume: &VolumeName) -> std::io::Result<()> {
         if !self.here().contains(volume) {
             return Ok(());

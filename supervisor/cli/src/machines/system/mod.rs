@@ -1,6 +1,7 @@
 //! `thermidor system`: the program and its systemd units on a machine that has no package of them.
 
 mod locations;
+mod staging;
 pub(crate) mod stop;
 
 use self::locations::Locations;
@@ -34,6 +35,7 @@ const UNIT_DIR: &str = "etc/systemd/system";
 const PACKAGED_UNIT_DIR: &str = "usr/lib/systemd/system";
 const WANTS_DIR: &str = "etc/systemd/system/multi-user.target.wants";
 const PROGRAM: &str = "usr/local/bin/thermidor";
+const STAGED_PROGRAM: &str = "usr/local/lib/thermidor/thermidor";
 
 /// Folders in which systemd looks for a unit's program.
 const SEARCHED: [&str; 4] = ["/usr/local/sbin", "/usr/local/bin", "/usr/sbin", "/usr/bin"];
@@ -44,11 +46,16 @@ const MARK: &str =
 
 #[derive(Debug, Subcommand)]
 pub enum SystemCommand {
-    /// Install this program and its systemd units, and start them. Repeat it with a newer program to upgrade.
+    /// Install this program and its systemd units, and start them.
+    ///
+    /// On a member of a home it only stages the program: the home switches when every member that is on has it.
     Install {
         /// Also replace units that were changed by hand; the changed ones are kept as NAME.old.
         #[arg(long)]
         replace: bool,
+        /// Replace the running program at once. There is no way back from that, so make a backup first.
+        #[arg(long)]
+        no_way_back: bool,
         #[command(flatten)]
         target: Target,
     },
@@ -57,6 +64,12 @@ pub enum SystemCommand {
     /// End this radiator's containers and volumes after its daemon has stopped; the package does that when it is removed.
     #[command(hide = true)]
     StopServices,
+    /// Stage the program of the package; the package does that when it is installed.
+    #[command(hide = true)]
+    Stage(staging::StageArgs),
+    /// End the switcher; the package does that before its program is replaced or removed.
+    #[command(hide = true)]
+    Unstage,
 }
 
 #[derive(Debug, Args)]
@@ -101,11 +114,20 @@ fn failed(what: &str, path: &Path) -> impl FnOnce(std::io::Error) -> CommandErro
     move |e| CommandError::new(format!("{text}: {e}"))
 }
 
-pub fn main(paths: &Paths, verb: &SystemCommand) -> Result<(), CommandError> {
+pub fn main(paths: &Paths, verb: &SystemCommand, commit: &str) -> Result<(), CommandError> {
     match verb {
-        SystemCommand::Install { replace, target } => {
+        SystemCommand::Install { replace, no_way_back, target } => {
             let root = target.checked()?;
             let program = this_program().map_err(|e| CommandError::new(format!("{e:#}")))?;
+            if target.root.is_none() && !no_way_back {
+                let daemon = Locations::of_daemon(paths);
+                if let Some(installed) = staging::program_to_switch_from(&daemon, &program)? {
+                    install_units(root, *replace)?;
+                    systemctl(&["daemon-reload"])?;
+                    systemctl(&[&["start"], &UNITS.map(|(name, _)| name)[..]].concat())?;
+                    return staging::stage_program(&daemon, &program, installed, commit);
+                }
+            }
             let changed = install(root, &program, *replace)?;
             if target.root.is_some() {
                 eprintln!("Installed in {}. The units start with that system.", root.display());
@@ -129,12 +151,15 @@ pub fn main(paths: &Paths, verb: &SystemCommand) -> Result<(), CommandError> {
             Ok(())
         }
         SystemCommand::StopServices => stop::services(&Locations::of_daemon(paths)),
+        SystemCommand::Stage(args) => staging::stage_package(&Locations::of_daemon(paths), args, commit),
+        SystemCommand::Unstage => staging::withdraw(&Locations::of_daemon(paths)),
         SystemCommand::Remove(target) => {
             let root = target.checked()?;
             let running = target.root.is_none();
             let packaged = is_packaged(root);
             let daemon = running.then(|| Locations::of_daemon(paths));
             if let Some(daemon) = daemon.as_ref().filter(|_| !packaged) {
+                staging::withdraw(daemon)?;
                 // Fails for units that aren't there.
                 for (name, _) in UNITS.iter().filter(|(name, _)| root.join(UNIT_DIR).join(name).exists()) {
                     systemctl(&["stop", name])?;
@@ -215,6 +240,11 @@ fn is_changed(unit: &str, text: &str) -> bool {
 
 /// Puts the program and the units in place and lets them start at boot. Returns whether anything was changed.
 fn install(root: &Path, program: &Path, replace: bool) -> Result<bool, CommandError> {
+    let has_new_units = install_units(root, replace)?;
+    Ok(put_program(root, program)? || has_new_units)
+}
+
+fn install_units(root: &Path, replace: bool) -> Result<bool, CommandError> {
     if is_packaged(root) {
         return Err(CommandError::new(
             "the package thermidor has put its units in place; nothing was changed",
@@ -243,13 +273,12 @@ fn install(root: &Path, program: &Path, replace: bool) -> Result<bool, CommandEr
              into a drop-in, which stays",
         ));
     }
-    let mut changed = put_program(root, program)?;
+    let changed = !stale.is_empty();
     for (path, text, by_hand) in stale {
         if by_hand {
             set_aside(&path)?;
         }
         put(&path, marked(text).as_bytes(), 0o644)?;
-        changed = true;
     }
     for (name, _) in UNITS {
         link(root, name, UNIT_DIR)?;
@@ -281,7 +310,7 @@ fn remove(root: &Path) -> Result<Vec<PathBuf>, CommandError> {
         remove_if_there(&root.join(path))?;
     }
     let program = root.join(PROGRAM);
-    for program in [program.with_file_name(lab::PROGRAM), program] {
+    for program in [program.with_file_name(lab::PROGRAM), root.join(STAGED_PROGRAM), program] {
         if remove_if_there(&program)? {
             removed.push(program);
         }
@@ -289,23 +318,30 @@ fn remove(root: &Path) -> Result<Vec<PathBuf>, CommandError> {
     Ok(removed)
 }
 
+fn is_searched(program: &Path) -> bool {
+    SEARCHED.iter().any(|dir| program.parent() == Some(Path::new(dir)))
+}
+
 /// Copies the program to where systemd and shells find it, unless it is in such a place. Returns whether it changed.
 fn put_program(root: &Path, program: &Path) -> Result<bool, CommandError> {
-    if root == Path::new("/") && SEARCHED.iter().any(|dir| program.parent() == Some(Path::new(dir))) {
+    if root == Path::new("/") && is_searched(program) {
         // Replaced by hand, perhaps: what runs may be older.
         return Ok(true);
     }
     let bytes = fs::read(program).map_err(failed("read", program))?;
     let path = root.join(PROGRAM);
-    // For `thermidor demo`, where it was built too.
-    let lab = program.with_file_name(lab::PROGRAM);
-    if let Some(bytes) = durable_file::read_if_there(&lab).map_err(failed("read", &lab))? {
-        put(&path.with_file_name(lab::PROGRAM), &bytes, 0o755)?;
-    }
+    put_lab(program, &path)?;
     if fs::read(&path).is_ok_and(|present| present == bytes) {
         return Ok(false);
     }
     put(&path, &bytes, 0o755).map(|()| true)
+}
+
+/// Copies the program of `thermidor demo` too, where it was built.
+fn put_lab(program: &Path, installed: &Path) -> Result<(), CommandError> {
+    let lab = program.with_file_name(lab::PROGRAM);
+    let bytes = durable_file::read_if_there(&lab).map_err(failed("read", &lab))?;
+    bytes.map_or(Ok(()), |bytes| put(&installed.with_file_name(lab::PROGRAM), &bytes, 0o755))
 }
 
 /// Starts a unit at boot, as `systemctl enable` does.

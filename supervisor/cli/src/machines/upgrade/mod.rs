@@ -1,44 +1,45 @@
-//! `thermidor upgrade`: gives a new version to every member, one after another, and stops at the first on which it
-//! fails.
+//! `thermidor upgrade`: stages a package on every member that is on, and shows how the home switches to it. The members
+//! do that by themselves, so the command keeps no state and may be interrupted.
 
 mod plan;
 
-use self::plan::UpgradeAction;
+use self::plan::{Outcome, UpgradeAction};
 use crate::arguments::{duration_s, refused};
 use crate::console::output::ensure_confirmed;
 use clap::Args;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::IsTerminal;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
-use thermidor_api::states::RadiatorState;
 use thermidor_api::status::HomeStatus;
-use thermidor_api::upgrade::{
-    Inspect, Install, InstallationStage, NO_ANSWER, Receive, RestartOutdated, Software, UpgradeStep,
-};
+use thermidor_api::upgrade::{Inspect, Install, NO_ANSWER, Receive, Software, UpgradeStep};
 use thermidor_api::{Ask, CommandError, client, request};
 use thermidor_host::paths::Paths;
+use thermidor_host::slowness::stretched_less;
 use thermidor_machine::upgrade::dpkg::PackageFile;
-use thermidor_machine::upgrade::health::MemberHealth;
-use thermidor_machine::upgrade::{dpkg, installer, record};
+use thermidor_machine::upgrade::{dpkg, record};
 use thermidor_model::RadiatorName;
 
-const CHECK_EVERY: Duration = Duration::from_millis(500);
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 const RETRIES: u32 = 3;
 
-/// How long a member may be silent, beyond its trials of the new and the previous version: apt may take that long.
-const SILENT_MAX: Duration = Duration::from_secs(20 * 60);
+/// How long apt may take on a member, with the wait for another apt.
+const INSTALL_MAX: Duration = Duration::from_secs(20 * 60);
+
+/// What the command waits beyond `--timeout`: the members give up by themselves, and then say why.
+const RESULT_MAX: Duration = Duration::from_secs(90);
 
 #[derive(Debug, Args)]
 pub struct UpgradeArgs {
-    /// Debian package of the new version; one for each architecture in the home. Without one, processes that still run
-    /// the previous version after `apt upgrade` are restarted.
+    /// Debian package of the new version; one for each architecture in the home. Without one, the command follows the
+    /// switch to a version that is installed already.
     #[arg(value_name = "FILE.deb")]
     packages: Vec<PathBuf>,
-    /// How long a member may take to become healthy before its previous version is put back.
+    /// How long the services may take to stop, and how long the command waits without progress.
     #[arg(long, value_name = "DURATION", default_value = "5m")]
     timeout: String,
-    /// Go on although a voter does not answer, or this version has failed on a member.
+    /// Switch without a voter that does not answer, and without the members that can't get the package.
     #[arg(long)]
     force: bool,
     /// Show what would be done, and change nothing.
@@ -53,114 +54,89 @@ pub struct UpgradeArgs {
 struct UpgradedMember<'a> {
     paths: &'a Paths,
     name: RadiatorName,
-    patience: Duration,
 }
+
+type UpgradeSteps<'a> = Vec<(UpgradedMember<'a>, UpgradeAction<'a>)>;
 
 pub fn main(paths: &Paths, args: &UpgradeArgs) -> Result<(), CommandError> {
     let patience = Duration::from_secs(duration_s(&args.timeout)?);
     let packages = read_packages(&args.packages)?;
-    let (home, mut steps) = survey(paths, &packages, patience, args.force)?;
+    let steps = survey(paths, &packages, args.force)?;
     steps.iter().for_each(|(member, action)| println!("{}: {}", member.name, action.describe()));
-    refuse_if_blocked(&steps, args.force)?;
+    let left_out = left_out(&steps, args.force)?;
     if args.dry_run {
-        return ensure_none_left_out(&steps);
+        return Ok(());
     }
-    if steps.iter().any(|(_, action)| action.is_work()) {
-        confirm(args, &home)?;
+
+    if steps.iter().any(|(_, action)| matches!(action, UpgradeAction::Stage { .. })) {
+        confirm(args)?;
     }
-    // One member at a time, also beside an earlier or a second command: so all are asked again after each.
-    loop {
-        let running = steps.iter().find(|(_, action)| matches!(action, UpgradeAction::Wait(_)));
-        match running.or_else(|| steps.iter().find(|(_, action)| action.is_work())) {
-            None => break,
-            Some((member, UpgradeAction::Install { package, .. })) => member.install(package)?,
-            Some((member, UpgradeAction::Wait(_))) => member.wait_for_installer()?,
-            Some((member, UpgradeAction::AwaitImages(_))) => member.wait_for_images()?,
-            Some((member, _)) => member.restart_outdated()?,
+    // One after another, so that a package which does not work reaches only the first.
+    for (member, action) in &steps {
+        if let UpgradeAction::Stage { package, .. } = action {
+            member.stage(package, patience, &left_out)?;
         }
-        let (_, next) = survey(paths, &packages, patience, args.force)?;
-        print_newly_left_out(&steps, &next);
-        steps = next;
-        refuse_if_blocked(&steps, args.force)?;
     }
-    ensure_none_left_out(&steps)?;
+
+    let switching = steps.iter().filter(|(_, action)| action.switches()).map(|(member, _)| member);
+    follow(paths, &switching.collect::<Vec<_>>(), patience)?;
+    let behind = steps.iter().filter(|(_, action)| action.stays_behind());
+    let behind: Vec<&str> = behind.map(|(member, _)| member.name.as_str()).collect();
+    let but = if behind.is_empty() { String::new() } else { format!(" but {}", behind.join(", ")) };
     match packages.first() {
-        Some(package) => eprintln!("Every member runs version {}.", package.version),
-        None => eprintln!("Every member runs the version that is installed on it."),
+        Some(package) => eprintln!("Every member{but} runs version {}.", package.version),
+        None => eprintln!("Every member{but} runs the version that is installed on it."),
     }
     Ok(())
 }
-
-type UpgradeSteps<'a> = Vec<(UpgradedMember<'a>, UpgradeAction<'a>)>;
 
 /// Asks every member what it has, and decides what it gets.
 fn survey<'a>(
     paths: &'a Paths,
     packages: &'a [PackageFile],
-    patience: Duration,
     force: bool,
-) -> Result<(HomeStatus, UpgradeSteps<'a>), CommandError> {
+) -> Result<UpgradeSteps<'a>, CommandError> {
     let home: HomeStatus = client::ask(paths, request::Status)?;
-    if !home.quorum {
+    if !home.quorum && !packages.is_empty() {
         return Err(CommandError::no_quorum("the home has no quorum")
-            .with_hint("`thermidor status` shows which members are missing; apt upgrades a single machine"));
+            .with_hint("`thermidor status` shows which members are missing"));
     }
     let mut steps = Vec::new();
-    for name in plan::order(&home) {
-        let member = UpgradedMember { paths, name: name.parse().map_err(refused)?, patience };
+    for line in home.radiators.iter().filter(|line| line.address.is_some()) {
+        let member = UpgradedMember { paths, name: line.name.parse().map_err(refused)? };
         let action = match with_retries(|| member.ask(Inspect)) {
-            Ok(software) => plan::action(software, packages, force),
-            Err(e) => plan::without_answer(&home, name, e.text),
+            Ok(software) => plan::action(&software, packages, force),
+            Err(e) => plan::without_answer(line, e.text),
         };
-        refuse_downgrade(name, &action)?;
+        refuse_downgrade(&line.name, &action)?;
         steps.push((member, action));
     }
-    Ok((home, steps))
+    Ok(steps)
 }
 
 /// For a request that can be repeated. A busy member may miss one, which must not end the upgrade halfway.
 fn with_retries<T>(mut ask: impl FnMut() -> Result<T, CommandError>) -> Result<T, CommandError> {
     for _ in 0..RETRIES {
         match ask() {
-            Err(e) if e.text == NO_ANSWER => std::thread::sleep(CHECK_EVERY),
+            Err(e) if e.text == NO_ANSWER => std::thread::sleep(CHECK_INTERVAL),
             answer => return answer,
         }
     }
     ask()
 }
 
-/// A build may fail only after the first list was printed.
-fn print_newly_left_out(before: &UpgradeSteps<'_>, now: &UpgradeSteps<'_>) {
-    let is_left_out = |action: &UpgradeAction<'_>| matches!(action, UpgradeAction::Skip(_));
-    for (member, action) in now.iter().filter(|(_, action)| is_left_out(action)) {
-        if !before.iter().any(|(same, action)| same.name == member.name && is_left_out(action)) {
-            println!("{}: {}", member.name, action.describe());
-        }
+/// The members without which the home switches. That takes `--force`.
+fn left_out(steps: &UpgradeSteps<'_>, force: bool) -> Result<BTreeSet<String>, CommandError> {
+    let blocking = steps.iter().filter(|(_, action)| matches!(action, UpgradeAction::Block(_)));
+    let names: BTreeSet<String> = blocking.map(|(member, _)| member.name.to_string()).collect();
+    if force || names.is_empty() {
+        return Ok(names);
     }
-}
-
-fn ensure_none_left_out(steps: &UpgradeSteps<'_>) -> Result<(), CommandError> {
-    let skipped =
-        steps.iter().filter(|(_, action)| matches!(action, UpgradeAction::Skip(_) | UpgradeAction::Block(_)));
-    let skipped: Vec<&str> = skipped.map(|(member, _)| member.name.as_str()).collect();
-    if !skipped.is_empty() {
-        return Err(CommandError::new(format!("not upgraded: {}", skipped.join(", ")))
-            .with_hint("the list above says why; run this command again when that is fixed"));
-    }
-    Ok(())
-}
-
-fn refuse_if_blocked(steps: &UpgradeSteps<'_>, force: bool) -> Result<(), CommandError> {
-    match steps.iter().find(|(_, action)| matches!(action, UpgradeAction::Block(_))) {
-        Some((member, UpgradeAction::Block(why))) if !force => {
-            let name = &member.name;
-            Err(CommandError::new(format!("no further member is upgraded, because of {name}: {why}")).with_hint(format!(
-                "if {name} is trying a new version, wait until it has put the previous one back. `--force` goes on \
-                 anyway; a version that fails then stops the home for some minutes"
-            )))
-        }
-        _ => Ok(()),
-    }
+    let names = Vec::from_iter(names).join(", ");
+    Err(CommandError::new(format!("the home is not upgraded, because of {names}; nothing was changed")).with_hint(
+        "the list above says why. `--force` switches the other members; one that is left out takes no part in the home \
+         until it has the new version",
+    ))
 }
 
 fn read_packages(files: &[PathBuf]) -> Result<Vec<PackageFile>, CommandError> {
@@ -183,7 +159,7 @@ fn read_packages(files: &[PathBuf]) -> Result<Vec<PackageFile>, CommandError> {
 }
 
 fn refuse_downgrade(member: &str, action: &UpgradeAction<'_>) -> Result<(), CommandError> {
-    let UpgradeAction::Install { package, previous } = action else { return Ok(()) };
+    let UpgradeAction::Stage { package, previous } = action else { return Ok(()) };
     if !dpkg::is_older(&package.version, previous).map_err(refused)? {
         return Ok(());
     }
@@ -196,27 +172,51 @@ fn refuse_downgrade(member: &str, action: &UpgradeAction<'_>) -> Result<(), Comm
     )))
 }
 
-fn confirm(args: &UpgradeArgs, home: &HomeStatus) -> Result<(), CommandError> {
-    let voters = home.radiators.iter().filter(|member| member.votes);
-    let spare = voters.clone().filter(|member| member.state != RadiatorState::Silent).count()
-        > voters.count() / 2 + 1;
-    eprintln!(
-        "Each service restarts once, and once more if it gets a new image: open sessions end, and new connections \
-         wait meanwhile."
-    );
-    if !spare {
-        eprintln!(
-            "warning: the home has no vote to spare, so services may also pause while a voter's daemon restarts"
-        );
-    }
+fn confirm(args: &UpgradeArgs) -> Result<(), CommandError> {
+    eprintln!("All services stop while the home switches, usually for less than half a minute.");
     // Like `apply`, it asks only in a terminal.
     if !args.yes && std::io::stdin().is_terminal() {
         ensure_confirmed("Upgrade?", None)?;
     }
-    eprintln!(
-        "After Ctrl-C the current member finishes by itself, and the same command goes on with the others."
-    );
+    eprintln!("Once every member has the package, the home goes on without this command.");
     Ok(())
+}
+
+/// Shows the members' phases until all have a result. Daemons restart meanwhile, this machine's too.
+fn follow(paths: &Paths, members: &[&UpgradedMember<'_>], patience: Duration) -> Result<(), CommandError> {
+    let mut known = BTreeMap::new();
+    let mut changed = Instant::now();
+    loop {
+        for member in members {
+            let Some(progress) = member.ask(Inspect).ok().as_ref().and_then(plan::progress) else { continue };
+            let name = member.name.as_str();
+            if known.get(name) != Some(&progress) {
+                eprintln!("  {}", plan::describe(name, &progress));
+                known.insert(name, progress);
+                changed = Instant::now();
+            }
+        }
+
+        match plan::outcome(members.len(), &known) {
+            Outcome::Done => return Ok(()),
+            Outcome::Failed(why) => return Err(failed(paths, why)),
+            Outcome::Building => changed = Instant::now(),
+            Outcome::Open if changed.elapsed() > patience + stretched_less(RESULT_MAX) => {
+                return Err(CommandError::new("the upgrade makes no progress").with_hint(
+                    "the members go on by themselves; `thermidor status` shows what they wait for",
+                ));
+            }
+            Outcome::Open => {}
+        }
+        std::thread::sleep(stretched_less(CHECK_INTERVAL));
+    }
+}
+
+fn failed(paths: &Paths, why: String) -> CommandError {
+    CommandError::new(why).with_hint(format!(
+        "the home runs its previous version. On that member, `journalctl -u 'thermidor*'` and {} show more",
+        record::log(paths).display()
+    ))
 }
 
 impl UpgradedMember<'_> {
@@ -224,122 +224,41 @@ impl UpgradedMember<'_> {
         client::ask(self.paths, request::Upgrade { radiator: Some(self.name.clone()), step })
     }
 
-    fn stopped(&self, why: String) -> CommandError {
-        let (name, log) = (&self.name, record::log(self.paths));
-        CommandError::new(why).with_hint(format!(
-            "the upgrade has stopped, and the members after {name} are unchanged. On {name}, \
-             `journalctl -u 'thermidor*'` and {} show more",
-            log.display()
-        ))
-    }
-
-    fn install(&self, package: &PackageFile) -> Result<(), CommandError> {
+    fn stage(
+        &self,
+        package: &PackageFile,
+        patience: Duration,
+        left_out: &BTreeSet<String>,
+    ) -> Result<(), CommandError> {
         let name = &self.name;
-        let failed = |e: CommandError| self.stopped(format!("can't upgrade {name}: {e}"));
+        let stopped =
+            |why: String| failed(self.paths, format!("version {} failed on {name} ({why})", package.version));
         eprintln!("  sending the package to {name}");
         let mut offset = 0;
         while offset < package.bytes {
-            let next =
-                with_retries(|| self.ask(Receive { file: package.path.clone(), offset })).map_err(failed)?;
+            let receive = || self.ask(Receive { file: package.path.clone(), offset });
+            let next = with_retries(receive).map_err(|e| stopped(e.text))?;
             if next == offset {
-                return Err(failed(CommandError::new(format!(
-                    "{} was changed meanwhile",
-                    package.path.display()
-                ))));
+                return Err(stopped(format!("{} was changed meanwhile", package.path.display())));
             }
             offset = next;
         }
-        let install = Install { hash: package.hash.clone(), patience_s: self.patience.as_secs() };
-        self.ask(install).map_err(failed)?;
-        self.wait_for_installer()
+
+        let (hash, left_out) = (package.hash.clone(), left_out.clone());
+        self.ask(Install { hash, patience_s: patience.as_secs(), left_out }).map_err(|e| stopped(e.text))?;
+        let software = self.wait_for_apt().ok_or_else(|| stopped("apt does not end".into()))?;
+        plan::failure(&software).map_or(Ok(()), |why| Err(stopped(why)))
     }
 
-    /// Daemons restart meanwhile, this machine's too, so errors count only when they last.
-    fn wait_for_installer(&self) -> Result<(), CommandError> {
-        let (name, mut heard, mut shown) = (self.name.as_str(), Instant::now(), String::new());
-        loop {
-            let asked = Instant::now();
-            let software = self.ask(Inspect);
-            let awaited = software.iter().flat_map(Software::preparing).next();
-            let awaited = awaited.map(|(service, what)| format!(" ({service}: {what})")).unwrap_or_default();
-            match software.map(|software| software.installation) {
-                Ok(None) => return Err(self.stopped(format!("{name} knows of no installation"))),
-                Ok(Some(installation)) if installation.stage == InstallationStage::Done => {
-                    eprintln!("✓ {}", installation.describe(name));
-                    return Ok(());
-                }
-                Ok(Some(installation)) if installation.is_over() => {
-                    return Err(self.stopped(installation.describe(name)));
-                }
-                Ok(Some(installation)) => {
-                    heard = Instant::now();
-                    let words = format!("{}{awaited}", installation.describe(name));
-                    if words != shown {
-                        eprintln!("  {words}");
-                        shown = words;
-                    }
-                }
-                Err(e) if heard.elapsed() > self.patience * 2 + SILENT_MAX => {
-                    return Err(self.stopped(format!("{name} has not come back from its upgrade: {e}")));
-                }
-                Err(_) => {}
+    fn wait_for_apt(&self) -> Option<Software> {
+        let began = Instant::now();
+        while began.elapsed() < INSTALL_MAX {
+            match self.ask(Inspect) {
+                Ok(software) if !software.is_installing() => return Some(software),
+                _ => std::thread::sleep(stretched_less(CHECK_INTERVAL)),
             }
-            std::thread::sleep(installer::pause_after(asked));
         }
-    }
-
-    /// Returns once the member has each image, or has failed to get it.
-    fn wait_for_images(&self) -> Result<(), CommandError> {
-        let (name, began) = (self.name.as_str(), Instant::now());
-        loop {
-            let asked = Instant::now();
-            let problem = match self.ask(Inspect) {
-                Ok(software) => match software.preparing().next() {
-                    Some((service, what)) => format!("{service} stays as it is for now: {what}"),
-                    None => return Ok(()),
-                },
-                Err(e) => e.text,
-            };
-            if began.elapsed() > self.patience {
-                return Err(CommandError::new(format!("{name} is not ready yet; {problem}")).with_hint(
-                    format!(
-                        "{name} goes on by itself: run this command again later, or with a longer `--timeout`"
-                    ),
-                ));
-            }
-            std::thread::sleep(installer::pause_after(asked));
-        }
-    }
-
-    fn restart_outdated(&self) -> Result<(), CommandError> {
-        let (name, began) = (self.name.as_str(), Instant::now());
-        let before = MemberHealth::of(&self.ask(Inspect)?, &client::ask(self.paths, request::Status)?, name);
-        let next = || -> Result<Option<String>, CommandError> {
-            let software: Software = self.ask(Inspect)?;
-            if let Some(problem) =
-                before.regression(&software, &client::ask(self.paths, request::Status)?, name)
-            {
-                return Ok(Some(problem));
-            }
-            let Some(first) = software.outdated.first() else { return Ok(None) };
-            self.ask(RestartOutdated)?;
-            Ok(Some(format!("{first} does not restart")))
-        };
-        while let Some(problem) = next().unwrap_or_else(|e| Some(e.text)) {
-            if began.elapsed() > self.patience {
-                return Err(self.stopped(format!("{name} is not healthy with its new version: {problem}")));
-            }
-            std::thread::sleep(CHECK_EVERY);
-        }
-        let unready: Vec<String> = self.ask(Inspect)?.unready.into_keys().collect();
-        match unready.is_empty() {
-            true => eprintln!("✓ {name} runs the version that is installed on it"),
-            false => eprintln!(
-                "  {name} runs the version that is installed on it, except for {}",
-                unready.join(", ")
-            ),
-        }
-        Ok(())
+        None
     }
 }
 

@@ -1,0 +1,96 @@
+//! What the switcher hears from the members' daemons, this machine's included. It needs no leader.
+
+use super::plan::MemberSight;
+use anyhow::Result;
+use futures::future::join_all;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+use thermidor_api::Ask;
+use thermidor_api::upgrade::{Announce, Inspect, Software, UpgradeStep};
+use thermidor_host::paths::Paths;
+use thermidor_host::slowness::stretched;
+use thermidor_model::NodeId;
+use thermidor_raft::HomeClient;
+use tokio::time::Instant;
+
+const ANSWER_MAX: Duration = Duration::from_secs(2);
+
+/// A member that is silent for longer counts as off. A daemon restarts in less.
+const SILENT_MAX: Duration = Duration::from_secs(20);
+
+/// How often identity and addresses are read again: a switcher may wait for weeks.
+const REOPEN_INTERVAL: Duration = Duration::from_secs(60);
+
+pub struct Peers {
+    client: HomeClient,
+    opened: Instant,
+    /// When each member last answered, or was first asked.
+    heard: BTreeMap<NodeId, Instant>,
+}
+
+impl Peers {
+    /// Needs a tokio runtime.
+    pub fn open(paths: &Paths) -> Result<Self> {
+        Ok(Self { client: client(paths)?, opened: Instant::now(), heard: BTreeMap::new() })
+    }
+
+    pub fn identity(&self) -> &thermidor_raft::Identity {
+        self.client.identity()
+    }
+
+    pub fn members(&self) -> BTreeSet<NodeId> {
+        self.client.members().into_keys().collect()
+    }
+
+    pub fn refresh(&mut self, paths: &Paths) -> Result<()> {
+        if self.opened.elapsed() > REOPEN_INTERVAL {
+            self.client = client(paths)?;
+            self.opened = Instant::now();
+        }
+        Ok(())
+    }
+
+    pub async fn look_at(&mut self, members: BTreeSet<NodeId>) -> BTreeMap<NodeId, MemberSight> {
+        let deadline = Instant::now() + stretched(ANSWER_MAX);
+        let this = &*self;
+        let answers = join_all(members.into_iter().map(|member| async move {
+            let asked =
+                tokio::join!(this.client.standing(member, deadline), this.ask(member, Inspect, deadline));
+            (member, asked)
+        }));
+
+        let mut sights = BTreeMap::new();
+        for (member, (standing, software)) in answers.await {
+            let heard = self.heard.entry(member).or_insert_with(Instant::now);
+            if standing.is_ok() || software.is_ok() {
+                *heard = Instant::now();
+            }
+            let is_off = heard.elapsed() > stretched(SILENT_MAX);
+            let software: Option<Software> = software.ok();
+            sights.insert(member, MemberSight { standing: standing.ok().flatten(), software, is_off });
+        }
+        sights
+    }
+
+    /// Members of 0.2.0 refuse it, and those that are off miss it.
+    pub async fn announce(&self, members: impl Iterator<Item = NodeId>, announcement: Announce) {
+        let deadline = Instant::now() + stretched(ANSWER_MAX);
+        join_all(members.map(|member| self.ask(member, announcement.clone(), deadline))).await;
+    }
+
+    async fn ask<A: Ask<Table = UpgradeStep>>(
+        &self,
+        member: NodeId,
+        step: A,
+        deadline: Instant,
+    ) -> Result<A::Answer> {
+        let mut line = serde_json::to_vec(&step.into_table())?;
+        line.push(b'\n');
+        Ok(serde_json::from_slice(&self.client.call_upgrade(member, line.into(), deadline).await?)?)
+    }
+}
+
+fn client(paths: &Paths) -> Result<HomeClient> {
+    let identity = thermidor_raft::Identity::load(&paths.data)?;
+    Ok(HomeClient::of(identity.into(), &paths.data)?)
+}

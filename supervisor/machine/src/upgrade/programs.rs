@@ -1,0 +1,139 @@
+//! Replaces the file of this program, and the processes that run it.
+
+use crate::membership::MEMBERSHIP_LOCK;
+use crate::replaced_program::runs_replaced_program;
+use anyhow::{Context as _, Result};
+use rustix::process::{Pid, Signal, getpid, kill_process};
+use std::fs;
+use std::io::{self, BufRead, BufReader};
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
+use std::time::{Duration, Instant};
+use thermidor_host::durable_file::{remove_if_there, sync_dir, write_atomic_with_mode};
+use thermidor_host::paths::Paths;
+use thermidor_host::slowness::stretched;
+
+/// How long a process may take to end before it is killed.
+const END_MAX: Duration = Duration::from_secs(10);
+const END_CHECK_INTERVAL: Duration = Duration::from_millis(20);
+
+/// Whether both files are there and have the same content.
+pub fn are_equal(one: &Path, other: &Path) -> io::Result<bool> {
+    let (Ok(first), Ok(second)) = (fs::metadata(one), fs::metadata(other)) else { return Ok(false) };
+    if first.len() != second.len() {
+        return Ok(false);
+    }
+    if (first.dev(), first.ino()) == (second.dev(), second.ino()) {
+        return Ok(true);
+    }
+    let (mut one, mut other) = (BufReader::new(fs::File::open(one)?), BufReader::new(fs::File::open(other)?));
+    loop {
+        let (ours, theirs) = (one.fill_buf()?, other.fill_buf()?);
+        let length = ours.len().min(theirs.len());
+        if length == 0 || ours[..length] != theirs[..length] {
+            return Ok(ours.is_empty() && theirs.is_empty());
+        }
+        one.consume(length);
+        other.consume(length);
+    }
+}
+
+/// Makes `to` a durable copy of a program, unless it is one.
+pub fn copy(from: &Path, to: &Path) -> Result<()> {
+    let copied =
+        || if are_equal(from, to)? { Ok(()) } else { write_atomic_with_mode(to, &fs::read(from)?, 0o755) };
+    copied().with_context(|| format!("can't copy {} to {}", from.display(), to.display()))
+}
+
+/// The same by a hard link where that works: it needs no room, and no time while mail is stopped.
+pub(super) fn link(from: &Path, to: &Path) -> Result<()> {
+    let linked = || {
+        if are_equal(from, to)? {
+            return Ok(());
+        }
+        let next = to.with_extension("next");
+        remove_if_there(&next)?;
+        fs::hard_link(from, &next)?;
+        fs::File::open(&next)?.sync_all()?;
+        fs::rename(&next, to)?;
+        to.parent().map_or(Ok(()), sync_dir)
+    };
+    linked().or_else(|_| copy(from, to))
+}
+
+/// The processes that have locked a file in the run folder, without this one.
+pub(super) fn lock_holders(paths: &Paths, name: &str) -> Vec<Pid> {
+    let Ok(file) = fs::metadata(paths.run.join(name)) else { return Vec::new() };
+    let device = (rustix::fs::major(file.dev()), rustix::fs::minor(file.dev()));
+    let locks =
+        procfs::locks().inspect_err(|e| tracing::warn!("can't list the locks: {e}")).unwrap_or_default();
+    let on_file =
+        locks.into_iter().filter(|lock| (lock.devmaj, lock.devmin) == device && lock.inode == file.ino());
+    on_file.filter_map(|lock| Pid::from_raw(lock.pid?)).filter(|pid| *pid != getpid()).collect()
+}
+
+/// Daemon, guard and ingress, without this process. In every release with a package they share one lock.
+pub fn unit_processes(paths: &Paths) -> Vec<Pid> {
+    lock_holders(paths, MEMBERSHIP_LOCK)
+}
+
+/// Those of them whose program was replaced.
+pub fn outdated_processes(paths: &Paths) -> Vec<Pid> {
+    let is_outdated = |pid: &Pid| runs_replaced_program(&pid.as_raw_nonzero().to_string());
+    unit_processes(paths).into_iter().filter(is_outdated).collect()
+}
+
+/// Ends processes, and waits for that. Their units start them again.
+pub fn end(mut processes: Vec<Pid>) {
+    let is_alive = |pid: &Pid| {
+        let stat =
+            procfs::process::Process::new(pid.as_raw_nonzero().get()).and_then(|process| process.stat());
+        stat.is_ok_and(|stat| stat.state != 'Z')
+    };
+    for signal in [Signal::TERM, Signal::KILL] {
+        processes.retain(|pid| kill_process(*pid, signal).is_ok());
+        let began = Instant::now();
+        while !processes.is_empty() && began.elapsed() < stretched(END_MAX) {
+            std::thread::sleep(END_CHECK_INTERVAL);
+            processes.retain(is_alive);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::process::Command;
+
+    #[test]
+    fn a_program_is_replaced_only_by_another_one() {
+        let dir = tempfile::tempdir().unwrap();
+        let [staged, installed, kept] = ["staged", "installed", "kept"].map(|name| dir.path().join(name));
+        fs::write(&staged, "new").unwrap();
+        fs::write(&installed, "old").unwrap();
+        copy(&installed, &kept).unwrap();
+        link(&staged, &installed).unwrap();
+        assert!(are_equal(&staged, &installed).unwrap() && !are_equal(&kept, &installed).unwrap());
+
+        copy(&kept, &installed).unwrap();
+        let inode = fs::metadata(&installed).unwrap().ino();
+        link(&kept, &installed).unwrap();
+        assert_eq!(fs::metadata(&installed).unwrap().ino(), inode);
+        assert_eq!([staged, installed].map(|file| fs::read_to_string(file).unwrap()), ["new", "old"]);
+    }
+
+    #[test]
+    fn the_holder_of_the_lock_is_found_and_ended() {
+        let dir = tempfile::tempdir_in("/dev/shm").unwrap();
+        let paths = Paths { data: dir.path().into(), run: dir.path().into() };
+        let mut flock = Command::new("flock");
+        flock.args(["--shared", "--no-fork"]).arg(paths.run.join(MEMBERSHIP_LOCK)).args(["sleep", "60"]);
+        let mut holder = flock.spawn().unwrap();
+        while unit_processes(&paths).is_empty() && holder.try_wait().unwrap().is_none() {
+            std::thread::sleep(END_CHECK_INTERVAL);
+        }
+        assert_eq!(unit_processes(&paths), [Pid::from_child(&holder)]);
+        end(unit_processes(&paths));
+        assert!(!holder.wait().unwrap().success());
+    }
+}

@@ -1,0 +1,65 @@
+//! The switcher beside a daemon of 0.2.0 or older. Such a daemon knows only its installer's record: it shows that to the
+//! other members, and notifies the home of a failure in it.
+
+use super::home;
+use super::record::{self, SwitchRecord, read_json, write_json};
+use anyhow::Result;
+use rustix::fs::{FlockOperation, flock};
+use serde::{Deserialize, Serialize};
+use std::fs::File;
+use std::path::PathBuf;
+use thermidor_api::upgrade::{Installation, InstallationStage, Phase};
+use thermidor_host::durable_file::remove_if_there;
+use thermidor_host::paths::Paths;
+use thermidor_raft::version::Version;
+
+#[derive(Serialize, Deserialize)]
+struct InstallationRecord {
+    installation: Installation,
+    patience_s: u64,
+    feature_level: u32,
+    reported: bool,
+}
+
+fn path(paths: &Paths) -> PathBuf {
+    record::folder(paths).join("installation.json")
+}
+
+/// Whether its installer runs, or will go on after a power cut. It would take a restart for a failure.
+pub fn is_at_work(paths: &Paths) -> bool {
+    let is_locked = File::open(paths.run.join("installer.lock"))
+        .is_ok_and(|file| flock(file, FlockOperation::NonBlockingLockShared).is_err());
+    let last = read_json::<InstallationRecord>(&path(paths)).ok().flatten();
+    is_locked || last.is_some_and(|last| !last.installation.is_over())
+}
+
+/// Has such a daemon show how far the switch is.
+pub fn publish(paths: &Paths, switch: &SwitchRecord) -> Result<()> {
+    if switch.from != Version::FROZEN || is_at_work(paths) {
+        return Ok(());
+    }
+    match &switch.progress.phase {
+        Phase::Done => return Ok(remove_if_there(&path(paths)).map(drop)?),
+        Phase::Failed { why } if !switch.reported => {
+            let failure = Installation {
+                version: switch.progress.release.to_string(),
+                previous: switch.previous.clone().unwrap_or_else(|| "the previous version".into()),
+                stage: InstallationStage::RolledBack { why: why.clone() },
+            };
+            write(paths, failure, false)?;
+            // If this fails the record stays, and the daemon reports it later.
+            home::report(paths)?;
+        }
+        _ => {}
+    }
+    write(paths, Installation::carrying(&switch.progress)?, true)
+}
+
+fn write(paths: &Paths, installation: Installation, reported: bool) -> Result<()> {
+    let feature_level = Version::FROZEN.format;
+    write_json(
+        paths,
+        &path(paths),
+        &InstallationRecord { installation, patience_s: 0, feature_level, reported },
+    )
+}

@@ -1,0 +1,320 @@
+//! The daemon's part in an upgrade: it receives and installs a package, keeps the switcher running, and reports the result.
+
+pub mod push;
+pub mod trial;
+
+use anyhow::{Context as _, Result, ensure};
+use bytes::Bytes;
+use parking_lot::Mutex;
+use std::collections::BTreeSet;
+use std::fs::{File, OpenOptions};
+use std::os::unix::fs::FileExt;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+use thermidor_api::upgrade::{
+    Installation, InstallationStage, NO_ANSWER, Obstacle, Phase, Release, Software, UpgradeStep,
+};
+use thermidor_api::{CommandError, EncodedAnswer};
+use thermidor_host::disk_space::DiskSpace;
+use thermidor_host::durable_file::{make_dir, remove_if_there, sync_dir};
+use thermidor_host::paths::{Paths, this_program};
+use thermidor_host::slowness::stretched;
+use thermidor_machine::upgrade::dpkg::PackageFile;
+use thermidor_machine::upgrade::record::{InstallOrder, ProgramLocations, SwitchRecord};
+use thermidor_machine::upgrade::staging::Arrival;
+use thermidor_machine::upgrade::{dpkg, programs, record, staging, switcher};
+use thermidor_model::state::{Role, Weight};
+use thermidor_model::{Command, NodeId, Problem, ProblemCode, RadiatorName};
+use thermidor_radiator::command_support::{member, propose_command};
+use thermidor_radiator::member_call::{Body, BodyError, MemberCall, MemberError, call};
+use thermidor_raft::version::kept_program;
+use thermidor_raft::{CallError, Node};
+use tokio::sync::Notify;
+use tokio::task::spawn_blocking;
+use tracing::warn;
+
+/// A step for a member. It travels as one line, followed by the bytes of a part of the package.
+#[derive(Debug)]
+pub struct UpgradeCall {
+    step: UpgradeStep,
+    part: Bytes,
+}
+
+impl Body for UpgradeCall {
+    fn to_bytes(&self) -> Result<Bytes, BodyError> {
+        Ok([&self.step.to_bytes()?[..], b"\n", &self.part[..]].concat().into())
+    }
+
+    fn from_bytes(bytes: Bytes) -> Result<Self, BodyError> {
+        let end = bytes.iter().position(|byte| *byte == b'\n').ok_or(BodyError::Incomplete)?;
+        Ok(Self { step: Body::from_bytes(bytes.slice(..end))?, part: bytes.slice(end + 1..) })
+    }
+}
+
+impl MemberCall for UpgradeCall {
+    const NAME: &'static str = "upgrade";
+    /// Each step names the type that is in it.
+    type Answer = EncodedAnswer;
+}
+
+/// How much of a package is sent at once, bytes.
+const PART_BYTES: usize = 512 << 10;
+
+/// Room that an upgrade needs on the disk of the data folder: the package, and copies of the installed files.
+const ROOM_BYTES: u64 = 512 << 20;
+
+const ANSWER_MAX: Duration = Duration::from_secs(50);
+
+/// How often to look for a switcher that is missing, and for a result to report.
+const CHECK_INTERVAL: Duration = Duration::from_secs(20);
+
+/// A switcher that waits says so every few seconds.
+const ANNOUNCEMENT_LIFE: Duration = Duration::from_secs(20);
+
+/// Where installed programs are. One that runs from a build folder is large, and changes all the time.
+const INSTALLED_BELOW: [&str; 2] = ["/usr", "/opt"];
+
+/// Cheap to clone.
+#[derive(Clone)]
+pub struct Upgrades {
+    node: Node,
+    paths: Paths,
+    /// Wakes the task that installs packages.
+    ordered: Arc<Notify>,
+    /// The version that waits on some member, and when its switcher said so.
+    announced: Arc<Mutex<Option<(Release, Obstacle, Instant)>>>,
+    /// Held while a result is reported, so that it is reported once.
+    reporting: Arc<tokio::sync::Mutex<()>>,
+}
+
+/// Passes a step of the command on to a member; `None` is this one.
+pub async fn forward(
+    node: &Node,
+    radiator: Option<RadiatorName>,
+    step: UpgradeStep,
+) -> Result<EncodedAnswer, CommandError> {
+    let to = radiator.map_or(Ok(node.id()), |name| member(&node.state().borrow(), &name))?;
+    send(node, to, step).await
+}
+
+async fn send(node: &Node, to: NodeId, step: UpgradeStep) -> Result<EncodedAnswer, CommandError> {
+    let part = match &step {
+        UpgradeStep::Receive { file, offset, .. } => read_part(file, *offset)
+            .map_err(|e| CommandError::new(format!("can't read {}: {e}", file.display())))?,
+        _ => Vec::new(),
+    };
+    let limit = if matches!(step, UpgradeStep::Inspect(_)) { stretched(ANSWER_MAX / 10) } else { ANSWER_MAX };
+    match call(node, to, &UpgradeCall { step, part: part.into() }, limit).await {
+        Ok(answer) => Ok(answer),
+        Err(MemberError::Call(CallError::Unreachable(_) | CallError::Lost(_))) => {
+            Err(CommandError::new(NO_ANSWER))
+        }
+        Err(e) => Err(CommandError::new(e.to_string())),
+    }
+}
+
+fn read_part(file: &Path, offset: u64) -> std::io::Result<Vec<u8>> {
+    let mut part = vec![0; PART_BYTES];
+    let length = File::open(file)?.read_at(&mut part, offset)?;
+    part.truncate(length);
+    Ok(part)
+}
+
+impl Upgrades {
+    pub fn new(node: Node, paths: Paths) -> Self {
+        Self { node, paths, ordered: Arc::default(), announced: Arc::default(), reporting: Arc::default() }
+    }
+
+    /// Answers a request of a member.
+    pub async fn answer(
+        &self,
+        from: NodeId,
+        UpgradeCall { step, part }: UpgradeCall,
+    ) -> Result<EncodedAnswer> {
+        let role = self.node.state().borrow().members.get(&from).map(|member| member.role);
+        // A package runs as root.
+        ensure!(
+            from == self.node.id() || role == Some(Role::Radiator) || matches!(step, UpgradeStep::Inspect(_)),
+            "a witness upgrades only itself: run this on a radiator"
+        );
+        let this = self.clone();
+        Ok(match step {
+            UpgradeStep::Inspect(reply) => reply.with(spawn_blocking(move || this.inspect()).await??)?,
+            UpgradeStep::Receive { offset, reply, .. } => {
+                reply.with(spawn_blocking(move || receive(&this.paths, offset, &part)).await??)?
+            }
+            UpgradeStep::Install { hash, patience_s, left_out, reply } => {
+                spawn_blocking(move || order_installation(&this.paths, &hash, patience_s, left_out))
+                    .await??;
+                self.ordered.notify_one();
+                reply.with(())?
+            }
+            UpgradeStep::Announce { release, obstacle, reply } => {
+                *self.announced.lock() = Some((release, obstacle, Instant::now()));
+                reply.with(())?
+            }
+            UpgradeStep::Report(reply) => self.report().await.map(|()| reply.with(()))??,
+        })
+    }
+
+    /// For `status`: why the home does not switch to a version that some member has staged.
+    pub fn problem(&self) -> Option<Problem> {
+        let announced = self.announced.lock().clone();
+        let (release, obstacle, _) =
+            announced.filter(|(_, _, at)| at.elapsed() < stretched(ANNOUNCEMENT_LIFE))?;
+        let problem =
+            Problem::new(ProblemCode::OlderMember, format!("version {release} waits, because {obstacle}"));
+        Some(match obstacle {
+            Obstacle::NotStaged(_) | Obstacle::FailedOn(_) => {
+                problem.advise(": ", "`thermidor upgrade FILE` installs it on every member")
+            }
+            _ => problem,
+        })
+    }
+
+    /// It blocks.
+    fn inspect(&self) -> Result<Software> {
+        let is_packaged = this_program()? == Path::new(dpkg::PROGRAM);
+        let package = if is_packaged { dpkg::installed()? } else { None };
+
+        // In this order: the record is written before the order is removed.
+        let order = InstallOrder::read(&self.paths)?;
+        let record = SwitchRecord::read(&self.paths)?;
+        let running = match &record {
+            Some(record) => record.package_at(self.node.version()).cloned(),
+            None => package.as_ref().map(|package| package.version.clone()),
+        };
+        let installation = order.map(|order| Installation {
+            version: order.version,
+            previous: running.clone().unwrap_or_default(),
+            stage: InstallationStage::Installing,
+        });
+        Ok(Software {
+            package,
+            running: Some(Release { commit: env!("THERMIDOR_COMMIT").into(), package: running }),
+            installation,
+            switch: record.map(|record| record.progress),
+        })
+    }
+
+    async fn report(&self) -> Result<()> {
+        let _alone = self.reporting.lock().await;
+        let Some(record) = SwitchRecord::read(&self.paths)?.filter(|record| !record.reported) else {
+            return Ok(());
+        };
+        let name = self.node.state().borrow().name_of(self.node.id());
+        let Some(text) = record.result(&name) else { return Ok(()) };
+
+        // With one key, a version that fails on every member is mailed once.
+        let weight = if record.progress.phase == Phase::Done { Weight::Note } else { Weight::Mail };
+        let key = format!("upgrade/{}", record.progress.release);
+        propose_command(&self.node, Command::Tell { weight, key, text }).await?;
+
+        // The next program may have been staged meanwhile.
+        if SwitchRecord::read(&self.paths)?.as_ref() == Some(&record) {
+            SwitchRecord { reported: true, ..record }.write(&self.paths)?;
+        }
+        Ok(())
+    }
+
+    /// Runs for as long as the daemon does, also on trial.
+    pub async fn run(self) {
+        let mut is_program_kept = false;
+        loop {
+            let this = self.clone();
+            match spawn_blocking(move || this.tend(is_program_kept)).await.unwrap_or_else(|e| Err(e.into())) {
+                Ok(is_kept) => is_program_kept = is_kept,
+                Err(e) => warn!("can't go on with the upgrade: {e:#}"),
+            }
+            if self.node.has_begun()
+                && let Err(e) = self.report().await
+            {
+                warn!("can't report the result of the upgrade yet: {e:#}");
+            }
+            tokio::select! {
+                () = tokio::time::sleep(CHECK_INTERVAL) => {}
+                () = self.ordered.notified() => {}
+            }
+        }
+    }
+
+    /// Goes on with what a power cut or a crash has interrupted. Returns whether the program is kept. It blocks.
+    fn tend(&self, is_program_kept: bool) -> Result<bool> {
+        let paths = &self.paths;
+        if let Some(order) = InstallOrder::read(paths)? {
+            if let Err(e) = dpkg::install(&record::new_package(paths)) {
+                self.reject(&order, &e)
+                    .unwrap_or_else(|why| warn!("can't record that apt has failed ({e:#}): {why:#}"));
+            }
+            remove_if_there(&InstallOrder::path(paths))?;
+            remove_if_there(&record::new_package(paths))?;
+        }
+
+        let unfinished = SwitchRecord::read(paths)?.filter(|record| !record.progress.phase.is_over());
+        if let Some(record) = unfinished.as_ref().filter(|_| !switcher::runs(paths)) {
+            staging::start_switcher(paths, &record.locations.staged)?;
+        }
+
+        // After a power cut in a switch, the new program may run for a moment as the old version.
+        let may_go_back =
+            unfinished.is_some_and(|it| it.progress.phase.is_under_way() && self.node.version() < it.to);
+        if is_program_kept || may_go_back || !self.node.has_begun() {
+            return Ok(is_program_kept);
+        }
+        let program = this_program()?;
+        if INSTALLED_BELOW.iter().any(|folder| program.starts_with(folder)) {
+            programs::copy(Path::new("/proc/self/exe"), &kept_program(&paths.data))?;
+        }
+        Ok(true)
+    }
+
+    fn reject(&self, order: &InstallOrder, error: &anyhow::Error) -> Result<()> {
+        let arrival = Arrival {
+            release: Release { commit: String::new(), package: Some(order.version.clone()) },
+            locations: ProgramLocations::of_package(Path::new("")),
+            replaced_package: self.inspect()?.running.and_then(|running| running.package),
+        };
+        staging::reject(&self.paths, arrival, format!("apt can't install it: {error:#}"))
+    }
+}
+
+fn ensure_no_installation(paths: &Paths) -> Result<()> {
+    match InstallOrder::read(paths)? {
+        Some(order) => anyhow::bail!("it is still installing version {}", order.version),
+        None => Ok(()),
+    }
+}
+
+/// Stores a part of the new package, and returns the offset of the next one.
+fn receive(paths: &Paths, offset: u64, part: &[u8]) -> Result<u64> {
+    ensure_no_installation(paths)?;
+    let (path, is_first) = (record::new_package(paths), offset == 0);
+    if is_first {
+        let (free, folder) = (DiskSpace::of(&paths.data)?.free >> 20, paths.data.display());
+        let needed = ROOM_BYTES >> 20;
+        ensure!(
+            free >= needed,
+            "the disk of {folder} has {free} MiB free, and an upgrade needs {needed} MiB"
+        );
+        make_dir(&record::folder(paths))?;
+    }
+    let file = OpenOptions::new().write(true).create(is_first).truncate(is_first).open(&path);
+    file.and_then(|file| file.write_all_at(part, offset))
+        .with_context(|| format!("can't write {}", path.display()))?;
+    Ok(offset + part.len() as u64)
+}
+
+/// Checks the received package, and records that it is to be installed.
+fn order_installation(paths: &Paths, hash: &str, patience_s: u64, left_out: BTreeSet<String>) -> Result<()> {
+    ensure_no_installation(paths)?;
+    let package =
+        PackageFile::read(&record::new_package(paths)).context("the package did not arrive whole")?;
+    ensure!(package.hash == hash, "another file has arrived: it was changed, or two upgrades run at once");
+    let installed = dpkg::installed()?.context("its Thermidor does not come from the package")?;
+    ensure!(!installed.held, "`apt-mark hold` keeps its version");
+
+    File::open(&package.path)?.sync_all()?;
+    sync_dir(&paths.data)?;
+    InstallOrder { version: package.version, patience_s, left_out }.write(paths)
+}

@@ -1,0 +1,115 @@
+//! Sends the home's package to a member that was off during the upgrade. Its switcher then follows the others.
+
+use super::{Upgrades, send};
+use anyhow::{Result, ensure};
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::{Duration, Instant};
+use thermidor_api::Ask;
+use thermidor_api::upgrade::{Inspect, Install, Receive, UpgradeStep};
+use thermidor_host::ticks::tick;
+use thermidor_machine::upgrade::dpkg::{self, PackageFile};
+use thermidor_machine::upgrade::{record, staging};
+use thermidor_model::NodeId;
+use thermidor_radiator::leader::Leader;
+use thermidor_radiator::notify::notifier::speaks_for_home;
+use tokio::task::spawn_blocking;
+use tracing::{info, warn};
+
+/// After two minutes without a leader, such a member reports an outage.
+const CHECK_INTERVAL: Duration = Duration::from_secs(10);
+
+/// How long a member is left alone after it got the package, and after an attempt that has failed.
+const SENT_DELAY: Duration = Duration::from_secs(600);
+const RETRY_DELAY: Duration = Duration::from_secs(30);
+
+/// Runs on every radiator, and acts on the one that speaks for the home.
+pub async fn run(upgrades: Upgrades, leader: Leader) {
+    let node = &upgrades.node;
+    let mut due: BTreeMap<NodeId, Instant> = BTreeMap::new();
+    loop {
+        tick(CHECK_INTERVAL).await;
+        if !speaks_for_home(node, &leader).await {
+            continue;
+        }
+        let is_leader = node.leadership().borrow().is_me;
+        let older = if is_leader {
+            node.older_members()
+        } else {
+            leader.ask_view().await.map(|it| it.older).unwrap_or_default()
+        };
+        for member in older {
+            if due.get(&member).is_some_and(|at| Instant::now() < *at) {
+                continue;
+            }
+            let name = node.state().borrow().name_of(member);
+            let delay = match upgrades.push(member).await {
+                Ok(false) => continue,
+                Ok(true) => {
+                    info!("{name} runs an older version, and was sent the package");
+                    SENT_DELAY
+                }
+                Err(e) => {
+                    warn!("{name} runs an older version, and can't be upgraded from here: {e:#}");
+                    // Most such reasons stay for long.
+                    if due.contains_key(&member) { SENT_DELAY } else { RETRY_DELAY }
+                }
+            };
+            due.insert(member, Instant::now() + delay);
+        }
+    }
+}
+
+impl Upgrades {
+    async fn ask<A: Ask<Table = UpgradeStep>>(&self, member: NodeId, step: A) -> Result<A::Answer> {
+        Ok(send(&self.node, member, step.into_table()).await?.decode::<A>()?)
+    }
+
+    /// Returns whether the member needed the package.
+    async fn push(&self, member: NodeId) -> Result<bool> {
+        let this = self.clone();
+        let own = spawn_blocking(move || this.inspect()).await??;
+        let theirs = self.ask(member, Inspect).await?;
+        let follows = theirs.progress().zip(own.running.as_ref()).is_some_and(|(progress, running)| {
+            progress.release.matches(running) && !progress.phase.is_over()
+        });
+        // The switcher here keeps the package when it ends.
+        let is_switching = own.switch.is_some_and(|switch| switch.phase.is_under_way());
+        if follows || is_switching || theirs.is_installing() {
+            return Ok(false);
+        }
+
+        let version = own.running.and_then(|running| running.package);
+        let (Some(version), Some(here), Some(there)) = (version, own.package, theirs.package) else {
+            anyhow::bail!("one of the two does not have Thermidor from the package");
+        };
+        ensure!(!there.held, "`apt-mark hold` keeps its version");
+        ensure!(there.architecture == here.architecture, "it needs the package for {}", there.architecture);
+
+        let file = record::running_package(&self.paths);
+        let package = spawn_blocking(move || {
+            if let Some(kept) = PackageFile::read(&file).ok().filter(|kept| kept.version == version) {
+                return Ok(kept);
+            }
+            ensure!(here.version == version, "this radiator no longer has the package of version {version}");
+            dpkg::repack(&file)?;
+            PackageFile::read(&file)
+        });
+        self.send_package(member, &package.await??).await?;
+        Ok(true)
+    }
+
+    async fn send_package(&self, member: NodeId, package: &PackageFile) -> Result<()> {
+        let mut offset = 0;
+        while offset < package.bytes {
+            let next = self.ask(member, Receive { file: package.path.clone(), offset }).await?;
+            ensure!(next > offset, "{} was changed meanwhile", package.path.display());
+            offset = next;
+        }
+        let install = Install {
+            hash: package.hash.clone(),
+            patience_s: staging::PATIENCE_S,
+            left_out: BTreeSet::new(),
+        };
+        self.ask(member, install).await
+    }
+}

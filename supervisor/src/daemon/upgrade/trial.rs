@@ -1,0 +1,113 @@
+//! The daemon of a version with which the home has not begun. It takes part in consensus and in the upgrade, and starts
+//! nothing else, so that the previous program can still go on as if nothing had happened.
+
+use super::forward;
+use crate::daemon::context::Context;
+use anyhow::{Context as _, Result};
+use futures::future::join_all;
+use std::time::Duration;
+use thermidor_api::format::listed;
+use thermidor_api::status::HomeStatus;
+use thermidor_api::verdict::Verdict;
+use thermidor_api::{CommandError, EncodedAnswer, Request};
+use thermidor_host::clock::unix_ms;
+use thermidor_host::ticks::within;
+use thermidor_machine::membership::former::{end_volume, volumes_in};
+use thermidor_machine::upgrade::programs;
+use thermidor_model::state::Role;
+use thermidor_model::{Problem, ProblemCode};
+use thermidor_raft::Node;
+use thermidor_services::docker::{Engine, EngineError};
+use thermidor_volume::control::{ControlError, VolumeControl};
+use tokio::task::spawn_blocking;
+use tracing::{info, warn};
+
+/// How long a service may take to stop that no switcher has stopped.
+const STOP_GRACE: Duration = Duration::from_secs(30);
+
+/// How long `status` waits for the other members.
+const STANDING_MAX: Duration = Duration::from_secs(1);
+
+/// Returns once the home has begun with this version, and no process of another program is left.
+pub async fn pass(context: &Context, is_on_trial: bool) -> Result<()> {
+    let Context { node, paths, .. } = context;
+    if is_on_trial || !programs::outdated_processes(paths).is_empty() {
+        end_old_processes(context).await.context("can't end the processes of the previous version")?;
+    }
+    if is_on_trial {
+        info!("version {} is on trial: waiting for the other members", node.version());
+        node.set_ready_to_begin();
+        node.begun().await;
+        info!("the home has begun with this version");
+    }
+    Ok(())
+}
+
+/// After a switcher only idle volume processes are left. After a replacement by hand, services may still run.
+async fn end_old_processes(Context { node, paths, engine, .. }: &Context) -> Result<()> {
+    if node.identity().own.role == Role::Radiator
+        && let Err(e) = stop_containers(engine).await
+    {
+        warn!("can't stop the containers, so the guard will end those that run: {e}");
+    }
+
+    let volumes = volumes_in(&paths.data.join("volumes"))?;
+    for volume in &volumes {
+        // A clean detach writes out what no program has fsynced.
+        match VolumeControl::new(&paths.run, volume.clone()).detach(false).await {
+            Ok(()) | Err(ControlError::Absent { .. }) => {}
+            Err(e) => tracing::debug!(%volume, "not detached: {e}"),
+        }
+    }
+    let paths = paths.clone();
+    spawn_blocking(move || {
+        for volume in &volumes {
+            end_volume(&paths, volume).with_context(|| format!("can't release the volume {volume}"))?;
+        }
+        programs::end(programs::outdated_processes(&paths));
+        Ok(())
+    })
+    .await?
+}
+
+/// They stay: each stands in until the new version has its image.
+async fn stop_containers(engine: &Engine) -> Result<(), EngineError> {
+    let running = engine.list().await?.into_iter().filter(|container| container.running);
+    let stops = running.map(|container| async move { engine.stop(&container.service, STOP_GRACE).await });
+    join_all(stops).await.into_iter().collect()
+}
+
+pub async fn answer(node: &Node, request: Request) -> Result<EncodedAnswer, CommandError> {
+    match request {
+        Request::Upgrade { radiator, step } => forward(node, radiator, step).await,
+        Request::Status(reply) => {
+            let state = node.state().borrow();
+            let mut home = HomeStatus::of(&state, None);
+            home.add_problems([waiting(node).await]);
+            home.verdict = Some(Verdict::of(&home, Some(&state), unix_ms()));
+            reply.with(home)
+        }
+        _ => Err(waiting(node).await.into()),
+    }
+}
+
+async fn waiting(node: &Node) -> Problem {
+    let state = node.state().borrow();
+    let others = state.members.keys().filter(|member| **member != node.id());
+    let answers = join_all(
+        others.map(|member| async { (*member, node.standing(*member, within(STANDING_MAX)).await) }),
+    );
+    let mut missing = Vec::new();
+    for (member, standing) in answers.await {
+        if !standing.is_ok_and(|it| it.is_some_and(|it| it.version == node.version() && it.is_ready)) {
+            missing.push(state.name_of(member));
+        }
+    }
+
+    let text = "this machine runs a new version, with which the home has not begun";
+    if missing.is_empty() {
+        return Problem::new(ProblemCode::OlderMember, text).advise(": ", "try again in a moment");
+    }
+    Problem::new(ProblemCode::OlderMember, format!("{text}: it does not run on {}", listed(&missing)))
+        .advise("; ", "wait a minute, and if nothing changes, install it there")
+}
