@@ -111,11 +111,6 @@ impl LeasePage {
         whole.filter(|(_, held)| held.until_ns > now_ns).collect()
     }
 
-    /// Whether no lease at all is held at `now_ns`.
-    pub fn is_idle(&self, now_ns: u64) -> bool {
-        self.used_slots().all(|(_, read)| read.is_ok_and(|(_, held)| held.until_ns <= now_ns))
-    }
-
     /// Whether the lease is held now, in exactly this epoch.
     pub fn holds(&self, name: &str, epoch: u64) -> bool {
         self.held_until(name, epoch).is_some()
@@ -317,9 +312,9 @@ mod tests {
             guard.set(&format!("service-{number}"), PageLease { epoch: 1, until_ns: 5 }).unwrap();
         }
         assert_eq!(reader.all_held(5), BTreeMap::from([("service-99".to_string(), LASTING)]));
-        assert!(reader.holds("service-99", 1) && !reader.holds("service-98", 1) && !reader.is_idle(5));
+        assert!(reader.holds("service-99", 1) && !reader.holds("service-98", 1));
         LeasePage::create(&path).unwrap();
-        assert!(!reader.holds("service-99", 1) && reader.is_idle(0), "a new guard holds nothing");
+        assert!(!reader.holds("service-99", 1), "a new guard holds nothing");
     }
 
     #[test]

@@ -102,14 +102,12 @@ pub async fn serve(
     }
     let parked = tokio::select! {
         biased;
-        () = shared.handing_over.cancelled() => ParkEnd::HandedOver,
         () = shared.departures.clone().wait_for_absence(server.ip(), ADDRESS_AWAY_MAX) => ParkEnd::AddressLeft,
         end = park(shared, &client, from, server, &entry) => end,
     };
     let Connected { mut upstream, greeting, seat } = match parked {
         ParkEnd::Connected(connected) => connected,
         ParkEnd::TimedOut => return,
-        ParkEnd::HandedOver => return entry.pass_on(client),
         ParkEnd::AddressLeft => {
             tracing::info!(%from, %server, "reset a waiting connection: its address has left this radiator");
             return reset(&client);
@@ -150,8 +148,6 @@ pub(super) fn reset(client: &TcpStream) {
 pub(super) enum ParkEnd {
     Connected(Connected),
     TimedOut,
-    /// The next ingress takes the client.
-    HandedOver,
     AddressLeft,
 }
 

@@ -78,10 +78,6 @@ impl ClientLimits {
         }))
     }
 
-    pub fn is_idle(&self) -> bool {
-        self.0.borrow().all == 0
-    }
-
     pub fn has_room(&self, port: u16) -> bool {
         self.0.borrow().has_room(port)
     }
@@ -143,9 +139,9 @@ mod tests {
         let limits = ClientLimits::new(64);
         let held = [25, 465, 587].map(|port| fill(&limits, port, |n| format!("192.0.2.{n}")));
         assert_eq!(held.each_ref().map(Vec::len), [32, 16, 8]);
-        assert!(limits.0.borrow().has_room(993) && !limits.is_idle());
+        assert!(limits.0.borrow().has_room(993));
         drop(held);
-        assert!(limits.is_idle() && limits.0.borrow().origins.0.is_empty());
+        assert!(limits.0.borrow().all == 0 && limits.0.borrow().origins.0.is_empty());
     }
 
     #[tokio::test]

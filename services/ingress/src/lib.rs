@@ -45,7 +45,7 @@ use client_sources::{ClientSources, source_towards};
 use gateway::GatewayLines;
 use heartbeat::Heartbeat;
 use kernel_events::KernelEvents;
-use listeners::{ListenPort, Listeners, is_port};
+use listeners::{ListenPort, Listeners};
 use open_clients::OpenClients;
 use routes::RoutesFile;
 use serde::{Deserialize, Serialize};
@@ -56,10 +56,8 @@ use splice_pipes::{PIPES_MAX, SplicePipes};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
-use std::os::fd::{AsFd, OwnedFd};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 use thermidor_fence::peer_tls::PeerTls;
 use thermidor_host::descriptors::raise_file_limit;
@@ -78,7 +76,7 @@ use udp::UdpRelay;
 /// The file in the run folder with the ingress's status: where it listens and where it cannot.
 pub const STATUS_FILE: &str = "ingress.json";
 
-/// How often everything is checked during a drain or a handover, and without inotify while sessions are open.
+/// How often everything is checked during a drain, and without inotify while sessions are open.
 const LOOK_BUSY: Duration = Duration::from_millis(10);
 /// How often the routing table is checked without inotify.
 const LOOK_UNWATCHED: Duration = Duration::from_millis(25);
@@ -87,20 +85,6 @@ const LOOK_IDLE: Duration = Duration::from_secs(1);
 /// How many tunnels may be opened at once. A handshake costs some milliseconds of a slow CPU at either end; if too many
 /// start together, all of them time out.
 const DIALS_MAX: usize = 8;
-
-/// How long open sessions may go on before the next ingress takes the sockets. New connections wait meanwhile.
-const DRAIN_MAX: Duration = Duration::from_secs(3);
-/// How much longer they may once no further client is greeted.
-const LAST_GREETED_MAX: Duration = Duration::from_secs(1);
-
-/// How sockets pass from one ingress to the next, so that no connection is refused in between.
-#[derive(Debug, Default)]
-pub struct Handover {
-    /// The sockets of the previous ingress: its listeners, and the clients that waited there.
-    pub inherited: Vec<OwnedFd>,
-    /// Cancel it to get the sockets for the next one.
-    pub requested: CancellationToken,
-}
 
 #[derive(Clone)]
 pub struct IngressOptions {
@@ -116,8 +100,6 @@ pub struct IngressOptions {
     /// Limit of connected clients, and of tunnels; more wait in the kernel's backlog. Each port and each source address
     /// has a share of the clients.
     pub connections_max: usize,
-    /// Set while nobody is connected.
-    pub idle: Arc<AtomicBool>,
 }
 
 impl IngressOptions {
@@ -130,7 +112,6 @@ impl IngressOptions {
             tunnel,
             listen: vec![Ipv4Addr::UNSPECIFIED.into(), Ipv6Addr::UNSPECIFIED.into()],
             connections_max: 4096,
-            idle: Arc::default(),
         }
     }
 }
@@ -177,15 +158,6 @@ impl IngressStatus {
 /// Runs the ingress until `ending` is cancelled. It needs no daemon: it follows the last valid table. The runtime needs
 /// only one thread, for the ingress starts others for its sessions.
 pub async fn run(options: IngressOptions, ending: CancellationToken) {
-    run_until_handover(options, ending, Handover::default()).await;
-}
-
-/// Like [`run`]. After a handover was requested it returns the sockets for the next ingress.
-pub async fn run_until_handover(
-    options: IngressOptions,
-    ending: CancellationToken,
-    handover: Handover,
-) -> Option<Vec<Arc<dyn AsFd + Send + Sync>>> {
     raise_file_limit();
     let (publish, table) = watch::channel(Arc::new(Routes::default()));
     let (departures, following) = RemovedAddresses::follow();
@@ -219,23 +191,16 @@ pub async fn run_until_handover(
         gates: Arc::default(),
         pipes: Arc::new(SplicePipes::new(PIPES_MAX)),
         clients,
-        handing_over: CancellationToken::new(),
         dials: Arc::new(Semaphore::new(DIALS_MAX)),
         handshakes: UnfinishedHandshakes::default(),
         departures,
-        idle: options.idle.clone(),
         ending: sessions,
     };
     followers.spawn(lease_watch::run(shared.cuts.clone(), shared.leases.clone(), shared.table.clone()));
     followers.spawn(shared.sharing.clone().run(shared.table.clone(), shared.departures.clone()));
     let _end_sessions = shared.ending.clone().drop_guard();
     let mut file = RoutesFile::new(&options.run_dir);
-    let (listening, clients): (Vec<OwnedFd>, Vec<OwnedFd>) =
-        handover.inherited.into_iter().partition(is_port);
-    let mut listeners = Listeners::new(options.connections_max, listening);
-    for client in clients {
-        listeners.adopt(&shared, client.into());
-    }
+    let mut listeners = Listeners::new(options.connections_max);
     let (mut written, mut table_fault, mut drain) = (None, None, None);
     // Starts before the first read, so that no change is missed between the two.
     let watch = KernelEvents::of_folder(&options.run_dir)
@@ -267,7 +232,6 @@ pub async fn run_until_handover(
             wanted = wanted_ports(&options, &shared);
             listeners.follow(&shared, &wanted);
         }
-        listeners.close_unclaimed();
         if listeners.retry_due() {
             listeners.follow(&shared, &wanted);
         }
@@ -286,22 +250,17 @@ pub async fn run_until_handover(
         };
         write_status(&options.run_dir, status, &mut written);
         let busy = drain.is_some() || (watch.is_none() && shared.cuts.sessions() > 0);
-        options.idle.store(listeners.are_idle(), Ordering::Relaxed);
         let pause = match &watch {
             _ if busy => slowness::stretched(LOOK_BUSY),
             None => LOOK_UNWATCHED,
             Some(_) => listeners.retry_in().map_or(LOOK_IDLE, |retry| retry.min(LOOK_IDLE)),
         };
         tokio::select! {
-            () = ending.cancelled() => return None,
-            () = handover.requested.cancelled() => break,
+            () = ending.cancelled() => return,
             () = tokio::time::sleep(pause) => {}
             () = changed(watch.as_ref()) => {}
         }
     }
-    gateway.close_idle();
-    let sockets = hand_over(&shared, &mut listeners, &mut file, &publish, &mut heartbeat).await;
-    (!ending.is_cancelled()).then_some(sockets)
 }
 
 /// Begins, goes on with or ends the drain of the floating address, as the routing table says.
@@ -330,46 +289,6 @@ fn clients_unseen(shared: &Shared) -> BTreeSet<ServiceName> {
     let silent = shared.sources.silent(|ip| routes.parts().any(|(_, part)| part.backend == Some(ip)));
     let unseen = routes.parts().filter(|(_, part)| part.backend.is_some_and(|ip| silent.contains(&ip)));
     unseen.map(|(route, _)| route.name.clone()).collect()
-}
-
-/// Stops accepting, lets open sessions end, and returns the listeners and the clients that still wait.
-async fn hand_over(
-    shared: &Shared,
-    listeners: &mut Listeners,
-    file: &mut RoutesFile,
-    publish: &watch::Sender<Arc<Routes>>,
-    heartbeat: &mut Heartbeat,
-) -> Vec<Arc<dyn AsFd + Send + Sync>> {
-    let mut sockets = listeners.release(false).await;
-    for limit in [DRAIN_MAX, LAST_GREETED_MAX] {
-        let began = Instant::now();
-        while !listeners.are_idle() && began.elapsed() < slowness::stretched_less(limit) {
-            heartbeat.beat(&shared.threads);
-            // An invalid table is reported by the next ingress.
-            if let Some(Ok(routes)) = file.read_if_changed() {
-                publish.send_replace(Arc::new(routes));
-            }
-            shared.cuts.sweep(&shared.routes(), &shared.leases);
-            tokio::time::sleep(slowness::stretched(LOOK_BUSY)).await;
-        }
-        shared.handing_over.cancel();
-    }
-    let clients = loop {
-        if let Some(clients) = shared.clients.take_passed_on() {
-            break clients;
-        }
-        tokio::time::sleep(slowness::stretched(LOOK_BUSY)).await;
-    };
-    tracing::info!(
-        waiting = clients.len(),
-        "handing the listeners and the waiting clients to the next ingress"
-    );
-    for client in clients {
-        sockets.push(Arc::new(client));
-    }
-    // Last, so that datagrams pass while sessions end. Their flows begin anew at the next ingress.
-    sockets.extend(listeners.release(true).await);
-    sockets
 }
 
 /// Returns when something was written into the run folder; never without a watch.

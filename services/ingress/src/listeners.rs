@@ -12,9 +12,7 @@ use socket2::{SockRef, Socket, Type};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::{IpAddr, SocketAddr, TcpStream};
-use std::os::fd::{AsFd, OwnedFd};
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 use thermidor_host::owned_descriptor::watch_readable;
 use thermidor_network::PortHolder;
@@ -80,33 +78,24 @@ struct OpenPort {
 
 pub struct Listeners {
     open: BTreeMap<ListenPort, OpenPort>,
-    /// Sockets of the previous ingress that no port has claimed yet, by their address and whether they are UDP.
-    inherited: BTreeMap<(SocketAddr, bool), OwnedFd>,
     failed: BTreeMap<ListenPort, String>,
     retry_at: Instant,
     /// Limits of open clients and of open tunnels.
     clients: ClientLimits,
     tunnels: Arc<Semaphore>,
-    connections_max: usize,
     /// For each listener that has a filter, the address at which new connections get no answer.
     held_back: BTreeMap<SocketAddr, IpAddr>,
 }
 
 impl Listeners {
     /// No listeners yet; at most `connections_max` clients, and as many tunnels.
-    pub fn new(connections_max: usize, inherited: Vec<OwnedFd>) -> Self {
-        let with_key = |socket: OwnedFd| {
-            let address = SockRef::from(&socket).local_addr().ok()?.as_socket()?;
-            Some(((address, is_udp(&socket)), socket))
-        };
+    pub fn new(connections_max: usize) -> Self {
         Self {
             open: BTreeMap::new(),
-            inherited: inherited.into_iter().filter_map(with_key).collect(),
             failed: BTreeMap::new(),
             retry_at: Instant::now(),
             clients: ClientLimits::new(connections_max),
             tunnels: Arc::new(Semaphore::new(connections_max)),
-            connections_max,
             held_back: BTreeMap::new(),
         }
     }
@@ -128,7 +117,7 @@ impl Listeners {
             if known {
                 continue;
             }
-            match self.inherit_or_open(*port) {
+            match open_socket(*port) {
                 Ok(socket) => {
                     if self.failed.remove(port).is_some() {
                         tracing::info!(address = %port.address(), "listening now");
@@ -154,22 +143,8 @@ impl Listeners {
         }
     }
 
-    fn inherit_or_open(&mut self, port: ListenPort) -> io::Result<PortSocket> {
-        Ok(match (self.inherited.remove(&(port.address(), port.is_udp())), port.is_udp()) {
-            (Some(socket), true) => PortSocket::Udp(Arc::new(UdpSocket::from_std(socket.into())?)),
-            (Some(socket), false) => PortSocket::Tcp(Arc::new(watch_readable(Socket::from(socket))?)),
-            (None, true) => PortSocket::Udp(Arc::new(udp::listen(port.address())?)),
-            (None, false) => PortSocket::Tcp(Arc::new(listen(port)?)),
-        })
-    }
-
     pub fn limits(&self) -> &ClientLimits {
         &self.clients
-    }
-
-    /// Closes the inherited sockets that the routing table does not name.
-    pub fn close_unclaimed(&mut self) {
-        self.inherited.clear();
     }
 
     fn published(&self) -> impl Iterator<Item = (SocketAddr, &TcpListener)> {
@@ -204,34 +179,6 @@ impl Listeners {
         poll(&mut sockets, Some(&Timespec { tv_sec: 0, tv_nsec: 0 })) != Ok(0)
     }
 
-    /// Serves a client that has waited at the previous ingress.
-    pub fn adopt(&self, shared: &Shared, client: TcpStream) {
-        match client.peer_addr() {
-            Ok(from) => spawn_client(&Arc::new(shared.clone()), &self.clients, client, from),
-            Err(e) => tracing::debug!(error = %e, "a client of the previous ingress has gone"),
-        }
-    }
-
-    /// Stops serving the UDP ports or the others, and returns their sockets. New connections and datagrams wait there.
-    pub async fn release(&mut self, udp: bool) -> Vec<Arc<dyn AsFd + Send + Sync>> {
-        // The next ingress does not know of the filter.
-        self.hold_back(|_| None);
-        let (released, kept): (BTreeMap<_, _>, _) =
-            std::mem::take(&mut self.open).into_iter().partition(|(port, _)| port.is_udp() == udp);
-        self.open = kept;
-        let mut sockets: Vec<Arc<dyn AsFd + Send + Sync>> = Vec::new();
-        for OpenPort { socket, task } in released.into_values() {
-            task.abort();
-            // On another thread it may have accepted a client that is not counted yet.
-            let _aborted = task.await;
-            match socket {
-                PortSocket::Tcp(listener) => sockets.push(listener),
-                PortSocket::Udp(socket) => sockets.push(socket),
-            }
-        }
-        sockets
-    }
-
     /// Whether it is time to retry a port that could not be opened.
     pub fn retry_due(&self) -> bool {
         !self.failed.is_empty() && Instant::now() >= self.retry_at
@@ -240,12 +187,6 @@ impl Listeners {
     /// Time until the next retry; `None`: all ports are open.
     pub fn retry_in(&self) -> Option<Duration> {
         (!self.failed.is_empty()).then(|| self.retry_at.saturating_duration_since(Instant::now()))
-    }
-
-    /// Whether nobody is connected, parked clients included. The tunnel's listener holds a permit for the next one.
-    pub fn are_idle(&self) -> bool {
-        let reserved = self.open.keys().filter(|port| matches!(port, ListenPort::Tunnel(_))).count();
-        self.clients.is_idle() && self.tunnels.available_permits() + reserved >= self.connections_max
     }
 
     pub fn listening(&self, udp: bool) -> Vec<SocketAddr> {
@@ -303,7 +244,6 @@ fn spawn_client(shared: &Arc<Shared>, limits: &ClientLimits, stream: TcpStream, 
     let Some(place) = limits.admit(ClientOrigin::new(server.port(), from.ip())) else {
         return tracing::debug!(%from, address = %server, "closed a connection: its source has too many");
     };
-    shared.idle.store(false, Ordering::Relaxed);
     let entry = shared.clients.enter(ConnectionEnds { client: from, server });
     let (threads, shared) = (&shared.threads, shared.clone());
     threads.spawn(stream, move |stream| async move {
@@ -320,7 +260,6 @@ fn spawn_client(shared: &Arc<Shared>, limits: &ClientLimits, stream: TcpStream, 
 async fn accept_tunnels(shared: Shared, listener: Arc<TcpListener>, at: SocketAddr, permits: Arc<Semaphore>) {
     while let Ok(permit) = permits.clone().acquire_owned().await {
         let (stream, from) = accept(&listener, at).await;
-        shared.idle.store(false, Ordering::Relaxed);
         let (threads, shared) = (&shared.threads, shared.clone());
         threads.spawn(stream, move |stream| async move {
             shared.ending.run_until_cancelled(tunnel::accept(&shared, stream, from)).await;
@@ -353,13 +292,11 @@ impl Drop for Listeners {
     }
 }
 
-fn is_udp(socket: &OwnedFd) -> bool {
-    SockRef::from(socket).r#type().is_ok_and(|kind| kind == Type::DGRAM)
-}
-
-/// Whether a socket of the previous ingress is that of a port, not of a client.
-pub fn is_port(socket: &OwnedFd) -> bool {
-    is_udp(socket) || SockRef::from(socket).is_listener().unwrap_or(false)
+fn open_socket(port: ListenPort) -> io::Result<PortSocket> {
+    if port.is_udp() {
+        return Ok(PortSocket::Udp(Arc::new(udp::listen(port.address())?)));
+    }
+    Ok(PortSocket::Tcp(Arc::new(listen(port)?)))
 }
 
 /// Why a listener could not be opened, for people.

@@ -1,5 +1,5 @@
 //! The clients that are connected to this ingress. Those that have not exchanged a byte with their service yet lose
-//! nothing by waiting, so the next ingress can take them over, and the floating address stays until they are served.
+//! nothing by waiting, so the floating address stays until they are served.
 
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
@@ -7,7 +7,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Instant;
-use tokio::net::TcpStream;
 use tokio::sync::Notify;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -42,7 +41,6 @@ impl KnownClient {
 struct Known {
     next_number: u64,
     clients: BTreeMap<u64, KnownClient>,
-    passed_on: Vec<TcpStream>,
 }
 
 #[derive(Default)]
@@ -66,12 +64,6 @@ impl OpenClients {
         OpenClient(self.clone(), number)
     }
 
-    /// The sockets for the next ingress; `None`: some client still waits here.
-    pub fn take_passed_on(&self) -> Option<Vec<TcpStream>> {
-        let mut known = self.known.lock();
-        known.clients.values().all(KnownClient::is_served).then(|| std::mem::take(&mut known.passed_on))
-    }
-
     /// The clients that have connected to an address.
     pub fn at(&self, ip: IpAddr) -> Vec<KnownClient> {
         self.known.lock().clients.values().filter(|client| client.ends.server.ip() == ip).copied().collect()
@@ -93,12 +85,6 @@ impl OpenClient {
         if let Some(client) = all.known.lock().clients.get_mut(number) {
             client.stage = stage;
         }
-    }
-
-    /// Keeps the client's socket for the next ingress.
-    pub fn pass_on(self, client: TcpStream) {
-        let OpenClient(all, _) = &self;
-        all.known.lock().passed_on.push(client);
     }
 }
 

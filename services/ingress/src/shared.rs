@@ -11,7 +11,6 @@ use crate::session_threads::SessionThreads;
 use crate::splice_pipes::SplicePipes;
 use crate::udp::UdpRelay;
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
 use thermidor_fence::peer_tls::PeerTls;
 use thermidor_network::floating_address::RemovedAddresses;
 use thermidor_tls::UnfinishedHandshakes;
@@ -32,14 +31,10 @@ pub(crate) struct Shared {
     pub clients: Arc<OpenClients>,
     pub sharing: Arc<ClientSharing>,
     pub gateway: GatewayWatch,
-    /// Cancelled when the waiting clients are to go to the next ingress.
-    pub handing_over: CancellationToken,
     pub dials: Arc<Semaphore>,
     /// Those on the tunnel port.
     pub handshakes: UnfinishedHandshakes,
     pub departures: RemovedAddresses,
-    /// [`crate::IngressOptions::idle`]; whoever accepts a connection clears it.
-    pub idle: Arc<AtomicBool>,
     pub ending: CancellationToken,
 }
 

@@ -112,7 +112,7 @@ pub async fn accept(shared: &Shared, stream: TcpStream, from: SocketAddr) {
     .await;
     let (mut tls, opening) = match opened {
         Ok(Some(Ok((tls, _, Opening::Tunnel(opening))))) => (tls, opening),
-        // Links stay open, so they do not count as tunnels: the ingress would never be idle.
+        // Links stay open, so they do not count as tunnels.
         Ok(Some(Ok((tls, peer, Opening::ClientSharing)))) => {
             let serving = shared.sharing.clone().serve_holder(tls, peer);
             tokio::spawn(shared.ending.clone().run_until_cancelled_owned(serving));

@@ -6,7 +6,6 @@ use crate::shared::Shared;
 use socket2::SockRef;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
-use std::sync::atomic::Ordering;
 use thermidor_backup::gateway::LineError;
 use thermidor_model::gateway::OUTGOING_PORT;
 use tokio::io::{AsyncWriteExt, copy_bidirectional};
@@ -30,7 +29,6 @@ pub(crate) fn connect_outgoing(
     let Some((used, place)) = used.zip(limits.admit(ClientOrigin::new(OUTGOING_PORT, from.ip()))) else {
         return tracing::debug!(%from, "closed a connection to the port for outgoing mail");
     };
-    shared.idle.store(false, Ordering::Relaxed);
     tokio::spawn(shared.ending.clone().run_until_cancelled_owned(async move {
         if let Err(e) = send(&used, mail).await {
             tracing::debug!(error = %e, "a connection to a mail server has broken");

@@ -10,7 +10,6 @@ use crate::shared::Shared;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 use thermidor_backup::gateway::{Arrival, GatewayAccess, HomeLine};
 use thermidor_model::gateway::is_public;
@@ -53,7 +52,6 @@ pub(super) fn spawn(
     else {
         return tracing::debug!(from = %ends.client, published, "closed a connection from the gateway");
     };
-    shared.idle.store(false, Ordering::Relaxed);
     let (entry, shared, name) = (shared.clients.enter(ends), shared.clone(), access.name.clone());
     tokio::spawn(async move {
         let mut gateway = shared.gateway.clone();
@@ -85,7 +83,7 @@ impl WaitingClient for AtGateway {
 }
 
 /// If the line is closed before the client is taken, the gateway offers that client again. So it goes on waiting through
-/// a handover to the next ingress, or the end of this radiator.
+/// a restart of the ingress, or the end of this radiator.
 async fn serve(
     shared: &Shared,
     mut line: HomeLine,
@@ -97,7 +95,6 @@ async fn serve(
     let parked = loop {
         tokio::select! {
             biased;
-            () = shared.handing_over.cancelled() => return Ok(()),
             end = &mut parking => break end,
             begun = line.wait_for_word() => {
                 begun?;

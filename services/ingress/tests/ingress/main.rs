@@ -6,7 +6,6 @@ mod failed_volume;
 mod floating;
 mod gateway;
 mod half_closed;
-mod handover;
 mod limits;
 mod udp;
 
