@@ -80,8 +80,8 @@ const INSTALLED_BELOW: [&str; 2] = ["/usr", "/opt"];
 pub struct Upgrades {
     node: Node,
     paths: Paths,
-    /// Wakes the task that installs packages.
-    ordered: Arc<Notify>,
+    /// Wakes [`Self::run`].
+    wake: Arc<Notify>,
     /// The version that waits on some member, and when its switcher said so.
     announced: Arc<Mutex<Option<(Release, Obstacle, Instant)>>>,
     /// Held while a result is reported, so that it is reported once.
@@ -123,7 +123,7 @@ fn read_part(file: &Path, offset: u64) -> std::io::Result<Vec<u8>> {
 
 impl Upgrades {
     pub fn new(node: Node, paths: Paths) -> Self {
-        Self { node, paths, ordered: Arc::default(), announced: Arc::default(), reporting: Arc::default() }
+        Self { node, paths, wake: Arc::default(), announced: Arc::default(), reporting: Arc::default() }
     }
 
     /// Answers a request of a member.
@@ -147,7 +147,7 @@ impl Upgrades {
             UpgradeStep::Install { hash, patience_s, left_out, reply } => {
                 spawn_blocking(move || order_installation(&this.paths, &hash, patience_s, left_out))
                     .await??;
-                self.ordered.notify_one();
+                self.wake.notify_one();
                 reply.with(())?
             }
             UpgradeStep::Announce { release, obstacle, reply } => {
@@ -234,7 +234,7 @@ impl Upgrades {
             }
             tokio::select! {
                 () = tokio::time::sleep(CHECK_INTERVAL) => {}
-                () = self.ordered.notified() => {}
+                () = self.wake.notified() => {}
             }
         }
     }

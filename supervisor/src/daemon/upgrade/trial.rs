@@ -39,6 +39,8 @@ pub async fn pass(context: &Context, is_on_trial: bool) -> Result<()> {
         node.set_ready_to_begin();
         node.begun().await;
         info!("the home has begun with this version");
+        // This program must be kept before it has written much of the log.
+        context.upgrades.wake.notify_one();
     }
     Ok(())
 }

@@ -315,6 +315,8 @@ fn remove(root: &Path) -> Result<Vec<PathBuf>, CommandError> {
             removed.push(program);
         }
     }
+    let staging = root.join(STAGED_PROGRAM).with_file_name("");
+    durable_file::remove_dir_if_there(&staging).map_err(failed("remove", &staging))?;
     Ok(removed)
 }
 

@@ -12,7 +12,7 @@ use std::io::IsTerminal;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 use thermidor_api::status::HomeStatus;
-use thermidor_api::upgrade::{Inspect, Install, NO_ANSWER, Receive, Software, UpgradeStep};
+use thermidor_api::upgrade::{Inspect, Install, NO_ANSWER, Phase, Receive, Software, UpgradeStep};
 use thermidor_api::{Ask, CommandError, client, request};
 use thermidor_host::paths::Paths;
 use thermidor_host::slowness::stretched_less;
@@ -66,6 +66,21 @@ pub fn main(paths: &Paths, args: &UpgradeArgs) -> Result<(), CommandError> {
     let left_out = left_out(&steps, args.force)?;
     if args.dry_run {
         return Ok(());
+    }
+
+    let is_staged = steps
+        .iter()
+        .any(|(_, action)| matches!(action, UpgradeAction::Follow(it) if it.phase == Phase::Ready));
+    let lacking = steps.iter().find(|(_, action)| *action == UpgradeAction::UpToDate);
+    if packages.is_empty()
+        && is_staged
+        && let Some((member, _)) = lacking
+    {
+        return Err(CommandError::new(format!(
+            "the home does not switch yet: {} lacks the new version",
+            member.name
+        ))
+        .with_hint("install it there, or give this command the package"));
     }
 
     if steps.iter().any(|(_, action)| matches!(action, UpgradeAction::Stage { .. })) {
