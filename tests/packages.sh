@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # Makes packages of one program for the tests of upgrades: 1.deb, 2.deb and 3.deb with the versions 1.0, 2.0 and 3.0, and
-# broken.deb with the version 1.5, whose program fails at every start.
+# broken.deb with the version 1.5, whose program fails at every start, and sick.deb with 1.7, whose daemon alone does.
+# The program of a good package ends in its version.
 #
 #   tests/packages.sh PROGRAM FOLDER
 set -euo pipefail
@@ -19,6 +20,7 @@ rm "$folder"/thermidor_*.deb
 
 # What docs/reference/install.md says that the package contains.
 for file in \
+  lib/thermidor/thermidor \
   share/man/man1/thermidor{,-upgrade,-system-install}.1.gz \
   share/bash-completion/completions/thermidor \
   share/zsh/vendor-completions/_thermidor \
@@ -33,7 +35,16 @@ build() { # name, version
   sed -i "s/^Version: .*/Version: $2/" "$folder/root/DEBIAN/control"
   dpkg-deb --root-owner-group -Znone --build "$folder/root" "$folder/$1.deb" >/dev/null
 }
-for version in 1 2 3; do build "$version" "$version.0"; done
-cp /bin/false "$folder/root/usr/bin/thermidor"
+staged=$folder/root/usr/lib/thermidor/thermidor
+for version in 1 2 3; do
+  printf %s "$version.0" >>"$staged"
+  build "$version" "$version.0"
+done
+install -D "$staged" "${staged%/*}/sound/thermidor"
+# shellcheck disable=SC2016
+printf '#!/bin/sh\n[ "$1" != run ] || exit 1\nexec /usr/lib/thermidor/sound/thermidor "$@"\n' >"$staged"
+build sick 1.7
+rm -r "${staged%/*}/sound"
+cp /bin/false "$staged"
 build broken 1.5
 rm -r "$folder/root"

@@ -187,7 +187,7 @@ impl Radiator {
     }
 
     /// Runs a script now, and whenever the power returns.
-    pub(super) fn run_at_each_boot(&self, script: String) -> Result<(), LabError> {
+    pub fn run_at_each_boot(&self, script: String) -> Result<(), LabError> {
         self.parts.with_machine(|machine| machine.script(&script))?;
         self.boot_scripts.lock().push(script);
         Ok(())

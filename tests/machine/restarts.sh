@@ -4,7 +4,9 @@
 # shellcheck source=tests/machine/one-home.sh
 . /media/one-home.sh
 
-version() { dpkg-query --show --showformat='${Version}' thermidor; }
+# That of the program that runs, not of the one that is staged.
+version() { tail --bytes=3 /usr/bin/thermidor; }
+phase_is() { [ "$(jq -r '.progress.phase | if type == "object" then keys[0] else . end' /var/lib/thermidor/upgrade/switch.json)" = "$1" ]; }
 
 # The processes that run a program which was replaced.
 outdated() {
@@ -15,39 +17,30 @@ outdated() {
 }
 
 upgrade_to_a_broken_version() {
-  local command
-  thermidor upgrade /media/packages/broken.deb --timeout 100s </dev/null 2>upgrade.log &
-  command=$!
-  soon version_is 1.5
-  # First the installer that stands by, which systemd restarts; then the one at work, for which it goes on.
-  systemctl is-active thermidor-installer
-  kill_unit thermidor-installer
-  # The daemon's periodic check may have started a further one, which waits for the lock.
-  pkill -9 -f '^/usr/bin/thermidor install-package'
-  patience=600 soon grep 'it runs 1.0 again' /var/lib/thermidor/upgrade/log
-  ! wait "$command" || return 1
-  cat upgrade.log /var/lib/thermidor/upgrade/log
-  grep 'it runs 1.0 again' upgrade.log
-  [ "$(version)" = 1.0 ]
-  soon installer_has_ended
+  local daemon
+  daemon=$(main_process thermidor)
+  ! thermidor upgrade /media/packages/broken.deb </dev/null 2>upgrade.log || return 1
+  grep 'its program does not start' upgrade.log
+  [ "$(main_process thermidor)" = "$daemon" ]
   is_whole
 }
-installer_has_ended() { [ "$(systemctl show -P ActiveState thermidor-installer)" = inactive ]; }
 
-broken_version_is_on_trial() {
-  setsid thermidor upgrade /media/packages/broken.deb --timeout 100s </dev/null >/dev/null 2>&1 &
-  soon version_is 1.5
+sick_version_is_on_trial() {
+  setsid thermidor upgrade /media/packages/sick.deb </dev/null >/dev/null 2>&1 &
+  patience=600 soon phase_is trial
+  soon grep -q '^exec /usr/lib/thermidor/sound' /usr/bin/thermidor
+  kill_unit thermidor-switcher
+  soon systemctl is-active thermidor-switcher
 }
-version_is() { [ "$(dpkg-query --show --showformat='${Version} ${db:Status-Status}' thermidor)" = "$1 installed" ]; }
 
 put_back_after_a_power_cut() {
-  soon grep 'it runs 1.0 again' /var/lib/thermidor/upgrade/log
-  version_is 1.0
-  # Without a backoff systemd restarts the broken program hundreds of times, and starves the installer.
-  [ "$(journalctl --boot --unit thermidor-guard | grep -c 'Scheduled restart')" -lt 60 ]
+  patience=1200 soon phase_is failed
+  [ "$(version)" = 1.0 ]
   is_whole
-  [ -z "$(find /etc/systemd /var/lib/thermidor/upgrade -name 'thermidor-installer*' -o -name '*.deb' -o -name thermidor)" ]
+  soon switcher_has_ended
+  [ -z "$(find /etc/systemd /var/lib/thermidor/upgrade -name 'thermidor-switcher*' -o -name '*.deb')" ]
 }
+switcher_has_ended() { [ "$(systemctl show -P ActiveState thermidor-switcher)" = inactive ]; }
 
 cut_the_power() { # what the next start goes on with
   echo "$1" >state
@@ -57,19 +50,13 @@ cut_the_power() { # what the next start goes on with
   sleep infinity
 }
 
+# A home of one has the package everywhere at once.
 upgrade_by_apt() {
-  local daemon volume container epoch
-  daemon=$(main_process thermidor)
-  volume=$(volume_process)
-  container=$(container)
-  epoch=$(thermidor status -o json | jq '.volumes[0].epoch')
   apt-get install --yes /media/packages/2.deb
+  patience=600 soon phase_is "done"
+  [ "$(version)" = 2.0 ]
   is_whole
-  another_process thermidor "$daemon"
-  [ "$(volume_process)" = "$volume" ]
-  [ "$(container)" = "$container" ]
-  now_is '.volumes[0].epoch' "$epoch"
-  outdated | grep guard
+  [ -z "$(outdated)" ]
 }
 
 upgrade_by_command() {
@@ -129,13 +116,13 @@ back_with_its_address() {
 case "$(cat state 2>/dev/null)" in
   "")
     start_the_home
-    test_that a_broken_version_is_put_back_although_its_installer_is_killed upgrade_to_a_broken_version
-    test_that a_broken_version_is_tried_again broken_version_is_on_trial
+    test_that a_broken_version_stops_nothing upgrade_to_a_broken_version
+    test_that a_killed_switcher_is_restarted sick_version_is_on_trial
     cut_the_power trial
     ;;
   trial)
-    test_that a_broken_version_is_put_back_after_a_power_cut put_back_after_a_power_cut
-    test_that apt_restarts_only_the_daemon upgrade_by_apt
+    test_that a_sick_version_is_put_back_after_a_power_cut put_back_after_a_power_cut
+    test_that apt_upgrades_a_home_of_one upgrade_by_apt
     test_that an_upgrade_by_command_reaches_every_process upgrade_by_command
     result
     echo rebooted >state

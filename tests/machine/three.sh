@@ -36,7 +36,7 @@ trap '[ $? -eq 0 ] || on_failure' EXIT
 
 finish() {
   hear $salon finished
-  [ "$(dpkg-query --show --showformat='${Version}' thermidor)" = 2.0 ]
+  [ "$(tail --bytes=3 /usr/bin/thermidor)" = 2.0 ]
   say checked
   sleep 30
   exit

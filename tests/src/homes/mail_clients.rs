@@ -1,10 +1,9 @@
-//! Clients that send mail and connect to a home while a test changes it, and what they have noticed.
+//! Clients that send mail to a home while a test changes it, and what they have noticed.
 
 use anyhow::{Context, Result, ensure};
-use std::net::Ipv4Addr;
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 use thermidor_lab::client::audit::audit;
-use thermidor_lab::client::connect_probe::ConnectReport;
 use thermidor_lab::client::load::DeliveryReport;
 use thermidor_lab::client::smtp::message_id;
 use thermidor_lab::command::until;
@@ -27,19 +26,15 @@ const LIMIT_S: &str = "900";
 /// What clients noticed.
 #[derive(Debug)]
 pub struct ClientsReport {
-    pub connections: u64,
-    /// Connections that got no greeting.
-    pub refused: u64,
-    /// Longest wait for a greeting, ms.
-    pub longest_wait_ms: u64,
     pub messages: usize,
+    /// Longest time in which no message was accepted, ms.
+    pub longest_pause_ms: u64,
 }
 
-/// One client sends five messages a second; others connect to the home's address and to each radiator's own.
+/// A client that sends five messages a second.
 #[derive(Debug)]
 pub struct MailClients {
     sender: ClientProcess,
-    probes: Vec<ClientProcess>,
 }
 
 /// Sets the secret that [`MAIL_SERVICE`] names.
@@ -48,18 +43,8 @@ pub fn set_password(home: &Home) -> Result<()> {
 }
 
 impl MailClients {
-    /// Starts them once a first message was accepted.
-    pub fn start(lab: &Lab) -> Result<Self> {
-        let addresses = lab.radiators().iter().map(|radiator| radiator.address());
-        Self::with_probes(lab, addresses.chain([lab.floating()]))
-    }
-
-    /// Starts only the sender. The others keep a whole core busy.
+    /// Starts it once a first message was accepted.
     pub fn start_sender(lab: &Lab) -> Result<Self> {
-        Self::with_probes(lab, std::iter::empty())
-    }
-
-    fn with_probes(lab: &Lab, addresses: impl Iterator<Item = Ipv4Addr>) -> Result<Self> {
         let start = |args: &[&str]| ClientProcess::start(lab, &[args, &["--limit-s", LIMIT_S]].concat(), &[]);
         let smtp = format!("{}:25", lab.floating());
         let send = |more: &[&str]| {
@@ -68,30 +53,20 @@ impl MailClients {
         let first: DeliveryReport = send(&["--prefix", "first", "--count", "1"])?.report()?;
         ensure!(first.acknowledged.len() == 1, "mail is not accepted: {first:?}");
 
-        let sender = send(&["--prefix", "during", "--pause-ms", "200"])?;
-        let connect = |ip| start(&["connect", "--to", &format!("{ip}:25"), "--every-ms", "100"]);
-        Ok(Self { sender, probes: addresses.map(connect).collect::<Result<_, _>>()? })
+        // A message of an earlier sender must not stand in for one that was lost.
+        static SENDERS: AtomicU32 = AtomicU32::new(0);
+        let prefix = format!("during{}", SENDERS.fetch_add(1, Ordering::Relaxed));
+        let sender = send(&["--prefix", &prefix, "--pause-ms", "200"])?;
+        Ok(Self { sender })
     }
 
-    /// Stops them, and looks for every accepted message in the mailbox.
+    /// Stops it, and looks for every accepted message in the mailbox.
     pub fn stop(self, lab: &Lab) -> Result<ClientsReport> {
-        let probes =
-            self.probes.into_iter().map(ClientProcess::stop).collect::<Result<Vec<ConnectReport>, _>>()?;
-        println!("{probes:#?}");
-        let failed: Vec<_> = probes.iter().flat_map(|probe| &probe.failures).collect();
-        if !failed.is_empty() {
-            println!("{}", super::timeline::around(lab, &failed));
-        }
         let sent: DeliveryReport = self.sender.stop()?;
         ensure!(sent.refused.is_empty(), "messages were refused: {:?}", sent.refused);
         let lost = missing(lab, &sent.acknowledged)?;
         ensure_kept(lost == 0, || format!("{lost} acknowledged messages are not in the mailbox"))?;
-        Ok(ClientsReport {
-            connections: probes.iter().map(|probe| probe.tried).sum(),
-            refused: probes.iter().map(|probe| probe.tried - probe.greeted).sum(),
-            longest_wait_ms: probes.iter().map(|probe| probe.longest_wait_ms).max().unwrap_or_default(),
-            messages: sent.acknowledged.len(),
-        })
+        Ok(ClientsReport { messages: sent.acknowledged.len(), longest_pause_ms: sent.longest_gap_ms })
     }
 }
 

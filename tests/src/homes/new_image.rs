@@ -10,7 +10,6 @@ use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 use thermidor_api::updates::Begin;
-use thermidor_api::upgrade::{Inspect, RestartOutdated};
 use thermidor_api::{client, request};
 use thermidor_lab::command::until;
 use thermidor_lab::home::{Home, Status};
@@ -44,7 +43,7 @@ fn changed_image(folder: &Path) -> Result<String> {
     Ok(format!("thermidor/mail:{}", &blake3::hash(&changed).to_hex()[..16]))
 }
 
-/// Begins with the program `old`, whose mail image must be among `images`. The installation restarts `units`.
+/// Begins with the program `old`, whose mail image must be among `images`. It is replaced by hand, and `units` restart.
 pub fn upgrade_without_mirror(test: &str, old: &Path, images: &[Image], units: &[&str]) -> Result<()> {
     let options = crate::options(images)?;
     let folder = tempfile::tempdir_in(&options.base)?;
@@ -74,10 +73,10 @@ pub fn upgrade_without_mirror(test: &str, old: &Path, images: &[Image], units: &
             radiator.unit(name, |unit| unit.down())??;
             radiator.unit(name, |unit| unit.up())?;
         }
-        wait_until_both_are_ready(&home)?;
     }
+    wait_until_both_are_ready(&home)?;
     let clients = MailClients::start_sender(&home.lab)?;
-    mail_is_not_stopped(&home)?;
+    the_home_warns_of_the_missing_image(&home)?;
     let standby = the_old_container_stands_in(&home)?;
     let active = wait_until_both_are_ready(&home)?;
     let previous = inspect(&home, &active, "{{.Image}}")?;
@@ -106,24 +105,10 @@ fn keeps_previous_image(status: &Status) -> Option<&String> {
     status.warnings.iter().find(|warning| warning.contains("mail keeps its previous image"))
 }
 
-fn mail_is_not_stopped(home: &Home) -> Result<()> {
+fn the_home_warns_of_the_missing_image(home: &Home) -> Result<()> {
     home.wait(120, "a warning that names both radiators", |s| {
         keeps_previous_image(s).is_some_and(|warning| PLACES.iter().all(|name| warning.contains(name)))
     })?;
-    let done = home.lab.radiator(home.current_radiator())?.thermidor(&["upgrade", "-y"], 900)?;
-    let said = String::from_utf8([done.stdout, done.stderr].concat())?;
-    println!("{said}");
-    ensure!(!done.status.success(), "{said}");
-    for name in PLACES {
-        ensure!(said.contains(&format!("{name}: left out: mail stays as it is")), "{said}");
-    }
-    // The night's restart does the same.
-    let active = wait_until_both_are_ready(home)?;
-    let restart = request::Upgrade { radiator: None, step: RestartOutdated };
-    client::ask(&home.lab.radiator(&active)?.paths()?, restart)?;
-    let events = home.run_here(&["events"])?;
-    ensure!(!events.contains("for the new version of Thermidor"), "{events}");
-    println!("still outdated: {:?}", outdated(&home.lab));
     Ok(())
 }
 
@@ -197,12 +182,8 @@ fn the_next_daemon_keeps_the_previous_image(home: &Home, active: &str) -> Result
     let (radiator, container) = (home.lab.radiator(active)?, inspect(home, active, "{{.Id}}")?);
     radiator.unit("run", |unit| unit.down())??;
     radiator.unit("run", |unit| unit.up())?;
-    // The leader may still have the last daemon's report.
-    let paths = radiator.paths()?;
-    wait_until(home, "the next daemon to know of the failure", || {
-        let software = client::ask(&paths, request::Upgrade { radiator: None, step: Inspect });
-        software.is_ok_and(|software| software.failed().any(|(_, why)| why.contains("previous image")))
-    })?;
+    // The leader has the last daemon's report until the next one has sent its own.
+    std::thread::sleep(Duration::from_secs(10));
     wait_until_both_are_ready(home)?;
     wait_until_healthy(home, true)?;
     ensure!(inspect(home, active, "{{.Id}}")? == container, "its container was replaced");
@@ -223,7 +204,6 @@ fn an_update_brings_a_sound_image(home: &Home, first: &str, image: &str) -> Resu
     wait_until_both_have(home, &rebuilt)?;
     wait_until_both_are_ready(home)?;
     wait_until_healthy(home, false)?;
-    let done = home.lab.radiator(home.current_radiator())?.thermidor(&["upgrade", "-y"], 900)?;
-    ensure!(done.status.success() && outdated(&home.lab).is_empty(), "{done:?} {:?}", outdated(&home.lab));
+    ensure!(outdated(&home.lab).is_empty(), "{:?}", outdated(&home.lab));
     Ok(())
 }

@@ -3,26 +3,36 @@
 
 use super::mail_clients::{ClientsReport, MAIL_SERVICE, MAIL_VOLUME, MailClients, set_password};
 use crate::options;
-use anyhow::Result;
+use anyhow::{Context as _, Result};
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use thermidor_lab::command::output;
-use thermidor_lab::home::Home;
+use std::time::Duration;
+use thermidor_api::upgrade::Phase;
+use thermidor_host::paths::Paths;
+use thermidor_lab::command::{output, until};
+use thermidor_lab::home::{Home, Status};
 use thermidor_lab::images::Image;
 use thermidor_lab::{Lab, home_images};
 use thermidor_machine::replaced_program::runs_replaced_program;
+use thermidor_machine::upgrade::record::{self, SwitchRecord};
 
 pub const RADIATORS: [&str; 3] = ["salon", "bureau", "ballon"];
+const VERBS: [&str; 4] = ["run", "guard", "ingress", "volume-process"];
 /// How long an upgrade may take, s.
 const UPGRADE_S: u64 = 900;
 
-/// Mounts the overlays, whose changes are in the folder `$1`, and installs the package `$2`.
-const INSTALL: &str = r#"for folder in usr etc var; do
-  mkdir -p "$1/$folder/upper" "$1/$folder/work"
-  mount -t overlay -o "lowerdir=/$folder,upperdir=$1/$folder/upper,workdir=$1/$folder/work" overlay "/$folder"
-done
-rm -rf /var/lib/apt/lists/*
-dpkg --install "$2""#;
+/// How long the members may take to reach a phase by themselves.
+const PHASE_MAX: Duration = Duration::from_secs(300);
+
+/// Mounts the overlays, whose changes are in the folder `$system`.
+const MOUNT: &str = r#"for folder in usr etc var; do
+  mkdir -p "$system/$folder/upper" "$system/$folder/work"
+  mount -t overlay -o "lowerdir=/$folder,upperdir=$system/$folder/upper,workdir=$system/$folder/work" overlay "/$folder"
+done"#;
+
+/// What the switcher's unit does at a boot.
+const START_SWITCHER: &str =
+    r#"setsid --fork /usr/lib/thermidor/thermidor switch </dev/null >>"$THERMIDOR_DATA/upgrade/log" 2>&1"#;
 
 #[derive(Debug)]
 pub struct PackagedHome {
@@ -48,18 +58,25 @@ impl PackagedHome {
         let first = first.map_or_else(|| formed.package("1"), |first| first.display().to_string());
         for radiator in formed.home.lab.radiators() {
             let system = radiator.dir().join("system");
-            radiator.run("sh", &["-ec", INSTALL, "sh", &system.to_string_lossy(), &first])?;
+            radiator.run_at_each_boot(format!("system={}\n{MOUNT}", system.display()))?;
+            radiator
+                .run("sh", &["-ec", r#"rm -rf /var/lib/apt/lists/*; dpkg --install "$1""#, "sh", &first])?;
             radiator.install(Path::new("/usr/bin/thermidor"));
         }
         formed.home.form()?;
         set_password(&formed.home)?;
         formed.home.apply(&formed.yaml())?;
-        formed.home.wait(180, "mail to run", |s| {
+        formed.wait_until_whole()?;
+        Ok(formed)
+    }
+
+    pub fn wait_until_whole(&self) -> Result<()> {
+        let is_whole = |s: &Status| {
             s.runs_on("mail").is_some()
                 && s.address_holder().is_some()
                 && RADIATORS.iter().all(|r| s.in_sync(r))
-        })?;
-        Ok(formed)
+        };
+        self.home.wait(180, "mail to run, with its data on every radiator", is_whole).map(drop)
     }
 
     fn yaml(&self) -> String {
@@ -71,7 +88,7 @@ impl PackagedHome {
         )
     }
 
-    /// The path of the package `1`, `2`, `3` or `broken`.
+    /// The path of the package `1`, `2`, `3`, `broken` or `sick`.
     pub fn package(&self, name: &str) -> String {
         self.packages.join(format!("{name}.deb")).display().to_string()
     }
@@ -85,19 +102,54 @@ impl PackagedHome {
         Ok((done.status.success(), text))
     }
 
-    /// The installed version on each radiator.
+    /// Installs a package on one radiator, as a person does.
+    pub fn apt_install(&self, radiator: &str, package: &str) -> Result<()> {
+        let options =
+            ["install", "--yes", "--reinstall", "--allow-downgrades", "-o", "APT::Sandbox::User=root"];
+        self.home
+            .lab
+            .radiator(radiator)?
+            .run("apt-get", &[&options[..], &[&self.package(package)]].concat())?;
+        Ok(())
+    }
+
+    /// The version of the test package whose program the units of each radiator run.
     pub fn versions(&self) -> Result<Vec<String>> {
-        let query = ["--show", "--showformat=${Version}", "thermidor"];
-        self.home.lab.radiators().iter().map(|radiator| Ok(radiator.run("dpkg-query", &query)?)).collect()
+        let script = "tail --bytes=3 /usr/bin/thermidor | tr --delete --complement 0-9.";
+        self.home.lab.radiators().iter().map(|radiator| Ok(radiator.run("sh", &["-c", script])?)).collect()
+    }
+
+    /// The ids of all processes of Thermidor.
+    pub fn processes(&self) -> Vec<Vec<u32>> {
+        let radiators = self.home.lab.radiators().iter();
+        radiators.flat_map(|radiator| VERBS.map(|verb| radiator.pids_of(verb))).collect()
+    }
+
+    /// Waits until a radiator's switcher has reached a phase, and returns that.
+    pub fn wait_for_phase(&self, radiator: &str, is_it: impl Fn(&Phase) -> bool) -> Result<Phase> {
+        let data = self.home.lab.radiator(radiator)?.dir().join("data");
+        let paths = Paths { run: data.clone(), data };
+        let phase = || SwitchRecord::read(&paths).ok().flatten().map(|record| record.progress.phase);
+        let reached = until(PHASE_MAX, &format!("a phase on {radiator}"), || Ok(phase().filter(&is_it)));
+        reached.with_context(|| std::fs::read_to_string(record::log(&paths)).unwrap_or_default())
+    }
+
+    pub fn power_on(&self, radiator: &str) -> Result<()> {
+        let radiator = self.home.lab.radiator(radiator)?;
+        radiator.power_on()?;
+        if radiator.dir().join("data/upgrade/switch.json").exists() {
+            radiator.run("sh", &["-c", START_SWITCHER])?;
+        }
+        Ok(())
     }
 
     pub fn outdated(&self) -> Vec<String> {
         outdated(&self.home.lab)
     }
 
-    /// Does something while mail arrives and clients connect, to the home's address and to each radiator's own.
+    /// Does something while mail arrives, and checks that no accepted message is lost.
     pub fn under_mail(&self, act: impl FnOnce() -> Result<()>) -> Result<ClientsReport> {
-        let clients = MailClients::start(&self.home.lab)?;
+        let clients = MailClients::start_sender(&self.home.lab)?;
         act()?;
         clients.stop(&self.home.lab)
     }
@@ -105,8 +157,7 @@ impl PackagedHome {
 
 /// The processes that run a replaced program, as `RADIATOR VERB`.
 pub fn outdated(lab: &Lab) -> Vec<String> {
-    let verbs = ["run", "guard", "ingress", "volume-process"];
-    let all = lab.radiators().iter().flat_map(|radiator| verbs.map(|verb| (radiator, verb)));
+    let all = lab.radiators().iter().flat_map(|radiator| VERBS.map(|verb| (radiator, verb)));
     all.filter(|(radiator, verb)| {
         radiator.pids_of(verb).iter().any(|pid| runs_replaced_program(&pid.to_string()))
     })
