@@ -7,7 +7,7 @@ use crate::recovery::RestoreLine;
 use crate::states::VolumeState;
 use std::collections::BTreeMap;
 use thermidor_model::mail::home_address::{lacks_floating_address, no_floating_address};
-use thermidor_model::state::{FEATURE_LEVEL, Phase, Service, State};
+use thermidor_model::state::{Phase, Service, State};
 use thermidor_model::{Problem, ProblemCode, ProblemSubject, ServiceName};
 
 /// Digits of an image's id, as `docker images` shows it.
