@@ -1,13 +1,9 @@
-//! Whether a service could start again here if it stopped now: with its new image, or with its old container in place of
-//! that.
+//! Whether a service may start with its old container while its new image is missing.
 
 use super::Containers;
-use super::planned::{Planned, readiness_without_plan};
-use std::time::Instant;
+use super::planned::Planned;
 use thermidor_model::spec::RecipeSpec;
-use thermidor_model::state::Role;
-use thermidor_model::telemetry::Readiness;
-use thermidor_model::{NodeId, ServiceName, State};
+use thermidor_model::{NodeId, State};
 use thermidor_services::docker::{ContainerStatus, ImageSource};
 
 impl Containers {

@@ -26,7 +26,7 @@ use thermidor_machine::systemd;
 use thermidor_model::reconcile::Device;
 use thermidor_model::state::State;
 use thermidor_model::telemetry::{ReplicaReport, ReplicaState};
-use thermidor_model::{NodeId, ServiceName, VolumeName};
+use thermidor_model::{NodeId, VolumeName};
 use thermidor_raft::StateWatch;
 use thermidor_volume::control::{Configuration, Connection, ControlError, Refused, Status, VolumeControl};
 use thermidor_volume::host_path::{Folder, FolderError};
