@@ -218,7 +218,7 @@ fn handlers(here: &Arc<OnceLock<Arc<Context>>>) -> BTreeMap<&'static str, Handle
         .with(|c, _, ask| async move { backups::answer(&c.backups.queue, ask) })
         .with(|c, _, ask| async move { thermidor_friends::places::answer(&c.node, ask).await })
         .with(|c, _, ask| async move { c.backups.holds.answer(ask).await })
-        .with(|c, _, ask: ShowProgress| async move { unfailing(restores::answer(&c.restores, &ask)) })
+        .with(|c, _, _: ShowProgress| async move { unfailing(restores::answer(&c.restores)) })
         .with(|c, _, ask: ShowPositions| async move { ask.answer(c.paths.clone()).await })
         .with(|c, _, ask| async move { friends::answer(&c.paths, ask).await })
         .with(|c, from, ask| async move { c.upgrades.answer(from, ask).await })
