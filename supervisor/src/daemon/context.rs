@@ -73,6 +73,7 @@ pub struct Context {
     pub build_contexts: BuildContexts,
     pub images: Arc<ImageHandover>,
     pub updates: Updates,
+    pub upgrades: Upgrades,
     pub command_sessions: CommandSessions,
     pub logins: super::page::Logins,
     mail_configs: MailConfigs,
@@ -150,7 +151,9 @@ impl Context {
         let updates =
             Updates { containers: containers.clone(), restores: restores.clone(), fetches: Arc::default() };
         let heat = SharedHeat::default();
+        let upgrades = Upgrades::new(node.clone(), paths.clone());
         let watch = HomeWatch {
+            upgrades: upgrades.clone(),
             node: node.clone(),
             leader: leader.clone(),
             heat: heat.clone(),
@@ -176,13 +179,9 @@ impl Context {
             build_contexts,
             images,
             updates,
+            upgrades,
             mail_configs,
         })
-    }
-
-    pub fn upgrades(&self) -> Upgrades {
-        let Self { node, paths, volumes, containers, .. } = self.clone();
-        Upgrades { node, paths, volumes, containers }
     }
 }
 

@@ -26,7 +26,7 @@ use thermidor_machine::systemd;
 use thermidor_model::reconcile::Device;
 use thermidor_model::state::State;
 use thermidor_model::telemetry::{ReplicaReport, ReplicaState};
-use thermidor_model::{NodeId, ServiceName, VolumeName};
+use thermidor_model::{NodeId, VolumeName};
 use thermidor_raft::StateWatch;
 use thermidor_volume::control::{Configuration, Connection, ControlError, Refused, Status, VolumeControl};
 use thermidor_volume::host_path::{Folder, FolderError};
@@ -455,21 +455,6 @@ impl Volumes {
         }
         self.note(volume, None);
         true
-    }
-
-    /// The services that have to stop for a moment before the processes of their volumes can restart. One that is being
-    /// restored is left alone.
-    pub async fn services_with_outdated_process(&self) -> BTreeSet<ServiceName> {
-        let state = self.state.borrow();
-        let mut services = BTreeSet::new();
-        for (name, volume) in state.volumes.iter().filter(|(_, volume)| volume.active == Some(self.node)) {
-            if !state.is_restoring(&volume.service)
-                && self.control(name).status().await.is_ok_and(|status| is_outdated(&status))
-            {
-                services.insert(volume.service.clone());
-            }
-        }
-        services
     }
 
     async fn start(&self, volume: &VolumeName) -> std::io::Result<()> {
