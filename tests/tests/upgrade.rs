@@ -4,12 +4,9 @@
 use anyhow::{Context, Result, ensure};
 use std::fs;
 use std::path::PathBuf;
-use std::process::Command;
 use thermidor_api::upgrade::Phase;
-use thermidor_lab::images::{BuildSource, Image};
+use thermidor_lab::images::Image;
 use thermidor_lab::{Options, home_images};
-use thermidor_services::docker::ImageSource;
-use thermidor_services::recipe::image_context::{Asset, image};
 use thermidor_services::recipe::mail::mail_image;
 use thermidor_tests::homes::agreement::{GreetedClient, Sight};
 use thermidor_tests::homes::mail_clients::{MAIL_SERVICE, MAIL_VOLUME, MailClients, set_password};
@@ -32,24 +29,8 @@ fn released_program() -> Result<PathBuf> {
     std::env::var_os(RELEASED).map(PathBuf::from).context("run `make test TIER=upgrade`")
 }
 
-/// The mail image of the released version. A lab's radiators can't build it themselves, for they have no internet.
 fn released_mail_image() -> Result<Image> {
-    let commit = std::env::var(COMMIT).context("run `make test TIER=upgrade`")?;
-    let show = |path: &str| stdout(Command::new("git").arg("show").arg(format!("{commit}:services/{path}")));
-    let asset = |path: &'static str| -> Result<Asset> {
-        let bytes = show(&format!("mail/{path}"))?.leak();
-        Ok(Asset { path, executable: bytes.starts_with(b"#!"), bytes })
-    };
-    // The recipe lists the files in their order. That of the first release has another form.
-    let recipe: &str = String::from_utf8(show("src/recipe/mail.rs").unwrap_or_default())?.leak();
-    let mut files: Vec<&str> =
-        recipe.split("asset!(\"").skip(1).filter_map(|rest| rest.split('"').next()).collect();
-    if files.is_empty() {
-        files = vec!["Dockerfile", "main.cf", "master.cf", "dovecot.conf", "entrypoint"];
-    }
-    let source = image("mail", &files.into_iter().map(asset).collect::<Result<Vec<_>>>()?);
-    let ImageSource::Build { context, .. } = &source else { anyhow::bail!("mail is not built") };
-    Ok(Image { tag: source.reference(), context: BuildSource::Packed(context.to_vec()) })
+    crate::released::mail_image_of(&std::env::var(COMMIT).context("run `make test TIER=upgrade`")?)
 }
 
 /// The images that a home needs before and after the upgrade.

@@ -6,6 +6,8 @@ mod make;
 mod replay;
 mod script;
 
+pub use make::mail_image_of;
+
 use anyhow::{Context, Result, bail, ensure};
 use home::{
     CHALET, Contents, EARLY_RELEASES, MACHINES, MAISON, NOTES, PATIENCE, RESTORED, SET_ASIDE, holds,
