@@ -71,6 +71,8 @@ impl Node {
         let started_ns = boottime_ns();
         rescue::finish(&data).map_err(io("can't finish an interrupted `thermidor rescue`"))?;
         let identity = Identity::load(&data)?;
+        let participants =
+            trial::participants(&data, &identity).map_err(io("can't read who takes part in the upgrade"))?;
         let credentials = identity.credentials().clone();
         let known = members_file::known(&data, &identity.authority_pem);
         credentials.set_trusted(known.map_err(io("members.json can't be read"))?)?;
@@ -163,7 +165,7 @@ impl Node {
         node.spawn_when_begun(learners::follow(node.clone()));
         node.spawn(previous_leaders::follow(node.clone()));
         node.spawn(own_status::watch(node.clone()));
-        node.spawn_aside(trial::follow(node.clone()));
+        node.spawn_aside(trial::follow(node.clone(), participants));
         bootstrap::bootstrap_if_new(&node).await?;
         node.spawn_when_begun(own_address::publish(node.clone()));
         node.spawn_when_begun(key_rotation::store_own_key(node.clone()));

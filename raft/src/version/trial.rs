@@ -2,6 +2,7 @@
 //! but adds nothing to it that the old program could not read. The trial ends when the home commits a `Begin`.
 
 use super::{Version, VersionFile};
+use crate::identity::Identity;
 use crate::node::{Node, decode, encode};
 use crate::rpc::connection::{Lane, RequestError};
 use crate::rpc::connection_pool::ConnectionPool;
@@ -14,6 +15,7 @@ use openraft::async_runtime::watch::WatchReceiver;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::io;
+use std::path::Path;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 use thermidor_host::slowness;
@@ -97,12 +99,19 @@ pub(crate) async fn ask(
     }
 }
 
+/// The members that must be ready. They are read once, at the start: a switcher that gives up changes the file first, and
+/// ends the daemon afterwards.
+pub(crate) fn participants(data: &Path, identity: &Identity) -> io::Result<BTreeSet<NodeId>> {
+    let file = VersionFile::read(data)?.filter(|file| file.version == identity.version);
+    Ok(file.into_iter().flat_map(|file| file.participants).chain([identity.node()]).collect())
+}
+
 /// Leads through the trial, and then watches for members that return with an older version.
-pub(crate) async fn follow(node: Node) {
+pub(crate) async fn follow(node: Node, participants: BTreeSet<NodeId>) {
     while !node.has_begun() {
         let step = match node.0.machine.version() == node.version() {
             true => finish(&node).await,
-            false => begin_if_ready(&node).await,
+            false => begin_if_ready(&node, &participants).await,
         };
         if let Err(e) = step {
             tracing::warn!(error = %e, "the home can't begin with this version yet");
@@ -113,16 +122,12 @@ pub(crate) async fn follow(node: Node) {
 }
 
 /// On the leader: proposes the `Begin` once all participants are ready.
-async fn begin_if_ready(node: &Node) -> io::Result<()> {
+async fn begin_if_ready(node: &Node, participants: &BTreeSet<NodeId>) -> io::Result<()> {
     if !node.leadership().borrow().is_me {
         return Ok(());
     }
-    let mut awaited = VersionFile::read(&node.0.data)?
-        .filter(|file| file.version == node.version())
-        .map_or_else(BTreeSet::new, |file| file.participants);
-    awaited.insert(node.id());
     let deadline = Instant::now() + slowness::stretched(ANSWER_MAX);
-    let standings = join_all(awaited.into_iter().map(|member| node.standing(member, deadline))).await;
+    let standings = join_all(participants.iter().map(|member| node.standing(*member, deadline))).await;
     let is_ready = |standing: Standing| standing.version == node.version() && standing.is_ready;
     if !standings.into_iter().all(|answer| answer.is_ok_and(|standing| standing.is_some_and(is_ready))) {
         return Ok(());

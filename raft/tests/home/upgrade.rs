@@ -53,7 +53,10 @@ async fn a_trial_that_one_member_fails_changes_nothing() {
 
     let machines = switch_all(machines, NEW, &[1, 2, 3]).await;
     nodes(&machines[..2]).into_iter().for_each(Node::set_ready_to_begin);
-    let leads = leader(&nodes(&machines)).await;
+    let leads = &machines[0].node;
+    make_leader(leads, &nodes(&machines)).await;
+    // With this its switcher begins to go back.
+    VersionFile::remove(&machines[0].data()).unwrap();
     let refused = leads.propose(event("on trial"), soon()).await;
     assert!(matches!(refused, Err(ProposeError::NoLeader(_))), "{refused:?}");
     assert!(matches!(leads.call_leader("echo", Bytes::new(), soon()).await, Err(CallError::Unreachable(_))));

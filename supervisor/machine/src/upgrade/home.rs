@@ -112,8 +112,17 @@ pub fn set_stopped(paths: &Paths, service: &ServiceName, stopped: bool) -> Resul
     order(paths, request::SetStopped { service: service.clone(), stopped })
 }
 
-pub fn start_part(paths: &Paths, app: &ServiceName, part: &str) -> Result<(), CommandError> {
-    order(paths, request::SetPartStopped { app: app.clone(), part: part.into(), stopped: false })
+/// Starts a service, or only these parts of it.
+pub fn start(
+    paths: &Paths,
+    service: &ServiceName,
+    parts: Option<&BTreeSet<String>>,
+) -> Result<(), CommandError> {
+    let Some(parts) = parts else { return set_stopped(paths, service, false) };
+    for part in parts {
+        order(paths, request::SetPartStopped { app: service.clone(), part: part.clone(), stopped: false })?;
+    }
+    Ok(())
 }
 
 /// Returns once the home has committed an entry of this daemon's version, and so everything before it.

@@ -10,6 +10,7 @@ use thermidor_api::upgrade::{Announce, Inspect, Software, UpgradeStep};
 use thermidor_host::paths::Paths;
 use thermidor_host::slowness::stretched;
 use thermidor_model::NodeId;
+use thermidor_model::state::Role;
 use thermidor_raft::HomeClient;
 use tokio::time::Instant;
 
@@ -26,12 +27,18 @@ pub struct Peers {
     opened: Instant,
     /// When each member last answered, or was first asked.
     heard: BTreeMap<NodeId, Instant>,
+    has_answered: BTreeSet<NodeId>,
 }
 
 impl Peers {
     /// Needs a tokio runtime.
     pub fn open(paths: &Paths) -> Result<Self> {
-        Ok(Self { client: client(paths)?, opened: Instant::now(), heard: BTreeMap::new() })
+        Ok(Self {
+            client: client(paths)?,
+            opened: Instant::now(),
+            heard: BTreeMap::new(),
+            has_answered: BTreeSet::new(),
+        })
     }
 
     pub fn identity(&self) -> &thermidor_raft::Identity {
@@ -59,13 +66,17 @@ impl Peers {
             (member, asked)
         }));
 
+        let is_witness = self.identity().own.role == Role::Witness;
         let mut sights = BTreeMap::new();
         for (member, (standing, software)) in answers.await {
             let heard = self.heard.entry(member).or_insert_with(Instant::now);
             if standing.is_ok() || software.is_ok() {
                 *heard = Instant::now();
+                self.has_answered.insert(member);
             }
-            let is_off = heard.elapsed() > stretched(SILENT_MAX);
+            // The radiators may have left such a member out long before a witness got the package.
+            let is_unheard = is_witness && !self.has_answered.contains(&member);
+            let is_off = is_unheard || heard.elapsed() > stretched(SILENT_MAX);
             let software: Option<Software> = software.ok();
             sights.insert(member, MemberSight { standing: standing.ok().flatten(), software, is_off });
         }

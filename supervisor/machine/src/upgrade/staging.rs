@@ -1,7 +1,7 @@
 //! Stages a program: records that this machine is to switch to it, and starts its switcher. Nothing else changes.
 
 use super::record::{self, InstallOrder, ProgramLocations, SwitchRecord};
-use super::{boot_unit, programs, rolling_installer, switcher};
+use super::{boot_unit, home, programs, rolling_installer, switcher};
 use anyhow::{Context as _, Result};
 use std::collections::BTreeSet;
 use std::fs::OpenOptions;
@@ -96,12 +96,24 @@ pub fn withdraw(paths: &Paths) -> Result<()> {
 
     // The other members must not take this one for ready, and the daemon must not start that switcher again.
     if let Some(mut record) = SwitchRecord::read(paths)?.filter(|record| !record.progress.phase.is_over()) {
+        if record.progress.phase == Phase::Stopping {
+            start_stopped_services(paths, &record);
+        }
         record.progress.phase = Phase::Failed { why: "it was replaced by another one".into() };
         record.reported = true;
         record.write(paths)?;
         rolling_installer::publish(paths, &record)?;
     }
     Ok(())
+}
+
+/// In a home of one, nobody else does that. The services stay in the record, for the next switcher.
+fn start_stopped_services(paths: &Paths, record: &SwitchRecord) {
+    for (service, paused) in &record.services {
+        if let Err(e) = home::start(paths, service, paused.parts.as_ref()) {
+            tracing::warn!("can't start {service} again, so run `thermidor start {service}`: {e}");
+        }
+    }
 }
 
 /// Returns once the switcher runs on its own, or has ended.

@@ -141,7 +141,7 @@ impl Switcher<'_> {
             }
             Step::Try(participants) => {
                 self.record.participants = participants;
-                self.enter(Phase::Trial)
+                self.enter(Phase::Trial).inspect_err(|e| self.give_up(format!("{e:#}")))
             }
             Step::GoForward(version) => {
                 self.record.to = version;
@@ -275,28 +275,43 @@ impl Switcher<'_> {
         self.enter(Phase::Armed)
     }
 
-    /// Makes program, version file and processes those of the present phase. In each direction the old program never
-    /// meets the new version's number.
+    /// Makes program, version file and processes those of the present phase.
     fn run_program_of_phase(&mut self) -> Result<()> {
         let SwitchRecord { progress, locations, from, to, participants, .. } = &self.record;
         let data = &self.paths.data;
-        let written = VersionFile::read(data)?.map(|file| file.version);
-        let has_new_number = written == Some(*to);
+        let has_new_number = VersionFile::read(data)?.is_some_and(|file| file.version == *to);
+        let write_new_number = || match has_new_number {
+            true => Ok(()),
+            false => VersionFile { version: *to, participants: participants.clone() }.write(data),
+        };
+        let write_old_number = || match *from {
+            _ if !has_new_number => Ok(()),
+            Version::FROZEN => VersionFile::remove(data),
+            version => VersionFile { version, participants: BTreeSet::new() }.write(data),
+        };
+
+        // A program of a new format that finds no file awaits no participants. An old program of the same format would
+        // take the new number for its own. So the order depends on that, in case a process starts in between.
+        let is_new_format = from.format != to.format;
         let is_number_changed = match progress.phase {
             Phase::Trial | Phase::Starting => {
+                if is_new_format {
+                    write_new_number()?;
+                }
                 programs::link(&locations.staged, &locations.installed)?;
-                if !has_new_number {
-                    VersionFile { version: *to, participants: participants.clone() }.write(data)?;
+                if !is_new_format {
+                    write_new_number()?;
                 }
                 !has_new_number
             }
             Phase::Returning { .. } => {
-                match *from {
-                    _ if !has_new_number => {}
-                    Version::FROZEN => VersionFile::remove(data)?,
-                    version => VersionFile { version, participants: BTreeSet::new() }.write(data)?,
+                if !is_new_format {
+                    write_old_number()?;
                 }
                 programs::copy(&kept_program(data), &locations.installed)?;
+                if is_new_format {
+                    write_old_number()?;
+                }
                 has_new_number
             }
             _ => return Ok(()),
@@ -317,12 +332,11 @@ impl Switcher<'_> {
             return self.enter(Phase::Done);
         }
         for service in services {
-            match self.record.services.get(service).and_then(|paused| paused.parts.as_ref()) {
-                None => home::set_stopped(self.paths, service, false)?,
-                Some(parts) => {
-                    parts.iter().try_for_each(|part| home::start_part(self.paths, service, part))?
-                }
-            }
+            home::start(
+                self.paths,
+                service,
+                self.record.services.get(service).and_then(|it| it.parts.as_ref()),
+            )?;
         }
         if !sight.is_witness {
             home::commit_nothing(self.paths)?;

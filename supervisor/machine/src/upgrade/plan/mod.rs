@@ -150,16 +150,22 @@ impl Case<'_> {
         members.filter(|(id, _)| *id != self.sight.me && self.record.participants.contains(id))
     }
 
-    /// The members that are on and were not left out, with this one.
+    /// Whether a member is on trial without a switcher, as after a replacement by hand. It only waits for the others.
+    fn is_ahead(&self, member: &MemberSight) -> bool {
+        self.is_on_trial(member) && self.progress(member).is_none_or(|it| !it.phase.is_under_way())
+    }
+
+    /// The members that are on, were not left out and have yet to switch, with this one.
     fn awaited_members(&self) -> BTreeSet<NodeId> {
-        let on = self.sight.members.iter().filter(|(_, member)| !member.is_off).map(|(id, _)| *id);
+        let members = self.sight.members.iter();
+        let on = members.filter(|(_, member)| !member.is_off && !self.is_ahead(member)).map(|(id, _)| *id);
         let awaited = on.filter(|id| !self.record.progress.left_out.contains(&self.name(*id)));
         awaited.chain([self.sight.me]).collect()
     }
 
     /// A witness may not stop services, and 0.2.0 shows it nothing. So it follows the first radiator.
     fn as_witness(&self) -> Step {
-        if self.sight.members.values().any(|member| self.is_on_trial(member)) {
+        if self.sight.members.values().any(|member| self.is_on_trial(member) && !self.is_ahead(member)) {
             return Step::Try(self.awaited_members());
         }
         Step::Wait
@@ -314,8 +320,9 @@ impl Case<'_> {
                 self.progress(member).is_some_and(|it| matches!(it.phase, Phase::Armed | Phase::Stopping))
             }
         };
-        let is_returning = self.record.progress.phase.failure().is_some();
-        if is_returning && self.other_participants().any(|(_, member)| may_still_stop(member)) {
+        // A witness starts no service, and 0.2.0 would not tell it how far the others are.
+        let must_wait = self.record.progress.phase.failure().is_some() && !self.sight.is_witness;
+        if must_wait && self.other_participants().any(|(_, member)| may_still_stop(member)) {
             return Step::Wait;
         }
         Step::Finish(self.services_to_start())

@@ -206,6 +206,22 @@ fn a_witness_is_not_awaited_and_follows_the_first_radiator() {
 }
 
 #[test]
+fn a_member_whose_program_was_replaced_by_hand_holds_nobody_back_and_draws_no_witness_along() {
+    let without_switcher = |_: &mut SwitchRecord, sight: &mut Sight| {
+        sight.members.get_mut(&3).unwrap().software.as_mut().unwrap().switch = None
+    };
+    let scene = || Scene::in_phase(Phase::Ready).runs(3, "2", NEW, false).with(without_switcher);
+    scene().leads_to(Step::Arm([1, 2].into()));
+    scene().with(|_, sight| sight.is_witness = true).leads_to(Step::Wait);
+}
+
+#[test]
+fn a_witness_that_goes_back_waits_for_no_member_that_refuses_it() {
+    let scene = Scene::in_phase(returning()).silent(2).with(|_, sight| sight.is_witness = true);
+    scene.leads_to(Step::Finish(Vec::new()));
+}
+
+#[test]
 fn a_trial_ends_with_its_time_or_with_another_members_failure() {
     let trial = || Scene::in_phase(Phase::Trial).runs(1, "2", NEW, false).runs(2, "2", NEW, false).silent(3);
     trial().after_s(29).leads_to(Step::Wait);
