@@ -88,7 +88,7 @@ pub async fn run(options: RunOptions) -> anyhow::Result<()> {
             node.shutdown().await;
             return ended.map(drop);
         }
-        passed = upgrade::trial::pass(&context, is_on_trial) => passed?,
+        passed = upgrade::trial::pass(&context.upgrades, &context.engine, is_on_trial) => passed?,
     }
 
     tasks.spawn(context.leader.clone().run());

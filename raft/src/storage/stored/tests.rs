@@ -1,3 +1,5 @@
+//! Logs that lead from 0.2.0 to this version.
+
 use super::*;
 use openraft::testing::log_id;
 use serde_json::{Value, json};

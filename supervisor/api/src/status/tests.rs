@@ -116,7 +116,7 @@ fn radiators_that_are_not_upgraded_are_named() {
         warnings.into_iter().find(|words| words.contains("older version"))
     };
     assert_eq!(older(&[]), None);
-    assert!(older(&[2]).unwrap().starts_with("bureau runs an older version of thermidor: install"));
+    assert!(older(&[2]).unwrap().starts_with("bureau runs an older version of thermidor, and takes no part"));
     assert!(older(&[1, 2, 3]).unwrap().starts_with("salon, bureau and cave run an older"));
 }
 

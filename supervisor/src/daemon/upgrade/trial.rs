@@ -1,8 +1,7 @@
 //! The daemon of a version with which the home has not begun. It takes part in consensus and in the upgrade, and starts
 //! nothing else, so that the previous program can still go on as if nothing had happened.
 
-use super::forward;
-use crate::daemon::context::Context;
+use super::{Upgrades, forward};
 use anyhow::{Context as _, Result};
 use futures::future::join_all;
 use std::time::Duration;
@@ -11,6 +10,7 @@ use thermidor_api::status::HomeStatus;
 use thermidor_api::verdict::Verdict;
 use thermidor_api::{CommandError, EncodedAnswer, Request};
 use thermidor_host::clock::unix_ms;
+use thermidor_host::paths::Paths;
 use thermidor_host::ticks::within;
 use thermidor_machine::membership::former::{end_volume, volumes_in};
 use thermidor_machine::upgrade::programs;
@@ -29,10 +29,12 @@ const STOP_GRACE: Duration = Duration::from_secs(30);
 const STANDING_MAX: Duration = Duration::from_secs(1);
 
 /// Returns once the home has begun with this version, and no process of another program is left.
-pub async fn pass(context: &Context, is_on_trial: bool) -> Result<()> {
-    let Context { node, paths, .. } = context;
+pub async fn pass(upgrades: &Upgrades, engine: &Engine, is_on_trial: bool) -> Result<()> {
+    let Upgrades { node, paths, .. } = upgrades;
     if is_on_trial || !programs::outdated_processes(paths).is_empty() {
-        end_old_processes(context).await.context("can't end the processes of the previous version")?;
+        end_old_processes(node, paths, engine)
+            .await
+            .context("can't end the processes of the previous version")?;
     }
     if is_on_trial {
         info!("version {} is on trial: waiting for the other members", node.version());
@@ -40,13 +42,13 @@ pub async fn pass(context: &Context, is_on_trial: bool) -> Result<()> {
         node.begun().await;
         info!("the home has begun with this version");
         // This program must be kept before it has written much of the log.
-        context.upgrades.wake.notify_one();
+        upgrades.wake.notify_one();
     }
     Ok(())
 }
 
 /// After a switcher only idle volume processes are left. After a replacement by hand, services may still run.
-async fn end_old_processes(Context { node, paths, engine, .. }: &Context) -> Result<()> {
+async fn end_old_processes(node: &Node, paths: &Paths, engine: &Engine) -> Result<()> {
     if node.identity().own.role == Role::Radiator
         && let Err(e) = stop_containers(engine).await
     {

@@ -20,7 +20,7 @@ const STAGED: &str =
 #[derive(Debug, Args)]
 pub struct StageArgs {
     /// Version of the package.
-    version: String,
+    package: String,
     /// Version of the package before it.
     previous: Option<String>,
     /// Only record that the package's program has failed to do this.
@@ -40,7 +40,7 @@ pub(super) fn stage_package(daemon: &Locations, args: &StageArgs, commit: &str) 
         return Ok(());
     }
 
-    let release = Release { commit: commit.into(), package: Some(args.version.clone()) };
+    let release = Release { commit: commit.into(), package: Some(args.package.clone()) };
     let arrival = Arrival { release, locations, replaced_package: args.previous.clone() };
     if args.failed {
         return staging::reject(&daemon.paths, arrival, "its program does not start".into()).map_err(refused);

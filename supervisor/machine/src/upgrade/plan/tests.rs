@@ -1,3 +1,5 @@
+//! The switcher's step in each situation.
+
 use super::*;
 use crate::upgrade::home::{MemberView, ServiceView, VolumeView};
 use crate::upgrade::record::{PausedService, ProgramLocations};
