@@ -205,7 +205,7 @@ fn a_person_chooses_between_a_replica_and_a_backup_that_both_have_commits_of_the
 /// The replica's files leave no room for the backup's. The rescued home says so, and waits.
 fn rescued_without_room(test: &str) -> Result<Summer> {
     let mut summer = Summer::begin(test, "wal", &["salon", "bureau"])?;
-    summer.in_db(&summer.active, "head -c 130m /dev/zero > /data/photos; sync -f /data")?;
+    summer.in_db(&summer.active, "head -c 130m /dev/urandom > /data/photos; sync -f /data")?;
     summer.pass()?;
     summer.plug_in()?;
     summer.rescue()?;

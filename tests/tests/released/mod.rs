@@ -181,7 +181,9 @@ fn knows_all_it_knew(home: &Home, folder: &Path, then: &Answers, contents: &Cont
     let told = |answer: &Value, keys: &[&str]| -> Vec<Vec<Value>> {
         // Events are one JSON value per line.
         let items = answer.get("items").unwrap_or(answer).as_array().cloned().unwrap_or_default();
-        items.iter().map(|item| keys.iter().map(|key| item[key].clone()).collect()).collect()
+        // The old daemon still listed the renamed service's backup from its memory.
+        let stored = items.iter().filter(|item| item["state"] != "deleted");
+        stored.map(|item| keys.iter().map(|key| item[key].clone()).collect()).collect()
     };
     let lists: [(&str, &[&str]); 6] = [
         // The current program may word old events differently.
