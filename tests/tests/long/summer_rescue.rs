@@ -3,6 +3,7 @@
 
 use super::database_restores::{IMAGE, options_with_databases};
 use anyhow::{Context, Result, ensure};
+use rustix::thread::{CapabilitySet, capabilities};
 use std::time::Duration;
 use thermidor_lab::Lab;
 use thermidor_lab::command::until;
@@ -224,7 +225,14 @@ fn without_room_for_the_newer_backup_a_person_can_enlarge_the_volume() -> Result
     let summer = rescued_without_room("summer-grow")?;
     let declared = summer.home.run_here(&["home-yaml"])?;
     summer.home.apply(&declared.replace("size: 256m", "size: 512m"))?;
-    summer.await_the_summer()
+    if capabilities(None)?.effective.contains(CapabilitySet::SYS_RESOURCE) {
+        return summer.await_the_summer();
+    }
+
+    // Without that capability, everything but the file system grows.
+    summer.await_status("resize2fs needs CAP_SYS_RESOURCE")?;
+    ensure!(summer.in_db(&summer.standby, "true").is_err(), "it runs on the spring's data");
+    Ok(())
 }
 
 #[test]
