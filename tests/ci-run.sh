@@ -46,6 +46,6 @@ part() { # the count of commits, the machine's cache, the target that fails
 is() { # what, the parts that ran, the expected ones
   [ "$(xargs <<<"$2")" = "$3" ] || { echo "$1 ran the parts $(xargs <<<"$2") instead of $3"; exit 1; }
 }
-is "new machines" "$(for commits in 18 19 20; do part $commits "new-$commits"; done)" "19 20 1"
-is "one machine" "$(for run in {1..22}; do part $((run > 20 ? 11 : 0)) one; done)" "$(seq -s ' ' 20) 1 2"
+is "new machines" "$(for commits in 28 29 30; do part $commits "new-$commits"; done)" "29 30 1"
+is "one machine" "$(for run in {1..32}; do part $((run > 30 ? 11 : 0)) one; done)" "$(seq -s ' ' 30) 1 2"
 is "a failing part" "$(part 5 one 'test TIER=long'; part 6 one; part 7 one)" "3 3 4"

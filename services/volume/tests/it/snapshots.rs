@@ -311,8 +311,10 @@ fn a_disk_that_fills_up_drops_the_snapshot_and_not_the_volume() {
     let disk = home.radiators[&1].places.dir.parent().unwrap().to_path_buf();
     let filler = File::create(disk.join("filler")).unwrap();
     let free = rustix::fs::statvfs(&disk).unwrap();
-    rustix::fs::fallocate(&filler, rustix::fs::FallocateFlags::empty(), 0, free.f_bavail * free.f_frsize)
-        .unwrap();
+    let filled =
+        rustix::fs::fallocate(&filler, rustix::fs::FallocateFlags::empty(), 0, free.f_bavail * free.f_frsize);
+    // The volume may have taken some blocks meanwhile. The filler then has the rest.
+    assert!(matches!(filled, Ok(()) | Err(rustix::io::Errno::NOSPC)), "{filled:?}");
     let from = writer.done();
     for number in from..from + 5 {
         deliver(&at, number).unwrap();
