@@ -226,7 +226,14 @@ fn mentions(raft: &Path) -> Result<usize> {
 
 /// Packs a machine's disk.
 fn disk(home: &Home, machine: &str, to: &Path) -> Result<()> {
-    let data = home.lab.radiator(machine)?.dir().join("data");
+    let dir = home.lab.radiator(machine)?.dir();
+    let data = dir.join("data");
+    // These name the applied files by their paths on this computer.
+    let records = ["applied-files.json", "common-versions.json"].map(|name| data.join(name));
+    for applied in records.into_iter().filter(|record| record.exists()) {
+        fs::write(&applied, fs::read_to_string(&applied)?.replace(&*dir.to_string_lossy(), "/root"))?;
+    }
+
     let (from, packed) = (data.to_string_lossy(), to.to_string_lossy());
     let mut args = vec!["--sparse", "--sort=name", "--numeric-owner", "-C", &from];
     let left_out = LEFT_OUT.map(|name| format!("--exclude={name}"));
