@@ -21,7 +21,6 @@ use std::time::{Duration, Instant};
 use thermidor_host::paths::{Paths, this_program};
 use thermidor_host::ticks::tick;
 use thermidor_host::{memory_cgroup, slowness};
-use thermidor_machine::replaced_program::runs_replaced_program;
 use thermidor_machine::systemd;
 use thermidor_model::reconcile::Device;
 use thermidor_model::state::State;
@@ -143,9 +142,7 @@ impl Volumes {
         }
         let detached = self.control(volume).detach(force).await;
         // Now, because the service may start here again at once.
-        if let ProcessAnswer::Is(status) = self.check(volume).await {
-            self.quit_if_outdated(volume, &status).await;
-        }
+        self.check(volume).await;
         Ok(detached?)
     }
 
@@ -183,8 +180,7 @@ impl Volumes {
             match self.control(volume).changed(&seen, &mut connection).await {
                 Ok(status) => {
                     self.note(volume, Some(status.clone()));
-                    // An outdated process restarts once no backup reads it, and the volume's record does not show that.
-                    if !status.equals_except_progress(&seen) || is_read(&status) != is_read(&seen) {
+                    if !status.equals_except_progress(&seen) {
                         return;
                     }
                     seen = status;
@@ -403,13 +399,6 @@ impl Volumes {
                 }
                 ProcessAnswer::Gone => None,
             };
-            let is_needed =
-                self.state.borrow().volumes.get(&volume).is_none_or(|v| v.active == Some(self.node));
-            if let Some(status) = seen.as_ref().filter(|_| !is_needed)
-                && self.quit_if_outdated(&volume, status).await
-            {
-                seen = None;
-            }
             if let Some(pid_now) = seen.as_ref().map(|status| status.pid) {
                 if pid.replace(pid_now) != Some(pid_now) {
                     given = None;
@@ -443,20 +432,6 @@ impl Volumes {
         }
     }
 
-    /// Ends a process that runs a replaced program and has no device attached: fixes reach it in no other way. Returns
-    /// whether it did; the next process is then started as after a crash.
-    async fn quit_if_outdated(&self, volume: &VolumeName, status: &Status) -> bool {
-        if status.state == ReplicaState::Active || status.mounted.is_some() || !is_outdated(status) {
-            return false;
-        }
-        info!(%volume, "restarting its volume process, which runs an earlier version");
-        if let Err(e) = self.control(volume).quit().await {
-            warn!(%volume, "can't stop its volume process: {e}");
-        }
-        self.note(volume, None);
-        true
-    }
-
     async fn start(&self, volume: &VolumeName) -> std::io::Result<()> {
         if !self.here().contains(volume) {
             return Ok(());
@@ -472,17 +447,6 @@ impl Volumes {
         command.push(self.paths.data.clone().into());
         VolumeControl::spawn(&command, &dir.join("log"))
     }
-}
-
-/// Whether a process runs a program that an upgrade has replaced. One with a mounted snapshot does not count yet: a
-/// backup may be reading it.
-fn is_outdated(status: &Status) -> bool {
-    !is_read(status) && runs_replaced_program(&status.pid.to_string()) && !runs_replaced_program("self")
-}
-
-/// Whether one of its snapshots is mounted.
-fn is_read(status: &Status) -> bool {
-    status.snapshots.iter().any(|snapshot| snapshot.mounted.is_some())
 }
 
 fn device_of(status: &Status) -> Device {

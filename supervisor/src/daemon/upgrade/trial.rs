@@ -13,6 +13,7 @@ use thermidor_host::clock::unix_ms;
 use thermidor_host::paths::Paths;
 use thermidor_host::ticks::within;
 use thermidor_machine::membership::former::{end_volume, volumes_in};
+use thermidor_machine::replaced_program::runs_replaced_program;
 use thermidor_machine::upgrade::programs;
 use thermidor_model::state::Role;
 use thermidor_model::{Problem, ProblemCode};
@@ -31,7 +32,7 @@ const STANDING_MAX: Duration = Duration::from_secs(1);
 /// Returns once the home has begun with this version, and no process of another program is left.
 pub async fn pass(upgrades: &Upgrades, engine: &Engine, is_on_trial: bool) -> Result<()> {
     let Upgrades { node, paths, .. } = upgrades;
-    if is_on_trial || !programs::outdated_processes(paths).is_empty() {
+    if is_on_trial || has_outdated_process(paths).await? {
         end_old_processes(node, paths, engine)
             .await
             .context("can't end the processes of the previous version")?;
@@ -45,6 +46,18 @@ pub async fn pass(upgrades: &Upgrades, engine: &Engine, is_on_trial: bool) -> Re
         upgrades.wake.notify_one();
     }
     Ok(())
+}
+
+/// Whether guard, ingress or a volume process runs a program that was replaced.
+async fn has_outdated_process(paths: &Paths) -> Result<bool> {
+    let volumes = volumes_in(&paths.data.join("volumes")).context("can't list the volumes")?;
+    let controls: Vec<_> = volumes.into_iter().map(|volume| VolumeControl::new(&paths.run, volume)).collect();
+    let statuses = join_all(controls.iter().map(VolumeControl::status)).await;
+
+    // A volume process that does not answer is replaced later, without stopping the other services.
+    let has_outdated_volume =
+        statuses.iter().flatten().any(|status| runs_replaced_program(&status.pid.to_string()));
+    Ok(has_outdated_volume || !programs::outdated_processes(paths).is_empty())
 }
 
 /// After a switcher only idle volume processes are left. After a replacement by hand, services may still run.
