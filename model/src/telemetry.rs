@@ -82,22 +82,11 @@ pub struct Report {
     /// Services with a published port that its ingress can't open.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub blocked_ports: BTreeMap<ServiceName, BlockedPort>,
-    /// `None` from a version that makes no heat.
+    /// `None` until its thermostat has decided.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub heat: Option<crate::heat::HeatReport>,
-    /// The sentences of `problems`.
-    pub troubles: Vec<String>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub problems: Vec<Problem>,
-}
-
-impl Report {
-    pub fn add_problems(&mut self, problems: impl IntoIterator<Item = Problem>) {
-        for problem in problems {
-            self.troubles.push(problem.to_string());
-            self.problems.push(problem);
-        }
-    }
 }
 
 /// Of a service's ports that are not open on a radiator, the one that has been so for longest.

@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 use thermidor_host::clock::unix_ms;
 use thermidor_host::slowness;
 use thermidor_host::ticks::{next_tick, within};
-use thermidor_model::problem::{Problem, ProblemCode, ProblemSubject, Severity, sentences_of};
+use thermidor_model::problem::{Problem, ProblemCode, ProblemSubject, Severity};
 use thermidor_model::telemetry::{Readiness, Report};
 use thermidor_model::{NodeId, ServiceName, State};
 use thermidor_raft::{Leadership, Node};
@@ -128,7 +128,6 @@ fn draw(node: NodeId, found: &Observed, state: &State, climate: Measurements) ->
         address_trouble: found.address_trouble.clone(),
         blocked_ports: BTreeMap::new(),
         heat: climate.heat,
-        troubles: sentences_of(&problems),
         problems,
     }
 }

@@ -162,7 +162,7 @@ impl<'a> View<'a> {
             && self.heat(node).is_some()
     }
 
-    /// How a radiator heats; `None` from a version that makes no heat.
+    /// How a radiator heats; `None` until its thermostat has decided.
     pub fn heat(&self, node: NodeId) -> Option<&'a HeatReport> {
         self.report(node)?.heat.as_ref()
     }

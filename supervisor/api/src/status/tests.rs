@@ -13,7 +13,7 @@ pub(crate) fn report(node: NodeId, not_grown_bytes: u64) -> Report {
     let report = serde_json::json!({
         "node": node, "demand_w": null, "temperature_c": null, "target_c": null, "power_w": 0.0, "service_w": {},
         "memory_free_bytes": 0, "cores": 1, "images": {}, "instances": {}, "replicas": { "box": replica },
-        "disk_size_bytes": 1_u64 << 40, "troubles": []
+        "disk_size_bytes": 1_u64 << 40
     });
     serde_json::from_value(report).unwrap()
 }

@@ -283,12 +283,13 @@ fn one_cause_is_one_problem_and_its_consequences_keep_their_entries() {
     view.reports
         .get_mut(&3)
         .unwrap()
-        .add_problems([step("no engine"), Problem::new(ProblemCode::Engine, "it is gone").about(about_cave)]);
+        .problems
+        .extend([step("no engine"), Problem::new(ProblemCode::Engine, "it is gone").about(about_cave)]);
     let found = verdict(&state, &view, NOW);
     assert_eq!(codes(&found.problems), ["step-failed", "engine"]);
     assert_eq!(found.problems[0].cause.as_deref(), Some("engine/radiator/cave"));
     assert_eq!(found.text, "mail is running. One problem needs you.");
-    view.reports.get_mut(&2).unwrap().add_problems([step("no such image")]);
+    view.reports.get_mut(&2).unwrap().problems.extend([step("no such image")]);
     assert_eq!(verdict(&state, &view, NOW).causes().len(), 2, "the engine of bureau works");
 }
 

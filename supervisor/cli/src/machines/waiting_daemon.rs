@@ -1,10 +1,10 @@
 //! A daemon that was started before this machine had a home, and what a person does if there is none.
 
-use rustix::fs::{FlockOperation, flock};
 use std::os::unix::net::UnixStream;
 use std::path::PathBuf;
 use std::time::Duration;
 use thermidor_host::paths::Paths;
+use thermidor_machine::membership::is_locked;
 use tokio::time::Instant;
 
 /// How often a process looks for a home while this machine belongs to none.
@@ -20,8 +20,7 @@ pub fn waiting_file(paths: &Paths) -> PathBuf {
 
 /// Whether a daemon waits here for a home, and starts as soon as there is one.
 pub fn daemon_is_waiting(paths: &Paths) -> bool {
-    let file = std::fs::File::open(waiting_file(paths));
-    file.is_ok_and(|file| flock(file, FlockOperation::NonBlockingLockShared).is_err())
+    is_locked(&waiting_file(paths))
 }
 
 /// Waits until the daemon that `awaited` this machine's home answers. If none does: how to start it, `then` the rest.

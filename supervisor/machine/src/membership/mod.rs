@@ -58,6 +58,11 @@ pub fn lock_file(paths: &Paths, name: &str) -> anyhow::Result<File> {
         .with_context(|| format!("can't open {}", path.display()))
 }
 
+/// Whether a process has locked that file exclusively.
+pub fn is_locked(file: &Path) -> bool {
+    File::open(file).is_ok_and(|file| flock(file, FlockOperation::NonBlockingLockShared).is_err())
+}
+
 /// Shared by the processes that use the identity, and exclusive while it is replaced.
 fn membership_lock(paths: &Paths) -> anyhow::Result<File> {
     lock_file(paths, MEMBERSHIP_LOCK)

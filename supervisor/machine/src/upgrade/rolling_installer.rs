@@ -3,10 +3,9 @@
 
 use super::home;
 use super::record::{self, SwitchRecord, read_json, write_json};
+use crate::membership::is_locked;
 use anyhow::Result;
-use rustix::fs::{FlockOperation, flock};
 use serde::{Deserialize, Serialize};
-use std::fs::File;
 use std::path::PathBuf;
 use thermidor_api::upgrade::{Installation, InstallationStage, Phase};
 use thermidor_host::durable_file::remove_if_there;
@@ -27,10 +26,8 @@ fn path(paths: &Paths) -> PathBuf {
 
 /// Whether its installer runs, or will go on after a power cut. It would take a restart for a failure.
 pub fn is_at_work(paths: &Paths) -> bool {
-    let is_locked = File::open(paths.run.join("installer.lock"))
-        .is_ok_and(|file| flock(file, FlockOperation::NonBlockingLockShared).is_err());
     let last = read_json::<InstallationRecord>(&path(paths)).ok().flatten();
-    is_locked || last.is_some_and(|last| !last.installation.is_over())
+    is_locked(&paths.run.join("installer.lock")) || last.is_some_and(|last| !last.installation.is_over())
 }
 
 /// Has such a daemon show how far the switch is.

@@ -5,11 +5,10 @@ use super::peers::Peers;
 use super::plan::{self, Sight, Step};
 use super::record::{self, InstallOrder, SwitchRecord};
 use super::{boot_unit, dpkg, home, programs, rehearsal, rolling_installer};
-use crate::membership::lock_file;
+use crate::membership::{is_locked, lock_file};
 use anyhow::{Context as _, Result};
 use rustix::fs::{FlockOperation, flock};
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs::File;
 use std::path::Path;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
@@ -47,8 +46,7 @@ struct Switcher<'a> {
 }
 
 pub fn runs(paths: &Paths) -> bool {
-    let lock = File::open(paths.run.join(LOCK));
-    lock.is_ok_and(|file| flock(file, FlockOperation::NonBlockingLockShared).is_err())
+    is_locked(&paths.run.join(LOCK))
 }
 
 /// Carries out the recorded switch, from where it is. Every step can be repeated.

@@ -112,7 +112,7 @@ fn report(state: &State, node: NodeId) -> Value {
         "node": node, "temperature_c": target_c.map(|c| c + above_k), "target_c": target_c, "heat": heat,
         "demand_w": target_c.map(|_| 1.4 * power_w), "power_w": power_w, "service_w": {},
         "memory_free_bytes": 1_u64 << 32, "cores": 4, "disk_size_bytes": 2_u64 << 40, "disk_free_bytes": 1_u64 << 40,
-        "images": {}, "troubles": [], "replicas": BTreeMap::from_iter(copies),
+        "images": {}, "replicas": BTreeMap::from_iter(copies),
         "instances": BTreeMap::from_iter(here.map(|(name, _)| (name, &running))),
     })
 }

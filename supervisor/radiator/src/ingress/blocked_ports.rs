@@ -35,7 +35,8 @@ impl BlockedPorts {
                 let Some(service) = publisher(state, kind, port) else {
                     let here = ProblemSubject::Radiator { name: state.name_of(report.node) };
                     report
-                        .add_problems(unpublished(state, kind, port, why).map(|problem| problem.about(here)));
+                        .problems
+                        .extend(unpublished(state, kind, port, why).map(|problem| problem.about(here)));
                     continue;
                 };
                 let count = named.entry(service).or_default();
@@ -68,7 +69,7 @@ impl BlockedPorts {
                 }
             }
         }
-        report.add_problems(status.clients_unseen.iter().map(|service| {
+        report.problems.extend(status.clients_unseen.iter().map(|service| {
             let text = format!(
                 "{service}: it sees the radiator's address in place of its clients', because its answers to them do not \
                  come back: firewall or routing rules are missing here, or it sends them through a VPN"
@@ -124,7 +125,7 @@ fn add_trouble(report: &mut Report, service: &ServiceName, problem: Problem) {
     if let Some(instance) = report.instances.get_mut(service).filter(|instance| instance.running) {
         (instance.healthy, instance.detail) = (Some(false), problem.text.clone());
     }
-    report.add_problems([problem.about(service)]);
+    report.problems.push(problem.about(service));
 }
 
 #[cfg(test)]
@@ -157,7 +158,7 @@ mod tests {
         let instance = serde_json::json!({ "epoch": 1, "running": true, "healthy": true, "ended_count": 0, "detail": "" });
         let report = serde_json::json!({
             "node": 1, "power_w": 0.0, "service_w": {}, "memory_free_bytes": 0, "cores": 1, "images": {},
-            "instances": { "mail": instance }, "replicas": {}, "troubles": [],
+            "instances": { "mail": instance }, "replicas": {},
         });
         let mut report: Report = serde_json::from_value(report).unwrap();
         ports.add_to(&mut report, dir.path(), &state, now);
@@ -167,10 +168,10 @@ mod tests {
     #[test]
     fn a_port_that_another_program_has_is_a_trouble_of_the_service() {
         let (mut ports, now) = (BlockedPorts::default(), Instant::now());
-        assert!(reported(&mut ports, &[], now).troubles.is_empty(), "no ingress has run");
+        assert!(reported(&mut ports, &[], now).problems.is_empty(), "no ingress has run");
         let report = reported(&mut ports, &["0.0.0.0", "[::]"], now);
         assert_eq!(
-            report.troubles,
+            thermidor_model::problem::sentences_of(&report.problems),
             [format!("port {PORT} of mail is not open: exim4 (process 812) uses it")]
         );
         assert_eq!(report.instances[&mail()].healthy, Some(false));

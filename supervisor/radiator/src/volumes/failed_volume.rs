@@ -123,7 +123,7 @@ mod tests {
             let replica = json!({ "epoch": 1, "state": state, "behind_bytes": 0, "used_bytes": 0 });
             let report = json!({
                 "node": node, "power_w": 0.0, "service_w": {}, "memory_free_bytes": 0, "cores": 1, "images": {},
-                "instances": {}, "replicas": { "box": replica }, "troubles": [],
+                "instances": {}, "replicas": { "box": replica },
             });
             (*node, serde_json::from_value::<Report>(report).unwrap())
         };

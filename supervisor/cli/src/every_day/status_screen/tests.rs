@@ -40,7 +40,7 @@ impl Scene {
             let report = json!({
                 "node": node, "demand_w": 40.0, "temperature_c": temperature_c, "target_c": 20.0, "power_w": power_w,
                 "service_w": {}, "memory_free_bytes": 0, "cores": 4, "images": {}, "instances": {}, "replicas": {},
-                "troubles": [], "heat": { "given": { "services": power_w }, "is_metered": node == 1 },
+                "heat": { "given": { "services": power_w }, "is_metered": node == 1 },
             });
             (node, serde_json::from_value::<Report>(report).unwrap())
         };
@@ -128,12 +128,12 @@ const SITUATIONS: [Situation; 10] = [
     ("a volume fills up", |scene| {
         let text = "volume box is nearly full: 5000 of 51200 MiB are free (91 % is used), which lasts for 12 days at the present rate";
         let full = Problem::new(ProblemCode::VolumeFull, text).about(&box_volume());
-        scene.report(1).add_problems([full.advise(". ", "raise its `size:` with `thermidor edit`")]);
+        scene.report(1).problems.extend([full.advise(". ", "raise its `size:` with `thermidor edit`")]);
     }),
     ("a heater is unplugged", |scene| {
         let text = "the room gets full heat but keeps cooling: check the heater, its plug and the windows";
         scene.report(2).temperature_c = Some(16.2);
-        scene.report(2).add_problems([Problem::new(ProblemCode::Heat, text)
+        scene.report(2).problems.extend([Problem::new(ProblemCode::Heat, text)
             .about(thermidor_model::ProblemSubject::Radiator { name: "bureau".into() })]);
     }),
     ("summer", |scene| {
