@@ -1,6 +1,7 @@
 //! Control groups of versions 1 and 2: the groups of a process, the mounted hierarchies, and the processes of a group.
 //! Version 2 has one hierarchy for all controllers; version 1 has several, each with some of them.
 
+use procfs::{FromRead, MountEntry, ProcessCGroup, ProcessCGroups};
 use rustix::io::Errno;
 use rustix::process::Pid;
 use std::fs;
@@ -10,8 +11,8 @@ use std::path::{Path, PathBuf};
 /// A control group of a process, as `/proc/PID/cgroup` lists it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Membership {
-    /// Separated by commas; none for version 2.
-    pub controllers: String,
+    /// None for version 2.
+    pub controllers: Vec<String>,
     /// Path below the root of the hierarchy, without a leading `/`.
     pub path: String,
 }
@@ -22,20 +23,18 @@ impl Membership {
     }
 
     pub fn has(&self, controller: &str) -> bool {
-        names(&self.controllers, controller)
+        self.controllers.iter().any(|name| name == controller)
     }
 
     /// Reads the text of `/proc/PID/cgroup`.
-    pub fn parse_all(text: &str) -> Vec<Self> {
-        let membership = |line: &str| {
-            let mut fields = line.splitn(3, ':');
-            let (number, controllers, path) = (fields.next()?, fields.next()?, fields.next()?);
+    pub fn parse_all(text: &str) -> io::Result<Vec<Self>> {
+        let groups = ProcessCGroups::from_read(text.as_bytes()).map_err(io::Error::other)?;
+        let membership = |ProcessCGroup { hierarchy, controllers, pathname }| {
             // In version 1 a hierarchy without controllers has a name.
-            let known = !controllers.is_empty() || number == "0";
-            let path = path.trim_start_matches('/').to_owned();
-            known.then(|| Self { controllers: controllers.to_owned(), path })
+            let is_known = !controllers.is_empty() || hierarchy == 0;
+            is_known.then(|| Self { controllers, path: pathname.trim_start_matches('/').to_owned() })
         };
-        text.lines().filter_map(membership).collect()
+        Ok(groups.into_iter().filter_map(membership).collect())
     }
 }
 
@@ -45,38 +44,33 @@ pub struct Hierarchy {
     pub root: PathBuf,
     pub is_version_2: bool,
     /// Mount options; those of version 1 name the controllers.
-    options: String,
+    options: Vec<String>,
 }
 
 impl Hierarchy {
     /// Whether it is of version 1 and has this controller.
     pub fn has(&self, controller: &str) -> bool {
-        !self.is_version_2 && names(&self.options, controller)
+        !self.is_version_2 && self.options.iter().any(|name| name == controller)
     }
 
     /// The hierarchies that are mounted in this mount namespace.
     pub fn all() -> io::Result<Vec<Self>> {
-        Ok(Self::parse_all(&fs::read_to_string("/proc/self/mounts")?))
+        Self::parse_all(&fs::read_to_string("/proc/self/mounts")?)
     }
 
     /// Reads the text of `/proc/self/mounts`.
-    pub fn parse_all(mounts: &str) -> Vec<Self> {
-        let hierarchy = |line: &str| {
-            let mut fields = line.split_whitespace().skip(1);
-            let (root, kind, options) = (fields.next()?, fields.next()?, fields.next()?);
-            let is_version_2 = kind == "cgroup2";
-            (is_version_2 || kind == "cgroup").then(|| Self {
-                root: root.into(),
+    pub fn parse_all(mounts: &str) -> io::Result<Vec<Self>> {
+        let mounts = Vec::<MountEntry>::from_read(mounts.as_bytes()).map_err(io::Error::other)?;
+        let hierarchy = |mount: MountEntry| {
+            let is_version_2 = mount.fs_vfstype == "cgroup2";
+            (is_version_2 || mount.fs_vfstype == "cgroup").then(|| Self {
+                root: mount.fs_file.into(),
                 is_version_2,
-                options: options.to_owned(),
+                options: mount.fs_mntops.into_keys().collect(),
             })
         };
-        mounts.lines().filter_map(hierarchy).collect()
+        Ok(mounts.into_iter().filter_map(hierarchy).collect())
     }
-}
-
-fn names(list: &str, controller: &str) -> bool {
-    list.split(',').any(|name| name == controller)
 }
 
 /// Docker and Podman put the container's id, 64 hexadecimal digits, into the path.
@@ -154,8 +148,8 @@ mod tests {
 
     #[test]
     fn the_groups_of_a_process_are_read_in_both_versions() {
-        let text = "5:cpu,cpuacct:/docker/x\n1:name=systemd:/\n0::/docker/x\n7::/nameless\ngarbage\n";
-        let groups = Membership::parse_all(text);
+        let text = "5:cpu,cpuacct:/docker/x\n1:name=systemd:/\n0::/docker/x\n7::/nameless\n";
+        let groups = Membership::parse_all(text).unwrap();
         let paths: Vec<_> = groups.iter().map(|group| (group.is_version_2(), group.path.as_str())).collect();
         assert_eq!(paths, [(false, "docker/x"), (false, ""), (true, "docker/x")]);
         assert!(groups[0].has("cpuacct") && !groups[0].has("cpua") && !groups[2].has("cpu"));
@@ -166,10 +160,10 @@ mod tests {
         let mounts = "tmpfs /sys/fs/cgroup tmpfs rw 0 0\n\
             cgroup /sys/fs/cgroup/memory cgroup rw,memory 0 0\n\
             cgroup2 /sys/fs/cgroup/unified cgroup2 rw,memory_recursiveprot 0 0\n";
-        let [memory, unified] = &Hierarchy::parse_all(mounts)[..] else { panic!("not two") };
+        let [memory, unified] = &Hierarchy::parse_all(mounts).unwrap()[..] else { panic!("not two") };
         assert!(memory.has("memory") && !memory.has("rw,memory") && !memory.is_version_2);
         assert!(unified.is_version_2 && unified.root == Path::new("/sys/fs/cgroup/unified"));
-        assert_eq!(Hierarchy::parse_all("proc /proc proc rw 0 0"), []);
+        assert_eq!(Hierarchy::parse_all("proc /proc proc rw 0 0").unwrap(), []);
     }
 
     #[test]

@@ -55,7 +55,7 @@ impl CpuGroup {
             fs::write(group.join("cgroup.procs"), "0")?;
             return Ok(Self(group));
         }
-        let groups = Membership::parse_all(&fs::read_to_string("/proc/self/cgroup")?);
+        let groups = Membership::parse_all(&fs::read_to_string("/proc/self/cgroup")?)?;
         let own = groups.iter().find(|own| own.is_version_2() && own.path.starts_with(name));
         match own.zip(hierarchies.iter().find(|hierarchy| hierarchy.is_version_2)) {
             Some((own, hierarchy)) => Ok(Self(hierarchy.root.join(&own.path))),

@@ -32,8 +32,8 @@ struct Base {
 
 /// The groups below which memory is limited: in version 2's only hierarchy, and in version 1's with the memory
 /// controller.
-fn bases(groups: &str, mounts: &str) -> Vec<Base> {
-    let hierarchies = Hierarchy::parse_all(mounts);
+fn bases(groups: &str, mounts: &str) -> io::Result<Vec<Base>> {
+    let hierarchies = Hierarchy::parse_all(mounts)?;
     let base = |membership: Membership| {
         let unified = membership.is_version_2();
         let limits = |found: &&Hierarchy| if unified { found.is_version_2 } else { found.has("memory") };
@@ -44,11 +44,11 @@ fn bases(groups: &str, mounts: &str) -> Vec<Base> {
         let path = if group.file_name().is_some_and(is_ours) { group.parent()?.to_owned() } else { group };
         Some(Base { path, unified })
     };
-    Membership::parse_all(groups).into_iter().filter_map(base).collect()
+    Ok(Membership::parse_all(groups)?.into_iter().filter_map(base).collect())
 }
 
 fn of_this_process() -> io::Result<Vec<Base>> {
-    Ok(bases(&fs::read_to_string("/proc/self/cgroup")?, &fs::read_to_string("/proc/self/mounts")?))
+    bases(&fs::read_to_string("/proc/self/cgroup")?, &fs::read_to_string("/proc/self/mounts")?)
 }
 
 impl Base {
@@ -140,6 +140,10 @@ fn sweep_below(base: &Path) -> io::Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    fn bases(groups: &str, mounts: &str) -> Vec<Base> {
+        super::bases(groups, mounts).unwrap()
+    }
 
     const V1: &str = "cgroup /sys/fs/cgroup/cpu cgroup rw,cpu 0 0\n\
         cgroup /sys/fs/cgroup/memory cgroup rw,relatime,memory 0 0\n\

@@ -24,17 +24,18 @@ pub enum Cgroup {
 /// group that does not belong to a container: killing that one would kill the radiator.
 pub fn cgroup_of(pid: u32) -> io::Result<Cgroup> {
     let text = fs::read_to_string(format!("/proc/{pid}/cgroup"))?;
-    parse(&text, Path::new("/sys/fs/cgroup"))
+    container_group(Membership::parse_all(&text)?, Path::new("/sys/fs/cgroup"))
         .ok_or_else(|| io::Error::other(format!("process {pid} does not run in a container")))
 }
 
-fn parse(text: &str, root: &Path) -> Option<Cgroup> {
-    let groups: Vec<_> = Membership::parse_all(text).into_iter().filter(|g| is_container(&g.path)).collect();
+fn container_group(mut groups: Vec<Membership>, root: &Path) -> Option<Cgroup> {
+    groups.retain(|group| is_container(&group.path));
     let path = |group: &Membership| whole(Path::new(&group.path)).to_owned();
     let with = |controller: &str| groups.iter().find(|group| group.has(controller));
     if let (Some(freezer), Some(cpuacct)) = (with("freezer"), with("cpuacct")) {
         // Often mounted together, as `cpu,cpuacct`, with a link for each.
-        let folder = if root.join("cpuacct").exists() { "cpuacct" } else { cpuacct.controllers.as_str() };
+        let folder =
+            if root.join("cpuacct").exists() { "cpuacct".into() } else { cpuacct.controllers.join(",") };
         return Some(Cgroup::V1 {
             freezer: root.join("freezer").join(path(freezer)),
             cpuacct: root.join(folder).join(path(cpuacct)),
@@ -80,6 +81,10 @@ impl Cgroup {
 mod tests {
     use super::*;
 
+    fn parse(text: &str, root: &Path) -> Option<Cgroup> {
+        container_group(Membership::parse_all(text).unwrap(), root)
+    }
+
     const ID: &str = "0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcdef";
 
     #[test]
@@ -92,7 +97,7 @@ mod tests {
         let v2 = format!("0::/system.slice/docker-{ID}.scope\n");
         let folder = root.join(format!("system.slice/docker-{ID}.scope"));
         assert_eq!(parse(&v2, root), Some(Cgroup::V2(folder)));
-        for none in ["0::/\n", "0::/init.scope\n", "5:freezer:/\n4:cpuacct:/\n", "", "garbage"] {
+        for none in ["0::/\n", "0::/init.scope\n", "5:freezer:/\n4:cpuacct:/\n", ""] {
             assert_eq!(parse(none, root), None, "{none:?}");
         }
         assert!(cgroup_of(std::process::id()).is_err(), "a test is no container");

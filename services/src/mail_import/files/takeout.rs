@@ -3,8 +3,7 @@
 use crate::imap::answer::printable;
 use crate::mail_import::folder_name::{self, ARCHIVE, INBOX};
 use crate::mail_import::message::{OldMessage, header};
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
+use encodify::rfc2047::{decode_text, utf8_charset};
 use std::cmp::Reverse;
 use std::collections::HashMap;
 use std::str::FromStr;
@@ -98,7 +97,8 @@ pub struct TakeoutLabels {
 }
 
 pub fn labels_of(message: &[u8]) -> Option<Vec<String>> {
-    header(message, "X-Gmail-Labels").map(|labels| split(&decoded(&labels)))
+    // Takeout encodes its words in UTF-8.
+    header(message, "X-Gmail-Labels").map(|labels| split(&decode_text(labels.as_bytes(), utf8_charset)))
 }
 
 fn fits(name: &str, label: &str) -> bool {
@@ -197,38 +197,4 @@ fn split(labels: &str) -> Vec<String> {
         c == ',' && !is_quoted
     });
     parts.map(|part| part.trim().trim_matches('"').to_owned()).filter(|part| !part.is_empty()).collect()
-}
-
-/// With the encoded words of RFC 2047 in plain; Takeout's are UTF-8.
-fn decoded(mut text: &str) -> String {
-    let mut bytes = Vec::new();
-    while let Some((before, word)) = text.split_once("=?")
-        && let Some((plain, rest)) = encoded_word(word)
-    {
-        if !before.trim().is_empty() {
-            bytes.extend(before.bytes());
-        }
-        bytes.extend(plain);
-        text = rest;
-    }
-    bytes.extend(text.bytes());
-    String::from_utf8_lossy(&bytes).into_owned()
-}
-
-/// The bytes of a word without its `=?`, and what follows it.
-fn encoded_word(word: &str) -> Option<(Vec<u8>, &str)> {
-    let (encoding, rest) = word.split_once('?')?.1.split_once('?')?;
-    let (coded, rest) = rest.split_once("?=")?;
-    if encoding.eq_ignore_ascii_case("B") {
-        return Some((STANDARD.decode(coded).ok()?, rest));
-    }
-    let coded = coded.replace('_', " ");
-    let mut runs = coded.split('=');
-    let mut bytes = runs.next()?.as_bytes().to_vec();
-    for run in runs {
-        let (digits, plain) = run.split_at_checked(2)?;
-        bytes.push(u8::from_str_radix(digits, 16).ok()?);
-        bytes.extend(plain.bytes());
-    }
-    Some((bytes, rest))
 }
