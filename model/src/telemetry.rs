@@ -204,7 +204,6 @@ pub enum CrawlerPause {
     NoHeatWanted,
     LittleSpace,
     /// By a person in YaCy's pages, or by YaCy for lack of memory.
-    #[serde(other)]
     InYacy,
 }
 

@@ -35,9 +35,6 @@ pub enum PartState {
     Failed,
     /// A person has stopped it, or a part that it waits for.
     Stopped,
-    /// A state of a later version.
-    #[serde(other)]
-    Unknown,
 }
 
 impl PartState {
@@ -87,7 +84,6 @@ impl fmt::Display for PartReport {
             PartState::Completed => "has completed",
             PartState::Failed => "has failed",
             PartState::Stopped => "is stopped",
-            PartState::Unknown => "is in a state that this version does not know",
         };
         if self.detail.is_empty() { f.write_str(verb) } else { write!(f, "{verb} ({})", self.detail) }
     }

@@ -123,9 +123,8 @@ pub enum Activity {
     TooHot,
     OnBattery,
     Off,
-    /// No heat is wanted. Also what a newer version reports and this one does not know.
+    /// No heat is wanted.
     #[default]
-    #[serde(other)]
     Idle,
 }
 

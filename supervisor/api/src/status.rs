@@ -131,8 +131,8 @@ pub struct ServiceLine {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub crawler: Option<CrawlerReport>,
     /// Whether it was stopped by command, or has ended with `restart: no`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub down_on_purpose: Option<bool>,
+    #[serde(default)]
+    pub down_on_purpose: bool,
     /// Its container runs, and its probe has not succeeded yet, or its port is not open yet.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub awaits_answer: bool,
@@ -391,7 +391,7 @@ fn service_line(
             .unwrap_or_default(),
         probe: probe.cloned(),
         crawler: instance.filter(|it| it.running).and_then(|it| it.serving.crawler),
-        down_on_purpose: Some(stays_ended || state.overrides.stopped.contains(name)),
+        down_on_purpose: stays_ended || state.overrides.stopped.contains(name),
         awaits_answer: instance.filter(|it| it.running).is_some_and(|it| {
             it.serving.awaits_answer
                 || apps::may_still_crash(state, name, it)

@@ -86,7 +86,7 @@ fn a_service_that_has_ended_is_down_on_purpose_only_with_restart_no() {
     for restart in [true, false] {
         let mut state = serving_home(3, 1);
         state.declared.as_mut().unwrap().spec.services.get_mut(&mail()).unwrap().restart = restart;
-        assert_eq!(HomeStatus::of(&state, Some(&leader)).services[0].down_on_purpose, Some(!restart));
+        assert_eq!(HomeStatus::of(&state, Some(&leader)).services[0].down_on_purpose, !restart);
     }
 }
 

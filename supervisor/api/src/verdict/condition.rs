@@ -43,7 +43,7 @@ impl Condition {
         let refuses = line.probe.as_ref().is_some_and(|probe| probe.is_refusal);
         match if refuses && line.state == ServiceState::Sick { &ServiceState::Runs } else { &line.state } {
             ServiceState::Down if parts.clone().any(|part| part.state == PartState::Failed) => Self::Down,
-            ServiceState::Down if line.down_on_purpose == Some(true) => Self::Stopped,
+            ServiceState::Down if line.down_on_purpose => Self::Stopped,
             _ if !home.quorum && home.others_may_lead => Self::Unknown,
             _ if !home.quorum => Self::Down,
             // Its guard may keep it running while its daemon is away.

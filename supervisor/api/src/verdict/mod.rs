@@ -337,7 +337,7 @@ fn no_majority(home: &HomeStatus, now: UnixMs) -> Problem {
 
 /// A radiator that is cut off can't tell that from the failure of all others.
 fn without_majority(home: &HomeStatus) -> String {
-    let wanted = home.services.iter().filter(|line| line.down_on_purpose != Some(true));
+    let wanted = home.services.iter().filter(|line| !line.down_on_purpose);
     let names: Vec<&str> = wanted.map(|line| line.name.as_str()).collect();
     if let Some(voter) = home.missing_voter.as_ref().filter(|_| !names.is_empty()) {
         return format!(

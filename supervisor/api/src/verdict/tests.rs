@@ -345,7 +345,7 @@ fn too_few_copies_call_for_a_new_radiator_when_there_is_none_to_switch_on() {
 fn the_problems_of_a_stopped_service_keep_their_entries_and_need_nobody() {
     let (state, view) = healthy();
     let mut home = HomeStatus::of(&state, Some(&view));
-    (home.services[0].state, home.services[0].down_on_purpose) = (ServiceState::Down, Some(true));
+    (home.services[0].state, home.services[0].down_on_purpose) = (ServiceState::Down, true);
     home.add_problems([Problem::new(ProblemCode::StepFailed, "mail: no such image").about(&mail())]);
     let found = Verdict::of(&home, Some(&state), NOW);
     assert_eq!(codes(&found.problems), ["step-failed"]);

@@ -175,7 +175,7 @@ fn runs_as_declared(home: &HomeStatus, name: &str) -> Progress {
 
 /// Until all of these answer that no person has stopped.
 pub fn all_run(home: &HomeStatus, names: &[String]) -> Progress {
-    let is_wanted = |name: &&String| line(home, name).is_none_or(|line| line.down_on_purpose != Some(true));
+    let is_wanted = |name: &&String| line(home, name).is_none_or(|line| !line.down_on_purpose);
     let mut done = Vec::new();
     for name in names.iter().filter(is_wanted) {
         match runs_as_declared(home, name) {

@@ -134,7 +134,7 @@ fn actions(scene: &Scene<'_>, name: &ServiceName, line: &ServiceLine) -> Markup 
     html! {
         section #actions .card.deeds {
             h2 { "Actions" }
-            @if line.down_on_purpose == Some(true) {
+            @if line.down_on_purpose {
                 (action(scene, "Start", &Deed::Start { service: service() }))
             } @else {
                 (action(scene, "Restart", &Deed::Restart { service: service() }))
