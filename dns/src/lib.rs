@@ -8,8 +8,11 @@ mod error;
 #[cfg(test)]
 mod fixtures;
 pub mod greeting;
+#[cfg(test)]
+mod imitations;
 mod providers;
 pub mod public_address;
+mod quirks;
 pub mod registration;
 mod resolver;
 pub mod router;

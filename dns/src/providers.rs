@@ -11,10 +11,6 @@ const LIMIT: Option<Duration> = Some(Duration::from_secs(20));
 /// The keys whose values no error may show.
 pub(crate) const SECRET_KEYS: [&str; 4] = ["token", "key", "secret", "password"];
 
-pub(crate) fn ttl_min_s(provider: &str) -> u32 {
-    if matches!(provider, "godaddy" | "porkbun") { 600 } else { 0 }
-}
-
 pub(crate) async fn client(
     provider: &str,
     keys: &BTreeMap<String, String>,

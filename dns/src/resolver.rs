@@ -90,6 +90,14 @@ impl Resolver {
         self.follow(name, kind.into()).await
     }
 
+    /// The TTL of the records at exactly this name; `None` if it has none.
+    pub async fn ttl_s(&self, name: &str, kind: Kind) -> Result<Option<u32>, DnsError> {
+        let kind = RecordType::from(kind);
+        let answers = self.ask(name, kind).await?.answers;
+        let here = answers.iter().filter(|r| r.record_type() == kind && of_name(&r.name) == name);
+        Ok(here.map(|r| r.ttl).max())
+    }
+
     pub async fn reverse_names(&self, address: IpAddr) -> Result<Vec<String>, DnsError> {
         self.follow(&of_name(&Name::from(address)), RecordType::PTR).await
     }

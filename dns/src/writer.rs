@@ -1,6 +1,7 @@
-//! Reads and changes records at a provider, value by value: what is not named stays.
+//! Reads and changes records at a provider, value by value: what is not named stays. Each change is read back.
 
 use crate::providers::{self, SECRET_KEYS};
+use crate::quirks::{self, TtlChange};
 use crate::values::{of_record, to_record};
 use crate::{DnsError, Kind, Resolver};
 use dns_update::{DnsRecord, DnsUpdater};
@@ -10,10 +11,18 @@ use std::time::Duration;
 /// With the pauses that a provider asks for.
 const CALL_MAX: Duration = Duration::from_secs(90);
 
+/// The pauses before each reading of what was just written. A provider may take a moment to show it.
+const READ_BACK_PAUSES: [Duration; 4] =
+    [Duration::ZERO, Duration::from_secs(1), Duration::from_secs(2), Duration::from_secs(4)];
+
+/// A zone, a name in it, and a type of record.
+type RecordSet<'a> = (&'a str, &'a str, Kind);
+
 pub struct Writer {
     provider: String,
     client: DnsUpdater,
     secrets: Vec<String>,
+    resolver: Resolver,
 }
 
 impl Writer {
@@ -28,15 +37,18 @@ impl Writer {
         let secrets: Vec<String> = secrets.filter(|value| !value.is_empty()).collect();
         let client =
             providers::client(provider, keys, resolver).await?.map_err(|e| worded(provider, &secrets, &e))?;
-        Ok(Self { provider: provider.to_owned(), client, secrets })
+        Ok(Self { provider: provider.to_owned(), client, secrets, resolver: resolver.clone() })
     }
 
     /// The values at exactly this name: no alias and no wildcard is followed, unless a name server does the latter.
+    /// What the library misreads at this provider comes from the zone's name servers.
     pub async fn values(&self, zone: &str, name: &str, kind: Kind) -> Result<Vec<String>, DnsError> {
-        let mut values: Vec<String> =
-            self.records(zone, name, kind).await?.iter().map(|record| of_record(zone, record)).collect();
-        values.sort();
-        Ok(values)
+        let set = (zone, name, kind);
+        if quirks::shifts_fields(&self.provider, kind) {
+            return self.published(set).await;
+        }
+        let listed = self.listed(set).await?;
+        if listed.is_empty() && self.may_miss(set) { self.published(set).await } else { Ok(listed) }
     }
 
     /// Tries the login. A provider that lists no MX where `public` sees one does not host the zone, or is misread.
@@ -53,22 +65,100 @@ impl Writer {
         Ok(())
     }
 
-    /// Adds before it removes, so that a failure between the two leaves no name without a value.
+    /// Fails unless the provider then lists all of `add` and none of `remove`.
     pub async fn change(
         &self,
-        (zone, name, kind): (&str, &str, Kind),
+        set: RecordSet<'_>,
         ttl_s: u32,
         add: &[String],
         remove: &[String],
     ) -> Result<(), DnsError> {
-        let ttl_s = ttl_s.max(providers::ttl_min_s(&self.provider));
-        let is_doomed = |record: &DnsRecord| remove.contains(&of_record(zone, record));
+        let ttl_s = ttl_s.max(quirks::ttl_min_s(&self.provider));
+        if quirks::shifts_fields(&self.provider, set.2) {
+            return self.change_shifted(set, ttl_s, add, remove).await;
+        }
+        self.add_and_remove(set, ttl_s, add, remove).await?;
+
+        let from_wildcard = if add.is_empty() { self.wildcard_values(set).await? } else { Vec::new() };
+        self.read_back(set, |listed| {
+            let has_stayed = |value: &String| listed.contains(value) && !from_wildcard.contains(value);
+            add.iter().all(|value| listed.contains(value)) && !remove.iter().any(has_stayed)
+        })
+        .await
+    }
+
+    /// Fails if the name servers publish these records with a TTL above `ttl_max_s`. That of addresses is first lowered
+    /// to `ttl_s`, if the provider allows it. Records that are not published yet pass.
+    pub async fn limit_ttl(&self, set: RecordSet<'_>, ttl_s: u32, ttl_max_s: u32) -> Result<(), DnsError> {
+        let (zone, name, kind) = set;
+        let source = self.resolver.at_source(zone).await;
+        let mut published_s = source.ttl_s(name, kind).await?.unwrap_or(0);
+        if published_s > ttl_max_s && self.lower_ttl(set, ttl_s).await? {
+            for pause in READ_BACK_PAUSES {
+                tokio::time::sleep(pause).await;
+                published_s = source.ttl_s(name, kind).await?.unwrap_or(0);
+                if published_s <= ttl_max_s {
+                    break;
+                }
+            }
+        }
+        if published_s <= ttl_max_s {
+            return Ok(());
+        }
+        Err(DnsError::new(format!(
+            "{} publishes it with a TTL of {published_s} s, so a change would take that long to be seen: set the TTL of \
+             the record or of its zone to {ttl_s} s there, and give its name servers some minutes",
+            self.provider
+        )))
+    }
+
+    /// Returns whether it could try. Other records than addresses may share their set with values that are not ours.
+    async fn lower_ttl(&self, (zone, name, kind): RecordSet<'_>, ttl_s: u32) -> Result<bool, DnsError> {
+        let Some(way) = quirks::ttl_change(&self.provider) else { return Ok(false) };
+        if !matches!(kind, Kind::A | Kind::AAAA) {
+            return Ok(false);
+        }
+        let records = self.records(zone, name, kind).await?;
+        if records.is_empty() {
+            return Ok(false);
+        }
+
+        let ttl_s = ttl_s.max(quirks::ttl_min_s(&self.provider));
+        match way {
+            TtlChange::AddAgain => {
+                self.call(self.client.add_to_rrset(name, kind, ttl_s, records, zone)).await?
+            }
+            TtlChange::ReplaceSet => {
+                self.call(self.client.set_rrset(name, kind, ttl_s, records, zone)).await?
+            }
+        }
+        Ok(true)
+    }
+
+    /// Adds before it removes, so that a failure between the two leaves no name without a value.
+    async fn add_and_remove(
+        &self,
+        set: RecordSet<'_>,
+        ttl_s: u32,
+        add: &[String],
+        remove: &[String],
+    ) -> Result<(), DnsError> {
+        let (zone, name, kind) = set;
         let before = self.records(zone, name, kind).await?;
+        if before.is_empty() && self.may_miss(set) && !self.published(set).await?.is_empty() {
+            return Err(DnsError::new(format!(
+                "the home can't change the records of {zone} itself at {}: enter this one by hand",
+                self.provider
+            )));
+        }
+
+        let is_doomed = |record: &DnsRecord| remove.contains(&of_record(zone, record));
         let is_new = |value: &&String| !before.iter().any(|record| of_record(zone, record) == **value);
         let new =
             add.iter().filter(is_new).map(|value| to_record(kind, value)).collect::<Result<Vec<_>, _>>()?;
         let (doomed, mut goal): (Vec<_>, Vec<_>) = before.into_iter().partition(is_doomed);
         goal.extend(new.iter().cloned());
+
         // A name has one alias at most.
         if kind == Kind::CNAME && !new.is_empty() && !doomed.is_empty() {
             return self.call(self.client.set_rrset(name, kind, ttl_s, goal, zone)).await;
@@ -77,7 +167,7 @@ impl Writer {
             && let Err(e) = self.call(self.client.add_to_rrset(name, kind, ttl_s, new, zone)).await
         {
             // Another radiator may have added the same just now.
-            let now = self.values(zone, name, kind).await.unwrap_or_default();
+            let now = self.listed(set).await.unwrap_or_default();
             if !add.iter().all(|value| now.contains(value)) {
                 return Err(e);
             }
@@ -90,6 +180,73 @@ impl Writer {
             }
         }
         Ok(())
+    }
+
+    /// Where [`quirks::shifts_fields`] holds, a set is replaced in one request, and all but its hosts can be read back.
+    async fn change_shifted(
+        &self,
+        set: RecordSet<'_>,
+        ttl_s: u32,
+        add: &[String],
+        remove: &[String],
+    ) -> Result<(), DnsError> {
+        let (zone, name, kind) = set;
+        let mut goal = self.published(set).await?;
+        goal.retain(|value| !remove.contains(value) && !add.contains(value));
+        goal.extend_from_slice(add);
+
+        let records = goal.iter().map(|value| to_record(kind, value)).collect::<Result<Vec<_>, _>>()?;
+        self.call(self.client.set_rrset(name, kind, ttl_s, records, zone)).await?;
+        self.read_back(set, |listed| {
+            let is_listed = |value: &String| {
+                listed.iter().any(|it| quirks::numbers_of_shifted(it) == quirks::numbers_of_written(value))
+            };
+            listed.len() == goal.len() && goal.iter().all(is_listed)
+        })
+        .await
+    }
+
+    async fn read_back(
+        &self,
+        set: RecordSet<'_>,
+        is_as_written: impl Fn(&[String]) -> bool,
+    ) -> Result<(), DnsError> {
+        let mut listed = Vec::new();
+        for pause in READ_BACK_PAUSES {
+            tokio::time::sleep(pause).await;
+            listed = self.listed(set).await?;
+            if is_as_written(&listed) {
+                return Ok(());
+            }
+        }
+        let found =
+            if listed.is_empty() { "nothing".to_owned() } else { format!("`{}`", listed.join("`, `")) };
+        Err(DnsError::new(format!("{} has accepted the change, but then lists {found}", self.provider)))
+    }
+
+    /// What is listed at a name that has no records of its own.
+    async fn wildcard_values(&self, (zone, name, kind): RecordSet<'_>) -> Result<Vec<String>, DnsError> {
+        match name.split_once('.') {
+            Some((_, parent)) if name != zone && quirks::follows_wildcards(&self.provider) => {
+                self.listed((zone, &format!("*.{parent}"), kind)).await
+            }
+            _ => Ok(Vec::new()),
+        }
+    }
+
+    fn may_miss(&self, (zone, name, _): RecordSet<'_>) -> bool {
+        name == zone && quirks::may_miss_apex(&self.provider)
+    }
+
+    async fn published(&self, (zone, name, kind): RecordSet<'_>) -> Result<Vec<String>, DnsError> {
+        self.resolver.at_source(zone).await.values(name, kind).await
+    }
+
+    async fn listed(&self, (zone, name, kind): RecordSet<'_>) -> Result<Vec<String>, DnsError> {
+        let mut values: Vec<String> =
+            self.records(zone, name, kind).await?.iter().map(|record| of_record(zone, record)).collect();
+        values.sort();
+        Ok(values)
     }
 
     async fn records(&self, zone: &str, name: &str, kind: Kind) -> Result<Vec<DnsRecord>, DnsError> {

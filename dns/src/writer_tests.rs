@@ -100,3 +100,64 @@ async fn a_provider_that_lists_none_of_the_public_mx_records_is_not_believed() {
     let failure = writer.ensure_lists(ZONE, &knot.resolver()).await.unwrap_err().to_string();
     assert!(failure.starts_with("powerdns lists no MX record of example.org"), "{failure}");
 }
+
+#[tokio::test]
+async fn a_change_that_is_accepted_but_not_kept_is_a_failure() {
+    let knot = Knot::start(&[(ZONE, "")]).await;
+    let set = r#"{"name":"mail.example.org.","type":"A","ttl":60,"records":[{"content":"192.0.2.1","disabled":false}]}"#;
+    let port = web_server(move |_, _| Some(format!(r#"{{"rrsets":[{set}]}}"#))).await;
+    let url = format!("http://127.0.0.1:{port}");
+    let writer = writer(&knot, "powerdns", &[("url", &url), ("token", "sesame")]).await.unwrap();
+
+    let changed = writer.change((ZONE, "mail.example.org", Kind::A), 300, &["192.0.2.2".into()], &[]).await;
+    assert_eq!(
+        changed.unwrap_err().to_string(),
+        "powerdns has accepted the change, but then lists `192.0.2.1`"
+    );
+}
+
+#[tokio::test]
+async fn an_alias_counts_as_removed_although_a_wildcard_has_the_same_target() {
+    let knot = Knot::start(&[(ZONE, "* CNAME old.example.net.\nmail CNAME old.example.net.")]).await;
+    let (writer, host) = (signing(&knot, TSIG_SECRET).await.unwrap(), "mail.example.org");
+    writer.change((ZONE, host, Kind::CNAME), 3600, &[], &["old.example.net".into()]).await.unwrap();
+    writer.change((ZONE, host, Kind::A), 300, &["192.0.2.1".into()], &[]).await.unwrap();
+    assert_eq!(knot.resolver().values(host, Kind::A).await.unwrap(), ["192.0.2.1"]);
+}
+
+#[tokio::test]
+async fn a_long_ttl_is_lowered_for_an_address_and_named_for_another_record() {
+    let knot = Knot::start(&[(ZONE, "mail 86400 A 192.0.2.1\n@ 172800 MX 10 mail\nwww CNAME mail")]).await;
+    let writer = signing(&knot, TSIG_SECRET).await.unwrap();
+    let (resolver, host) = (knot.resolver(), "mail.example.org");
+
+    writer.limit_ttl((ZONE, "www.example.org", Kind::A), 300, 3600).await.unwrap();
+    assert_eq!(resolver.ttl_s(host, Kind::A).await.unwrap(), Some(86_400), "an alias is not followed");
+
+    writer.limit_ttl((ZONE, host, Kind::A), 300, 3600).await.unwrap();
+    assert_eq!(resolver.ttl_s(host, Kind::A).await.unwrap(), Some(300));
+    assert_eq!(resolver.values(host, Kind::A).await.unwrap(), ["192.0.2.1"]);
+
+    let failure = writer.limit_ttl((ZONE, ZONE, Kind::MX), 3600, 86_400).await.unwrap_err().to_string();
+    assert!(failure.starts_with("rfc2136 publishes it with a TTL of 172800 s"), "{failure}");
+}
+
+/// Gandi, Hostinger and PowerDNS keep the TTL of a set to which a value is added.
+#[tokio::test]
+async fn a_set_is_replaced_for_its_ttl_and_a_name_server_that_keeps_the_old_one_is_noticed() {
+    let knot = Knot::start(&[(ZONE, "mail 10800 A 192.0.2.1")]).await;
+    let (sender, bodies) = std::sync::mpsc::channel();
+    let port = web_server(move |_, body| {
+        sender.send(body.to_owned()).unwrap();
+        let set = r#"{"name":"mail.example.org.","type":"A","ttl":10800,"records":[{"content":"192.0.2.1","disabled":false}]}"#;
+        Some(format!(r#"{{"rrsets":[{set}]}}"#))
+    })
+    .await;
+    let url = format!("http://127.0.0.1:{port}");
+    let writer = writer(&knot, "powerdns", &[("url", &url), ("token", "sesame")]).await.unwrap();
+
+    let failure = writer.limit_ttl((ZONE, "mail.example.org", Kind::A), 300, 3600).await.unwrap_err();
+    assert!(failure.to_string().contains("a TTL of 10800 s"), "{failure}");
+    let sent: String = bodies.try_iter().collect();
+    assert!(sent.contains(r#""ttl":300"#) && sent.contains("192.0.2.1"), "{sent}");
+}

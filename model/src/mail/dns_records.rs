@@ -47,6 +47,12 @@ impl RecordKind {
         if matches!(self, Self::A | Self::Aaaa) { 300 } else { 3600 }
     }
 
+    /// The longest TTL that does no harm. Senders try an old address for that long, and the home keeps former names and
+    /// keys for more than a day.
+    pub fn ttl_max_s(self) -> u32 {
+        if matches!(self, Self::A | Self::Aaaa) { 3600 } else { 86_400 }
+    }
+
     /// A value as a zone file has it. No control character is left in it.
     pub fn in_zone_file(self, value: &str) -> String {
         let escaped = |bytes: &[u8], special: &[u8]| -> String {

@@ -1,6 +1,7 @@
 //! Turns what was seen of the line, the domains and the records into findings that say what to do.
 
 use super::dns_plan::{PlannedRecord, RecordStanding};
+use super::dns_records::RecordKind;
 use super::sts;
 use super::unseen::Unseen;
 use crate::name::HomeName;
@@ -493,6 +494,28 @@ pub fn of_records(records: &[PlannedRecord], can_write: bool) -> Vec<CheckFindin
         })
     };
     records.iter().filter_map(one).collect()
+}
+
+/// `published_s` is the TTL of the host's address record, if it has one.
+pub fn of_ttl(
+    hostname: &str,
+    kind: RecordKind,
+    published_s: Result<Option<u32>, Unseen>,
+) -> Option<CheckFinding> {
+    let key = &format!("ttl/{hostname}/{}", kind.as_str());
+    let what = format!("the TTL of the {} record of {hostname}", kind.as_str());
+    Some(match published_s.transpose()? {
+        Ok(ttl_s) if ttl_s <= kind.ttl_max_s() => good(key, format!("{what} is {ttl_s} s")),
+        Ok(ttl_s) => problem(
+            key,
+            format!(
+                "{what} is {ttl_s} s, so mail would go to an old address for that long. At your DNS provider, set the \
+                 TTL of the record or of its zone to {} s",
+                kind.ttl_s()
+            ),
+        ),
+        Err(why) => unchecked(key, &what, why),
+    })
 }
 
 #[cfg(test)]

@@ -151,3 +151,12 @@ fn through_a_gateway_a_closed_port_25_is_a_problem_and_no_guess() {
     assert_eq!(found(true, Vantage::GatewayItself), "?port-25-in");
     assert_eq!(found(false, Vantage::Home), "?port-25-in !port-25-sender");
 }
+
+#[test]
+fn an_address_that_is_cached_for_more_than_an_hour_is_a_problem() {
+    let found = |published_s| Vec::from_iter(of_ttl("mail.example.org", RecordKind::A, published_s));
+    assert_eq!(found(Ok(None)), []);
+    assert_eq!(found(Ok(Some(3600)))[0].verdict, CheckVerdict::Good);
+    assert_eq!(marks(&found(Ok(Some(3601)))), "!ttl/mail.example.org/A");
+    assert_eq!(marks(&found(Err(Unseen::failed("no answer")))), "?ttl/mail.example.org/A");
+}

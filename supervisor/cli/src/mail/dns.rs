@@ -102,9 +102,8 @@ fn all_written(report: &DnsReport) -> Result<(), CommandError> {
     if report.failures.is_empty() {
         return Ok(());
     }
-    Err(CommandError::new(format!("not all records were written: {}", report.failures.join("; "))).with_hint(
-        "see that the login under `dns:` may change the zone, then run `thermidor mail dns --write`",
-    ))
+    Err(CommandError::new(format!("not all records are right: {}", report.failures.join("; ")))
+        .with_hint("mend that at the provider or under `dns:`, then run `thermidor mail dns --write`"))
 }
 
 fn zone_line(name: &str, kind: RecordKind, value: &str) -> String {

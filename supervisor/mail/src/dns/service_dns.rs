@@ -1,6 +1,6 @@
 //! Shows, writes and checks the records of one mail service, as the home's state has it now.
 
-use super::zones::MailZones;
+use super::zones::{MailZones, library_kind};
 use super::{line, lookup};
 use crate::daemon_parts::MailParts;
 use std::collections::BTreeSet;
@@ -12,12 +12,12 @@ use thermidor_model::mail::checks::{ChecksChange, ChecksRecord};
 use thermidor_model::mail::dns_plan::{PlannedRecord, RecordStanding, plan};
 use thermidor_model::mail::dns_records::{RecordInputs, RecordKind, RecordPurpose, WantedRecord, wanted};
 use thermidor_model::mail::findings::{self, CheckFinding, GIVE_ADDRESS};
-use thermidor_model::mail::{MailChange, sts};
+use thermidor_model::mail::{MailChange, Unseen, sts};
 use thermidor_model::name::HomeName;
 use thermidor_model::spec::{DnsProviderSpec, MailSpec};
 use thermidor_model::{Command, Outcome, ServiceName, State};
 use thermidor_radiator::command_support::{COMMAND_TIMEOUT, propose_command};
-use tracing::info;
+use tracing::{info, warn};
 
 /// A command and the task of this radiator must not act on each other's half-done work.
 static WRITING: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
@@ -40,6 +40,11 @@ pub(super) struct ZonesOutcome {
 
 fn is_ipv4_address(planned: &PlannedRecord) -> bool {
     planned.record.purpose == RecordPurpose::Address && planned.record.kind == RecordKind::A
+}
+
+/// How a record is named in a report.
+fn label(record: &WantedRecord) -> String {
+    format!("{} {}", record.name, record.kind.as_str())
 }
 
 /// All inputs but the addresses.
@@ -206,8 +211,21 @@ impl<'a> ServiceDns<'a> {
         );
         self.note_way(&records).await?;
         all.extend(findings::of_records(&records, self.provider().is_some()));
+        all.extend(self.ttl_findings(&records).await);
         self.note(ChecksChange::Checked { findings: all.clone(), is_shown }).await?;
         Ok(all)
+    }
+
+    async fn ttl_findings(&self, records: &[PlannedRecord]) -> Vec<CheckFinding> {
+        let source = self.resolver.at_source(&self.settings.hostname).await;
+        let mut all = Vec::new();
+        for PlannedRecord { record, .. } in records {
+            if record.purpose == RecordPurpose::Address {
+                let published_s = source.ttl_s(&record.name, library_kind(record.kind)).await;
+                all.extend(findings::of_ttl(&record.name, record.kind, published_s.map_err(Unseen::failed)));
+            }
+        }
+        all
     }
 
     pub(super) async fn write(&mut self, scope: WriteScope) -> Result<ZonesOutcome, CommandError> {
@@ -251,8 +269,27 @@ impl<'a> ServiceDns<'a> {
         if self.write_round(&zones, &records, scope, &mut outcome).await && outcome.failures.is_empty() {
             self.write_round(&zones, &records, scope, &mut outcome).await;
         }
+        self.limit_ttls(&zones, scope, &mut outcome).await;
         self.note_way(&outcome.records).await?;
         Ok(outcome)
+    }
+
+    /// Covers what was written, and the host's addresses: their TTL must be short before they change.
+    async fn limit_ttls(&self, zones: &MailZones<'_>, scope: WriteScope, outcome: &mut ZonesOutcome) {
+        for PlannedRecord { record, standing, .. } in &outcome.records {
+            let what = label(record);
+            let is_ours = record.purpose == RecordPurpose::Address || outcome.written.contains(&what);
+            if !is_ours || *standing != RecordStanding::Right || record.values.is_empty() {
+                continue;
+            }
+            let Err(why) = zones.limit_ttl(record).await else { continue };
+            if scope == WriteScope::Automatic {
+                // The value is written, so another try would change nothing. The checks tell a person.
+                warn!(service = %self.service, "the DNS record {what}: {why}");
+            } else {
+                outcome.failures.push(format!("{what}: {why}"));
+            }
+        }
     }
 
     /// Returns whether an alias was removed, which has made room for other records.
@@ -267,7 +304,7 @@ impl<'a> ServiceDns<'a> {
         let (mut has_made_room, mut is_halted) = (false, false);
         for planned in &mut outcome.records {
             let purpose = planned.record.purpose;
-            let what = format!("{} {}", planned.record.name, planned.record.kind.as_str());
+            let what = label(&planned.record);
             let is_meant =
                 if scope == WriteScope::Automatic { planned.is_automatic() } else { planned.is_to_write() };
             let result = if planned.standing == RecordStanding::Unknown {

@@ -15,7 +15,7 @@ const UNUSED_LABEL: &str = "_thermidor-unused";
 /// How many SPF records of others are read.
 const INCLUDED_MAX: usize = 40;
 
-fn library_kind(kind: RecordKind) -> Kind {
+pub(super) fn library_kind(kind: RecordKind) -> Kind {
     match kind {
         RecordKind::A => Kind::A,
         RecordKind::Aaaa => Kind::AAAA,
@@ -174,6 +174,13 @@ impl<'a> MailZones<'a> {
                 .map_err(|e| e.to_string())?;
         }
         Ok(())
+    }
+
+    /// Reads a record's TTL back, and lowers it if it is too long and the provider allows that.
+    pub(super) async fn limit_ttl(&self, record: &WantedRecord) -> Result<(), String> {
+        let (Some(zone), Some(writer)) = (self.zone(&record.name)?, &self.writer) else { return Ok(()) };
+        let set = (zone.origin.as_str(), record.name.as_str(), library_kind(record.kind));
+        writer.limit_ttl(set, record.kind.ttl_s(), record.kind.ttl_max_s()).await.map_err(|e| e.to_string())
     }
 }
 

@@ -1,0 +1,50 @@
+//! Where a provider, or the library's client for it, does not do as it is told.
+
+use crate::Kind;
+
+/// These providers refuse a lower TTL.
+pub(crate) fn ttl_min_s(provider: &str) -> u32 {
+    if matches!(provider, "godaddy" | "porkbun") { 600 } else { 0 }
+}
+
+/// How the TTL of existing values can be changed without a moment in which the name has none.
+pub(crate) enum TtlChange {
+    AddAgain,
+    ReplaceSet,
+}
+
+/// `None`: the library changes only values there. At netcup the TTL belongs to the whole zone.
+pub(crate) fn ttl_change(provider: &str) -> Option<TtlChange> {
+    match provider {
+        "rfc2136" => Some(TtlChange::AddAgain),
+        "desec" | "gandi" | "godaddy" | "hetzner" | "hostinger" | "powerdns" => Some(TtlChange::ReplaceSet),
+        _ => None,
+    }
+}
+
+/// Whether the library may find no records at the zone's own name. It looks for `""` at Infomaniak, which lists `"."`,
+/// and for `"@"` at Scaleway, which lists `""`.
+pub(crate) fn may_miss_apex(provider: &str) -> bool {
+    matches!(provider, "infomaniak" | "scaleway")
+}
+
+/// The library lists a name server's records by an ordinary query.
+pub(crate) fn follows_wildcards(provider: &str) -> bool {
+    provider == "rfc2136"
+}
+
+/// netcup lists the four fields of an SRV record in one text. The library expects three, so it takes each for the next
+/// one, and drops the host.
+pub(crate) fn shifts_fields(provider: &str, kind: Kind) -> bool {
+    provider == "netcup" && kind == Kind::SRV
+}
+
+/// The priority, weight and port of an SRV value as it is written.
+pub(crate) fn numbers_of_written(value: &str) -> Vec<&str> {
+    value.split(' ').take(3).collect()
+}
+
+/// The same of a value whose fields are shifted. Its port has become the first label of a host.
+pub(crate) fn numbers_of_shifted(value: &str) -> Vec<&str> {
+    value.split([' ', '.']).skip(1).take(3).collect()
+}
