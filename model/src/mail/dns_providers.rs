@@ -46,7 +46,6 @@ pub const PROVIDERS: &[Provider] = &[
     Provider { name: "hetzner", keys: &[TOKEN] },
     Provider { name: "hostingde", keys: &[TOKEN] },
     Provider { name: "hostinger", keys: &[TOKEN] },
-    Provider { name: "infomaniak", keys: &[TOKEN] },
     Provider { name: "inwx", keys: &[USER, PASSWORD] },
     Provider { name: "ionos", keys: &[TOKEN] },
     Provider { name: "linode", keys: &[TOKEN] },
@@ -70,6 +69,20 @@ pub const PROVIDERS: &[Provider] = &[
     Provider { name: "vultr", keys: &[TOKEN] },
 ];
 
+/// The library finds no records at a domain's own name there, so it can't keep MX and SPF right. A home that has such a
+/// provider already still gets its address and its DKIM keys written.
+const WITHDRAWN: &[Provider] = &[Provider { name: "infomaniak", keys: &[TOKEN] }];
+
+/// What to do in place of naming a withdrawn provider.
+pub const WITHDRAWN_ADVICE: &str = "move the domain's DNS to another provider, or write `dns: manual`";
+
+/// What is wrong with a provider that is no longer offered; `None` for any other.
+pub fn withdrawal(name: &str) -> Option<String> {
+    let is_withdrawn = WITHDRAWN.iter().any(|provider| provider.name == name);
+    is_withdrawn.then(|| format!("the home can't maintain MX and SPF records at {name}"))
+}
+
+/// Also finds one that is withdrawn.
 pub fn provider(name: &str) -> Option<&'static Provider> {
-    PROVIDERS.iter().find(|provider| provider.name == name)
+    PROVIDERS.iter().chain(WITHDRAWN).find(|provider| provider.name == name)
 }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use thermidor_model::State;
+use thermidor_model::mail::dns_providers::{WITHDRAWN_ADVICE, withdrawal};
 use thermidor_model::spec::{HomeSpec, MailFeatures, MailSpec, RecipeSpec, nearest};
 use thermidor_model::state::MailAccount;
 
@@ -16,9 +17,19 @@ pub(super) fn of_home(new: &HomeSpec, state: &State) -> Vec<String> {
         let path = format!("services.{name}.settings");
         refusals.extend(unknown_accounts(&path, settings, &by_command));
         refusals.extend(taken_aliases(&path, settings, &by_command));
+        refusals.extend(withdrawn_provider(&path, settings, state));
         refusals.extend(strangers(&path, &settings.features, state));
     }
     refusals
+}
+
+/// A home that has such a provider already may keep its entry.
+fn withdrawn_provider(path: &str, settings: &MailSpec, state: &State) -> Option<String> {
+    let provider_of = |settings: &MailSpec| settings.features.dns.as_ref()?.provider.clone();
+    let provider = provider_of(settings)?;
+    let why = withdrawal(&provider.name)?;
+    let is_kept = state.mail_services().any(|(_, present)| provider_of(present).as_ref() == Some(&provider));
+    (!is_kept).then(|| format!("`{path}.dns.provider`: {why}: {WITHDRAWN_ADVICE}"))
 }
 
 /// Mail to an alias of an account that does not exist would be returned.

@@ -227,6 +227,25 @@ fn aliases_may_name_accounts_that_were_made_by_command_but_no_others() {
 }
 
 #[test]
+fn a_withdrawn_dns_provider_is_refused_unless_the_home_has_that_entry() {
+    let at_infomaniak =
+        |secret: &str| home(&format!("dns: {{ provider: infomaniak, token: \"secret:{secret}\" }}"));
+    let refused = |new: &HomeSpec, state: &State| difference(state.spec(), new, state).refusals.join("\n");
+    let said = refused(&at_infomaniak("a"), &State::default());
+    assert!(
+        said.contains("settings.dns.provider`: the home can't") && said.contains("dns: manual"),
+        "{said}"
+    );
+
+    let declared =
+        thermidor_model::state::Declared { revision: 1, text: String::new(), spec: at_infomaniak("a") };
+    let upgraded = State { declared: Some(declared), ..State::default() };
+    assert_eq!(refused(&at_infomaniak("a"), &upgraded), "");
+    assert_eq!(refused(&at_infomaniak("b"), &upgraded), said);
+    assert_eq!(refused(&home("dns: manual"), &upgraded), "");
+}
+
+#[test]
 fn send_limits_are_read_and_shown() {
     let marie = |more: &str| format!("accounts: {{ marie: {{ password: \"secret:m\", {more} }} }}");
     let both = marie("send_limit: none") + "\nsend_limit: 50";

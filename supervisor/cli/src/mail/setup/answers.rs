@@ -90,6 +90,9 @@ fn optional(
 
 fn provider_of(given: &str) -> Result<Option<&'static Provider>, String> {
     let given = given.to_ascii_lowercase();
+    if let Some(why) = dns_providers::withdrawal(&given) {
+        return Err(format!("{why}: move the domain's DNS to another provider, or answer `{MANUAL}`"));
+    }
     let found = dns_providers::provider(&given);
     if found.is_some() || given == MANUAL {
         return Ok(found);
