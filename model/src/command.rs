@@ -7,6 +7,7 @@ use crate::energy_ledger::Ledger;
 use crate::folder_look::KnownFolder;
 use crate::friends::{FriendIdentity, KitClaim, KitRecord, KitSplit, PairingInvitation, PublicKey};
 use crate::mail::MailChange;
+use crate::mail::own_certificate::OwnCertificate;
 use crate::name::{HomeName, NodeId, RadiatorName, ReplicaId, ServiceName, UnixMs, VolumeName};
 use crate::problem::Problem;
 use crate::replica::Position;
@@ -383,6 +384,20 @@ pub enum Command {
         home: HomeName,
         /// Host and port, the best first.
         addresses: Vec<String>,
+    },
+    /// Sets a secret that the home makes itself, unless another radiator has done so since `was` was read.
+    ReplaceSecret {
+        name: String,
+        was: Option<Sealed>,
+        sealed: Sealed,
+    },
+    /// The home's own certificate for a mail host, in place of the one that was issued at `issued_was_ms`.
+    SetMailCertificate {
+        host: String,
+        issued_was_ms: Option<UnixMs>,
+        certificate: Box<OwnCertificate>,
+        /// The certificate with its key.
+        sealed: Sealed,
     },
     /// The URL of the web server's ACME account.
     NoteAcmeAccount {

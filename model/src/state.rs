@@ -90,6 +90,9 @@ pub struct State {
     /// The URL of the web server's ACME account, once the home has had a gateway.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub acme_account: Option<String>,
+    /// The home's own certificates for mail, by host name. One that is no longer used stays, in case its name returns.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub mail_certificates: BTreeMap<String, crate::mail::own_certificate::OwnCertificate>,
     /// The security updates of the web server. Those of mail are in its records.
     #[serde(default, skip_serializing_if = "crate::spec::is_default")]
     pub web_auto_update: AutoUpdateRecord,
@@ -232,6 +235,7 @@ impl Default for State {
             friends: BTreeMap::new(),
             parted: BTreeMap::new(),
             acme_account: None,
+            mail_certificates: BTreeMap::new(),
             gateway_offer: None,
             pairing: None,
             kit: None,

@@ -6,6 +6,7 @@ mod app_hold;
 mod auto_update;
 mod backup_check;
 mod backup_folders;
+mod certificates;
 mod declare;
 mod declared_secrets;
 mod energy;
@@ -196,6 +197,10 @@ impl State {
             Command::ConfirmFriend { home, words } => self.confirm_friend(at, home, words),
             Command::RemoveFriend { home, delete_data } => self.remove_friend(at, home, *delete_data),
             Command::ReaddressFriend { home, addresses } => self.readdress_friend(home, addresses),
+            Command::ReplaceSecret { name, was, sealed } => self.replace_secret(name, was.as_ref(), sealed),
+            Command::SetMailCertificate { host, issued_was_ms, certificate, sealed } => {
+                self.set_mail_certificate(at, host, *issued_was_ms, certificate, sealed)
+            }
             Command::NoteAcmeAccount { url } => {
                 self.acme_account = Some(url.clone());
                 Ok(Outcome::Done)

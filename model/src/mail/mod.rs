@@ -14,6 +14,7 @@ pub mod holding;
 pub mod home_address;
 pub mod imports;
 mod in_state;
+pub mod own_certificate;
 pub mod people;
 pub mod relays;
 pub mod send_limit;

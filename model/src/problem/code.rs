@@ -134,6 +134,8 @@ crate::open_enum! {
         RadiatorUndeclared = "radiator-undeclared",
         TargetUnfollowed = "target-unfollowed",
         NoFailover = "no-failover",
+        InheritedCertificate = "inherited-certificate",
+        DnsProviderWithdrawn = "dns-provider-withdrawn",
     }
 }
 
@@ -184,9 +186,9 @@ impl ProblemCode {
             | Ingress
             | PortBlocked
             | StepFailed => Severity::Error,
-            OlderMember | NotDeclared | OwnCertificate | NoFloatingAddress | ImageAwaited | NoBackup
-            | NoKit | NobodyToNotify | RadiatorUndeclared | TargetUnfollowed | NoFailover
-            | CopiesWithoutPlace | RadiatorStillOff => Severity::Notice,
+            OlderMember | NotDeclared | OwnCertificate | InheritedCertificate | DnsProviderWithdrawn
+            | NoFloatingAddress | ImageAwaited | NoBackup | NoKit | NobodyToNotify | RadiatorUndeclared
+            | TargetUnfollowed | NoFailover | CopiesWithoutPlace | RadiatorStillOff => Severity::Notice,
             _ => Severity::Warning,
         }
     }

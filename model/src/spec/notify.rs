@@ -93,10 +93,12 @@ pub enum Reminder {
     Undeclared,
     Target,
     Failover,
+    Certificate,
+    Dns,
 }
 
 impl Reminder {
-    pub const ALL: [Self; 7] = [
+    pub const ALL: [Self; 9] = [
         Self::Backup,
         Self::Kit,
         Self::Notify,
@@ -104,6 +106,8 @@ impl Reminder {
         Self::Undeclared,
         Self::Target,
         Self::Failover,
+        Self::Certificate,
+        Self::Dns,
     ];
 
     /// Its name in `silence:`.
@@ -116,6 +120,8 @@ impl Reminder {
             Self::Undeclared => "undeclared",
             Self::Target => "target",
             Self::Failover => "failover",
+            Self::Certificate => "certificate",
+            Self::Dns => "dns",
         }
     }
 }

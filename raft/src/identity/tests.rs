@@ -122,9 +122,11 @@ fn known_members_are_verified_by_key_and_new_ones_by_the_authority() {
     assert!(!check_certificate(&newcomer, false));
     credentials.vouch(5, marie.hash());
     assert!(check_certificate(&newcomer, false) && !check_certificate(&shows(&old, &thief, 5), false));
-    let service = new.issue_for_service("mail.example.org").unwrap().0;
-    let service = CertificateDer::from_pem_slice(service.as_bytes()).unwrap();
-    assert!(!check_certificate(&service, true), "a service's certificate names no member");
+    // Mail may still show such a certificate of an earlier release.
+    let issuer = rcgen::Issuer::from_ca_cert_pem(new.pem(), rcgen::KeyPair::from_pem(new.key_pem()).unwrap());
+    let service = rcgen::CertificateParams::new(["mail.example.org".to_owned()]).unwrap();
+    let service = service.signed_by(&rcgen::KeyPair::generate().unwrap(), &issuer.unwrap()).unwrap();
+    assert!(!check_certificate(service.der(), true), "a service's certificate names no member");
 }
 
 #[test]

@@ -179,7 +179,10 @@ pub(super) fn resolve(
 
 /// The authorities that may have signed the certificate which the mail server shows, PEM.
 pub fn mail_authority(state: &State, settings: &MailSpec) -> String {
-    let declared = settings.certificate.as_ref().map_or(&state.authority_pem, |given| &given.chain_pem);
+    let declared = match &settings.certificate {
+        Some(given) => given.chain_pem.clone(),
+        None => state.own_certificate_signers(&settings.hostname),
+    };
     format!("{declared}{}", state.acme_chains(settings))
 }
 

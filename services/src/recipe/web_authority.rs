@@ -1,6 +1,7 @@
-//! The authority that signs the names of a home's LAN. Phones trust its root, so it has a key of its own, and name
+//! The authority that signs the names of a home's LAN, and mail's. Phones trust its root, so it has a key of its own, and name
 //! constraints keep it from signing for anybody else.
 
+use super::certificate::ChainAndKey;
 use rcgen::{
     BasicConstraints, CertificateParams, CidrSubnet, DistinguishedName, DnType, ExtendedKeyUsagePurpose,
     GeneralSubtree, IsCa, KeyPair, KeyUsagePurpose, NameConstraints, SerialNumber, date_time_ymd,
@@ -9,8 +10,11 @@ use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
 use std::collections::BTreeSet;
 use std::fmt;
+use std::net::IpAddr;
+use std::ops::Range;
 use std::time::Duration;
-use thermidor_model::spec::LAN_DOMAINS;
+use thermidor_model::mail::own_certificate::{VALID_AFTER, VALID_BEFORE};
+use thermidor_model::spec::{LAN_DOMAINS, is_lan_name};
 use x509_parser::prelude::{FromDer, GeneralName, X509Certificate};
 
 /// The sealed secret that has its root and key. So it is on every radiator, and in the backups of the home itself.
@@ -36,7 +40,7 @@ pub struct WebRoot {
     pub name: String,
     /// SHA-256, as devices show it.
     pub fingerprint: String,
-    /// The names that it may sign, with what is below them.
+    /// The names that it may sign, with what is below them, and the addresses.
     pub permitted: BTreeSet<String>,
 }
 
@@ -50,6 +54,7 @@ impl WebRoot {
         let permitted: BTreeSet<String> = subtrees
             .filter_map(|subtree| match subtree.base {
                 GeneralName::DNSName(name) => Some(name.to_owned()),
+                GeneralName::IPAddress(subnet) => address_of(subnet).map(|address| address.to_string()),
                 _ => None,
             })
             .collect();
@@ -58,6 +63,17 @@ impl WebRoot {
         let name = name.ok_or_else(|| unusable("its certificate has no name"))?.to_owned();
         Ok(Self { pem: pem.to_owned(), name, fingerprint: pairs.join(" "), permitted })
     }
+
+    pub fn permits(&self, names: &BTreeSet<String>) -> bool {
+        names.iter().all(|name| is_lan_name(name) || self.permitted.contains(name))
+    }
+}
+
+/// A constraint has an address, and then a mask of the same length.
+fn address_of(subnet: &[u8]) -> Option<IpAddr> {
+    let address = &subnet[..subnet.len() / 2];
+    let ipv4 = <[u8; 4]>::try_from(address).map(IpAddr::from);
+    ipv4.or_else(|_| <[u8; 16]>::try_from(address).map(IpAddr::from)).ok()
 }
 
 #[derive(Clone, PartialEq, Eq)]
@@ -74,20 +90,25 @@ impl fmt::Debug for WebAuthority {
 }
 
 impl WebAuthority {
-    /// A new authority for the domains of the LAN and these names.
+    /// A new authority for the domains of the LAN, and these names or addresses.
     pub fn create(home: &str, names: &BTreeSet<String>) -> Result<Self, WebAuthorityError> {
         let key = KeyPair::generate().map_err(unusable)?;
         // A device can't tell two roots of one name apart.
         Self::signed(&format!("Thermidor {home} {:04x}", rand::random::<u16>()), key.serialize_pem(), names)
     }
 
-    /// The same authority with a root that permits these names; `None` if it does so already. Key and name stay, so
+    /// The same authority with a root that permits these names too; `None` if it does so already. Key and name stay, so
     /// the earlier root goes on working for the earlier names.
     pub fn extended(&self, names: &BTreeSet<String>) -> Result<Option<Self>, WebAuthorityError> {
-        if names.is_subset(&self.root.permitted) {
+        if self.root.permits(names) {
             return Ok(None);
         }
-        Self::signed(&self.root.name, self.key_pem.clone(), names).map(Some)
+        Self::signed(&self.root.name, self.key_pem.clone(), &(names | &self.root.permitted)).map(Some)
+    }
+
+    /// Identifies the key, so it stays when the root is extended.
+    pub fn id(&self) -> String {
+        blake3::hash(self.key_pem.as_bytes()).to_hex()[..12].to_owned()
     }
 
     fn signed(name: &str, key_pem: String, names: &BTreeSet<String>) -> Result<Self, WebAuthorityError> {
@@ -114,17 +135,43 @@ impl WebAuthority {
         key: &KeyPair,
         now_ms: u64,
     ) -> Result<Vec<u8>, WebAuthorityError> {
+        let now = Duration::from_millis(now_ms);
+        Ok(self.sign_server(names, key, now.saturating_sub(2 * DAY)..now + 90 * DAY)?.der().to_vec())
+    }
+
+    /// A mail server's certificate for these names and addresses. Without `key_pem` it gets a new key.
+    pub fn certify_mail(
+        &self,
+        names: &BTreeSet<String>,
+        key_pem: Option<&str>,
+        now_ms: u64,
+    ) -> Result<ChainAndKey, WebAuthorityError> {
+        let key = key_pem.map_or_else(KeyPair::generate, KeyPair::from_pem).map_err(unusable)?;
+        let now = Duration::from_millis(now_ms);
+        let validity = now.saturating_sub(VALID_BEFORE)..now + VALID_AFTER;
+        let certificate = self.sign_server(names.iter().cloned().collect(), &key, validity)?;
+        Ok(ChainAndKey { chain_pem: certificate.pem(), key_pem: key.serialize_pem() })
+    }
+
+    /// `validity` counts from 1970.
+    fn sign_server(
+        &self,
+        names: Vec<String>,
+        key: &KeyPair,
+        validity: Range<Duration>,
+    ) -> Result<rcgen::Certificate, WebAuthorityError> {
         let own = KeyPair::from_pem(&self.key_pem).map_err(unusable)?;
         let issuer = rcgen::Issuer::from_ca_cert_pem(&self.root.pem, own).map_err(unusable)?;
-        let now = date_time_ymd(1970, 1, 1) + Duration::from_millis(now_ms);
+
         let mut params = CertificateParams::new(names).map_err(unusable)?;
         params.distinguished_name = DistinguishedName::new();
         params.distinguished_name.push(DnType::OrganizationName, "Thermidor");
-        (params.not_before, params.not_after) = (now - 2 * DAY, now + 90 * DAY);
+        params.not_before = date_time_ymd(1970, 1, 1) + validity.start;
+        params.not_after = date_time_ymd(1970, 1, 1) + validity.end;
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
         params.use_authority_key_identifier_extension = true;
         params.serial_number = Some(SerialNumber::from(rand::random::<u64>() | 1));
-        Ok(params.signed_by(key, &issuer).map_err(unusable)?.der().to_vec())
+        params.signed_by(key, &issuer).map_err(unusable)
     }
 
     /// Reads the value of [`AUTHORITY_SECRET`].
@@ -140,18 +187,30 @@ impl WebAuthority {
     }
 }
 
-fn constraints(names: &BTreeSet<String>) -> NameConstraints {
-    let permitted = LAN_DOMAINS.map(String::from).into_iter().chain(names.iter().cloned());
+fn constraints(wanted: &BTreeSet<String>) -> NameConstraints {
+    let addresses: Vec<IpAddr> = wanted.iter().filter_map(|name| name.parse().ok()).collect();
+    let is_further_name =
+        |name: &&str| name.parse::<IpAddr>().is_err() && !LAN_DOMAINS.contains(name) && !is_lan_name(name);
+    let names: Vec<&str> = wanted.iter().map(String::as_str).filter(is_further_name).collect();
+    let domains: Vec<&str> = LAN_DOMAINS.into_iter().chain(names.iter().copied()).collect();
+
+    let only =
+        |address: &IpAddr| CidrSubnet::from_addr_prefix(*address, if address.is_ipv4() { 32 } else { 128 });
+    let mut permitted: Vec<_> =
+        domains.iter().map(|name| GeneralSubtree::DnsName((*name).to_owned())).collect();
+    permitted.extend(addresses.iter().map(only).map(GeneralSubtree::IpAddress));
+
     // A name without a dot may be a top-level domain too, as `photos` is.
     let below = names.iter().filter(|name| !name.contains('.')).map(|name| format!(".{name}"));
-    let is_unused = |below: &String| !permitted.clone().any(|name| name.ends_with(below.as_str()));
-    let addresses = [CidrSubnet::V4([0; 4], [0; 4]), CidrSubnet::V6([0; 16], [0; 16])];
-    let excluded = below.filter(is_unused).map(GeneralSubtree::DnsName);
-    let excluded_subtrees = excluded.chain(addresses.map(GeneralSubtree::IpAddress)).collect();
-    NameConstraints {
-        permitted_subtrees: permitted.map(GeneralSubtree::DnsName).collect(),
-        excluded_subtrees,
+    let is_unused = |below: &String| !domains.iter().any(|name| name.ends_with(below.as_str()));
+    let mut excluded: Vec<_> = below.filter(is_unused).map(GeneralSubtree::DnsName).collect();
+    if !addresses.iter().any(IpAddr::is_ipv4) {
+        excluded.push(GeneralSubtree::IpAddress(CidrSubnet::V4([0; 4], [0; 4])));
     }
+    if !addresses.iter().any(IpAddr::is_ipv6) {
+        excluded.push(GeneralSubtree::IpAddress(CidrSubnet::V6([0; 16], [0; 16])));
+    }
+    NameConstraints { permitted_subtrees: permitted, excluded_subtrees: excluded }
 }
 
 #[cfg(test)]
@@ -171,11 +230,15 @@ mod tests {
         let issuer = rcgen::Issuer::from_ca_cert_pem(&authority.root.pem, key).unwrap();
         let params = CertificateParams::new(vec![name.to_owned()]).unwrap();
         let leaf = params.signed_by(&KeyPair::generate().unwrap(), &issuer).unwrap();
+        verifies(root, leaf.der(), name)
+    }
+
+    fn verifies(root: &WebRoot, leaf: &CertificateDer<'_>, name: &str) -> bool {
         let mut roots = rustls::RootCertStore::empty();
         roots.add(CertificateDer::from_pem_slice(root.pem.as_bytes()).unwrap()).unwrap();
         let client = WebPkiServerVerifier::builder_with_provider(roots.into(), thermidor_tls::provider());
         let name = ServerName::try_from(name).unwrap();
-        client.build().unwrap().verify_server_cert(leaf.der(), &[], &name, &[], UnixTime::now()).is_ok()
+        client.build().unwrap().verify_server_cert(leaf, &[], &name, &[], UnixTime::now()).is_ok()
     }
 
     #[test]
@@ -196,6 +259,31 @@ mod tests {
         let second = first.extended(&names(&["nas", "tv"])).unwrap().unwrap();
         assert!(is_accepted(&first.root, &second, "nas") && is_accepted(&first.root, &second, "cloud.lan"));
         assert!(!is_accepted(&first.root, &second, "tv") && is_accepted(&second.root, &second, "tv"));
+    }
+
+    #[test]
+    fn the_root_of_the_sites_vouches_for_mail_by_name_and_by_address_and_for_no_other_address() {
+        let wanted = names(&["mail.example.org", "192.168.1.250"]);
+        let of_sites = WebAuthority::create("maison", &names(&["nas"])).unwrap();
+        let authority = of_sites.extended(&wanted).unwrap().unwrap();
+        assert_eq!((authority.id(), authority.extended(&wanted)), (of_sites.id(), Ok(None)));
+
+        let now_ms = UnixTime::now().as_secs() * 1000;
+        let mail = authority.certify_mail(&wanted, None, now_ms).unwrap();
+        let leaf = CertificateDer::from_pem_slice(mail.chain_pem.as_bytes()).unwrap();
+        let later = authority.extended(&names(&["tv"])).unwrap().unwrap();
+        for name in &wanted {
+            assert!(verifies(&authority.root, &leaf, name) && verifies(&later.root, &leaf, name), "{name}");
+        }
+        assert!(is_accepted(&later.root, &later, "nas") && is_accepted(&later.root, &later, "cloud.lan"));
+        for foreign in ["192.168.1.1", "fd00::1", "example.org"] {
+            assert!(!is_accepted(&later.root, &later, foreign), "{foreign}");
+        }
+
+        let life = Duration::from_millis(crate::recipe::certificate::life_ms(&mail.chain_pem).unwrap());
+        assert!(life <= 825 * DAY, "Apple's devices refuse it");
+        let renewed = authority.certify_mail(&wanted, Some(&mail.key_pem), now_ms).unwrap();
+        assert!(renewed.key_pem == mail.key_pem && renewed.chain_pem != mail.chain_pem);
     }
 
     #[test]

@@ -38,8 +38,6 @@ pub struct MailFacts {
     pub awaiting_records: BTreeSet<ServiceName>,
     /// Former host names, which have no site, but whose certificates are renewed.
     pub former_hosts: BTreeSet<String>,
-    /// Whether CAA records may allow only the home's own ACME account.
-    pub may_bind_account: bool,
     /// The gateway that passes on the web server's ports, and the generation of the home that it has last accepted.
     pub way_in: Option<(HomeName, u64)>,
 }
@@ -140,11 +138,7 @@ fn render(
         // Caddy ignores the label, but a change restarts it. Otherwise it would wait out its failures, for up to hours.
         keeper["@id"] = format!("through-{gateway}-{generation}").into();
     }
-    let mut acme = acme_issuer(settings, &mut files);
-    if facts.may_bind_account && settings.acme.is_none() {
-        // After a failure Caddy would ask only the staging authority, whose account the CAA records don't allow.
-        acme["test_ca"] = LETS_ENCRYPT.into();
-    }
+    let acme = acme_issuer(settings, &mut files);
     for (role, mut config, on_demand) in
         [("front", front, true), ("keeper", keeper, false), ("signer", signer, false)]
     {
@@ -180,7 +174,7 @@ fn render(
 
 /// Caddy stores certificates under this id, so a new key leads to new ones.
 fn issuer_id(authority: &WebAuthority) -> String {
-    format!("home-{}", short_hash(&authority.key_pem))
+    format!("home-{}", authority.id())
 }
 
 fn short_hash(text: &str) -> String {

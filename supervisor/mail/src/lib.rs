@@ -13,6 +13,7 @@ mod import_login;
 mod imports;
 mod in_container;
 mod login_pauses;
+mod own_certificate;
 mod own_mailbox;
 pub(crate) mod pages;
 mod people;
@@ -46,6 +47,7 @@ pub async fn run(parts: MailParts, reports: watch::Receiver<Option<Report>>) {
         () = holding::run(&parts) => {}
         () = import_login::run(&parts) => {}
         () = imports::run(&parts) => {}
+        () = Box::pin(own_certificate::run(&parts)) => {}
         () = pages::run(&parts) => {}
         () = webmail::run(&parts) => {}
         () = relays::run(&parts) => {}

@@ -19,6 +19,7 @@ mod jobs;
 mod kept_backups;
 mod lent_jobs;
 mod long_stop;
+mod mail_certificate;
 mod mail_holding;
 mod mail_image;
 mod mail_many;

@@ -2,6 +2,7 @@
 //! and its friend's vault, and continues with its radiators' disks. `tests/released/` has a folder for each version.
 
 mod home;
+mod mail_certificate;
 mod make;
 mod replay;
 mod script;
@@ -89,6 +90,7 @@ fn opens_whole(version: &str) -> Result<()> {
     knows_all_it_knew(&home, &folder, &then, &contents)?;
     passed("the state is the same");
     holds_its_files(&home, &contents.members())?;
+    mail_certificate::is_kept_until_it_is_changed_over(&home)?;
     a_script_applies_a_change(&home, &folder)
 }
 
@@ -156,11 +158,19 @@ fn comes_back_from_its_kit(
     notes_run(home, &[])?;
     notes_say(home, &[BARE], RESTORED)?;
     holds(home, &[BARE], &contents.backed_up)?;
-    for line in ["mail account ls", "secret ls"] {
-        same(then, line, &json_output(home, BARE, line)?)?;
-    }
+    same(then, "mail account ls", &json_output(home, BARE, "mail account ls")?)?;
+    let (secrets, expected) =
+        (secret_names(&json_output(home, BARE, "secret ls")?)?, secret_names(&then["secret ls"])?);
+    ensure!(secrets == expected, "the secrets are {secrets:?} instead of {expected:?}");
     home.lab.radiator(BARE)?.power_off()?;
     Ok(())
+}
+
+/// Without those that the current program makes for mail's certificate.
+fn secret_names(answer: &Value) -> Result<BTreeSet<String>> {
+    let mut names: BTreeSet<String> = serde_json::from_value(answer["items"].clone())?;
+    names.retain(|name| !name.starts_with("certificate/home-of-") && name != "web/authority");
+    Ok(names)
 }
 
 fn same(then: &Answers, line: &str, now: &Value) -> Result<()> {
@@ -172,10 +182,9 @@ fn same(then: &Answers, line: &str, now: &Value) -> Result<()> {
 fn knows_all_it_knew(home: &Home, folder: &Path, then: &Answers, contents: &Contents) -> Result<()> {
     same(then, "mail account ls", &json_output(home, MAISON[0], "mail account ls")?)?;
     // Of the two members that came back first, only the one with the longer log could be elected.
-    let names = |answer: &Value| serde_json::from_value::<BTreeSet<String>>(answer["items"].clone());
-    let mut expected = names(&then["secret ls"])?;
+    let mut expected = secret_names(&then["secret ls"])?;
     expected.extend(contents.uncommitted_secrets.iter().cloned());
-    let secrets = names(&json_output(home, MAISON[0], "secret ls")?)?;
+    let secrets = secret_names(&json_output(home, MAISON[0], "secret ls")?)?;
     ensure!(secrets == expected, "the secrets are {secrets:?} instead of {expected:?}");
 
     let told = |answer: &Value, keys: &[&str]| -> Vec<Vec<Value>> {

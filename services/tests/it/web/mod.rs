@@ -2,6 +2,7 @@
 //! Caddy's own ACME server for a public authority.
 
 use crate::engine::{PATIENCE, TestEngine, name, script};
+use futures::StreamExt;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::io::{BufRead, BufReader, Write};
@@ -85,6 +86,10 @@ fn eventually<T>(mut attempt: impl FnMut() -> Result<T, String>) -> T {
 
 impl WebServer {
     async fn start() -> Self {
+        Self::start_with(|_| {}).await
+    }
+
+    async fn start_with(change: impl FnOnce(&mut ContainerSpec)) -> Self {
         let stage = TestEngine::set().await;
         let authority = WebAuthority::create("maison", &BTreeSet::from(["nas".to_owned()])).unwrap();
         let empty = home(&[], "", "");
@@ -100,7 +105,8 @@ impl WebServer {
             secret: &|_| None,
             context: &|_| None,
         };
-        let plan = resolve(&name("web"), spec, &inputs).unwrap();
+        let mut plan = resolve(&name("web"), spec, &inputs).unwrap();
+        change(&mut plan);
         assert_eq!(stage.engine.prepare(&plan).await, Readiness::Ready);
         let ip = stage.engine.start(&name("web"), 1).await.unwrap().address.unwrap();
         let roots = stage.dir.path().join("roots.crt");
@@ -302,6 +308,39 @@ async fn a_public_name_gets_a_certificate_and_keeps_it() {
     web.stage.engine.stop(&name("web"), PATIENCE).await.unwrap();
     assert_eq!(web.start_again(SITE).await, Some(first));
     web.wait_for(SITE);
+}
+
+/// Caddy's own retries would go to the staging authority, and the first of them only after a minute.
+#[tokio::test]
+async fn with_a_bound_account_a_missing_certificate_is_asked_for_again_after_growing_pauses() {
+    const SITE: &str = "cloud.example.org";
+    let shortened = |plan: &mut ContainerSpec| {
+        plan.environment.insert("THERMIDOR_FIRST_RETRY_DELAY".into(), "2".into());
+    };
+    let web = WebServer::start_with(shortened).await;
+    // No authority listens there.
+    let home = home(&[(SITE, 9)], "acme: \"https://127.0.0.1:9/directory\"", "");
+    let account = web_config::AcmeAccount {
+        path: "other/users/default/default".into(),
+        json: "{}".into(),
+        key_pem: "key".into(),
+        thefts: 0,
+    };
+    let folder = web.stage.folder("config");
+    web_config::write(&folder, &home, Some(&web.authority), &Default::default(), Some(&account), 0).unwrap();
+
+    let begun = Instant::now();
+    loop {
+        let lines = web.stage.engine.logs(&name("web"), false, None).await.unwrap();
+        let log = lines.map(|line| line.unwrap().text).collect::<Vec<_>>().await.join("\n");
+        if ["after 2 s", "after 4 s", "after 8 s"].iter().all(|pause| log.contains(pause)) {
+            // Each keeper has begun with a first attempt.
+            assert!(log.matches("obtaining certificate").count() >= 3, "{log}");
+            break;
+        }
+        assert!(begun.elapsed() < PATIENCE, "{log}");
+        tokio::time::sleep(Duration::from_millis(500)).await;
+    }
 }
 
 #[tokio::test]

@@ -2,6 +2,7 @@
 
 mod causes;
 mod condition;
+mod mail_to_do;
 mod merged;
 mod plugs;
 mod table;

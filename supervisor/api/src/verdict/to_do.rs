@@ -18,6 +18,8 @@ pub(super) fn of(home: &HomeStatus, state: Option<&State>) -> Vec<Problem> {
         Reminder::Undeclared => undeclared(home),
         Reminder::Target => unfollowed_target(home, state, spec),
         Reminder::Failover => no_failover(home),
+        Reminder::Certificate => super::mail_to_do::inherited_certificate(state),
+        Reminder::Dns => super::mail_to_do::withdrawn_provider(state),
     };
     wanted.filter_map(item).collect()
 }

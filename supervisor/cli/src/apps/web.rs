@@ -34,6 +34,9 @@ struct WebReport {
     gateway: Option<String>,
     #[serde(skip)]
     router_forwards: bool,
+    /// The mail hosts whose certificates the home's root signs.
+    #[serde(skip)]
+    mail_hosts: Vec<String>,
 }
 
 #[derive(Debug, Serialize)]
@@ -65,6 +68,19 @@ fn report(paths: &Paths) -> Result<WebReport, CommandError> {
     let state: State = client::ask(paths, request::State)?;
     let mut report = WebReport { version: VERSION, ..WebReport::default() };
     let Some(home) = state.spec() else { return Ok(report) };
+    for (service, settings) in state.mail_services() {
+        report
+            .mail_hosts
+            .extend(state.own_certificate_hosts(service, settings).into_iter().map(String::from));
+    }
+    report.mail_hosts.retain(|host| state.mail_certificates.get(host).is_some_and(|it| it.root_id.is_some()));
+    if home.web_server().is_some() || !report.mail_hosts.is_empty() {
+        let pem: Option<String> = client::ask(paths, request::WebAuthority)?;
+        let root = pem.as_deref().map(WebRoot::read).transpose().map_err(refused)?;
+        report.root =
+            root.map(|root| RootReport { name: root.name, fingerprint: root.fingerprint, pem: root.pem });
+    }
+
     let Some((_, server, settings)) = home.web_server() else { return Ok(report) };
     let published =
         |target| server.ports.iter().find(|port| port.target == target).map(|port| port.published);
@@ -96,16 +112,18 @@ fn report(paths: &Paths) -> Result<WebReport, CommandError> {
             trouble,
         });
     }
-    let pem: Option<String> = client::ask(paths, request::WebAuthority)?;
-    let root = pem.as_deref().map(WebRoot::read).transpose().map_err(refused)?;
-    report.root =
-        root.map(|root| RootReport { name: root.name, fingerprint: root.fingerprint, pem: root.pem });
     Ok(report)
 }
 
 fn text(report: &WebReport) -> Result<String, CommandError> {
+    let mut lines = site_lines(report);
+    lines.extend(root_lines(report)?);
+    Ok(lines.join("\n"))
+}
+
+fn site_lines(report: &WebReport) -> Vec<String> {
     let (Some(ip), Some(https), false) = (report.address, report.https_port, report.sites.is_empty()) else {
-        return Ok("The home has no sites. Write `web: NAME` at a service or an app in home.yaml.".into());
+        return vec!["The home has no sites. Write `web: NAME` at a service or an app in home.yaml.".into()];
     };
     let port = if https == WEB_HTTPS { String::new() } else { format!(":{https}") };
     let mut lines = Vec::new();
@@ -140,9 +158,6 @@ fn text(report: &WebReport) -> Result<String, CommandError> {
         lines.extend(report.http_port.map(|http| format!("  80/tcp to {}", SocketAddr::new(ip, http))));
         lines.push(format!("  443/tcp and 443/udp to {}", SocketAddr::new(ip, https)));
     }
-    if own.is_empty() {
-        return Ok(lines.join("\n"));
-    }
     // The radiators answer for NAME.local themselves, but many devices ask them for no longer name.
     let needs_record = |name: &str| name.strip_suffix(".local").is_none_or(|rest| rest.contains('.'));
     let unknown = Vec::from_iter(own.iter().filter(|site| needs_record(&site.name)));
@@ -150,18 +165,29 @@ fn text(report: &WebReport) -> Result<String, CommandError> {
         lines.push("\nIn the DNS of the LAN, usually the router's:".into());
         lines.extend(unknown.iter().map(|site| format!("  {}  {kind}  {ip}", site.name)));
     }
-    if let Some(root) = &report.root {
-        lines.push(format!("\nDevices trust these names once they have the certificate \"{}\".", root.name));
-        lines.push(format!("SHA-256: {}", root.fingerprint));
-        match report.http_port {
-            Some(http) => {
-                let page = format!("http://{}/", SocketAddr::new(ip, http)).replace(":80/", "/");
-                lines.extend([format!("Install it from {page}"), qr_code(&page)?]);
-            }
-            None => lines.push(root.pem.trim_end().to_owned()),
-        }
+    lines
+}
+
+/// How devices get the home's root certificate, if it signs anything for them.
+fn root_lines(report: &WebReport) -> Result<Vec<String>, CommandError> {
+    let mut signed = Vec::from_iter(report.mail_hosts.iter().map(|host| format!("mail at {host}")));
+    if report.sites.iter().any(|site| site.signed_at_home) {
+        signed.insert(0, "these names".into());
     }
-    Ok(lines.join("\n"))
+    let (Some(root), false) = (&report.root, signed.is_empty()) else { return Ok(Vec::new()) };
+
+    let mut lines = vec![
+        format!("\nDevices trust {} once they have the certificate \"{}\".", signed.join(" and "), root.name),
+        format!("SHA-256: {}", root.fingerprint),
+    ];
+    match report.address.zip(report.http_port) {
+        Some(address) => {
+            let page = format!("http://{}/", SocketAddr::from(address)).replace(":80/", "/");
+            lines.extend([format!("Install it from {page}"), qr_code(&page)?]);
+        }
+        None => lines.push(root.pem.trim_end().to_owned()),
+    }
+    Ok(lines)
 }
 
 /// For light text on a dark ground.
@@ -190,6 +216,7 @@ mod tests {
             https_port: Some(443),
             gateway: None,
             router_forwards: false,
+            mail_hosts: Vec::new(),
             sites: vec![site("notes.example.org", false), site("notes.lan", true), site("notes.local", true)],
             root: Some(RootReport {
                 name: "Thermidor maison".into(),
@@ -222,5 +249,15 @@ Install it from "
         let asking = text(&WebReport { router_forwards: true, ..report }).unwrap();
         assert!(asking.contains("asks the router for these forwards") && !asking.contains("In the router"));
         assert!(text(&WebReport::default()).unwrap().starts_with("The home has no sites"));
+    }
+
+    #[test]
+    fn a_home_with_mail_and_no_sites_prints_its_root() {
+        let root =
+            RootReport { name: "Thermidor maison".into(), fingerprint: "AB".into(), pem: "PEM\n".into() };
+        let mail_hosts = vec!["mail.example.org".into()];
+        let shown = text(&WebReport { root: Some(root), mail_hosts, ..WebReport::default() }).unwrap();
+        let end = "trust mail at mail.example.org once they have the certificate \"Thermidor maison\".\nSHA-256: AB\nPEM";
+        assert!(shown.ends_with(end), "{shown}");
     }
 }

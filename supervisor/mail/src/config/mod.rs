@@ -6,12 +6,12 @@ use anyhow::Context as _;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use thermidor_host::durable_file;
 use thermidor_host::paths::Paths;
 use thermidor_model::ServiceName;
 use thermidor_model::friends::Friend;
 use thermidor_model::mail::MailRecords;
 use thermidor_model::mail::certificates::acme_secret;
+use thermidor_model::mail::own_certificate::{CERTIFICATE_AWAITED, own_secret};
 use thermidor_model::spec::{MailSpec, PROBE_ACCOUNT, SecretName};
 use thermidor_model::state::State;
 use thermidor_radiator::home_keys;
@@ -131,13 +131,18 @@ impl MailConfigs {
         host: &str,
     ) -> anyhow::Result<ChainAndKey> {
         if settings.features.acme
-            && let Some(secret) = self.secret(state, &SecretName(acme_secret(host)))
-            && let Some(obtained) = ChainAndKey::from_secret(&secret)
+            && let Some(obtained) = self.stored_certificate(state, acme_secret(host))
         {
             return Ok(obtained);
         }
-        let (chain_pem, key_pem) = self.certificate(name, host)?;
-        Ok(ChainAndKey { chain_pem, key_pem })
+        match self.stored_certificate(state, own_secret(host)) {
+            Some(own) => Ok(own),
+            None => self.inherited_certificate(state, name, host)?.context(CERTIFICATE_AWAITED),
+        }
+    }
+
+    pub(crate) fn stored_certificate(&self, state: &State, secret: String) -> Option<ChainAndKey> {
+        ChainAndKey::from_secret(&self.secret(state, &SecretName(secret))?)
     }
 
     /// Those of its former host names. A certificate from a person's files is shown for every name.
@@ -154,25 +159,28 @@ impl MailConfigs {
         Ok(all)
     }
 
-    /// A service's certificate on this radiator, issued once for each host name and authority.
-    fn certificate(&self, name: &ServiceName, host: &str) -> anyhow::Result<(String, String)> {
+    /// The certificate that an earlier release has issued for this radiator alone, until the home has one for all.
+    pub(crate) fn inherited_certificate(
+        &self,
+        state: &State,
+        name: &ServiceName,
+        host: &str,
+    ) -> anyhow::Result<Option<ChainAndKey>> {
         let identity = self.node.identity();
-        if identity.own.keys != self.node.state().borrow().keys.number {
-            anyhow::bail!(
-                "the home's authority was replaced, and this radiator has not received the new one yet"
-            );
+        // After a theft, the files are of an authority that the thief has too.
+        if state.mail_certificates.contains_key(host) || identity.own.keys != state.keys.number {
+            return Ok(None);
         }
         let place = format!("{host}-{}", &identity.fingerprint()[..16]);
         let dir = self.paths.service(name.as_str()).join("tls").join(place);
         let (pem, key) = (dir.join("pem"), dir.join("key"));
-        if pem.exists() && key.exists() {
-            return Ok((std::fs::read_to_string(pem)?, std::fs::read_to_string(key)?));
+        if !pem.exists() || !key.exists() {
+            return Ok(None);
         }
-        let (pem_text, key_text) = identity.authority()?.issue_for_service(host)?;
-        std::fs::create_dir_all(&dir)?;
-        durable_file::write_atomic(&key, key_text.as_bytes())?;
-        durable_file::write_atomic(&pem, pem_text.as_bytes())?;
-        Ok((pem_text, key_text))
+        Ok(Some(ChainAndKey {
+            chain_pem: std::fs::read_to_string(pem)?,
+            key_pem: std::fs::read_to_string(key)?,
+        }))
     }
 
     /// `None` until the first is made, which takes a running container.

@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use thermidor_model::ServiceName;
 use thermidor_model::host_needs::is_lack;
+use thermidor_model::mail::own_certificate::CERTIFICATE_AWAITED;
 use thermidor_model::spec::PartName;
 use thermidor_model::telemetry::Readiness;
 use thermidor_services::docker::{AppPlan, ContainerSpec, ContainerStatus, Engine, EngineError};
@@ -88,5 +89,9 @@ impl<'a> Planned<'a> {
 
 /// The readiness of a service whose container can't be configured for this reason.
 pub(super) fn readiness_without_plan(why: &str) -> Readiness {
-    if why == ON_ITS_WAY { Readiness::Preparing(why.to_owned()) } else { Readiness::Failed(why.to_owned()) }
+    if [ON_ITS_WAY, CERTIFICATE_AWAITED].contains(&why) {
+        Readiness::Preparing(why.to_owned())
+    } else {
+        Readiness::Failed(why.to_owned())
+    }
 }

@@ -1,6 +1,6 @@
-//! The files of the web server, and the authority that signs the names of the LAN.
+//! The files of the web server, and the authority that signs the names of the LAN and mail's.
 
-use crate::command_support::record;
+use crate::command_support::{COMMAND_TIMEOUT, record};
 use crate::home_keys;
 use anyhow::Context as _;
 use std::collections::BTreeSet;
@@ -8,10 +8,11 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 use thermidor_api::CommandError;
 use thermidor_host::paths::Paths;
+use thermidor_host::ticks::within;
 use thermidor_model::mail::caa::ACCOUNT_SECRET;
 use thermidor_model::mail::{checks, sts};
 use thermidor_model::state::{Sealed, Weight};
-use thermidor_model::{Command, State};
+use thermidor_model::{Command, Outcome, Refusal, State};
 use thermidor_raft::Node;
 use thermidor_services::docker::trust::write_trusted_roots;
 use thermidor_services::recipe::web_authority::{AUTHORITY_SECRET, WebAuthority};
@@ -29,7 +30,6 @@ pub fn write(node: &Node, state: &State, folder: &Path) -> anyhow::Result<()> {
     let facts = web_config::MailFacts {
         policies: state.mail_services().map(|(name, _)| (name.clone(), sts::policy(state, name))).collect(),
         awaiting_records: awaiting.map(|(name, _)| name.clone()).collect(),
-        may_bind_account: state.acme_account.is_some(),
         way_in: way_in.map(|offer| (offer.via.clone(), offer.generation)),
         former_hosts: state
             .mail_services()
@@ -62,7 +62,7 @@ pub fn acme_account(node: &Node, state: &State) -> anyhow::Result<Option<AcmeAcc
     })
 }
 
-/// `None` until the web server has had a radiator, or `thermidor page` was run.
+/// `None` until the web server or mail has needed it, or `thermidor page` was run.
 pub fn authority(node: &Node, state: &State) -> anyhow::Result<Option<WebAuthority>> {
     let Some(sealed) = state.secrets.get(AUTHORITY_SECRET) else { return Ok(None) };
     let read = WebAuthority::read(&home_keys::open(node, AUTHORITY_SECRET, sealed)?);
@@ -142,15 +142,30 @@ pub async fn ensure_authority(node: &Node, state: &State, names: &BTreeSet<Strin
             None => return Ok(()),
         },
     };
-    let sealed = Some(home_keys::seal(node, AUTHORITY_SECRET, new.to_secret().as_bytes())?);
-    let text = format!("{text}: see `thermidor web`");
-    record(node, Command::SetSecret { name: AUTHORITY_SECRET.into(), sealed }).await?;
-    record(node, Command::Tell { weight: Weight::Note, key: AUTHORITY_SECRET.into(), text }).await?;
+    let command = Command::ReplaceSecret {
+        name: AUTHORITY_SECRET.into(),
+        was: state.secrets.get(AUTHORITY_SECRET).cloned(),
+        sealed: home_keys::seal(node, AUTHORITY_SECRET, new.to_secret().as_bytes())?,
+    };
+    if record_unless_stale(node, command).await? {
+        let text = format!("{text}: see `thermidor web`");
+        record(node, Command::Tell { weight: Weight::Note, key: AUTHORITY_SECRET.into(), text }).await?;
+    }
+
     // Or the next round would not see it, and create another.
     let mut applied = node.state();
     let is_there =
         applied.wait_for(|now| now.secrets.get(AUTHORITY_SECRET) != state.secrets.get(AUTHORITY_SECRET));
     tokio::time::timeout(RECORD_MAX, is_there).await?.map(drop).context("the daemon is ending")
+}
+
+/// Proposes a certificate that another radiator may have made first. Returns whether this one counts.
+pub async fn record_unless_stale(node: &Node, command: Command) -> anyhow::Result<bool> {
+    match node.propose(command, within(COMMAND_TIMEOUT)).await? {
+        Outcome::Refused(Refusal::Stale(_)) => Ok(false),
+        Outcome::Refused(why) => anyhow::bail!("{why}"),
+        _ => Ok(true),
+    }
 }
 
 #[cfg(test)]

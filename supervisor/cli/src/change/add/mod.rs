@@ -161,7 +161,6 @@ fn add_recipe(paths: &Paths, recipe: Recipe, args: &AddArgs) -> Result<(), Comma
         endpoint: &new_service.endpoint,
         user: login.map_or("", |login| &login.user),
         password: password.as_ref().and_then(Password::text),
-        authority_pem: &state.authority_pem,
         limit,
     }
     .wait()

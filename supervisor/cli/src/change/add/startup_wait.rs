@@ -43,8 +43,6 @@ pub struct StartupWait<'a> {
     pub user: &'a str,
     /// The password of its first login, if that is known.
     pub password: Option<&'a str>,
-    /// The home's certificate authority.
-    pub authority_pem: &'a str,
     pub limit: Duration,
 }
 
@@ -128,7 +126,12 @@ impl StartupWait<'_> {
                     Ok("`thermidor job run` hands the home a job".to_owned())
                 }
                 Endpoint::AfterPairing(steps) => Ok(steps.clone()),
-                Endpoint::Mail { hostname } => self.mail(ip, hostname).await.map_err(|e| e.to_string()),
+                Endpoint::Mail { hostname } => {
+                    // The certificate is made after the service is declared.
+                    let state = client::ask(self.paths, request::State).map_err(|e| e.text)?;
+                    let signers_pem = state.own_certificate_signers(hostname);
+                    self.mail(ip, hostname, &signers_pem).await.map_err(|e| e.to_string())
+                }
                 Endpoint::Submission => self.submission(ip).await.map_err(|e| e.to_string()),
             }
         };
@@ -138,8 +141,8 @@ impl StartupWait<'_> {
             .unwrap_or_else(|_| Err(format!("{ip} does not answer within {limit} s")))
     }
 
-    async fn mail(&self, ip: IpAddr, hostname: &str) -> Result<String, ProbeError> {
-        let mut session = greet_imap(SocketAddr::new(ip, 993), hostname, self.authority_pem).await?;
+    async fn mail(&self, ip: IpAddr, hostname: &str, signers_pem: &str) -> Result<String, ProbeError> {
+        let mut session = greet_imap(SocketAddr::new(ip, 993), hostname, signers_pem).await?;
         // IMAP has no agreed form for others in a login; mail programs know what to do.
         if let Some(password) = self.password.filter(|password| password.is_ascii()) {
             session.log_in(self.user, password).await?;

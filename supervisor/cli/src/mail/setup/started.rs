@@ -58,8 +58,7 @@ impl StartedMail<'_> {
     fn wait_for_answer(&self) -> Result<(), CommandError> {
         let Self { paths, service, .. } = *self;
         let (endpoint, user) = (&Endpoint::Submission, &format!("{}@{}", self.account, self.settings.domain));
-        StartupWait { paths, service, endpoint, user, password: None, authority_pem: "", limit: START_MAX }
-            .wait()
+        StartupWait { paths, service, endpoint, user, password: None, limit: START_MAX }.wait()
     }
 
     fn wait_for_keys(&self) -> Result<(), CommandError> {
