@@ -1,4 +1,5 @@
-//! Variables that had a value at the last `apply` and would lose it, as when a fresh clone of a project lacks its `.env`.
+//! Variables that had a value at the last `apply` and would lose it, as when a fresh clone of a project lacks its `.env`,
+//! and passwords that have never had one.
 
 use super::diff::{Change, Difference, Kind};
 use std::collections::BTreeMap;
@@ -154,6 +155,40 @@ impl FormerDeclaration<'_> {
             }
         }
         warnings
+    }
+}
+
+/// Refuses a password that the files name for the first time, and that has no value: a program would start with an
+/// empty one. Those that the home has already got empty stay as they are.
+pub fn refuse_unset_passwords(
+    former: Option<&FormerDeclaration<'_>>,
+    now: &UsedVariables,
+    out: &mut Difference,
+) {
+    for (owner, variables) in now {
+        let is_new = |name: &str| match former {
+            None => true,
+            Some(FormerDeclaration { variables: Some(before), .. }) => {
+                before.get(owner).is_none_or(|before| !before.contains_key(name))
+            }
+            Some(FormerDeclaration { spec, variables: None }) => {
+                owner != OF_HOME && !spec.services.contains_key(owner.as_str())
+            }
+        };
+        let (of_whom, file) = match owner.as_str() {
+            OF_HOME => ("home.yaml", "the .env beside home.yaml"),
+            app => (app, "the .env beside its Compose file"),
+        };
+
+        for (name, used) in variables {
+            let is_refused = out.refusals.iter().any(|refusal| refusal.contains(&format!("`{name}=`")));
+            if *used == UsedVariable::Unset && names_a_secret(name) && is_new(name) && !is_refused {
+                out.refusals.push(format!(
+                    "the variable {name} of {of_whom} is not set, so that password would be empty: set it in {file}. If \
+                     it is meant to be empty, write `{name}=` there"
+                ));
+            }
+        }
     }
 }
 

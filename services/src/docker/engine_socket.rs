@@ -21,9 +21,22 @@ pub fn podman_socket() -> Option<PathBuf> {
     Some(Path::new("/").join(PODMAN)).filter(|path| path.exists())
 }
 
+/// Whether there is an engine behind this socket, even if it is down. Docker removes its socket when it stops.
+pub fn has_engine(socket: &Path) -> bool {
+    has_engine_below(Path::new("/"), socket)
+}
+
+fn has_engine_below(root: &Path, socket: &Path) -> bool {
+    socket.exists() || (socket == root.join(DOCKER) && is_docker_installed(root))
+}
+
+fn is_docker_installed(root: &Path) -> bool {
+    DOCKERD.iter().any(|program| root.join(program).exists())
+}
+
 fn below(root: &Path) -> PathBuf {
     let (docker, podman) = (root.join(DOCKER), root.join(PODMAN));
-    let has_docker = docker.exists() || DOCKERD.iter().any(|program| root.join(program).exists());
+    let has_docker = docker.exists() || is_docker_installed(root);
     if !has_docker && podman.exists() { podman } else { docker }
 }
 
@@ -31,6 +44,18 @@ fn below(root: &Path) -> PathBuf {
 mod tests {
     use super::*;
     use std::fs;
+
+    #[test]
+    fn a_docker_that_has_stopped_is_still_an_engine() {
+        let dir = tempfile::tempdir().unwrap();
+        let root = dir.path();
+        assert!(!has_engine_below(root, &root.join(DOCKER)));
+
+        fs::create_dir_all(root.join("usr/bin")).unwrap();
+        fs::write(root.join("usr/bin/dockerd"), "").unwrap();
+        assert!(has_engine_below(root, &root.join(DOCKER)));
+        assert!(!has_engine_below(root, &root.join("another.sock")));
+    }
 
     #[test]
     fn podman_is_used_only_without_docker() {

@@ -44,7 +44,7 @@ pub use build_context::pack_context;
 pub use cgroup::{Cgroup, cgroup_of};
 pub use container_spec::{BindMount, CAPABILITIES, ContainerSpec, ImageSource, PIDS_MAX, Reach};
 pub use create::{memory_of_machine, total_memory};
-pub use engine_socket::{podman_socket, usual_socket};
+pub use engine_socket::{has_engine, podman_socket, usual_socket};
 pub use error::{EngineError, ExecError};
 pub use image_supply::{Fetching, ImageSupply, ImageVariant, OfferedImage, RegistryLogin, WantedImage};
 pub use inspect::ignores_sigterm;

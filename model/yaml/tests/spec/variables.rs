@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 use thermidor_model::State;
 use thermidor_model::spec::{HomeSpec, UsedVariables};
-use thermidor_yaml::{Difference, FormerDeclaration, difference, no_files, parse_with_variables};
+use thermidor_yaml::{
+    Difference, FormerDeclaration, difference, no_files, parse_with_variables, refuse_unset_passwords,
+};
 
 const HOME: &str = "home: maison\nradiators: { salon: { heats: room, power: 250 } }\napps: { wiki: ./wiki }\n\
                     services: { notes: { image: n, environment: { SITE: $SITE } } }";
@@ -47,6 +49,26 @@ fn guarded(changed: &str, knows_variables: bool) -> (Difference, Vec<String>) {
     let former = FormerDeclaration { spec: &old, variables: knows_variables.then_some(&before) };
     let warnings = former.guard_variables(&new, &now, &mut out);
     (out, warnings)
+}
+
+#[test]
+fn a_password_that_has_never_had_a_value_is_refused_only_where_it_is_new() {
+    let (spec, lacking) = read("DB_PASSWORD");
+    let refusals = |former: Option<&FormerDeclaration<'_>>, now: &UsedVariables| {
+        let mut out = Difference::default();
+        refuse_unset_passwords(former, now, &mut out);
+        out.refusals
+    };
+
+    let [refusal] = &refusals(None, &lacking)[..] else { panic!("only the password is refused") };
+    assert!(refusal.starts_with("the variable DB_PASSWORD of wiki is not set"), "{refusal}");
+    assert!(refusals(None, &read("DB_PASSWORD=").1).is_empty(), "it is meant to be empty");
+
+    let none = UsedVariables::new();
+    for (variables, count) in [(Some(&lacking), 0), (None, 0), (Some(&none), 1)] {
+        let former = FormerDeclaration { spec: &spec, variables };
+        assert_eq!(refusals(Some(&former), &lacking).len(), count, "{variables:?}");
+    }
 }
 
 #[test]
