@@ -2,7 +2,7 @@
 
 use crate::arguments::refused;
 use crate::console::outcome::{self, Progress, Wait};
-use crate::console::output::confirmed;
+use crate::console::question::ensure_confirmed;
 use clap::{Args, Subcommand};
 use std::time::Duration;
 use thermidor_api::states::ServiceState;
@@ -88,7 +88,8 @@ pub fn move_service(paths: &Paths, args: MoveArgs) -> Result<(), CommandError> {
     let MoveArgs { service, radiator, wait } = args;
     client::ask(paths, request::Move { service: service.clone(), radiator: radiator.clone() })?;
     let moving = format!("{service} is moving to {radiator}; `thermidor status` shows when it runs there.");
-    wait.until(paths, &moving, |home| outcome::runs(home, service.as_str(), Some(radiator.as_str())))
+    wait.only_if_watched()
+        .until(paths, &moving, |home| outcome::runs(home, service.as_str(), Some(radiator.as_str())))
 }
 
 pub fn main(paths: &Paths, verb: ServiceVerb) -> Result<(), CommandError> {
@@ -103,22 +104,13 @@ pub fn main(paths: &Paths, verb: ServiceVerb) -> Result<(), CommandError> {
             // Sent in any case: this radiator may not have heard of a stop yet.
             set_stopped(paths, &name, false)?;
             let said = needless.unwrap_or_else(|| starts(&name));
-            wait.until(paths, &said, |home| name.progress(home, false))?;
+            wait.only_if_watched().until(paths, &said, |home| name.progress(home, false))?;
         }
         ServiceVerb::Restart(ServiceArgs { name, wait }) => {
-            let home = client::ask(paths, request::Status).ok();
-            if let Some(why) = home.and_then(|home| would_wait(&home, &name.service)) {
-                eprintln!("warning: {why}");
-                if !confirmed(&format!("Stop {name} anyway?"))? {
-                    eprintln!(
-                        "{name} was not restarted. `thermidor service stop {name}` stops it in any case."
-                    );
-                    return Ok(());
-                }
-            }
+            confirm_restart(&client::ask(paths, request::Status)?, &name)?;
             let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
             runtime.map_err(refused)?.block_on(restart(paths, &name))?;
-            wait.until(paths, &starts(&name), |home| name.progress(home, false))?;
+            wait.only_if_watched().until(paths, &starts(&name), |home| name.progress(home, false))?;
         }
         ServiceVerb::AcceptFolders { name } => {
             let changes: Vec<String> = client::ask(paths, request::AcceptFolders { app: name.clone() })?;
@@ -143,6 +135,14 @@ fn set_stopped(paths: &Paths, name: &ServiceOrPart, stopped: bool) -> Result<(),
 
 fn starts(service: &ServiceOrPart) -> String {
     format!("{service} is starting. `thermidor status` shows where.")
+}
+
+/// Asks if a restart would leave a service down.
+fn confirm_restart(home: &HomeStatus, name: &ServiceOrPart) -> Result<(), CommandError> {
+    let Some(why) = would_wait(home, &name.service) else { return Ok(()) };
+    eprintln!("warning: {why}");
+    let hint = format!("`thermidor stop {name}` stops it in any case");
+    ensure_confirmed(&format!("Stop {name} anyway?"), Some(&hint))
 }
 
 /// Why a running service could not start again at once.
@@ -209,11 +209,12 @@ mod tests {
     use thermidor_model::testing::{mail, serving_home};
 
     #[test]
-    fn a_restart_warns_only_if_no_radiator_could_start_the_service() {
+    fn a_restart_is_refused_only_if_no_radiator_could_start_the_service() {
         let mut home = HomeStatus::of(&serving_home(3, 1), None);
         assert_eq!(would_wait(&home, &mail()), None, "nothing is known of it");
         home.services[0].state = ServiceState::Runs;
         assert!(would_wait(&home, &mail()).unwrap().contains("no radiator is ready"));
+        assert!(confirm_restart(&home, &"mail".parse().unwrap()).is_err());
         home.services[0].ready.push("cave".into());
         assert_eq!(would_wait(&home, &mail()), None);
     }

@@ -7,9 +7,9 @@ use crate::change::apply::{self, Consent, STALE};
 use crate::change::home_yaml::local_files::LocalFiles;
 use crate::change::home_yaml::{self, HomeCopy};
 use crate::console::outcome::Wait;
-use crate::console::output::confirmed;
+use crate::console::question::{can_ask, confirmed};
 use clap::Args;
-use std::io::{IsTerminal, Write as _};
+use std::io::Write as _;
 use std::path::Path;
 use std::process::Command;
 use thermidor_api::{CommandError, client, request};
@@ -24,7 +24,7 @@ pub struct EditArgs {
     /// Do not ask for confirmation.
     #[arg(long, short)]
     yes: bool,
-    /// Keep what was set on the command line, such as target temperatures, where home.yaml differs.
+    /// Keep a target temperature that somebody has set, even in a room whose `comfort:` changes.
     #[arg(long)]
     keep_overrides: bool,
     #[command(flatten)]
@@ -105,7 +105,7 @@ pub fn main(paths: &Paths, args: &EditArgs) -> Result<(), CommandError> {
                 error.text
             }
         };
-        if !std::io::stdin().is_terminal() {
+        if !can_ask() {
             break CommandError::new(why);
         }
         eprintln!("{why}");

@@ -1,9 +1,10 @@
-//! On a terminal a command waits until its change has happened, and ends with what is then true.
+//! A command waits until its change has happened, and ends with what is then true.
 
+use super::question::can_ask;
 use crate::every_day::checks::print_step;
 use crate::every_day::show;
 use clap::Args;
-use std::io::{IsTerminal, stderr, stdin};
+use std::io::{IsTerminal, stderr};
 use std::time::{Duration, Instant};
 use thermidor_api::CommandError;
 use thermidor_api::format::listed;
@@ -26,7 +27,7 @@ const WAIT_MAX: Duration = Duration::from_secs(15 * 60);
 
 #[derive(Debug, Clone, Copy, Default, Args)]
 pub struct Wait {
-    /// Return at once. Without a terminal the command never waits.
+    /// Return at once, without waiting for the result.
     #[arg(long)]
     pub no_wait: bool,
 }
@@ -39,14 +40,20 @@ pub enum Progress {
 }
 
 impl Wait {
-    /// Otherwise prints `unwaited`.
+    /// For a wait that only shows a person how far the home is. Nothing that a script does next can lose data by it.
+    pub fn only_if_watched(self) -> Self {
+        let is_watched = can_ask() && stderr().is_terminal();
+        Self { no_wait: self.no_wait || !is_watched }
+    }
+
+    /// With `--no-wait` it only prints `unwaited`.
     pub fn until(
         self,
         paths: &Paths,
         unwaited: &str,
         progress: impl Fn(&HomeStatus) -> Progress,
     ) -> Result<(), CommandError> {
-        if self.no_wait || !stdin().is_terminal() || !stderr().is_terminal() {
+        if self.no_wait {
             eprintln!("{unwaited}");
             return Ok(());
         }

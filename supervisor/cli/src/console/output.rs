@@ -1,10 +1,9 @@
-//! What commands print: tables, JSON or YAML, and lines; and the questions they ask.
+//! What commands print: tables, JSON or YAML, and lines.
 
-use super::question::typed_line;
+pub use super::question::{confirmed, ensure_confirmed};
 use clap::{Args, ValueEnum};
 use comfy_table::{ColumnConstraint, ContentArrangement, Table, Width, presets};
 use serde::Serialize;
-use std::io::IsTerminal;
 use thermidor_api::CommandError;
 use thermidor_api::format::timestamp;
 use thermidor_api::states::ReplicaCondition;
@@ -154,23 +153,6 @@ pub(crate) struct Output {
 
 impl Output {
     pub const TABLE: Self = Self { format: Format::Table, json: false };
-}
-
-/// Asks on the terminal; without one the answer is no.
-pub fn confirmed(question: &str) -> Result<bool, CommandError> {
-    if !std::io::stdin().is_terminal() {
-        return Ok(false);
-    }
-    let line = typed_line(&format!("{question} [y/N] ")).map_err(|e| CommandError::new(e.to_string()))?;
-    Ok(matches!(line.trim(), "y" | "Y" | "yes"))
-}
-
-/// Ends a command that has changed nothing yet, unless a person agrees.
-pub fn ensure_confirmed(question: &str, hint: Option<&str>) -> Result<(), CommandError> {
-    if confirmed(question)? {
-        return Ok(());
-    }
-    Err(CommandError { hint: hint.map(str::to_owned), ..CommandError::new("nothing was changed") })
 }
 
 #[cfg(test)]

@@ -1,12 +1,39 @@
-//! Questions that a flag answers, or else a person.
+//! The one place that asks. A flag answers a question, or else a person; a script that has no flag for it has said no.
 
 use crate::arguments::{refused, usage_error};
 use std::io::IsTerminal;
 use thermidor_api::CommandError;
 
+/// Whether a person is there to answer. That decides how an answer is obtained, and never what a command may do.
+pub fn can_ask() -> bool {
+    std::io::stdin().is_terminal()
+}
+
+/// Asks on the terminal; without one the answer is no.
+pub fn confirmed(question: &str) -> Result<bool, CommandError> {
+    if !can_ask() {
+        return Ok(false);
+    }
+    let line = typed_line(&format!("{question} [y/N] ")).map_err(refused)?;
+    Ok(matches!(line.trim(), "y" | "Y" | "yes"))
+}
+
+/// Ends a command that has changed nothing yet, unless a person agrees. Without a `hint`, a script is told of `--yes`.
+pub fn ensure_confirmed(question: &str, hint: Option<&str>) -> Result<(), CommandError> {
+    if confirmed(question)? {
+        return Ok(());
+    }
+    let error = CommandError::new("nothing was changed");
+    Err(match hint {
+        Some(hint) => error.with_hint(hint),
+        None if can_ask() => error,
+        None => error.with_hint(format!("without a terminal, add `--yes` to answer \"{question}\"")),
+    })
+}
+
 /// One line of standard input, with its line end. Only a terminal gets the prompt.
 pub fn typed_line(prompt: &str) -> std::io::Result<String> {
-    if std::io::stdin().is_terminal() {
+    if can_ask() {
         eprint!("{prompt}");
     }
     let mut line = String::new();
@@ -31,7 +58,7 @@ pub fn answer<T>(
             "without a terminal, pass it as a flag: `thermidor {command} --help` lists them"
         ))
     };
-    if !std::io::stdin().is_terminal() {
+    if !can_ask() {
         return Err(missing());
     }
     loop {
@@ -44,4 +71,16 @@ pub fn answer<T>(
             Err(why) => eprintln!("{why}"),
         }
     }
+}
+
+/// The same for a question that has a default: a script without the flag gets what Enter gives.
+pub fn answer_or_default<T>(
+    command: &str,
+    question: &str,
+    flag: &str,
+    given: Option<&str>,
+    understood: impl Fn(&str) -> Result<T, String>,
+) -> Result<T, CommandError> {
+    let given = if can_ask() { given } else { given.or(Some("")) };
+    answer(command, question, flag, given, understood)
 }

@@ -1,8 +1,8 @@
 //! Reading secrets: from the terminal or standard input, never from arguments, which every user of the machine can see.
 
-use super::question::typed_line;
+use super::question::{can_ask, typed_line};
 use rustix::termios::{LocalModes, OptionalActions, tcgetattr, tcsetattr};
-use std::io::{self, IsTerminal, Read};
+use std::io::{self, Read};
 use thermidor_api::CommandError;
 use thermidor_model::mail::people::PASSWORD_MIN;
 
@@ -11,12 +11,11 @@ const SECRET_MAX: u64 = 64 << 10;
 
 /// Reads a secret's value: one line from a terminal, without echo, or all of a pipe (a key has many lines).
 pub fn read_value(prompt: &str) -> Result<String, CommandError> {
-    let stdin = std::io::stdin();
-    if stdin.is_terminal() {
+    if can_ask() {
         return read_secret(prompt);
     }
     let mut text = String::new();
-    let read = stdin.lock().take(SECRET_MAX + 1).read_to_string(&mut text);
+    let read = io::stdin().lock().take(SECRET_MAX + 1).read_to_string(&mut text);
     read.map_err(|e| CommandError::new(format!("can't read standard input: {e}")))?;
     let value = text.trim_end_matches(['\r', '\n']);
     match value.len() as u64 {
@@ -38,7 +37,7 @@ pub fn read_secret(prompt: &str) -> Result<String, CommandError> {
 pub fn read_new_password(prompt: &str) -> Result<String, CommandError> {
     let password = read_secret(prompt)?;
     ensure_long_enough(&password)?;
-    if std::io::stdin().is_terminal() {
+    if can_ask() {
         ensure_typed_again(&password)?;
     }
     Ok(password)
@@ -62,7 +61,7 @@ pub fn ensure_typed_again(password: &str) -> Result<(), CommandError> {
 
 /// Reads one line, which may be empty, without showing it.
 pub fn read_hidden(prompt: &str) -> Result<String, CommandError> {
-    let read = if io::stdin().is_terminal() { line_without_echo(prompt) } else { typed_line(prompt) };
+    let read = if can_ask() { line_without_echo(prompt) } else { typed_line(prompt) };
     let line = read.map_err(|e| CommandError::new(format!("can't read standard input: {e}")))?;
     Ok(line.trim_end_matches(['\r', '\n']).to_string())
 }

@@ -1,7 +1,6 @@
 //! Shows a certificate for which no authority vouches, and asks whether to pin it, as SSH does with a host key.
 
-use super::output::ensure_confirmed;
-use std::io::IsTerminal;
+use super::question::{can_ask, ensure_confirmed};
 use thermidor_api::CommandError;
 use thermidor_model::fingerprint::Fingerprint;
 use thermidor_tls::RefusedCertificate;
@@ -15,21 +14,24 @@ pub enum ServerConsent<'a> {
     NeedsYes,
     /// The command has `--certificate`, which names these.
     ForCertificates(&'a [Fingerprint]),
-    /// The command has neither.
-    NeedsTerminal,
+    /// The same with `--yes`, which covers only an SSH server's keys.
+    ForCertificatesAndHostKeys(&'a [Fingerprint]),
 }
 
 impl ServerConsent<'_> {
     /// Asks on a terminal. A script has to say so itself, since the server gets a password.
     pub fn ensure(self, question: &str, certificate: Option<Fingerprint>) -> Result<(), CommandError> {
         let step = match (self, certificate) {
-            (Self::Given, _) => return Ok(()),
-            (Self::ForCertificates(named), Some(shown)) if named.contains(&shown) => return Ok(()),
-            (Self::ForCertificates(_), Some(shown)) => format!("add `--certificate {shown}`"),
-            (Self::NeedsYes, _) => "add `--yes`".to_owned(),
-            _ => "run this command on a terminal".to_owned(),
+            (Self::Given, _) | (Self::ForCertificatesAndHostKeys(_), None) => return Ok(()),
+            (Self::ForCertificates(named) | Self::ForCertificatesAndHostKeys(named), Some(shown)) => {
+                if named.contains(&shown) {
+                    return Ok(());
+                }
+                format!("add `--certificate {shown}`")
+            }
+            (Self::NeedsYes, _) | (Self::ForCertificates(_), None) => "add `--yes`".to_owned(),
         };
-        if std::io::stdin().is_terminal() {
+        if can_ask() {
             return ensure_confirmed(question, None);
         }
         Err(CommandError::new("nothing was changed: the server is not trusted yet")
@@ -53,4 +55,21 @@ pub fn ask_to_pin(
 
     consent.ensure("Trust this certificate, and no other?", Some(fingerprint))?;
     Ok(fingerprint)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_script_trusts_only_the_servers_that_its_flags_cover() {
+        let (named, other) = (Fingerprint([1; 32]), Fingerprint([2; 32]));
+        let trusted = |consent: ServerConsent<'_>| {
+            [None, Some(named), Some(other)].map(|shown| consent.ensure("Trust it?", shown).is_ok())
+        };
+        assert_eq!(trusted(ServerConsent::NeedsYes), [false, false, false]);
+        assert_eq!(trusted(ServerConsent::ForCertificates(&[named])), [false, true, false]);
+        assert_eq!(trusted(ServerConsent::ForCertificatesAndHostKeys(&[named])), [true, true, false]);
+        assert_eq!(trusted(ServerConsent::Given), [true, true, true]);
+    }
 }

@@ -69,7 +69,9 @@ pub fn off(paths: &Paths, args: OffArgs) -> Result<(), CommandError> {
         ),
         false => (": its services move away, and its computer keeps running", "it heats only against frost"),
     };
-    let moving = show::services_on(&home, radiator.as_str());
+    let moving = movable_services(&home, radiator.as_str());
+    // The next step after `--power-off` is to cut the power.
+    let wait = if power_off { wait } else { wait.only_if_watched() };
     wait.until(paths, &format!("{radiator} is going off{going}."), |home| {
         let caveat = if power_off { unplugging_caveat(home, radiator.as_str()) } else { String::new() };
         match (not_off_yet(home, radiator.as_str(), power_off), outcome::all_run(home, &moving)) {
@@ -89,6 +91,15 @@ pub fn off(paths: &Paths, args: OffArgs) -> Result<(), CommandError> {
     Ok(())
 }
 
+/// The services on a radiator that another one is ready to run. Nobody need wait for the others to start.
+fn movable_services(home: &HomeStatus, radiator: &str) -> Vec<String> {
+    let mut services = show::services_on(home, radiator);
+    services.retain(|name| {
+        outcome::line(home, name).is_some_and(|line| line.ready.iter().any(|other| other != radiator))
+    });
+    services
+}
+
 pub fn on(paths: &Paths, radiator: RadiatorName, wait: Wait) -> Result<(), CommandError> {
     client::ask(paths, request::On { radiator: radiator.clone() })?;
     let name = radiator.as_str();
@@ -96,7 +107,7 @@ pub fn on(paths: &Paths, radiator: RadiatorName, wait: Wait) -> Result<(), Comma
         true => format!("{name} counts as on, but does not answer yet: plug it in."),
         false => format!("{name} is on."),
     };
-    wait.until(paths, &unwaited, |home| is_back(home, name))
+    wait.only_if_watched().until(paths, &unwaited, |home| is_back(home, name))
 }
 
 fn is_away(home: &HomeStatus, name: &str) -> bool {
@@ -238,6 +249,15 @@ mod tests {
         home.radiators.iter_mut().for_each(|line| line.power_w = Some(10.0));
         assert!(matches!(is_back(&home, "cave"), Progress::Waiting(words) if words.contains("copy of box")));
         assert_eq!(is_back(&home, "bureau"), Progress::Done("bureau is on".into()));
+    }
+
+    #[test]
+    fn off_waits_for_no_service_that_can_run_nowhere_else() {
+        let mut home = HomeStatus::of(&thermidor_model::testing::serving_home(3, 1), None);
+        home.services[0].ready = vec!["salon".into()];
+        assert!(movable_services(&home, "salon").is_empty());
+        home.services[0].ready.push("cave".into());
+        assert_eq!(movable_services(&home, "salon"), ["mail"]);
     }
 
     #[test]

@@ -6,7 +6,6 @@ use crate::arguments::{name_here, refused, runtime};
 use crate::console::output::ensure_confirmed;
 use crate::every_day::checks::{own_engine, print_step};
 use std::collections::BTreeSet;
-use std::io::IsTerminal;
 use std::net::SocketAddr;
 use std::path::Path;
 use thermidor_api::status::HomeStatus;
@@ -65,13 +64,13 @@ impl EarlierHome {
     }
 }
 
-/// Says what ends with the home that this machine gives up, and asks in a terminal. Scripts have given the flag.
-pub fn confirm_start_over(paths: &Paths) -> Result<(), CommandError> {
+/// Says what ends with the home that this machine gives up, and asks.
+pub fn confirm_start_over(paths: &Paths, yes: bool) -> Result<(), CommandError> {
     // Without a daemon nothing is known here, and nothing runs.
     let Ok(state) = client::ask(paths, request::State) else { return Ok(()) };
     let losses = losses(&state);
     losses.iter().for_each(|words| eprintln!("warning: {words}"));
-    if !losses.is_empty() && std::io::stdin().is_terminal() {
+    if !losses.is_empty() && !yes {
         ensure_confirmed("Start over?", None)?;
     }
     Ok(())

@@ -39,6 +39,9 @@ pub struct InitArgs {
     /// kept aside.
     #[arg(long)]
     start_over: bool,
+    /// Do not ask before `--start-over` ends services or friendships.
+    #[arg(long, short, requires = "start_over")]
+    yes: bool,
     /// How long a member that does not answer keeps its vote.
     #[arg(long, value_name = "DURATION", default_value = "10m", hide = true)]
     forget_after: String,
@@ -60,7 +63,7 @@ pub fn init(paths: &Paths, args: InitArgs) -> Result<(), CommandError> {
     timing.check().map_err(refused)?;
     try_address(listen, earlier_listen)?;
     if earlier.is_some() {
-        confirm_start_over(paths)?;
+        confirm_start_over(paths, args.yes)?;
     }
 
     checks::machine(paths, Some(&checks::own_engine())).iter().for_each(checks::Finding::print);

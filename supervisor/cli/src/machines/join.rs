@@ -44,6 +44,9 @@ pub struct JoinArgs {
     /// Give up this machine's present home, if it is the only member or reaches no majority. Its data are kept aside.
     #[arg(long)]
     start_over: bool,
+    /// Do not ask before `--start-over` ends services or friendships.
+    #[arg(long, short, requires = "start_over")]
+    yes: bool,
 }
 
 pub fn join(paths: &Paths, args: JoinArgs) -> Result<(), CommandError> {
@@ -64,7 +67,7 @@ pub fn join(paths: &Paths, args: JoinArgs) -> Result<(), CommandError> {
     let witness = args.witness || token.role == Role::Witness;
     try_address(listen, earlier_listen)?;
     if starts_over && earlier.is_some() {
-        confirm_start_over(paths)?;
+        confirm_start_over(paths, args.yes)?;
     }
 
     let engine = (!witness).then(checks::own_engine);

@@ -2,8 +2,7 @@
 //! token.
 
 use crate::arguments::{refused, runtime};
-use crate::console::question::typed_line;
-use std::io::IsTerminal;
+use crate::console::question::{can_ask, typed_line};
 use std::time::Duration;
 use thermidor_api::{CommandError, client, request};
 use thermidor_host::paths::Paths;
@@ -28,7 +27,7 @@ pub fn token() -> Result<String, CommandError> {
     eprintln!("Looking for homes in this network ...");
     let homes = runtime.block_on(nearby(LISTEN)).map_err(refused)?;
     let home = chosen(homes)?;
-    let mut attempts = if std::io::stdin().is_terminal() { ATTEMPTS } else { 1 };
+    let mut attempts = if can_ask() { ATTEMPTS } else { 1 };
     let asked = loop {
         let code = answer(&format!("Code from `thermidor init` or `invite` in {}: ", home.name))?;
         attempts -= 1;

@@ -6,7 +6,7 @@ use crate::change::apply;
 use crate::change::apply::Consent;
 use crate::console::question::answer;
 use clap::Args;
-use std::io::{self, IsTerminal};
+use std::io;
 use std::net::{IpAddr, Ipv4Addr};
 use std::path::Path;
 use thermidor_api::CommandError;
@@ -87,12 +87,11 @@ impl AddressFlag {
         // The router may forward to the address that an old copy of the file lacks.
         let is_needed =
             home.radiators.len() > 1 && state.spec().is_none_or(|declared| declared.address.is_none());
-        let may_ask = io::stdin().is_terminal() && !consent.yes && !consent.dry_run;
         let chosen = match self.floating_address {
             Some(AddressChoice::Without) => None,
             Some(choice) => Some(given(choice, state)?),
             None if !is_needed => None,
-            None if may_ask => asked(state)?,
+            None if consent.is_asked() => asked(state)?,
             None => {
                 eprintln!(
                     "warning: {WITHOUT}: add `address:` to home.yaml, or pass `{FLAG} auto` to the next `add` or `mail setup`"

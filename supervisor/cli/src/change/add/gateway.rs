@@ -1,10 +1,9 @@
 //! `thermidor add gateway`: lets this home's vault pass connections on to a closed home.
 
 use super::new_service::remarked;
-use crate::console::question::answer;
+use crate::console::question::{answer, answer_or_default};
 use clap::Args;
 use std::collections::BTreeSet;
-use std::io::IsTerminal;
 use std::path::Path;
 use thermidor_api::CommandError;
 use thermidor_backup::transport::are_private;
@@ -164,8 +163,7 @@ fn ports(given: Option<&str>, home: &HomeName, spec: &HomeSpec) -> Result<BTreeS
     let proposed = Vec::from_iter(free.iter().map(u16::to_string)).join(",");
     let proposed = if free.is_empty() { "none" } else { &proposed };
     let question = format!("Ports that lead to {home} besides the vault's, or `none` (Enter for {proposed})");
-    let unasked = (!std::io::stdin().is_terminal()).then_some("");
-    answer("add", &question, "--ports", given.or(unasked), |given| match given {
+    answer_or_default("add", &question, "--ports", given, |given| match given {
         "" => Ok(free.clone()),
         "none" => Ok(BTreeSet::new()),
         _ => Result::from_iter(given.split([',', ' ']).filter(|it| !it.is_empty()).map(|port| {

@@ -10,7 +10,6 @@ use crate::change::home_yaml::borrowed_files::BorrowedFiles;
 use crate::change::home_yaml::local_files::LocalFiles;
 use crate::every_day::checks::print_step;
 use std::fmt::Write as _;
-use std::io::IsTerminal;
 use std::path::Path;
 use thermidor_api::{CommandError, client, request};
 use thermidor_host::paths::Paths;
@@ -62,15 +61,8 @@ impl<'a> HomeFile<'a> {
         consent: &Consent,
     ) -> Result<Self, CommandError> {
         let copy = HomeCopy::of(paths, state)?;
-        let (file, mut files) = (Self::of(path, state)?, LocalFiles::of(&copy, path)?);
-        let has_new_files =
-            (consent.yes || !std::io::stdin().is_terminal()) && files.trust_new_files(&file.text);
+        let (file, files) = (Self::of(path, state)?, LocalFiles::of(&copy, path)?);
         if !consent.dry_run {
-            if has_new_files {
-                eprintln!(
-                    "warning: these files are new to the home and differ from its own, so this may undo a change. In a new clone, first run `thermidor home-yaml --update`"
-                );
-            }
             if files.clashes_with(&file.text) || !files.clashing().is_empty() {
                 files.update(consent.yes)?;
                 return Self::of(path, state);
@@ -98,7 +90,7 @@ impl<'a> HomeFile<'a> {
         consent: &Consent,
     ) -> Result<Self, CommandError> {
         let mut file = Self::complete(paths, path, state, consent)?;
-        if file.guesses_power && std::io::stdin().is_terminal() && !consent.yes && !consent.dry_run {
+        if file.guesses_power && consent.is_asked() {
             file.text = founded(state, &super::machine_kind::asked(&radiator_names(state))?);
             file.guesses_power = false;
         }
@@ -159,7 +151,7 @@ impl<'a> HomeFile<'a> {
         draft.save()?;
         print_step(&format!("declared, and written to {}", self.path.display()));
         self.warn_of_guess();
-        updates.follow(paths, || copies.run(paths))
+        updates.follow(paths, Default::default(), || copies.run(paths))
     }
 
     pub fn warn_of_guess(&self) {

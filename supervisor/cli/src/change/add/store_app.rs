@@ -208,7 +208,7 @@ impl NewApp {
                 self.name
             ));
         }
-        updates.follow(paths, || copies.run(paths))
+        updates.follow(paths, Default::default(), || copies.run(paths))
     }
 
     fn seal_and_apply(&self, paths: &Paths, proposal: Proposal) -> Result<(), CommandError> {

@@ -8,13 +8,12 @@ use crate::arguments::{refused, usage_error};
 use crate::change::apply::{self, Consent};
 use crate::console::outcome::{Wait, all_run};
 use crate::console::output::{confirmed, print_line, table};
-use crate::console::question::answer;
+use crate::console::question::{answer, can_ask};
 use crate::console::secret_input::{ensure_typed_again, read_hidden};
 use crate::console::text_file;
 use crate::standard_streams::quietly;
 use clap::Args;
 use std::collections::BTreeMap;
-use std::io::{IsTerminal, stdin};
 use std::path::{Path, PathBuf};
 use thermidor_api::store::StoreQuestion;
 use thermidor_api::{CommandError, client, request};
@@ -38,7 +37,7 @@ pub struct StoreFlags {
     /// Name of the app and of its folder; the store's name if omitted. For a backup, the name of the new place.
     #[arg(long)]
     pub name: Option<String>,
-    /// Host name of the app, or `none` to publish its port; NAME.local by default, and NAME.lan in a script or with `--yes`.
+    /// Host name of the app, or `none` to publish its port; NAME.local by default, and NAME.lan with `--yes`.
     #[arg(long, value_name = "HOST")]
     web: Option<String>,
     /// Answer one of the app's questions; may be repeated.
@@ -86,7 +85,7 @@ pub fn add(paths: &Paths, id: &str, args: &AddArgs) -> Result<(), CommandError> 
     let entry = flags.stores(paths, &home_file)?.entry(id)?;
     let name = free_name(flags.name.as_deref().unwrap_or_default(), id, file, &old, &state)?;
     print_origin(&entry);
-    let may_ask = stdin().is_terminal() && !consent.yes;
+    let may_ask = can_ask() && !consent.yes;
     // Scripts rely on the name that they have always got.
     let default = if may_ask { local_site(&name, &state) } else { format!("{name}.lan") };
     let keeps_port = !may_ask && flags.web.is_none() && entry.has_site_and_port_in_scripts();
@@ -123,7 +122,8 @@ pub fn add(paths: &Paths, id: &str, args: &AddArgs) -> Result<(), CommandError> 
     if let Some(site) = site {
         eprintln!("`thermidor web` shows what your devices need to open {site}.");
     }
-    Wait { no_wait: args.no_wait }.until(paths, "`thermidor status` shows when the app runs.", |home| {
+    let wait = Wait { no_wait: args.no_wait }.only_if_watched();
+    wait.until(paths, "`thermidor status` shows when the app runs.", |home| {
         all_run(home, &[app.name.to_string()])
     })
 }
@@ -167,7 +167,7 @@ impl StoreFlags {
             if answers.contains_key(&question.variable) || !(asks_all || question.is_required) {
                 continue;
             }
-            match stdin().is_terminal() {
+            match can_ask() {
                 true => drop(answers.insert(question.variable.clone(), ask(field, &question)?)),
                 false => missing.push(format!("{} ({})", question.variable, question.label)),
             }
@@ -184,8 +184,27 @@ fn read_answers(path: &Path) -> Result<BTreeMap<String, String>, CommandError> {
     let failed = |why: String| CommandError::new(format!("can't read {}: {why}", path.display()));
     let text = text_file::read(path).map_err(|e| failed(e.to_string()))?;
     let answers = thermidor_yaml::parse_answers_file(&text).map_err(|e| failed(e.to_string()))?;
+    let unresolved = unresolved_answers(&text, &answers);
+    if !unresolved.is_empty() {
+        let (file, names) = (path.display(), unresolved.join(", "));
+        let why = format!("in {file}, the value of {names} names a variable that this file does not set");
+        return Err(CommandError::new(format!("{why}; nothing was changed")).with_hint(
+            "the shell's variables don't count there: write the value itself, between single quotes",
+        ));
+    }
     answer_warnings(&text, &answers).iter().for_each(|words| eprintln!("warning: {words}"));
     Ok(answers.values)
+}
+
+/// The answers whose writer has expected a variable's value, and would get nothing or the variable's name.
+fn unresolved_answers<'a>(text: &str, answers: &'a Answers) -> Vec<&'a str> {
+    let unresolved = answers.written.iter().filter(|(name, written)| {
+        let taken = answers.values.get(*name).map_or("", String::as_str);
+        let is_emptied = taken.is_empty() && !written.is_empty();
+        let is_quoted = text.contains(&format!("'{written}'"));
+        is_emptied || (taken == written.as_str() && taken.contains("${") && !is_quoted)
+    });
+    unresolved.map(|(name, _)| name.as_str()).collect()
 }
 
 /// Names the answers that may not be what the writer of `text` meant.
@@ -195,16 +214,8 @@ fn answer_warnings(text: &str, answers: &Answers) -> Vec<String> {
         if text.contains(&format!("{name}={value} #")) {
             all.push(format!("a comment follows the answer {name}; use quotes if the # belongs to it"));
         }
-        let taken = answers.values.get(name).map_or("", String::as_str);
-        if taken.is_empty() && !value.is_empty() {
-            all.push(format!(
-                "the answer {name} counts as empty, because its $ names a variable that has no value in this file; \
-                 write the value itself, between single quotes"
-            ));
-        } else if taken != value {
+        if answers.values.get(name) != Some(value) {
             all.push(format!("the answer {name} is expanded; use single quotes to keep it as it is written"));
-        } else if value.contains("${") && !text.contains(&format!("'{value}'")) {
-            all.push(format!("the answer {name} keeps its `${{`, and is not taken from a variable"));
         }
     }
     all
@@ -245,19 +256,25 @@ mod tests {
 
     #[test]
     fn doubtful_answers_are_named_without_their_values() {
-        let text = "CUT=warm #1\nDOUBLE=a$$b\nESCAPED=\"a\\$b\"\nOTHER=${HOME}/a\n\
-                    PLAIN=a$b#c\nQUOTED='warm$$ #${A}'\nWHOLE=$WHOLE\n";
+        let text = "CUT=warm #1\nDOUBLE=a$$b\nESCAPED=\"a\\$b\"\nPLAIN=a$b#c\nQUOTED='warm$$ #${A}'\n";
         assert_eq!(
             answer_warnings(text, &thermidor_yaml::parse_answers_file(text).unwrap()),
             [
                 "a comment follows the answer CUT; use quotes if the # belongs to it",
                 "the answer DOUBLE is expanded; use single quotes to keep it as it is written",
                 "the answer ESCAPED is expanded; use single quotes to keep it as it is written",
-                "the answer OTHER keeps its `${`, and is not taken from a variable",
-                "the answer WHOLE counts as empty, because its $ names a variable that has no value in this file; \
-                 write the value itself, between single quotes",
             ]
         );
+    }
+
+    #[test]
+    fn an_answer_that_expects_a_variable_of_the_shell_is_refused() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        for written in ["$PW", "${PW}", "\"$PW\"", "${HOME}/a"] {
+            std::fs::write(file.path(), format!("USER=anne\nPW={written}\n")).unwrap();
+            let error = read_answers(file.path()).unwrap_err();
+            assert!(error.text.contains("the value of PW names a variable"), "{written}: {error}");
+        }
     }
 
     #[test]
@@ -272,8 +289,8 @@ mod tests {
             ("$OTHER", "a$b"),
             ("${UNSET:-none}", "none"),
             ("$apr1$salt$hash", "$apr1$salt$hash"),
-            ("$UNSET", ""),
-            ("${UNSET}", ""),
+            ("'${UNSET}'", "${UNSET}"),
+            ("", ""),
         ];
         let file = tempfile::NamedTempFile::new().unwrap();
         for (written, meant) in cases {

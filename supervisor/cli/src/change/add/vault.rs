@@ -68,7 +68,7 @@ pub fn add(
     }
     proposal.confirm(consent)?;
     home_file.declare(paths, proposal, &[])?;
-    Wait { no_wait: false }.until(paths, "`thermidor status` shows when the vault runs.", |home| {
+    Wait::default().only_if_watched().until(paths, "`thermidor status` shows when the vault runs.", |home| {
         outcome::all_run(home, &[NAME.to_owned()])
     })
 }

@@ -23,8 +23,8 @@ use thermidor_model::app_data::{UNNAMED, needs_import};
 use thermidor_model::base64_bytes::SharedBytes;
 use thermidor_model::spec::{AppSpec, HomeSpec, Origin};
 use thermidor_model::{ServiceName, State};
-use thermidor_services::docker::EngineError;
 use thermidor_services::docker::compose_project::ComposeProject;
+use thermidor_services::docker::{EngineError, has_engine};
 use thermidor_yaml::{Change, Difference, Kind};
 
 /// What the apps of a home.yaml need beyond their declaration.
@@ -100,7 +100,7 @@ impl AppFolders {
         let may_import = !settled.contains_key(UNNAMED)
             || app.contents.iter().any(|(at, it)| is_new_volume(at, &it.origin));
         let project = if is_live && may_import && !app.is_folder {
-            project_of(paths, name, app, base)?
+            project_of(paths, app, base)?
         } else {
             ComposeProject::default()
         };
@@ -228,23 +228,24 @@ pub fn data_change(kind: Kind, app: &ServiceName, to: String, consequence: &str)
     Change { kind, what, from: String::new(), to, consequence, loses: false }
 }
 
-/// A machine without an engine has no project.
-fn project_of(
-    paths: &Paths,
-    name: &ServiceName,
-    app: &AppSpec,
-    base: &Path,
-) -> anyhow::Result<ComposeProject> {
-    if !project_socket().exists() {
+/// A machine without an engine has no project. An engine that is down may have the app's data.
+fn project_of(paths: &Paths, app: &AppSpec, base: &Path) -> anyhow::Result<ComposeProject> {
+    let socket = project_socket();
+    if !has_engine(&socket) {
         return Ok(ComposeProject::default());
     }
+    let is_down = || {
+        format!(
+            "Docker may have data of it, but does not answer at {}: start Docker, or run this on a radiator where it runs",
+            socket.display()
+        )
+    };
+    anyhow::ensure!(socket.exists(), is_down());
+
     let folder = resolve(base, &app.folder).canonicalize().ok();
     match ProjectEngine::new(paths)?.project(app, folder.as_deref()) {
         Err(e) if matches!(e.downcast_ref::<EngineError>(), Some(EngineError::Gone { .. })) => {
-            eprintln!(
-                "warning: {name}: if Docker has data of it on this machine, the app starts without: {e}"
-            );
-            Ok(ComposeProject::default())
+            anyhow::bail!(is_down())
         }
         project => project,
     }

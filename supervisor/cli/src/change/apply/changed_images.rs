@@ -1,9 +1,9 @@
-//! What `apply` does about a changed image. The home begins an update by itself; this says so beforehand, and on a terminal
-//! follows it and has it go back if it fails.
+//! What `apply` does about a changed image. The home begins an update by itself; this says so beforehand, follows
+//! it, and has it go back if it fails.
 
 use crate::apps::update::{UpdateLimits, follow_order, send_order};
+use crate::console::outcome::Wait;
 use clap::Args;
-use std::io::IsTerminal;
 use thermidor_api::{CommandError, client, request};
 use thermidor_host::clock::unix_ms;
 use thermidor_host::paths::Paths;
@@ -13,9 +13,9 @@ use thermidor_model::{ServiceName, State};
 
 #[derive(Debug, Default, Args)]
 pub struct ChangedImageArgs {
-    /// Wait for a changed image to prove healthy, and go back if it does not; the default on a terminal.
-    #[arg(long)]
-    rollback: bool,
+    /// Go back if a changed image does not prove healthy; this is the default.
+    #[arg(long = "rollback", id = "rollback")]
+    _rollback: bool,
     /// Start a changed image at once, without a snapshot or a way back.
     #[arg(long, conflicts_with = "rollback")]
     no_snapshot: bool,
@@ -34,17 +34,12 @@ pub struct ChangedImages {
 impl ChangedImages {
     /// Says what will happen.
     pub fn shown(state: &State, spec: &HomeSpec, args: &ChangedImageArgs) -> Result<Self, CommandError> {
-        let changed = Self::of(state, spec, args, std::io::stdin().is_terminal())?;
+        let changed = Self::of(state, spec, args)?;
         changed.notes.iter().for_each(|note| eprintln!("{note}"));
         Ok(changed)
     }
 
-    fn of(
-        state: &State,
-        spec: &HomeSpec,
-        args: &ChangedImageArgs,
-        is_terminal: bool,
-    ) -> Result<Self, CommandError> {
+    fn of(state: &State, spec: &HomeSpec, args: &ChangedImageArgs) -> Result<Self, CommandError> {
         let (wait_s, timeout_s) = args.limits.seconds()?;
         let mut all = Self::default();
         let renamed = state.renamed_with_other_images(spec);
@@ -63,15 +58,14 @@ impl ChangedImages {
                 None if args.no_snapshot => {
                     (without_snapshot(&name, "you have asked for none"), Some(UpdateOrder::Waive))
                 }
-                None if (args.rollback || is_terminal) && !state.overrides.stopped.contains(&name) => (
+                None if !state.overrides.stopped.contains(&name) => (
                     format!("{name} stops for a snapshot. {}", args.limits.promise()),
                     Some(UpdateOrder::Watch { wait_s, timeout_s }),
                 ),
                 None => (
                     format!(
-                        "{name} gets a snapshot before its new version starts. If the new version fails, `thermidor \
-                         status` says so, and `thermidor update {name} --undo` goes back. While the new image can't be \
-                         had, {name} can't restart or fail over: `thermidor update {name} --cancel` ends that."
+                        "{name} is stopped, and gets a snapshot before its new version starts. If that fails, \
+                         `thermidor status` says so, and `thermidor update {name} --undo` goes back."
                     ),
                     None,
                 ),
@@ -91,11 +85,13 @@ impl ChangedImages {
     pub fn follow(
         self,
         paths: &Paths,
+        wait: Wait,
         copies: impl FnOnce() -> Result<(), CommandError>,
     ) -> Result<(), CommandError> {
         let mut watched = Vec::new();
         for (name, order) in self.orders {
-            let waits = order != UpdateOrder::Waive;
+            // The home goes back by itself, also if nobody waits.
+            let waits = order != UpdateOrder::Waive && !wait.no_wait;
             let line = send_order(paths, &name, order)?;
             watched.extend(waits.then_some((name, line)));
         }
@@ -148,23 +144,25 @@ mod tests {
     }
 
     /// The order and the notes after a new tag.
-    fn told(state: &State, flags: &[&str], is_terminal: bool) -> (Option<UpdateOrder>, String) {
+    fn told(state: &State, flags: &[&str]) -> (Option<UpdateOrder>, String) {
         let mut spec = state.spec().unwrap().clone();
         spec.services.get_mut(&mail()).unwrap().image = Some("example/plain:2".into());
         let line = ApplyLine::parse_from([&["apply"], flags].concat());
-        let mut changed = ChangedImages::of(state, &spec, &line.args, is_terminal).unwrap();
+        let mut changed = ChangedImages::of(state, &spec, &line.args).unwrap();
         (changed.orders.pop().map(|(_, order)| order), changed.notes.join("\n"))
     }
 
     #[test]
-    fn only_a_person_or_a_script_that_asks_for_it_waits_and_goes_back() {
-        let state = serving_home(3, 1);
-        assert_eq!(told(&state, &[], true).0, Some(UpdateOrder::Watch { wait_s: 60, timeout_s: 600 }));
-        let asked = told(&state, &["--rollback", "--timeout", "1h"], false).0;
+    fn a_changed_tag_goes_back_unless_it_has_no_snapshot_or_its_service_is_stopped() {
+        let mut state = serving_home(3, 1);
+        assert_eq!(told(&state, &[]).0, Some(UpdateOrder::Watch { wait_s: 60, timeout_s: 600 }));
+        let asked = told(&state, &["--rollback", "--timeout", "1h"]).0;
         assert_eq!(asked, Some(UpdateOrder::Watch { wait_s: 60, timeout_s: 3600 }));
-        let (order, notes) = told(&state, &[], false);
+        assert_eq!(told(&state, &["--no-snapshot"]).0, Some(UpdateOrder::Waive));
+
+        state.overrides.stopped.insert(mail());
+        let (order, notes) = told(&state, &[]);
         assert!(order.is_none() && notes.contains("`thermidor update mail --undo`"), "{notes}");
-        assert_eq!(told(&state, &["--no-snapshot"], true).0, Some(UpdateOrder::Waive));
     }
 
     #[test]
@@ -174,7 +172,7 @@ mod tests {
         let mut service = spec.services.remove(&mail()).unwrap();
         service.image = Some("example/plain:2".into());
         spec.services.insert("post".parse().unwrap(), service);
-        let notes = ChangedImages::of(&state, &spec, &args, true).unwrap().notes.concat();
+        let notes = ChangedImages::of(&state, &spec, &args).unwrap().notes.concat();
         assert!(
             notes.contains("post gets another image without a snapshot, because it is renamed"),
             "{notes}"

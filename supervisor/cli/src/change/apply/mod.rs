@@ -12,12 +12,11 @@ mod sources_tests;
 mod tests;
 
 use super::certificates;
-use crate::arguments::usage_error;
 use crate::change::home_yaml::borrowed_files::BorrowedFiles;
 use crate::change::home_yaml::local_files::{LocalFiles, missing_projects, whole};
-use crate::change::home_yaml::{HomeCopy, note_applied};
+use crate::change::home_yaml::{HomeCopy, note_revision};
 use crate::console::outcome::{self, Wait};
-use crate::console::output::ensure_confirmed;
+use crate::console::question::{can_ask, ensure_confirmed};
 use crate::console::text_file;
 use crate::every_day::checks::{firewall, is_witness};
 use apps::{AppFolders, PendingCopies};
@@ -26,7 +25,6 @@ use clap::Args;
 use edited_folders::{EditedFolders, FollowedApp};
 use reader::{HomeReader, ParsedHome};
 use std::collections::BTreeMap;
-use std::io::IsTerminal;
 use std::path::{Path, PathBuf};
 use thermidor_api::format::bytes;
 use thermidor_api::ports::NeededPorts;
@@ -49,7 +47,7 @@ pub const STALE: &str = "home.yaml was changed from elsewhere meanwhile; nothing
 
 #[derive(Debug, Args)]
 pub struct ApplyArgs {
-    /// Path of the file; on a terminal, home.yaml in this folder if omitted.
+    /// Path of the file; home.yaml in this folder if omitted.
     file: Option<PathBuf>,
     #[command(flatten)]
     consent: Consent,
@@ -74,25 +72,26 @@ pub struct Consent {
     /// Do not ask for confirmation.
     #[arg(long, short)]
     pub yes: bool,
-    /// Keep what was set on the command line, such as target temperatures, where home.yaml differs.
+    /// Keep a target temperature that somebody has set, even in a room whose `comfort:` changes.
     #[arg(long)]
     pub keep_overrides: bool,
 }
 
-pub fn main(paths: &Paths, args: &ApplyArgs) -> Result<(), CommandError> {
-    // A script whose variable is empty must not apply whatever lies in its folder.
-    if args.file.is_none() && !args.pull && !std::io::stdin().is_terminal() {
-        return Err(usage_error("without a terminal, `apply` needs the path of home.yaml")
-            .with_hint("run `thermidor apply home.yaml`"));
+impl Consent {
+    /// Whether a person is asked for the values that no flag gives. Otherwise they have their defaults.
+    pub fn is_asked(&self) -> bool {
+        can_ask() && !self.yes && !self.dry_run
     }
+}
+
+pub fn main(paths: &Paths, args: &ApplyArgs) -> Result<(), CommandError> {
     if let Some(file) = args.file.as_deref().or((!args.pull).then_some(Path::new("home.yaml"))) {
         let text = read(file).map_err(|e| match e.hint.is_none() && !file.exists() {
             true => e.with_hint("`thermidor edit` changes the home's own home.yaml, on any radiator"),
             false => e,
         })?;
         let (text, doubt) = old_copy::offer_update(paths, file, text, &args.consent)?;
-        let ends = EndedTargets::by_apply(&args.consent, std::io::stdin().is_terminal());
-        let mut proposal = Proposal::new(paths, file, text, ends)?;
+        let mut proposal = Proposal::of(paths, file, text, args.consent.keep_overrides)?;
         if let Some(words) = doubt.filter(|_| !proposal.difference.is_empty()) {
             eprintln!("warning: {words}");
         }
@@ -118,6 +117,10 @@ pub fn carry_out(
     let updates = proposal.changed_images(images)?;
     if consent.dry_run {
         return proposal.ensure_not_refused();
+    }
+    if proposal.hides_values {
+        return Err(CommandError::new("a witness can't apply this; nothing was changed")
+            .with_hint("run this on a radiator"));
     }
     let edits = std::mem::take(&mut proposal.edits);
     if proposal.difference.is_empty() && proposal.contexts.is_empty() {
@@ -159,16 +162,18 @@ pub fn carry_out(
     eprintln!("Applied.");
     // These start only after the person's next command.
     changed.retain(|name| copies.imports.iter().all(|app| app.as_str() != name.as_str()));
-    updates.follow(paths, || {
+    updates.follow(paths, wait, || {
         sent_late = late.send(paths);
         copies.run(paths)
     })?;
     sent_early.and(sent_late)?;
     match changed.is_empty() {
         true => Ok(()),
-        false => wait.until(paths, "`thermidor status` shows when the services run.", |home| {
-            outcome::all_run(home, &changed)
-        }),
+        false => {
+            wait.only_if_watched().until(paths, "`thermidor status` shows when the services run.", |home| {
+                outcome::all_run(home, &changed)
+            })
+        }
     }
 }
 
@@ -209,7 +214,10 @@ pub struct Proposal {
     sources: SourceFiles,
     kept_sources: Option<SourceFiles>,
     state: State,
-    ends: EndedTargets,
+    /// This is a witness, which can't compare the values that are sealed.
+    hides_values: bool,
+    /// The rooms whose target, which somebody has set, ends with this declaration.
+    ended_targets: Vec<RadiatorName>,
     pub difference: Difference,
     /// To be run after [`Self::execute`].
     pub copies: PendingCopies,
@@ -223,11 +231,6 @@ impl Proposal {
     /// Checks a text as the content of a file, which may not have it yet, and compares it with the home. Targets that
     /// people have set stay, except in a room whose `comfort:` the text changes.
     pub fn of(paths: &Paths, file: &Path, text: String, keep_overrides: bool) -> Result<Self, CommandError> {
-        let ends = if keep_overrides { EndedTargets::None } else { EndedTargets::OfEditedRooms };
-        Self::new(paths, file, text, ends)
-    }
-
-    fn new(paths: &Paths, file: &Path, text: String, ends: EndedTargets) -> Result<Self, CommandError> {
         let state: Result<State, CommandError> = client::ask(paths, request::State);
         let borrowed = state
             .as_ref()
@@ -249,10 +252,10 @@ impl Proposal {
         contexts.retain(|hash, _| !is_here(hash.as_str()));
         let keys = certificates::read_keys(file, &text, &spec)?;
         let kept_sources = if is_witness(paths) { None } else { client::ask(paths, request::Sources)? };
-        if state.declared.as_mut().is_some_and(|declared| declared.spec.assume_values_of(&spec)) {
-            eprintln!(
-                "warning: a witness can't see whether a variable or a command has changed, and applies nothing: run this on a radiator"
-            );
+        let hides_values =
+            state.declared.as_mut().is_some_and(|declared| declared.spec.assume_values_of(&spec));
+        if hides_values {
+            eprintln!("warning: a witness can't see whether a variable or a command has changed");
         }
         if state.members.values().any(|member| member.role == Role::Witness) {
             spec.unsealed_passwords(&variables).iter().for_each(|words| eprintln!("warning: {words}"));
@@ -260,14 +263,16 @@ impl Proposal {
         let old = state.declared.as_ref().map(|d| &d.spec);
         spec.keep_inner_ports(old);
         let home: HomeStatus = client::ask(paths, request::Status)?;
-        let mut difference = compared(old, &spec, &state, &home, ends);
+        let ended_targets = if keep_overrides { Vec::new() } else { ended_targets(&state, &spec) };
+        let mut difference = compared(old, &spec, &state, &home, &ended_targets);
         folders.add_to(&mut difference);
-        if let Some(old) = old {
-            let former =
-                FormerDeclaration { spec: old, variables: kept_sources.as_ref().map(|it| &it.variables) };
+        let kept_variables = kept_sources.as_ref().map(|it| &it.variables);
+        let former = old.map(|spec| FormerDeclaration { spec, variables: kept_variables });
+        if let Some(former) = &former {
             let warnings = former.guard_variables(&spec, &variables, &mut difference);
             warnings.iter().for_each(|words| eprintln!("warning: {words}"));
         }
+        thermidor_yaml::refuse_unset_passwords(former.as_ref(), &variables, &mut difference);
         thermidor_yaml::separate_networks(&mut spec, &state, &mut difference);
         // This comes after the networks, because another store is no reason to restart a service.
         let old_text = state.declared.as_ref().map_or("", |it| &it.text);
@@ -283,7 +288,8 @@ impl Proposal {
             sources,
             kept_sources,
             state,
-            ends,
+            hides_values,
+            ended_targets,
             difference,
             copies,
             followed: folders.followed,
@@ -324,7 +330,7 @@ impl Proposal {
         if self.difference.refusals.is_empty() && !is_witness(paths) {
             self.edits = EditedFolders::find(paths, &self.state, &self.followed, &args.overwrite);
         }
-        self.edits.settle(!args.consent.yes && !args.consent.dry_run)
+        self.edits.settle(args.consent.is_asked())
     }
 
     /// Prints the changes, and to stderr what is missing and why the home refuses them. `to_come` are secrets that will
@@ -418,7 +424,7 @@ impl Proposal {
         }
     }
 
-    /// Fails if it can't be applied, or if a person does not agree.
+    /// Fails if it can't be applied, or if nobody agrees.
     pub fn confirm(&self, consent: &Consent) -> Result<(), CommandError> {
         self.ensure_not_refused()?;
         if consent.yes {
@@ -426,15 +432,7 @@ impl Proposal {
         }
         let question =
             if self.copies.has_media { "Apply, and copy those folders all the same?" } else { "Apply?" };
-        if std::io::stdin().is_terminal() {
-            return ensure_confirmed(question, None);
-        }
-        if self.difference.needs_consent() {
-            let hint = "if they are right, add `--yes`; `--keep-overrides` also keeps what was set on the command line";
-            return Err(CommandError::new("nothing was changed: these changes need your confirmation")
-                .with_hint(hint));
-        }
-        Ok(())
+        ensure_confirmed(question, None)
     }
 
     /// For files that were written out from the home: their place is still where they were first applied from.
@@ -446,27 +444,23 @@ impl Proposal {
 
     pub fn execute(self, paths: &Paths) -> Result<(), CommandError> {
         certificates::seal(paths, &self.keys)?;
-        // A declaration clears either all targets or none.
-        let ended = match self.ends {
-            EndedTargets::OfEditedRooms => self.ends.rooms(&self.state, &self.spec),
-            EndedTargets::None | EndedTargets::All => Vec::new(),
-        };
+        let revision_was = self.revision();
         let apply = request::Apply {
-            revision_was: self.revision(),
+            revision_was,
             text: self.text.clone(),
             spec: Box::new(self.spec),
-            keep_overrides: self.ends != EndedTargets::All,
+            keep_overrides: true,
             contexts: self.contexts,
             sources: Some(Box::new(self.sources)),
         };
         // Passing build contexts to the other radiators may take minutes.
         client::wait_for(paths, apply)?;
-        for room in ended {
+        for room in self.ended_targets {
             if let Err(e) = client::ask(paths, request::Target { radiator: room.clone(), celsius: None }) {
                 eprintln!("warning: {room} keeps the target that was set by command: {}", e.text);
             }
         }
-        note_applied(paths, &self.file, &self.text);
+        note_revision(paths, &self.file, &self.text, revision_was + 1);
         certificates::delete_unused(paths, &self.state, &self.keys)
     }
 
@@ -478,6 +472,7 @@ impl Proposal {
         self.keep_folder();
         let Self { file, text, sources, kept_sources, state, .. } = self;
         let Some(declared) = state.declared.filter(|_| !is_witness(paths)) else { return false };
+        let mut revision = declared.revision;
         if declared.text != text || kept_sources.as_ref() != Some(&sources) {
             let again = request::Apply {
                 revision_was: declared.revision,
@@ -491,9 +486,10 @@ impl Proposal {
                 eprintln!("warning: the home has no copy of these files yet: {}", e.text);
                 return false;
             }
+            revision += 1;
             eprintln!("The home keeps a sealed copy of these files now.");
         }
-        note_applied(paths, &file, &text);
+        note_revision(paths, &file, &text, revision);
         true
     }
 }
@@ -552,33 +548,14 @@ pub fn pack_contexts(
     Ok(packed)
 }
 
-/// Which of the targets that people have set end with a declaration.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum EndedTargets {
-    None,
-    OfEditedRooms,
-    All,
-}
-
-impl EndedTargets {
-    /// A script relies on getting the temperatures of its file.
-    fn by_apply(consent: &Consent, is_terminal: bool) -> Self {
-        match () {
-            () if consent.keep_overrides => Self::None,
-            () if is_terminal && !consent.yes => Self::OfEditedRooms,
-            () => Self::All,
-        }
-    }
-
-    /// A room without a `comfort:` has no other target, and keeps its own.
-    fn rooms(self, state: &State, new: &HomeSpec) -> Vec<RadiatorName> {
-        let ends = |room: &&RadiatorName| {
-            let [old, new] =
-                [state.spec(), Some(new)].map(|spec| spec?.radiators.get(*room)?.comfort.as_ref());
-            new.is_some() && (self == Self::All || (self == Self::OfEditedRooms && old != new))
-        };
-        state.overrides.targets_c.keys().filter(ends).cloned().collect()
-    }
+/// The rooms with a target that somebody has set, and whose `comfort:` a declaration changes. A room without a
+/// `comfort:` has no other target, and keeps its own.
+fn ended_targets(state: &State, new: &HomeSpec) -> Vec<RadiatorName> {
+    let is_edited = |room: &&RadiatorName| {
+        let [old, new] = [state.spec(), Some(new)].map(|spec| spec?.radiators.get(*room)?.comfort.as_ref());
+        new.is_some() && old != new
+    };
+    state.overrides.targets_c.keys().filter(is_edited).cloned().collect()
 }
 
 /// The changes that the new declaration makes. Overrides that are kept are none of them.
@@ -587,11 +564,10 @@ fn compared(
     new: &HomeSpec,
     state: &State,
     home: &HomeStatus,
-    ends: EndedTargets,
+    ended_targets: &[RadiatorName],
 ) -> Difference {
     let mut now = state.clone();
-    let ended = ends.rooms(state, new);
-    now.overrides.targets_c.retain(|room, _| ended.contains(room));
+    now.overrides.targets_c.retain(|room, _| ended_targets.contains(room));
     for line in &home.volumes {
         if let (Some(volume), Some(has_bytes)) =
             (now.volumes.get_mut(line.name.as_str()), line.not_grown_bytes)

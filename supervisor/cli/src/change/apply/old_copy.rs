@@ -1,11 +1,13 @@
 //! Notices a home.yaml that lacks what was applied from elsewhere since. Applying it would undo that.
 
-use crate::change::home_yaml::local_files::{LocalFiles, is_current, lacking_lines, predates_last_apply};
+use crate::change::home_yaml::local_files::{LocalFiles, known_revision, lacking_lines, predates_last_apply};
 use crate::change::home_yaml::{HomeCopy, ensure_no_witness};
+use crate::console::question::confirmed;
 use std::path::Path;
 use thermidor_api::{CommandError, client, request};
 use thermidor_host::paths::Paths;
 use thermidor_model::State;
+use thermidor_model::update::UpdateEnd;
 
 #[derive(Debug, PartialEq)]
 pub struct Warning {
@@ -21,11 +23,24 @@ pub fn of_all(
     file: &Path,
     text: &str,
 ) -> Result<Option<Warning>, CommandError> {
-    if is_current(paths, state, file) {
+    if is_last_applied(state, known_revision(paths, state, file)) {
         return Ok(None);
     }
     let copy = HomeCopy::of(paths, state)?;
     Ok(of_files(&LocalFiles::of(&copy, file)?, state, file, text))
+}
+
+/// Whether nobody has applied anything since that revision. A failed update makes a revision too, by going back; the
+/// files that have begun it are then newer than the home's, and may be corrected or tried again.
+fn is_last_applied(state: &State, revision: Option<u64>) -> bool {
+    let Some(declared) = &state.declared else { return true };
+    let applied_ms = state.last_told("apply").map_or(0, |event| event.at_ms);
+    let taken_back = state.updates.values().filter(|update| {
+        let has_failed = update.has_gone_back() || update.stage.end() == Some(UpdateEnd::Unchanged);
+        update.applied.is_some() && has_failed && update.since_ms > applied_ms
+    });
+    let last_applied = declared.revision.saturating_sub(taken_back.count() as u64);
+    revision.is_some_and(|revision| (last_applied..=declared.revision).contains(&revision))
 }
 
 fn of_files(files: &LocalFiles<'_>, state: &State, file: &Path, text: &str) -> Option<Warning> {
@@ -47,8 +62,8 @@ fn of_files(files: &LocalFiles<'_>, state: &State, file: &Path, text: &str) -> O
     (!doubtful.is_empty()).then_some(Warning { words, is_certain: false })
 }
 
-/// Returns the text to apply, and a warning that is of use only beside a plan. A script applies its files as they
-/// are, with a warning.
+/// Returns the text to apply, and a warning that is of use only beside a plan. Files that are known to be outdated are
+/// merged if a person agrees, and refused otherwise. `--yes` is no consent to rewriting them.
 pub fn offer_update(
     paths: &Paths,
     file: &Path,
@@ -61,8 +76,15 @@ pub fn offer_update(
         Some(Warning { words, is_certain: true }) => eprintln!("warning: {words}"),
         doubt => return Ok((text, doubt.map(|it| it.words))),
     }
-    if consent.yes || consent.dry_run || !crate::console::output::confirmed("Do that first?")? {
+    if consent.dry_run {
         return Ok((text, None));
+    }
+    if consent.yes || !confirmed("Do that first?")? {
+        let hint = format!(
+            "run `thermidor home-yaml --update {}`, and this again. To take a change back, edit the files after that update",
+            file.display()
+        );
+        return Err(CommandError::new("these files are outdated; nothing was changed").with_hint(hint));
     }
     ensure_no_witness(paths)?;
     let copy = HomeCopy::of(paths, &state)?;
@@ -90,7 +112,31 @@ fn of_text(files: &LocalFiles<'_>, state: &State, file: &Path, text: &str) -> Op
 #[cfg(test)]
 mod tests {
     use super::*;
-    use thermidor_model::testing::home_of;
+    use thermidor_model::Command;
+    use thermidor_model::testing::{declare, done, home_of, mail, serving_home};
+    use thermidor_model::update::UpdateOrder;
+
+    #[test]
+    fn files_whose_update_was_taken_back_are_not_outdated_until_somebody_applies_others() {
+        let mut state = serving_home(3, 1);
+        let apply = |state: &mut State, image: &str| {
+            let mut spec = state.spec().unwrap().clone();
+            spec.services.get_mut(&mail()).unwrap().image = Some(image.into());
+            let command = declare(state, spec);
+            done(state, command);
+            state.declared.as_ref().map(|declared| declared.revision)
+        };
+        let ours = apply(&mut state, "example/plain:2");
+        assert!(is_last_applied(&state, ours) && !is_last_applied(&state, None));
+
+        done(&mut state, Command::Update { service: mail(), order: UpdateOrder::Cancel });
+        state.updates.get_mut(&mail()).unwrap().since_ms += 1;
+        assert_ne!(state.declared.as_ref().map(|declared| declared.revision), ours);
+        assert!(is_last_applied(&state, ours));
+
+        apply(&mut state, "example/plain:3");
+        assert!(!is_last_applied(&state, ours));
+    }
 
     #[test]
     fn only_a_file_that_has_missed_a_change_gets_the_warning() {

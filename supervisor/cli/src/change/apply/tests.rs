@@ -42,16 +42,13 @@ fn a_folder_is_pointed_to_apps() {
 }
 
 #[test]
-fn keeping_overrides_is_no_consent_to_a_removal() {
-    let (old, new) = (home("services: { notes: { image: \"notes:1\" } }"), home(""));
-    let overrides =
-        Overrides { targets_c: [("salon".parse().unwrap(), 25.5)].into(), ..Overrides::default() };
+fn only_a_target_that_ends_is_in_the_plan() {
+    let (spec, salon) = (home(""), "salon".parse::<RadiatorName>().unwrap());
+    let overrides = Overrides { targets_c: [(salon.clone(), 25.5)].into(), ..Overrides::default() };
     let state = State { overrides, ..State::default() };
     let status = HomeStatus::of(&state, None);
-    let compared = |new, ends| compared(Some(&old), new, &state, &status, ends);
-    assert!(compared(&old, EndedTargets::All).needs_consent(), "it would clear an override");
-    assert!(compared(&old, EndedTargets::None).is_empty());
-    assert!(compared(&new, EndedTargets::None).needs_consent(), "it removes a service");
+    assert!(compared(Some(&spec), &spec, &state, &status, &[]).is_empty());
+    assert!(compared(Some(&spec), &spec, &state, &status, &[salon]).to_string().contains("25.5"));
 }
 
 /// A home of three that serves, and the refusals to give its volume another size. Every disk has 4 GiB; the active
@@ -64,7 +61,7 @@ fn refusals(state: &State, has_bytes: u64, wanted_bytes: u64) -> Vec<String> {
     let old = state.spec().unwrap();
     let mut new = old.clone();
     new.volumes.get_mut(&box_volume()).unwrap().size_bytes = wanted_bytes;
-    compared(Some(old), &new, state, &home, EndedTargets::All).refusals
+    compared(Some(old), &new, state, &home, &[]).refusals
 }
 
 #[test]
@@ -90,30 +87,21 @@ fn a_size_that_no_disk_can_hold_is_refused_and_one_that_was_never_reached_is_tak
 }
 
 #[test]
-fn a_person_ends_only_the_target_of_an_edited_room_and_a_script_ends_all() {
+fn only_the_target_of_an_edited_room_ends() {
     let [bureau, salon] = ["bureau", "salon"].map(|name| name.parse::<RadiatorName>().unwrap());
     let (mut state, mut old) = (serving_home(3, 1), home(""));
     old.radiators.insert(bureau.clone(), old.radiators[&salon].clone());
     let mut new = old.clone();
     new.radiators.get_mut(&salon).unwrap().comfort.as_mut().unwrap().target_c = 19.0;
     state.declared.as_mut().unwrap().spec = old;
-    state.overrides.targets_c = [(bureau.clone(), 23.0), (salon.clone(), 25.5)].into();
-    let ended = |is_terminal, yes, keep_overrides| {
-        EndedTargets::by_apply(&Consent { dry_run: false, yes, keep_overrides }, is_terminal)
-            .rooms(&state, &new)
-    };
-    let both = [bureau, salon];
-    assert_eq!(ended(true, false, false), both[1..]);
-    assert_eq!(ended(true, true, false), both);
-    assert_eq!(ended(false, false, false), both);
-    assert!(ended(false, true, true).is_empty());
+    state.overrides.targets_c = [(bureau, 23.0), (salon.clone(), 25.5)].into();
+    assert_eq!(ended_targets(&state, &new), [salon]);
 }
 
 #[test]
-fn a_change_of_stores_is_in_the_plan_and_needs_no_consent() {
+fn a_change_of_stores_is_in_the_plan() {
     let mut plan = Difference::default();
     thermidor_yaml::compare_stores("stores: a", "stores: [ a ]", &mut plan);
     thermidor_yaml::compare_stores("stores: [ a, b ]", "home: maison", &mut plan);
     assert_eq!(plan.to_string(), "~ stores: a, b -> the default store\n");
-    assert!(!plan.needs_consent());
 }

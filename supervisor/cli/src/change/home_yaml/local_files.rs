@@ -7,11 +7,10 @@ use super::source_tree::{TreeEntry, cleaned};
 use crate::arguments::refused;
 use crate::change::add::draft::Draft;
 use crate::change::apply;
-use crate::console::output::ensure_confirmed;
+use crate::console::question::ensure_confirmed;
 use crate::every_day::checks::is_witness;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
-use std::io::IsTerminal;
 use std::os::unix::fs::{MetadataExt, lchown};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, UNIX_EPOCH};
@@ -48,8 +47,6 @@ pub struct LocalFiles<'a> {
     /// The folder that gets the copies of files that are replaced.
     pub(super) aside_in: PathBuf,
     known: CommonVersions,
-    /// Files whose past is unknown, and which count as edits of the home's all the same.
-    trusted: BTreeSet<PathBuf>,
 }
 
 pub fn whole(path: &Path) -> Result<PathBuf, CommandError> {
@@ -86,10 +83,14 @@ pub fn lacking_lines(own: &str, of_home: &str) -> usize {
     of_home.lines().filter(|line| !own.contains(line.trim())).count()
 }
 
-/// Whether nothing was applied since these files were last found up to date. It reads none of them.
+/// The revision at which these files were last found up to date. It reads none of them.
+pub fn known_revision(paths: &Paths, state: &State, file: &Path) -> Option<u64> {
+    CommonVersions::load(paths, state).revisions.remove(&whole(file).ok()?)
+}
+
+/// Whether the home has not changed since then.
 pub fn is_current(paths: &Paths, state: &State, file: &Path) -> bool {
-    let known = whole(file).ok().and_then(|file| CommonVersions::load(paths, state).revisions.remove(&file));
-    known == state.declared.as_ref().map(|it| it.revision)
+    known_revision(paths, state, file) == state.declared.as_ref().map(|it| it.revision)
 }
 
 impl<'a> LocalFiles<'a> {
@@ -103,7 +104,7 @@ impl<'a> LocalFiles<'a> {
         }
         let aside_in = file.with_file_name("");
         let known = CommonVersions::load(paths, state);
-        Ok(Self { paths, state, file, entries, aside_in, known, trusted: BTreeSet::new() })
+        Ok(Self { paths, state, file, entries, aside_in, known })
     }
 
     /// Whether this home.yaml was ever applied or updated.
@@ -114,25 +115,7 @@ impl<'a> LocalFiles<'a> {
     /// The text of home.yaml with the home's changes, if they can be merged.
     pub fn merged(&self, text: &str) -> Option<String> {
         let declared = self.state.declared.as_ref().filter(|_| !is_witness(self.paths))?;
-        match self.trusted.contains(&self.file) {
-            true => Some(text.to_owned()),
-            false => self.known.merged(&self.file, text, &declared.text),
-        }
-    }
-
-    /// A script means what it has written since the last apply, also where no record shows from which version it has
-    /// begun. If that is a new home.yaml, it means the files around it too. Returns whether there are any such files.
-    pub fn trust_new_files(&mut self, text: &str) -> bool {
-        let is_new = |path: &Path| predates_last_apply(self.state, path) == Some(false);
-        let is_generated = !self.is_tracked() && is_new(&self.file);
-        let mut new = self.those(&[Standing::Unknown]);
-        if self.known.texts.get(&self.file).is_none_or(String::is_empty) && self.clashes_with(text) {
-            new.push(&self.file);
-        }
-        let trusted =
-            new.into_iter().filter(|path| is_generated || is_new(path)).map(PathBuf::from).collect();
-        self.trusted = trusted;
-        !self.trusted.is_empty()
+        self.known.merged(&self.file, text, &declared.text)
     }
 
     fn is_outside(&self, path: &Path) -> bool {
@@ -162,7 +145,7 @@ impl<'a> LocalFiles<'a> {
             _ if !path.is_file() || path.is_symlink() => Standing::Edited,
             // It may belong to the machine, as a certificate in /etc does.
             (None, _) if self.is_outside(path) => Standing::Edited,
-            (None, _) if self.trusted.contains(path) || self.is_edit_after_upgrade(path) => Standing::Edited,
+            (None, _) if self.is_edit_after_upgrade(path) => Standing::Edited,
             (None, _) => Standing::Unknown,
             (Some(known), EntryBody::File(bytes)) if *known == hash(&bytes[..]) => Standing::Edited,
             (_, EntryBody::File(bytes)) if self.known.former.get(path) == Some(&hash(&bytes[..])) => {
@@ -209,9 +192,9 @@ impl<'a> LocalFiles<'a> {
         clashing.into_iter().try_for_each(|path| self.replace(path))
     }
 
-    /// Saves files that are about to be replaced. A person is asked first, unless `yes` is given.
+    /// Saves files that are about to be replaced, which needs consent.
     fn displace(&self, files: &[&Path], yes: bool) -> Result<(), CommandError> {
-        if !files.is_empty() && !yes && std::io::stdin().is_terminal() {
+        if !files.is_empty() && !yes {
             eprintln!("These files differ from the home's, and may undo a change that was made elsewhere:");
             files.iter().for_each(|file| eprintln!("  {}", file.display()));
             let hint = "if your files are old, run `thermidor home-yaml --update`; if they are right, run `thermidor apply` in their folder";
@@ -420,30 +403,19 @@ mod tests {
     }
 
     #[test]
-    fn what_a_script_has_just_written_is_no_clash_even_if_the_last_apply_is_forgotten() {
+    fn a_script_does_not_replace_a_clashing_file_without_consent() {
         let dir = tempfile::tempdir().unwrap();
         let (paths, mut state) = (Paths::of(dir.path()), thermidor_model::testing::home_of(1));
         state.declared.as_mut().unwrap().text = "a: 1\n".into();
-        state.memory = Default::default();
-        assert!(state.last_told("apply").is_none());
-        let (file, env) = (dir.path().join("home.yaml"), dir.path().join(".env"));
-        let files = BTreeMap::from([(".env".to_owned(), "A=1".to_owned())]);
-        let sources = SourceFiles { name: "home.yaml".into(), files, ..SourceFiles::default() };
-        let tree = Some(crate::change::home_yaml::tree(&paths, &state, &sources).unwrap());
-        let copy = HomeCopy { paths: &paths, state: &state, tree };
-        let clashes = || {
-            let mut files = LocalFiles::of(&copy, &file).unwrap();
-            files.trust_new_files("a: 2\n");
-            (files.clashes_with("a: 2\n"), files.clashing().len())
-        };
+        let file = dir.path().join("home.yaml");
         fs::write(&file, "a: 2\n").unwrap();
-        fs::write(&env, "A=2").unwrap();
-        assert_eq!(clashes(), (false, 0), "they were generated in a new folder");
-        let record = BTreeMap::from([(&file, hash("a: 0\n"))]);
-        fs::write(paths.data.join("applied-files.json"), serde_json::to_vec(&record).unwrap()).unwrap();
-        assert_eq!(clashes(), (false, 0), "the home was changed elsewhere before the upgrade");
-        fs::File::open(&file).unwrap().set_modified(UNIX_EPOCH).unwrap();
-        assert_eq!(clashes(), (true, 0), "home.yaml is merely old");
+        let copy = HomeCopy::without_files(&paths, &state);
+
+        LocalFiles::of(&copy, &file).unwrap().update(false).unwrap_err();
+        assert_eq!(fs::read_to_string(&file).unwrap(), "a: 2\n");
+
+        assert!(!LocalFiles::of(&copy, &file).unwrap().update(true).unwrap(), "it was set aside");
+        assert_eq!(fs::read_to_string(&file).unwrap(), "a: 1\n");
     }
 
     #[test]

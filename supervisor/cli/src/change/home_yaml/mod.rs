@@ -12,6 +12,7 @@ use clap::Args;
 use local_files::{LocalFiles, is_current};
 use source_tree::SourceTree;
 use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
 use thermidor_api::sources::SourceFiles;
 use thermidor_api::{CommandError, client, request};
 use thermidor_app_data::context_files::ContextFiles;
@@ -19,6 +20,10 @@ use thermidor_host::paths::Paths;
 use thermidor_model::State;
 use thermidor_model::spec::is_sealed_text;
 use thermidor_model::state::Declared;
+
+/// How long this radiator may take to hear of a declaration that the leader has accepted, and how often it is asked.
+const HEARING_TIMEOUT: Duration = Duration::from_secs(10);
+const HEARING_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 #[derive(Debug, Args)]
 pub struct HomeYamlArgs {
@@ -68,11 +73,37 @@ pub fn ensure_no_witness(paths: &Paths) -> Result<(), CommandError> {
 
 /// Records that the home has got this text, and the files around it, from `file`.
 pub fn note_applied(paths: &Paths, file: &Path, text: &str) {
-    let noted = client::ask(paths, request::State).and_then(|state| match is_current(paths, &state, file) {
-        true => Ok(()),
-        false => LocalFiles::of(&HomeCopy::of(paths, &state)?, file)?.note(text),
+    note_revision(paths, file, text, 0);
+}
+
+/// The same for a declaration that has only just become `revision`.
+pub fn note_revision(paths: &Paths, file: &Path, text: &str, revision: u64) {
+    let noted = state_with(revision, || client::ask(paths, request::State)).and_then(|state| {
+        if is_current(paths, &state, file) {
+            return Ok(());
+        }
+        LocalFiles::of(&HomeCopy::of(paths, &state)?, file)?.note(text)
     });
     noted.unwrap_or_else(warn_of_no_note);
+}
+
+/// The state, once it has that revision. The leader answers before this radiator has heard of a declaration. A record
+/// of the state from before would make the file's next edit look like a clash with the home.
+fn state_with(
+    revision: u64,
+    mut fetch: impl FnMut() -> Result<State, CommandError>,
+) -> Result<State, CommandError> {
+    let deadline = Instant::now() + HEARING_TIMEOUT;
+    while Instant::now() < deadline {
+        let state = fetch()?;
+        if state.declared.as_ref().is_some_and(|declared| declared.revision >= revision) {
+            return Ok(state);
+        }
+        std::thread::sleep(HEARING_POLL_INTERVAL);
+    }
+    Err(CommandError::new(
+        "this radiator has not heard of the change yet, so run `thermidor home-yaml --update` before your next edit",
+    ))
 }
 
 fn warn_of_no_note(error: CommandError) {
@@ -213,4 +244,21 @@ fn write_out(paths: &Paths, state: &State, folder: &Path) -> Result<(), CommandE
         proposal.difference.refusals.iter().for_each(|words| eprintln!("! {words}"));
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_apply_is_recorded_only_against_a_state_that_has_it() {
+        let before = thermidor_model::testing::home_of(1);
+        let mut after = before.clone();
+        let revision = declared(&before).unwrap().revision + 1;
+        after.declared.as_mut().unwrap().revision = revision;
+
+        let mut answers = [before.clone(), before, after].into_iter();
+        let state = state_with(revision, || Ok(answers.next().unwrap())).unwrap();
+        assert_eq!(declared(&state).unwrap().revision, revision);
+    }
 }

@@ -3,11 +3,10 @@
 use super::AccountImports;
 use crate::arguments::runtime;
 use crate::console::output::print_line;
-use crate::console::question::answer;
+use crate::console::question::ensure_confirmed;
 use rustix::fs::{FlockOperation, flock};
 use rustix::io::Errno;
 use std::fs::File;
-use std::io::IsTerminal;
 use std::path::Path;
 use std::time::{Duration, Instant};
 use thermidor_api::CommandError;
@@ -29,6 +28,7 @@ pub(super) fn import(
     from: &Path,
     again: bool,
     labels: Vec<LabelRule>,
+    yes: bool,
 ) -> Result<(), CommandError> {
     let files = survey(from).map_err(|e| CommandError::new(e.to_string()))?;
     let _lock = lock(from)?;
@@ -43,7 +43,7 @@ pub(super) fn import(
         eprintln!("note: {note}");
     }
     if files.needs_label_rules() {
-        confirm_unknown_language()?;
+        confirm_unknown_language(yes)?;
     }
     let total = count_messages(&files);
     let runtime = runtime()?;
@@ -90,22 +90,17 @@ pub(super) fn import(
     Ok(())
 }
 
-/// A later import doesn't sort messages again, so a person gets the chance to stop.
-fn confirm_unknown_language() -> Result<(), CommandError> {
+/// A later import doesn't sort messages again, so this needs consent.
+fn confirm_unknown_language(yes: bool) -> Result<(), CommandError> {
     eprintln!(
         "warning: the language of this Takeout is unknown, so its inbox may become an ordinary folder, and unread \
          marks and stars may become keywords. Say what Gmail's labels mean with `--label 'LABEL=inbox'`, and likewise \
          with sent, drafts, trash, spam, unread, starred and ignore"
     );
-    let unasked = (!std::io::stdin().is_terminal()).then_some("yes");
-    let goes_on = answer("mail import", "Import it without that? [y/N]", "--label", unasked, |given| {
-        Ok(matches!(given.to_lowercase().as_str(), "y" | "yes"))
-    })?;
-    if goes_on {
-        Ok(())
-    } else {
-        Err(CommandError::new("nothing was copied").with_hint("run it again with `--label`"))
+    if yes {
+        return Ok(());
     }
+    ensure_confirmed("Import it without that?", Some("run it again with `--label`, or with `--yes`"))
 }
 
 /// Two commands that read the same mail at once would both store it.

@@ -46,6 +46,9 @@ pub struct MailImportArgs {
     /// What a label in a Google Takeout means: inbox, sent, drafts, trash, spam, unread, starred or ignore.
     #[arg(long, value_name = "LABEL=MEANING", conflicts_with_all = ["status", "stop"])]
     label: Vec<LabelRule>,
+    /// Import a Takeout in an unknown language without `--label`.
+    #[arg(long, short, conflicts_with_all = ["status", "stop"])]
+    yes: bool,
     /// Show how far the account's imports from servers are.
     #[arg(long)]
     status: bool,
@@ -79,6 +82,7 @@ pub fn import(paths: &Paths, service: ServiceName, args: MailImportArgs) -> Resu
         no_wait,
         again,
         label,
+        yes,
         status,
         stop,
         format,
@@ -98,7 +102,7 @@ pub fn import(paths: &Paths, service: ServiceName, args: MailImportArgs) -> Resu
             let hint = format!("leave them out; a server of that name is `--from imaps://{from}`");
             return Err(usage_error(text).with_hint(hint));
         }
-        return from_files::import(&imports, Path::new(&from), again, label);
+        return from_files::import(&imports, Path::new(&from), again, label, yes);
     }
     let (host, port) = server(&from).ok_or_else(|| {
         CommandError::new(format!(
