@@ -213,13 +213,13 @@ impl Deed {
                 format!("mode {}", mode.word())
             }
             Self::SetHeat { radiator, on } => format!("heat {} {radiator}", if *on { "on" } else { "off" }),
-            // The page warns beside its button if this ends failover.
-            Self::Off { radiator, power_off: true } => format!("off {radiator} --power-off --yes"),
+            // The page warns beside its button if this ends failover, and shows when the plug may be pulled.
+            Self::Off { radiator, power_off: true } => format!("off {radiator} --power-off --yes --no-wait"),
             Self::Off { radiator, power_off: false } => format!("off {radiator}"),
             Self::On { radiator } => format!("on {radiator}"),
             Self::TestSensors { radiator } => format!("sensor test {radiator}"),
             Self::Start { service } => format!("start {service}"),
-            Self::Stop { service } => format!("stop {service}"),
+            Self::Stop { service } => format!("stop {service} --no-wait"),
             Self::Restart { service } => format!("restart {service}"),
             Self::Move { service, radiator } => format!("move {service} {radiator}"),
             Self::CheckUpdate { service } => format!("update {service} --check"),

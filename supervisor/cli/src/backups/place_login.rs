@@ -2,7 +2,7 @@
 
 use crate::console::secret_input::read_value;
 use crate::console::server_certificate::{ServerConsent, ask_to_pin};
-use std::io::{IsTerminal, Write};
+use std::io::Write;
 use std::process::{Command, Stdio};
 use thermidor_api::CommandError;
 use thermidor_backup::place::{PlaceError, untrusted_certificate};
@@ -27,10 +27,7 @@ impl PlaceLogin {
                 return Err(CommandError::new(text));
             }
             show_host_keys(host, &place.host_keys)?;
-            // Every SSH server begins as an unknown one, and a private key takes the terminal's place.
-            if std::io::stdin().is_terminal() {
-                consent.ensure("Trust them?", None)?;
-            }
+            consent.ensure("Trust them?", None)?;
         }
         // If the server can't be reached, using the place says so.
         if let Some((host, _)) = address.https_server()

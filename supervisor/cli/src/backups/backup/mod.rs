@@ -322,6 +322,9 @@ pub struct PasswordArgs {
     /// File with the recovery kit's page or words; `-` reads them from the terminal or standard input.
     #[arg(long, value_name = "FILE", default_value = "-")]
     kit: PathBuf,
+    /// Trust the server's keys or certificate without a question.
+    #[arg(long, short)]
+    yes: bool,
 }
 
 /// `backup password`: what restic itself needs to open a backup. It needs no home.
@@ -339,7 +342,8 @@ fn print_password(args: &PasswordArgs) -> Result<(), CommandError> {
         eprintln!("This password fits only if `{}` is spelled as it was in home.yaml.", args.at);
     }
     let name = named.or_else(|address| {
-        let login = PlaceLogin::asked(address, ServerConsent::NeedsTerminal)?;
+        let consent = if args.yes { ServerConsent::Given } else { ServerConsent::NeedsYes };
+        let login = PlaceLogin::asked(address, consent)?;
         let name =
             async { crate::emergencies::recover::connect_to_place(&login, &kit).await.map(|it| it.vault) };
         crate::arguments::runtime()?.block_on(name).map_err(|e| refused(format!("{}: {e:#}", args.at)))

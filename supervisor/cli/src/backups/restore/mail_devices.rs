@@ -59,7 +59,7 @@ pub fn before_loss(older: &str) -> String {
     )
 }
 
-/// Prints a warning. If a person `is_asked`, it takes a yes to go on.
+/// Prints a warning. If the command `is_asked`, for lack of `--yes`, it takes a yes to go on.
 pub fn warn(warning: &str, is_asked: bool) -> Result<(), CommandError> {
     eprintln!("warning: {warning}");
     if is_asked { ensure_confirmed("Go on?", None) } else { Ok(()) }

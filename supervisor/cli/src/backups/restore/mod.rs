@@ -70,9 +70,9 @@ pub struct RestoreArgs {
     undo: bool,
     /// Stop a restore that has replaced nothing yet.
     ///
-    /// In a recovered home, a service that waits for its data then starts EMPTY. On a terminal you are asked first; a
-    /// script is not. The backups stay, and a later restore brings the data back. After a rescue or a promotion, a
-    /// service that is held starts on its replica.
+    /// In a recovered home, a service that waits for its data then starts EMPTY, which you must confirm. The backups
+    /// stay, and a later restore brings the data back. After a rescue or a promotion, a service that is held starts on
+    /// its replica.
     #[arg(long, conflicts_with_all = ["from", "snapshot", "as_of", "path", "to"])]
     cancel: bool,
     /// Do not ask for confirmation.
@@ -131,7 +131,7 @@ pub fn main(paths: &Paths, args: RestoreArgs) -> Result<(), CommandError> {
         }
     };
     let before: State = client::ask(paths, request::State)?;
-    let is_asked = !args.yes && std::io::stdin().is_terminal();
+    let is_asked = !args.yes;
     if let Some(warning) = mail_devices::before_restore(&before, &service, &ask) {
         mail_devices::warn(&warning, is_asked)?;
     } else if is_asked && replaces_everything(&before, &service, &ask) {
@@ -140,7 +140,8 @@ pub fn main(paths: &Paths, args: RestoreArgs) -> Result<(), CommandError> {
              `thermidor restore {service} --undo` brings it back."
         );
         let hint = format!(
-            "`thermidor restore {service} PATH` adds only missing files; with `--replace` it replaces only that path"
+            "`--yes` does not ask. `thermidor restore {service} PATH` adds only missing files; with `--replace` it replaces \
+             only that path"
         );
         ensure_confirmed(&format!("Restore all of {service}?"), Some(&hint))?;
     }

@@ -17,7 +17,6 @@ use crate::machines::waiting_daemon::{daemon_is_waiting, wait_for_daemon};
 use clap::Args;
 use search::{ExportSearch, FoundExport};
 use std::cell::Cell;
-use std::io::IsTerminal;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use thermidor_api::CommandError;
@@ -66,6 +65,9 @@ pub struct RecoverArgs {
     /// Accept the newest backup that is available, even if an unreachable place or friend may have a newer one.
     #[arg(long)]
     accept_older: bool,
+    /// Do not ask about an SSH server's keys, or about the mail that phones will drop.
+    #[arg(long, short)]
+    yes: bool,
 }
 
 pub fn main(paths: &Paths, args: &RecoverArgs) -> Result<(), CommandError> {
@@ -91,7 +93,11 @@ pub fn main(paths: &Paths, args: &RecoverArgs) -> Result<(), CommandError> {
             .with_hint("give one with `--from ADDRESS` or `--friend HOST[:PORT]`"));
     }
     paths.create().map_err(|e| refused(format!("can't create {}: {e}", paths.data.display())))?;
-    let consent = ServerConsent::ForCertificates(&args.certificate);
+    let consent = if args.yes {
+        ServerConsent::ForCertificatesAndHostKeys(&args.certificate)
+    } else {
+        ServerConsent::ForCertificates(&args.certificate)
+    };
     let wanted = RecoverGoal {
         kit: paper.kit,
         friends: args.friend.iter().map(|address| vec![address.clone()]).collect(),
@@ -101,7 +107,7 @@ pub fn main(paths: &Paths, args: &RecoverArgs) -> Result<(), CommandError> {
         accept_older: args.accept_older,
         radiator: args.radiator.clone(),
         listen,
-        is_asked: std::io::stdin().is_terminal(),
+        is_asked: !args.yes,
     };
     let awaited = daemon_is_waiting(paths);
     crate::machines::listen_address::save_listen_address(paths, listen)?;
@@ -126,7 +132,7 @@ struct RecoverGoal {
     accept_older: bool,
     radiator: RadiatorName,
     listen: SocketAddr,
-    /// Whether a person can answer questions.
+    /// Whether a loss needs a person's consent.
     is_asked: bool,
 }
 
