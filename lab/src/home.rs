@@ -17,6 +17,8 @@ use thermidor_planner::voters::VOTERS_MAX;
 const HOME_PORT: u16 = 7470;
 /// How long one command may take, s.
 const COMMAND_S: u64 = 60;
+/// How long `apply` may take, s. It waits until a changed image has been healthy for a minute.
+const APPLY_S: u64 = 300;
 /// How long the daemon may take to send the status.
 const STATUS_MAX: Duration = Duration::from_secs(10);
 
@@ -170,8 +172,12 @@ impl Home {
     /// Runs a command on a radiator, prints it with its output, and returns its standard output. An exit code other
     /// than 0 is an error.
     pub fn run_on(&self, radiator: &str, args: &[&str]) -> Result<String> {
+        self.run_within(COMMAND_S, radiator, args)
+    }
+
+    fn run_within(&self, limit_s: u64, radiator: &str, args: &[&str]) -> Result<String> {
         println!("  {radiator}# thermidor {}", args.join(" "));
-        let said = self.lab.radiator(radiator)?.thermidor(args, COMMAND_S)?;
+        let said = self.lab.radiator(radiator)?.thermidor(args, limit_s)?;
         let text = shown(&said);
         text.lines().for_each(|line| println!("    {line}"));
         if !said.status.success() {
@@ -319,11 +325,27 @@ impl Home {
         Ok(())
     }
 
-    /// Applies a home.yaml.
+    /// Applies a home.yaml, whatever was applied before.
     pub fn apply(&self, yaml: &str) -> Result<()> {
+        self.apply_with(yaml, &[])
+    }
+
+    /// The same with more arguments for `apply`.
+    pub fn apply_with(&self, yaml: &str, more: &[&str]) -> Result<()> {
         let path = self.lab.radiator(&self.seat)?.dir().join("home.yaml");
-        std::fs::write(&path, yaml).context("write home.yaml")?;
-        self.run_here(&["apply", &path.to_string_lossy(), "--yes"]).map(|_| ())
+        let file = path.to_string_lossy();
+        let apply = || {
+            std::fs::write(&path, yaml).context("write home.yaml")?;
+            self.run_within(APPLY_S, &self.seat, &[&["apply", &file, "--yes"], more].concat()).map(drop)
+        };
+        match apply() {
+            // The home was changed from elsewhere. This follows the hint for taking that back.
+            Err(e) if e.to_string().contains("these files are outdated") => {
+                self.run_here(&["home-yaml", "--update", &file])?;
+                apply()
+            }
+            applied => applied,
+        }
     }
 
     /// The address on which a member listens.

@@ -108,7 +108,7 @@ services:
 volumes:
   notes: { size: 64m }
 YAML
-  thermidor apply home.yaml
+  thermidor apply home.yaml --yes
   touch saved
   is_whole
   [ "$(systemctl show -P StatusText thermidor)" = "runs notes; leads the home" ]

@@ -151,6 +151,7 @@ impl Demo {
         let began = Instant::now();
         let args = [
             "recover",
+            "--yes",
             "--kit",
             &page,
             "--friend",

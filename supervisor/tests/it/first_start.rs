@@ -1,20 +1,10 @@
 //! The units run from the installation on, so a daemon starts on a machine that belongs to no home yet.
 
-use crate::program::thermidor;
+use crate::program::{Daemon, once_it_works, start, thermidor};
 use std::io::{BufRead, BufReader, Write};
 use std::path::Path;
-use std::process::{Child, Command, Output, Stdio};
+use std::process::{Command, Output, Stdio};
 use std::time::Duration;
-
-/// Ends with the test.
-struct Daemon(Child);
-
-impl Drop for Daemon {
-    fn drop(&mut self) {
-        self.0.kill().ok();
-        self.0.wait().ok();
-    }
-}
 
 fn said(output: Output) -> String {
     String::from_utf8_lossy(&output.stderr).into_owned()
@@ -164,22 +154,6 @@ fn with_restarts(dir: &Path, daemon: &mut Daemon, arguments: &[&str]) -> Output 
         }
         command.join().unwrap()
     })
-}
-
-fn start(dir: &Path) -> Daemon {
-    Daemon(thermidor(dir, &["run"]).stderr(Stdio::null()).spawn().unwrap())
-}
-
-/// What a command prints once it succeeds.
-fn once_it_works(dir: &Path, arguments: &[&str]) -> String {
-    for _ in 0..300 {
-        let done = thermidor(dir, arguments).output().unwrap();
-        if done.status.success() {
-            return String::from_utf8(done.stdout).unwrap().trim().to_owned();
-        }
-        std::thread::sleep(Duration::from_millis(100));
-    }
-    panic!("{arguments:?} keeps failing");
 }
 
 #[test]

@@ -12,6 +12,7 @@ mod lost_output;
 mod outputs;
 mod program;
 mod released_commands;
+mod scripts;
 mod simulate;
 mod snapshot;
 mod systemd_units;

@@ -83,12 +83,12 @@ fn costs(ground: &BenchEnvironment, apps: usize, files: usize) -> Result<Vec<f64
     };
     let names = write_projects(&home, apps, files)?;
     let shell = |app: &str, script| eventually("the app", || in_part(&home, app, "web", script));
-    timed(&["apply", &file])?;
+    timed(&["apply", &file, "--yes"])?;
     for name in &names {
         wait_until_whole(&home, name)?;
         write_project_file(&home, &format!("{name}/data/7"), "edited")?;
     }
-    timed(&["apply", &file])?;
+    timed(&["apply", &file, "--yes"])?;
     for name in &names {
         ensure!(shell(name, "cat /data/7")? == "edited", "{name} lacks the edit");
     }

@@ -47,6 +47,7 @@ pub fn recover(home: &mut Home, words: &str, from: &str, input: &str) -> Result<
     let listen = home.listener("neuf")?;
     let args = [
         "recover",
+        "--yes",
         "--kit",
         words,
         "--from",
@@ -66,7 +67,7 @@ pub fn recover(home: &mut Home, words: &str, from: &str, input: &str) -> Result<
 
 /// Reads a whole repository with stock restic. `at` is the argument of `backup password`.
 pub fn check_with_restic(machine: &Radiator, words: &str, at: &str, repository: &str) -> Result<()> {
-    let password = machine.thermidor(&["backup", "password", at, "--kit", words], 60)?.stdout;
+    let password = machine.thermidor(&["backup", "password", at, "--kit", words, "--yes"], 60)?.stdout;
     let mut restic = machine.command("restic")?;
     restic.env("RESTIC_PASSWORD", String::from_utf8(password)?.trim());
     restic.envs([

@@ -25,13 +25,13 @@ fn what_was_there_before_a_home_was_lost_is_still_what_a_restore_brings() {
     std::fs::write(&paper, words).unwrap();
     let paper = paper.to_str().unwrap();
     let recover =
-        ["recover", "--kit", paper, "--friend", &friend, "--radiator", "salon", "--listen", &listen];
+        ["recover", "--yes", "--kit", paper, "--friend", &friend, "--radiator", "salon", "--listen", &listen];
     home.run_on("neuf", &[&recover[..], &["--others-are-unplugged"]].concat()).unwrap();
     home.lab.radiator("chalet").unwrap().power_off().unwrap();
     home.start_units("neuf", true).unwrap();
     home.switch_to("neuf");
     home.wait(60, "the recovered home", |s| s.leader.is_some()).unwrap();
-    home.run_on("neuf", &["restore", "notes", "--cancel"]).unwrap();
+    home.run_on("neuf", &["restore", "notes", "--yes", "--cancel"]).unwrap();
     home.wait(120, "the notes to run", |s| s.service("notes").is_some_and(|n| n.state == ServiceState::Runs))
         .unwrap();
 
@@ -39,10 +39,10 @@ fn what_was_there_before_a_home_was_lost_is_still_what_a_restore_brings() {
     home.lab.radiator("chalet").unwrap().engine_ready().unwrap();
     confirm(&home, 2).unwrap();
     wait_until_backups_allowed(&home).unwrap();
-    let asked = home.expect_refusal_on("neuf", &["restore", "notes"]).unwrap();
+    let asked = home.expect_refusal_on("neuf", &["restore", "notes", "--yes"]).unwrap();
     let named: Vec<&str> = asked.split("--snapshot ").skip(1).filter_map(|rest| rest.get(..8)).collect();
     assert!(asked.contains("started empty after the home was lost") && named.len() >= 2, "{asked}");
-    home.run_on("neuf", &["restore", "notes", "--snapshot", named[0]]).unwrap();
+    home.run_on("neuf", &["restore", "notes", "--yes", "--snapshot", named[0]]).unwrap();
     let mut now = String::new();
     let same = until(Duration::from_secs(60), "the notes of before", || {
         std::thread::sleep(Duration::from_millis(500));

@@ -112,7 +112,7 @@ fn the_second_home_of_one_name_is_renamed(home: &Home, alpes: &str) -> Result<()
     until(SETTLE, "the vault to open", has_opened)?;
     let file = home.lab.radiator(chalet)?.dir().join("renamed.yaml");
     std::fs::write(&file, format!("formerly: maison\n{alpes}"))?;
-    home.run_on(chalet, &["apply", &file.display().to_string()]).map(drop)
+    home.run_on(chalet, &["apply", &file.display().to_string(), "--yes"]).map(drop)
 }
 
 fn become_friends(home: &Home) -> Result<()> {

@@ -37,8 +37,8 @@ fn an_app_keeps_its_version_through_import_and_new_parts_and_goes_back_from_a_ba
     for edition in ["bad", "2"] {
         registry.publish_as(edition, edition)?;
     }
-    a_script_goes_back_when_it_asks_to(&home).context("a script")?;
-    who_waits_gets_the_way_of_update(&home).context("--rollback")
+    a_stopped_app_goes_back_by_command(&home).context("a stopped app")?;
+    a_script_gets_the_way_of_update(&home).context("a script")
 }
 
 fn in_salon(home: &Home, path: &str) -> Result<PathBuf> {
@@ -130,10 +130,15 @@ fn check_that_it_went_back(home: &Home, starts_before: usize) -> Result<()> {
     Ok(())
 }
 
-fn a_script_goes_back_when_it_asks_to(home: &Home) -> Result<()> {
+fn a_stopped_app_goes_back_by_command(home: &Home) -> Result<()> {
     let before = start_count(home)?;
+    home.run_here(&["stop", "notes"])?;
+    let running =
+        home.lab.radiator("bureau")?.run("docker", &["ps", "--quiet", "--filter", "label=thermidor.home"])?;
+    assert_eq!(running, "", "`stop` has returned too early");
     write_project(home, &["app", "cron"], "bad")?;
     home.apply(HOME_YAML)?;
+    home.run_here(&["start", "notes"])?;
     eventually("the new version to fail", || {
         ensure!(
             home.run_here(&["status"])?.contains("For up to a day, `thermidor update notes --undo`"),
@@ -147,9 +152,9 @@ fn a_script_goes_back_when_it_asks_to(home: &Home) -> Result<()> {
     check_that_it_went_back(home, before)
 }
 
-fn who_waits_gets_the_way_of_update(home: &Home) -> Result<()> {
+fn a_script_gets_the_way_of_update(home: &Home) -> Result<()> {
     let file = in_salon(home, "home.yaml")?.display().to_string();
-    let apply = ["apply", file.as_str(), "--rollback", "--wait", "2s"];
+    let apply = ["apply", file.as_str(), "--yes", "--wait", "2s"];
     let running = || {
         Ok::<_, anyhow::Error>(
             home.lab
@@ -162,16 +167,6 @@ fn who_waits_gets_the_way_of_update(home: &Home) -> Result<()> {
     let told = home.expect_refusal_on("salon", &apply)?;
     assert!(told.contains("notes was not updated, and is as before"), "{told}");
     assert_eq!((&running()?, start_count(home)?), (&containers, before));
-
-    home.apply(HOME_YAML)?;
-    eventually("the tag that can't be had", || {
-        ensure!(home.run_here(&["status"])?.contains("`thermidor update notes --cancel`"), "not yet");
-        ensure!(home.run_here(&["service", "ls", "-o", "json"])?.contains(r#""ready": []"#), "it is ready");
-        Ok(())
-    })?;
-    home.run_here(&["service", "restart", "notes"])?;
-    assert_eq!(running()?, containers, "a script has stopped it");
-    home.run_here(&["update", "notes", "--cancel"])?;
 
     write_project(home, &["app", "cron"], "bad")?;
     let told = home.expect_refusal_on("salon", &apply)?;

@@ -42,7 +42,7 @@ fn start_over(home: &RecordHome, last: &str, others: &[&str]) -> Result<()> {
     for name in others {
         home.home.run_here(&["leave", name, "--yes"])?;
     }
-    home.home.run_here(&["init", "maison", "--start-over"])?;
+    home.home.run_here(&["init", "maison", "--start-over", "--yes"])?;
     home.declare("")?;
     let is_new = |s: &Status| s.runs_on(SERVICE) == Some(last);
     home.home.wait(60, "the new home's service", is_new)?;
@@ -55,7 +55,7 @@ fn start_over(home: &RecordHome, last: &str, others: &[&str]) -> Result<()> {
     radiator.run("sh", &["-c", r#"cd "$THERMIDOR_DATA" && rm -r former.2 volumes/former.2"#])?;
 
     // The daemon of a home of another name would never look at these.
-    home.home.run_here(&["init", "chalet", "--start-over"])?;
+    home.home.run_here(&["init", "chalet", "--start-over", "--yes"])?;
     let left = radiator.run("sh", &["-c", "docker ps --all && docker network ls"])?;
     ensure!(!left.contains("thermidor.maison."), "{left}");
     Ok(())

@@ -100,7 +100,7 @@ fn recovered(home: &mut Home, old: &str, shares: &[String], friend: &str) -> Res
     let args = ["--friend", friend, "--radiator", "salon", "--listen", &listen, "--others-are-unplugged"];
     let with = |given: &[&'static str], papers: &[&str]| -> Vec<String> {
         let papers = given.iter().zip(papers).flat_map(|(flag, paper)| [*flag, *paper]);
-        ["recover"].into_iter().chain(papers).chain(args).map(str::to_owned).collect()
+        ["recover", "--yes"].into_iter().chain(papers).chain(args).map(str::to_owned).collect()
     };
     fn strs(all: &[String]) -> Vec<&str> {
         all.iter().map(String::as_str).collect()

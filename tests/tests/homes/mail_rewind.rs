@@ -113,7 +113,7 @@ fn restore(home: &Home, device: &Device) -> Result<()> {
     device.sync(home, "kept old")?;
     let before = numbers(home)?;
 
-    let said = said_by(home, &["restore", "mail"])?;
+    let said = said_by(home, &["restore", "mail", "--yes"])?;
     ensure!(said.contains("will drop the mail") && said.contains("`--path mail/boxes`"), "{said}");
     deliver(home, "new", "")?;
     device.delete(home, "old")?;
@@ -121,10 +121,10 @@ fn restore(home: &Home, device: &Device) -> Result<()> {
     imap(home, &["SELECT INBOX"])?;
     device.sync(home, "deleted kept new")?;
 
-    let said = said_by(home, &["restore", "mail", "--undo"])?;
+    let said = said_by(home, &["restore", "mail", "--yes", "--undo"])?;
     ensure!(said.contains("will drop the mail"), "{said}");
     device.sync(home, "kept old")?;
-    said_by(home, &["restore", "mail", "--keep"])?;
+    said_by(home, &["restore", "mail", "--yes", "--keep"])?;
 
     let said = said_by(home, &["restore", "mail", "--path", "mail/boxes"])?;
     ensure!(!said.contains("will drop"), "{said}");
@@ -166,8 +166,10 @@ fn recover(home: &mut Home, device: &Device, words: &str) -> Result<()> {
     std::fs::write(&paper, words)?;
     let (friend, listen) = (home.lab.radiator("chalet")?.address().to_string(), home.listener("neuf")?);
     let place = ["--friend", &friend, "--radiator", "salon", "--listen", &listen];
-    let said =
-        said_by(home, &[&["recover", "--kit", &paper, "--others-are-unplugged"], &place[..]].concat())?;
+    let said = said_by(
+        home,
+        &[&["recover", "--yes", "--kit", &paper, "--others-are-unplugged"], &place[..]].concat(),
+    )?;
     ensure!(said.contains("newer than the last backup") && said.contains("To keep it"), "{said}");
     home.start_units("neuf", true)?;
     deliver(home, "new", "")?;

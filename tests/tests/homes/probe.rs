@@ -32,7 +32,7 @@ fn add_mail(home: &Home) -> Result<()> {
     let (file, address) = (radiator.dir().join("home.yaml"), home.lab.floating().to_string());
     std::fs::write(&file, yaml(&address))?;
     let path = file.to_string_lossy();
-    let args = ["add", "mail", "--domain", "maison.example", "--account", "marie", "--file", &path];
+    let args = ["add", "mail", "--domain", "maison.example", "--account", "marie", "--file", &path, "--yes"];
     let said = radiator.thermidor(&args, ADD_S)?;
     let text = String::from_utf8(said.stdout)?;
     let wanted =

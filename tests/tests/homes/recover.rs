@@ -28,7 +28,7 @@ fn burn(home: &Home) -> Result<(String, String)> {
     let sum = in_notes(home, "salon", "sha256sum /data/it")?;
     let folder = home.lab.radiator("salon")?.dir();
     std::fs::write(folder.join(".env"), "NOTE=kept\n")?;
-    home.run_on("salon", &["apply", &folder.join("home.yaml").to_string_lossy()])?;
+    home.run_on("salon", &["apply", &folder.join("home.yaml").to_string_lossy(), "--yes"])?;
     home.run_on("salon", &["backup", "run"])?;
     wait_for_backup(home, "salon", "notes")?;
     wait_for_backup(home, "salon", "home-itself")?;
@@ -41,8 +41,18 @@ fn recover(home: &mut Home, words: &str, sum: &str, friend: &str) -> Result<()> 
     let paper = home.lab.radiator("neuf")?.dir().join("paper");
     let paper_path = paper.to_string_lossy().into_owned();
     let arguments = |more: &'static str| {
-        let all =
-            ["recover", "--kit", &paper_path, "--friend", friend, "--radiator", "salon", "--listen", &listen];
+        let all = [
+            "recover",
+            "--yes",
+            "--kit",
+            &paper_path,
+            "--friend",
+            friend,
+            "--radiator",
+            "salon",
+            "--listen",
+            &listen,
+        ];
         all.into_iter().chain((!more.is_empty()).then_some(more)).map(str::to_owned).collect::<Vec<_>>()
     };
     let refused = |home: &Home, args: &[String]| {
@@ -150,13 +160,13 @@ fn live(home: &Home, sum: &str) -> Result<()> {
     };
     in_notes(home, "neuf", "echo changed > /data/it; echo since > /data/since; sync -f /data")?;
     let changed = in_notes(home, "neuf", "sha256sum /data/it; cat /data/since")?;
-    home.run_on("neuf", &["restore", "notes", "--from", "alpes"])?;
+    home.run_on("neuf", &["restore", "notes", "--yes", "--from", "alpes"])?;
     is(sum)?;
-    home.run_on("neuf", &["restore", "notes", "--undo"])?;
+    home.run_on("neuf", &["restore", "notes", "--yes", "--undo"])?;
     is(&changed)?;
-    let said = home.expect_refusal_on("neuf", &["restore", "notes"])?;
+    let said = home.expect_refusal_on("neuf", &["restore", "notes", "--yes"])?;
     ensure!(said.contains("--keep"), "{said}");
-    home.run_on("neuf", &["restore", "notes", "--keep"])?;
+    home.run_on("neuf", &["restore", "notes", "--yes", "--keep"])?;
     is(&changed)?;
     // Restores one file beside the existing one, which differs.
     home.run_on("neuf", &["restore", "notes", "--path", "notes/it"])?;

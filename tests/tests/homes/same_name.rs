@@ -57,7 +57,8 @@ fn recover(home: &mut Home, words: &str, chalet: &str) -> Result<()> {
     let paper = home.lab.radiator("neuf")?.dir().join("paper");
     std::fs::write(&paper, words)?;
     let (paper, listen) = (paper.display().to_string(), home.listener("neuf")?);
-    let mut args = vec!["recover", "--kit", paper.as_str(), "--friend", chalet, "--radiator", "salon"];
+    let mut args =
+        vec!["recover", "--yes", "--kit", paper.as_str(), "--friend", chalet, "--radiator", "salon"];
     args.extend(["--listen", listen.as_str(), "--others-are-unplugged"]);
     let said = home.run_on("neuf", &args)?;
     ensure!(

@@ -12,7 +12,7 @@ const WITHOUT: &str = "home: maison\nradiators: { salon: { heats: room, power: 2
 /// Damages the notes and restores them; then they must equal the backup.
 fn spoil_and_restore(home: &Home, sum: &str) -> Result<()> {
     in_notes(home, "salon", "echo spoilt > /data/it; sync -f /data")?;
-    home.run_on("salon", &["restore", "notes"])?;
+    home.run_on("salon", &["restore", "notes", "--yes"])?;
     until(Duration::from_secs(40), "the restored notes", || {
         std::thread::sleep(Duration::from_millis(500));
         Ok(in_notes(home, "salon", "sha256sum /data/it").is_ok_and(|now| now == sum).then_some(()))
@@ -33,8 +33,8 @@ fn a_second_restore_brings_the_files_as_the_first_one_did() {
     home.wait(60, "the notes to be gone", |s| s.service("notes").is_none()).unwrap();
     home.apply(&yaml).unwrap();
     home.wait(120, "the notes to run", |s| s.runs_on("notes").is_some()).unwrap();
-    let said = home.expect_refusal_on("salon", &["restore", "notes"]).unwrap();
+    let said = home.expect_refusal_on("salon", &["restore", "notes", "--yes"]).unwrap();
     assert!(said.contains("--keep") && said.contains("--undo"), "{said}");
-    home.run_on("salon", &["restore", "notes", "--keep"]).unwrap();
+    home.run_on("salon", &["restore", "notes", "--yes", "--keep"]).unwrap();
     spoil_and_restore(&home, &sum).expect("the second restore");
 }

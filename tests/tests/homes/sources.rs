@@ -127,6 +127,8 @@ fn the_witness_has_no_password(home: &Home) -> Result<()> {
     let file = copy.join("home.yaml");
     let shown = home.run_on(WITNESS, &["apply", &file.to_string_lossy(), "--dry-run"])?;
     ensure!(shown.trim() == "nothing changes", "{shown}");
+    let refusal = home.expect_refusal_on(WITNESS, &["apply", &file.to_string_lossy(), "--yes"])?;
+    ensure!(refusal.contains("a witness can't apply this"), "{refusal}");
     Ok(())
 }
 
@@ -170,7 +172,7 @@ fn the_files_outlive_a_theft(home: &mut Home) -> Result<()> {
 
     in_part(home, "wiki", "web", "rm -f /data/stopped")?;
     fs::write(folder.join("apps/wiki/site.conf"), "listen 81;\n")?;
-    home.run_here(&["apply", file.trim()])?;
+    home.run_here(&["apply", file.trim(), "--yes"])?;
     eventually("the changed file, and what the hook has written", || {
         let seen = in_part(home, "wiki", "web", "cat /site.conf /data/stopped")?;
         ensure!(seen == "listen 81;\nhunter2-db", "{seen}");

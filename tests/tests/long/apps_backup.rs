@@ -27,9 +27,9 @@ fn a_restore_takes_every_part_of_an_app_back_to_its_backup() -> Result<()> {
     wait_for_entries(home, GUESTBOOK_PORT, &["before"])?;
     sign(home, GUESTBOOK_PORT, "after")?;
 
-    homes.run_ok(&["restore", GUESTBOOK])?;
+    homes.run_ok(&["restore", GUESTBOOK, "--yes"])?;
     wait_for_entries(home, GUESTBOOK_PORT, &["before"])?;
-    homes.run_ok(&["restore", GUESTBOOK, "--keep"])?;
+    homes.run_ok(&["restore", GUESTBOOK, "--yes", "--keep"])?;
     sign(home, GUESTBOOK_PORT, "again")?;
     wait_for_entries(home, GUESTBOOK_PORT, &["before", "again"])?;
     all_parts_are_backed_up_at_one_moment(&homes)
@@ -61,7 +61,7 @@ fn all_parts_are_backed_up_at_one_moment(homes: &FriendHomes) -> Result<()> {
     })?;
     let (last, _) = counts()?;
     homes.run_ok(&["backup", "check", GUESTBOOK, "--drill"])?;
-    homes.run_ok(&["restore", GUESTBOOK])?;
+    homes.run_ok(&["restore", GUESTBOOK, "--yes"])?;
     let (counted, entries) = counts()?;
     println!(
         "{before} entries before the backup, {last} after it; it has {entries}, and has counted {counted}"

@@ -39,8 +39,8 @@ fn home_file(home: &Home) -> String {
 
 /// All that `apply` says.
 fn apply(home: &Home, flags: &[&str]) -> Result<String> {
-    let said =
-        home.lab.radiators()[0].thermidor(&[&["apply", &home_file(home)], flags].concat(), APP_PATIENCE_S)?;
+    let said = home.lab.radiators()[0]
+        .thermidor(&[&["apply", &home_file(home), "--yes"], flags].concat(), APP_PATIENCE_S)?;
     let text = String::from_utf8([said.stdout, said.stderr].concat())?;
     println!("{text}");
     ensure!(said.status.success(), "{text}");
@@ -74,7 +74,7 @@ fn the_folders_of_an_app_are_alive() -> Result<()> {
 fn a_single_file_is_overwritten_on_request(home: &Home) -> Result<()> {
     in_web(home, "echo own >/local.php")?;
     write_project_file(home, "papers/local.php", "second")?;
-    ensure!(apply(home, &["--yes"])?.contains("keeps its own version"));
+    ensure!(apply(home, &[])?.contains("keeps its own version"));
     assert_eq!(in_web(home, "cat /local.php")?, "own");
     apply(home, &["--overwrite", "papers"])?;
     assert_eq!(in_web(home, "cat /local.php")?, "second");
@@ -88,7 +88,7 @@ fn edits_arrive(home: &Home) -> Result<()> {
     apply(home, &[])?;
     assert_eq!(in_web(home, "cat /config/app.yml; echo own >/config/app.yml")?, "second");
     write_project_file(home, "papers/config/app.yml", "third")?;
-    ensure!(apply(home, &["--yes"])?.contains("keeps its own version"));
+    ensure!(apply(home, &[])?.contains("keeps its own version"));
     assert_eq!(in_web(home, "cat /config/app.yml")?, "own");
     apply(home, &["--overwrite", "papers"])?;
     assert_eq!(in_web(home, "cat /config/app.yml")?, "third");

@@ -253,11 +253,11 @@ fn a_restore_of_the_folder_reaches_both_apps(homes: &FriendHomes) -> Result<()> 
     homes.run_ok(&["backup", "check", "media", "--drill"])?;
     in_part(home, "fetcher", "fetcher", "rm /media/films/moved")?;
     store(home, "late")?;
-    homes.run_ok(&["restore", "media"])?;
+    homes.run_ok(&["restore", "media", "--yes"])?;
     plays(home, "moved")?;
     in_cinema(home, "test ! -e /films/late")?;
     store(home, "restored")?;
-    homes.run_ok(&["restore", "media", "--undo"])?;
+    homes.run_ok(&["restore", "media", "--yes", "--undo"])?;
     plays(home, "late")
 }
 

@@ -114,7 +114,7 @@ fn destroyed_file_system(home: &Home) -> Result<()> {
     until(PATIENCE, "its removal", || Ok(home.run_here(&["volume", "rm", "mail", "--yes"]).ok()))?;
     until(PATIENCE, "an empty volume", || Ok(home.apply(&whole).ok()))?;
     imap(home, &[])?;
-    said_by(home, &["restore", "mail"])?;
+    said_by(home, &["restore", "mail", "--yes"])?;
     await_inbox(home, "<pay1000")
 }
 

@@ -196,7 +196,7 @@ fn cut_while_restoring(homes: &FriendHomes) -> Result<()> {
     let now = homes.checksums()?;
     ensure!(now != backed_up, "nothing has changed");
     let staging = homes.volume()?.join(".thermidor-restore");
-    homes.run_ok(&["restore", NOTES, "--from", "alpes", "--no-wait"])?;
+    homes.run_ok(&["restore", NOTES, "--yes", "--from", "alpes", "--no-wait"])?;
     homes.wait_for("files to be brought", || Ok((!files(&staging)?.is_empty()).then_some(())))?;
     is_hidden(homes, ".thermidor-restore")?;
     homes.home.lab.cut_all(homes.radiator("alpes")?.name())?;
@@ -211,9 +211,9 @@ fn cut_while_restoring(homes: &FriendHomes) -> Result<()> {
     })?;
     homes.wait_for_checksums(&backed_up)?;
     is_hidden(homes, ".thermidor-before")?;
-    homes.run_ok(&["restore", NOTES, "--undo"])?;
+    homes.run_ok(&["restore", NOTES, "--yes", "--undo"])?;
     homes.wait_for_checksums(&now)?;
-    homes.run_ok(&["restore", NOTES, "--keep"])?;
+    homes.run_ok(&["restore", NOTES, "--yes", "--keep"])?;
     homes.wait_for_checksums(&now)
 }
 

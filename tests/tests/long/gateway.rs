@@ -330,7 +330,7 @@ impl Commons {
         let (paper, listen) = (file(home, "paper")?, home.listener("neuf")?);
         std::fs::write(&paper, words)?;
         let how = ["--radiator", RADIATORS[0], "--listen", &listen, "--others-are-unplugged"];
-        run(home, &[&["recover", "--kit", &paper, "--friend", &alpes][..], &how].concat())?;
+        run(home, &[&["recover", "--yes", "--kit", &paper, "--friend", &alpes][..], &how].concat())?;
         home.start_units("neuf", true)?;
         // A thief with the words must not get the home's mail.
         status_says(home, "porte refuses this home: its recovery is not confirmed", true)?;

@@ -48,7 +48,9 @@ fn declare(home: &Home, rest: &str) -> Result<()> {
     let radiators =
         ["salon", "bureau", "cave"].map(|name| format!("  {name}: {{ heats: room, power: 250 }}\n"));
     let address = home.lab.floating();
-    home.apply(&format!("home: maison\naddress: {address}/24\nradiators:\n{}{rest}", radiators.concat()))
+    let yaml = format!("home: maison\naddress: {address}/24\nradiators:\n{}{rest}", radiators.concat());
+    // An image that only some radiators can run is to stay.
+    home.apply_with(&yaml, &["--no-snapshot"])
 }
 
 fn service(image: &str, more: &str) -> String {

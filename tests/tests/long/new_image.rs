@@ -84,7 +84,7 @@ fn a_service_that_has_never_run_keeps_no_radiator_from_going_off() -> Result<()>
     let first = first_radiator(&status).context("the first replica")?;
 
     home.run_commands_away_from(&[&first])?;
-    home.home.run_here(&["off", &first, "--power-off", "--yes"])?;
+    home.home.run_here(&["off", &first, "--power-off", "--yes", "--no-wait"])?;
     for name in RADIATORS {
         home.radiator(name)?.run("docker", &["tag", "thermidor/record:1", "thermidor/late:1"])?;
     }

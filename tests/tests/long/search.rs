@@ -75,6 +75,7 @@ fn yacy_indexes_its_sites_while_heat_is_wanted_and_starts_a_lost_crawl_again() -
         "--file",
         &file.to_string_lossy(),
         "--no-wait",
+        "--yes",
     ])?;
     let yaml = std::fs::read_to_string(&file)?
         .replace("    heat:", "    image: thermidor/yacy-standin\n    ports: [ \"8092:8090\" ]\n    heat:");

@@ -102,8 +102,18 @@ fn a_new_key_or_certificate_is_accepted_by_adding_the_backup_again() -> Result<(
     let (words, listen) = (write_words(&home)?, home.listener("neuf")?);
     salon.power_off()?;
     let recover = |more: &[&str]| {
-        let what =
-            ["recover", "--kit", &words, "--from", &address, "--radiator", "salon", "--listen", &listen];
+        let what = [
+            "recover",
+            "--yes",
+            "--kit",
+            &words,
+            "--from",
+            &address,
+            "--radiator",
+            "salon",
+            "--listen",
+            &listen,
+        ];
         let args = [&what[..], &["--others-are-unplugged", "--accept-older"], more].concat();
         typed(home.lab.radiator("neuf")?, &args, LOGIN_PASSWORD)
     };

@@ -36,7 +36,8 @@ fn a_home_shrinks_to_one_radiator_and_grows_back_serving_all_the_while() {
         for name in &go {
             home.home.run_here(&["off", name, "--power-off", "--yes"])?;
             let free = |s: &Status| !votes(s, name) && s.runs_on(SERVICE) == Some(&stays);
-            let status = home.home.wait(60, &format!("{name} to have nothing to do"), free)?;
+            let status = home.home.status()?.context("no status")?;
+            ensure!(free(&status), "`off` has returned before {name} had nothing to do: {status:?}");
             ensure!(status.voters() != 2, "a home never has two voters: {status:?}");
             home.radiator(name)?.power_off()?;
             // The service must outlast every lease that this radiator helped to grant.

@@ -284,8 +284,18 @@ fn the_home_burns_down(home: &mut Home) -> Result<()> {
 
     let paper = home.lab.radiator("neuf")?.dir().join("paper").display().to_string();
     let (friend, listen) = (home.lab.radiator("colline")?.address().to_string(), home.listener("neuf")?);
-    let recover =
-        ["recover", "--kit", &paper, "--friend", &friend, "--radiator", "salon", "--listen", &listen];
+    let recover = [
+        "recover",
+        "--yes",
+        "--kit",
+        &paper,
+        "--friend",
+        &friend,
+        "--radiator",
+        "salon",
+        "--listen",
+        &listen,
+    ];
     home.run_on("neuf", &[&recover[..], &["--others-are-unplugged", "--accept-older"]].concat())?;
     home.start_units("neuf", true)?;
     home.switch_to("neuf");

@@ -161,9 +161,9 @@ fn a_rescue_after_the_summer_restores_the_newer_backup_and_sets_the_replica_asid
     // The rescued home can back up, although it knew neither the disk's head nor its backups.
     expect(summer.run(&["backup", "run"])?, true, "db at disk: done")?;
     expect(summer.run(&["backup", "ls", "db"])?, true, "before the rescue")?;
-    expect(summer.run(&["restore", "db", "--undo"])?, true, "the files from before the restore")?;
+    expect(summer.run(&["restore", "db", "--yes", "--undo"])?, true, "the files from before the restore")?;
     summer.expect_commits(IN_SPRING)?;
-    expect(summer.run(&["restore", "db", "--undo"])?, true, "the restored files")?;
+    expect(summer.run(&["restore", "db", "--yes", "--undo"])?, true, "the restored files")?;
     summer.expect_commits(summer.committed)
 }
 
@@ -186,7 +186,7 @@ fn a_person_chooses_between_a_replica_and_a_backup_that_both_have_commits_of_the
     summer.pass()?;
     summer.rescue()?;
     summer.await_question()?;
-    expect(summer.run(&["restore", "db", "--cancel"])?, true, "starts on its replica")?;
+    expect(summer.run(&["restore", "db", "--yes", "--cancel"])?, true, "starts on its replica")?;
     summer.expect_commits(IN_SPRING)?;
     summer.in_db(&summer.standby, &format!("database commit {0} {0}", IN_SPRING + 1))?;
 
@@ -197,9 +197,9 @@ fn a_person_chooses_between_a_replica_and_a_backup_that_both_have_commits_of_the
     summer.rescue()?;
     let status = summer.await_status("both have writes of their own")?;
     let (_, rest) = status.split_once("thermidor restore db --snapshot ").context("the command")?;
-    expect(summer.run(&["restore", "db", "--snapshot", &rest[..8]])?, true, "the restored files")?;
+    expect(summer.run(&["restore", "db", "--yes", "--snapshot", &rest[..8]])?, true, "the restored files")?;
     summer.expect_commits(summer.committed)?;
-    expect(summer.run(&["restore", "db", "--undo"])?, true, "the files from before the restore")?;
+    expect(summer.run(&["restore", "db", "--yes", "--undo"])?, true, "the files from before the restore")?;
     summer.expect_commits(IN_SPRING + 1)
 }
 
@@ -238,7 +238,7 @@ fn without_room_for_the_newer_backup_a_person_can_enlarge_the_volume() -> Result
 #[test]
 fn without_room_for_the_newer_backup_a_person_can_choose_the_replica() -> Result<()> {
     let summer = rescued_without_room("summer-full")?;
-    expect(summer.run(&["restore", "db", "--cancel"])?, true, "starts on its replica")?;
+    expect(summer.run(&["restore", "db", "--yes", "--cancel"])?, true, "starts on its replica")?;
     summer.expect_commits(IN_SPRING)?;
     expect(summer.run(&["backup", "ls", "db"])?, true, "before the rescue").map(drop)
 }

@@ -45,7 +45,18 @@ fn beside(home: &mut Home) -> Result<String> {
     std::fs::write(&paper, words)?;
     let (paper, listen) = (paper.to_string_lossy().into_owned(), home.listener("neuf")?);
     let chalet = home.lab.radiator("chalet")?.address().to_string();
-    let args = ["recover", "--kit", &paper, "--friend", &chalet, "--radiator", "salon", "--listen", &listen];
+    let args = [
+        "recover",
+        "--yes",
+        "--kit",
+        &paper,
+        "--friend",
+        &chalet,
+        "--radiator",
+        "salon",
+        "--listen",
+        &listen,
+    ];
     home.run_on("neuf", &[&args[..], &["--others-are-unplugged"]].concat())?;
     home.start_units("neuf", true)?;
     home.switch_to("neuf");

@@ -81,9 +81,9 @@ fn goes_on(homes: &FriendHomes, acknowledged: &BTreeSet<String>, before: Option<
 fn restored(homes: &FriendHomes) -> Result<()> {
     let backed_up = homes.checksums()?;
     homes.in_notes("rm /data/much; echo changed > /data/1; sync -f /data")?;
-    homes.run_ok(&["restore", NOTES, "--from", "alpes"])?;
+    homes.run_ok(&["restore", NOTES, "--yes", "--from", "alpes"])?;
     homes.wait_for_checksums(&backed_up)?;
-    homes.run_ok(&["restore", NOTES, "--keep"]).map(drop)
+    homes.run_ok(&["restore", NOTES, "--yes", "--keep"]).map(drop)
 }
 
 /// The radiator returns and resyncs; after a move back to it the vault has the same packs.

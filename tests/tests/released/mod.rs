@@ -95,7 +95,7 @@ fn opens_whole(version: &str) -> Result<()> {
 }
 
 /// A script applies the first change after the upgrade, and nothing else changes with it. In a home of the first release
-/// the services also restart in networks of their own, which needs `--yes`.
+/// the services also restart in networks of their own.
 fn a_script_applies_a_change(home: &Home, folder: &Path) -> Result<()> {
     let radiator = home.lab.radiator(MAISON[0])?;
     let project = radiator.dir().join("project");
@@ -105,17 +105,14 @@ fn a_script_applies_a_change(home: &Home, folder: &Path) -> Result<()> {
     ensure!(text.contains("power: 250"), "{text}");
     fs::write(&file, text.replacen("power: 250", "power: 240", 1))?;
     let file = file.to_string_lossy();
-    let done = radiator.thermidor(&["apply", &file], home::COMMAND_S)?;
-    let (changes, said) = (String::from_utf8_lossy(&done.stdout), String::from_utf8_lossy(&done.stderr));
-    if !folder.ends_with(script::FIRST_RELEASE) {
-        ensure!(done.status.success() && changes.trim().lines().count() == 1, "{changes}{said}");
-        return Ok(());
-    }
-
-    let asks = changes.contains("shared network") && said.contains("--yes");
-    ensure!(!done.status.success() && asks, "{changes}{said}");
     let done = radiator.thermidor(&["apply", &file, "--yes"], home::COMMAND_S)?;
+    let changes = String::from_utf8_lossy(&done.stdout);
     ensure!(done.status.success(), "{done:?}");
+    if folder.ends_with(script::FIRST_RELEASE) {
+        ensure!(changes.contains("shared network"), "{changes}");
+    } else {
+        ensure!(changes.trim().lines().count() == 1, "{changes}");
+    }
     Ok(())
 }
 
@@ -143,8 +140,17 @@ fn comes_back_from_its_kit(
 ) -> Result<()> {
     let (kit, listen) = (folder.join("kit.txt"), home.listener(BARE)?);
     let kit = kit.to_string_lossy();
-    let args =
-        ["recover", "--kit", &kit, "--radiator", MAISON[0], "--listen", &listen, "--others-are-unplugged"];
+    let args = [
+        "recover",
+        "--yes",
+        "--kit",
+        &kit,
+        "--radiator",
+        MAISON[0],
+        "--listen",
+        &listen,
+        "--others-are-unplugged",
+    ];
     let mut said = String::new();
     // The vault reads its list of friends shortly after its start.
     let recovered = until(PATIENCE, "the home to be recovered", || {
@@ -283,9 +289,9 @@ fn keys(value: &Value) -> BTreeMap<String, &'static str> {
 fn holds_its_files(home: &Home, members: &[&str]) -> Result<()> {
     notes_say(home, members, RESTORED)?;
     home.run_here(&["volume", "check", NOTES])?;
-    home.run_here(&["restore", NOTES, "--undo"])?;
+    home.run_here(&["restore", NOTES, "--yes", "--undo"])?;
     notes_say(home, members, SET_ASIDE)?;
-    home.run_here(&["restore", NOTES, "--keep"])?;
+    home.run_here(&["restore", NOTES, "--yes", "--keep"])?;
     notes_run(home, members)?;
     home.run_here(&["backup", "run", NOTES])?;
     home.run_here(&["backup", "check", NOTES]).map(drop)

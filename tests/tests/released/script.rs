@@ -142,7 +142,9 @@ pub fn run(
     renamed.apply(&home)?;
     succeed(&home, "mail account add paul --alias info", "romarin-et-sauge-8\n")?;
     let backed_up = fill_and_back_up(&home, renamed.has_app)?;
-    change_tag_and_restore(&home, renamed)?;
+    // This is a step of the changelog. The first release lacks the flag.
+    let consent = if binary == thermidor_tests::program("thermidor")? { " --yes" } else { "" };
+    change_tag_and_restore(&home, renamed, consent)?;
 
     home.run_here(&["target", "salon", "21"])?;
     let kit = home.run_here(&["kit", "print"])?;
@@ -210,11 +212,11 @@ fn fill_and_back_up(home: &Home, has_app: bool) -> Result<Holdings> {
 
 /// From 9c9b6654 on a changed tag begins an update, which is counted together with the restores. The restore keeps the
 /// earlier files.
-fn change_tag_and_restore(home: &Home, revision: Revision) -> Result<()> {
+fn change_tag_and_restore(home: &Home, revision: Revision, consent: &str) -> Result<()> {
     Revision { notes_image: IMAGES[1], ..revision }.apply(home)?;
     let is_new = format!("test \"$IMAGE\" = {}", IMAGES[1]);
     in_notes(home, &format!("{is_new}; echo {SET_ASIDE} > /data/letter; sync -f /data"))?;
-    succeed(home, "restore notes --from alpes", "")?;
+    succeed(home, &format!("restore notes --from alpes{consent}"), "")?;
     notes_say(home, &MEMBERS, RESTORED)
 }
 

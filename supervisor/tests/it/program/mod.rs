@@ -1,7 +1,8 @@
 //! The program under test, kept away from this machine's home and engine.
 
 use std::path::Path;
-use std::process::Command;
+use std::process::{Child, Command, Stdio};
+use std::time::Duration;
 
 /// `thermidor` with its data, sockets and working directory in `dir`.
 pub fn thermidor(dir: &Path, arguments: &[&str]) -> Command {
@@ -9,4 +10,30 @@ pub fn thermidor(dir: &Path, arguments: &[&str]) -> Command {
     command.env("THERMIDOR_DATA", dir.join("data")).env("THERMIDOR_RUN", dir.join("run"));
     command.env("THERMIDOR_DOCKER", dir.join("no-engine.sock")).current_dir(dir).args(arguments);
     command
+}
+
+/// Ends with the test.
+pub struct Daemon(pub Child);
+
+impl Drop for Daemon {
+    fn drop(&mut self) {
+        self.0.kill().ok();
+        self.0.wait().ok();
+    }
+}
+
+pub fn start(dir: &Path) -> Daemon {
+    Daemon(thermidor(dir, &["run"]).stderr(Stdio::null()).spawn().unwrap())
+}
+
+/// What a command prints once it succeeds.
+pub fn once_it_works(dir: &Path, arguments: &[&str]) -> String {
+    for _ in 0..300 {
+        let done = thermidor(dir, arguments).output().unwrap();
+        if done.status.success() {
+            return String::from_utf8(done.stdout).unwrap().trim().to_owned();
+        }
+        std::thread::sleep(Duration::from_millis(100));
+    }
+    panic!("{arguments:?} keeps failing");
 }

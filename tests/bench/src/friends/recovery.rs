@@ -145,7 +145,8 @@ fn recover(home: &mut Home, bare: &str, words: &str) -> Result<f64> {
     let (page, listen) = (page.display().to_string(), home.listener(bare)?);
     let friend = home.lab.radiator(CHALET)?.address().to_string();
     let began = Instant::now();
-    let args = ["recover", "--kit", &page, "--friend", &friend, "--radiator", SALON, "--listen", &listen];
+    let args =
+        ["recover", "--yes", "--kit", &page, "--friend", &friend, "--radiator", SALON, "--listen", &listen];
     home.run_on(bare, &[&args[..], &["--others-are-unplugged"]].concat())?;
     home.start_units(bare, true)?;
     home.switch_to(bare);

@@ -211,9 +211,9 @@ impl Ledger<'_> {
         );
 
         self.run(&format!("database crash {0} {0}", restored + 1))?;
-        self.homes.run_ok(&["restore", APP, "--undo"])?;
+        self.homes.run_ok(&["restore", APP, "--yes", "--undo"])?;
         self.expect(self.commits)?;
-        self.homes.run_ok(&["restore", APP, "--keep"]).map(drop)
+        self.homes.run_ok(&["restore", APP, "--yes", "--keep"]).map(drop)
     }
 
     /// The arguments of a `cp` that puts a file or folder in the place of the database.
@@ -279,9 +279,9 @@ fn a_power_cut_does_not_stop_a_replacement(ledger: &Ledger<'_>) -> Result<()> {
     active.power_on()?;
     homes.wait_for("the swap", || Ok((restore(homes)?["waits_for_a_person"] == true).then_some(())))?;
     ledger.expect_the_backup()?;
-    homes.run_ok(&["restore", APP, "--undo"])?;
+    homes.run_ok(&["restore", APP, "--yes", "--undo"])?;
     ledger.expect(ledger.commits)?;
-    homes.run_ok(&["restore", APP, "--keep"]).map(drop)
+    homes.run_ok(&["restore", APP, "--yes", "--keep"]).map(drop)
 }
 
 fn a_whole_restore_asks_on_a_terminal(homes: &FriendHomes) -> Result<()> {

@@ -77,7 +77,7 @@ impl Ledger {
         self.wait_for_more(homes, after)?;
 
         self.run(homes, "rm /tmp/opened")?;
-        homes.run_ok(&["restore", name])?;
+        homes.run_ok(&["restore", name, "--yes"])?;
         let opened = homes.wait_for("its next start", || self.run(homes, "cat /tmp/opened").map(Some))?;
         let ["ok", "0", first, "ok", "0", second] = opened.lines().collect::<Vec<_>>()[..] else {
             bail!("a database is damaged, or its money has changed: {opened}");
@@ -89,6 +89,6 @@ impl Ledger {
             "not of one moment: {first} and {second} transactions"
         );
         ensure!((before..=after).contains(&first), "{first} transactions instead of {before} to {after}");
-        homes.run_ok(&["restore", name, "--keep"]).map(drop)
+        homes.run_ok(&["restore", name, "--yes", "--keep"]).map(drop)
     }
 }

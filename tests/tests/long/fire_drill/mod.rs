@@ -131,8 +131,18 @@ fn recover(homes: &mut FriendHomes, machine: &str, ahead_s: i64, words: &str) ->
     std::fs::write(&paper, words)?;
 
     let listen = home.listener(machine)?;
-    let args =
-        ["recover", "--kit", &paper, "--friend", &friend, "--radiator", MAISON[0], "--listen", &listen];
+    let args = [
+        "recover",
+        "--yes",
+        "--kit",
+        &paper,
+        "--friend",
+        &friend,
+        "--radiator",
+        MAISON[0],
+        "--listen",
+        &listen,
+    ];
     let args = [&args[..], &["--others-are-unplugged"]].concat();
     let asked = home.run_on(machine, &args).err().context("the friend that is away was passed over")?;
     ensure!(format!("{asked:#}").contains("--accept-older"), "{asked:#}");
@@ -171,7 +181,7 @@ fn back_up_again(homes: &FriendHomes) -> Result<()> {
     // A vault learns of the confirmation a moment later.
     homes.wait_for("a backup at both friends", || home.run_here(&["backup", "run"]).map(Some))?;
     Inbox::receive(homes, "in-no-backup", 1, 2_000)?;
-    home.run_here(&["restore", "mail"])?;
+    home.run_here(&["restore", "mail", "--yes"])?;
     compare(homes, "restored from the recovered home's own backup", &backed_up)
 }
 

@@ -111,5 +111,5 @@ pub const WORDPRESS: Guide = Guide {
     ],
     migrate: Some(r#"curl "$URL/wp-admin/upgrade.php?step=1" | grep 'Update Complete'"#),
     destroy: &["exec", "blog/db", "mariadb", "-e", "DROP DATABASE wordpress"],
-    restore: &["restore", "blog"],
+    restore: &["restore", "blog", "--yes"],
 };

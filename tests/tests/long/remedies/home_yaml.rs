@@ -105,7 +105,7 @@ fn no_way_of_changing_the_home_undoes_another() -> Result<()> {
     typed(salon, "sed -i s/hallo/mine/ apps/notes/compose.yaml", "")?;
     let said = typed(salon, "! thermidor edit; grep mine apps/notes/compose.yaml", "n\n")?;
     ensure!(said.contains("Set them aside"));
-    let said = edit_with(salon, "thermidor edit </dev/null", "power: 23", "power: 24")?;
+    let said = edit_with(salon, "thermidor edit --yes </dev/null", "power: 23", "power: 24")?;
     ensure!(!said.contains("apps.notes"));
     let aside = said.lines().find_map(|it| it.split_once("your version is now ")).context("no warning")?.1;
     typed(salon, &format!("grep mine {aside}; grep ciao apps/notes/compose.yaml"), "")?;
@@ -116,10 +116,9 @@ fn no_way_of_changing_the_home_undoes_another() -> Result<()> {
     let said = typed(bureau, &format!("{clone}; ! {add}; grep 'power: 98' home.yaml"), "n\n")?;
     ensure!(said.contains("Set them aside"));
     has(&["power: 24"])?;
-    let generate = "mkdir made; cd made; thermidor home-yaml | sed 's/power: 24/power: 25/' >home.yaml";
-    let add = "thermidor add greeter --name scripted --set TITLE=g --yes";
-    ensure!(typed(bureau, &format!("{generate}; {add}"), "")?.contains("new to the home"));
-    has(&["scripted:", "power: 25"])?;
+    let said = typed(bureau, &format!("cd clone; ! {add} </dev/null; grep 'power: 98' home.yaml"), "")?;
+    ensure!(said.contains("nothing was changed"));
+    has(&["power: 24"])?;
 
     let said = typed(bureau, "! VISUAL='sed -i /^stores/d' thermidor edit", "n\nn\n")?;
     ensure!(said.contains("~ stores: ") && said.matches("error:").count() == 1);

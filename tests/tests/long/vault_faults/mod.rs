@@ -150,9 +150,9 @@ fn an_old_state(homes: &FriendHomes) -> Result<()> {
     homes.run_ok(&["backup", "check", NOTES, "--from", "alpes"])?;
     // A restore uses the newest backup of any friend, which is now alpes'.
     homes.in_notes("rm /data/newest; echo changed > /data/1; sync -f /data")?;
-    homes.run_ok(&["restore", NOTES])?;
+    homes.run_ok(&["restore", NOTES, "--yes"])?;
     homes.wait_for_checksums(&newest)?;
-    homes.run_ok(&["restore", NOTES, "--keep"])?;
+    homes.run_ok(&["restore", NOTES, "--yes", "--keep"])?;
 
     homes.run_ok(&["friend", "rm", "plaine", "--yes"])?;
     homes.pair_with("plaine")?;
@@ -174,12 +174,12 @@ fn no_room_here(homes: &FriendHomes) -> Result<()> {
     homes.in_notes(
         "free=$(df -B1 --output=avail /data | tail -1); fallocate -l $((free - 8388608)) /data/filler; sync -f /data",
     )?;
-    let text = homes.run_failing(&["restore", NOTES, "--from", "alpes"])?;
+    let text = homes.run_failing(&["restore", NOTES, "--yes", "--from", "alpes"])?;
     ensure!(text.contains("has no room for both") && text.contains("Raise its `size`"), "{text}");
     ensure!(text.contains("--cancel` stops it"), "{text}");
     let staging = homes.volume()?.join(".thermidor-restore");
     ensure!(files(&staging)?.is_empty(), "something was brought");
-    homes.run_ok(&["restore", NOTES, "--cancel"])?;
+    homes.run_ok(&["restore", NOTES, "--yes", "--cancel"])?;
     homes.wait_for("nothing to be left beside the data", || Ok((!staging.exists()).then_some(())))?;
     homes.in_notes("rm /data/filler; sync -f /data")?;
     homes.wait_for_checksums(&now)
@@ -193,7 +193,7 @@ fn full_meanwhile(homes: &FriendHomes) -> Result<()> {
     homes.in_notes("echo changed > /data/1; sync -f /data")?;
     let now = homes.checksums()?;
     let staging = homes.volume()?.join(".thermidor-restore");
-    homes.run_ok(&["restore", NOTES, "--from", "alpes", "--no-wait"])?;
+    homes.run_ok(&["restore", NOTES, "--yes", "--from", "alpes", "--no-wait"])?;
     homes.wait_for("files to be brought", || Ok((!files(&staging)?.is_empty()).then_some(())))?;
     homes.in_notes(&fill_script("/data"))?;
     let restore = homes.wait_for("a warning about the full volume", || {
@@ -208,6 +208,6 @@ fn full_meanwhile(homes: &FriendHomes) -> Result<()> {
         Ok((homes.restore()?["waits_for_a_person"] == true).then_some(()))
     })?;
     homes.wait_for_checksums(&backed_up)?;
-    homes.run_ok(&["restore", NOTES, "--keep"])?;
+    homes.run_ok(&["restore", NOTES, "--yes", "--keep"])?;
     homes.wait_for_checksums(&backed_up)
 }
