@@ -96,16 +96,30 @@ pub enum PageChange {
     Seen {
         hash: String,
     },
+    /// Gives a login another token, and so ends its former one.
+    Exchange {
+        hash_was: String,
+        hash: String,
+    },
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum PageRefusal {
     #[error("this link was used already, or has expired")]
     NoLink,
+    #[error("this login has ended")]
+    NoLogin,
     #[error("the page has {LOGINS_MAX} logins or links already: end some with `thermidor page rm`")]
     TooMany,
     #[error("a name must have 1 to {LABEL_MAX} characters on one line, and be no number")]
     BadName,
+}
+
+/// A device's token begins with this. One that does not was handed out as a cookie for all ports, so apps may know it.
+pub const DEVICE_TOKEN_START: &str = "device.";
+
+pub fn is_device_token(token: &str) -> bool {
+    token.starts_with(DEVICE_TOKEN_START)
 }
 
 pub fn secret_hash(secret: &str) -> String {
@@ -124,6 +138,11 @@ fn checked(label: &str) -> Result<String, PageRefusal> {
 impl PageLogin {
     fn is_valid(&self, now: UnixMs) -> bool {
         self.device.is_none() || now < self.seen_ms.unwrap_or(self.made_ms).saturating_add(LOGIN_MS)
+    }
+
+    /// Whether apps may know this token of it. Such a token opens nothing, and can only be exchanged.
+    pub fn is_exposed(&self, token: &str) -> bool {
+        self.device.is_some() && !is_device_token(token)
     }
 
     pub fn is_unseen_today(&self, now: UnixMs) -> bool {
@@ -181,6 +200,11 @@ impl PageRecords {
                 new.logins.entry(hash.clone()).and_modify(|login| login.seen_ms = Some(at));
                 None
             }
+            PageChange::Exchange { hash_was, hash } => {
+                let login = new.logins.remove(hash_was).ok_or(PageRefusal::NoLogin)?;
+                new.logins.insert(hash.clone(), login);
+                None
+            }
         };
         if let Some((hash, login)) = &made {
             new.logins.insert((*hash).clone(), login.clone());
@@ -236,6 +260,17 @@ mod tests {
         assert!(records.login("d", LOGIN_MS).is_none() && records.login("t", LOGIN_MS).is_some());
         records.change(DAY_MS, &PageChange::Seen { hash: "d".into() }).unwrap();
         assert!(records.login("d", LOGIN_MS).is_some());
+    }
+
+    #[test]
+    fn a_token_is_exchanged_only_once() {
+        let mut records = PageRecords::default();
+        let exchange = |hash: &str| PageChange::Exchange { hash_was: "old".into(), hash: hash.into() };
+        for change in [link("a", "marie"), using("a", "old"), exchange("new")] {
+            records.change(0, &change).unwrap();
+        }
+        assert_eq!(records.change(0, &exchange("again")), Err(PageRefusal::NoLogin));
+        assert_eq!(Vec::from_iter(records.logins.keys()), ["new"]);
     }
 
     #[test]

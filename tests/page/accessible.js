@@ -4,14 +4,16 @@
 const assert = require("node:assert/strict");
 const { faultsOf } = require("./browser");
 const lab = require("./lab");
-const { SECURE, device, isLive, loggedIn } = lab;
+const { SECURE, device, isLive, isShown, loggedIn } = lab;
 
 const faults = [];
 const check = async (page) => faults.push(...(await faultsOf(page)));
 
 async function visit(page, ...paths) {
   for (const path of paths) {
-    assert.equal((await page.goto(SECURE + path)).status(), 200, path);
+    const isAnswer = (it) => it.url() === SECURE + path && it.status() === 200;
+    await Promise.all([page.waitForResponse(isAnswer), page.goto(SECURE + path)]);
+    await isShown(page);
     if (await page.locator("#live[data-lost]").count()) await isLive(page);
     await check(page);
   }

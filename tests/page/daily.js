@@ -111,8 +111,8 @@ lab.run({
     await shows(page, "h1", "System");
   },
 
-  async "forms work without JavaScript"() {
-    const page = await loggedIn(await plainAt("bureau"), "jean", { javaScriptEnabled: false, locale: "fr-FR" });
+  async "a room's form works in French"() {
+    const page = await loggedIn(await plainAt("bureau"), "jean", { locale: "fr-FR" });
     await button(page, "Cave : moins chaud").click();
     await hasTarget("cave", 19.5);
     await shows(page, "#room-cave output", "19,5°");
@@ -154,6 +154,19 @@ lab.run({
     await button(page, "Apply").click();
     await shows(page, "h2", "Saved");
     await until("the new text", async () => (await thermidor("home-yaml")).includes("target: 18.5"));
+  },
+
+  async "a browser that has emptied its storage stays logged in, until it logs out"() {
+    for (const origin of [await plainAt("floating"), SECURE]) {
+      const page = await loggedIn(origin, "marie");
+      await page.evaluate(() => localStorage.clear());
+      await page.goto(`${origin}/me`);
+      await button(page, "Log out").click();
+      await shows(page, "h2", "you need a link");
+      await page.evaluate(() => localStorage.clear());
+      await page.reload();
+      await shows(page, "h2", "you need a link");
+    }
   },
 
   async "a revoked device is logged out"() {

@@ -46,7 +46,7 @@ lab.run({
     await page.getByRole("link", { name: "Notes" }).click();
     await page.getByLabel("Host name").fill("maison.local");
     await button(page, "Show the plan").click();
-    await shows(page, "#plan", "the app would get your login");
+    await shows(page, "#plan", "is a name of this page");
     await page.getByLabel("Host name").fill("");
     await page.getByLabel("Name in this home").fill("maison");
     await button(page, "Show the plan").click();
@@ -71,6 +71,16 @@ lab.run({
     await link(page, "Open it").click();
     await shows(page, "body", "GET / HTTP");
     assert.doesNotMatch(await page.innerText("body"), /^cookie:/im);
+
+    // Its port is on every address of the page.
+    for (const host of [floating, await ask("address", "salon"), "maison.local"]) {
+      const phone = await loggedIn(`http://${host}:7472`, "marie");
+      await phone.goto(`http://${host}:8081/`);
+      await shows(phone, "body", "GET / HTTP");
+      assert.doesNotMatch(await phone.innerText("body"), /^(cookie|authorization):/im);
+      assert.equal(await phone.evaluate(() => localStorage.length), 0);
+      await phone.close();
+    }
 
     await page.goto(`${SECURE}/apps/notes`);
     await link(page, "Remove").click();

@@ -62,9 +62,12 @@ async function loggedIn(origin, person, options) {
   await open(page, origin + (await link(person)));
   await page.getByRole("button").first().click();
   await page.waitForURL(`${origin}/`);
+  await isShown(page);
   return page;
 }
 
+// The script has put the screen in place of what a visitor sees.
+const isShown = (page) => page.locator("body.script").waitFor();
 const isLive = (page) => page.locator("body.live").waitFor();
 
 // Returns a function that fails if the page was loaded anew since.
@@ -97,5 +100,6 @@ async function run(steps) {
 }
 
 module.exports = {
-  RADIATORS, SECURE, ask, device, isLive, json, link, loggedIn, open, plainAt, run, targetOf, thermidor, until, withoutReload,
+  RADIATORS, SECURE, ask, device, isLive, isShown, json, link, loggedIn, open, plainAt, run, targetOf, thermidor, until,
+  withoutReload,
 };

@@ -68,14 +68,15 @@ impl Demo {
         println!("  {PERSON} opens the link of `thermidor page invite {PERSON}`, and taps + in {room}");
         let link = Links::printed_by(&self.home, &["page", "invite", PERSON])?.http;
         let (origin, _) = link.split_once("/link/").context("the link has no secret")?;
-        let cookies = self.home.lab.dir().join("cookies");
-        let curl = |arguments: &[&str]| {
+        let send = |arguments: &[&str]| {
             let mut curl = self.home.lab.client("curl");
             curl.args(["--fail-with-body", "-sS", "--noproxy", "*", "--max-time", "30"]);
-            curl.arg("--cookie").arg(&cookies).arg("--cookie-jar").arg(&cookies);
             output(curl.args(["--header", &format!("Origin: {origin}")]).args(arguments))
         };
-        curl(&["--data", "", &link])?;
+        let head = send(&["--include", "--data", "", &link])?;
+        let token = head.lines().find_map(|line| line.strip_prefix("x-login: ")).context("no login")?;
+        let login = format!("Authorization: Bearer {token}");
+        let curl = |arguments: &[&str]| send(&[&["--header", login.as_str()], arguments].concat());
         let screen = curl(&[origin])?;
         let shows = |name: &&str| screen.contains(&format!("id=\"room-{name}\""));
         ensure!(RADIATORS.iter().all(shows), "the page lacks a room: {screen}");

@@ -33,7 +33,7 @@ impl State {
         radiators.flat_map(|it| [it.name.to_string(), format!("{}.local", it.name)])
     }
 
-    /// A browser sends the page's login to every port of such a host, so an app there would get it.
+    /// Such a name leads to the page or to one machine, so it is not free for an app.
     pub fn is_page_host(&self, host: &str) -> bool {
         self.page_names().chain(self.machine_names()).any(|name| name == host)
     }

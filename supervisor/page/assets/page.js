@@ -1,4 +1,4 @@
-// Keeps the screen up to date, and sends forms without leaving it. The page also works without this.
+// Keeps the login, keeps the screen up to date, and sends forms. src/login.rs says why the login is no cookie.
 "use strict";
 
 const SILENT_MAX_MS = 2500; // two of the server's beats
@@ -6,11 +6,22 @@ const RETRY_MS = 1000;
 const TAP_WAIT_MS = 700;
 const BRIEF_MS = 6000;
 const LOG_LINES_MAX = 2000;
+const ANSWER_MAX_MS = 45000;
 
 const find = (selector) => document.querySelector(selector);
-const { body } = document;
-const [live, lost, toast, said] = ["#live", "#lost", "#toast", "#said"].map(find);
-body.classList.add("script");
+const parse = (html) => new DOMParser().parseFromString(html, "text/html");
+const isHtml = (response) => response.headers.get("Content-Type")?.startsWith("text/html");
+let body, live, lost, toast, said;
+
+// Every request goes through here, since the browser itself sends no login.
+async function request(url, { headers = {}, ...options } = {}) {
+  const token = localStorage.getItem("login");
+  if (token) headers.Authorization = `Bearer ${token}`;
+  const response = await fetch(url, { headers, signal: AbortSignal.timeout(ANSWER_MAX_MS), ...options });
+  const given = response.headers.get("X-Login");
+  if (given) localStorage.setItem("login", given);
+  return response;
+}
 
 // Changes `old` to be like `fresh`, and keeps the elements that stay, with their focus and what was typed.
 function morph(old, fresh) {
@@ -53,7 +64,7 @@ let heardAt = new Date();
 
 function draw() {
   if (!pieces.length) return;
-  morph(find("main"), new DOMParser().parseFromString(pieces.join(""), "text/html").querySelector("main"));
+  morph(find("main"), parse(pieces.join("")).querySelector("main"));
 }
 
 function showContact(label) {
@@ -67,7 +78,7 @@ function showContact(label) {
 }
 
 function disconnect() {
-  stream?.close();
+  stream?.abort();
   clearTimeout(silence);
   clearTimeout(retry);
 }
@@ -80,9 +91,25 @@ function fallAsleep() {
   live.textContent = "";
 }
 
+// Reads server-sent events until they end. An EventSource can't send the login.
+async function follow(url, signal, takers) {
+  const response = await request(url, { signal });
+  const reader = response.body.pipeThrough(new TextDecoderStream()).getReader();
+  let rest = "";
+  for (let piece = await reader.read(); !piece.done; piece = await reader.read()) {
+    const events = (rest + piece.value).split("\n\n");
+    rest = events.pop();
+    for (const event of events) {
+      const [, name, data] = event.match(/^event: (\w+)\ndata: (.*)$/s);
+      if (!signal.aborted) takers[name](JSON.parse(data));
+    }
+  }
+}
+
 // A radiator that loses its power closes no connection, so silence counts as a failure too.
 function connect() {
   disconnect();
+  if (!live?.dataset.lost) return;
   // A browser has only six connections for a site.
   if (document.hidden) return fallAsleep();
   const expectWithin = (ms) => {
@@ -92,30 +119,35 @@ function connect() {
       connect();
     }, ms);
   };
-  const on = (name, take) => stream.addEventListener(name, (event) => take(JSON.parse(event.data)));
-  stream = new EventSource(`/stream?screen=${encodeURIComponent(location.pathname + location.search)}`);
-  expectWithin(SILENT_MAX_MS);
-  on("beat", () => {
-    if (body.classList.contains("live")) heardAt = new Date();
-    expectWithin(SILENT_MAX_MS);
-  });
-  on("main", ({ count, changed, time }) => {
-    pieces = Object.assign(pieces, changed).slice(0, count);
-    heardAt = new Date();
-    draw();
-    body.classList.remove("asleep");
-    showContact(time);
-  });
-  on("log", addToLog);
-  on("gone", () => {
-    disconnect();
-    retry = setTimeout(() => location.reload(), RETRY_MS / 4);
-  });
-  stream.onerror = () => {
+  const takers = {
+    beat() {
+      if (body.classList.contains("live")) heardAt = new Date();
+      expectWithin(SILENT_MAX_MS);
+    },
+    main({ count, changed, time }) {
+      pieces = Object.assign(pieces, changed).slice(0, count);
+      heardAt = new Date();
+      draw();
+      body.classList.remove("asleep");
+      showContact(time);
+    },
+    log: addToLog,
+    gone() {
+      disconnect();
+      retry = setTimeout(() => location.reload(), RETRY_MS / 4);
+    },
+  };
+  stream = new AbortController();
+  const { signal } = stream;
+  const tryAgain = () => {
+    if (signal.aborted) return;
     disconnect();
     showContact(null);
     retry = setTimeout(connect, RETRY_MS);
   };
+  expectWithin(SILENT_MAX_MS);
+  const screen = encodeURIComponent(location.pathname + location.search);
+  follow(`/stream?screen=${screen}`, signal, takers).then(tryAgain, tryAgain);
 }
 
 const filterLine = (line) => {
@@ -151,15 +183,12 @@ function tell({ html, text }) {
   if (said.querySelector("[data-brief]")) toastEnd = setTimeout(() => tell({}), BRIEF_MS);
 }
 
-async function send(fields) {
+// Posts a form, and returns what `take` makes of the response and its text.
+async function post(url, options, take) {
   const slow = setTimeout(() => tell({ text: body.dataset.working }), RETRY_MS);
   try {
-    const headers = { "X-In-Place": "1" };
-    const signal = AbortSignal.timeout(45000);
-    const response = await fetch("/do", { method: "POST", body: fields, headers, signal, keepalive: true });
-    const answer = await response.text();
-    tell(response.headers.get("Content-Type")?.startsWith("text/html") ? { html: answer } : { text: answer });
-    return response.ok;
+    const response = await request(url, { method: "POST", ...options });
+    return take(response, await response.text());
   } catch {
     tell({ text: body.dataset.notSent });
     return false;
@@ -167,6 +196,22 @@ async function send(fields) {
     clearTimeout(slow);
   }
 }
+
+// The answer is shown within the screen.
+const send = (fields) =>
+  post("/do", { body: fields, headers: { "X-In-Place": "1" }, keepalive: true }, (response, answer) => {
+    tell(isHtml(response) ? { html: answer } : { text: answer });
+    return response.ok;
+  });
+
+// The answer takes the screen's place.
+const sendAndLeave = (url, fields) =>
+  post(url, { body: fields }, (response, answer) => {
+    if (response.headers.has("X-Login")) location.replace("/");
+    else if (response.redirected) location.assign(response.url + url.hash);
+    else if (isHtml(response)) show(answer, url.hash);
+    else tell({ text: answer });
+  });
 
 const unsentTaps = new Map();
 
@@ -210,7 +255,7 @@ function sendTapsNow() {
 addEventListener("pagehide", sendTapsNow);
 addEventListener("submit", async (event) => {
   const { target: form, submitter } = event;
-  if (form.getAttribute("action") !== "/do") return;
+  if (form.getAttribute("method") !== "post") return;
   event.preventDefault();
   if (submitter?.dataset.by) return step(form, submitter);
   const question = submitter?.dataset.ask ?? form.dataset.ask;
@@ -220,7 +265,9 @@ addEventListener("submit", async (event) => {
   const fields = new URLSearchParams(new FormData(form));
   if (submitter?.name) fields.set(submitter.name, submitter.value);
   form.isSending = true;
-  if ((await send(fields)) && form.querySelector("[data-secret]")) form.reset();
+  const url = new URL(submitter?.getAttribute("formaction") ?? form.getAttribute("action") ?? "", location.href);
+  if (url.pathname !== "/do") await sendAndLeave(url, fields);
+  else if ((await send(fields)) && form.querySelector("[data-secret]")) form.reset();
   form.isSending = false;
 });
 
@@ -235,7 +282,44 @@ addEventListener("click", ({ target }) => {
 addEventListener("keydown", ({ key }) => key === "Escape" && tell({}));
 addEventListener("input", ({ target }) => target.id === "filter" && [...find("#log").children].forEach(filterLine));
 
-if (live?.dataset.lost) {
-  document.addEventListener("visibilitychange", connect);
+document.addEventListener("visibilitychange", () => live?.dataset.lost && connect());
+
+function start() {
+  ({ body } = document);
+  [live, lost, toast, said] = ["#live", "#lost", "#toast", "#said"].map(find);
+  body.classList.add("script");
+  find("#enter")?.removeAttribute("disabled");
+  pieces = [];
   connect();
 }
+
+// Replaces the whole screen, as if the browser had loaded it.
+function show(html, hash) {
+  const fresh = parse(html);
+  document.title = fresh.title;
+  document.documentElement.lang = fresh.documentElement.lang;
+  document.body.replaceWith(fresh.body);
+  start();
+  const target = document.getElementById(hash.slice(1));
+  if (target) target.scrollIntoView();
+  else scrollTo(0, 0);
+}
+
+// The browser has loaded what a visitor sees at this address.
+async function enter() {
+  try {
+    if (!localStorage.getItem("login")) await request("/login", { method: "POST" });
+    if (!localStorage.getItem("login")) return start();
+    const response = await request(location.href);
+    const answer = await response.text();
+    if (isHtml(response)) return show(answer, location.hash);
+    start();
+    tell({ text: answer });
+  } catch {
+    start();
+    tell({ text: body.dataset.notSent });
+  }
+}
+
+if (find("#visitor")) enter();
+else start();

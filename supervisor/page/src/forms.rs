@@ -1,10 +1,10 @@
-//! What the page's forms do. Each works without the script.
+//! What the page's forms do.
 
 use crate::replies::{html, or_failure, status_of};
-use crate::screens::{Language, editor, entry, outcome};
+use crate::screens::{Language, editor, outcome};
 use crate::visit::{Visit, fields, header, language_header};
-use axum::extract::{Extension, Path};
-use axum::http::header::{REFERER, SET_COOKIE, USER_AGENT};
+use axum::extract::Extension;
+use axum::http::header::{REFERER, SET_COOKIE};
 use axum::http::{StatusCode, Uri};
 use axum::response::{IntoResponse, Redirect, Response};
 use serde_json::Value;
@@ -12,9 +12,7 @@ use std::sync::Arc;
 use thermidor_api::CommandError;
 use thermidor_api::mail::people::{MailboxChange, MailboxForm, MailboxOutcome};
 use thermidor_api::page::deed::{Deed, DeedReport};
-use thermidor_api::page::{
-    Act, HomeYaml, Invite, LogOut, OwnMailbox, PeekLink, Right, UseLink, View, WhoAmI, YamlDraft,
-};
+use thermidor_api::page::{Act, HomeYaml, Invite, OwnMailbox, Right, View, WhoAmI, YamlDraft};
 use thermidor_model::{Problem, ProblemCode};
 
 type Visited = Extension<Arc<Visit>>;
@@ -31,65 +29,6 @@ fn back(visit: &Visit) -> String {
     let from = header(&visit.head, REFERER).and_then(|url| url.parse::<Uri>().ok());
     let screen = from.filter(|uri| crate::load::screen_at(uri).is_ok());
     screen.and_then(|uri| Some(uri.path_and_query()?.to_string())).unwrap_or_else(|| "/".to_owned())
-}
-
-fn dead_link(visit: &Visit, error: &CommandError) -> Response {
-    match error.is_no_quorum() {
-        true => html(status_of(error), entry::failure(error, &visit.site(), &visit.locale())),
-        false => html(StatusCode::GONE, entry::dead_link(error, &visit.site(), &visit.locale())),
-    }
-}
-
-/// Only the button uses the link up, so a chat's preview does not.
-pub async fn show_link(Extension(visit): Visited, Path(secret): Path<String>) -> Response {
-    match visit.daemon.ask(PeekLink { secret }).await {
-        Ok(link) => html(StatusCode::OK, entry::link(&link, visit.is_secure, &visit.site(), &visit.locale())),
-        Err(error) => dead_link(&visit, &error),
-    }
-}
-
-pub async fn use_link(Extension(visit): Visited, Path(secret): Path<String>) -> Response {
-    let device = device_name(header(&visit.head, USER_AGENT).unwrap_or_default());
-    match visit.daemon.ask(UseLink { secret, device }).await {
-        Ok(token) => ([(SET_COOKIE, visit.login_header(&token))], Redirect::to("/")).into_response(),
-        Err(error) => dead_link(&visit, &error),
-    }
-}
-
-/// Browsers name those that they descend from too, so the order counts.
-fn device_name(agent: &str) -> String {
-    let first = |names: &[(&str, &'static str)]| {
-        names.iter().find(|(sign, _)| agent.contains(sign)).map(|(_, name)| *name)
-    };
-    let browser = first(&[
-        ("Firefox", "Firefox"),
-        ("FxiOS", "Firefox"),
-        ("Edg", "Edge"),
-        ("Chrome", "Chrome"),
-        ("CriOS", "Chrome"),
-        ("Safari", "Safari"),
-    ]);
-    let system = first(&[
-        ("iPhone", "iPhone"),
-        ("iPad", "iPad"),
-        ("Android", "Android"),
-        ("Windows", "Windows"),
-        ("Mac", "Mac"),
-        ("Linux", "Linux"),
-    ]);
-    format!(
-        "{}{}",
-        browser.unwrap_or("a program"),
-        system.map(|system| format!(" on {system}")).unwrap_or_default()
-    )
-}
-
-pub async fn log_out(Extension(visit): Visited) -> Response {
-    let done = async {
-        visit.daemon.ask(LogOut).await?;
-        Ok(([(SET_COOKIE, visit.login_header(""))], Redirect::to("/")).into_response())
-    };
-    or_failure(&visit, done).await
 }
 
 pub async fn language(Extension(visit): Visited) -> Response {
@@ -226,16 +165,5 @@ mod tests {
         for wrong in ["celsius=warm", "celsius=NaN", "radiator=--help"] {
             assert_eq!(status_of(&command(wrong).unwrap_err()), StatusCode::BAD_REQUEST, "{wrong}");
         }
-    }
-
-    #[test]
-    fn a_device_is_named_by_its_browser_and_system() {
-        let iphone = "Mozilla/5.0 (iPhone; CPU iPhone OS 17_5 like Mac OS X) AppleWebKit/605.1.15 Version/17.5 Safari/604.1";
-        let android =
-            "Mozilla/5.0 (Linux; Android 10; K) AppleWebKit/537.36 Chrome/126.0.0.0 Mobile Safari/537.36";
-        assert_eq!(
-            [iphone, android, "<b>"].map(device_name),
-            ["Safari on iPhone", "Chrome on Android", "a program"]
-        );
     }
 }

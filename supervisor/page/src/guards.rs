@@ -107,7 +107,7 @@ fn check(site: &SiteFacts, peer: Peer, head: &Parts) -> Result<(), Rejection> {
         );
         return Err((StatusCode::MISDIRECTED_REQUEST, "unknown-host", text));
     }
-    // Apps share the page's addresses, and a browser sends its cookies along from any of their ports.
+    // Apps share the page's addresses, and their scripts must not make a browser exchange its cookies.
     let own = format!("{}://{host}", if peer.is_secure { "https" } else { "http" });
     let is_from_here = match head.headers.get(ORIGIN) {
         Some(origin) => origin.as_bytes().eq_ignore_ascii_case(own.as_bytes()),

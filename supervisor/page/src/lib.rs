@@ -9,6 +9,7 @@ mod forms;
 mod guards;
 mod live;
 mod load;
+mod login;
 mod metrics;
 mod rates;
 mod replies;

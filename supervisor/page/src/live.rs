@@ -52,7 +52,7 @@ pub async fn next_look(changes: &mut watch::Receiver<Arc<SiteFacts>>) -> bool {
 pub async fn stream(Extension(visit): Extension<Arc<Visit>>) -> Response {
     streamed("text/event-stream", |events| async move {
         let Err(why) = follow(&visit, &events).await;
-        // An EventSource can't tell a refusal from a lost connection. The script loads the page anew, which says why.
+        // A refusal must not look like a lost connection. The script loads the page anew, which says why.
         if !why.is_no_quorum() && send(&events, "gone", json!(why.text)).await.is_err() {
             tracing::debug!("a page has closed before it heard that {why}");
         }

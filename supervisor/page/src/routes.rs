@@ -1,9 +1,9 @@
 //! Which path leads where, and the answers that change nothing.
 
-use crate::replies::{failure, html, refusal, typed};
+use crate::replies::{html, or_failure, refusal, typed};
 use crate::screens::{self, Screen, entry};
 use crate::visit::Visit;
-use crate::{api, forms, live, load, schedule, store};
+use crate::{api, forms, live, load, login, schedule, store};
 use axum::Router;
 use axum::extract::Extension;
 use axum::http::header::{CACHE_CONTROL, SET_COOKIE};
@@ -16,7 +16,9 @@ use thermidor_api::page::View;
 pub fn router() -> Router {
     let mut router = api::router()
         .route("/stream", get(live::stream))
-        .route("/link/{secret}", get(forms::show_link).post(forms::use_link))
+        .route("/link/{secret}", get(login::show_link).post(login::use_link))
+        .route("/login", post(login::recall))
+        .route("/login/{secret}", post(login::use_spare))
         .route("/trust", get(trust))
         .route("/root.crt", get(root))
         .route("/do", post(forms::act))
@@ -28,7 +30,7 @@ pub fn router() -> Router {
         .route("/invite", post(forms::invite))
         .route("/mailbox", post(forms::mailbox))
         .route("/language", post(forms::language))
-        .route("/logout", post(forms::log_out));
+        .route("/logout", post(login::log_out));
     for path in Screen::PATHS {
         router = router.route(path, get(screen));
     }
@@ -49,16 +51,11 @@ async fn screen(Extension(visit): Extension<Arc<Visit>>) -> Response {
     let shown = async {
         let (screen, view) = (load::screen_at(&visit.head.uri)?, visit.daemon.ask(View).await?);
         let extras = load::extras(&visit, &screen, &view).await?;
-        Ok(screens::page(&screen, &view, &extras, &visit.site(), &visit.locale()))
+        let page = screens::page(&screen, &view, &extras, &visit.site(), &visit.locale());
+        let spare = login::spare_cookie(&visit).await?.map(|cookie| (SET_COOKIE, cookie));
+        Ok((AppendHeaders(spare), html(StatusCode::OK, page)).into_response())
     };
-    match shown.await {
-        Ok(page) => {
-            // So a device that is in use stays logged in.
-            let renewed = visit.login_token().map(|token| (SET_COOKIE, visit.login_header(token)));
-            (AppendHeaders(renewed), html(StatusCode::OK, page)).into_response()
-        }
-        Err(error) => failure(&visit, &error).await,
-    }
+    or_failure(&visit, shown).await
 }
 
 async fn trust(Extension(visit): Extension<Arc<Visit>>) -> Response {

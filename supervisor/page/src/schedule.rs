@@ -43,7 +43,7 @@ pub async fn save(Extension(visit): Extension<Arc<Visit>>, Path(name): Path<Stri
                 match report.error {
                     Some(error) => (status_of(&error), ScheduleFault::Refused(Box::new(error))),
                     None if !report.has_ended => (StatusCode::ACCEPTED, ScheduleFault::Unconfirmed),
-                    None => return Ok(Redirect::to(&format!("/rooms/{name}#schedule")).into_response()),
+                    None => return Ok(Redirect::to(&format!("/rooms/{name}")).into_response()),
                 }
             }
         };

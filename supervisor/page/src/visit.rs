@@ -41,7 +41,7 @@ pub fn header(head: &Parts, name: impl AsHeaderName) -> Option<&str> {
     head.headers.get(name)?.to_str().ok()
 }
 
-fn cookie<'h>(head: &'h Parts, name: &str) -> Option<&'h str> {
+pub fn cookie<'h>(head: &'h Parts, name: &str) -> Option<&'h str> {
     // Another app's cookie may be no ASCII.
     let all =
         head.headers.get_all(COOKIE).iter().flat_map(|line| line.as_bytes().split(|byte| *byte == b';'));
@@ -53,19 +53,13 @@ pub fn bearer(head: &Parts) -> Option<&str> {
     scheme.eq_ignore_ascii_case("bearer").then_some(token.trim())
 }
 
-/// A browser sends the one with `__Host-` only over TLS, and lets no plain page set it.
-fn login_cookie(is_secure: bool) -> &'static str {
-    if is_secure { "__Host-thermidor" } else { "thermidor" }
-}
-
 pub fn fields(encoded: &[u8]) -> BTreeMap<String, String> {
     form_urlencoded::parse(encoded).into_owned().collect()
 }
 
 impl Visit {
     pub fn new(shared: Arc<Shared>, head: Parts, client: IpAddr, is_secure: bool) -> Self {
-        let token = bearer(&head).or_else(|| cookie(&head, login_cookie(is_secure)));
-        let daemon = shared.daemon.for_visitor(token.map(str::to_owned), is_secure);
+        let daemon = shared.daemon.for_visitor(bearer(&head).map(str::to_owned), is_secure);
         Self { shared, daemon, head, client, is_secure, body: Bytes::new() }
     }
 
@@ -86,17 +80,6 @@ impl Visit {
     pub fn locale(&self) -> Locale {
         let wishes = cookie(&self.head, LANGUAGE_COOKIE).or(header(&self.head, ACCEPT_LANGUAGE));
         Locale { language: Language::preferred(wishes.unwrap_or_default()), zone: self.shared.zone.clone() }
-    }
-
-    pub fn login_token(&self) -> Option<&str> {
-        cookie(&self.head, login_cookie(self.is_secure))
-    }
-
-    /// The value of `Set-Cookie`; an empty token deletes the cookie.
-    pub fn login_header(&self, token: &str) -> String {
-        let (name, secure) = (login_cookie(self.is_secure), if self.is_secure { "; Secure" } else { "" });
-        let age_s = if token.is_empty() { 0 } else { LOGIN_MS / 1000 };
-        format!("{name}={token}; Path=/; Max-Age={age_s}; HttpOnly; SameSite=Lax{secure}")
     }
 }
 

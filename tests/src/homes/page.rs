@@ -75,19 +75,15 @@ impl<'h> PageClient<'h> {
         self.with_header(&format!("Authorization: Bearer {token}"))
     }
 
-    /// Presses the button of a link, and returns the device's cookie as `NAME=TOKEN`.
-    pub fn cookie_of(&self, link_path: &str) -> Result<String> {
+    /// Presses the button of a link, and returns the device's token.
+    pub fn token_of(&self, link_path: &str) -> Result<String> {
         let answer = self.form(link_path, &[])?;
-        ensure!(answer.status == 303, "{answer:?}");
-        Ok(answer
-            .header("set-cookie")
-            .and_then(|line| line.split(';').next())
-            .context("no cookie")?
-            .to_owned())
+        ensure!(answer.status == 204 && answer.header("set-cookie").is_none(), "{answer:?}");
+        Ok(answer.header("x-login").context("no token")?.to_owned())
     }
 
     pub fn logged_in(&self, link_path: &str) -> Result<Self> {
-        Ok(self.with_header(&format!("Cookie: {}", self.cookie_of(link_path)?)))
+        Ok(self.with_token(&self.token_of(link_path)?))
     }
 
     pub fn curl(&self, path: &str) -> Command {

@@ -230,11 +230,12 @@ fn the_page_opens_when_asked_and_keeps_strangers_out() {
         home.run_here(&["events"]).unwrap().contains("<b>Zoé ran `thermidor target salon 21.5 --until 4h`")
     });
 
-    // An admin's link that was used without TLS gives no admin's rights, also if its cookie is then sent with TLS.
+    // An admin's link that was used without TLS gives no admin's rights, also if its token is then sent with TLS.
     let secure = PageClient::secure(&home, at).unwrap();
-    let exposed = plain.cookie_of(&link(&home, &[])).unwrap();
-    assert_eq!(secure.with_header(&format!("Cookie: __Host-{exposed}")).get("/system").unwrap().status, 403);
+    let exposed = plain.token_of(&link(&home, &[])).unwrap();
+    assert_eq!(secure.with_token(&exposed).get("/system").unwrap().status, 403);
     let admin = secure.logged_in(&link(&home, &[])).unwrap();
+    no_cookie_opens_the_page(&home, &plain, &exposed);
     assert!(admin.get("/system").unwrap().body.contains("&lt;b&gt;Zoé"));
     edits_as_the_command_does(&home, &admin);
 
@@ -263,6 +264,28 @@ fn the_page_opens_when_asked_and_keeps_strangers_out() {
 
     home.apply(&format!("{YAML}page: false\n")).unwrap();
     soon("the port to close", || plain.get("/").is_err() && bureau.pids_of("page-process").is_empty());
+}
+
+/// What a browser gets back from `/login`, an app at a radiator's address does not.
+fn no_cookie_opens_the_page(home: &Home, plain: &PageClient<'_>, token: &str) {
+    let screen = plain.with_token(token).get("/").unwrap();
+    let set = screen.header("set-cookie").unwrap();
+    let (spare, attributes) = set.split_once("; Path=").unwrap();
+    let path = attributes.split(';').next().unwrap();
+    assert!(path.len() > "/login/".len() + 40, "{set}");
+    let browser = plain.with_header(&format!("Cookie: thermidor={token}; {spare}"));
+    assert_eq!(browser.get("/rooms/salon").unwrap().status, 401);
+    assert_eq!(browser.form("/login", &[]).unwrap().header("location"), Some(path));
+    assert_eq!(browser.form(path, &[]).unwrap().header("x-login"), Some(token));
+    assert_eq!(browser.with_header("X-Forwarded-For: 10.0.0.9").form("/login", &[]).unwrap().status, 401);
+
+    let (origin, cookie) = (format!("Origin: {}", plain.origin), format!("Cookie: {spare}"));
+    for (radiator, path) in [("salon", "/login"), ("salon", path), ("bureau", "/login")] {
+        let url = format!("{}{path}", plain.origin);
+        let arguments = ["-si", "--noproxy", "*", "-d", "", "-H", &origin, "-H", &cookie, &url];
+        let answer = home.lab.radiator(radiator).unwrap().run("curl", &arguments).unwrap();
+        assert!(answer.starts_with("HTTP/1.1 401"), "{radiator}: {answer}");
+    }
 }
 
 fn edits_as_the_command_does(home: &Home, admin: &PageClient<'_>) {

@@ -50,6 +50,10 @@ requests! {
         PeekLink { secret: String } -> PageLink,
         /// Answered with the device's token.
         UseLink { secret: String, device: String } -> String,
+        /// The secret in the path of the cookie with a login's spare copy; `None`: this client may be an app.
+        SparePath { client: IpAddr } -> Option<String>,
+        /// Answered with the device's new token; `None`: the cookie has no login.
+        ExchangeCookie { cookie: String, client: IpAddr } -> Option<String>,
         LogOut -> (),
         WhoAmI -> Viewer,
         View -> Box<HomeView>,
@@ -187,6 +191,8 @@ impl PageRequest {
             | Self::Sign { .. }
             | Self::Glance(_)
             | Self::PeekLink { .. }
+            | Self::SparePath { .. }
+            | Self::ExchangeCookie { .. }
             | Self::UseLink { .. } => Right::Visit,
             Self::LogOut(_) | Self::WhoAmI(_) | Self::View(_) | Self::Curve { .. } | Self::LastDay(_) => {
                 Right::Look

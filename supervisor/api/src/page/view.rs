@@ -66,9 +66,9 @@ pub enum AppKind {
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct AppFacts {
     pub kind: AppKind,
-    /// Where a browser opens it. That is never a host of the page, because cookies ignore ports.
+    /// Where a browser opens it.
     pub url: Option<String>,
-    /// Its published ports, such as `8081` and `53/udp`. They are on the page's addresses, so they get no link.
+    /// Its published ports, such as `8081` and `53/udp`.
     pub ports: Vec<String>,
     /// It is a project under `apps:`.
     pub is_project: bool,
@@ -249,13 +249,10 @@ fn backup_rows(state: &State, now_ms: UnixMs) -> Vec<BackupRow> {
 impl AppFacts {
     pub fn of_home(state: &State) -> BTreeMap<String, Self> {
         let Some(home) = state.spec() else { return BTreeMap::new() };
-        home.services
-            .iter()
-            .map(|(name, service)| (name.to_string(), Self::of(state, home, service)))
-            .collect()
+        home.services.iter().map(|(name, service)| (name.to_string(), Self::of(home, service))).collect()
     }
 
-    fn of(state: &State, home: &HomeSpec, service: &ServiceSpec) -> Self {
+    fn of(home: &HomeSpec, service: &ServiceSpec) -> Self {
         let kind = match &service.recipe {
             Some(RecipeSpec::Mail(_)) => AppKind::Mail,
             Some(RecipeSpec::Yacy(_)) => AppKind::Search,
@@ -268,7 +265,6 @@ impl AppFacts {
         let url = service
             .web
             .iter()
-            .filter(|site| !state.is_page_host(&site.name))
             .min_by_key(|site| site.path.len())
             .map(|site| format!("https://{}{port}{}/", site.name, site.path));
         let ports = published(service)
@@ -276,29 +272,5 @@ impl AppFacts {
             .map(|(_, it)| format!("{}{}", it.published, if it.udp { "/udp" } else { "" }));
         let is_project = service.app.as_ref().is_some_and(|app| !app.is_folder);
         Self { kind, url, ports: ports.collect(), is_project, is_backed_up: service.backup.is_some() }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use thermidor_model::spec::WebSite;
-    use thermidor_model::testing::{mail, serving_home};
-
-    #[test]
-    fn no_link_leads_to_an_app_on_a_host_of_the_page() {
-        let mut state = serving_home(3, 1);
-        let own = state.local_name();
-        let mut url = |name: &str| {
-            let home = &mut state.declared.as_mut().unwrap().spec;
-            home.page = Some(PageSpec { names: ["home.lan".into()].into(), ..PageSpec::default() });
-            home.services.get_mut(&mail()).unwrap().web =
-                vec![WebSite { name: name.into(), ..WebSite::default() }];
-            AppFacts::of_home(&state).remove("mail").unwrap().url
-        };
-        assert_eq!(url("notes.local").as_deref(), Some("https://notes.local/"));
-        for host in [own.as_str(), "home.lan", "salon", "salon.local"] {
-            assert_eq!(url(host), None, "{host}");
-        }
     }
 }

@@ -109,7 +109,6 @@ pub(super) fn screen(scene: &Scene<'_>, name: &ServiceName) -> Markup {
                 .top { h2 { "Log" } code { "thermidor logs " (name) " -f" } }
                 label.filter { "Filter" input #filter type="search" autocomplete="off"; }
                 #log data-keep role="log" aria-live="off" aria-label="Log" tabindex="0" {}
-                noscript { p.soft { "The live log needs JavaScript." } }
             }
         }
         #second .column { (actions(scene, name, line)) (volumes(scene, line)) }

@@ -35,7 +35,9 @@ pub fn visitor(glance: &HomeGlance, site: &SiteFacts, locale: &Locale) -> Markup
         html! {
             h1 { (first_sentence(glance, locale)) @if glance.level == Level::Attention { " " (locale.say(Word::SomethingNeedsALook)) } }
             (from_outside())
-            section.card { h2 { (locale.say(Word::HowToGetIn)) } (how_to_get_in(locale)) }
+            // The script then asks for this address again, with its token.
+            section #visitor .card { h2 { (locale.say(Word::HowToGetIn)) } (how_to_get_in(locale)) }
+            noscript { p { (locale.say(Word::NeedsScript)) } }
         },
     )
 }
@@ -50,7 +52,8 @@ pub fn link(link: &PageLink, is_secure: bool, site: &SiteFacts, locale: &Locale)
             (from_outside())
             form.card.fields method="post" {
                 p { (locale.say(Word::LinkWorksOnce)) @if !is_secure && link.role == PageRole::Admin { " " b { (locale.say(Word::RoomsOnly)) } } }
-                button.first { (locale.say(Word::LogIn)) }
+                button #enter .first disabled { (locale.say(Word::LogIn)) }
+                noscript { p { (locale.say(Word::NeedsScript)) } }
             }
         },
     )

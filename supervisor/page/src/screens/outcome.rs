@@ -12,7 +12,7 @@ use thermidor_api::page::logins::PageInvitation;
 use thermidor_api::page::{Right, SiteFacts, Viewer};
 use thermidor_model::ProblemCode;
 
-/// For a browser without the script, and for what must not vanish.
+/// For what must not vanish.
 pub fn page(said: Markup, back: &str, site: &SiteFacts, locale: &Locale) -> Markup {
     plain(
         locale.say(Word::Home),

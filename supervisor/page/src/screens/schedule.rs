@@ -73,7 +73,7 @@ pub fn page(
 ) -> Markup {
     let (title, count) = (title(view, name), comfort.schedule.len());
     let content = html! {
-        form.narrow method="post" action={ "/rooms/" (name) "/schedule" } {
+        form.narrow method="post" action={ "/rooms/" (name) "/schedule#schedule" } {
             h1 { (title) }
             @if let Some(fault) = fault { .card.warn role="alert" { (explanation(fault, locale)) } }
             section.card.fields {

@@ -216,6 +216,7 @@ words! {
     IfThatIsYou: "If that is you, run this on one of them:", "Si c’est vous, lancez ceci sur l’un d’eux :", "Wenn du das bist, führe dies auf einem davon aus:";
     Welcome: "Welcome, {}", "Bienvenue, {}", "Willkommen, {}";
     LinkWorksOnce: "This link works once. This device then stays logged in.", "Ce lien ne sert qu’une fois. Cet appareil reste ensuite connecté.", "Dieser Link gilt einmal. Dieses Gerät bleibt dann angemeldet.";
+    NeedsScript: "Switch JavaScript on to log in.", "Activez JavaScript pour vous connecter.", "Zum Anmelden muss JavaScript eingeschaltet sein.";
     LogIn: "Log in on this device", "Se connecter sur cet appareil", "Auf diesem Gerät anmelden";
     DeadLink: "This link was used already, or has expired", "Ce lien a déjà servi ou a expiré", "Dieser Link wurde schon benutzt oder ist abgelaufen";
     RoomsOnly: "Without HTTPS, this device sees only the rooms and the mail settings.", "Sans HTTPS, cet appareil ne voit que les pièces et les réglages du courrier.", "Ohne HTTPS sieht dieses Gerät nur die Räume und die E-Mail-Einstellungen.";

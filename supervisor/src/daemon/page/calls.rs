@@ -184,6 +184,10 @@ impl Answers {
             PageRequest::UseLink { secret, device, reply } => {
                 reply.with(logins.use_link(&secret, device, viewer.is_secure).await?)
             }
+            PageRequest::SparePath { client, reply } => reply.with(logins.spare_path(client)),
+            PageRequest::ExchangeCookie { cookie, client, reply } => {
+                reply.with(logins.exchange(&cookie, client).await?)
+            }
             PageRequest::LogOut(reply) => reply.with(logins.log_out(token).await?),
             PageRequest::WhoAmI(reply) => reply.with(viewer),
             PageRequest::View(reply) => {

@@ -1,20 +1,23 @@
 //! Makes, recognises and ends the page's links and logins. They are in the home's state. Without a majority this radiator
 //! keeps some of its own, in memory, which can only look.
 
+use super::clients::may_be_app;
 use super::site::Site;
 use std::collections::BTreeSet;
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 use thermidor_api::CommandError;
 use thermidor_api::page::logins::{INVITATION_S, LoginList, PageInvitation};
 use thermidor_host::clock::unix_ms;
 use thermidor_model::page::{
-    PageChange, PageLink, PageLogin, PageRecords, PageRefusal, PageRole, secret_hash,
+    DEVICE_TOKEN_START, PageChange, PageLink, PageLogin, PageRecords, PageRefusal, PageRole, secret_hash,
 };
 use thermidor_model::spec::{PAGE_PORT, unknown_name};
 use thermidor_model::state::Role;
 use thermidor_model::{Command, State};
 use thermidor_radiator::command_support::propose_command;
+use thermidor_radiator::home_keys;
 use thermidor_radiator::ingress::web_config::{authority, ensure_authority};
 use thermidor_radiator::leader::Leader;
 use thermidor_raft::Node;
@@ -34,9 +37,17 @@ pub struct Logins {
     noting_use: Arc<Semaphore>,
 }
 
-fn new_secret() -> String {
+fn encoded(secret: [u8; 32]) -> String {
     use base64::Engine as _;
-    base64::engine::general_purpose::URL_SAFE_NO_PAD.encode(rand::random::<[u8; 32]>())
+    base64::engine::general_purpose::URL_SAFE_NO_PAD.encode(secret)
+}
+
+fn new_secret() -> String {
+    encoded(rand::random())
+}
+
+fn new_device_token() -> String {
+    format!("{DEVICE_TOKEN_START}{}", new_secret())
 }
 
 fn refused(why: PageRefusal) -> CommandError {
@@ -74,6 +85,9 @@ impl Logins {
         let Some(login) = state.page.login(&hash, now) else {
             return self.local.borrow().login(&hash, now).cloned();
         };
+        if login.is_exposed(token) {
+            return None;
+        }
         if login.is_unseen_today(now)
             && let Ok(turn) = self.noting_use.clone().try_acquire_owned()
         {
@@ -104,10 +118,41 @@ impl Logins {
     ) -> Result<String, CommandError> {
         // A stranger must not write to the home's log.
         self.link(secret)?;
-        let (link_hash, token) = (secret_hash(secret), new_secret());
+        let (link_hash, token) = (secret_hash(secret), new_device_token());
         let is_local = self.local.borrow().links.contains_key(&link_hash);
         let change = PageChange::UseLink { link_hash, hash: secret_hash(&token), device, over_tls };
         if is_local { self.change_here(&change) } else { self.propose(change).await }.map(|()| token)
+    }
+
+    fn may_be_app(&self, client: IpAddr) -> bool {
+        may_be_app(&self.node.state().borrow(), self.node.address().ip(), client)
+    }
+
+    /// It is the same on all radiators, since the floating address moves.
+    pub(super) fn spare_path(&self, client: IpAddr) -> Option<String> {
+        if self.may_be_app(client) {
+            return None;
+        }
+        let secret = home_keys::derive(&self.node, "path of the page's spare cookie");
+        // A radiator that still waits for the home's new keys serves the page all the same.
+        secret.inspect_err(|why| debug!("logins get no spare copy: {why:#}")).ok().map(encoded)
+    }
+
+    /// Replaces a token that apps may know. Returns the new one.
+    pub(super) async fn exchange(
+        &self,
+        cookie: &str,
+        client: IpAddr,
+    ) -> Result<Option<String>, CommandError> {
+        let (hash_was, state) = (secret_hash(cookie), self.node.state().borrow());
+        let is_exposed = state.page.login(&hash_was, unix_ms()).is_some_and(|login| login.is_exposed(cookie));
+        if !is_exposed || self.may_be_app(client) {
+            return Ok(None);
+        }
+
+        let token = new_device_token();
+        self.propose(PageChange::Exchange { hash_was, hash: secret_hash(&token) }).await?;
+        Ok(Some(token))
     }
 
     pub async fn invite(
@@ -216,7 +261,9 @@ impl Logins {
         let before = applied.borrow_and_update();
         propose_command(&self.node, Command::Page { change: change.clone() }).await?;
         let has_arrived = applied.wait_for(|state| match &change {
-            PageChange::UseLink { hash, .. } => state.page.logins.contains_key(hash),
+            PageChange::UseLink { hash, .. } | PageChange::Exchange { hash, .. } => {
+                state.page.logins.contains_key(hash)
+            }
             _ => state.page != before.page,
         });
         if tokio::time::timeout(ARRIVES_MAX, has_arrived).await.is_err() {

@@ -2,6 +2,7 @@
 //! that process. While nobody looks there is no process, and nothing here has a timer.
 
 mod calls;
+mod clients;
 mod deeds;
 mod local_name;
 mod logins;

@@ -66,22 +66,22 @@ fn measure(ground: &BenchEnvironment) -> Result<Vec<Figure>> {
     let mut figures =
         vec![Figure::new("page_idle_processes", "", idle, vec![idle]).with_requirement(Bound::AtMost(0.0))];
     let link = link_path(&page_command(home, &["invite", "marie"])?, "http")?;
-    let cookie = PageClient::plain(home, home.lab.floating()).cookie_of(&link)?;
+    let token = PageClient::plain(home, home.lab.floating()).token_of(&link)?;
     if wants(&["page_memory", "page_cpu", "page_stream"]) {
-        figures.extend(costs(ground, home, &cookie, &serving, unused)?);
+        figures.extend(costs(ground, home, &token, &serving, unused)?);
     }
     if wants(&["page_home_size"]) {
         figures.push(home_size(ground, home)?);
     }
     if wants(&["page_change_p95"]) {
-        figures.push(changes(ground, home, &cookie)?);
+        figures.push(changes(ground, home, &token)?);
     }
     if wants(&["page_render_large"]) {
         figures.push(large_home::rendering(ground, home)?);
     }
     if wants(&["page_cut_live_max", "page_cut_takeover_p50"]) {
         // Figures that lack fail the group, after the others were stored.
-        match power_cuts(ground, &mut plugs, &cookie, runs) {
+        match power_cuts(ground, &mut plugs, &token, runs) {
             Ok(of_cuts) => figures.extend(of_cuts),
             Err(error) => eprintln!("the power cuts failed: {error:#}"),
         }
@@ -94,15 +94,15 @@ fn median(name: &'static str, unit: &'static str, samples: Vec<f64>) -> Figure {
     Figure::new(name, unit, quantile(&samples, 0.5), samples)
 }
 
-fn open_pages(home: &Home, cookie: &str) -> Result<Vec<OpenPage>> {
-    (0..PAGES).map(|_| OpenPage::open(&home.lab, cookie)).collect()
+fn open_pages(home: &Home, token: &str) -> Result<Vec<OpenPage>> {
+    (0..PAGES).map(|_| OpenPage::open(&home.lab, token)).collect()
 }
 
 /// `unused` is the memory of the serving radiator's daemon before the first visit.
 fn costs(
     ground: &BenchEnvironment,
     home: &Home,
-    cookie: &str,
+    token: &str,
     serving: &str,
     unused: cost::Memory,
 ) -> Result<[Figure; 3]> {
@@ -110,7 +110,7 @@ fn costs(
     for round in rounds()? {
         std::thread::sleep(SETTLE);
         let without = cost::processor(home.lab.radiators(), WINDOW)?;
-        let pages = open_pages(home, cookie)?;
+        let pages = open_pages(home, token)?;
         std::thread::sleep(SETTLE);
         let (bytes_before, began) = (pages[0].bytes(), Instant::now());
         let with = cost::processor(home.lab.radiators(), WINDOW)?;
@@ -167,9 +167,9 @@ fn loaded_files(html: &str) -> impl Iterator<Item = &str> {
 }
 
 /// From the start of `thermidor target` until the last page has the new target.
-fn changes(ground: &BenchEnvironment, home: &Home, cookie: &str) -> Result<Figure> {
+fn changes(ground: &BenchEnvironment, home: &Home, token: &str) -> Result<Figure> {
     let (opened, room) = (Instant::now(), home.current_radiator());
-    let pages = open_pages(home, cookie)?;
+    let pages = open_pages(home, token)?;
     ground
         .log(format!("a stream's first event: {:.1} kB", pages[0].live_after(opened)?.bytes as f64 / 1000.0));
     let (mut shown_s, mut command_s) = (Vec::new(), Vec::new());
@@ -196,13 +196,13 @@ fn changes(ground: &BenchEnvironment, home: &Home, cookie: &str) -> Result<Figur
 fn power_cuts(
     ground: &BenchEnvironment,
     plugs: &mut PowerCutHome,
-    cookie: &str,
+    token: &str,
     runs: usize,
 ) -> Result<[Figure; 2]> {
     let (mut live_s, mut with_s, mut without_s) = (Vec::new(), Vec::new(), Vec::new());
     for run in 1..=runs {
         plugs.gather(Victim::ActiveAndLeader)?;
-        let pages = if run % 2 == 1 { open_pages(&plugs.home, cookie)? } else { Vec::new() };
+        let pages = if run % 2 == 1 { open_pages(&plugs.home, token)? } else { Vec::new() };
         let takeover_s = plugs.pull_active(Victim::ActiveAndLeader)?[0].seconds();
         let cut = plugs.last_cut.context("no power was cut")?;
         let live = pages.iter().map(|page| Ok(page.live_after(cut)?.at - cut)).collect::<Result<Vec<_>>>()?;

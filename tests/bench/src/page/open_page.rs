@@ -45,12 +45,12 @@ pub struct OpenPage {
 
 impl OpenPage {
     /// Opens it on the client's machine, at the floating address, and waits until it is live.
-    pub fn open(lab: &Lab, cookie: &str) -> Result<Self> {
+    pub fn open(lab: &Lab, token: &str) -> Result<Self> {
         let (page, began) = (Self { heard: Arc::default() }, Instant::now());
-        let (heard, cookie) = (page.heard.clone(), cookie.to_owned());
+        let (heard, token) = (page.heard.clone(), token.to_owned());
         let to = SocketAddr::from((lab.floating(), PAGE_PORT));
         // A thread is in the network of the one that starts it.
-        lab.as_client(|| drop(std::thread::spawn(move || keep_following(to, &cookie, &heard))))?;
+        lab.as_client(|| drop(std::thread::spawn(move || keep_following(to, &token, &heard))))?;
         page.live_after(began)?;
         Ok(page)
     }
@@ -86,9 +86,9 @@ impl Drop for OpenPage {
     }
 }
 
-fn keep_following(to: SocketAddr, cookie: &str, heard: &Heard) {
+fn keep_following(to: SocketAddr, token: &str, heard: &Heard) {
     while !heard.is_closed.load(Ordering::Relaxed) {
-        let Err(error) = follow(to, cookie, heard) else { return };
+        let Err(error) = follow(to, token, heard) else { return };
         *heard.last_error.lock() = Some(format!("{error:#}"));
         let kind = error.downcast_ref::<std::io::Error>().map(std::io::Error::kind);
         if !matches!(kind, Some(ErrorKind::TimedOut | ErrorKind::WouldBlock)) {
@@ -98,11 +98,12 @@ fn keep_following(to: SocketAddr, cookie: &str, heard: &Heard) {
 }
 
 /// One connection. With HTTP/1.0 the events come without chunks.
-fn follow(to: SocketAddr, cookie: &str, heard: &Heard) -> Result<()> {
+fn follow(to: SocketAddr, token: &str, heard: &Heard) -> Result<()> {
     let connected_at = Instant::now();
     let mut stream = TcpStream::connect_timeout(&to, SILENT_MAX)?;
     stream.write_all(
-        format!("GET /stream?screen=/ HTTP/1.0\r\nHost: {to}\r\nCookie: {cookie}\r\n\r\n").as_bytes(),
+        format!("GET /stream?screen=/ HTTP/1.0\r\nHost: {to}\r\nAuthorization: Bearer {token}\r\n\r\n")
+            .as_bytes(),
     )?;
     let (mut stream, mut beat_at, mut event) = (BufReader::new(stream), connected_at, String::new());
     while !heard.is_closed.load(Ordering::Relaxed) {
