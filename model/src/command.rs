@@ -112,6 +112,12 @@ pub enum Command {
         #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
         sealed: BTreeMap<String, Sealed>,
     },
+    /// Replaces the stored declaration by the same one, with placeholders for what it had in clear.
+    SealDeclaration {
+        declared: Box<crate::state::Declared>,
+        /// The values for all of its placeholders.
+        values: Sealed,
+    },
     /// `thermidor off`. Refused if the radiator alone has the latest data of a volume.
     Off {
         node: NodeId,

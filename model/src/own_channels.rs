@@ -1,6 +1,6 @@
 //! Notification channels that lead through the home itself, and so can't report that it is down.
 
-use crate::spec::{EnvValue, HomeSpec, NotifyUrl, RecipeSpec, SecretName};
+use crate::spec::{EnvValue, HomeSpec, NotifyUrl, RecipeSpec, SecretName, with_same_server};
 use crate::state::{Role, State};
 use std::net::IpAddr;
 use url::Url;
@@ -65,7 +65,7 @@ impl HomeSpec {
 
 fn plain_host(channel: &NotifyUrl) -> Option<String> {
     let EnvValue::Plain(url) = &channel.url else { return None };
-    host_of(url)
+    host_of(with_same_server(url))
 }
 
 /// The host as the client that sends the message finds it.

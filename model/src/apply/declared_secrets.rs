@@ -1,8 +1,9 @@
 //! The secrets that come and go with a declaration: its sealed values and its source files.
 
 use super::{Applied, invalid, stale};
-use crate::spec::is_declarations_secret;
-use crate::state::{Sealed, State};
+use crate::command::Outcome;
+use crate::spec::{VALUES_SECRET, is_declarations_secret};
+use crate::state::{Declared, Sealed, State};
 use std::collections::BTreeMap;
 
 impl State {
@@ -28,14 +29,29 @@ impl State {
         self.secrets.extend(sealed.clone());
         Ok(outcome)
     }
+
+    /// The declaration means the same afterwards, so it keeps its revision.
+    pub(super) fn seal_declaration(&mut self, sealed: &Declared, values: &Sealed) -> Applied {
+        if self.declared.as_ref().is_none_or(|stored| stored.revision != sealed.revision || stored == sealed)
+        {
+            return stale("the declaration was replaced or sealed meanwhile");
+        }
+        if values.key != self.keys.sealed_under {
+            return stale("the home key has been changed meanwhile");
+        }
+
+        self.declared = Some(sealed.clone());
+        self.secrets.insert(VALUES_SECRET.to_owned(), values.clone());
+        Ok(Outcome::Done)
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::spec::{SOURCES_SECRET, VALUES_SECRET};
+    use crate::spec::SOURCES_SECRET;
     use crate::testing::{declare, home_spec, joined};
-    use crate::{Command, Outcome, Proposal};
+    use crate::{Command, Proposal};
 
     fn is_done(state: &mut State, command: Command) -> bool {
         state.apply(&Proposal { at_ms: 0, command }) == Outcome::Done
@@ -47,6 +63,24 @@ mod tests {
         *sealed =
             names.iter().map(|n| (n.to_string(), Sealed { nonce: [0; 12], bytes: vec![1], key })).collect();
         command
+    }
+
+    #[test]
+    fn sealing_never_undoes_a_later_declaration() {
+        let mut state = joined(1);
+        let first = declaration(&state, &[], 0);
+        assert!(is_done(&mut state, first));
+        let declared = Box::new(Declared { text: "sealed".into(), ..state.declared.clone().unwrap() });
+        let seal = |key| Command::SealDeclaration {
+            declared: declared.clone(),
+            values: Sealed { nonce: [0; 12], bytes: vec![1], key },
+        };
+        assert!(!is_done(&mut state, seal(1)));
+        assert!(is_done(&mut state, seal(0)) && state.declared.as_ref() == Some(&*declared));
+
+        let second = declaration(&state, &[], 0);
+        assert!(is_done(&mut state, second));
+        assert!(!is_done(&mut state, seal(0)));
     }
 
     #[test]

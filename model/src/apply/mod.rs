@@ -114,6 +114,7 @@ impl State {
                         state.declare(at, *revision_was, text, spec, *keep_overrides, not_grown)
                     })
                 }),
+            Command::SealDeclaration { declared, values } => self.seal_declaration(declared, values),
             Command::Target { radiator, celsius } => self.target(at, radiator, *celsius),
             Command::TargetUntil { radiator, celsius, until_ms } => {
                 self.target_until(at, radiator, *celsius, *until_ms)

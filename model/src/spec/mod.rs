@@ -14,6 +14,7 @@ mod mount_places;
 mod nas_volumes;
 mod notify;
 mod page;
+mod private_settings;
 mod sealed_values;
 mod secrets;
 mod sensor_list;
@@ -52,6 +53,7 @@ pub use masks::ValueMask;
 pub use nas_volumes::NAS_TYPES;
 pub use notify::{NotifySpec, NotifyUrl, PAGE_NTFY_SECRET, Reminder, SmtpSpec};
 pub use page::{PAGE_PORT, PageSpec};
+pub(crate) use sealed_values::with_same_server;
 pub use sealed_values::{
     SOURCES_SECRET, SealedValues, UnknownPlaceholder, VALUES_SECRET, is_declarations_secret, is_sealed_text,
 };

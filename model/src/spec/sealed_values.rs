@@ -1,11 +1,12 @@
-//! The values of a declaration that may hold a password: variables, and the texts into which a `.env` usually puts them.
+//! The values of a declaration that may hold a password: variables, the texts into which a `.env` usually puts them, and the
+//! URLs and commands of sensors, plugs and notifications.
 //! The state has a placeholder for each, and their table as a secret, so a witness can't read them.
 
-use super::masks::has_login;
 use super::used_variables::{OF_HOME, UsedVariable, UsedVariables, names_a_secret};
 use super::{BuildSpec, EnvValue, HealthSpec, HomeSpec, MountSource, Origin, PartSpec, ServiceSpec};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
+use url::Url;
 
 /// The secret that has the [`SealedValues`] of the declaration.
 pub const VALUES_SECRET: &str = "thermidor/declared-values";
@@ -24,8 +25,21 @@ const PLACEHOLDER_START: &str = "\0sealed:";
 /// A shorter value may be part of any name by chance.
 const PASSWORD_MIN_BYTES: usize = 6;
 
+fn placeholder(start: &str, owner: &str, value: &str, key: &[u8; 32]) -> String {
+    let hash = blake3::keyed_hash(key, format!("{owner}\0{value}").as_bytes()).to_hex();
+    format!("{start}{}", &hash[..32])
+}
+
 fn is_placeholder(text: &str) -> bool {
     text.starts_with(PLACEHOLDER_START)
+}
+
+/// A URL that leads to the same server as this one, which may be sealed.
+pub(crate) fn with_same_server(url: &str) -> &str {
+    match url.split_once(' ') {
+        Some((_, server)) if is_placeholder(url) => server,
+        _ => url,
+    }
 }
 
 /// The values by their placeholders. It has no `Debug`, so that it is never printed.
@@ -41,23 +55,47 @@ impl SealedValues {
     /// declarations can be compared.
     pub fn take(spec: &mut HomeSpec, key: &[u8; 32]) -> Self {
         let mut table = Self::default();
+        let is_clear = |value: &str| !value.is_empty() && !is_placeholder(value);
         for (name, service) in &mut spec.services {
-            let values = service.private_values().into_iter().filter(|(_, value)| !value.is_empty());
-            values.for_each(|(_, value)| table.seal(PLACEHOLDER_START, name.as_str(), value, key));
+            for (_, value) in service.private_values().into_iter().filter(|(_, value)| is_clear(value)) {
+                let placeholder = placeholder(PLACEHOLDER_START, name.as_str(), value, key);
+                table.seal(value, placeholder);
+            }
+        }
+
+        for setting in spec.private_settings().into_iter().filter(|setting| is_clear(setting.value)) {
+            let mut placeholder = placeholder(PLACEHOLDER_START, &setting.place, setting.value, key);
+            // Decisions need the server: whether a plug is local, and whether a channel leads to the home itself.
+            if setting.is_url
+                && let Ok(url) = Url::parse(setting.value)
+            {
+                placeholder = format!("{placeholder} {}", url.origin().ascii_serialization());
+            }
+            table.seal(setting.value, placeholder);
         }
         table
     }
 
     /// Replaces the text of home.yaml by its placeholder and `public`, which is what a witness may read of it.
     pub fn take_text(&mut self, text: &mut String, public: &str, key: &[u8; 32]) {
-        self.seal(SEALED_TEXT_START, "", text, key);
+        let placeholder = placeholder(SEALED_TEXT_START, "", text, key);
+        self.seal(text, placeholder);
         text.extend(["\n", public]);
     }
 
-    fn seal(&mut self, start: &str, owner: &str, value: &mut String, key: &[u8; 32]) {
-        let hash = blake3::keyed_hash(key, format!("{owner}\0{value}").as_bytes()).to_hex();
-        let placeholder = format!("{start}{}", &hash[..32]);
+    fn seal(&mut self, value: &mut String, placeholder: String) {
         self.0.insert(placeholder.clone(), std::mem::replace(value, placeholder));
+    }
+
+    /// Takes over all values of another table.
+    pub fn add(&mut self, other: Self) {
+        self.0.extend(other.0);
+    }
+
+    /// A table with only these placeholders.
+    pub fn only(&self, placeholders: &[&str]) -> Self {
+        let wanted = self.0.iter().filter(|(placeholder, _)| placeholders.contains(&placeholder.as_str()));
+        Self(wanted.map(|(placeholder, value)| (placeholder.clone(), value.clone())).collect())
     }
 
     /// Takes over from an earlier table what a service needs that may be declared again.
@@ -78,6 +116,23 @@ impl SealedValues {
         let placeholder = text.lines().next().filter(|_| is_sealed_text(text));
         if let Some(clear) = placeholder.and_then(|line| self.0.get(line)) {
             text.clone_from(clear);
+        }
+    }
+
+    /// A value as it was declared, whether or not it is sealed.
+    pub fn open_value(&self, stored: &str) -> Result<String, UnknownPlaceholder> {
+        if !is_placeholder(stored) {
+            return Ok(stored.to_owned());
+        }
+        self.0.get(stored).cloned().ok_or(UnknownPlaceholder)
+    }
+
+    /// Puts back the values outside of services, as far as this table has them. No placeholder can be called or run.
+    pub fn open_settings(&self, spec: &mut HomeSpec) {
+        for setting in spec.private_settings() {
+            if let Some(clear) = self.0.get(setting.value.as_str()) {
+                setting.value.clone_from(clear);
+            }
         }
     }
 
@@ -103,7 +158,20 @@ impl HomeSpec {
                 has_assumed = true;
             }
         }
+
+        let mut new = new.clone();
+        let mut theirs =
+            BTreeMap::from_iter(new.private_settings().into_iter().map(|it| (it.place, it.value)));
+        for setting in self.private_settings().into_iter().filter(|setting| is_placeholder(setting.value)) {
+            *setting.value = theirs.remove(&setting.place).map_or_else(|| "***".into(), std::mem::take);
+            has_assumed = true;
+        }
         has_assumed
+    }
+
+    /// Whether it has a value that [`SealedValues::take`] would seal.
+    pub fn has_clear_values(&self) -> bool {
+        !SealedValues::take(&mut self.clone(), &[0; 32]).is_empty()
     }
 
     /// Warnings of the passwords that a witness could still read in this declaration once it is sealed.
@@ -121,18 +189,10 @@ impl HomeSpec {
             };
             warnings.extend(used.iter().filter(is_readable).map(|(name, _)| {
                 format!(
-                    "a witness can read the value of {name}: {whose} has it outside of variables, commands and labels, \
+                    "a witness can read the value of {name}: {whose} has it outside of variables, commands, URLs and labels, \
                      where it is not sealed"
                 )
             }));
-        }
-        let radiators = self.radiators.iter().map(|(name, radiator)| (name.as_str(), json_of(radiator)));
-        for (name, stored) in radiators.chain([("the home's sensors", json_of(&self.heating))]) {
-            if has_login(&stored) {
-                warnings.push(format!(
-                    "a witness can read the password in a URL of {name}: use `token: secret:NAME` if the device takes one"
-                ));
-            }
         }
         warnings
     }
@@ -208,7 +268,7 @@ impl<'s> PrivateValues<'s> {
     }
 }
 
-fn plain(value: &mut EnvValue) -> Option<&mut String> {
+pub(super) fn plain(value: &mut EnvValue) -> Option<&mut String> {
     match value {
         EnvValue::Plain(text) => Some(text),
         EnvValue::Secret(_) => None,

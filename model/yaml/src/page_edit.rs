@@ -3,10 +3,9 @@
 //! before a reader opens any file that they name.
 
 use super::diagnostics::{Findings, Place};
-use super::sealed_text::{HIDDEN, is_reference, spelled_out};
+use super::sealed_text::{self, HIDDEN};
 use super::yaml_tree::{self, Node, Value};
 use std::collections::{BTreeMap, BTreeSet};
-use thermidor_model::spec::masks::with_bare_urls;
 
 /// The page may change what is at or below these paths. `*` is any key, and `|` offers a choice.
 const FREE: [&str; 9] = [
@@ -34,10 +33,6 @@ const OF_SENSOR: &str = "mqtt|hwmon|thermal|offset|factor|unit|add";
 
 /// All that the page may change of a radiator with an element. The other keys are what stops a real heater.
 const BESIDE_ELEMENT: &str = "radiators.*.comfort|room|limit|quiet|air|idle";
-
-/// Any text below one of these keys may be a password.
-const PRIVATE: [&str; 8] =
-    ["environment", "command", "entrypoint", "headers", "body", "ntfy", "webhook", "heartbeat"];
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum EditRefusal {
@@ -84,33 +79,9 @@ fn tree(text: &str) -> Result<Node, EditRefusal> {
     }
 }
 
-/// The places of what may be a password, each with the beginning that may be shown.
 fn private_values(text: &str) -> Result<BTreeMap<Place, String>, EditRefusal> {
-    let mut private = spelled_out(text).ok_or(EditRefusal::Unmaskable)?;
-    let root = tree(text)?;
-    let mut open = vec![(&root, false)];
-    while let Some((node, is_private)) = open.pop() {
-        match &node.value {
-            Value::Map(entries) => {
-                open.extend(
-                    entries
-                        .iter()
-                        .map(|(key, node)| (node, is_private || PRIVATE.contains(&key.text.as_str()))),
-                );
-            }
-            Value::List(items) => open.extend(items.iter().map(|item| (item, is_private))),
-            Value::Text(value) if is_private || with_bare_urls(value) != *value => {
-                let assigned = value
-                    .split_once('=')
-                    .filter(|(name, _)| name.chars().all(|c| c.is_alphanumeric() || c == '_'));
-                if !is_reference(assigned.map_or(value, |(_, value)| value)) {
-                    private.entry(node.place).or_default();
-                }
-            }
-            _ => {}
-        }
-    }
-    Ok(private)
+    let private = sealed_text::private_values(text).ok_or(EditRefusal::Unmaskable)?;
+    tree(text).map(|_| private)
 }
 
 /// Each marker with what it replaces.

@@ -1,8 +1,10 @@
-//! The text of home.yaml as the state has it, and so as a witness prints it: without the values of its variables.
+//! The text of home.yaml as the state has it, and so as a witness prints it: without the values that may be
+//! passwords.
 
 use super::diagnostics::{Findings, Place};
 use super::yaml_tree::{self, Node, Value};
 use std::collections::BTreeMap;
+use thermidor_model::spec::masks::with_bare_urls;
 
 /// Stands for a value. The reader refuses it, so such a copy can't replace a password.
 pub(super) const HIDDEN: &str = "(sealed)";
@@ -11,10 +13,19 @@ pub(super) const HIDDEN: &str = "(sealed)";
 const KEYS: [&[&str]; 5] =
     [&["environment"], &["build", "args"], &["command"], &["entrypoint"], &["healthcheck", "test"]];
 
-/// `None` if the text spells out no sealed value. Comments go too, since they often have former passwords. The result is
+/// Any text below one of these keys may be a password.
+const PRIVATE: [&str; 8] =
+    ["environment", "command", "entrypoint", "headers", "body", "ntfy", "webhook", "heartbeat"];
+
+/// `None` if the text spells out no sealed value, and has no URL in a comment. Comments go too, since they often have former passwords. The result is
 /// empty if a value can't be cut out, such as one of several lines.
 pub fn without_variables(text: &str) -> Option<String> {
-    let values = spelled_out(text).filter(|values| !values.is_empty())?;
+    let values = private_values(text)?;
+    let has_url_in_comment = text.lines().any(|line| line[without_comment(line).len()..].contains("://"));
+    if values.is_empty() && !has_url_in_comment {
+        return None;
+    }
+
     let mut rest = text.to_owned();
     for (place, name) in values.into_iter().rev() {
         let span = place.offset..place.offset + place.len;
@@ -23,7 +34,7 @@ pub fn without_variables(text: &str) -> Option<String> {
         }
     }
     let rest: String = rest.lines().flat_map(|line| [without_comment(line), "\n"]).collect();
-    Some(if spelled_out(&rest).is_some_and(|left| left.is_empty()) { rest } else { String::new() })
+    Some(if private_values(&rest).is_some_and(|left| left.is_empty()) { rest } else { String::new() })
 }
 
 fn without_comment(line: &str) -> &str {
@@ -31,10 +42,45 @@ fn without_comment(line: &str) -> &str {
     line.match_indices('#').find(begins).map_or(line, |(at, _)| line[..at].trim_end())
 }
 
-/// The values under [`KEYS`] other than `secret:NAME` and `${NAME}`; each with its `NAME=`, if it is written so.
-pub(super) fn spelled_out(text: &str) -> Option<BTreeMap<Place, String>> {
+/// The places of what may be a password, each with the beginning that may be shown.
+pub(super) fn private_values(text: &str) -> Option<BTreeMap<Place, String>> {
     let root = yaml_tree::parse(text, &mut Findings::default())?;
-    let owners = ["apps", "services"].into_iter().flat_map(|key| below(&root, Some(key)));
+    let mut private = spelled_out(&root);
+
+    // Each node comes with the keys above it.
+    let mut open: Vec<(&Node, Vec<&str>)> = vec![(&root, Vec::new())];
+    while let Some((node, path)) = open.pop() {
+        match &node.value {
+            Value::Map(entries) => {
+                open.extend(
+                    entries.iter().map(|(key, node)| (node, [&path[..], &[key.text.as_str()]].concat())),
+                );
+            }
+            Value::List(items) => open.extend(items.iter().map(|item| (item, path.clone()))),
+            Value::Text(value) if is_private(&path, value) => {
+                private.entry(node.place).or_default();
+            }
+            _ => {}
+        }
+    }
+    Some(private)
+}
+
+fn is_private(path: &[&str], value: &str) -> bool {
+    let is_name = |name: &str| name.chars().all(|c| c.is_alphanumeric() || c == '_');
+    let assigned = value.split_once('=').filter(|(name, _)| is_name(name));
+    if is_reference(assigned.map_or(value, |(_, value)| value)) {
+        return false;
+    }
+
+    // Some services have their key in the path of a URL.
+    let is_called = path.contains(&"http") && value.contains("://");
+    is_called || path.iter().any(|key| PRIVATE.contains(key)) || with_bare_urls(value) != value
+}
+
+/// The values under [`KEYS`] other than `secret:NAME` and `${NAME}`; each with its `NAME=`, if it is written so.
+fn spelled_out(root: &Node) -> BTreeMap<Place, String> {
+    let owners = ["apps", "services"].into_iter().flat_map(|key| below(root, Some(key)));
     let mut values = BTreeMap::new();
     for (owner, path) in owners.flat_map(|all| below(all, None)).flat_map(|it| KEYS.map(|path| (it, path))) {
         let Some(all) = path.iter().try_fold(owner, |node, key| below(node, Some(key)).next()) else {
@@ -53,7 +99,7 @@ pub(super) fn spelled_out(text: &str) -> Option<BTreeMap<Place, String>> {
             values.extend((!is_reference(value)).then(|| (node.place, name.to_owned())));
         }
     }
-    Some(values)
+    values
 }
 
 fn below<'n>(node: &'n Node, key: Option<&'n str>) -> impl Iterator<Item = &'n Node> {
@@ -61,7 +107,7 @@ fn below<'n>(node: &'n Node, key: Option<&'n str>) -> impl Iterator<Item = &'n N
     entries.iter().filter(move |(name, _)| key.is_none_or(|key| name.text == key)).map(|(_, node)| node)
 }
 
-pub(super) fn is_reference(value: &str) -> bool {
+fn is_reference(value: &str) -> bool {
     let name = value.strip_prefix("${").and_then(|rest| rest.strip_suffix('}'));
     let is_name = |name: &str| name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_');
     value == HIDDEN || value.starts_with("secret:") || name.is_some_and(is_name)

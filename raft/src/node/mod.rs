@@ -1,5 +1,6 @@
 //! A running member: what its parts share, and what the daemon asks it.
 
+mod compaction;
 pub(crate) mod start;
 pub(crate) mod state_watch;
 mod thread;

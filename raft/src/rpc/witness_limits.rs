@@ -7,8 +7,10 @@ use thermidor_model::{Command, NodeId, State};
 pub(crate) const REFUSAL: &str = "a witness only votes: run this on a radiator";
 
 /// The daemon's requests with which a witness's guard finds the leader, and `status` and `energy` work there. The
-/// handler of `upgrade` takes it from a witness only for that witness itself.
-const OPEN_KINDS: [&str; 7] = ["lease", "report", "view", "restore", "vault", "energy", "upgrade"];
+/// handler of `upgrade` takes it from a witness only for that witness itself. With `channels` it can report that all
+/// radiators are gone.
+const OPEN_KINDS: [&str; 8] =
+    ["lease", "report", "view", "restore", "vault", "energy", "upgrade", "channels"];
 
 pub(crate) fn is_witness(state: &State, node: NodeId) -> bool {
     state.members.get(&node).is_some_and(|member| member.role == Role::Witness)

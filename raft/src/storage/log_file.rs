@@ -1,4 +1,4 @@
-//! The log as a file that only grows. When it has grown enough, another thread writes a shorter one with what is still
+//! The log as a file that only grows. When it has grown enough, or entries were purged, another thread writes a shorter one with what is still
 //! valid, which then takes its place.
 
 use super::disk_reserve::Reserve;
@@ -19,6 +19,8 @@ pub(super) struct LogFile {
     reserve: Reserve,
     records: Records,
     shorten_at_bytes: u64,
+    /// Entries were purged since the last shortening began.
+    has_purged: bool,
     shortening: Option<Shortening>,
 }
 
@@ -30,19 +32,34 @@ struct Shortening {
 
 impl LogFile {
     pub(super) fn new(dir: &Path, records: Records, reserve: Reserve) -> Self {
-        Self { dir: dir.to_owned(), reserve, records, shorten_at_bytes: SLACK_BYTES, shortening: None }
+        Self {
+            dir: dir.to_owned(),
+            reserve,
+            records,
+            shorten_at_bytes: SLACK_BYTES,
+            has_purged: false,
+            shortening: None,
+        }
     }
 
     /// Stores all of these changes or none.
     pub(super) fn write(&mut self, changes: Vec<Change>) -> io::Result<()> {
         self.records.append(&changes, &self.reserve)?;
-        if changes.iter().any(|change| matches!(change, Change::Purge { .. })) {
-            self.shorten_at_bytes = SLACK_BYTES;
-        }
+        // Purged entries may have values that were sealed since.
+        self.has_purged |= changes.iter().any(|change| matches!(change, Change::Purge { .. }));
         if let Some(shortening) = &mut self.shortening {
             shortening.since.extend(changes);
         }
         Ok(())
+    }
+
+    fn is_due(&self) -> bool {
+        self.has_purged || self.records.used_bytes() >= self.shorten_at_bytes
+    }
+
+    /// Whether [`Self::shorten`] has more to do.
+    pub(super) fn is_shortening(&self) -> bool {
+        self.shortening.is_some() || self.has_purged
     }
 
     /// Begins or finishes a shortening, if that is due. After an error it is unknown which file has the name.
@@ -50,9 +67,7 @@ impl LogFile {
         let ended = self.shortening.take_if(|shortening| shortening.thread.is_finished());
         let shorter = match ended {
             Some(shortening) => self.complete(shortening),
-            None if self.shortening.is_some() || self.records.used_bytes() < self.shorten_at_bytes => {
-                return Ok(());
-            }
+            None if self.shortening.is_some() || !self.is_due() => return Ok(()),
             None => match self.begin() {
                 Ok(()) => return Ok(()),
                 Err(e) => Err(e),
@@ -74,6 +89,7 @@ impl LogFile {
     }
 
     fn begin(&mut self) -> io::Result<()> {
+        self.has_purged = false;
         let (read, path, reserve) = (self.records.reader()?, self.dir.join(SHORTER), self.reserve.clone());
         let write = move || Records::create(&path, read()?, &reserve);
         let thread = std::thread::Builder::new().name("raft-shorten".into()).spawn(write)?;

@@ -74,6 +74,10 @@ impl LogFolder {
         drop(self.unless_failed(LogFile::shorten));
     }
 
+    pub(super) fn is_shortening(&self) -> bool {
+        self.failure.is_none() && self.log.is_shortening()
+    }
+
     fn unless_failed(&mut self, work: impl FnOnce(&mut LogFile) -> io::Result<()>) -> io::Result<()> {
         if let Some(why) = &self.failure {
             return Err(io::Error::other(why.clone()));

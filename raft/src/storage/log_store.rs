@@ -220,9 +220,20 @@ impl Writer {
             self.folder.shorten();
             next = queue.recv_timeout(MARK_WAIT).ok().or_else(|| {
                 self.settle();
-                queue.recv().ok()
+                self.next_job(queue)
             });
         }
+    }
+
+    /// Finishes a shortening meanwhile, because an idle home writes nothing that would.
+    fn next_job(&mut self, queue: &mpsc::Receiver<Job>) -> Option<Job> {
+        while self.folder.is_shortening() {
+            match queue.recv_timeout(MARK_WAIT) {
+                Err(mpsc::RecvTimeoutError::Timeout) => self.folder.shorten(),
+                received => return received.ok(),
+            }
+        }
+        queue.recv().ok()
     }
 
     fn write_and_answer(&mut self, batch: Vec<Job>) {

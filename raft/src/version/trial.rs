@@ -7,10 +7,8 @@ use crate::node::{Node, decode, encode};
 use crate::rpc::connection::{Lane, RequestError};
 use crate::rpc::connection_pool::ConnectionPool;
 use crate::rpc::member_calls::CallError;
-use crate::type_config::C;
 use bytes::Bytes;
 use futures::future::join_all;
-use openraft::RaftMetrics;
 use openraft::async_runtime::watch::WatchReceiver;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
@@ -149,13 +147,7 @@ async fn begin_if_ready(node: &Node, participants: &BTreeSet<NodeId>) -> io::Res
 
 /// After the `Begin`: drops the old entries, so that they are sent to no member that joins, and ends the trial.
 async fn finish(node: &Node) -> io::Result<()> {
-    let applied = node.0.machine.applied_index();
-    node.raft().trigger().snapshot().await.map_err(io::Error::other)?;
-    let has_snapshot = |metrics: &RaftMetrics<C>| metrics.snapshot.is_some_and(|last| last.index >= applied);
-    let waiting = node.raft().wait(Some(slowness::stretched(ANSWER_MAX)));
-    waiting.metrics(has_snapshot, "a snapshot of the new version").await.map_err(io::Error::other)?;
-    node.raft().trigger().purge_log(applied).await.map_err(io::Error::other)?;
-
+    node.compact_log().await?;
     node.0.has_begun.send_replace(true);
     Ok(())
 }

@@ -16,6 +16,7 @@ use thermidor_model::{Command, NodeId, State};
 use thermidor_radiator::home_keys::open_named;
 use thermidor_radiator::member_call::{MemberCall, MemberError, call};
 use thermidor_radiator::notify::notifier;
+use thermidor_radiator::sealed_declaration::SealedDeclaration;
 use thermidor_raft::{CallError, Node};
 use thermidor_regulator::{DrawRound, HeaterMessage, HeaterNews, HeaterNotice, HeaterWatch};
 use tokio::task::JoinHandle;
@@ -119,8 +120,9 @@ async fn ask(node: &Node, other: NodeId) -> Option<(NodeId, Option<HeaterNews>)>
 /// Tries until this radiator or another one has succeeded.
 async fn switch_off(node: Node, shared: SharedHeat, radiator: NodeId) {
     let mut has_failed = false;
+    let declaration = SealedDeclaration::new(node.clone());
     loop {
-        let state = node.state().borrow();
+        let state = declaration.state_with_settings();
         if !shared.lock().heaters.duties(&state, node.id()).switch_off.contains(&radiator) {
             return;
         }
@@ -165,7 +167,7 @@ async fn tell(node: &Node, radiator: NodeId, message: &HeaterMessage) {
         if can_mail && mail_at <= Instant::now() {
             let code =
                 (*notice != HeaterNotice::Back).then_some(thermidor_model::ProblemCode::HeaterUnwatched);
-            match notifier::notify_directly(node, &state, code, text).await {
+            match notifier::notify_directly(&SealedDeclaration::new(node.clone()), &state, code, text).await {
                 Ok(()) => return,
                 Err(e) => warn!("can't mail a notification, trying again later: {e:#}"),
             }

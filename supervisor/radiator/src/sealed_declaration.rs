@@ -16,7 +16,7 @@ use thermidor_model::spec::{
     VALUES_SECRET, ValueMask, is_declarations_secret,
 };
 use thermidor_model::state::{Declared, Role, Sealed};
-use thermidor_model::{ServiceName, State};
+use thermidor_model::{Command, ServiceName, State};
 use thermidor_raft::Node;
 use thermidor_yaml::without_variables;
 use tracing::warn;
@@ -28,8 +28,12 @@ const NOT_ON_A_WITNESS: &str = "a witness only votes: run this on a radiator";
 pub struct SealedDeclaration {
     node: Node,
     values: Arc<Mutex<OpenedValues>>,
+    /// What a radiator has lent to this witness. No command sees it.
+    lent: Arc<Mutex<Arc<SealedValues>>>,
     /// With the state for which it was made.
     mask: Arc<Mutex<(Weak<State>, Arc<ValueMask>)>>,
+    /// The same for [`Self::state_with_settings`].
+    with_settings: Arc<Mutex<(Weak<State>, Arc<State>)>>,
 }
 
 /// The last values that could be opened. They bridge the moment in which the secrets are sealed under a new home key
@@ -42,10 +46,20 @@ struct OpenedValues {
 
 impl SealedDeclaration {
     pub fn new(node: Node) -> Self {
-        Self { node, values: Arc::default(), mask: Arc::default() }
+        Self {
+            node,
+            values: Arc::default(),
+            lent: Arc::default(),
+            mask: Arc::default(),
+            with_settings: Arc::default(),
+        }
     }
 
-    fn is_witness(&self) -> bool {
+    pub(crate) fn node(&self) -> &Node {
+        &self.node
+    }
+
+    pub(crate) fn is_witness(&self) -> bool {
         self.node.identity().own.role == Role::Witness
     }
 
@@ -62,7 +76,7 @@ impl SealedDeclaration {
             return Err(CommandError::new(NOT_ON_A_WITNESS));
         }
         let mut seal = || -> anyhow::Result<_> {
-            let key = home_keys::derive(&self.node, "placeholders of a declaration")?;
+            let key = self.placeholder_key()?;
             let (earlier, held) = (self.values(state), self.held_by_updates(state, spec));
             let mut kept = sources.map(|sources| KeptSources::new(spec, sources.clone()));
             if let Some(kept) = &mut kept {
@@ -80,6 +94,10 @@ impl SealedDeclaration {
             }
             let ways_back = state.ways_back(spec);
             ways_back.iter().for_each(|former| values.keep(&earlier, former));
+            // The stored declaration may be sealed before this one arrives.
+            if let (Some(stored), false) = (state.spec(), ways_back.is_empty()) {
+                values.add(SealedValues::take(&mut stored.clone(), &key));
+            }
             if let (Some(kept), false) = (&mut kept, ways_back.is_empty())
                 && let Some(in_force) = self.with_values(state)
                 && let Some(before) = self.kept(state)?
@@ -101,6 +119,27 @@ impl SealedDeclaration {
         };
         seal()
             .map_err(|e| CommandError::new(format!("can't seal the declaration: {e:#}; nothing was changed")))
+    }
+
+    fn placeholder_key(&self) -> anyhow::Result<[u8; 32]> {
+        home_keys::derive(&self.node, "placeholders of a declaration")
+    }
+
+    /// The command that seals what the stored declaration has in clear.
+    pub(crate) fn sealing_of_stored(&self, state: &State) -> anyhow::Result<Command> {
+        let mut declared = state.declared.clone().context("the home has no home.yaml")?;
+        let key = self.placeholder_key()?;
+        let stored = state.secrets.get(VALUES_SECRET).map(|sealed| self.open(VALUES_SECRET, sealed));
+        let mut values: SealedValues = stored.transpose()?.unwrap_or_default();
+
+        values.add(SealedValues::take(&mut declared.spec, &key));
+        values.open_text(&mut declared.text);
+        if let Some(public) = without_variables(&declared.text) {
+            values.take_text(&mut declared.text, &public, &key);
+        }
+
+        let values = home_keys::seal(&self.node, VALUES_SECRET, &serde_json::to_vec(&values)?)?;
+        Ok(Command::SealDeclaration { declared: Box::new(declared), values })
     }
 
     /// The services that must not change during their update, and don't. They stay as they are stored: in clear, or
@@ -137,6 +176,30 @@ impl SealedDeclaration {
         kept.values.clone()
     }
 
+    /// Gives a witness the values that a radiator has lent it. They stay in memory.
+    pub(crate) fn hold(&self, lent: SealedValues) {
+        *self.lent.lock() = Arc::new(lent);
+    }
+
+    /// The table in which this member looks the URLs of notifications up.
+    pub(crate) fn channel_values(&self, state: &State) -> Arc<SealedValues> {
+        if self.is_witness() { self.lent.lock().clone() } else { self.values(state) }
+    }
+
+    /// The present state, with the URLs and commands of sensors, plugs and filler as they were declared.
+    pub fn state_with_settings(&self) -> Arc<State> {
+        let state = self.node.state().borrow();
+        let mut kept = self.with_settings.lock();
+        if !kept.0.ptr_eq(&Arc::downgrade(&state)) {
+            let mut opened = State::clone(&state);
+            if let Some(declared) = &mut opened.declared {
+                self.values(&state).open_settings(&mut declared.spec);
+            }
+            *kept = (Arc::downgrade(&state), Arc::new(opened));
+        }
+        kept.1.clone()
+    }
+
     /// A service of this state as it was declared.
     pub fn service(&self, state: &State, spec: &ServiceSpec) -> Result<ServiceSpec, UnknownPlaceholder> {
         self.values(state).open(spec)
@@ -160,6 +223,7 @@ impl SealedDeclaration {
     fn with_values(&self, state: &State) -> Option<Declared> {
         let (values, mut declared) = (self.values(state), state.declared.clone()?);
         values.open_text(&mut declared.text);
+        values.open_settings(&mut declared.spec);
         for service in declared.spec.services.values_mut() {
             if let Ok(clear) = values.open(service) {
                 *service = clear;
@@ -238,7 +302,6 @@ mod tests {
     use super::*;
     use crate::container_specs::ContainerSpecs;
     use crate::images::build_contexts::BuildContexts;
-    use thermidor_model::Command;
     use thermidor_model::testing::declare;
     use thermidor_model::update::{Update, UpdateStage, UpdateWish};
     use thermidor_testing::small_home::SmallHome;

@@ -234,7 +234,7 @@ async fn execute(context: &Context, request: Request) -> Result<EncodedAnswer, C
             thermidor_radiator::notify::notifier::try_ntfy(node, &state, &url, token.as_deref()).await?,
         ),
         Request::NotifyTest(reply) => {
-            reply.with(thermidor_radiator::notify::notifier::test(node, &state).await?)
+            reply.with(thermidor_radiator::notify::notifier::test(&context.watch.sealed, &state).await?)
         }
         Request::SetMode { mode, reply } => reply.with(set_mode(node, mode).await?),
         Request::AcceptFolders { app, reply } => {

@@ -159,6 +159,7 @@ impl Context {
             heat: heat.clone(),
             reports: Default::default(),
             leaderless: Arc::default(),
+            sealed: containers.specs.sealed.clone(),
         };
         Ok(Self {
             command_sessions: CommandSessions::new(containers.clone()),

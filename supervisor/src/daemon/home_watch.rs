@@ -25,6 +25,7 @@ use thermidor_radiator::home_keys::open_named;
 use thermidor_radiator::leader::Leader;
 use thermidor_radiator::notify::problem_tracker::{Episodes, ProblemTracker};
 use thermidor_radiator::notify::{notifier, outbox, verdict_sightings};
+use thermidor_radiator::sealed_declaration::SealedDeclaration;
 use thermidor_raft::Node;
 use tokio::sync::watch;
 use tracing::warn;
@@ -50,6 +51,7 @@ pub struct HomeWatch {
     pub leader: Leader,
     pub heat: SharedHeat,
     pub upgrades: Upgrades,
+    pub sealed: SealedDeclaration,
     /// This radiator's last report, whether or not a leader got it.
     pub reports: watch::Sender<Option<Report>>,
     /// Since when this member has known no leader.
@@ -166,7 +168,7 @@ pub async fn run(parts: HomeWatch, paths: Paths, tracker: ProblemTracker) {
         if verdict.level != Level::Down && beat_at <= Instant::now() {
             // A little early, so that it is not a tick late.
             beat_at = Instant::now() + BEAT_EVERY - LOOK_EVERY / 2;
-            if let Err(why) = notifier::beat(node, &state).await {
+            if let Err(why) = notifier::beat(&parts.sealed, &state).await {
                 warn!("can't send the heartbeat: {why:#}");
             }
         }
@@ -190,7 +192,7 @@ async fn be_alone(parts: &HomeWatch, state: &State, alone: &mut Solitude) {
     let shown = verdict.problems.iter().filter(|it| !it.is_moot());
     let details: Vec<String> = shown.flat_map(Problem::sentences).collect();
     let text = format!("{} reports: {} {}", state.name_of(node.id()), verdict.text, details.join(" "));
-    match notifier::notify_directly(node, state, Some(ProblemCode::NoQuorum), &text).await {
+    match notifier::notify_directly(&parts.sealed, state, Some(ProblemCode::NoQuorum), &text).await {
         Ok(()) => alone.is_told = true,
         Err(why) => warn!("can't send the message that the home has no majority: {why:#}"),
     }

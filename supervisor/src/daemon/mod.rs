@@ -41,7 +41,7 @@ use thermidor_radiator::health::{disk_space, firewall_watch};
 use thermidor_radiator::images::{image_age, image_versions};
 use thermidor_radiator::ingress::{routes, web_config};
 use thermidor_radiator::member_call::Handlers;
-use thermidor_radiator::notify::notifier;
+use thermidor_radiator::notify::{lent_channels, notifier};
 use thermidor_radiator::{containers, networks, reconciler, reporter, volumes};
 use thermidor_raft::{Handler, Node, StartOptions};
 use tokio::task::JoinSet;
@@ -93,13 +93,16 @@ pub async fn run(options: RunOptions) -> anyhow::Result<()> {
 
     tasks.spawn(context.leader.clone().run());
     tasks.spawn(context.app_holds.clone().run());
-    tasks.spawn(notifier::run(node.clone(), context.leader.clone(), context.shared.clone()));
+    tasks.spawn(thermidor_radiator::late_sealing::run(context.watch.sealed.clone(), is_on_trial));
+    tasks.spawn(notifier::run(context.watch.sealed.clone(), context.leader.clone(), context.shared.clone()));
     tasks.spawn(home_watch::run(context.watch.clone(), context.paths.clone(), shared.tracker.clone()));
     tasks.spawn(shared.tracker.clone().run(node.clone()));
     let thermostat_stop = ThermostatStop::default();
     let is_radiator = node.identity().own.role == Role::Radiator;
     if is_radiator {
         start_radiator(&mut tasks, context, &thermostat_stop);
+    } else {
+        tasks.spawn(lent_channels::run(context.watch.sealed.clone()));
     }
     let ended = tokio::select! {
         ended = &mut stop => ended,
@@ -207,6 +210,7 @@ fn handlers(here: &Arc<OnceLock<Arc<Context>>>) -> BTreeMap<&'static str, Handle
     use thermidor_heat::energy::ShowLedger;
     use thermidor_heat::sensor::trial::ShowSensors;
     use thermidor_radiator::leader::ShowView;
+    use thermidor_radiator::notify::lent_channels::LendChannels;
     use thermidor_radiator::service_logs::{self, LogRequest};
     use thermidor_radiator::volumes::{failed_volume, repair, scrub, snapshots, trim, write_back};
     use updates::{FetchImages, PreparedQuestion};
@@ -214,6 +218,7 @@ fn handlers(here: &Arc<OnceLock<Arc<Context>>>) -> BTreeMap<&'static str, Handle
         .with(|c, from, ask| async move { c.leader.answer_lease(from, ask).await })
         .with(|c, from, report| async move { c.leader.answer_report(from, report) })
         .with(|c, _, ask| async move { c.leader.answer_removal(ask).await })
+        .with(|c, _, _: LendChannels| async move { unfailing(lent_channels::answer(&c.watch.sealed)) })
         .with(|c, _, _: ShowView| async move { c.leader.view() })
         .with(|c, _, ask| async move { backups::answer(&c.backups.queue, ask) })
         .with(|c, _, ask| async move { thermidor_friends::places::answer(&c.node, ask).await })

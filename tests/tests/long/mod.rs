@@ -37,6 +37,7 @@ mod real_apps;
 mod remedies;
 mod router_forwards;
 mod search;
+mod secrets_at_rest;
 mod server_trust;
 mod shrinking_home;
 mod shutdowns;

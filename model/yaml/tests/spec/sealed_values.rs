@@ -89,7 +89,10 @@ fn home_yaml_itself_is_sealed_if_it_spells_out_a_variable() {
         ("services: { a: { environment: [ PW=hunter2 ] } }", true),
         ("services: { a: { environment: PW=hunter2 } }", true),
         ("services: { a: { command: [ serve, hunter2 ], build: { args: { PW: hunter2 } } } }", true),
-        ("services: { a: { environment: [ \"PW=secret:pw\", TZ ] } }", false),
+        ("services: { a: { environment: [ \"PW=secret:pw\" ] } }", false),
+        ("home: maison\n# notify: { ntfy: https://ntfy.example/hunter2 }", true),
+        ("stores: [ \"https://me:hunter2@git.example/store\" ]", true),
+        ("notify: { ntfy: \"secret:topic\" }\noutdoor: { http: \"${WEATHER}\" }", false),
         ("x-all: &all { environment: { PW: hunter2 } }\napps: { a: { <<: *all } }", true),
         ("apps: { a: { environment: { PW: \"secret:pw\", TZ: \"${TZ}\" } }, b: ./b }", false),
     ];
@@ -161,9 +164,86 @@ fn a_password_outside_of_the_sealed_values_is_named() {
     };
     assert_eq!(warnings("command: [ $DB_PASSWORD ]", "http://plug/on?turn=on"), "");
     assert!(warnings("user: $DB_PASSWORD", "http://plug/on").contains("the value of DB_PASSWORD: wiki"));
-    for url in ["http://me:pw@plug/on", "http://plug/cm?password=pw"] {
-        assert!(warnings("", url).contains("the password in a URL of salon"), "{url}");
-    }
+    assert_eq!(warnings("", "http://me:pw@plug/on"), "");
+}
+
+/// Has `hunter2` wherever a sensor, a plug, filler or a channel may have a password.
+const SETTINGS: &str = r#"
+home: maison
+outdoor: { http: "https://weather.example/hunter2/now", unit: C }
+presence: { command: [ who-is-home, hunter2 ] }
+energy:
+  price: { http: { url: "https://prices.example/?key=hunter2", headers: { X-Key: hunter2 } }, add: 0.2 }
+  surplus: { http: "http://me:hunter2@meter/", factor: -1 }
+filler: [ { name: folding, image: f, command: [ hunter2 ], environment: { KEY: hunter2 } } ]
+notify:
+  ntfy: https://ntfy.example/hunter2
+  webhook: { url: "http://maison.local/hunter2" }
+  heartbeat: https://beat.example/hunter2
+radiators:
+  salon:
+    heats: room
+    power: 250
+    comfort: { target: 20 }
+    sensor: { http: "http://probe/hunter2", unit: F, offset: 1 }
+    case: { http: "http://case/hunter2", unit: C }
+    meter: { http: "http://meter/hunter2" }
+    air:
+      co2: { http: "http://air/1/hunter2" }
+      humidity: { http: "http://air/2/hunter2" }
+      window: { http: "http://air/3/hunter2" }
+      presence: { http: "http://air/4/hunter2" }
+    element:
+      power: 2000
+      timer: true
+      reports: { http: "http://plug/state?password=hunter2" }
+      http: { on: "http://me:hunter2@plug/on", off: "http://plug/off?password=hunter2", body: { key: hunter2 } }
+  bureau:
+    heats: room
+    power: 250
+    comfort: { target: 20 }
+    sensor: { file: /t, unit: C }
+    element: { power: 500, timer: true, command: { on: [ heater, on, hunter2 ], off: [ heater, off, hunter2 ] } }
+  cave:
+    heats: room
+    power: 250
+    comfort: { target: 20 }
+    sensor: { file: /t, unit: C }
+    element: { power: 500, timer: true, http: { on: "http://:hunter2@localhost/1", off: "http://localhost/0" } }
+"#;
+
+fn settings() -> HomeSpec {
+    let read = thermidor_yaml::parse(SETTINGS, "home.yaml", &BTreeMap::new(), &no_files);
+    read.unwrap_or_else(|errors| panic!("{}", errors.render(false))).0
+}
+
+#[test]
+fn sensors_plugs_filler_and_channels_are_sealed_and_open_as_they_were() {
+    let (mut spec, values) = sealed(settings(), 1);
+    let stored = serde_json::to_string(&spec).unwrap();
+    assert!(!stored.contains("hunter2"), "{stored}");
+    assert!(settings().has_clear_values() && !spec.has_clear_values());
+
+    let mut on_witness = spec.clone();
+    assert!(on_witness.assume_values_of(&settings()));
+    assert_eq!(on_witness, settings());
+    values.open_settings(&mut spec);
+    assert_eq!(spec, settings());
+
+    let mut text = SETTINGS.to_owned();
+    seal_text(&mut text);
+    assert!(text.contains("power: 2000") && !text.contains("hunter2"), "{text}");
+    assert_eq!(thermidor_yaml::without_variables(&text), None);
+    assert!(!thermidor_yaml::text_for_page(SETTINGS).unwrap().contains("hunter2"));
+}
+
+#[test]
+fn a_sealed_url_still_says_whether_it_leads_to_the_home_itself() {
+    let spec = sealed(settings(), 1).0;
+    let is_local = |name: &str| spec.radiators[name].heating.element.as_ref().unwrap().switch.is_local();
+    assert_eq!(["salon", "cave"].map(is_local), [false, true]);
+    let warnings = spec.own_channel_warnings(&State::default());
+    assert!(matches!(&warnings[..], [only] if only.contains("`notify.webhook`")), "{warnings:?}");
 }
 
 #[test]

@@ -86,11 +86,8 @@ impl Flaw {
         let Self::Unchosen { words, path, is_garbage } = self else { return self };
         let line = match source {
             SensorSpec::Mqtt { topic, .. } => format!("as in `mqtt: {{ topic: {topic:?}, path: {path:?} }}`"),
-            // Problems are mailed, and a login or a query may be secret.
-            SensorSpec::Http { url, .. } if url.contains(['@', '?', '#']) => {
-                format!("as in `http: {{ url: …, path: {path:?} }}`")
-            }
-            SensorSpec::Http { url, .. } => format!("as in `http: {{ url: {url:?}, path: {path:?} }}`"),
+            // Problems are mailed, and any part of a URL may be secret.
+            SensorSpec::Http { .. } => format!("as in `http: {{ url: …, path: {path:?} }}`"),
             _ => "which only `mqtt` and `http` have: let this source give nothing but that value".to_owned(),
         };
         let sign = if needs_sign { format!("; {METER_SIGN_HINT}") } else { String::new() };

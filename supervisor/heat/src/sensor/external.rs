@@ -34,10 +34,10 @@ pub(crate) fn client(headers: &HeaderMap) -> Result<reqwest::Client, SensorError
         .map_err(SensorError::Client)
 }
 
-/// A URL without its login and query, which may have a password: troubles are logged and mailed.
+/// Only the server of a URL. The rest may have a key, and troubles are mailed and stored on witnesses.
 pub(super) fn shown_url(url: &str) -> String {
     let Ok(url) = reqwest::Url::parse(url) else { return "its malformed URL".to_owned() };
-    url.origin().ascii_serialization() + url.path()
+    url.origin().ascii_serialization()
 }
 
 /// A command without its arguments, which may have a token.

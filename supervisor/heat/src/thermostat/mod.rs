@@ -34,6 +34,7 @@ use thermidor_radiator::notify::problem_tracker::{
     Episodes, ProblemTracker, Sighting, Sightings, open_under,
 };
 use thermidor_radiator::observed::SharedObserved;
+use thermidor_radiator::sealed_declaration::SealedDeclaration;
 use thermidor_radiator::thermostat_dial::{Measurements, ThermostatDial, declared};
 use thermidor_raft::Node;
 use thermidor_regulator::{Draw, DrawRound, HouseShare};
@@ -126,8 +127,9 @@ impl Thermostat {
     /// Runs until it is stopped, at the ticks of the reports.
     pub async fn run(mut self) {
         let every = Duration::from_millis(self.node.state().borrow().timing.report_ms).min(STEP_MAX);
+        let declaration = SealedDeclaration::new(self.node.clone());
         loop {
-            let state = self.node.state().borrow();
+            let state = declaration.state_with_settings();
             let measurements = self.step(&state).await;
             self.latest.send_replace(Some(measurements));
             tokio::select! {

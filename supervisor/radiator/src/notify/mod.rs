@@ -2,6 +2,7 @@
 
 pub(crate) mod http_notifications;
 pub mod left_out;
+pub mod lent_channels;
 pub mod mail_notifications;
 pub mod notifier;
 pub mod outbox;

@@ -7,6 +7,7 @@ use crate::notify::http_notifications::Endpoint;
 use crate::notify::outbox::{self, Digest, SentFailures};
 use crate::notify::{mail_notifications, typed_url};
 use crate::observed::SharedObserved;
+use crate::sealed_declaration::SealedDeclaration;
 use anyhow::{anyhow, bail};
 use futures::future::join_all;
 use std::collections::BTreeMap;
@@ -57,14 +58,14 @@ impl Backlogs {
         (backlog.why, backlog.retry_at) = (format!("{why:#}"), within(backlog.pause));
     }
 
-    async fn retry(&mut self, node: &Node, state: &State) {
+    async fn retry(&mut self, sealed: &SealedDeclaration, state: &State) {
         let declared = channels(state);
         self.0.retain(|channel, _| declared.contains(channel));
         for channel in declared {
             let is_due = |backlog: &&mut Backlog| backlog.retry_at <= Instant::now();
             let Some(backlog) = self.0.get_mut(&channel).filter(is_due) else { continue };
             let Some(oldest) = backlog.owed.first() else { continue };
-            match send(node, state, channel, oldest).await {
+            match send(sealed, state, channel, oldest).await {
                 Ok(()) if backlog.owed.len() == 1 => drop(self.0.remove(&channel)),
                 Ok(()) => drop(backlog.owed.remove(0)),
                 Err(why) => self.note_failure(channel, &why),
@@ -73,7 +74,7 @@ impl Backlogs {
     }
 
     /// Returns whether any channel has taken it. The others get it later.
-    async fn deliver(&mut self, node: &Node, state: &State, digest: &Digest) -> bool {
+    async fn deliver(&mut self, sealed: &SealedDeclaration, state: &State, digest: &Digest) -> bool {
         let declared = channels(state);
         let is_free = |channel: &&Channel| {
             self.0.get(*channel).is_none_or(|it| it.owed.is_empty() && it.retry_at <= Instant::now())
@@ -81,7 +82,7 @@ impl Backlogs {
         let tried = declared
             .iter()
             .filter(is_free)
-            .map(|channel| async { (*channel, send(node, state, *channel, digest).await) });
+            .map(|channel| async { (*channel, send(sealed, state, *channel, digest).await) });
         let mut has_arrived = Vec::new();
         for (channel, sent) in join_all(tried.collect::<Vec<_>>()).await {
             match sent {
@@ -105,7 +106,8 @@ impl Backlogs {
 }
 
 /// Runs for as long as the daemon lives.
-pub async fn run(node: Node, leader: Leader, shared: SharedObserved) {
+pub async fn run(sealed: SealedDeclaration, leader: Leader, shared: SharedObserved) {
+    let node = sealed.node().clone();
     let mut backlogs = Backlogs::default();
     // A leader without a majority can send, but can't record that.
     let (mut sent_up_to, mut revision) = (None, None);
@@ -122,11 +124,11 @@ pub async fn run(node: Node, leader: Leader, shared: SharedObserved) {
         for note in outbox::late_notes(&state, &mut sent_failures) {
             tell(&node, Weight::Mail, note.key, note.text).await;
         }
-        backlogs.retry(&node, &state).await;
+        backlogs.retry(&sealed, &state).await;
         match outbox::due_mail(&state, unix_ms()) {
             Some(digest) if speaks_for_home(&node, &leader).await => {
                 let is_sent = digest.body.is_empty() || sent_up_to == Some(digest.up_to);
-                if is_sent || backlogs.deliver(&node, &state, &digest).await {
+                if is_sent || backlogs.deliver(&sealed, &state, &digest).await {
                     sent_up_to = Some(digest.up_to);
                     sent_failures.extend(digest.failures);
                     let told = Command::Notified { up_to: digest.up_to };
@@ -161,14 +163,14 @@ pub async fn speaks_for_home(node: &Node, leader: &Leader) -> bool {
 
 /// Sends a sentence without the home's outbox, which needs a majority. It fails only if no channel has taken it.
 pub async fn notify_directly(
-    node: &Node,
+    sealed: &SealedDeclaration,
     state: &State,
     code: Option<ProblemCode>,
     text: &str,
 ) -> anyhow::Result<()> {
     let digest = Digest::unrecorded(&home_name(state), code, text, unix_ms());
     let results =
-        join_all(channels(state).into_iter().map(|channel| send(node, state, channel, &digest))).await;
+        join_all(channels(state).into_iter().map(|channel| send(sealed, state, channel, &digest))).await;
     let count = results.len();
     let mut failures: Vec<_> = results.into_iter().filter_map(Result::err).collect();
     if failures.len() == count
@@ -181,24 +183,24 @@ pub async fn notify_directly(
 }
 
 /// Does nothing without `notify.heartbeat`.
-pub async fn beat(node: &Node, state: &State) -> anyhow::Result<()> {
+pub async fn beat(sealed: &SealedDeclaration, state: &State) -> anyhow::Result<()> {
     match declared(state).and_then(|spec| spec.heartbeat.as_ref()) {
-        Some(url) => endpoint(node, state, url).await?.heartbeat().await,
+        Some(url) => endpoint(sealed, state, url).await?.heartbeat().await,
         None => Ok(()),
     }
 }
 
 /// `thermidor notify test`
-pub async fn test(node: &Node, state: &State) -> Result<Vec<ChannelTest>, CommandError> {
+pub async fn test(sealed: &SealedDeclaration, state: &State) -> Result<Vec<ChannelTest>, CommandError> {
     let Some(spec) = declared(state) else {
         return Err(CommandError::new("home.yaml has no `notify:`").with_hint("add it with `thermidor edit`"));
     };
-    let digest = &test_message(node, state);
+    let digest = &test_message(sealed.node(), state);
     let all = channels(state).into_iter().chain(spec.heartbeat.as_ref().map(|_| Channel::Heartbeat));
     let tried = all.map(|channel| async move {
         ChannelTest {
             channel,
-            error: send(node, state, channel, digest).await.err().map(|why| format!("{why:#}")),
+            error: send(sealed, state, channel, digest).await.err().map(|why| format!("{why:#}")),
         }
     });
     Ok(join_all(tried).await)
@@ -253,9 +255,17 @@ fn home_name(state: &State) -> String {
     state.home.as_ref().map(ToString::to_string).unwrap_or_default()
 }
 
-async fn endpoint(node: &Node, state: &State, declared: &NotifyUrl) -> anyhow::Result<Endpoint> {
+async fn endpoint(
+    sealed: &SealedDeclaration,
+    state: &State,
+    declared: &NotifyUrl,
+) -> anyhow::Result<Endpoint> {
+    let node = sealed.node();
     let url = match &declared.url {
-        EnvValue::Plain(url) => url.clone(),
+        EnvValue::Plain(url) => sealed
+            .channel_values(state)
+            .open_value(url)
+            .map_err(|_| anyhow!("its URL is sealed, and this member can't open it"))?,
         EnvValue::Secret(name) => open_named(node, state, name)?,
     };
     if declared.is_from_page() {
@@ -264,7 +274,13 @@ async fn endpoint(node: &Node, state: &State, declared: &NotifyUrl) -> anyhow::R
     Endpoint::new(&url, declared.token.as_ref().map(|name| open_named(node, state, name)).transpose()?)
 }
 
-async fn send(node: &Node, state: &State, channel: Channel, digest: &Digest) -> anyhow::Result<()> {
+async fn send(
+    sealed: &SealedDeclaration,
+    state: &State,
+    channel: Channel,
+    digest: &Digest,
+) -> anyhow::Result<()> {
+    let node = sealed.node();
     let (spec, home) =
         (declared(state).ok_or_else(|| anyhow!("home.yaml has no `notify:`"))?, home_name(state));
     match (channel, spec) {
@@ -275,12 +291,12 @@ async fn send(node: &Node, state: &State, channel: Channel, digest: &Digest) -> 
         }
         (Channel::Ntfy, NotifySpec { ntfy: Some(url), .. }) => {
             let page = state.page_port().map(|port| format!("https://{home}.local:{port}/#problems"));
-            endpoint(node, state, url).await?.ntfy(&home, digest, page).await?
+            endpoint(sealed, state, url).await?.ntfy(&home, digest, page).await?
         }
         (Channel::Webhook, NotifySpec { webhook: Some(url), .. }) => {
-            endpoint(node, state, url).await?.webhook(&home, digest).await?
+            endpoint(sealed, state, url).await?.webhook(&home, digest).await?
         }
-        (Channel::Heartbeat, _) => return beat(node, state).await,
+        (Channel::Heartbeat, _) => return beat(sealed, state).await,
         _ => bail!("`notify:` has no {channel}"),
     }
     info!("sent a notification by {channel}: {}", digest.subject);

@@ -81,10 +81,8 @@ pub fn add(paths: &Paths, order: AppOrder, is_final: bool) -> Result<(), Command
     let name = free_name(&order.name, &order.id, own.as_ref().map_or(&file, |own| own.path), &old, &state)?;
     let site = site_of(&order.web, &local_site(&name, &state), &entry)?;
     if let Some(host) = site.as_ref().filter(|host| state.is_page_host(host)) {
-        return Err(CommandError::new(format!(
-            "{host} is a name of this page, so the app would get your login"
-        ))
-        .with_hint("choose another host name"));
+        return Err(CommandError::new(format!("{host} is a name of this page or of a radiator"))
+            .with_hint("choose another host name"));
     }
     let media = shared_media(&order.media, &old)?;
     let choices = AppChoices { media, ..choices(name, site, order.answers, &old, &state)? };

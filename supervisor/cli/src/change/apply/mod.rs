@@ -255,7 +255,7 @@ impl Proposal {
         let hides_values =
             state.declared.as_mut().is_some_and(|declared| declared.spec.assume_values_of(&spec));
         if hides_values {
-            eprintln!("warning: a witness can't see whether a variable or a command has changed");
+            eprintln!("warning: a witness can't see whether a variable, a command or a URL has changed");
         }
         if state.members.values().any(|member| member.role == Role::Witness) {
             spec.unsealed_passwords(&variables).iter().for_each(|words| eprintln!("warning: {words}"));

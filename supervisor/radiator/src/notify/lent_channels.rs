@@ -1,0 +1,62 @@
+//! Lets a witness report that all radiators are gone. It has no key, so a radiator lends it the sealed URLs of ntfy and the
+//! webhook. The witness only keeps them in memory, and no command prints them. What is a `secret:` is never lent.
+
+use crate::member_call::{MemberCall, call};
+use crate::sealed_declaration::SealedDeclaration;
+use serde::{Deserialize, Serialize};
+use std::time::Duration;
+use thermidor_host::slowness;
+use thermidor_model::State;
+use thermidor_model::spec::{EnvValue, SealedValues};
+use thermidor_model::state::Role;
+use tracing::debug;
+
+const ANSWER_MAX: Duration = Duration::from_secs(3);
+const RETRY_DELAY: Duration = Duration::from_secs(2);
+
+#[derive(Serialize, Deserialize)]
+pub struct LendChannels;
+
+impl MemberCall for LendChannels {
+    const NAME: &'static str = "channels";
+    type Answer = SealedValues;
+}
+
+/// As the state has them. A heartbeat is not among them, because a witness that is alone sends none.
+fn stored_urls(state: &State) -> Vec<&str> {
+    let notify = state.spec().and_then(|spec| spec.notify.as_ref());
+    let channels = notify.into_iter().flat_map(|notify| notify.ntfy.iter().chain(&notify.webhook));
+    let urls = channels.filter_map(|channel| match &channel.url {
+        EnvValue::Plain(url) => Some(url.as_str()),
+        EnvValue::Secret(_) => None,
+    });
+    urls.collect()
+}
+
+fn has_all(values: &SealedValues, state: &State) -> bool {
+    stored_urls(state).into_iter().all(|url| values.open_value(url).is_ok())
+}
+
+pub fn answer(declaration: &SealedDeclaration) -> SealedValues {
+    let state = declaration.node().state().borrow();
+    declaration.channel_values(&state).only(&stored_urls(&state))
+}
+
+/// Runs on a witness, for as long as the daemon lives.
+pub async fn run(declaration: SealedDeclaration) {
+    let node = declaration.node();
+    let mut states = node.state();
+    while let Ok(state) = states.wait_for(|state| !has_all(&declaration.channel_values(state), state)).await {
+        for (radiator, _) in state.members.iter().filter(|(_, member)| member.role == Role::Radiator) {
+            match call(node, *radiator, &LendChannels, slowness::stretched(ANSWER_MAX)).await {
+                Ok(lent) if has_all(&lent, &state) => {
+                    declaration.hold(lent);
+                    break;
+                }
+                Ok(_) => debug!(radiator, "a radiator has other channels than this witness knows of"),
+                Err(why) => debug!(radiator, "can't ask for the channels: {why}"),
+            }
+        }
+        tokio::time::sleep(RETRY_DELAY).await;
+    }
+}
