@@ -3,12 +3,20 @@
 //! The steps work on JSON, so that they stay as they are when the model's types change. The frozen crate has written that
 //! JSON, so it has one form whichever release stored the state. A field with its default value may be missing.
 
+mod app_caveats;
+
 use serde_json::{Value, json};
 use thermidor_format11::OldState;
 
 /// In the order in which they run.
-const STEPS: &[fn(&mut Value)] =
-    &[classify_turns, classify_used_quotas, drop_context_pieces, drop_passwords_from_addresses, set_format];
+const STEPS: &[fn(&mut Value)] = &[
+    classify_turns,
+    classify_used_quotas,
+    drop_context_pieces,
+    drop_passwords_from_addresses,
+    app_caveats::mark,
+    set_format,
+];
 
 pub(crate) fn convert(stored: &str) -> serde_json::Result<String> {
     let mut old = OldState::from_json(stored)?;

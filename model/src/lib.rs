@@ -34,6 +34,7 @@ pub mod image_name;
 pub mod invariants;
 pub mod kept_backups;
 mod known_since;
+pub mod lan;
 pub mod lease;
 mod lease_extension;
 pub mod mail;

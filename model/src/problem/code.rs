@@ -134,6 +134,7 @@ crate::open_enum! {
         RadiatorUndeclared = "radiator-undeclared",
         TargetUnfollowed = "target-unfollowed",
         NoFailover = "no-failover",
+        AppCaveat = "app-caveat",
         InheritedCertificate = "inherited-certificate",
         DnsProviderWithdrawn = "dns-provider-withdrawn",
     }
@@ -188,7 +189,9 @@ impl ProblemCode {
             | StepFailed => Severity::Error,
             OlderMember | NotDeclared | OwnCertificate | InheritedCertificate | DnsProviderWithdrawn
             | NoFloatingAddress | ImageAwaited | NoBackup | NoKit | NobodyToNotify | RadiatorUndeclared
-            | TargetUnfollowed | NoFailover | CopiesWithoutPlace | RadiatorStillOff => Severity::Notice,
+            | TargetUnfollowed | AppCaveat | NoFailover | CopiesWithoutPlace | RadiatorStillOff => {
+                Severity::Notice
+            }
             _ => Severity::Warning,
         }
     }

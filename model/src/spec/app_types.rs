@@ -58,6 +58,12 @@ pub struct AppSpec {
     /// Whether it is updated at night to the newest images of its tags.
     #[serde(default, skip_serializing_if = "is_default")]
     pub auto_update: bool,
+    /// `accept:`
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub accepted: BTreeSet<super::Caveat>,
+    /// Those that it has and does not accept. They are a to-do.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub caveats: BTreeSet<super::Caveat>,
 }
 
 /// A file or folder in an app's volume.

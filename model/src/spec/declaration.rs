@@ -258,12 +258,15 @@ pub struct ServiceSpec {
     /// `lan:`, as written; see [`ServiceSpec::reaches_lan`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lan: Option<bool>,
+    /// `internet:`; see [`HomeSpec::is_open_to_internet`].
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub internet: bool,
     /// Whether it has a network of its own instead of the engine's default bridge. No key of home.yaml:
     /// `separate_networks` sets it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub own_network: bool,
     /// Set for an entry of `apps:`. Its containers are described here; of the fields above it has only `heat`, `place`,
-    /// `backup`, `lan`, its one volume, its TCP ports, and the time that stopping all its parts may take.
+    /// `backup`, `lan`, `internet`, its one volume, its TCP ports, and the time that stopping all its parts may take.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub app: Option<Box<AppSpec>>,
     /// `web:`
@@ -570,6 +573,7 @@ impl ServiceSpec {
             place: PlaceSpec::default(),
             backup: None,
             lan: None,
+            internet: false,
             own_network: false,
             app: None,
             web: Vec::new(),

@@ -3,6 +3,7 @@
 pub mod app_paths;
 mod app_types;
 mod backup_checks;
+mod caveats;
 mod comfort;
 mod declaration;
 mod exposure;
@@ -32,6 +33,7 @@ pub use app_types::{
     Dependency, DeviceMapping, DeviceRequestSpec, EngineOptions, Hook, LogDriver, MountSource, Origin,
     PartMount, PartName, PartNetwork, PartSpec, Restart, WebSite,
 };
+pub use caveats::Caveat;
 pub use comfort::{ComfortSpan, ComfortSpec, DAY_MINUTES, WEEK_MINUTES, Weekdays, minute_of_week};
 pub(crate) use declaration::is_default;
 pub use declaration::{

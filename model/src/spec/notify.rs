@@ -93,12 +93,13 @@ pub enum Reminder {
     Undeclared,
     Target,
     Failover,
+    Apps,
     Certificate,
     Dns,
 }
 
 impl Reminder {
-    pub const ALL: [Self; 9] = [
+    pub const ALL: [Self; 10] = [
         Self::Backup,
         Self::Kit,
         Self::Notify,
@@ -106,6 +107,7 @@ impl Reminder {
         Self::Undeclared,
         Self::Target,
         Self::Failover,
+        Self::Apps,
         Self::Certificate,
         Self::Dns,
     ];
@@ -120,6 +122,7 @@ impl Reminder {
             Self::Undeclared => "undeclared",
             Self::Target => "target",
             Self::Failover => "failover",
+            Self::Apps => "apps",
             Self::Certificate => "certificate",
             Self::Dns => "dns",
         }

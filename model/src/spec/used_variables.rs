@@ -44,7 +44,7 @@ fn names_in(text: &str) -> Vec<&str> {
     names
 }
 
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub struct VariableLog {
     /// Those of the app that is being read.
     open: BTreeMap<String, UsedVariable>,

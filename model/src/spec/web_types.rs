@@ -78,6 +78,23 @@ impl HomeSpec {
         })
     }
 
+    /// Whether a service's published ports answer IPv6 clients from outside the house.
+    pub fn is_open_to_internet(&self, name: &ServiceName) -> bool {
+        let Some(service) = self.services.get(name) else { return false };
+        let is_meant_for_it = match &service.recipe {
+            Some(RecipeSpec::Mail(_) | RecipeSpec::Vault(_)) => true,
+            Some(RecipeSpec::Web(_)) => self.has_public_site(),
+            _ => false,
+        };
+        is_meant_for_it || service.internet
+    }
+
+    /// Whether any site answers the internet.
+    pub fn has_public_site(&self) -> bool {
+        self.web_server()
+            .is_some_and(|(_, _, web)| self.web_names().iter().any(|(_, name)| !web.is_for_lan_only(name)))
+    }
+
     /// Every site, with the service or app that it shows.
     pub fn sites(&self) -> impl Iterator<Item = (&ServiceName, &WebSite)> {
         self.services.iter().flat_map(|(name, service)| service.web.iter().map(move |site| (name, site)))

@@ -34,6 +34,7 @@ pub(super) const READ_KEYS: &[&str] = &[
     "place",
     "backup",
     "lan",
+    "internet",
     "web",
 ];
 

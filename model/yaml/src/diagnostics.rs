@@ -187,7 +187,7 @@ impl Diagnostic for Shown<'_> {
 }
 
 /// Errors and warnings collected while a file is read.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub(super) struct Findings {
     pub problems: Vec<Problem>,
     pub notices: Vec<Notice>,
@@ -202,7 +202,7 @@ pub(super) struct Findings {
 }
 
 /// Like notices, which become one.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 struct NoticeSum {
     place: Place,
     sentence: &'static str,

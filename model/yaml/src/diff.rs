@@ -338,6 +338,9 @@ fn service_fields(name: &ServiceName, was: &ServiceSpec, now: &ServiceSpec, out:
 /// The keys that services and apps both have, and whose change restarts nothing.
 fn common_fields(path: &str, was: &ServiceSpec, now: &ServiceSpec, out: &mut Difference) {
     let what = |key: &str| format!("{path}.{key}");
+    let audience =
+        if now.internet { "its ports answer all IPv6 clients" } else { "over IPv6 only the LAN reaches it" };
+    out.field(what("internet"), was.internet.to_string(), now.internet.to_string(), audience);
     out.field(what("heat"), value_text::heat(was.heat).into(), value_text::heat(now.heat).into(), "");
     out.field(what("place"), value_text::place(&was.place), value_text::place(&now.place), "it may move");
     out.field(what("backup"), words_of(&was.backup, backup_text), words_of(&now.backup, backup_text), "");

@@ -36,6 +36,26 @@ pub fn parse_with_variables(
     env: &BTreeMap<String, String>,
     files: ReadFile<'_>,
 ) -> Result<(HomeSpec, Vec<Notice>, thermidor_model::spec::UsedVariables), SpecErrors> {
+    parse_for(Destination { state: None, is_file: &|_| false }, content, file_name, env, files)
+}
+
+/// What the reader knows of the home and the machine for which it reads a file.
+#[derive(Clone, Copy)]
+pub struct Destination<'a> {
+    /// With it, apps keep the folders that they have, and an app with a new caveat is refused.
+    pub state: Option<&'a thermidor_model::State>,
+    /// Whether an absolute path is a file, and not a folder.
+    pub is_file: &'a dyn Fn(&str) -> bool,
+}
+
+/// The same for a file that is to be applied.
+pub fn parse_for(
+    destination: Destination<'_>,
+    content: &str,
+    file_name: &str,
+    env: &BTreeMap<String, String>,
+    files: ReadFile<'_>,
+) -> Result<(HomeSpec, Vec<Notice>, thermidor_model::spec::UsedVariables), SpecErrors> {
     let mut findings = Findings::default();
     let spec = yaml_tree::parse(content, &mut findings).and_then(|mut root| {
         if is_compose_file(&root) {
@@ -46,7 +66,7 @@ pub fn parse_with_variables(
         }
         interpolate::interpolate(&mut root, env, &mut findings);
         findings.variables.end(thermidor_model::spec::used_variables::OF_HOME);
-        read(&root, &SpecInputs { env, files }, &mut findings)
+        read(&root, &SpecInputs { env, files, destination }, &mut findings)
     });
     let variables = std::mem::take(&mut findings.variables.all);
     match spec {
@@ -158,6 +178,7 @@ fn read(root: &Node, outside: &SpecInputs<'_>, findings: &mut Findings) -> Optio
     };
     mail::check_holding(&spec, root, findings);
     web::complete(&mut spec, root, findings);
+    super::traefik_labels::report_dropped_guards(&mut spec, root, outside, findings);
     // Ports that were left to the web server clash with none.
     for (name, draft) in &mut services {
         draft.spec.clone_from(&spec.services[name]);

@@ -71,7 +71,7 @@ pub use diff::{Change, Difference, Kind, compare_stores, difference};
 pub use emptied_variables::{FormerDeclaration, refuse_unset_passwords};
 pub use env_file::{Answers, EnvFileError, parse_answers_file, parse_env_file};
 pub use files::{FileError, ReadFile, no_files};
-pub use home::{parse, parse_with_variables};
+pub use home::{Destination, parse, parse_for, parse_with_variables};
 pub use interpolate::VariableError;
 pub use mail::SIEVE_PORT;
 pub use mail::certificate::CERTIFICATE_KEYS;

@@ -17,6 +17,7 @@ pub(super) struct SpecInputs<'a> {
     pub env: &'a BTreeMap<String, String>,
     /// Reads a file that home.yaml names.
     pub files: ReadFile<'a>,
+    pub destination: super::home::Destination<'a>,
 }
 
 /// A service as read, with positions for later checks.
@@ -99,6 +100,7 @@ pub(super) fn read(
     };
     let backup = fields.take_entry("backup").and_then(|(k, n)| backup::read(k, n, &path, findings));
     let lan = fields.read("lan", super::fields::boolean, findings);
+    let internet = internet(&mut fields, recipe.as_ref(), findings);
     // `web::complete` reads it.
     fields.take("web");
     refuse_reserved_name(key, findings);
@@ -124,11 +126,26 @@ pub(super) fn read(
         place,
         backup,
         lan,
+        internet,
         own_network: false,
         app: None,
         web: Vec::new(),
     };
     Some(Draft { spec, ports, mounts, radiators, place: key.place })
+}
+
+fn internet(fields: &mut Fields<'_>, recipe: Option<&RecipeSpec>, findings: &mut Findings) -> bool {
+    let Some(node) = fields.take("internet") else { return false };
+    let path = fields.at("internet");
+    let given = super::fields::boolean(node, &path, findings);
+
+    let serves_it = matches!(recipe, Some(RecipeSpec::Mail(_) | RecipeSpec::Vault(_) | RecipeSpec::Web(_)));
+    if serves_it && given == Some(false) {
+        findings
+            .error(node.place, format!("`{path}` can't close the ports of this recipe"))
+            .help("leave it out: mail and the vault always answer the internet, and `web` does if it has a public site");
+    }
+    given == Some(true)
 }
 
 pub(super) fn refuse_reserved_name(key: &Key, findings: &mut Findings) {

@@ -1,16 +1,82 @@
-//! Translates the labels of Traefik 2 and 3 into a line of `web:`. It is only proposed, because a middleware that it
-//! lacks may be the app's only login.
+//! Translates the labels of Traefik 2 and 3 into a line of `web:`, and finds the logins and filters that a site lacks.
 
+use super::app::caveats::FoundCaveat;
+use super::diagnostics::Findings;
+use super::service::SpecInputs;
 use super::web_sites::{host_name, site_path, tcp_ports_of_part};
+use super::yaml_tree::Node;
 use std::collections::{BTreeMap, BTreeSet};
-use thermidor_model::spec::{AppSpec, PartSpec};
+use thermidor_model::spec::{AppSpec, Caveat, HomeSpec, PartSpec, ServiceSpec, WebSite};
 
 /// Most names, and most paths, that are taken from one rule.
 const MATCHES_MAX: usize = 16;
 
+/// The kinds of middleware that keep nobody out.
+const HARMLESS_MIDDLEWARES: [&str; 11] = [
+    "addprefix",
+    "buffering",
+    "compress",
+    "errors",
+    "headers",
+    "redirectregex",
+    "redirectscheme",
+    "replacepath",
+    "replacepathregex",
+    "retry",
+    "stripprefix",
+];
+
 pub(super) fn runs_traefik(app: &AppSpec) -> bool {
-    let images = app.parts.values().filter_map(|part| part.image.as_deref()?.rsplit('/').next());
-    images.filter_map(|image| image.split([':', '@']).next()).any(|name| name == "traefik")
+    app.parts.values().any(is_traefik)
+}
+
+fn is_traefik(part: &PartSpec) -> bool {
+    let image = part.image.as_deref().and_then(|image| image.rsplit('/').next());
+    image.and_then(|image| image.split([':', '@']).next()) == Some("traefik")
+}
+
+/// Reports the sites that reach a part without what Traefik would put in front of it.
+pub(super) fn report_dropped_guards(
+    spec: &mut HomeSpec,
+    root: &Node,
+    inputs: &SpecInputs<'_>,
+    findings: &mut Findings,
+) {
+    for (name, service) in &mut spec.services {
+        let former = inputs.destination.state.and_then(|state| state.declared_service(name));
+        let mut found = Vec::new();
+        for site in &service.web {
+            let guards = Vec::from_iter(dropped_guards(service, site)).join(", ");
+            if guards.is_empty() {
+                continue;
+            }
+            let is_known = former.is_some_and(|former| {
+                let mut same = former.web.iter().filter(|was| was.address() == site.address());
+                same.any(|was| !dropped_guards(former, was).is_empty())
+            });
+            found.push(FoundCaveat {
+                caveat: Caveat::NoMiddlewares,
+                place: root.key_at(&format!("apps.{name}.web")).unwrap_or(root.place),
+                text: format!(
+                    "the site {} lacks {guards} of its Traefik labels, which may be the app's only login",
+                    site.address()
+                ),
+                remedy: "run Traefik as an app in front of it, in place of `web:`".to_owned(),
+                is_known,
+            });
+        }
+
+        let Some(app) = service.app.as_deref_mut() else { continue };
+        found.into_iter().for_each(|it| it.report(name, app, inputs, findings));
+    }
+}
+
+/// The labels may be those of any part that has the same network as the site's.
+fn dropped_guards(service: &ServiceSpec, site: &WebSite) -> BTreeSet<String> {
+    let Some((app, target)) = service.app.as_deref().zip(site.part.as_ref()) else { return BTreeSet::new() };
+    let owner = app.network_owner(target);
+    let parts = app.parts.iter().filter(|(name, part)| app.network_owner(name) == owner && !is_traefik(part));
+    parts.flat_map(|(_, part)| TraefikLabels::of(part).guards()).collect()
 }
 
 /// What to write in home.yaml, and what that leaves out. `None`: the app has no labels for HTTP.
@@ -69,6 +135,30 @@ impl<'a> TraefikLabels<'a> {
 
     fn get(&self, kind: &str, name: &str, key: &str) -> Option<&'a str> {
         self.0.get(&format!("http.{kind}.{}.{key}", name.trim_end_matches("@docker").to_lowercase())).copied()
+    }
+
+    /// The middlewares and rules that may keep a client out. A middleware that is defined elsewhere counts as one.
+    fn guards(&self) -> BTreeSet<String> {
+        let mut guards = BTreeSet::new();
+        if self.0.get("enable").copied() == Some("false") {
+            return guards;
+        }
+        let is_harmless = |middleware: &str| {
+            let start =
+                format!("http.middlewares.{}.", middleware.trim_end_matches("@docker").to_lowercase());
+            let mut kinds = self.0.keys().filter_map(|key| key.strip_prefix(&start)?.split('.').next());
+            kinds.any(|kind| HARMLESS_MIDDLEWARES.contains(&kind))
+        };
+        for router in self.names("routers") {
+            let middlewares = self.get("routers", router, "middlewares").into_iter().flat_map(listed);
+            guards.extend(middlewares.filter(|it| !is_harmless(it)).map(|it| format!("the middleware {it}")));
+
+            let rule = self.get("routers", router, "rule").unwrap_or_default();
+            if ["!", "ClientIP", "Header", "Method"].iter().any(|filter| rule.contains(*filter)) {
+                guards.insert(format!("the filter of the router {router}"));
+            }
+        }
+        guards
     }
 
     /// The keys of a site that say where a router leads. Without a label Traefik takes the lowest port.

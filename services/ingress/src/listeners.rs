@@ -3,7 +3,7 @@
 use super::address_drain::syn_filter;
 use super::connection_limits::{ClientLimits, ClientOrigin};
 use super::open_clients::ConnectionEnds;
-use super::outsiders::is_outsider_at_dns;
+use super::outsiders::is_refused;
 use super::rare_event::rare_event;
 use super::shared::Shared;
 use super::{connection, gateway, tcp, tunnel, udp};
@@ -225,12 +225,14 @@ async fn accept_clients(shared: Shared, listener: Arc<TcpListener>, port: Listen
             gateway::connect_outgoing(&shared, &limits, stream, from);
             continue;
         }
-        if is_inner && shared.routes().web_server != Some(from.ip()) {
+        let routes = shared.routes();
+        if is_inner && routes.web_server != Some(from.ip()) {
             tracing::debug!(%from, address = %at, "closed a connection to a port that is the web server's alone");
             continue;
         }
-        if is_outsider_at_dns(&shared.routes(), at.port(), from.ip()) {
-            tracing::debug!(%from, address = %at, "closed a connection from outside to the LAN's name server");
+        let route = routes.by_port(at.port());
+        if route.is_none_or(|(route, _)| is_refused(&routes, &route.name, at.port(), from.ip())) {
+            tracing::debug!(%from, address = %at, "closed a connection to a port that is not open to its client");
             continue;
         }
         spawn_client(&shared, &limits, stream, from);

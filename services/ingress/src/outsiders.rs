@@ -1,15 +1,21 @@
-//! Keeps the names of the LAN closed when the web server sees its gateway in place of a client. A client from outside
-//! then comes from a port that no other connection has, and `web/lan_only.json` refuses those ports. An app's
-//! name server is closed to the same clients.
+//! Keeps clients from outside the house away from what is not meant for them.
+//!
+//! Published ports refuse them over IPv6, and an app's name server also over IPv4. When the web server sees its gateway
+//! in place of such a client, the client comes from a port that no other connection has, and `web/lan_only.json` refuses
+//! those ports.
 
 use super::routes::Routes;
 use super::tcp;
 use socket2::{Domain, Socket, Type};
+use std::cell::RefCell;
+use std::collections::BTreeSet;
 use std::io::{self, ErrorKind};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::atomic::{AtomicU16, Ordering};
-use std::time::Duration;
-use thermidor_network::{DNS_PORT, lan_prefixes};
+use std::time::{Duration, Instant};
+use thermidor_model::ServiceName;
+use thermidor_model::lan::is_in_lan;
+use thermidor_network::{DNS_PORT, LanPrefix, lan_prefixes};
 use tokio::net::TcpStream;
 
 /// The kernel never chooses these ports, and a UDP client's own is not kept if it is so low.
@@ -18,22 +24,34 @@ const PORTS: u16 = 400;
 
 static TRIED: AtomicU16 = AtomicU16::new(0);
 
-/// Whether the web server would refuse the names of the LAN to this address.
-pub fn is_outsider(client: IpAddr) -> bool {
-    match client.to_canonical() {
-        IpAddr::V4(ip) => {
-            let is_shared = matches!(ip.octets(), [100, 64..=127, _, _]);
-            !(ip.is_private() || ip.is_loopback() || ip.is_link_local() || is_shared)
-        }
-        IpAddr::V6(ip) if ip.is_loopback() || ip.is_unique_local() || ip.is_unicast_link_local() => false,
-        IpAddr::V6(ip) => {
-            !lan_prefixes().is_ok_and(|own| own.iter().any(|prefix| ip.segments().starts_with(prefix)))
-        }
-    }
+/// Providers change the LAN's prefix, but reading it for each datagram would be slow.
+const PREFIXES_MAX_AGE: Duration = Duration::from_millis(200);
+
+thread_local! {
+    static PREFIXES: RefCell<Option<(Instant, BTreeSet<LanPrefix>)>> = const { RefCell::new(None) };
 }
 
-/// Whether a client from outside asks at an app's port 53. An open resolver is used to flood others, and over IPv6 no
-/// forward in the router is needed to reach it.
+pub fn is_outsider(client: IpAddr) -> bool {
+    PREFIXES.with_borrow_mut(|known| {
+        known.take_if(|(read_at, _)| read_at.elapsed() > PREFIXES_MAX_AGE);
+        let (_, prefixes) = known.get_or_insert_with(|| {
+            let read = lan_prefixes().inspect_err(|e| {
+                tracing::warn!(error = %e, "can't read the LAN's IPv6 prefixes, so their clients count as outside");
+            });
+            (Instant::now(), read.unwrap_or_default())
+        });
+        !is_in_lan(client, prefixes.iter())
+    })
+}
+
+/// Whether a client that has reached this radiator at a port of `service` is turned away. Over IPv4 it has come through
+/// a forward that somebody has made, whereas IPv6 needs none.
+pub fn is_refused(routes: &Routes, service: &ServiceName, published: u16, client: IpAddr) -> bool {
+    let is_closed = client.to_canonical().is_ipv6() && !routes.open_to_internet.contains(service);
+    (is_closed && is_outsider(client)) || is_outsider_at_dns(routes, published, client)
+}
+
+/// Whether a client from outside asks at an app's port 53. An open resolver is used to flood others.
 pub fn is_outsider_at_dns(routes: &Routes, published: u16, client: IpAddr) -> bool {
     published == DNS_PORT && routes.has_name_server() && is_outsider(client)
 }
@@ -64,16 +82,6 @@ pub async fn connect_outsider(
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn public_addresses_are_outside() {
-        for inside in ["10.1.2.3", "100.127.0.1", "127.0.0.1", "::ffff:192.168.1.2", "fd00::1", "fe80::1"] {
-            assert!(!is_outsider(inside.parse().unwrap()), "{inside}");
-        }
-        for outside in ["192.0.2.1", "100.128.0.1", "::ffff:192.0.2.1", "2001:db8:dead:beef::1"] {
-            assert!(is_outsider(outside.parse().unwrap()), "{outside}");
-        }
-    }
 
     #[tokio::test]
     async fn an_outsider_comes_from_its_ports_or_not_at_all() {

@@ -48,6 +48,9 @@ pub struct Routes {
     /// The service that is moving and takes the floating address along.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub moves_with_address: Option<ServiceName>,
+    /// The services whose ports answer IPv6 clients from outside the house.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub open_to_internet: BTreeSet<ServiceName>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -66,7 +69,7 @@ pub struct Route {
     pub active: Option<NodeId>,
     /// The container's address, if it runs on this radiator.
     pub backend: Option<IpAddr>,
-    /// The TCP ports that are open to everybody.
+    /// The TCP ports that every radiator publishes.
     pub ports: Vec<PortRoute>,
     /// How long a connection is parked, ms, if that is longer than for the other services.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -151,6 +154,7 @@ impl Default for Routes {
             floating_address: None,
             stopping: BTreeSet::new(),
             moves_with_address: None,
+            open_to_internet: BTreeSet::new(),
         }
     }
 }

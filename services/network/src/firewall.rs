@@ -2,17 +2,19 @@
 
 use super::return_route;
 use super::rules::{FirewallRules, TABLE};
+use super::rules_record::{RulesRecord, WantedRules};
 use serde::Deserialize;
 use serde_json::Value;
 use std::io;
 use std::net::{Ipv4Addr, SocketAddrV4};
+use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::Duration;
 use thermidor_host::slowness;
 use tokio::io::AsyncWriteExt;
 use tokio::process::Command;
 
-const NFT_MAX: Duration = Duration::from_secs(5);
+pub(super) const NFT_MAX: Duration = Duration::from_secs(5);
 
 /// Why the rules are not in force.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -23,6 +25,11 @@ pub enum FirewallError {
         "nft failed ({0}); it needs a kernel with nf_tables, and a reboot after an upgrade of the kernel"
     )]
     Failed(String),
+    /// This says nothing about the table: the machine may just be busy.
+    #[error("nft did not end in time")]
+    Timeout,
+    #[error("can't share the rules between daemon and guard: {0}")]
+    Record(String),
     #[error("the kernel refused to change its routing rules: {0}")]
     Routing(String),
 }
@@ -37,12 +44,11 @@ pub struct RefusedTarget {
 }
 
 /// This radiator's table, as far as this process knows it.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub struct Firewall {
-    /// The text that was last given to nft.
-    tried: Option<String>,
-    /// The table as nft listed it after that, without the refusals.
-    loaded: Vec<Value>,
+    run_dir: PathBuf,
+    /// What was last given to nft.
+    tried: Option<WantedRules>,
     failure: Option<FirewallError>,
     refused: Vec<RefusedTarget>,
     /// Why the routing rules for apps are not in force.
@@ -50,31 +56,39 @@ pub struct Firewall {
 }
 
 impl Firewall {
+    /// What it loads is recorded in the run folder, from where the guard restores it.
+    pub fn new(run_dir: &Path) -> Self {
+        Self {
+            run_dir: run_dir.to_owned(),
+            tried: None,
+            failure: None,
+            refused: Vec::new(),
+            routing_failure: None,
+        }
+    }
+
     /// Loads the rules unless they are those of the last try. Then it starts no program.
     pub async fn update(&mut self, rules: &FirewallRules) {
-        let text = rules.text();
-        if self.tried.as_ref() != Some(&text) {
+        let wanted = WantedRules::of(rules);
+        if self.tried.as_ref() != Some(&wanted) {
             self.keep_return_route(rules).await;
-            self.load(text).await;
+            let record = RulesRecord::lock(&self.run_dir).await;
+            let loaded = load(&record, &wanted).await;
+            self.note(wanted, loaded);
         }
     }
 
     /// Reads the table from the kernel, and loads the rules if it is gone or was changed.
     pub async fn verify(&mut self, rules: &FirewallRules) {
         self.keep_return_route(rules).await;
-        let text = rules.text();
-        if self.failure.is_none() && self.tried.as_ref() == Some(&text) {
-            match list().await {
-                Ok((table, refused)) if table == self.loaded => {
-                    self.refused = refused;
-                    return;
-                }
-                _ => {
-                    tracing::warn!("the firewall rules of the services were removed or changed: loading them")
-                }
-            }
-        }
-        self.load(text).await;
+        let wanted = WantedRules::of(rules);
+        let record = RulesRecord::lock(&self.run_dir).await;
+        let verified = match record.read() {
+            Ok(Some((recorded, table))) if recorded == wanted => restore(&record, &wanted, &table).await,
+            // Loading replaces a record that can't be read.
+            _ => load(&record, &wanted).await,
+        };
+        self.note(wanted, verified);
     }
 
     /// Whether this process has ever tried to load rules.
@@ -103,23 +117,45 @@ impl Firewall {
         self.routing_failure = failure;
     }
 
-    async fn load(&mut self, text: String) {
-        let listed = match nft(&["-f", "-"], &text).await {
-            Ok(_) => list().await,
-            Err(e) => Err(e),
-        };
-        let before = self.failure.take();
-        self.failure = listed.as_ref().err().cloned();
-        if let Some(why) = self.failure.as_ref().filter(|_| self.failure != before) {
+    fn note(&mut self, tried: WantedRules, outcome: Result<Vec<RefusedTarget>, FirewallError>) {
+        if let Err(why) = &outcome
+            && self.failure.as_ref() != Some(why)
+        {
             tracing::warn!("can't load the firewall rules of the services: {why}");
         }
-        (self.loaded, self.refused) = listed.unwrap_or_default();
-        self.tried = Some(text);
+        self.failure = outcome.as_ref().err().cloned();
+        self.refused = outcome.unwrap_or_default();
+        self.tried = Some(tried);
     }
 }
 
-/// Removes the table and the routing rules, if there are any.
-pub async fn remove_rules() -> Result<(), FirewallError> {
+/// Loads the rules again unless the kernel still has `table`. Returns what they have refused.
+pub(super) async fn restore(
+    record: &RulesRecord,
+    rules: &WantedRules,
+    table: &[Value],
+) -> Result<Vec<RefusedTarget>, FirewallError> {
+    if let Ok((listed, refused)) = list().await
+        && listed == table
+    {
+        return Ok(refused);
+    }
+    let refused = load(record, rules).await?;
+    tracing::warn!("loaded the firewall rules of the services again, because they were removed or changed");
+    Ok(refused)
+}
+
+async fn load(record: &RulesRecord, rules: &WantedRules) -> Result<Vec<RefusedTarget>, FirewallError> {
+    nft(&["-f", "-"], &rules.text).await?;
+    let (table, refused) = list().await?;
+    record.write(rules, &table).map_err(|e| FirewallError::Record(e.to_string()))?;
+    Ok(refused)
+}
+
+/// Removes the table and the routing rules, if there are any. A guard does not bring them back.
+pub async fn remove_rules(run_dir: &Path) -> Result<(), FirewallError> {
+    let record = RulesRecord::lock(run_dir).await;
+    record.remove().map_err(|e| FirewallError::Record(e.to_string()))?;
     match nft(&["-f", "-"], &format!("table {TABLE}\ndelete table {TABLE}\n")).await {
         Ok(_) | Err(FirewallError::Missing) => {
             return_route::remove().await.map_err(|e| FirewallError::Routing(e.to_string()))
@@ -180,7 +216,7 @@ async fn nft(arguments: &[&str], input: &str) -> Result<Vec<u8>, FirewallError> 
         ))
     };
     let ended = tokio::time::timeout(slowness::stretched(NFT_MAX), run).await;
-    ended.unwrap_or_else(|_| Err(FirewallError::Failed("it did not end in time".into())))
+    ended.unwrap_or(Err(FirewallError::Timeout))
 }
 
 #[cfg(test)]

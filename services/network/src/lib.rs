@@ -14,6 +14,8 @@ mod port_holder;
 mod port_ranges;
 mod return_route;
 mod rules;
+mod rules_keeper;
+mod rules_record;
 mod ruleset_changes;
 mod subnet;
 
@@ -26,5 +28,6 @@ pub use port_holder::PortHolder;
 pub use port_ranges::port_range_texts;
 pub use return_route::CLIENT_MARK;
 pub use rules::{AppRules, BRIDGES, FirewallRules, TABLE, bridge_name, bridge_towards};
+pub use rules_keeper::RulesKeeper;
 pub use ruleset_changes::RulesetChanges;
 pub use subnet::{KernelRoute, Subnet, free_subnet, free_subnet_of, kernel_routes};

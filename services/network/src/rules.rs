@@ -83,6 +83,8 @@ pub struct FirewallRules {
     pub apps: Option<AppRules>,
     /// The bridges whose connections to mail servers go to the ingress, and its port for them. `None`: there are none.
     pub senders: Option<(BTreeSet<String>, u16)>,
+    /// The services that are kept from the LAN, and so must not run without these rules.
+    pub confined: BTreeSet<String>,
 }
 
 impl FirewallRules {
@@ -135,8 +137,7 @@ mod tests {
                 route("198.51.100.0/24", false),
                 route("44.0.0.0/9", true),
             ],
-            apps: None,
-            senders: None,
+            ..FirewallRules::default()
         };
         let text = rules.text();
         let sets: Vec<&str> = text.lines().map(str::trim).filter(|line| line.contains("elements")).collect();

@@ -117,7 +117,11 @@ fn render(
     let mut front: Value = serde_json::from_str(include_str!("../../web/front.json"))?;
     let https =
         server.ports.iter().find(|port| port.target == WEB_HTTPS).map_or(WEB_HTTPS, |port| port.published);
-    let lan_only: Value = serde_json::from_str(include_str!("../../web/lan_only.json"))?;
+    let private =
+        thermidor_model::lan::PRIVATE_NETWORKS.map(|(network, length)| format!("{network}/{length}"));
+    let lan_only =
+        include_str!("../../web/lan_only.json").replace("\"@private@\"", &serde_json::to_string(&private)?);
+    let lan_only: Value = serde_json::from_str(&lan_only)?;
     let mail: Value = serde_json::from_str(include_str!("../../web/mail/routes.json"))?;
     prepend(&mut front, "https", vec![mail, forward(false), forward(true)]);
     prepend(&mut front, "https", choose_path(home));

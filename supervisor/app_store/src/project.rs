@@ -86,6 +86,9 @@ impl NewProject {
         let paths = Vec::from_iter(access.paths.iter().map(|path| quoted(&path.replace('$', "$$"))));
         project.lines.extend((!paths.is_empty()).then(|| format!("host: [ {} ]", paths.join(", "))));
         project.lines.extend(access.uses_socket.then(|| SOCKET_LINE.to_owned()));
+        // An external network is among the demands, to which a person agrees.
+        let has_no_vpn = app.caveats.contains(&thermidor_model::spec::Caveat::NoVpn);
+        project.lines.extend(has_no_vpn.then(|| "accept: [ no-vpn ]".to_owned()));
         project.add_secrets(name, substitution.sealed);
         Ok(project)
     }

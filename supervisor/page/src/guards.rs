@@ -120,18 +120,8 @@ fn check(site: &SiteFacts, peer: Peer, head: &Parts) -> Result<(), Rejection> {
     Ok(())
 }
 
-/// Private addresses, Tailscale's, and the public IPv6 networks that this radiator is in.
 pub fn is_in_lan(site: &SiteFacts, client: IpAddr) -> bool {
-    client.is_loopback()
-        || match client {
-            IpAddr::V4(ip) => {
-                ip.is_private() || ip.is_link_local() || matches!(ip.octets(), [100, 64..128, ..])
-            }
-            IpAddr::V6(ip) => {
-                let is_neighbour = site.lan_prefixes.iter().any(|prefix| ip.segments().starts_with(prefix));
-                ip.is_unique_local() || ip.is_unicast_link_local() || is_neighbour
-            }
-        }
+    thermidor_model::lan::is_in_lan(client, &site.lan_prefixes)
 }
 
 /// Against DNS rebinding: a stranger's name may lead here too.

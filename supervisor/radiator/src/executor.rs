@@ -155,7 +155,7 @@ async fn start(
     epoch: u64,
     began: Instant,
 ) -> anyhow::Result<()> {
-    networks::before_start(containers).await;
+    networks::before_start(containers, service).await?;
     containers.shared.lock().services.edit(service).is_stopping = false;
     // Registered before the start: if the lease ends from now on, the guard kills what the start produces.
     containers

@@ -2,6 +2,7 @@
 //! the networks of services that have left.
 
 use super::containers::Containers;
+use anyhow::bail;
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::time::Duration;
@@ -9,7 +10,9 @@ use thermidor_host::slowness;
 use thermidor_host::ticks::{next_tick, tick};
 use thermidor_model::spec::{FillerSpec, HomeSpec, ServiceSpec};
 use thermidor_model::{ServiceName, State};
-use thermidor_network::{AppRules, Firewall, FirewallRules, RefusedTarget, RulesetChanges, kernel_routes};
+use thermidor_network::{
+    AppRules, Firewall, FirewallError, FirewallRules, RefusedTarget, RulesetChanges, kernel_routes,
+};
 use thermidor_services::recipe;
 use thermidor_services::recipe::publications::{PortKind, is_web_server, publications, sees_clients};
 use tokio::time::{Instant, sleep_until};
@@ -24,12 +27,48 @@ const ROUND_EVERY: Duration = Duration::from_millis(200);
 /// How many refused addresses of a service are named.
 const NAMED_MAX: usize = 3;
 
-/// Brings the rules up to date before a container starts. If they can't be loaded it starts all the same: `status` says
-/// so, and mail must not depend on nft.
-pub async fn before_start(containers: &Containers) {
+/// Why this radiator has no rules, and who can't run here for that reason.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct MissingRules {
+    pub why: FirewallError,
+    pub confined: BTreeSet<String>,
+}
+
+impl MissingRules {
+    pub fn reason(&self) -> String {
+        format!("it must not run without its firewall rules: {}", self.why)
+    }
+}
+
+/// Brings the rules up to date before a container starts. Fails if the service is confined and they can't be loaded.
+pub async fn before_start(containers: &Containers, service: &ServiceName) -> anyhow::Result<()> {
     let mut firewall = containers.firewall.lock().await;
-    if let Some(rules) = wanted_rules(containers, &firewall) {
+    let Some(rules) = wanted_rules(containers, &firewall) else { return Ok(()) };
+    let is_confined = rules.confined.contains(service.as_str());
+    if is_confined && firewall.failure().is_some() {
+        firewall.verify(&rules).await;
+    } else {
         firewall.update(&rules).await;
+    }
+    report(containers, &firewall, &rules);
+
+    if is_confined && let Some(why) = firewall.failure() {
+        bail!("{}", MissingRules { why: why.clone(), confined: rules.confined }.reason());
+    }
+    Ok(())
+}
+
+fn report(containers: &Containers, firewall: &Firewall, rules: &FirewallRules) {
+    let problems = problems(containers, firewall);
+    // A slow nft delays a start, but is no reason to take services and replicas away from here.
+    let lasting = firewall.failure().filter(|why| **why != FirewallError::Timeout);
+    let missing = lasting.map(|why| MissingRules { why: why.clone(), confined: rules.confined.clone() });
+
+    let mut found = containers.shared.lock();
+    found.network_troubles = problems;
+    if found.missing_rules != missing {
+        found.missing_rules = missing;
+        containers.shared.report_now.notify_one();
     }
 }
 
@@ -54,15 +93,16 @@ pub async fn keep_rules(containers: Containers) {
         sleep_until(rested_at).await;
         state.mark_unchanged();
         let mut firewall = containers.firewall.lock().await;
-        match wanted_rules(&containers, &firewall) {
-            Some(rules) if must_verify => firewall.verify(&rules).await,
-            Some(rules) => firewall.update(&rules).await,
-            None => {}
+        if let Some(rules) = wanted_rules(&containers, &firewall) {
+            if must_verify {
+                firewall.verify(&rules).await;
+            } else {
+                firewall.update(&rules).await;
+            }
+            report(&containers, &firewall, &rules);
         }
         has_failed = firewall.failure().is_some();
-        let problems = problems(&containers, &firewall);
         drop(firewall);
-        containers.shared.lock().network_troubles = problems;
         rested_at = Instant::now() + ROUND_EVERY;
     }
 }
@@ -146,7 +186,9 @@ fn declared_rules(state: &State, bridge: impl Fn(&str) -> String) -> FirewallRul
         let chosen = services().filter(|(_, service)| service.reaches_lan() == with_lan);
         chosen.flat_map(|(name, service)| bridges_of(name, service, &bridge)).collect()
     };
+    let confined = services().filter(|(_, service)| service.own_network && !service.reaches_lan());
     FirewallRules {
+        confined: confined.map(|(name, _)| name.to_string()).collect(),
         senders: (!senders.is_empty()).then_some((senders, thermidor_model::gateway::OUTGOING_PORT)),
         // A shared network must not be a way around `lan: false`.
         lan: &bridges(true) - &bridges(false),
@@ -160,7 +202,7 @@ fn declared_rules(state: &State, bridge: impl Fn(&str) -> String) -> FirewallRul
 fn problems(containers: &Containers, firewall: &Firewall) -> Vec<String> {
     if let Some(why) = firewall.failure() {
         return vec![format!(
-            "services can reach this radiator and the LAN, for lack of firewall rules: {why}"
+            "only services with `lan: true` can start here, for lack of firewall rules: {why}"
         )];
     }
     let state = containers.node.state().borrow();
@@ -225,11 +267,13 @@ mod tests {
         spec.address = Some(AddressSpec { ip: floating.into(), prefix: 24 });
         spec.services
             .insert("hub".parse().unwrap(), ServiceSpec { lan: Some(true), ports, ..plain_service() });
+        spec.services.insert("feeds".parse().unwrap(), ServiceSpec { own_network: true, ..plain_service() });
         let mut state = joined(3);
         let declared = declare(&state, spec);
         done(&mut state, declared);
         let rules = declared_rules(&state, str::to_owned);
         assert_eq!(rules.apps, None);
+        assert_eq!(rules.confined, BTreeSet::from(["feeds".to_owned()]));
         assert_eq!(rules.lan, BTreeSet::from(["hub".to_owned()]));
         assert!(rules.published.contains(&8080) && !rules.published.contains(&80));
         let is_open = |ip: IpAddr| rules.home.iter().any(|open| IpAddr::V4(*open) == ip);

@@ -62,6 +62,7 @@ pub struct Observed {
     pub full_volumes: Vec<Problem>,
     /// Why the firewall's rules can't be loaded, or what they have refused.
     pub network_troubles: Vec<String>,
+    pub missing_rules: Option<crate::networks::MissingRules>,
     /// A warning that no ingress runs.
     pub ingress_trouble: Option<String>,
     /// What is wrong with the guard.
@@ -126,6 +127,10 @@ impl Observed {
 
     /// Whether a service could start here.
     pub fn readiness(&self, service: &ServiceName, now: Instant) -> Readiness {
+        if let Some(missing) = self.missing_rules.as_ref().filter(|it| it.confined.contains(service.as_str()))
+        {
+            return Readiness::Failed(missing.reason());
+        }
         let known = || self.services.of(service).readiness.clone();
         match self.engine_away_since.map(|since| now.duration_since(since)) {
             None => known().unwrap_or(Readiness::Preparing("not checked yet".into())),

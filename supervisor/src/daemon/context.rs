@@ -121,7 +121,7 @@ impl Context {
             paths: paths.clone(),
             engine: engine.clone(),
             specs: specs.clone(),
-            firewall: Arc::default(),
+            firewall: Arc::new(thermidor_network::Firewall::new(&paths.run).into()),
             listing: Arc::default(),
             guard: GuardConnection::new(paths.run.clone(), shared.clone()),
             page: Arc::new(GuardLeasePage::new(paths.lease_page())),

@@ -99,9 +99,7 @@ fn wanted_forwards(spec: &HomeSpec) -> BTreeSet<Forward> {
     for service in spec.services.values().filter(|_| spec.router_forwards) {
         let is_web = match &service.recipe {
             Some(RecipeSpec::Mail(_) | RecipeSpec::Vault(_)) => false,
-            Some(RecipeSpec::Web(web)) if spec.web_names().iter().any(|(_, it)| !web.is_for_lan_only(it)) => {
-                true
-            }
+            Some(RecipeSpec::Web(_)) if spec.has_public_site() => true,
             _ => continue,
         };
         for port in publications(service).into_iter().filter(|port| port.kind != PortKind::Inner) {

@@ -15,8 +15,7 @@ use thermidor_model::spec::{
 enum Deviation {
     #[display(
         "outside the project, but copied into the app's volume, where other programs don't see it. For a media \
-         disk or a NAS, list it under the app's `host:`. To share it with other apps, add \
-         `NAME: {{ folder: PATH }}` under `apps:`"
+         disk or a NAS, list it under the app's `host:`. Apps that mount it too share it"
     )]
     OutsideFolder,
     #[display(

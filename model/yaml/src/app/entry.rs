@@ -1,5 +1,6 @@
 //! What an entry of `apps:` in home.yaml says about its Compose project.
 
+use super::caveats::take_accepted;
 use super::values::{child, is_udp, placed_words, port_range};
 use super::variables::{Variables, secret_marker};
 use crate::diagnostics::{Findings, Place};
@@ -11,7 +12,7 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::ops::RangeInclusive;
 use thermidor_model::RadiatorName;
-use thermidor_model::spec::VolumeSpec;
+use thermidor_model::spec::{Caveat, VolumeSpec};
 
 /// The value of `docker_socket:`.
 pub const SOCKET_CONSENT: &str = "root-on-every-radiator";
@@ -45,6 +46,8 @@ pub(super) struct AppEntry {
     /// `docker_socket.root_on`
     pub engine_of: Option<(RadiatorName, Place)>,
     pub ports: Vec<PortChange>,
+    /// `accept:`
+    pub accepted: BTreeSet<Caveat>,
 }
 
 /// An entry of the app's `ports:`.
@@ -90,6 +93,7 @@ impl AppEntry {
             may_use_socket: socket.is_some(),
             engine_of: socket.and_then(|node| socket_radiator(node, &fields.at("docker_socket"), findings)),
             ports: port_changes(fields, findings),
+            accepted: take_accepted(fields, findings),
         }
     }
 

@@ -4,8 +4,10 @@
 
 pub(crate) mod as_data;
 mod build;
+pub(crate) mod caveats;
 mod checks;
 mod command_line;
+mod common_mounts;
 mod contents;
 pub(crate) mod differences;
 mod docker_tools;
@@ -38,6 +40,7 @@ use super::fields::{Fields, boolean, name, unknown};
 use super::service::{Draft, SpecInputs, heat_class, read_place, refuse_reserved_name};
 use super::yaml_tree::{Key, Node, Value, get};
 use super::{backup, volumes};
+use common_mounts::ImpliedFolder;
 use entry::AppEntry;
 use networks::NetworkName;
 use parts::AppDraft;
@@ -75,6 +78,8 @@ const KEYS: &[&str] = &[
     "place",
     "backup",
     "lan",
+    "internet",
+    "accept",
 ];
 
 /// What reading an app needs from the rest of home.yaml.
@@ -101,16 +106,65 @@ pub(super) fn add_all<'n>(
 ) {
     let mut sharing =
         Sharing { folders: shared_folders::read(entries, home.inputs, findings), networks: Vec::new() };
+    let findings_before = findings.clone();
     for (key, node) in entries {
         add(key, node, home, &mut sharing, services, volumes, findings);
     }
+
+    // Only now is it known which folders the apps have in common. If there are any, the apps are read again with them.
+    let is_free = |name: &str| !services.contains_key(name) && !volumes.contains_key(name);
+    let implied = common_mounts::implied_folders(services, &sharing.folders, is_free, home.inputs);
+    if !implied.is_empty() {
+        let folder_entries = Vec::from_iter(implied.iter().map(|it| entry_of(it, volumes, home)));
+        *findings = findings_before;
+        volumes.retain(|name, _| services.get(name.as_str()).is_none_or(|draft| draft.spec.app.is_none()));
+        services.retain(|_, draft| draft.spec.app.is_none());
+        sharing.networks.clear();
+        sharing.folders.extend(implied.into_iter().map(|it| it.folder));
+
+        for (key, node) in entries {
+            add(key, node, home, &mut sharing, services, volumes, findings);
+        }
+        for (key, node) in &folder_entries {
+            let Some((of_app, _)) = entries.iter().find(|(app, _)| app.place == key.place) else { continue };
+            let (Ok(service), Ok(volume)) = (key.text.parse::<ServiceName>(), key.text.parse::<VolumeName>())
+            else {
+                continue;
+            };
+            if let Some((draft, spec, _)) = read(key, node, &volume, home, &sharing.folders, findings) {
+                services.insert(service, draft);
+                volumes.insert(volume, (*of_app, spec));
+            }
+        }
+    }
+
     // Other homes keep the names that their owners' scripts may use.
     if entries.iter().any(|(_, node)| get(node, "docker_socket").and_then(|it| get(it, "root_on")).is_some())
     {
         docker_tools::name_as_compose(services);
     }
-    shared_networks::join(&sharing.networks, services, findings);
-    shared_folders::warn(services, home.inputs, findings);
+    shared_networks::join(&sharing.networks, services, home.inputs, findings);
+    shared_folders::warn_of_unmounted(services, findings);
+    common_mounts::report_own_copies(services, home.inputs, findings);
+}
+
+/// The entry that would declare a folder, at the position of one of its apps. Their `size:` was meant for its files, and
+/// a volume never shrinks.
+fn entry_of(
+    implied: &ImpliedFolder,
+    volumes: &BTreeMap<VolumeName, (&Key, Option<VolumeSpec>)>,
+    home: &HomeFacts<'_>,
+) -> (Key, Node) {
+    let SharedFolder { name, origin, place, .. } = &implied.folder;
+    let of_apps = implied.apps.iter().filter_map(|app| volumes.get(app.as_str())?.1.as_ref());
+    let present = home.inputs.destination.state.and_then(|state| state.volumes.get(name.as_str()));
+    let sizes = of_apps.map(|volume| volume.size_bytes).chain(present.map(|volume| volume.size_bytes));
+    let size_bytes = sizes.filter(|bytes| *bytes > 0).max().unwrap_or(SIZE_DEFAULT_BYTES);
+
+    let key = |text: &str| Key { place: *place, text: text.to_owned() };
+    let field = |name: &str, text: String| (key(name), Node { place: *place, value: Value::Text(text) });
+    let fields = vec![field("folder", origin.clone()), field("size", size_bytes.to_string())];
+    (key(name.as_str()), Node { place: *place, value: Value::Map(fields) })
 }
 
 fn add<'n>(
@@ -185,6 +239,7 @@ fn read(
             .help("leave the key out: the backup is made from a snapshot of one moment");
     }
     let lan = fields.read("lan", boolean, findings);
+    let internet = fields.read("internet", boolean, findings).unwrap_or(false);
     // Keys that were not reached after an error are known all the same.
     for known in KEYS {
         fields.take(known);
@@ -212,6 +267,7 @@ fn read(
         place,
         backup,
         lan: Some(lan.unwrap_or(true)),
+        internet,
         own_network: true,
         app: Some(Box::new(app.spec)),
         ..ServiceSpec::bare()

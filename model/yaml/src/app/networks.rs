@@ -24,7 +24,10 @@ const MAY_OVERLAP: &str = "the app will not start if one of these subnets overla
 pub(super) struct NetworkName {
     pub key: String,
     pub in_docker: String,
+    /// By the file, or by the app's `share_networks:`.
     pub is_external: bool,
+    /// Whether the file itself marks it as external.
+    pub is_of_machine: bool,
     /// Whether the file gives it a `name:`.
     pub is_named: bool,
     pub place: Place,
@@ -42,6 +45,7 @@ pub(super) fn name_of(key: &str, project: &ComposeProject<'_>) -> NetworkName {
         is_named: name.is_some(),
         in_docker: name.unwrap_or(usual),
         is_external,
+        is_of_machine: is_external,
         place,
     }
 }

@@ -81,6 +81,7 @@ pub(super) fn read(
         once: entry.once.iter().map(|(name, _)| name.clone()).collect(),
         sync_writes: entry.sync_writes.is_some(),
         auto_update: entry.auto_update.is_some(),
+        accepted: entry.accepted.clone(),
         ..AppSpec::default()
     };
     add_link_names(&mut spec, links);

@@ -7,9 +7,8 @@ use crate::fields::non_empty_text;
 use crate::service::{Draft, SpecInputs};
 use crate::yaml_tree::{Key, Node, get};
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::Path;
 use thermidor_model::ServiceName;
-use thermidor_model::spec::app_paths::{below, clean, is_rooted, overlap};
+use thermidor_model::spec::app_paths::{below, clean, overlap};
 use thermidor_model::spec::sharing::FOLDER_CONTENT;
 use thermidor_model::spec::system_paths::{PathKind, kind_of};
 use thermidor_model::spec::{AppSpec, Arrival, Content, MountSource, Origin};
@@ -20,12 +19,16 @@ pub(super) const FOLDER_KEYS: &[&str] =
 pub(super) struct SharedFolder {
     pub name: ServiceName,
     /// Absolute, below `~`, or relative to home.yaml.
-    origin: String,
-    whole: String,
-    place: Place,
+    pub origin: String,
+    pub whole: String,
+    pub place: Place,
 }
 
 impl SharedFolder {
+    pub fn new(name: ServiceName, origin: &str, place: Place, inputs: &SpecInputs<'_>) -> Self {
+        Self { name, origin: origin.to_owned(), whole: whole_path(inputs, origin), place }
+    }
+
     pub fn as_app(&self) -> AppSpec {
         let content =
             Content { origin: Origin::Path(self.origin.clone()), read_only: false, arrival: Arrival::Empty };
@@ -90,80 +93,11 @@ pub(super) fn settle(mount: &mut MountDraft, folders: &[SharedFolder], findings:
     }
 }
 
-/// The apps that have their own copies of one thing.
-struct Copies<'a> {
-    origin: &'a Origin,
-    apps: BTreeSet<&'a ServiceName>,
-    is_written: bool,
-}
-
-/// Warns of folders and volumes that several apps would share under Compose, and of shared folders that nobody mounts.
-pub(super) fn warn(
-    services: &BTreeMap<ServiceName, Draft>,
-    inputs: &SpecInputs<'_>,
-    findings: &mut Findings,
-) {
+pub(super) fn warn_of_unmounted(services: &BTreeMap<ServiceName, Draft>, findings: &mut Findings) {
     let apps = || services.iter().filter_map(|(name, draft)| Some((name, draft.spec.app.as_deref()?)));
     let mounted: BTreeSet<&ServiceName> = apps().flat_map(|(_, app)| app.shared_folders()).collect();
     for (name, app) in apps().filter(|(name, app)| app.is_folder && !mounted.contains(name)) {
         findings
             .notice(services[name].place, format!("{name}: no app mounts {}, or a path in it", app.folder));
-    }
-    let mut sources = Vec::new();
-    for (name, app) in apps().filter(|(_, app)| !app.is_folder) {
-        for content in app.contents.values().filter(|content| content.arrival != Arrival::File) {
-            match &content.origin {
-                Origin::Path(path) => sources.push((whole_path(inputs, path), name, content)),
-                Origin::DockerVolume(volume) => sources.push((format!(":{volume}"), name, content)),
-                Origin::Nothing | Origin::Text(_) => {}
-            }
-        }
-    }
-    // A folder sorts before what it contains.
-    sources.sort_by(|a, b| a.0.cmp(&b.0));
-    let mut all = BTreeMap::<&Path, Copies<'_>>::new();
-    for (whole, name, content) in &sources {
-        let whole = Path::new(whole);
-        let outer = whole.ancestors().find(|outer| all.contains_key(outer)).unwrap_or(whole);
-        let copies = all.entry(outer).or_insert(Copies {
-            origin: &content.origin,
-            apps: BTreeSet::new(),
-            is_written: false,
-        });
-        copies.apps.insert(name);
-        copies.is_written |= !content.read_only;
-    }
-    for copies in all.values().filter(|copies| copies.is_written) {
-        // Two apps of one project are meant to be two instances.
-        let projects: BTreeSet<_> =
-            copies.apps.iter().filter_map(|name| Some(&services[*name].spec.app.as_ref()?.folder)).collect();
-        if let Some(last) = copies.apps.last().filter(|_| projects.len() > 1) {
-            findings.notice(services[*last].place, copies.warning(services));
-        }
-    }
-}
-
-impl Copies<'_> {
-    fn warning(&self, services: &BTreeMap<ServiceName, Draft>) -> String {
-        let apps = self.apps.iter().map(|name| name.as_str()).collect::<Vec<_>>().join(", ");
-        let (what, path, first) = match self.origin {
-            Origin::Path(path) => (path.clone(), path.as_str(), ""),
-            Origin::DockerVolume(name) => {
-                (format!("the volume {name}"), name.as_str(), "mount one folder in its place, and ")
-            }
-            Origin::Nothing | Origin::Text(_) => Default::default(),
-        };
-        let last = path.rsplit('/').next().unwrap_or_default().to_lowercase();
-        let mut names = [last.clone(), format!("{last}-folder")]
-            .into_iter()
-            .filter_map(|name| ServiceName::new(name).ok());
-        let name =
-            names.find(|name| !services.contains_key(name)).map_or("NAME".into(), |name| name.to_string());
-        let path =
-            if is_rooted(path) || path.starts_with('.') { path.to_owned() } else { format!("./{path}") };
-        format!(
-            "{apps} each have their own copy of {what}, and do not see what the others write. To share it, {first}add \
-             `{name}: {{ folder: {path:?} }}` under `apps:`"
-        )
     }
 }

@@ -1,13 +1,14 @@
 //! Finds the networks that several apps join.
 
+use super::caveats::FoundCaveat;
 use super::entry::AppEntry;
 use super::networks::NetworkName;
 use crate::diagnostics::Findings;
-use crate::service::Draft;
+use crate::service::{Draft, SpecInputs};
 use std::collections::BTreeMap;
 use thermidor_model::ServiceName;
-use thermidor_model::spec::AppNetwork;
 use thermidor_model::spec::app_paths::is_compose_name;
+use thermidor_model::spec::{AppNetwork, Caveat};
 
 /// Treats the networks under the app's `share_networks:` as external.
 pub(super) fn mark_listed(entry: &AppEntry, networks: &mut [NetworkName], findings: &mut Findings) {
@@ -40,6 +41,7 @@ fn propose_sharing(name: &str, apps: &BTreeMap<&ServiceName, &NetworkName>, find
 pub(super) fn join(
     names: &[(ServiceName, NetworkName)],
     services: &mut BTreeMap<ServiceName, Draft>,
+    inputs: &SpecInputs<'_>,
     findings: &mut Findings,
 ) {
     let mut by_name = BTreeMap::<&str, BTreeMap<&ServiceName, &NetworkName>>::new();
@@ -51,13 +53,10 @@ pub(super) fn join(
             propose_sharing(name, &apps, findings);
             continue;
         };
-        if apps.values().all(|network| network.is_external) {
-            let text = format!(
-                "{app}: the home creates its own network {name}, without the subnet, driver, routes or firewall rules \
-                 of your machine's {name}. If the machine routes that network through a VPN, the app's traffic will \
-                 bypass the VPN: run the VPN as a service of the app, and use `network_mode: service:NAME`"
-            );
-            findings.notice(external.place, text);
+        if apps.values().all(|network| network.is_of_machine) {
+            for (app, network) in &apps {
+                report_bypass(app, network, services, inputs, findings);
+            }
         }
         if apps.len() > 1 && is_compose_name(name) {
             share(name, &apps, services, findings);
@@ -68,6 +67,32 @@ pub(super) fn join(
             findings.notice(external.place, text);
         }
     }
+}
+
+/// No app defines this network, so under Compose it is one that somebody has made on the machine.
+fn report_bypass(
+    name: &ServiceName,
+    network: &NetworkName,
+    services: &mut BTreeMap<ServiceName, Draft>,
+    inputs: &SpecInputs<'_>,
+    findings: &mut Findings,
+) {
+    let Some(app) = services.get_mut(name).and_then(|draft| draft.spec.app.as_deref_mut()) else { return };
+    let in_docker = &network.in_docker;
+    let former = inputs.destination.state.and_then(|state| state.declared_app(name));
+    let is_known = former.is_some_and(|former| {
+        // An earlier release may have stored no name.
+        let stored = former.network_names.get(&network.key);
+        former.networks.contains_key(&network.key) && stored.is_none_or(|stored| stored == in_docker)
+    });
+
+    let text = format!(
+        "the home creates its own network {in_docker}, without the subnet, driver, routes or firewall rules of your \
+         machine's {in_docker}. If the machine routes that network through a VPN, the app's traffic will bypass the VPN"
+    );
+    let remedy = "run the VPN as a service of the app, and use `network_mode: service:NAME`".to_owned();
+    FoundCaveat { caveat: Caveat::NoVpn, place: network.place, text, remedy, is_known }
+        .report(name, app, inputs, findings);
 }
 
 fn share(

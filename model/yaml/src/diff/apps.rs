@@ -62,6 +62,9 @@ pub(super) fn of_home(old: Option<&HomeSpec>, new: &HomeSpec, state: &State, out
                 None => String::new(),
             };
         out.add(format!("apps.{name}"), format!("from {}", app.folder), consequence);
+        if now.internet {
+            out.add(format!("apps.{name}.internet"), "true", "its ports answer all IPv6 clients");
+        }
         for (part, spec) in &app.parts {
             out.add(format!("apps.{name}.{part}"), part_text(spec), "");
             of_the_radiator(&format!("apps.{name}.{part}"), app, spec, out);
@@ -116,6 +119,11 @@ fn changed(name: &ServiceName, was: &AppSpec, now: &AppSpec, state: &State, out:
         )
     };
     out.field(what("ports on 127.0.0.1"), loopback(was), loopback(now), "");
+    let accepted = |app: &AppSpec| listed(app.accepted.iter().map(|caveat| caveat.word()));
+    out.field(what("accept"), accepted(was), accepted(now), "");
+    for ended in was.caveats.difference(&now.caveats).filter(|caveat| !now.accepted.contains(*caveat)) {
+        out.push(Kind::Changed, what(ended.word()), "", "", "it is no longer a to-do");
+    }
     out.field(what("once"), listed(&was.once), listed(&now.once), "");
     by_name(&what("networks"), &was.networks, &now.networks, |_| APP_RESTARTS, out);
     by_name(&what("inactive"), &was.on_demand, &now.on_demand, |_| "only for `thermidor run`", out);

@@ -87,6 +87,25 @@ pub(super) struct App {
     backup: Option<Backup>,
     /// Whether it may reach its radiator and private addresses. Default: true.
     lan: Option<bool>,
+    /// Whether its ports answer IPv6 clients outside the LAN. Default: false.
+    internet: Option<bool>,
+    /// Differences from Compose that are otherwise refused.
+    accept: Option<Accepted>,
+}
+
+#[derive(JsonSchema)]
+#[schemars(untagged)]
+enum Accepted {
+    One(Caveat),
+    Many(Vec<Caveat>),
+}
+
+#[derive(JsonSchema)]
+#[schemars(rename_all = "kebab-case")]
+enum Caveat {
+    NoVpn,
+    NoMiddlewares,
+    OwnCopies,
 }
 
 /// A path that stays a folder of the radiator.

@@ -216,6 +216,8 @@ struct Service {
     heat: Option<HeatShape>,
     /// Whether it may reach its radiator and private addresses. Default: false, except for YaCy in `intranet`.
     lan: Option<bool>,
+    /// Whether its ports answer IPv6 clients outside the LAN. Default: only those of mail, the vault and public sites.
+    internet: Option<bool>,
     /// The radiators on which it may run.
     place: Option<PlaceShape>,
     /// Backups to friends.
@@ -536,6 +538,7 @@ enum Reminder {
     Undeclared,
     Target,
     Failover,
+    Apps,
 }
 
 #[derive(JsonSchema)]

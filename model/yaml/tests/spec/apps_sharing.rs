@@ -59,11 +59,7 @@ fn an_app_gets_the_settings_of_the_network_and_traefik_is_told_of_it() {
 }
 
 #[test]
-fn the_line_that_the_warning_names_shares_the_folder() {
-    let (apart, said) = with_media("").unwrap();
-    assert!(said.starts_with("one, two each have their own copy of media") && said.contains(MEDIA), "{said}");
-    assert!(apart.groups().is_empty());
-
+fn mounts_in_a_declared_folder_are_shared() {
     let (spec, said) = with_media(MEDIA).unwrap();
     assert_eq!((said.as_str(), spec.groups()[0].len()), ("", 3));
     let two = spec.services["two"].app.as_ref().unwrap();
@@ -76,15 +72,16 @@ fn the_line_that_the_warning_names_shares_the_folder() {
 
 #[test]
 fn no_files_go_out_of_sight_without_consent() {
+    let apart = "three: { compose: ./one, accept: own-copies }";
+    let renamed = "films: { folder: ./media }";
     for (from, to, words) in [
-        ("", MEDIA, "without its own copy, which stays at outside/1/media"),
-        (MEDIA, "", "they stay in the shared folder's volume"),
-        (MEDIA, "films: { folder: ./media }", "they stay in the shared folder's volume"),
+        (apart, format!("{apart}, {MEDIA}"), "without its own copy, which stays at outside/1/media"),
+        (MEDIA, renamed.to_owned(), "they stay in the shared folder's volume"),
     ] {
         let mut state = joined(1);
         let command = declare(&state, with_media(from).unwrap().0);
         done(&mut state, command);
-        let changes = difference(state.spec(), &with_media(to).unwrap().0, &state);
+        let changes = difference(state.spec(), &with_media(&to).unwrap().0, &state);
         assert!(changes.changes.iter().any(|it| it.loses && it.consequence.contains(words)), "{changes}");
     }
 }
@@ -121,10 +118,10 @@ fn networks_of_one_name_are_joined_by_the_line_that_is_proposed() {
 }
 
 #[test]
-fn an_external_network_that_no_app_defines_gets_one_warning() {
+fn an_external_network_that_no_app_defines_gets_a_warning_for_each_app() {
     let on = |keys: &str| service("") + &format!("networks: {{ default: {{ name: vpn, {keys} }} }}");
     let external = on("external: true");
-    for (other, times) in [(service(""), 1), (external.clone(), 1), (on("driver: bridge"), 0)] {
+    for (other, times) in [(service(""), 1), (external.clone(), 2), (on("driver: bridge"), 0)] {
         let (_, said) = pair(&external, &other, "").unwrap();
         assert_eq!(said.matches("bypass the VPN").count(), times, "{said}");
     }

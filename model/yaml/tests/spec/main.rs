@@ -1,6 +1,7 @@
 //! Reading home.yaml: what is accepted, refused and explained.
 
 mod apps;
+mod apps_caveats;
 mod apps_errors;
 mod apps_homelab;
 mod apps_limits;

@@ -5,7 +5,7 @@ use super::frames::{DatagramHead, FlowEnds, FrameQueue, drop_late_frames, exchan
 use super::member_links::MemberLinks;
 use super::packet_info::{self, ClientDatagram};
 use crate::client_sources::ClientSources;
-use crate::outsiders::is_outsider_at_dns;
+use crate::outsiders::is_refused;
 use crate::routes::{Route, Routes};
 use crate::session_registry::{Leases, SessionRegistry};
 use std::io;
@@ -88,10 +88,10 @@ impl UdpRelay {
     fn take_from_client(&self, received: ClientDatagram, published: u16) {
         let ClientDatagram { payload, client, asked, is_broadcast } = received;
         let routes = self.table.borrow().clone();
-        if is_outsider_at_dns(&routes, published, client.ip()) {
-            return tracing::debug!(%client, "dropped a datagram from outside to the LAN's name server");
-        }
         let Some((route, part)) = routes.by_udp_port(published) else { return };
+        if is_refused(&routes, &route.name, published, client.ip()) {
+            return tracing::debug!(%client, published, "dropped a datagram from outside the house");
+        }
         let ends = FlowEnds { client, server: SocketAddr::new(asked, published) };
         match (self.serves(route), part) {
             (true, Some(part)) => {

@@ -138,7 +138,8 @@ fn on_a_radiator(test: impl AsyncFnOnce(Machine, Machine) + Send) {
             };
             let rules =
                 FirewallRules { published: [80].into(), apps: Some(apps), ..FirewallRules::default() };
-            let mut firewall = Firewall::default();
+            let run_dir = tempfile::tempdir().unwrap();
+            let mut firewall = Firewall::new(run_dir.path());
             firewall.update(&rules).await;
             // The second time all routing rules are there already.
             firewall.verify(&rules).await;
@@ -212,7 +213,7 @@ fn an_app_sees_its_clients_and_serves_them_also_without_the_rules() {
         }
         assert!(home.radiators[0].status().clients_unseen.is_empty());
 
-        remove_rules().await.unwrap();
+        remove_rules(home.radiators[0].dir.path()).await.unwrap();
         assert_eq!(neighbour.seen_over_tcp(server).await, GATEWAY);
         assert_eq!(ask(&one_port, server, "still").await.1.ip().to_string(), GATEWAY, "a flow from before");
         until("it being said", || !home.radiators[0].status().clients_unseen.is_empty()).await;
@@ -258,6 +259,64 @@ fn port_53_is_opened_beside_the_radiators_own_name_servers_and_for_the_lan_only(
         assert_eq!(outsider.seen_over_udp(other).await.0, "203.0.113.9");
         let unanswered = asks_dns.into_std().unwrap().recv(&mut [0; 64]).unwrap_err();
         assert_eq!(unanswered.kind(), std::io::ErrorKind::WouldBlock);
+    });
+}
+
+#[test]
+fn a_port_answers_ipv6_from_outside_only_if_it_is_opened_or_the_prefix_becomes_the_lans() {
+    on_a_radiator(async |part, neighbour| {
+        part.serve(at("[::]:80")).await;
+        let listen: [&[&str]; 3] = [&["10.99.0.2", "2001:db8::2"], &["10.99.0.3", "2001:db8::3"], &[]];
+        let mut home = home_of(&part, &[80], listen).await;
+
+        // The radiator has a route to the outsider's IPv6 network, but no address in it.
+        let outsider = Machine::plug(
+            "wan0",
+            &[
+                "addr add 203.0.113.9/24 dev own0",
+                "route add default via 203.0.113.2",
+                "addr add 2001:db8:bad::9/64 dev own0 nodad",
+                "-6 route add default via fe80::2 dev own0",
+            ],
+        )
+        .await;
+        ip("addr add 203.0.113.2/24 dev wan0");
+        ip("addr add fe80::2/64 dev wan0 nodad");
+        ip("-6 route add 2001:db8:bad::/64 dev wan0 metric 2000");
+
+        // Member 2 has the addresses that end with 3, and passes its clients on.
+        let servers = [at("[2001:db8::2]:80"), at("[2001:db8::3]:80")];
+        for (server, forwarded) in servers.into_iter().zip([at("10.99.0.2:80"), at("10.99.0.3:80")]) {
+            assert_eq!(outsider.seen_over_tcp(server).await, "", "{server}");
+            let asks = outsider.udp(at("[::]:0")).await;
+            asks.send_to(b"who", server).await.unwrap();
+
+            assert_eq!(outsider.seen_over_tcp(forwarded).await, "203.0.113.9");
+            assert_eq!(outsider.seen_over_udp(forwarded).await.0, "203.0.113.9");
+            // An answer to the outsider would have come before this one.
+            assert_eq!(neighbour.seen_over_udp(server).await.0, "2001:db8::9");
+            let unanswered = asks.into_std().unwrap().recv(&mut [0; 64]).unwrap_err();
+            assert_eq!(unanswered.kind(), std::io::ErrorKind::WouldBlock, "{server}");
+        }
+
+        let comes_to_see = async |wanted: &str| {
+            for server in servers {
+                let asking = async { while outsider.seen_over_tcp(server).await != wanted {} };
+                tokio::time::timeout(PATIENCE, asking).await.expect(wanted);
+            }
+        };
+        home.table.open_to_internet.insert(home.table.services[0].name.clone());
+        home.publish_routes();
+        comes_to_see("2001:db8:bad::9").await;
+        for server in servers {
+            assert_eq!(outsider.seen_over_udp(server).await.0, "2001:db8:bad::9");
+        }
+
+        home.table.open_to_internet.clear();
+        home.publish_routes();
+        comes_to_see("").await;
+        ip("addr add 2001:db8:bad::2/64 dev wan0 nodad");
+        comes_to_see("2001:db8:bad::9").await;
     });
 }
 

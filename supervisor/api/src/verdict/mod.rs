@@ -1,5 +1,6 @@
 //! Whether all is well, in one sentence, and what is not. `status`, `doctor` and the notifications show the same list.
 
+mod app_to_do;
 mod causes;
 mod condition;
 mod mail_to_do;

@@ -104,7 +104,7 @@ table! {
         "Services on this radiator can't download anything or send mail.",
         "run the command that `thermidor doctor` gives on {}";
     Network: "Check what apps on {} may reach", "Vérifiez l’accès réseau des applis de {}", "Prüfe den Netzzugriff der Apps auf {}",
-        "A service was kept out of your network, or nothing keeps services out of it.",
+        "A service was kept out of your network, or can't start because nothing would keep it out.",
         "give that service `lan: true` or `lan: false` with `thermidor edit`. If the rules are missing, install nftables on {} and reboot it";
     DiskFull: "{} is running out of space", "{} manque de place", "Auf {} wird der Platz knapp",
         "A radiator with a full disk can't keep its copies up to date.",
@@ -296,6 +296,9 @@ table! {
     TargetUnfollowed: "A room's temperature can't be controlled", "Une pièce ne peut pas suivre sa consigne", "Eine Raumtemperatur lässt sich nicht regeln",
         "A radiator needs a sensor, and something that makes heat on demand.",
         "give it a `sensor:`, and add `filler: [load]` at the top level, with `thermidor edit`";
+    AppCaveat: "An app works differently than its authors meant", "Une appli ne fonctionne pas comme prévu", "Eine App arbeitet anders als vorgesehen",
+        "It lacks a VPN, a login or a common folder that it would have under Docker Compose.",
+        "run `thermidor apply`, which says how to change or accept that";
     NoFailover: "One failure would stop the home", "Une seule panne arrêterait la maison", "Ein Ausfall würde das Haus stoppen",
         "Failover needs three machines, of which one may be a witness.",
         "add a machine with `thermidor invite`";

@@ -18,6 +18,7 @@ pub(super) fn of(home: &HomeStatus, state: Option<&State>) -> Vec<Problem> {
         Reminder::Undeclared => undeclared(home),
         Reminder::Target => unfollowed_target(home, state, spec),
         Reminder::Failover => no_failover(home),
+        Reminder::Apps => super::app_to_do::unaccepted_caveat(spec),
         Reminder::Certificate => super::mail_to_do::inherited_certificate(state),
         Reminder::Dns => super::mail_to_do::withdrawn_provider(state),
     };

@@ -1,6 +1,6 @@
-//! The guard: `thermidor guard` holds this radiator's leases and fences services that have lost theirs. It does nothing
-//! else, keeps its memory locked and touches no disk after its start (the run folder is on a memory file system), so
-//! that it keeps its leases on a busy machine.
+//! The guard: `thermidor guard` holds this radiator's leases and fences services that have lost theirs. It keeps its
+//! memory locked and touches no disk after its start (the run folder is on a memory file system), so that it keeps its
+//! leases on a busy machine. A thread apart from all that keeps the services' firewall rules.
 
 mod fence_targets;
 mod protocol;
@@ -9,6 +9,7 @@ mod run;
 mod socket;
 #[cfg(test)]
 mod tests;
+mod unconfined;
 mod unguarded;
 
 pub use fence_targets::FenceRegistry;

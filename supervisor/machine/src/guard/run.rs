@@ -3,6 +3,7 @@
 use super::fence_targets::{FenceRegistry, RegisteredService};
 use super::protocol::{Call, GuardReply, StatusLease, StatusReply};
 use super::socket::{self, PendingCall};
+use super::unconfined::kill_confined;
 use super::{GuardOptions, SOCKET_FILE};
 use crate::filler_floors::{FloorsWatch, throttle_left_over};
 use std::fmt::Display;
@@ -17,6 +18,7 @@ use thermidor_host::error_chain::chain;
 use thermidor_model::ServiceName;
 use thermidor_model::lease::{Holder, HolderAction, LeaseScope, LeaseStatus};
 use thermidor_model::telemetry::{LeaseGrant, LeaseRequest};
+use thermidor_network::RulesKeeper;
 use thermidor_network::floating_address::{AddressController, AddressStatus, Floating};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
@@ -51,6 +53,9 @@ pub enum GuardError {
     /// Nothing would add or remove the floating address.
     #[error("can't start the thread that adds and removes the floating address")]
     AddressController(#[source] io::Error),
+    /// Services would lose their rules while the daemon is down.
+    #[error("can't start the thread that keeps the services' firewall rules")]
+    RulesKeeper(#[source] io::Error),
     /// No daemon could connect to this guard.
     #[error("can't listen on {path}")]
     Socket {
@@ -74,6 +79,9 @@ where
         super::raise().await;
     }
     let mut guard = Guard::begin(options)?;
+    let run_dir = guard.options.run_dir.clone();
+    let _rules = RulesKeeper::start(&guard.options.run_dir, move |names| kill_confined(&run_dir, names))
+        .map_err(GuardError::RulesKeeper)?;
     let path = guard.options.run_dir.join(SOCKET_FILE);
     let listener = socket::listen(&path).map_err(|source| GuardError::Socket { path, source })?;
     let (send, mut calls) = mpsc::channel::<PendingCall>(CALLS_MAX);

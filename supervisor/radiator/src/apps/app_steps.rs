@@ -55,7 +55,7 @@ pub async fn start(containers: &Containers, service: &ServiceName, epoch: u64) -
         return Ok(());
     }
     prepare_shared_folders(containers, service).await?;
-    networks::before_start(containers).await;
+    networks::before_start(containers, service).await?;
     // Registered before each start: if the lease ends from now on, the guard kills what the start produces.
     containers.register_container(service, epoch).await.context("registering the app with the guard")?;
     containers.shared.lock().services.edit(service).start.note_request();

@@ -137,7 +137,9 @@ fn draw(state: &State, node: NodeId, backend: impl Fn(&ServiceName) -> Option<st
     });
     let stopping =
         state.services.iter().filter(|(_, service)| matches!(service.phase, Phase::Stop { next: Some(_) }));
+    let is_open = |name: &&ServiceName| spec.is_some_and(|spec| spec.is_open_to_internet(name));
     Routes {
+        open_to_internet: state.services.keys().filter(is_open).cloned().collect(),
         version: thermidor_ingress::ROUTES_VERSION,
         park_max_ms: state.timing.park_max_ms,
         members: state.radiators().map(|(n, m)| (*n, SocketAddr::new(m.address.ip(), TUNNEL_PORT))).collect(),
@@ -227,6 +229,16 @@ mod tests {
         assert_eq!(here.backend, vpn.backend);
         assert_eq!(here.parts, [site, vpn]);
         assert!(table_with_parts(&state, 2).parts().all(|(_, part)| part.backend.is_none()));
+    }
+
+    #[test]
+    fn only_a_service_that_is_opened_answers_the_internet() {
+        let mut state = serving_home(3, 1);
+        for internet in [false, true] {
+            let service = ServiceSpec { internet, ..plain_service() };
+            state.declared.as_mut().unwrap().spec.services.insert(mail(), service);
+            assert_eq!(draw(&state, 2, |_| None).open_to_internet.contains(&mail()), internet);
+        }
     }
 
     #[test]

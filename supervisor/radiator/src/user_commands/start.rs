@@ -150,7 +150,7 @@ async fn one_off(
         app_files::deliver(containers, app).await?;
     }
     app_steps::prepare_shared_folders(containers, app).await?;
-    networks::before_start(containers).await;
+    networks::before_start(containers, app).await?;
     containers.register_container(app, epoch).await.context("registering the app with the guard")?;
     containers.shared.lock().services.edit(app).start.note_request();
     let may_run = || may_run(containers, app, epoch);

@@ -113,11 +113,12 @@ impl AppFolders {
             );
         }
         if project.containers.iter().any(|container| container.is_running) {
-            for folder in app.shared_folders() {
-                eprintln!(
-                    "warning: {name} runs under Docker Compose, and `thermidor import` does not copy what it writes to \
-                     the shared folder {folder}: stop the project before that folder is copied"
-                );
+            let is_to_be_copied = |folder: &&ServiceName| state.settled_contents(folder).is_empty();
+            for folder in app.shared_folders().into_iter().filter(is_to_be_copied) {
+                self.refusals.push(format!(
+                    "{name} runs under Docker Compose, and what it still writes to the shared folder {folder} would be \
+                     left behind: run `docker compose stop` in its project first"
+                ));
             }
         }
         let former_archive =

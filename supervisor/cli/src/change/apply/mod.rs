@@ -235,7 +235,7 @@ impl Proposal {
         let borrowed = state
             .as_ref()
             .map_or(Ok(BorrowedFiles::default()), |it| borrow_projects(paths, it, file, &text))?;
-        let reader = HomeReader::new(file)?;
+        let reader = HomeReader::new(file)?.for_home(state.as_ref().ok());
         let parsed = reader.parse(&text).map_err(|e| with_hint_of_sources(paths, &reader, e))?;
         let sources = reader.sources(&text, &parsed);
         let ParsedHome { mut spec, notices, variables } = parsed;

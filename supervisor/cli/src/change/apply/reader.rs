@@ -10,8 +10,11 @@ use std::path::{Path, PathBuf};
 use thermidor_api::CommandError;
 use thermidor_api::format::bytes;
 use thermidor_api::sources::{SOURCES_MAX_BYTES, SourceFiles};
+use thermidor_model::State;
 use thermidor_model::spec::{HomeSpec, RecipeSpec, SHELL_FILE, UsedVariables};
-use thermidor_yaml::{EnvFileError, FileError, HOME_FOLDER_VARIABLE, Notice, ReadFile, SpecErrors, no_files};
+use thermidor_yaml::{
+    Destination, EnvFileError, FileError, HOME_FOLDER_VARIABLE, Notice, ReadFile, SpecErrors, no_files,
+};
 
 type ShellVariables = BTreeMap<String, String>;
 
@@ -35,6 +38,8 @@ pub struct HomeReader<'a> {
     /// The absolute path of that folder.
     whole: String,
     shell: ShellVariables,
+    /// That of the home to which the file is to be applied.
+    state: Option<&'a State>,
     /// By the path from the folder: the text, or why there is none.
     read: RefCell<BTreeMap<String, Result<String, FileError>>>,
 }
@@ -64,7 +69,11 @@ impl<'a> HomeReader<'a> {
                 shell.insert(name, value);
             }
         }
-        Ok(Self { file, folder, whole, shell, read: RefCell::default() })
+        Ok(Self { file, folder, whole, shell, state: None, read: RefCell::default() })
+    }
+
+    pub fn for_home(self, state: Option<&'a State>) -> Self {
+        Self { state, ..self }
     }
 
     fn beside(&self, path: &str) -> Result<String, FileError> {
@@ -82,8 +91,9 @@ impl<'a> HomeReader<'a> {
         let of_file = files(".env").map(|dotenv| thermidor_yaml::parse_env_file(&dotenv, shell));
         let mut env = of_file.ok().transpose().map_err(UnreadableHome::EnvFile)?.unwrap_or_default();
         env.extend(shell.clone());
+        let destination = Destination { state: self.state, is_file: &|path| Path::new(path).is_file() };
         let parsed =
-            thermidor_yaml::parse_with_variables(text, &self.file.display().to_string(), &env, files);
+            thermidor_yaml::parse_for(destination, text, &self.file.display().to_string(), &env, files);
         let (spec, notices, variables) = parsed.map_err(UnreadableHome::Spec)?;
         Ok(ParsedHome { spec, notices, variables })
     }

@@ -33,7 +33,7 @@ pub(super) fn services(daemon: &Locations) -> Result<(), CommandError> {
         // A witness has no engine.
         if socket.exists()
             && let Err(e) =
-                remove_containers(EngineConfig { socket, ..EngineConfig::new(home, &paths.data) }).await
+                remove_containers(EngineConfig { socket, ..EngineConfig::new(home, &paths.data) }, &paths.run).await
         {
             eprintln!("warning: can't remove this home's containers and networks; `docker ps --all` and `docker network ls` list them: {e}");
         }
@@ -53,11 +53,11 @@ pub(super) fn services(daemon: &Locations) -> Result<(), CommandError> {
     Ok(())
 }
 
-async fn remove_containers(config: EngineConfig) -> Result<(), EngineError> {
+async fn remove_containers(config: EngineConfig, run_dir: &std::path::Path) -> Result<(), EngineError> {
     let engine = Engine::new(config)?;
     end_containers(&engine).await?;
     // Only now: a container that could not be stopped keeps its rules.
-    if let Err(e) = remove_rules().await {
+    if let Err(e) = remove_rules(run_dir).await {
         eprintln!("warning: the firewall rules of the services stay until the next reboot: {e}");
     }
     engine.remove_networks_except(&BTreeSet::new()).await

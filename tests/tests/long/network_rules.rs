@@ -1,0 +1,81 @@
+//! A confined service never runs without its firewall rules: the guard keeps them while the daemon is down, and a radiator
+//! whose nft is broken runs only what may reach the LAN anyway.
+
+use anyhow::Result;
+use std::net::TcpListener;
+use std::time::Duration;
+use thermidor_lab::Radiator;
+use thermidor_lab::command::until;
+use thermidor_lab::home::{Home, Status};
+use thermidor_lab::images::record;
+
+const PATIENCE: Duration = Duration::from_secs(60);
+
+const YAML: &str = "home: maison
+radiators: { salon: { heats: room, power: 250 } }
+services:
+  guest: { image: 'thermidor/record:1', stop_grace_period: 1s, command: [ sleep, infinity ] }
+  hub: { image: 'thermidor/record:1', stop_grace_period: 1s, command: [ sleep, infinity ], lan: true }
+";
+
+fn wait(what: &str, is_so: impl Fn() -> bool) -> Result<()> {
+    Ok(until(PATIENCE, what, || Ok(is_so().then_some(())))?)
+}
+
+fn runs(salon: &Radiator, service: &str) -> bool {
+    let container = format!("thermidor.maison.{service}");
+    let said = salon.run("docker", &["inspect", "--format", "{{.State.Running}}", &container]);
+    said.is_ok_and(|said| said.trim() == "true")
+}
+
+/// Connects from a service's container to port 9000 of its radiator, and returns `open` or the error.
+fn connect(salon: &Radiator, service: &str) -> String {
+    let script = format!("(exec 3<>/dev/tcp/{}/9000) 2>&1 && echo open; true", salon.address());
+    let container = format!("thermidor.maison.{service}");
+    let said = salon.run("docker", &["exec", &container, "timeout", "10", "bash", "-c", &script]);
+    said.map_or_else(|e| e.to_string(), |said| said.trim().to_owned())
+}
+
+#[test]
+fn a_confined_service_does_not_run_without_its_rules() -> Result<()> {
+    let home = Home::new(thermidor_tests::lab("network-rules", &["salon"], &[record()])?, "salon");
+    home.form()?;
+    let salon = home.lab.radiator("salon")?;
+    let _listener = salon.on_network(|| TcpListener::bind("0.0.0.0:9000"))??;
+    let file = salon.dir().join("home.yaml");
+    std::fs::write(&file, YAML)?;
+    home.run_here(&["apply", "--yes", &file.to_string_lossy()])?;
+    let is_kept_out = || connect(salon, "guest").contains("Connection refused");
+    wait("guest to be kept out, and hub to get in", || is_kept_out() && connect(salon, "hub") == "open")?;
+
+    salon.unit("run", |unit| unit.down())??;
+    for damage in ["delete table inet thermidor", "flush chain inet thermidor input"] {
+        salon.run("nft", &[damage])?;
+        wait("the guard to restore the rules", is_kept_out)?;
+    }
+
+    // The radiator has mounts of its own, so its nft can be broken. A copy removes the table after that.
+    let own_mounts = std::fs::read_link("/proc/self/ns/mnt")?;
+    assert_ne!(salon.run("readlink", &["/proc/self/ns/mnt"])?.trim(), own_mounts.to_string_lossy());
+    let copy = salon.dir().join("nft");
+    let script = format!(
+        "nft=$(command -v nft); cp $nft {0}; mount --bind /bin/false $nft; {0} delete table inet thermidor",
+        copy.display()
+    );
+    salon.run("sh", &["-ec", &script])?;
+    wait("the guard to end guest", || !runs(salon, "guest"))?;
+    assert!(runs(salon, "hub"));
+
+    salon.unit("run", |unit| unit.up())?;
+    let says_why = |status: &Status| {
+        let mut troubles = status.member("salon").into_iter().flat_map(|salon| &salon.troubles);
+        troubles.any(|words| words.contains("for lack of firewall rules"))
+    };
+    home.wait(60, "status to say why", says_why)?;
+    salon.run("docker", &["kill", "thermidor.maison.hub"])?;
+    wait("hub to start again", || runs(salon, "hub"))?;
+    assert!(!runs(salon, "guest"));
+
+    salon.run("sh", &["-ec", "umount --lazy $(command -v nft)"])?;
+    wait("guest to run with its rules", is_kept_out)
+}
