@@ -10,6 +10,8 @@ use std::collections::BTreeSet;
 
 const DAY_MS: u64 = 86_400_000;
 
+/// Default interval of backups, ms.
+pub const EVERY_DEFAULT_MS: u64 = 3_600_000;
 /// Default interval of test restores, ms.
 pub const TEST_RESTORE_DEFAULT_MS: u64 = 7 * DAY_MS;
 /// The home itself is backed up after each change of its state, and at least this often, ms.
@@ -19,7 +21,16 @@ pub const RETRY_DEFAULT_MS: u64 = 120_000;
 /// The longest such pause, ms.
 pub const RETRY_MAX_MS: u64 = 2 * 3_600_000;
 
-/// `backup:` of a service.
+/// What home.yaml says about backups apart from each service's settings.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct HomeBackup {
+    /// The top-level `backup:`. The reader has given it to the services already.
+    pub inherited: Option<BackupSpec>,
+    /// The services with `backup: none`.
+    pub declined: BTreeSet<ServiceName>,
+}
+
+/// How a service is backed up: its own `backup:`, with the home's for the keys that it lacks.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BackupSpec {
     /// Interval, ms.
@@ -40,9 +51,84 @@ pub struct BackupSpec {
     /// `while:`; `None`: see [`HomeSpec::backup_mode`](crate::spec::HomeSpec::backup_mode).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub mode: Option<BackupMode>,
+    /// `exclude:`, as written.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub exclude: Vec<String>,
+    #[serde(default, skip_serializing_if = "crate::spec::is_default")]
+    pub keep: Retention,
+    /// The `host:` folders that are backed up with the volumes. What an earlier release has stored has none.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub folders: BTreeSet<String>,
+}
+
+/// `keep:`, for how many days backups stay.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Retention {
+    pub all_days: u32,
+    pub daily_days: u32,
+    pub weekly_days: u32,
+    pub monthly_days: u32,
+}
+
+impl Default for Retention {
+    /// All for two days, then one per day for a month, one per week for a quarter, one per month for two years.
+    fn default() -> Self {
+        Self { all_days: 2, daily_days: 31, weekly_days: 92, monthly_days: 731 }
+    }
+}
+
+impl Retention {
+    /// The usual steps, of which the last ends after so many days.
+    pub fn lasting(days: u32) -> Self {
+        let usual = Self::default();
+        Self {
+            all_days: usual.all_days.min(days),
+            daily_days: usual.daily_days.min(days),
+            weekly_days: usual.weekly_days.min(days),
+            monthly_days: days,
+        }
+    }
+
+    /// Whether it may let a backup expire that the other one keeps.
+    pub fn is_shorter_than(self, other: Self) -> bool {
+        self.all_days < other.all_days
+            || self.daily_days < other.daily_days
+            || self.weekly_days < other.weekly_days
+            || self.monthly_days < other.monthly_days
+    }
+}
+
+impl std::fmt::Display for Retention {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let Self { all_days, daily_days, weekly_days, monthly_days } = self;
+        write!(f, "all {all_days}d, daily {daily_days}d, weekly {weekly_days}d, monthly {monthly_days}d")
+    }
+}
+
+/// The defaults of all keys. It names no place yet.
+impl Default for BackupSpec {
+    fn default() -> Self {
+        Self {
+            every_ms: EVERY_DEFAULT_MS,
+            to: Vec::new(),
+            spread: Vec::new(),
+            windows: Vec::new(),
+            drill_ms: TEST_RESTORE_DEFAULT_MS,
+            retry_ms: RETRY_DEFAULT_MS,
+            mode: None,
+            exclude: Vec::new(),
+            keep: Retention::default(),
+            folders: BTreeSet::new(),
+        }
+    }
 }
 
 impl BackupSpec {
+    /// The places and friends in `to:` and `spread:`.
+    pub fn names(&self) -> impl Iterator<Item = &HomeName> {
+        self.to.iter().chain(&self.spread)
+    }
+
     /// Where the backups go: the friends with full copies, and `spread` for all that hold shares.
     pub fn places(&self) -> impl Iterator<Item = HomeName> {
         self.to.iter().cloned().chain((!self.spread.is_empty()).then(HomeName::spread))
@@ -275,6 +361,9 @@ pub struct BackupRecord {
     pub made: Option<UnixMs>,
     /// Time of the last snapshot of which a part was read back without an error.
     pub proven: Option<UnixMs>,
+    /// The `host:` folders that the last snapshot has.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub folders: BTreeSet<String>,
     /// Time of the last successful test restore.
     pub drilled: Option<UnixMs>,
     /// The last test restore. Its failure does not count as one of the backup.

@@ -150,7 +150,8 @@ impl State {
         }
     }
 
-    /// Makes every service that had volumes kept in the home wait for its restore, if it was backed up.
+    /// Makes every service that had volumes kept in the home wait for its restore. One without a backup waits too, until
+    /// a person starts it empty, unless home.yaml says that it needs none.
     fn hold_until_restored(&mut self, at: UnixMs) {
         self.restores.clear();
         self.updates.clear();
@@ -165,7 +166,9 @@ impl State {
             if !is_declared && !is_kept {
                 continue;
             }
-            if !is_kept {
+            let is_unprotected =
+                self.spec().is_some_and(|spec| spec.services_without_backup().any(|it| *it == name));
+            if !is_kept && !is_unprotected {
                 let text = format!("{name} was never backed up: it starts with empty volumes");
                 self.record_event(at, Weight::Mail, &format!("recovered/{name}"), text);
                 continue;
@@ -219,12 +222,12 @@ mod tests {
         let spec = &mut state.declared.as_mut().unwrap().spec;
         spec.services.get_mut(&mail()).unwrap().backup = Some(BackupSpec {
             spread: Vec::new(),
-            mode: None,
             every_ms: 3_600_000,
             to: vec![HomeName::new("alpes").unwrap()],
             windows: vec![],
             drill_ms: 0,
             retry_ms: 120_000,
+            ..BackupSpec::default()
         });
         let account = MailAccount { password_hash: "$6$".into(), aliases: ["post".to_owned()].into() };
         state.mail_accounts.entry(mail()).or_default().insert("luc".into(), account);
@@ -355,6 +358,10 @@ mod tests {
 
         before.backups.clear();
         before.declared.as_mut().unwrap().spec.services.get_mut(&mail()).unwrap().backup = None;
+        let (_, after) = before.recovered(5_000_000, &recoverer());
+        assert!(after.blocked_by_restore(&mail()).is_some(), "it must not start empty unasked");
+
+        before.declared.as_mut().unwrap().spec.backup.declined.insert(mail());
         let (_, after) = before.recovered(5_000_000, &recoverer());
         assert!(after.restores.is_empty());
         let told = |text: &str| after.events.iter().any(|event| event.text.contains(text));

@@ -15,6 +15,7 @@ pub mod backup_check;
 pub mod backup_days;
 pub mod backup_order;
 mod backup_places;
+pub mod backup_sources;
 pub mod base64_bytes;
 mod build_contexts;
 pub mod command;

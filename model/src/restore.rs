@@ -366,6 +366,12 @@ impl State {
         }
     }
 
+    /// Whether its backups have plain folders, which exist only on the radiator that runs it, and have no snapshots.
+    pub fn has_backups_read_in_place(&self, service: &ServiceName) -> bool {
+        self.volumes_of(service).any(|(_, volume)| volume.driver.is_folder())
+            || self.declared_service(service).is_some_and(|spec| spec.backed_up_folders().next().is_some())
+    }
+
     /// Whether a restore or an update keeps a service from being backed up: its files are missing, or could be exchanged
     /// while they are read.
     pub fn pauses_backups(&self, service: &ServiceName) -> bool {
@@ -377,7 +383,7 @@ impl State {
         match restore.stage {
             RestoreStage::Swapped => false,
             RestoreStage::Filling { held: false } if !restore.wish.merges() => {
-                self.volumes_of(service).any(|(_, volume)| volume.driver.is_folder())
+                self.has_backups_read_in_place(service)
             }
             stage => stage.holds(),
         }

@@ -1,6 +1,7 @@
 //! The part of a service that a person wants back, as the person knows it: a mailbox, a folder in it, or a path in the
 //! container. A restore has it as `VOLUME/PATH`.
 
+use crate::backup_sources::path_on_radiator;
 use crate::name::ServiceName;
 use crate::spec::{MountSource, MountSpec};
 use crate::state::State;
@@ -40,6 +41,9 @@ impl State {
             return Err(NoSuchPart::NoPath { service: service.clone(), part: part.to_owned() });
         }
         if part.starts_with('/') {
+            if let Some(path) = spec.host_path_in_backup(&format!("/{}", names.join("/"))) {
+                return Ok(path);
+            }
             return in_volume(&spec.volumes, &names).ok_or_else(|| {
                 let (service, part) = (service.clone(), part.to_owned());
                 match Vec::from_iter(spec.volumes.iter().map(|mount| mount.path.clone())) {
@@ -68,6 +72,9 @@ impl State {
 
     /// A `VOLUME/PATH` as a person would type it.
     pub fn part_at(&self, service: &ServiceName, path: &str) -> String {
+        if let Some(path) = path_on_radiator(path) {
+            return path;
+        }
         let all = names(path);
         let boxes = self.mailboxes(service);
         match boxes.as_deref().and_then(|boxes| all.strip_prefix(names(boxes).as_slice())) {
@@ -89,6 +96,9 @@ impl State {
 
     /// The same, but for an app as one of its containers sees it, if a declared mount has it.
     pub fn part_in_container(&self, service: &ServiceName, path: &str) -> String {
+        if let Some(path) = path_on_radiator(path) {
+            return path;
+        }
         let all = names(path);
         let in_volume = all.get(1..).unwrap_or_default();
         let parts = self.declared_app(service).filter(|app| !app.is_folder).map(|app| &app.parts);

@@ -81,6 +81,8 @@ pub struct FrozenFiles<'a> {
     pub progress: &'a watch::Sender<Progress>,
     /// Where the replicated volumes among them were.
     pub positions: &'a [VolumePosition],
+    /// Patterns for `VOLUME/PATH` that are left out.
+    pub exclude: &'a [String],
 }
 
 /// What a repair has deleted.
@@ -344,6 +346,7 @@ impl VaultJob<'_> {
             parent,
             order,
             positions: files.positions.to_vec(),
+            exclude: files.exclude.to_vec(),
         };
         let made = match self.snapshot(seen, &source, read, progress).await {
             Err(ResticError::Missing) if record.head.is_none() => {

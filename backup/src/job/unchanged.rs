@@ -81,6 +81,7 @@ mod tests {
             is_scheduled: true,
             progress,
             positions: &[],
+            exclude: &[],
         };
         let sampled: Vec<u64> =
             (1..=72).filter(|&hour| !may_skip_sample(&proved(hour - 1), &files(hour))).collect();

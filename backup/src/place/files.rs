@@ -7,7 +7,7 @@ use futures::stream::BoxStream;
 use serde::{Deserialize, Serialize};
 
 /// The folder below a place's address that has all repositories.
-pub(super) const TOP: &str = "thermidor";
+pub const TOP: &str = "thermidor";
 
 /// The content of a file while it travels.
 pub(super) type Pieces = BoxStream<'static, Result<Bytes, PlaceError>>;

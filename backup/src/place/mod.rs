@@ -18,6 +18,7 @@ mod store;
 
 pub use claims::{OwnPlace, Writer, vault_copy_link};
 pub use error::PlaceError;
+pub use files::TOP;
 pub use folder::{FolderCarrier, FolderStore};
 pub use folder_access::{FolderAnswer, FolderRequest};
 pub use http::untrusted_certificate;

@@ -99,6 +99,8 @@ pub struct Source {
     pub order: Option<BackupOrder>,
     /// Stored in the snapshot too.
     pub positions: Vec<VolumePosition>,
+    /// Patterns for `VOLUME/PATH` that are left out.
+    pub exclude: Vec<String>,
 }
 
 /// Which files a backup reads. Only data that the repository lacks is sent in either case.
@@ -195,7 +197,8 @@ impl Restic {
             arguments.push(format!("--parent={parent}").into());
         }
         arguments.extend(
-            source_files::exclusions(&source.dir).map_err(|e| ResticError::Io(source.dir.clone(), e))?,
+            source_files::exclusions(&source.dir, &source.exclude)
+                .map_err(|e| ResticError::Io(source.dir.clone(), e))?,
         );
         arguments.extend(source.order.map(output::order_argument).map(OsString::from));
         arguments.extend(source.positions.iter().map(positions::argument).map(OsString::from));

@@ -10,6 +10,7 @@ use crate::vault::{BlobKind, BlobName, Head};
 use jiff::Timestamp;
 use std::collections::BTreeSet;
 use std::ffi::OsString;
+use thermidor_model::backup::Retention;
 use thermidor_model::kept_backups::Cutoff;
 
 /// Which snapshots to keep. Counted in days and not in snapshots, so that forged ones can't push others out. 0 keeps
@@ -56,13 +57,18 @@ impl RetentionPolicy {
 }
 
 impl Default for RetentionPolicy {
-    /// All for two days, then one per day for a month, one per week for a quarter, one per month for two years.
     fn default() -> Self {
+        Retention::default().into()
+    }
+}
+
+impl From<Retention> for RetentionPolicy {
+    fn from(Retention { all_days, daily_days, weekly_days, monthly_days }: Retention) -> Self {
         Self {
-            all_days: 2,
-            daily_days: 31,
-            weekly_days: 92,
-            monthly_days: 731,
+            all_days,
+            daily_days,
+            weekly_days,
+            monthly_days,
             kept: Vec::new(),
             all_before_generation: None,
             pause_max_ms: None,

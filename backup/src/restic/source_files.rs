@@ -11,8 +11,8 @@ use std::path::{Path, PathBuf};
 const CACHE: &str = ".thermidor-cache";
 
 /// The arguments that leave out the cache and a restore's entries at the root of each volume, and nowhere else: a
-/// person may have a folder of the same name.
-pub(super) fn exclusions(dir: &Path) -> io::Result<Vec<OsString>> {
+/// person may have a folder of the same name. `patterns` are for `VOLUME/PATH`, with `*` and `?` as wildcards.
+pub(super) fn exclusions(dir: &Path, patterns: &[String]) -> io::Result<Vec<OsString>> {
     // restic compares patterns with the real, absolute path.
     let mut root = b"--exclude=".to_vec();
     for byte in dir.canonicalize()?.as_os_str().as_bytes() {
@@ -21,8 +21,11 @@ pub(super) fn exclusions(dir: &Path) -> io::Result<Vec<OsString>> {
         }
         root.push(*byte);
     }
-    let argument = |name: &&str| OsString::from_vec([&root[..], b"/volumes/*/", name.as_bytes()].concat());
-    Ok(RESTORE_ENTRIES.iter().chain(&[CACHE]).map(argument).collect())
+    let own = RESTORE_ENTRIES.iter().chain(&[CACHE]).map(|name| format!("*/{name}"));
+    let declared = patterns.iter().map(|pattern| pattern.replace('\\', "\\\\").replace('[', "\\["));
+    let argument =
+        |pattern: String| OsString::from_vec([&root[..], b"/volumes/", pattern.as_bytes()].concat());
+    Ok(own.chain(declared).map(argument).collect())
 }
 
 /// Whether a line of `backup --json` reports a file that was deleted after restic had listed its folder. Before version

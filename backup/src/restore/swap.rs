@@ -333,6 +333,21 @@ pub(super) fn put_in_place(entry: &Path, root: &Path, name: &OsStr) -> io::Resul
     std::fs::rename(entry, free_place(root, name)?)
 }
 
+/// Whether a restore has restored or set-aside files in a folder.
+pub fn has_restore_entries(root: &Path) -> io::Result<bool> {
+    Ok(root.is_dir() && (is_there(&root.join(STAGING))? || is_there(&root.join(JOURNAL))?))
+}
+
+/// Whether a folder has any file apart from those of a restore.
+pub fn has_data(root: &Path) -> io::Result<bool> {
+    for name in data_in(root)? {
+        if has_files(&root.join(name))? {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
 /// Whether anything but folders is at or below a path.
 fn has_files(path: &Path) -> io::Result<bool> {
     match path.symlink_metadata() {

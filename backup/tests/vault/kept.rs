@@ -28,6 +28,7 @@ async fn kept_backups_outlast_retention_and_forget_until_they_are_released() {
             by: 2,
             is_scheduled: false,
             positions: Default::default(),
+            exclude: &[],
             progress: &watch::Sender::default(),
         };
         record = bob.round().back_up_files(&files, &record, clock).await;
@@ -69,6 +70,7 @@ async fn the_backup_that_has_shrunk_deletes_nothing_before_the_home_knows_of_it(
         is_scheduled: false,
         progress: &watch::Sender::default(),
         positions: &[],
+        exclude: &[],
     };
     let shrunk = bob.round().back_up_and_tidy(&files, &ONE_A_DAY, &full, clock).await;
     assert!(shrunk.shrinking_since(&full).is_some(), "{shrunk:?}");

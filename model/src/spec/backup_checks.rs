@@ -3,7 +3,7 @@
 
 use super::units::size_text;
 use super::{HomeSpec, RecipeSpec, ServiceSpec, VaultSpec};
-use crate::backup::{BackupMode, NOT_FOLDERS, Subject};
+use crate::backup::{BackupMode, BackupSpec, NOT_FOLDERS, Subject};
 use crate::name::{HomeName, SPREAD, ServiceName, VolumeName};
 use crate::state::State;
 use std::collections::BTreeSet;
@@ -44,6 +44,30 @@ impl HomeSpec {
             }
         }
         warnings
+    }
+
+    /// The home's settings, and those of each service.
+    fn all_backups(&self) -> impl Iterator<Item = &BackupSpec> {
+        self.backup.inherited.iter().chain(self.services.values().filter_map(|it| it.backup.as_ref()))
+    }
+
+    /// Refuses the names in `to:` and `spread:` that are neither places nor friends. One that is missing in the present
+    /// declaration too is only a problem in `status`.
+    pub fn unknown_place_refusals(&self, state: &State) -> Vec<String> {
+        let missing_in = |spec: &Self| {
+            let names = spec.all_backups().flat_map(BackupSpec::names);
+            let missing = names
+                .filter(|name| !spec.backup_places.contains_key(*name) && !state.friends.contains_key(*name));
+            BTreeSet::from_iter(missing.cloned())
+        };
+        let known = state.spec().map(missing_in).unwrap_or_default();
+        let refusal = |name: &HomeName| {
+            format!(
+                "`backup:` names {name}, but there is no such place or friend: correct or remove that name. \
+                 `thermidor add backup` sets up a place or a friend, and writes its name there"
+            )
+        };
+        missing_in(self).difference(&known).map(refusal).collect()
     }
 
     /// Why the home can't make the spread backups that this file asks for.

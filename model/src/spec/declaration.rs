@@ -5,7 +5,7 @@ use super::comfort::ComfortSpec;
 use super::heating::{HomeHeating, RadiatorHeating};
 use super::mail_types::MailFeatures;
 use super::web_types::WebSpec;
-use crate::backup::{BackupSpec, UploadLimit};
+use crate::backup::{BackupSpec, HomeBackup, UploadLimit};
 use crate::name::{HomeName, RadiatorName, ServiceName, VolumeName};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -36,6 +36,8 @@ pub struct HomeSpec {
     /// `silence:`
     #[serde(default, skip_serializing_if = "std::collections::BTreeSet::is_empty")]
     pub silence: std::collections::BTreeSet<super::Reminder>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub backup: HomeBackup,
     /// `backup.up:`; empty: no limit.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub backup_up: Vec<UploadLimit>,
@@ -252,7 +254,7 @@ pub struct ServiceSpec {
     pub heat: HeatClass,
     /// `place:`
     pub place: PlaceSpec,
-    /// `backup:`
+    /// `backup:`, with what it inherits from the home.
     #[serde(default)]
     pub backup: Option<BackupSpec>,
     /// `lan:`, as written; see [`ServiceSpec::reaches_lan`].

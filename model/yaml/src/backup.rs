@@ -1,16 +1,21 @@
-//! `backup:` of a service, and of the whole home.
+//! `backup:` of the whole home, and of a service. This is the one place where services inherit from the home: all other
+//! code sees complete settings for each service.
 
 use super::diagnostics::Findings;
 use super::fields::{Fields, duration, items, name, one_of, text};
-use super::yaml_tree::{Key, Node, Value, as_text};
-use thermidor_model::backup::{
-    BackupMode, BackupSpec, RETRY_DEFAULT_MS, RETRY_MAX_MS, TEST_RESTORE_DEFAULT_MS, UploadLimit, Window,
-};
+use super::yaml_tree::{Key, Node, Value, as_text, entries, get};
+use thermidor_model::ServiceName;
+use thermidor_model::backup::{BackupMode, BackupSpec, RETRY_MAX_MS, Retention, UploadLimit, Window};
 use thermidor_model::name::HomeName;
-use thermidor_model::spec::size_bytes;
 use thermidor_model::spec::units::span_minutes;
+use thermidor_model::spec::{HomeSpec, ServiceSpec, size_bytes};
 use thermidor_model::spread::FRIENDS;
 
+/// The keys of a service's `backup:`. The home's has `up` too.
+const KEYS: [&str; 9] = ["every", "to", "spread", "exclude", "keep", "windows", "drill", "retry", "while"];
+
+/// Allowed periods of `keep:`, days.
+const KEEP_DAYS: std::ops::RangeInclusive<u32> = 1..=36_600;
 /// Allowed interval of backups, ms.
 const EVERY_MS: std::ops::RangeInclusive<u64> = 60_000..=31 * 86_400_000;
 /// Allowed interval of test restores, ms.
@@ -21,41 +26,208 @@ const RETRY_MS: std::ops::RangeInclusive<u64> = 1_000..=RETRY_MAX_MS;
 /// count as stuck.
 const UP_BYTES_S: std::ops::RangeInclusive<u64> = 64 << 10..=1 << 40;
 
-pub(super) fn read(key: &Key, node: &Node, path: &str, findings: &mut Findings) -> Option<BackupSpec> {
-    let path = format!("{path}.backup");
-    let mut fields = Fields::of(node, key.place, &path, findings)?;
-    let every = fields.need("every", "1h", findings);
-    let every_ms = every.and_then(|n| duration(n, &fields.at("every"), EVERY_MS, findings));
-    let given_spread = fields.take("spread");
-    let spread = given_spread.map_or(Some(Vec::new()), |n| spread(n, &fields.at("spread"), findings));
-    let to = match given_spread {
-        Some(_) => fields.take("to").map_or(Some(Vec::new()), |n| friends(n, &fields.at("to"), findings)),
-        None => fields.read_needed("to", "[alice]", friends, findings),
+/// The top-level `backup:`: what services inherit, and the limits of uploads.
+pub(super) fn of_home(
+    key: &Key,
+    node: &Node,
+    findings: &mut Findings,
+) -> (Option<BackupSpec>, Vec<UploadLimit>) {
+    let Some(mut fields) = Fields::of(node, key.place, "backup", findings) else { return Default::default() };
+    let limits = fields.take("up").map(|up| upload_limits(up, findings)).unwrap_or_default();
+    let has_settings = KEYS.iter().any(|key| get(node, key).is_some());
+    let inherited = has_settings.then(|| settings(&mut fields, &BackupSpec::default(), findings));
+    fields.finish(&[&KEYS[..], &["up"]].concat(), findings);
+    (inherited, limits)
+}
+
+/// Gives each service its settings: the home's, changed by its own `backup:`.
+pub(super) fn complete(spec: &mut HomeSpec, root: &Node, findings: &mut Findings) {
+    let inherited = spec.backup.inherited.clone();
+    for name in Vec::from_iter(spec.services_with_data().cloned()) {
+        if let Some(service) = spec.services.get_mut(&name) {
+            service.backup.clone_from(&inherited);
+        }
+    }
+
+    let base = inherited.unwrap_or_default();
+    for section in ["services", "apps"] {
+        for (entry, node) in get(root, section).map(entries).unwrap_or_default() {
+            let Some((key, own)) = entries(node).iter().find(|(key, _)| key.text == "backup") else {
+                continue;
+            };
+            if matches!(own.value, Value::Null) {
+                continue;
+            }
+            let path = format!("{section}.{}.backup", entry.text);
+            let backup = of_service(key, own, &path, &base, findings);
+
+            // An entry with errors is not among the services.
+            let Ok(name) = ServiceName::new(entry.text.as_str()) else { continue };
+            let Some(service) = spec.services.get_mut(&name) else { continue };
+            match &backup {
+                Some(backup) => check_own(service, backup, own, &path, findings),
+                None => spec.backup.declined.extend([name]),
+            }
+            service.backup = backup;
+        }
+    }
+
+    for service in spec.services.values_mut() {
+        let Some(mut backup) = service.backup.take() else { continue };
+        backup.folders = service.folders_to_back_up(&backup);
+        if is_shared_folder(service) {
+            backup.mode = backup.mode.filter(|mode| *mode == BackupMode::Running);
+        }
+        service.backup = Some(backup);
+    }
+}
+
+fn is_shared_folder(service: &ServiceSpec) -> bool {
+    service.app.as_ref().is_some_and(|app| app.is_folder)
+}
+
+/// `None`: it is `backup: none`, or has an error.
+fn of_service(
+    key: &Key,
+    node: &Node,
+    path: &str,
+    base: &BackupSpec,
+    findings: &mut Findings,
+) -> Option<BackupSpec> {
+    match as_text(node) {
+        Some("none") => return None,
+        Some(given) => {
+            findings
+                .error(node.place, format!("`{path}` must be a mapping or `none`, not `{given}`"))
+                .help("write `none` for no backup, or settings such as `{ every: 6h }`");
+            return None;
+        }
+        None => {}
+    }
+    let mut fields = Fields::of(node, key.place, path, findings)?;
+    let backup = settings(&mut fields, base, findings);
+    fields.finish(&KEYS, findings);
+    Some(backup)
+}
+
+/// Refuses what a service's own `backup:` says and can't mean.
+fn check_own(service: &ServiceSpec, backup: &BackupSpec, own: &Node, path: &str, findings: &mut Findings) {
+    if let Some(mode) = get(own, "while")
+        && is_shared_folder(service)
+        && backup.mode.is_some_and(|mode| mode != BackupMode::Running)
+    {
+        findings
+            .error(mode.place, format!("`{path}.while`: a shared folder is backed up while its apps run"))
+            .help("leave the key out: the backup is made from a snapshot of one moment");
+    }
+
+    let Some(exclude) = get(own, "exclude") else { return };
+    if let Some(entry) = backup.exclude.iter().find(|entry| !service.can_exclude(entry)) {
+        findings
+            .error(exclude.place, format!("`{path}.exclude`: {entry} is in nothing that this entry mounts"))
+            .help("give the path as the container sees it, or only a name, which is left out wherever it is");
+    } else if service.excludes_everything(backup) {
+        findings
+            .error(exclude.place, format!("`{path}.exclude` leaves nothing to back up"))
+            .help("write `backup: none` instead");
+    }
+}
+
+/// `base` with the keys that are written. `to` and `spread` count as one key.
+fn settings(fields: &mut Fields<'_>, base: &BackupSpec, findings: &mut Findings) -> BackupSpec {
+    let mut backup = base.clone();
+    backup.every_ms = fields.read_within("every", duration, EVERY_MS, findings).unwrap_or(base.every_ms);
+
+    if let Some(node) = fields.take("spread") {
+        backup.spread = spread(node, &fields.at("spread"), findings).unwrap_or_default();
+        backup.to = fields.read("to", friends, findings).unwrap_or_default();
+    } else if base.names().next().is_none() {
+        backup.to = fields.read_needed("to", "[disk]", friends, findings).unwrap_or_default();
+    } else if let Some(to) = fields.read("to", friends, findings) {
+        backup.to = to;
+        backup.spread.clear();
+    }
+
+    if let Some(exclude) = fields.read("exclude", exclusions, findings) {
+        backup.exclude = exclude;
+    }
+    if let Some(node) = fields.take("keep") {
+        backup.keep = retention(node, &fields.at("keep"), base.keep, findings).unwrap_or(base.keep);
+    }
+    if fields.place_of("windows").is_some() {
+        backup.windows = windows(fields, "windows", findings);
+    }
+    backup.drill_ms = fields.read("drill", test_interval, findings).unwrap_or(base.drill_ms);
+    backup.retry_ms = fields.read_within("retry", duration, RETRY_MS, findings).unwrap_or(base.retry_ms);
+    backup.mode = fields.read("while", mode, findings).or(base.mode);
+    backup
+}
+
+fn exclusions(node: &Node, path: &str, findings: &mut Findings) -> Option<Vec<String>> {
+    let mut all = Vec::new();
+    for item in items(node, path, findings) {
+        let given = text(item, path, findings)?;
+        let matches_all = given.chars().all(|c| matches!(c, '*' | '/' | '.' | ' '));
+        if matches_all || given.split('/').any(|name| name == "..") || given.contains(char::is_control) {
+            findings
+                .error(item.place, format!("`{path}`: `{}` names no file or folder", given.escape_debug()))
+                .help("write a name such as `thumbs` or `\"*.tmp\"`, or a path such as `/data/cache`");
+            return None;
+        }
+        all.push(given.to_owned());
+    }
+    Some(all)
+}
+
+/// One period for all backups, or one for each step.
+fn retention(node: &Node, path: &str, base: Retention, findings: &mut Findings) -> Option<Retention> {
+    if as_text(node).is_some() {
+        return kept_days(node, path, findings).map(Retention::lasting);
+    }
+    let mut fields = Fields::of(node, node.place, path, findings)?;
+    let keep = Retention {
+        all_days: fields.read("all", kept_days, findings).unwrap_or(base.all_days),
+        daily_days: fields.read("daily", kept_days, findings).unwrap_or(base.daily_days),
+        weekly_days: fields.read("weekly", kept_days, findings).unwrap_or(base.weekly_days),
+        monthly_days: fields.read("monthly", kept_days, findings).unwrap_or(base.monthly_days),
     };
-    let windows = windows(&mut fields, "windows", findings);
-    let drill_ms = match fields.take("drill") {
-        None => Some(TEST_RESTORE_DEFAULT_MS),
-        Some(node) if as_text(node) == Some("never") => Some(0),
-        Some(node) => duration(node, &fields.at("drill"), TEST_RESTORE_MS, findings),
-    };
-    let retry_ms = match fields.take("retry") {
-        None => Some(RETRY_DEFAULT_MS),
-        Some(node) => duration(node, &fields.at("retry"), RETRY_MS, findings),
-    };
-    let mode = match fields.take("while") {
-        None => Some(None),
-        Some(node) => mode(node, &fields.at("while"), findings).map(Some),
-    };
-    fields.finish(&["every", "to", "spread", "windows", "drill", "retry", "while"], findings);
-    Some(BackupSpec {
-        every_ms: every_ms?,
-        to: to?,
-        spread: spread?,
-        windows,
-        drill_ms: drill_ms?,
-        retry_ms: retry_ms?,
-        mode: mode?,
-    })
+    fields.finish(&["all", "daily", "weekly", "monthly"], findings);
+    Some(keep)
+}
+
+fn kept_days(node: &Node, path: &str, findings: &mut Findings) -> Option<u32> {
+    let given = text(node, path, findings)?;
+    let days = days(given).filter(|days| KEEP_DAYS.contains(days));
+    if days.is_none() {
+        findings
+            .error(node.place, format!("`{path}` must be a period from `1d` to `100y`, not `{given}`"))
+            .help("write days, weeks or years, as in `30d`, `8w` or `5y`");
+    }
+    days
+}
+
+/// Parses `30d`, `8w` or `5y`. Years are rounded up to whole days.
+fn days(given: &str) -> Option<u32> {
+    let (number, unit) = given.split_at_checked(given.len().checked_sub(1)?)?;
+    let number = u32::from(number.parse::<u16>().ok()?);
+    match unit {
+        "d" => Some(number),
+        "w" => Some(number * 7),
+        "y" => Some(number * 365 + number.div_ceil(4)),
+        _ => None,
+    }
+}
+
+/// The interval of test restores, ms; 0 for `never`.
+fn test_interval(node: &Node, path: &str, findings: &mut Findings) -> Option<u64> {
+    let given = text(node, path, findings)?;
+    if given == "never" {
+        return Some(0);
+    }
+    let in_days = days(given).map(|days| u64::from(days) * 86_400_000);
+    in_days
+        .filter(|ms| TEST_RESTORE_MS.contains(ms))
+        .or_else(|| duration(node, path, TEST_RESTORE_MS, findings))
 }
 
 fn mode(node: &Node, path: &str, findings: &mut Findings) -> Option<BackupMode> {
@@ -85,7 +257,7 @@ fn friends(node: &Node, path: &str, findings: &mut Findings) -> Option<Vec<HomeN
     if friends.is_empty() {
         findings
             .error(node.place, format!("`{path}` names no friend"))
-            .help("name a place or a friend (`thermidor friend ls`), or leave `backup:` out");
+            .help("name a place or a friend (`thermidor friend ls`), or write `backup: none`");
         return None;
     }
     Some(friends)
@@ -123,17 +295,14 @@ pub(super) fn windows(fields: &mut Fields<'_>, key: &str, findings: &mut Finding
     windows
 }
 
-/// The top-level `backup:`. Its `up` is one rate, or rates by spans of the day.
-pub(super) fn upload_limits(node: &Node, findings: &mut Findings) -> Vec<UploadLimit> {
-    let Some(mut fields) = Fields::of(node, node.place, "backup", findings) else { return Vec::new() };
-    let (up, path) = (fields.take("up"), fields.at("up"));
-    fields.finish(&["up"], findings);
-    let Some(up) = up else { return Vec::new() };
+/// `backup.up` is one rate, or rates by spans of the day.
+fn upload_limits(up: &Node, findings: &mut Findings) -> Vec<UploadLimit> {
+    let path = "backup.up";
     if !matches!(up.value, Value::Map(_)) {
-        let bytes_s = rate(up, &path, findings);
+        let bytes_s = rate(up, path, findings);
         return bytes_s.map(|bytes_s| UploadLimit { hours: None, bytes_s }).into_iter().collect();
     }
-    limits_by_hours(up, &path, findings)
+    limits_by_hours(up, path, findings)
 }
 
 /// An `up` that maps spans of the day to rates.

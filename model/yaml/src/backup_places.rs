@@ -31,7 +31,8 @@ pub(super) fn add_disks_in_turn(spec: &mut HomeSpec) {
     let group_of = |disk| Vec::from_iter(spec.disks_in_turn(disk).into_iter().cloned());
     let groups = Vec::from_iter(spec.backup_places.keys().map(group_of));
 
-    for backup in spec.services.values_mut().filter_map(|service| service.backup.as_mut()) {
+    let of_services = spec.services.values_mut().filter_map(|service| service.backup.as_mut());
+    for backup in of_services.chain(&mut spec.backup.inherited) {
         for group in &groups {
             let missing = Vec::from_iter(group.iter().filter(|disk| !backup.to.contains(disk)).cloned());
             if missing.len() < group.len() {

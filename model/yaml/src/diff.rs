@@ -1,6 +1,7 @@
 //! What `apply` would change, shown before it is done.
 
 mod apps;
+mod backups;
 mod changes;
 pub(crate) mod heating;
 mod mail;
@@ -66,6 +67,7 @@ pub fn difference(old: Option<&HomeSpec>, new: &HomeSpec, state: &State) -> Diff
     compare_gateway(old, new, state, &mut out);
     compare_registries(old, new, &mut out);
     compare_page(old.and_then(|old| old.page.as_ref()), new.page.as_ref(), &mut out);
+    backups::of_home(old, new, &mut out);
     let up = |spec: &HomeSpec| value_text::upload_limits(&spec.backup_up);
     out.field("backup.up".into(), old.map(up).unwrap_or_default(), up(new), "");
     compare_backup_places(old, new, &mut out);
@@ -369,6 +371,9 @@ fn backup_text(backup: &BackupSpec) -> String {
     }
     if backup.retry_ms != RETRY_DEFAULT_MS {
         text.push_str(&format!(", again after {}", duration_text(backup.retry_ms)));
+    }
+    if !backup.exclude.is_empty() {
+        text.push_str(&format!(", without {}", backup.exclude.join(" and ")));
     }
     if let Some(mode) = backup.mode {
         text.push_str(&format!(", while {}", mode.as_str()));

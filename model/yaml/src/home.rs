@@ -12,6 +12,7 @@ use super::{
 };
 use std::collections::BTreeMap;
 use std::net::IpAddr;
+use thermidor_model::backup::HomeBackup;
 use thermidor_model::name::HomeName;
 use thermidor_model::spec::{AddressSpec, HomeHeating, HomeSpec, PlacementSpec, RadiatorSpec, VolumeSpec};
 use thermidor_model::{RadiatorName, ServiceName, VolumeName};
@@ -137,7 +138,8 @@ fn read(root: &Node, outside: &SpecInputs<'_>, findings: &mut Findings) -> Optio
     app::add_all(&apps, &home_facts, &mut services, &mut volumes, findings);
     let notify = fields.take_entry("notify").and_then(|(k, n)| notify::read(k, n, findings));
     let silence = fields.take("silence").map(|n| notify::silence(n, findings)).unwrap_or_default();
-    let backup_up = fields.take("backup").map_or_else(Vec::new, |n| backup::upload_limits(n, findings));
+    let (inherited, backup_up) =
+        fields.take_entry("backup").map(|(k, n)| backup::of_home(k, n, findings)).unwrap_or_default();
     let backup_places = super::backup_places::read(fields.take_entries("backup_places", findings), findings);
     let heating = HomeHeating {
         mqtt: fields.take_entry("mqtt").and_then(|(k, n)| mqtt::read(k, n, findings)),
@@ -169,6 +171,7 @@ fn read(root: &Node, outside: &SpecInputs<'_>, findings: &mut Findings) -> Optio
         volumes: drafts.volumes.into_iter().filter_map(|(n, (_, v))| Some((n, v?))).collect(),
         notify,
         silence,
+        backup: HomeBackup { inherited, ..HomeBackup::default() },
         backup_up,
         backup_places,
         heating,
@@ -192,6 +195,7 @@ fn read(root: &Node, outside: &SpecInputs<'_>, findings: &mut Findings) -> Optio
     spec.page = page.and_then(|(key, node)| super::page::read(key, node, &spec, findings));
     spec.gateway = gateway.and_then(|(key, node)| super::gateway::read(key, node, &spec, findings));
     app::drop_taken_loopback_ports(&mut spec, &services, findings);
+    backup::complete(&mut spec, root, findings);
     super::backup_places::add_disks_in_turn(&mut spec);
     Some(spec)
 }

@@ -76,7 +76,7 @@ pub use interpolate::VariableError;
 pub use mail::SIEVE_PORT;
 pub use mail::certificate::CERTIFICATE_KEYS;
 pub use mail::relays::relay_address;
-pub use new_backup::{usual_backup, with_backup_to};
+pub use new_backup::{with_backup_to, with_home_backup_to};
 pub use new_keys::{NewKey, with_keys, written_keys};
 pub use page_edit::{EditRefusal, edited_on_page, text_for_page};
 pub use schema::schema;

@@ -1,39 +1,69 @@
-//! One more name in a service's `backup: to:`, in the text of a home.yaml.
+//! One more name in the `backup: to:` of the home or of a service, in the text of a home.yaml. The functions return
+//! `None` for an unusual form. The caller has to check the result, since an alias may share the changed value.
 
 use super::diagnostics::Findings;
 use super::new_keys::{NewKey, with_keys};
 use super::yaml_tree::{self, Node, Value, get};
+use thermidor_model::backup::BackupSpec;
 
-/// The value of `backup:` that commands write.
-pub fn usual_backup(names: &[&str]) -> String {
-    format!("{{ every: 1h, to: [ {} ] }}", names.join(", "))
+/// The text in which the whole home is backed up to `name` too.
+pub fn with_home_backup_to(text: &str, name: &str) -> Option<String> {
+    if let Some(body) = text.strip_prefix('\u{feff}') {
+        return with_home_backup_to(body, name).map(|grown| format!("\u{feff}{grown}"));
+    }
+    let root = yaml_tree::parse(text, &mut Findings::default())?;
+    let Some(backup) = get(&root, "backup") else {
+        let value = format!("{{ every: 1h, to: [ {name} ] }}");
+        return with_keys(text, &[], &[NewKey { key: "backup".into(), value, comment: "" }]);
+    };
+    match get(backup, "to") {
+        Some(to) => with_name_in(text, to, name),
+        None => with_keys(text, &["backup"], &[list_key("to", &[name])]),
+    }
 }
 
-/// The text in which a service or app is backed up to `name` too. `None`: its entry has an unusual form. The caller has
-/// to check the result, since an alias may share the changed value.
-pub fn with_backup_to(text: &str, service: &str, name: &str) -> Option<String> {
+/// The text in which a service or app is backed up to `name` too. `present` are its settings, whose places it keeps if
+/// it has only inherited them.
+pub fn with_backup_to(text: &str, service: &str, name: &str, present: Option<&BackupSpec>) -> Option<String> {
     if let Some(body) = text.strip_prefix('\u{feff}') {
-        return with_backup_to(body, service, name).map(|grown| format!("\u{feff}{grown}"));
+        return with_backup_to(body, service, name, present).map(|grown| format!("\u{feff}{grown}"));
     }
     let root = yaml_tree::parse(text, &mut Findings::default())?;
     let (section, entry) =
         ["services", "apps"].into_iter().find_map(|it| Some((it, get(get(&root, it)?, service)?)))?;
-    let add_key = |path: &[&str], key: &'static str, value| {
-        with_keys(text, path, &[NewKey { key: key.into(), value, comment: "" }])
-    };
-    let line_end = if text.contains("\r\n") { "\r\n" } else { "\n" };
+
+    let copies = present.iter().flat_map(|backup| &backup.to).map(|it| it.as_str());
+    let shares = Vec::from_iter(present.iter().flat_map(|backup| &backup.spread).map(|it| it.as_str()));
+    let mut keys = vec![list_key("to", &Vec::from_iter(copies.chain([name])))];
+    if !shares.is_empty() && get(entry, "backup").and_then(|backup| get(backup, "spread")).is_none() {
+        keys.push(list_key("spread", &shares));
+    }
+
     let Some(backup) = get(entry, "backup") else {
-        let backup = usual_backup(&[name]);
+        let value = format!("{{ {} }}", Vec::from_iter(keys.iter().map(NewKey::line)).join(", "));
         if matches!(entry.value, Value::Map(_)) {
-            return add_key(&[section, service], "backup", backup);
+            return with_keys(
+                text,
+                &[section, service],
+                &[NewKey { key: "backup".into(), value, comment: "" }],
+            );
         }
         // The short form of an app.
         let (before, files, after) = around(text, entry)?;
-        return Some(format!("{before}{{ compose: {files}, backup: {backup} }}{after}"));
+        return Some(format!("{before}{{ compose: {files}, backup: {value} }}{after}"));
     };
-    let Some(to) = get(backup, "to") else {
-        return add_key(&[section, service, "backup"], "to", format!("[ {name} ]"));
-    };
+    match get(backup, "to") {
+        Some(to) => with_name_in(text, to, name),
+        None => with_keys(text, &[section, service, "backup"], &keys),
+    }
+}
+
+fn list_key(key: &'static str, names: &[&str]) -> NewKey {
+    NewKey { key: key.into(), value: format!("[ {} ]", names.join(", ")), comment: "" }
+}
+
+fn with_name_in(text: &str, to: &Node, name: &str) -> Option<String> {
+    let line_end = if text.contains("\r\n") { "\r\n" } else { "\n" };
     let Value::List(names) = &to.value else {
         let (before, only, after) = around(text, to)?;
         return Some(format!("{before}[ {only}, {name} ]{after}"));
@@ -64,9 +94,9 @@ mod tests {
     #[test]
     fn every_usual_form_gets_the_name_and_keeps_its_comments() {
         for (entry, grown) in [
-            (" é.yaml # mine", " { compose: é.yaml, backup: { every: 1h, to: [ usb ] } } # mine"),
-            (" [a, 'b']", " { compose: [a, 'b'], backup: { every: 1h, to: [ usb ] } }"),
-            ("\n    size: 1g", "\n    size: 1g\n    backup: { every: 1h, to: [ usb ] }"),
+            (" é.yaml # mine", " { compose: é.yaml, backup: { to: [ usb ] } } # mine"),
+            (" [a, 'b']", " { compose: [a, 'b'], backup: { to: [ usb ] } }"),
+            ("\n    size: 1g", "\n    size: 1g\n    backup: { to: [ usb ] }"),
             (" { backup: { to: [a, \"b\"] } }", " { backup: { to: [a, \"b\", usb] } }"),
             (" { backup: { to: a } }", " { backup: { to: [ a, usb ] } }"),
             (" { backup: { spread: [a] } }", " { backup: { to: [ usb ], spread: [a] } }"),
@@ -77,8 +107,26 @@ mod tests {
         ] {
             for (mark, line_end) in [("", "\n"), ("\u{feff}", "\r\n")] {
                 let file = |entry| format!("{mark}# été\napps:\n  wiki:{entry}\n").replace('\n', line_end);
-                assert_eq!(with_backup_to(&file(entry), "wiki", "usb"), Some(file(grown)));
+                assert_eq!(with_backup_to(&file(entry), "wiki", "usb", None), Some(file(grown)));
             }
+        }
+    }
+
+    #[test]
+    fn a_service_keeps_the_places_that_it_has_inherited() {
+        let present = BackupSpec { to: vec!["nas".parse().unwrap()], ..BackupSpec::default() };
+        let grown = with_backup_to("apps:\n  wiki: ./wiki\n", "wiki", "usb", Some(&present));
+        assert_eq!(grown.unwrap(), "apps:\n  wiki: { compose: ./wiki, backup: { to: [ nas, usb ] } }\n");
+    }
+
+    #[test]
+    fn the_home_gets_the_name_in_one_entry() {
+        for (text, grown) in [
+            ("home: a\n", "home: a\nbackup: { every: 1h, to: [ usb ] }\n"),
+            ("home: a\nbackup: { up: 1m }\n", "home: a\nbackup: { to: [ usb ], up: 1m }\n"),
+            ("backup:\n  to: [ nas ] # far\n", "backup:\n  to: [ nas, usb ] # far\n"),
+        ] {
+            assert_eq!(with_home_backup_to(text, "usb").as_deref(), Some(grown));
         }
     }
 }

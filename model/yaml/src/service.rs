@@ -4,7 +4,7 @@ use super::diagnostics::{Findings, Place};
 use super::fields::{Fields, duration, items, name, non_empty_text, number, one_of, size, text};
 use super::files::ReadFile;
 use super::yaml_tree::{Key, Node, Value};
-use super::{backup, build, compose, environment, mail, ports, recipe, volumes};
+use super::{build, compose, environment, mail, ports, recipe, volumes};
 use std::collections::{BTreeMap, BTreeSet};
 use thermidor_model::RadiatorName;
 use thermidor_model::gateway::Passage;
@@ -98,7 +98,8 @@ pub(super) fn read(
         Some(node) => read_place(node, &path, findings),
         None => Default::default(),
     };
-    let backup = fields.take_entry("backup").and_then(|(k, n)| backup::read(k, n, &path, findings));
+    // `backup::complete` reads it.
+    fields.take("backup");
     let lan = fields.read("lan", super::fields::boolean, findings);
     let internet = internet(&mut fields, recipe.as_ref(), findings);
     // `web::complete` reads it.
@@ -124,7 +125,7 @@ pub(super) fn read(
         restart: restart.unwrap_or(true),
         heat: heat.unwrap_or(HeatClass::Steady),
         place,
-        backup,
+        backup: None,
         lan,
         internet,
         own_network: false,

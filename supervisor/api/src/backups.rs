@@ -104,6 +104,9 @@ pub struct BackupLine {
     /// Set if the backup is spread over friends; `friend` is then `spread`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub spread: Option<SpreadLine>,
+    /// The paths with data of the service that the last snapshot lacks.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub missing: Vec<String>,
 }
 
 /// A backup that is spread over friends.
@@ -231,6 +234,7 @@ impl BackupLine {
             asked_ms: asked.map(|asked| asked.at),
             asked_ranges: asked.map_or(0, |asked| asked.ranges),
             kept_ranges: asked.map_or(0, |asked| asked.kept),
+            missing: Vec::new(),
             snapshot: record.snapshot.clone(),
             by,
             failure: failure.map(|f| f.why.clone()),
@@ -274,6 +278,9 @@ pub struct ServiceBackupStatus {
     /// The part of `text` about a spread backup.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub spread: Option<String>,
+    /// The paths with data of the service that its backups lack.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub missing: Vec<String>,
     pub text: String,
 }
 
@@ -294,6 +301,7 @@ impl ServiceBackupStatus {
             fragile: stands.fragile,
             pending: (stands.late || stands.untried) && stands.problem.is_none(),
             spread: stands.spread,
+            missing: Vec::new(),
             text: stands.text,
         }
     }

@@ -64,6 +64,11 @@ pub fn radiators_yaml() -> String {
     format!("home: maison\nradiators:\n{radiators}")
 }
 
+/// A home.yaml without its lines `backup: { ... }`, for the time before the friends that they name are paired.
+pub fn without_backups(yaml: &str) -> String {
+    yaml.split_inclusive('\n').filter(|line| !line.trim_start().starts_with("backup: {")).collect()
+}
+
 fn maison_yaml(every: &str) -> String {
     let (radiators, friends) = (radiators_yaml(), FRIENDS.map(|(name, _)| name).join(", "));
     format!(
@@ -92,9 +97,10 @@ impl FriendHomes {
         let options =
             Options::beside(&crate::program("thermidor")?).with_images(&[], &|text| eprintln!("{text}"))?;
         let home = form_maison(test, options)?;
-        home.apply(&maison_yaml(LONG_INTERVAL))?;
+        home.apply(&without_backups(&maison_yaml(LONG_INTERVAL)))?;
         wait_until_in_sync(&home, NOTES)?;
         let it = Self::befriend(home)?;
+        it.home.apply(&maison_yaml(LONG_INTERVAL))?;
         for number in 1..=8 {
             it.write(&number.to_string(), 1)?;
         }

@@ -1,5 +1,6 @@
 //! A home that runs mail and backs it up at a friend's, and a person who uses it.
 
+use super::friends::without_backups;
 use super::mail_clients::{MAIL_SERVICE, MAIL_VOLUME, PASSWORD, USER, set_password};
 use super::recovery::{MACHINES, pair_homes};
 use crate::options;
@@ -39,9 +40,10 @@ pub fn form(test: &str, radiators: &[&str]) -> Result<Home> {
         home.join(name, &[])?;
         home.start_units(name, true)?;
     }
-    home.apply(&yaml(radiators))?;
+    home.apply(&without_backups(&yaml(radiators)))?;
     home.create_and_apply("alpes", "chalet", &alpes, "vault")?;
     pair_homes(&mut home)?;
+    home.apply(&yaml(radiators))?;
     Ok(home)
 }
 

@@ -14,19 +14,20 @@ pub const PATIENCE: Duration = Duration::from_secs(120);
 const NOTES: &str = "thermidor.maison.notes";
 
 pub fn form(test: &str, backup: &str, terms: &str) -> Result<Home> {
-    let mut home = create_homes(test, backup, terms)?;
+    let mut home = create_homes(test, terms)?;
     pair_homes(&mut home)?;
+    declare_backups(&home, backup)?;
     Ok(home)
 }
 
-/// Founds both homes and writes 2 MB of random data to `/data/it` in the notes. `backup` is the schedule of the
-/// backups, `terms` are alpes' terms for the space that it lends.
-pub fn create_homes(test: &str, backup: &str, terms: &str) -> Result<Home> {
-    create_homes_with_lender(test, backup, terms, "alpes")
+/// Founds both homes and writes 2 MB of random data to `/data/it` in the notes. `terms` are alpes' terms for the
+/// space that it lends.
+pub fn create_homes(test: &str, terms: &str) -> Result<Home> {
+    create_homes_with_lender(test, terms, "alpes")
 }
 
 /// The same with another name of its own for the home that maison's home.yaml calls alpes.
-pub fn create_homes_with_lender(test: &str, backup: &str, terms: &str, lender: &str) -> Result<Home> {
+pub fn create_homes_with_lender(test: &str, terms: &str, lender: &str) -> Result<Home> {
     let name = format!("{test}-{}", std::process::id());
     let options =
         Options::beside(&crate::program("thermidor")?).with_images(&[], &|text| eprintln!("{text}"))?;
@@ -39,7 +40,7 @@ pub fn create_homes_with_lender(test: &str, backup: &str, terms: &str, lender: &
     let maison = format!(
         "home: maison\nradiators: {{ salon: {{ heats: room, power: 250 }} }}\nservices:\n  notes:\n    \
          image: debian:trixie-slim\n    command: [ sh, -c, \"{fill}\" ]\n    volumes: [ \"notes:/data\" ]\n    \
-         stop_grace_period: 1s\n    backup: {{ {backup}, to: [alpes] }}\nvolumes: {{ notes: {{ size: 64m }} }}\n"
+         stop_grace_period: 1s\nvolumes: {{ notes: {{ size: 64m }} }}\n"
     );
     let alpes = format!(
         "home: {lender}\nradiators: {{ chalet: {{ heats: room, power: 250 }} }}\nservices:\n  vault:\n    recipe: vault\n    \
@@ -49,6 +50,14 @@ pub fn create_homes_with_lender(test: &str, backup: &str, terms: &str, lender: &
     home.create_and_apply("maison", "salon", &maison, "notes")?;
     home.create_and_apply(lender, "chalet", &alpes, "vault")?;
     Ok(home)
+}
+
+/// Backs maison up to alpes, once that is a friend. `schedule` has further keys of `backup:`.
+pub fn declare_backups(home: &Home, schedule: &str) -> Result<()> {
+    let file = home.lab.radiator("salon")?.dir().join("home.yaml");
+    let yaml = std::fs::read_to_string(&file)?;
+    std::fs::write(&file, format!("{yaml}backup: {{ {schedule}, to: [alpes] }}\n"))?;
+    home.run_on("salon", &["apply", &file.to_string_lossy(), "--yes"]).map(drop)
 }
 
 /// Makes both homes friends and waits until each can reach the other.

@@ -7,6 +7,7 @@ use std::time::Duration;
 use thermidor_lab::command::until;
 use thermidor_lab::home::Home;
 use thermidor_lab::{Lab, Options};
+use thermidor_tests::homes::friends::without_backups;
 use thermidor_tests::program;
 
 /// The radiators of the homes maison and alpes.
@@ -89,12 +90,14 @@ fn two_homes_become_friends_back_up_to_one_another_and_part() {
          volumes: {{ vault: {{ size: 256m }} }}\n",
         vault(&home, chalet, ", friends: { maison: { lend: 96m, up: 512k } }").unwrap()
     );
-    home.create_and_apply("maison", salon, &maison, "vault").unwrap();
+    home.create_and_apply("maison", salon, &without_backups(&maison), "vault").unwrap();
     home.wait(60, "the notes to run", |s| s.runs_on("notes").is_some()).unwrap();
     home.create_and_apply("maison", chalet, &alpes.replace("home: alpes", "home: maison"), "vault").unwrap();
 
     the_second_home_of_one_name_is_renamed(&home, &alpes).unwrap();
     become_friends(&home).unwrap();
+    home.switch_to(salon);
+    home.apply(&maison).unwrap();
     backs_up(&home).unwrap();
     part(&home).unwrap();
 }

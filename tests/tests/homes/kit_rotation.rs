@@ -7,7 +7,7 @@ use std::time::Duration;
 use thermidor_api::states::ServiceState;
 use thermidor_lab::command::until;
 use thermidor_lab::home::Home;
-use thermidor_tests::homes::recovery::{create_homes, json_output, pair_homes};
+use thermidor_tests::homes::recovery::{create_homes, declare_backups, json_output, pair_homes};
 
 const PATIENCE: Duration = Duration::from_secs(180);
 
@@ -29,11 +29,12 @@ fn becomes(
 
 #[test]
 fn a_kit_is_replaced_and_the_friend_believes_it_when_its_person_has_compared_the_words() {
-    let mut home = create_homes("kit-replace", "every: 1h", "lend: 64m").unwrap();
+    let mut home = create_homes("kit-replace", "lend: 64m").unwrap();
     let chalet = home.lab.radiator("chalet").unwrap().address().to_string();
     let said = home.expect_refusal_on("salon", &["kit", "replace", "--yes"]).unwrap();
     assert!(said.contains("`thermidor kit print` creates one"), "{said}");
     pair_homes(&mut home).unwrap();
+    declare_backups(&home, "every: 1h").unwrap();
     let old = home.run_on("salon", &["kit", "print", "-o", "words"]).unwrap();
     home.run_on("salon", &["backup", "run"]).unwrap();
     replaced(&home).unwrap();

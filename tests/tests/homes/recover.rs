@@ -71,7 +71,7 @@ fn recover(home: &mut Home, words: &str, sum: &str, friend: &str) -> Result<()> 
     ensure!(said.contains("one of the words is wrong, or their order is"), "{said}");
     std::fs::write(&paper, words)?;
     let said = refused(home, &arguments(""))?;
-    ensure!(said.contains("--others-are-unplugged"), "{said}");
+    ensure!(said.contains("this was a rehearsal") && said.contains("--others-are-unplugged"), "{said}");
     let args = arguments("--others-are-unplugged");
     let said = home.run_on("neuf", &args.iter().map(String::as_str).collect::<Vec<_>>())?;
     ensure!(said.contains("maison is recovered from alpes") && !said.contains("generation"), "{said}");

@@ -5,15 +5,17 @@ use anyhow::{Result, ensure};
 use std::time::Duration;
 use thermidor_lab::command::until;
 use thermidor_lab::home::Home;
-use thermidor_tests::homes::recovery::{PATIENCE, create_homes_with_lender, in_notes, wait_for_backup};
+use thermidor_tests::homes::recovery::{
+    PATIENCE, create_homes_with_lender, declare_backups, in_notes, wait_for_backup,
+};
 
 #[test]
 fn two_homes_of_one_name_pair_back_up_and_recover() {
-    let mut home =
-        create_homes_with_lender("same-name", "every: 1h, retry: 5s", "lend: 64m", "maison").unwrap();
+    let mut home = create_homes_with_lender("same-name", "lend: 64m", "maison").unwrap();
     let chalet = home.lab.radiator("chalet").unwrap().address().to_string();
     both_learn_of_the_clash(&home, &chalet).unwrap();
     pair(&home, &chalet).unwrap();
+    declare_backups(&home, "every: 1h, retry: 5s").unwrap();
     let sum = in_notes(&home, "salon", "sha256sum /data/it").unwrap();
     let words = back_up_and_burn(&home).unwrap();
     recover(&mut home, &words, &chalet).unwrap();

@@ -16,6 +16,7 @@ use thermidor_lab::command::until;
 use thermidor_lab::home::Home;
 use thermidor_lab::home_images;
 use thermidor_lab::{ClientProcess, Lab};
+use thermidor_tests::homes::friends::without_backups;
 use thermidor_tests::{options, program};
 
 const SALON: &str = "salon";
@@ -133,12 +134,13 @@ fn form(home: &mut Home) -> Result<()> {
          settings: {{ addresses: [\"{chalet}\"], lend: 128m }}\n    volumes: [ \"vault:/srv/vault\" ]\n\
          volumes: {{ vault: {{ size: 256m }} }}\n"
     );
-    home.create_and_apply("maison", SALON, maison, "mail")?;
+    home.create_and_apply("maison", SALON, &without_backups(maison), "mail")?;
     home.wait(60, "the notes to run", |s| s.runs_on("notes").is_some())?;
     home.create_and_apply("alpes", CHALET, &alpes, "vault")?;
     home.befriend(CHALET, SALON, "maison")?;
     home.switch_to(SALON);
-    home.wait_for_only_friend(PATIENCE.as_secs(), SALON)
+    home.wait_for_only_friend(PATIENCE.as_secs(), SALON)?;
+    home.apply(maison)
 }
 
 /// Creates two accounts and sends mail by SMTP, and by IMAP into a folder; returns the number of messages.

@@ -120,9 +120,12 @@ fn spread_every(home: &Home, every: &str) -> Result<()> {
 
 fn first_backup(home: &Home) -> Result<()> {
     write_note(home, "first")?;
-    home.apply(&maison_yaml("    backup: { every: 12h, spread: [alpes, plaine, lac, port, coline] }\n"))?;
-    let said = home.expect_refusal_on("salon", &["backup", "run", "notes"])?;
-    ensure!(said.contains("names coline, but there is no friend coline"), "{said}");
+    let mistyped =
+        home.apply(&maison_yaml("    backup: { every: 12h, spread: [alpes, plaine, lac, port, coline] }\n"));
+    ensure!(
+        mistyped
+            .is_err_and(|e| format!("{e:#}").contains("names coline, but there is no such place or friend"))
+    );
     spread_every(home, "12h")?;
     wait_for_spread(
         home,

@@ -6,7 +6,9 @@ use std::process::Stdio;
 use thermidor_api::verdict::{Condition, Level};
 use thermidor_lab::home_images;
 use thermidor_tests::homes::agreement::{GreetedClient, Sight};
-use thermidor_tests::homes::friends::{FriendHomes, MAISON, form_maison, radiators_yaml, wait_until_in_sync};
+use thermidor_tests::homes::friends::{
+    FriendHomes, MAISON, form_maison, radiators_yaml, wait_until_in_sync, without_backups,
+};
 use thermidor_tests::homes::mail_clients::{MAIL_SERVICE, MAIL_VOLUME, set_password};
 
 #[test]
@@ -15,13 +17,15 @@ fn the_verdict_on_mail_agrees_with_a_sender() -> Result<()> {
     set_password(&home)?;
     let (radiators, floating) = (radiators_yaml(), home.lab.floating());
     let service = MAIL_SERVICE.replace("settings: { ", "settings: { probe_every: 5s, ");
-    home.apply(&format!(
+    let yaml = format!(
         "{radiators}address: {floating}/24\nservices:\n{service}    \
          backup: {{ every: 12h, to: [alpes], drill: never, retry: 5s, while: paused }}\nvolumes:\n{MAIL_VOLUME}"
-    ))?;
+    );
+    home.apply(&without_backups(&yaml))?;
     wait_until_in_sync(&home, "mail")?;
     let homes = FriendHomes::befriend(home)?;
     let home = &homes.home;
+    home.apply(&yaml)?;
     let sender = GreetedClient { home, service: "mail", address: (floating, 25).into(), first_words: "" };
     homes.run_ok(&["backup", "run"])?;
     sender.agrees("a healthy home", Sight::is_healthy)?;

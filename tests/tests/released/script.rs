@@ -131,8 +131,8 @@ pub fn run(
     write_project(&home, !is_first)?;
     home.set_secret("notes/token", "thym-et-romarin")?;
     set_password(&home)?;
-    first.apply(&home)?;
     home.befriend(CHALET, MAISON[0], "maison")?;
+    first.apply(&home)?;
     home.wait_for_only_friend(COMMAND_S, MAISON[0])?;
     back_up(&home, notes_name)?;
 

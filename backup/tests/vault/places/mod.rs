@@ -68,6 +68,7 @@ impl Owner {
             by: 2,
             is_scheduled: false,
             positions: Default::default(),
+            exclude: &[],
             progress: &progress,
         };
         let keep = RetentionPolicy { all_days: 0, ..RetentionPolicy::default() };

@@ -38,15 +38,14 @@ pub(super) use checks::{check, drop_taken_loopback_ports};
 use super::diagnostics::Findings;
 use super::fields::{Fields, boolean, name, unknown};
 use super::service::{Draft, SpecInputs, heat_class, read_place, refuse_reserved_name};
+use super::volumes;
 use super::yaml_tree::{Key, Node, Value, get};
-use super::{backup, volumes};
 use common_mounts::ImpliedFolder;
 use entry::AppEntry;
 use networks::NetworkName;
 use parts::AppDraft;
 use shared_folders::{FOLDER_KEYS, SharedFolder};
 use std::collections::BTreeMap;
-use thermidor_model::backup::BackupMode;
 use thermidor_model::spec::{AddressSpec, HeatClass, MountSpec, PortSpec, ServiceSpec, VolumeSpec};
 use thermidor_model::{ServiceName, VolumeName};
 
@@ -227,17 +226,8 @@ fn read(
         fields.take("place").map(|n| read_place(n, &path, findings)).unwrap_or_default();
     docker_tools::tie_to_engine(&entry, &mut place, findings);
     radiators.extend(entry.engine_of.clone());
-    let backup = fields.take_entry("backup").and_then(|(k, n)| backup::read(k, n, &path, findings));
-    if is_folder
-        && backup.as_ref().and_then(|backup| backup.mode).is_some_and(|mode| mode != BackupMode::Running)
-    {
-        findings
-            .error(
-                key.place,
-                format!("`{path}.backup.while`: a shared folder is backed up while its apps run"),
-            )
-            .help("leave the key out: the backup is made from a snapshot of one moment");
-    }
+    // `backup::complete` reads it.
+    fields.take("backup");
     let lan = fields.read("lan", boolean, findings);
     let internet = fields.read("internet", boolean, findings).unwrap_or(false);
     // Keys that were not reached after an error are known all the same.
@@ -265,7 +255,6 @@ fn read(
         stop_grace_s: app.stop_grace_s,
         heat: heat.unwrap_or(HeatClass::Steady),
         place,
-        backup,
         lan: Some(lan.unwrap_or(true)),
         internet,
         own_network: true,

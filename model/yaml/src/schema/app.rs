@@ -31,8 +31,8 @@ pub(super) struct SharedFolder {
     on_degraded: Option<Degraded>,
     /// The radiators on which it may run.
     place: Option<PlaceShape>,
-    /// Backups to friends.
-    backup: Option<Backup>,
+    /// The keys in which its backups differ from the home's, or `none`.
+    backup: Option<TextOr<Backup>>,
 }
 
 /// An app: a Compose project with one volume, which moves as a whole.
@@ -83,8 +83,8 @@ pub(super) struct App {
     heat: Option<HeatShape>,
     /// The radiators on which it may run.
     place: Option<PlaceShape>,
-    /// Backups to friends.
-    backup: Option<Backup>,
+    /// The keys in which its backups differ from the home's, or `none`.
+    backup: Option<TextOr<Backup>>,
     /// Whether it may reach its radiator and private addresses. Default: true.
     lan: Option<bool>,
     /// Whether its ports answer IPv6 clients outside the LAN. Default: false.

@@ -58,7 +58,7 @@ struct Home {
     notify: Option<Notify>,
     /// Items of the list "To do" that `status` leaves out.
     silence: Option<Vec<Reminder>>,
-    /// What applies to all backups of the home.
+    /// The backups that every volume, shared folder and writable `host:` folder inherits.
     backup: Option<HomeBackup>,
     /// The home's MQTT broker, or only its host.
     mqtt: Option<TextOr<Mqtt>>,
@@ -142,6 +142,8 @@ struct BackupPlace {
 #[derive(JsonSchema)]
 #[schemars(deny_unknown_fields)]
 struct HomeBackup {
+    #[schemars(flatten)]
+    inherited: Backup,
     /// Bytes a second that a radiator sends to all friends and servers together: `1m`, or by times of the day:
     /// `{ "07:00-23:00": 256k }`. Default: no limit.
     up: Option<TextOr<BTreeMap<String, String>>>,
@@ -220,8 +222,8 @@ struct Service {
     internet: Option<bool>,
     /// The radiators on which it may run.
     place: Option<PlaceShape>,
-    /// Backups to friends.
-    backup: Option<Backup>,
+    /// The keys in which its backups differ from the home's, or `none`.
+    backup: Option<TextOr<Backup>>,
     /// The names under which browsers reach it by HTTPS.
     web: Option<web::Sites>,
     /// Ignored.
@@ -235,12 +237,16 @@ struct Service {
 #[derive(JsonSchema)]
 #[schemars(deny_unknown_fields)]
 struct Backup {
-    /// Interval between backups: `1h`.
-    every: String,
-    /// Places and friends that keep a full copy each. Required unless there is `spread`.
+    /// Interval between backups. Default: 1h.
+    every: Option<String>,
+    /// Places and friends that keep a full copy each. Required unless it is inherited, or there is `spread`.
     to: Option<Vec<String>>,
     /// 4 to 16 friends that keep a share each. Any two of them may be lost.
     spread: Option<Vec<String>>,
+    /// What is left out: names such as `thumbs` or `*.tmp`, and paths in the container or under `host:`.
+    exclude: Option<Vec<String>>,
+    /// How long backups are kept: `90d`, `8w` or `5y`, or a period for each step. Default: 2y.
+    keep: Option<TextOr<BackupKeep>>,
     /// Times of the day at which a backup may begin: `22:00-06:00`. Default: at any time.
     windows: Option<Vec<String>>,
     /// Interval between test restores, which do not touch the service, or `never`. Default: 7d.
@@ -251,6 +257,19 @@ struct Backup {
     /// What the service does while its volumes are captured. Default: paused if it has several volumes and all are
     /// replicated, else running.
     r#while: Option<BackupWhile>,
+}
+
+#[derive(JsonSchema)]
+#[schemars(deny_unknown_fields)]
+struct BackupKeep {
+    /// How long every backup is kept. Default: 2d.
+    all: Option<String>,
+    /// How long one a day is kept. Default: 31d.
+    daily: Option<String>,
+    /// How long one a week is kept. Default: 92d.
+    weekly: Option<String>,
+    /// How long one a month is kept. Default: 2y.
+    monthly: Option<String>,
 }
 
 #[derive(JsonSchema)]

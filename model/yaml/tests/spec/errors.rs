@@ -40,7 +40,10 @@ fn web(lines: &str) -> String {
 #[test]
 fn backups_need_a_friend_and_a_time() {
     let backup = |fields: &str| web(&format!("    backup: {fields}\n"));
-    one(&backup("{ to: [alice] }"), "4:5", &["`services.web.backup` needs `every:`"]);
+    one(&backup("off"), "4:13", &["must be a mapping or `none`"]);
+    one(&backup("{ to: [alice], keep: 30 }"), "4:34", &["from `1d` to `100y`"]);
+    one(&backup("{ to: [alice], exclude: ['*'] }"), "4:38", &["names no file or folder"]);
+    one(&backup("{ to: [alice], exclude: /cache }"), "4:37", &["is in nothing that this entry mounts"]);
     one(&backup("{ every: 1h, to: [] }"), "4:30", &["names no friend", "thermidor friend ls"]);
     one(&backup("{ every: 1h, to: [alice, alice] }"), "4:38", &["names alice twice"]);
     one(&backup("{ every: 1h }"), "4:5", &["`services.web.backup` needs `to:`"]);

@@ -17,6 +17,7 @@ mod golden;
 mod heating;
 mod heating_errors;
 mod home;
+mod home_backup;
 mod home_name;
 mod mail;
 mod networks;

@@ -139,6 +139,7 @@ fn the_schema_has_the_keys_that_are_read() {
         ("/$defs/Lending", format!("home: a\njobs: {{ {z} }}\n"), "jobs"),
         ("/$defs/LendingTerms", format!("home: a\njobs: {{ for: {{ b: {{ {z} }} }} }}\n"), "jobs.for.b"),
         ("/$defs/Backup", service(&format!("backup: {{ {z} }}")), "services.w.backup"),
+        ("/$defs/BackupKeep", format!("home: a\nbackup: {{ keep: {{ {z} }} }}\n"), "backup.keep"),
         ("/$defs/Health", service(&format!("healthcheck: {{ {z} }}")), "services.w.healthcheck"),
         ("/$defs/MailExpiry", setting("mail", "expire"), "services.w.settings.expire"),
         ("/$defs/CertificateSettings", setting("mail", "certificate"), "certificate"),

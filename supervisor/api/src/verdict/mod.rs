@@ -123,6 +123,11 @@ impl Verdict {
         home.verdict.clone().map_or_else(|| Self::of(home, None, now), Self::worded)
     }
 
+    /// What is to do before a fire would no longer destroy data.
+    pub fn missing_protection(&self) -> Option<&Problem> {
+        self.to_do.iter().find(|it| matches!(it.code, ProblemCode::NoBackup | ProblemCode::NoKit))
+    }
+
     pub fn needs_a_person(&self) -> bool {
         self.level == Level::Down || self.problems.iter().any(Problem::needs_a_person)
     }

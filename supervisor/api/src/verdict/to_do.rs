@@ -31,11 +31,26 @@ fn have(names: &[&str]) -> Option<String> {
 }
 
 fn no_backup(state: &State, spec: &HomeSpec) -> Option<Problem> {
-    let unsaved = spec.services_with_data().filter(|name| spec.services[*name].backup.is_none());
-    let text = have(&unsaved.map(|name| name.as_str()).collect::<Vec<_>>())
-        .map(|subject| format!("{subject} no backup"));
-    let text = text.or_else(|| only_behind_this_home(state, spec))?;
-    Some(with_usual_remedy(Problem::new(ProblemCode::NoBackup, text)))
+    let unsaved = spec.services_without_backup().map(ToString::to_string);
+    let folders = spec.services.iter().flat_map(|(name, service)| {
+        service.unprotected_folders().into_iter().map(move |path| format!("{path} of {name}"))
+    });
+    let names = Vec::from_iter(unsaved.chain(folders));
+    let text =
+        have(&Vec::from_iter(names.iter().map(String::as_str))).map(|subject| format!("{subject} no backup"));
+    let text = text.or_else(|| only_behind_this_home(state, spec));
+    text.map(|text| with_usual_remedy(Problem::new(ProblemCode::NoBackup, text)))
+        .or_else(|| on_file_server(spec))
+}
+
+fn on_file_server(spec: &HomeSpec) -> Option<Problem> {
+    let (name, path) =
+        spec.services.iter().find_map(|(name, it)| Some((name, it.unprotected_server_mounts().pop()?)))?;
+    let text = format!("{path} of {name} is a volume of a file server, and has no backup");
+    Some(Problem::new(ProblemCode::NoBackup, text).with_hint(format!(
+        "mount it on the radiators and name it under `host:`, or give {name} `backup: {{ exclude: [ {path} ] }}` with \
+         `thermidor edit`"
+    )))
 }
 
 fn only_behind_this_home(state: &State, spec: &HomeSpec) -> Option<String> {

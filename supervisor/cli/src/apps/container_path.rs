@@ -10,6 +10,7 @@ use thermidor_app_data::live::container_paths::{ContainerPathError, PartView, is
 use thermidor_app_data::live_orders::{ImageVolumes, LiveAnswer, LiveOrder};
 use thermidor_host::paths::Paths;
 use thermidor_model::spec::AppSpec;
+use thermidor_model::spec::app_paths::clean;
 use thermidor_model::{ServiceName, State};
 
 /// How long to wait for a radiator that has the app's containers.
@@ -53,6 +54,14 @@ pub fn part_view(
     PartView::containing(app, &images, part, path)
 }
 
+/// The path of the radiator that is meant, if it is in a backed-up `host:` folder. It may be given as it is, too.
+fn in_host_folder(state: &State, name: &ServiceName, part: Option<&str>, path: &str) -> Option<String> {
+    let service = state.declared_service(name)?;
+    let as_given = part.is_none().then(|| path.to_owned());
+    let mut meanings = as_given.into_iter().chain(service.host_path_behind(part, path));
+    meanings.find(|path| service.host_path_in_backup(path).is_some())
+}
+
 /// Turns `/PATH` or `PART:/PATH` in a container of an app into a path from the root of its volume. What already is such
 /// a path stays, and so does a part of any other service.
 pub fn for_restore(
@@ -67,6 +76,10 @@ pub fn for_restore(
     };
     let is_plain = text.starts_with('/') && !text.split('/').any(|step| step == "..");
     let Some(app) = state.declared_app(name).filter(|_| is_plain) else { return Ok(typed.into()) };
+    if let Some(on_radiator) = in_host_folder(state, name, part, &clean(text)) {
+        eprintln!("{typed} is {on_radiator} on the radiator.");
+        return Ok(on_radiator);
+    }
     let path = rooted(text);
     if part.is_none() && is_volume_path(&path, app.contents.keys().chain(state.settled_contents(name).keys()))
     {

@@ -174,6 +174,12 @@ pub async fn list(node: &Node) -> Result<BackupList, CommandError> {
             line.state =
                 if is_unfinished(&record) { BackupState::BeingDeleted } else { BackupState::Deleted };
         }
+        if let Subject::Service(service) = &pair.0
+            && let Some(spec) = state.declared_service(service)
+        {
+            let awaited = spec.backed_up_folders().filter(|folder| !record.folders.contains(*folder));
+            line.missing = awaited.cloned().chain(spec.missing_from_backup()).collect();
+        }
         if state.is_away_in_turn(&pair.0, &pair.1) {
             (line.state, line.failure, line.failures) = (BackupState::Away, None, 0);
         }

@@ -1,7 +1,7 @@
 //! Decides what this radiator begins now: of what is due or requested, the tasks that are its own and have a place.
 
 use super::queue::QueueState;
-use super::wanted::{backup_candidates, home_backup_radiator, records, retry_ms, wanted_backups};
+use super::wanted::{backup_candidates, complete_records, home_backup_radiator, retry_ms, wanted_backups};
 use jiff::tz::TimeZone;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -87,7 +87,7 @@ impl ScheduleInputs<'_> {
 
     /// Requested tasks first.
     fn waiting(&self) -> Vec<Waiting> {
-        let (wishes, records) = (wanted_backups(self.state), records(self.state));
+        let (wishes, records) = (wanted_backups(self.state), complete_records(self.state));
         let is_first =
             |decision: &Decision| records.get(&pair_of(decision)).is_none_or(|record| record.made.is_none());
         let mut due = self.scheduled(&wishes, &records);

@@ -2,7 +2,7 @@
 
 use super::commands::running;
 use super::turns;
-use super::wanted::{declared, home_backup_radiator, records, wanted_backups};
+use super::wanted::{complete_records, declared, home_backup_radiator, wanted_backups};
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 use thermidor_backup::schedule::{BackupSchedule, JobKey, age_max, summarize};
@@ -49,7 +49,7 @@ fn gone(text: String) -> Sighting {
 }
 
 fn late_backups(state: &State, getting_on: &BTreeSet<JobKey>, now: UnixMs) -> Sightings {
-    let known = records(state);
+    let known = complete_records(state);
     let mut all: Sightings =
         ["late/", "unpaired/", "away/", "turn/"].into_iter().flat_map(|it| all_gone(state, it)).collect();
     let is_first = |pair: &JobKey| known.get(pair).is_none_or(|record| record.proven.is_none());

@@ -1,7 +1,7 @@
 //! What `status` says about backups.
 
 use super::turns;
-use super::wanted::{content_hash, declared, records, wanted_backups};
+use super::wanted::{complete_records, content_hash, declared, wanted_backups};
 use thermidor_api::backups::ServiceBackupStatus;
 use thermidor_api::format::listed;
 use thermidor_backup::schedule::{BackupSchedule, last_cause, summarize};
@@ -14,7 +14,7 @@ use thermidor_model::state::State;
 /// The state of each wanted backup, and the problems with them.
 pub fn backup_statuses(state: &State) -> (Vec<ServiceBackupStatus>, Vec<Problem>) {
     let now = unix_ms();
-    let known = turns::sharing_test_restores(state, records(state));
+    let known = turns::sharing_test_restores(state, complete_records(state));
     let all_wishes = wanted_backups(state);
     let wishes = turns::without_away_disks(state, all_wishes.clone());
 
@@ -55,6 +55,13 @@ pub fn backup_statuses(state: &State) -> (Vec<ServiceBackupStatus>, Vec<Problem>
                 Subject::Service(service) => problem.about(service),
                 Subject::HomeItself => problem,
             });
+        }
+        if let Subject::Service(service) = &wish.subject {
+            status.missing =
+                state.declared_service(service).map(|it| it.missing_from_backup()).unwrap_or_default();
+        }
+        if !status.missing.is_empty() {
+            status.text += &format!("; without {}", status.missing.join(" and "));
         }
         statuses.push(status);
     }

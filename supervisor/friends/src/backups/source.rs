@@ -3,9 +3,10 @@
 
 use super::holds::HoldClaim;
 use super::queue::BackupQueue;
-use super::{Backups, folder_copy};
+use super::{Backups, folder_copy, host_folders};
 use anyhow::Context as _;
 use futures::future::join_all;
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::time::Duration;
 use thermidor_host::clock::unix_ms;
@@ -32,6 +33,10 @@ pub struct BackupSource {
     pub volumes: Vec<(VolumeName, PathBuf)>,
     /// Where the replicated ones were.
     pub positions: Vec<VolumePosition>,
+    /// The `host:` folders, which are read in place.
+    pub folders: BTreeSet<String>,
+    /// Patterns for `VOLUME/PATH` that are left out.
+    pub exclude: Vec<String>,
     /// Of its snapshots, and of the folder with its copies.
     name: SnapshotName,
     snapshots: Vec<(VolumeName, VolumeControl)>,
@@ -74,6 +79,8 @@ impl BackupSource {
             taken,
             volumes: Vec::new(),
             positions: Vec::new(),
+            folders: BTreeSet::new(),
+            exclude: Vec::new(),
             name,
             snapshots: Vec::new(),
             copies: None,
@@ -90,6 +97,13 @@ impl BackupSource {
         let paths = &backups.paths;
         let home = state.home.clone().context("this home is not created yet")?;
         let spec = state.spec().context("this home has no home.yaml")?;
+        host_folders::ensure_present(backups, state, service).await?;
+        if let Some(declared) = spec.services.get(service) {
+            self.folders = declared.backed_up_folders().cloned().collect();
+            self.exclude = declared.backup_exclusions();
+            self.exclude.extend(host_folders::own_folders_inside(state, service, &paths.data));
+        }
+
         for (name, volume) in state.volumes_of(service) {
             if volume.driver.is_folder() {
                 let folder =
@@ -206,7 +220,8 @@ impl BackupSource {
     /// Waits until a restore begins to exchange the files of a folder that is read in place. `earlier` is the state in
     /// which the backup began. Never ends for snapshots and copies.
     pub async fn until_exchanged(&self, mut states: StateWatch, earlier: &State, service: &ServiceName) {
-        let is_in_place = self.copies.is_none() && self.volumes.len() > self.snapshots.len();
+        let has_uncopied_volume = self.copies.is_none() && self.volumes.len() > self.snapshots.len();
+        let is_in_place = has_uncopied_volume || !self.folders.is_empty();
         if is_in_place && states.wait_for(|state| state.has_swapped_since(earlier, service)).await.is_ok() {
             return;
         }

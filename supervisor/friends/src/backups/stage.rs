@@ -1,17 +1,21 @@
 //! The folder that restic reads: one for each subject and friend, with the same path each time, so that an upload that
 //! was interrupted finds the files that it has read before.
 
-use super::Backups;
 use super::source::BackupSource;
+use super::{Backups, host_folders};
 use crate::recovery_kit::home_export;
 use anyhow::Context as _;
-use rustix::mount::{UnmountFlags, mount_bind, unmount};
+use rustix::io::Errno;
+use rustix::mount::{
+    MountPropagationFlags, UnmountFlags, mount_bind, mount_bind_recursive, mount_change, unmount,
+};
 use std::io;
 use std::path::{Path, PathBuf};
 use thermidor_backup::home_export::{HomeExport, make_private};
 use thermidor_backup::vault_connection::VaultConnection;
 use thermidor_host::durable_file;
 use thermidor_model::backup::Subject;
+use thermidor_model::backup_sources::folder_name;
 use thermidor_model::state::State;
 
 /// Emptied when it is dropped.
@@ -24,7 +28,8 @@ fn place(data: &Path) -> PathBuf {
 }
 
 impl BackupStage {
-    /// The home itself is exported for the recovery kit that the friend knows; a service's volumes are mounted.
+    /// The home itself is exported for the recovery kit that the friend knows; a service's volumes and folders are
+    /// mounted.
     pub async fn set_up(
         backups: &Backups,
         state: &State,
@@ -51,8 +56,36 @@ impl BackupStage {
             durable_file::make_dir(&to)?;
             mount_bind(from, &to).with_context(|| format!("mounting {}", to.display()))?;
         }
+        for folder in &source.folders {
+            let to = stage.dir.join("volumes").join(folder_name(folder));
+            mount_host_folder(folder.as_ref(), &to).with_context(|| format!("mounting {folder}"))?;
+        }
+        // A disk may have been unmounted since the source was taken. From here on the stage holds it.
+        if let Subject::Service(service) = subject {
+            host_folders::ensure_present(backups, state, service).await?;
+        }
         Ok(stage)
     }
+}
+
+/// Mounts a folder with the mounts in it, as the app sees it, or a single file. Sockets and devices are left out.
+fn mount_host_folder(from: &Path, to: &Path) -> io::Result<()> {
+    let about = from.metadata()?;
+    if about.is_dir() {
+        durable_file::make_dir(to)?;
+    } else if about.is_file() {
+        // Without truncating: a mount that could not be removed may still be there.
+        std::fs::File::options().append(true).create(true).open(to)?;
+    } else {
+        return Ok(());
+    }
+    mount_bind_recursive(from, to)?;
+    Ok(make_private_mount(to)?)
+}
+
+/// Otherwise unmounting it would also unmount the disks inside the original folder.
+fn make_private_mount(point: &Path) -> rustix::io::Result<()> {
+    mount_change(point, MountPropagationFlags::PRIVATE | MountPropagationFlags::REC)
 }
 
 impl Drop for BackupStage {
@@ -74,9 +107,10 @@ pub fn remove_leftovers(data: &Path) -> anyhow::Result<()> {
 /// Deletes nothing recursively: a volume that is still mounted must not be touched.
 fn clear(stage: &Path) -> io::Result<()> {
     for volume in entries(&stage.join("volumes"))? {
-        match unmount(&volume, UnmountFlags::DETACH) {
-            // Nothing is mounted there.
-            Err(rustix::io::Errno::INVAL) | Ok(()) => std::fs::remove_dir(&volume)?,
+        match make_private_mount(&volume).and_then(|()| unmount(&volume, UnmountFlags::DETACH)) {
+            // With that error nothing is mounted there.
+            Err(Errno::INVAL) | Ok(()) if volume.is_dir() => std::fs::remove_dir(&volume)?,
+            Err(Errno::INVAL) | Ok(()) => std::fs::remove_file(&volume)?,
             Err(e) => return Err(e.into()),
         }
     }

@@ -5,7 +5,7 @@ use thermidor_backup::schedule::{BackupSchedule, JobKey};
 use thermidor_host::clock::unix_ms;
 use thermidor_model::backup::{BackupRecord, BackupSpec, HOME_EVERY_MS, RETRY_DEFAULT_MS, Subject};
 use thermidor_model::name::HomeName;
-use thermidor_model::state::{Overrides, State, Volume};
+use thermidor_model::state::{Overrides, State};
 use thermidor_model::telemetry::Serving;
 use thermidor_model::{NodeId, ServiceName};
 use thermidor_radiator::leader::Leader;
@@ -21,6 +21,19 @@ pub fn records(state: &State) -> BTreeMap<JobKey, BackupRecord> {
             .map(move |place| ((subject.clone(), place.clone()), state.backup_record(subject, place)))
     });
     all.collect()
+}
+
+/// The same for schedules and ages: a backup that lacks one of its service's folders counts as not made.
+pub fn complete_records(state: &State) -> BTreeMap<JobKey, BackupRecord> {
+    let mut all = records(state);
+    for ((subject, _), record) in &mut all {
+        let own = declared(state).find(|(name, _)| name.as_str() == subject.as_str());
+        if own.is_some_and(|(_, spec)| !spec.folders.is_subset(&record.folders)) {
+            record.made = None;
+            record.proven = None;
+        }
+    }
+    all
 }
 
 /// Subjects that may be in a friend's vault.
@@ -174,8 +187,7 @@ pub fn backup_candidates(
 /// is used.
 pub fn service_backers(state: &State, service: &ServiceName) -> Vec<NodeId> {
     let active = state.active_radiator(service);
-    let is_folder = |volume: &Volume| volume.driver.is_folder();
-    if state.volumes_of(service).any(|(_, volume)| is_folder(volume)) {
+    if state.has_backups_read_in_place(service) {
         return active.into_iter().collect();
     }
     // A test restore runs the service, so those that may not run it come last too.
@@ -223,7 +235,7 @@ pub(super) mod tests {
             windows: vec![],
             drill_ms: 0,
             retry_ms: 120_000,
-            mode: None,
+            ..BackupSpec::default()
         };
         spec.services.get_mut(&mail()).unwrap().backup = Some(backup);
         let identity = FriendIdentity {
@@ -252,6 +264,25 @@ pub(super) mod tests {
         let volume = state.volumes.get_mut(&box_volume()).unwrap();
         (volume.in_sync, volume.driver) = ([1, 2, 3].into(), thermidor_model::spec::VolumeDriver::Local);
         assert_eq!(service_backers(&state, &mail()), [1], "a folder is only where it is used");
+    }
+
+    #[test]
+    fn a_new_host_folder_is_backed_up_by_the_active_and_no_earlier_backup_counts() {
+        let mut state = state();
+        let subject = Subject::Service(mail());
+        let folders = BTreeSet::from(["/mnt/photos".to_owned()]);
+        let service = state.declared.as_mut().unwrap().spec.services.get_mut(&mail()).unwrap();
+        service.backup.as_mut().unwrap().folders = folders.clone();
+        assert_eq!(service_backers(&state, &mail()), [1]);
+
+        let mut age_with = |folders| {
+            let now = Some(unix_ms());
+            let record = BackupRecord { made: now, proven: now, folders, ..BackupRecord::default() };
+            state.backups.insert(subject.clone(), [(home("alice"), record)].into());
+            backup_statuses(&state).0[0].age_ms
+        };
+        assert_eq!(age_with(BTreeSet::new()), None);
+        assert!(age_with(folders).is_some());
     }
 
     #[test]

@@ -365,6 +365,7 @@ impl JobContext<'_> {
             is_scheduled: !pair.is_requested,
             progress: &pair.progress,
             positions: &source.positions,
+            exclude: &source.exclude,
         };
         let mut record = if pair.task == Task::Repair {
             repair(node, round, &files, was).await
@@ -386,6 +387,9 @@ impl JobContext<'_> {
             && let Err(e) = warn_of_spoiled_links(node, self.restic, &pair.subject, &stage.dir).await
         {
             tracing::warn!(subject = %pair.subject, "can't look for links that restic would spoil: {e:#}");
+        }
+        if record.made == Some(source.taken) {
+            record.folders.clone_from(&source.folders);
         }
         if pair.subject == Subject::HomeItself && record.made == Some(source.taken) {
             record.content = Some(content_hash(state));
@@ -539,12 +543,14 @@ fn failed(was: &BackupRecord, passes: FailureEnds, why: String) -> BackupRecord 
 fn retention_policy(state: &State, subject: &Subject, at: &HomeName) -> RetentionPolicy {
     let awaits_export =
         *subject != Subject::HomeItself && !state.backup_record(&Subject::HomeItself, at).old_keys.is_empty();
+    let own = declared(state).find(|(name, _)| name.as_str() == subject.as_str());
+    let keep = own.map(|(_, spec)| spec.keep).unwrap_or_default();
     RetentionPolicy {
         kept: kept::cutoffs(state, subject),
         all_before_generation: kept::rescued_generation(state, subject),
         pause_max_ms: state.is_place(at).then(|| longest_pause_ms(state, subject)),
         old_keys: state.is_place(at) && (awaits_export || state.accepts_only_old_kit(at)),
-        ..RetentionPolicy::default()
+        ..RetentionPolicy::from(keep)
     }
 }
 
@@ -585,6 +591,22 @@ mod tests {
         let after = |lasted| failure_after_loss(&BackupRecord::default(), "it was too old".into(), lasted);
         assert_eq!(after(thermidor_volume::snapshot::AGE_MAX), None);
         assert_eq!(after(Duration::from_secs(5)).unwrap().passes, FailureEnds::ByItself);
+    }
+
+    #[test]
+    fn backups_expire_as_their_service_declares() {
+        use super::super::wanted::tests::{home, state};
+        use thermidor_model::backup::Retention;
+        use thermidor_model::testing::mail;
+        let mut state = state();
+        let service = state.declared.as_mut().unwrap().spec.services.get_mut(&mail()).unwrap();
+        service.backup.as_mut().unwrap().keep = Retention::lasting(10);
+        let days = |subject| {
+            let policy = retention_policy(&state, &subject, &home("alice"));
+            [policy.all_days, policy.daily_days, policy.weekly_days, policy.monthly_days]
+        };
+        assert_eq!(days(Subject::Service(mail())), [2, 10, 10, 10]);
+        assert_eq!(days(Subject::HomeItself), [2, 31, 92, 731]);
     }
 
     #[test]

@@ -4,6 +4,7 @@ use std::path::{Component, Path};
 use thermidor_api::{CommandError, RestoreRequest};
 use thermidor_backup::restic::SnapshotId;
 use thermidor_model::backup::Subject;
+use thermidor_model::backup_sources::path_on_radiator;
 use thermidor_model::restore::{RestoreOptions, RestoreOrder};
 use thermidor_model::{ServiceName, State};
 
@@ -126,7 +127,7 @@ pub fn validate_request(
     }
     let volumes: Vec<&str> = state.volumes_of(service).map(|(name, _)| name.as_str()).collect();
     let first = path.split('/').next().unwrap_or_default();
-    let named = volumes.contains(&first) && path.contains('/');
+    let named = (volumes.contains(&first) || path_on_radiator(first).is_some()) && path.contains('/');
     wish.path = match (named, volumes.as_slice()) {
         (true, _) => Some(path.to_owned()),
         (false, [only]) => Some(format!("{only}/{path}")),

@@ -2,6 +2,7 @@
 
 use super::Restores;
 use super::find_snapshot::{ALL_VOLUMES, MissingPath, SnapshotOffer, short_id};
+use super::host_folders::concerned_folders;
 use super::stages::{path_in_volume, places};
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -79,8 +80,9 @@ impl Restores {
     ) -> anyhow::Result<Option<DatabaseAtPath>> {
         let is_here = state.is_active_on(service, self.node.id())
             && self.is_ready(state, service, RestoreStage::Filling { held: false });
-        let place =
-            places(&self.paths, state, service).into_iter().find(|it| it.volume.as_str() == volume_of(path));
+        let folders = concerned_folders(state, service, &RestoreOptions::default());
+        let mut all = places(&self.paths, state, service).into_iter().chain(folders);
+        let place = all.find(|it| it.volume == volume_of(path));
         let Some((place, below)) = place.zip(path_in_volume(path)).filter(|_| is_here) else {
             return Ok(None);
         };

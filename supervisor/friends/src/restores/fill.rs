@@ -8,7 +8,7 @@ use super::friend_backups::ReadPurpose;
 use super::obstacles::{NoRoom, NothingMissing};
 use super::plan::RestorePlan;
 use super::progress::report_progress_of;
-use super::stages::{Place, places};
+use super::stages::Place;
 use anyhow::Context as _;
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,6 +17,7 @@ use thermidor_backup::restic::{ContentSize, ResticError};
 use thermidor_backup::restore::{self, Contents, DamagedFiles, FetchProgress, PresentFiles, Selection};
 use thermidor_host::disk_space::DiskSpace;
 use thermidor_host::ticks::within;
+use thermidor_model::backup_sources::path_on_radiator;
 use thermidor_model::restore::{Restore, RestoreOptions, RestoreOrder};
 use thermidor_model::{Command, ServiceName, State};
 
@@ -109,7 +110,14 @@ impl Restores {
     ) -> anyhow::Result<Vec<VolumeFetch>> {
         let (offer, only_deleted) = (&plan.offer, wish.deleted_since_s.is_some());
         let mut fetches = Vec::new();
-        for place in places(&self.paths, state, service) {
+        let to_fill = self.places_to_fill(state, service, wish).await?;
+        for place in self.places_in_use(state, service, &RestoreOptions::default()).await? {
+            if to_fill.iter().all(|it| it.volume != place.volume) {
+                place.run(restore::discard_restored).await?;
+            }
+        }
+
+        for place in to_fill {
             let Some((_, path)) = plan.paths.iter().find(|(volume, _)| *volume == place.volume) else {
                 place.run(restore::discard_restored).await?;
                 continue;
@@ -138,6 +146,12 @@ impl Restores {
             let free = place.run(|root| restore::free_for_restore(root, restore::STAGING)).await?;
             if let Err(short) = restore::check_space(&needed.size, free) {
                 let volume = &place.volume;
+                if let Some(folder) = path_on_radiator(volume) {
+                    let text = format!(
+                        "{folder} has no room for the restored files: {short}. Make room on its disk"
+                    );
+                    return Err(NoRoom(text).into());
+                }
                 let otherwise = match state.backup_check(service) {
                     Some(_) => format!(
                         "start {service} on its older replica with `thermidor restore {service} --cancel`"
@@ -237,7 +251,7 @@ mod tests {
         let half = root.join(restore::STAGING).join("half");
         std::fs::create_dir_all(half.parent().unwrap()).unwrap();
         std::fs::write(&half, "half").unwrap();
-        let place = Place { volume: "box".parse().unwrap(), root: root.to_owned() };
+        let place = Place { volume: "box".into(), root: root.to_owned() };
         let words = format!("{:#}", not_brought(&place, error.into()).await);
         (half.exists(), words)
     }

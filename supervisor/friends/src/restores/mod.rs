@@ -12,6 +12,7 @@ mod find_snapshot;
 mod friend_backups;
 mod from_snapshot;
 mod history;
+mod host_folders;
 mod obstacles;
 mod plan;
 mod progress;

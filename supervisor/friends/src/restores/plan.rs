@@ -4,13 +4,15 @@ use super::Restores;
 use super::commands::resolve_options;
 use super::find_snapshot::{ALL_VOLUMES, ChoiceNeeded, HomeLoss, MissingPath, SnapshotOffer, short_id};
 use super::friend_backups::{ReadPurpose, tree_of};
+use super::host_folders::concerned_folders;
+use super::stages::places;
 use std::time::Duration;
 use thermidor_api::CommandError;
 use thermidor_api::backups::FoundBackup;
 use thermidor_backup::restic::Snapshot;
 use thermidor_backup::vault::BlobName;
 use thermidor_model::restore::{RestoreOptions, RestoreStage};
-use thermidor_model::{Problem, ProblemCode, ServiceName, State, VolumeName};
+use thermidor_model::{Problem, ProblemCode, ServiceName, State};
 
 /// How long a command waits to learn which backup is used. The restore itself has no such limit.
 const PREVIEW_MAX: Duration = Duration::from_secs(45);
@@ -19,8 +21,8 @@ pub(super) struct RestorePlan {
     pub offer: SnapshotOffer,
     /// The root folders of the snapshots from which files are taken, the newest first.
     pub trees: Vec<BlobName>,
-    /// The volumes that get files, and the path of these in the snapshots.
-    pub paths: Vec<(VolumeName, String)>,
+    /// The volumes and folders that get files, and the path of these in the snapshots.
+    pub paths: Vec<(String, String)>,
 }
 
 /// The path in a snapshot that a restore is about.
@@ -49,13 +51,15 @@ impl Restores {
         }
         let find = async {
             let plan = self.plan(state, service, &wish, waits_since, ReadPurpose::Answer).await?;
-            let (offer, size) = (&plan.offer, plan.offer.size(&wanted_path(&wish)).await?);
-            anyhow::Ok(FoundBackup {
-                source: offer.source(),
-                files: size.files,
-                bytes: size.bytes,
-                remark: offer.remark(),
-            })
+            let offer = &plan.offer;
+            let mut found =
+                FoundBackup { source: offer.source(), files: 0, bytes: 0, remark: offer.remark() };
+            for (_, path) in &plan.paths {
+                let size = offer.size(path).await?;
+                found.files += size.files;
+                found.bytes += size.bytes;
+            }
+            anyhow::Ok(found)
         };
         match tokio::time::timeout(PREVIEW_MAX, find).await {
             Ok(Ok(found)) => Ok(Some(found)),
@@ -93,20 +97,22 @@ impl Restores {
             trees = since.iter().rev().filter_map(|snapshot| snapshot.tree).collect();
             trees.dedup();
         }
-        let is_wanted = |volume: &VolumeName| {
-            wish.path.as_ref().is_none_or(|path| path.split('/').next() == Some(volume.as_str()))
-        };
-        let path_of = |volume: &VolumeName| match wish.path {
+        let path_of = |volume: &str| match wish.path {
             Some(_) => wanted_path(wish),
             None => format!("{ALL_VOLUMES}/{volume}"),
         };
-        let volumes = state.volumes_of(service).map(|(volume, _)| volume).filter(|volume| is_wanted(volume));
-        let wanted: Vec<(VolumeName, String)> =
-            volumes.map(|volume| (volume.clone(), path_of(volume))).collect();
+        let mut all = places(&self.paths, state, service);
+        let mut left_alone = concerned_folders(state, service, wish);
+        if wish.path.is_some() || waits_since.is_some() {
+            all.append(&mut left_alone);
+        }
+        all.retain(|place| place.is_meant_by(wish));
+        let wanted = Vec::from_iter(all.iter().map(|place| (place.volume.clone(), path_of(&place.volume))));
         if wish.snapshot.is_none() && wish.deleted_since_s.is_none() && !offer.is_before_deletion {
             // All volumes are compared together, because they may have had other names when they were backed up; and
             // each of several, because a small one may be the emptied one.
-            let each = wanted.iter().map(|(_, path)| path.clone()).filter(|_| wanted.len() > 1);
+            let has_several = wanted.len() > 1 || !left_alone.is_empty();
+            let each = wanted.iter().map(|(_, path)| path.clone()).filter(|_| has_several);
             for path in [wanted_path(wish)].into_iter().chain(each).collect::<Vec<_>>() {
                 if let Some(question) = offer.check_emptied(service, wish, &path).await? {
                     return Err(question.into());

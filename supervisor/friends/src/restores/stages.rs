@@ -10,8 +10,9 @@ use thermidor_api::format::timestamp;
 use thermidor_backup::restore::{self, OpenFolder, PresentMail};
 use thermidor_host::clock::unix_ms;
 use thermidor_host::paths::Paths;
+use thermidor_model::backup_sources::path_on_radiator;
 use thermidor_model::reconcile::Device;
-use thermidor_model::restore::{Restore, RestoreOrder, RestoreStage};
+use thermidor_model::restore::{Restore, RestoreOptions, RestoreOrder, RestoreStage};
 use thermidor_model::restore_part::MAILDIR;
 use thermidor_model::{ServiceName, State, VolumeName};
 use thermidor_radiator::apps::app_files::tell_restored;
@@ -19,15 +20,21 @@ use thermidor_radiator::apps::app_files::tell_restored;
 /// How long a service must have been stopped before its files are exchanged.
 pub(super) const SETTLED: Duration = Duration::from_millis(700);
 
-/// A volume and the folder where it is mounted here.
+/// A volume and the folder where it is mounted here, or a `host:` folder.
 pub(super) struct Place {
-    pub volume: VolumeName,
+    /// Its name in a snapshot.
+    pub volume: String,
     pub root: PathBuf,
 }
 
 impl Place {
     pub fn of(paths: &Paths, volume: &VolumeName) -> Self {
-        Self { volume: volume.clone(), root: paths.volume(volume.as_str()).join("mnt") }
+        Self { volume: volume.to_string(), root: paths.volume(volume.as_str()).join("mnt") }
+    }
+
+    /// Whether a request is about all files, or about a path in this one.
+    pub fn is_meant_by(&self, wish: &RestoreOptions) -> bool {
+        wish.path.as_ref().is_none_or(|path| path.split('/').next() == Some(self.volume.as_str()))
     }
 
     /// Folder of its files in a snapshot, and below a staging folder.
@@ -38,7 +45,7 @@ impl Place {
     /// The folder with the mailboxes of a mail service, if it is in this volume.
     fn mailboxes(&self, state: &State, service: &ServiceName) -> Option<PathBuf> {
         let (volume, folder) = state.place_of_mailboxes(service)?;
-        (*volume == self.volume).then(|| folder.into())
+        (volume.as_str() == self.volume).then(|| folder.into())
     }
 
     /// Does something that blocks in its root folder.
@@ -48,7 +55,9 @@ impl Place {
     ) -> anyhow::Result<T> {
         let root = self.root.clone();
         let done = tokio::task::spawn_blocking(move || work(&root)).await?;
-        done.with_context(|| format!("the volume {}", self.volume))
+        done.with_context(|| {
+            path_on_radiator(&self.volume).unwrap_or_else(|| format!("the volume {}", self.volume))
+        })
     }
 }
 
@@ -105,7 +114,7 @@ impl Restores {
 
     async fn swap(&self, state: &State, service: &ServiceName, wanted: &Restore) -> anyhow::Result<bool> {
         let (number, turn, mut earlier) = (wanted.number, wanted.turn, false);
-        for place in places(&self.paths, state, service) {
+        for place in self.filled_places(state, service, wanted).await? {
             let (restored, boxes) = (place.in_snapshot(), place.mailboxes(state, service));
             let part = wanted.wish.path.as_deref().and_then(path_in_volume);
             let swap = move |root: &Path| {
@@ -144,7 +153,7 @@ impl Restores {
     ) -> anyhow::Result<String> {
         let mut all = restore::MergeResult::default();
         let label = timestamp(wanted.begun_ms).unwrap_or_default().strftime("%Y-%m-%d").to_string();
-        for place in places(&self.paths, state, service) {
+        for place in self.filled_places(state, service, wanted).await? {
             let (restored, label) = (place.in_snapshot(), label.clone());
             // Under a cover there would seem to be nothing to merge. A folder that is open is not affected.
             let no_start = self.no_start(state, service).await?;
@@ -185,10 +194,13 @@ impl Restores {
         service: &ServiceName,
         remove: fn(&Path) -> std::io::Result<()>,
     ) -> anyhow::Result<()> {
-        let attached = |place: &Place| {
-            matches!(self.shared.lock().devices.get(&place.volume), Some(Device::Attached(_)))
+        let is_there = |place: &Place| {
+            let found = self.shared.lock();
+            path_on_radiator(&place.volume).is_some()
+                || matches!(found.devices.get(place.volume.as_str()), Some(Device::Attached(_)))
         };
-        for place in places(&self.paths, state, service).into_iter().filter(attached) {
+        let all = self.places_in_use(state, service, &RestoreOptions::default()).await?;
+        for place in all.into_iter().filter(is_there) {
             self.despite_starts(state, service, || place.run(remove)).await?;
         }
         Ok(())

@@ -149,6 +149,7 @@ impl MailHome {
             parent: None,
             order,
             positions: Vec::new(),
+            exclude: Vec::new(),
         };
         restic.backup(&repository, &source, &Default::default()).await.unwrap().snapshot.to_string()
     }

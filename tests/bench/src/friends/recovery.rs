@@ -13,6 +13,7 @@ use std::time::{Duration, Instant};
 use thermidor_lab::client::imap::{Imap, ImapError};
 use thermidor_lab::home::Home;
 use thermidor_lab::{Lab, home_images};
+use thermidor_tests::homes::friends::without_backups;
 use thermidor_tests::options;
 
 /// Messages in the inbox.
@@ -67,7 +68,8 @@ pub fn measure(ground: &BenchEnvironment, runs: usize) -> Result<Vec<f64>> {
 fn found(ground: &BenchEnvironment, home: &mut Home) -> Result<String> {
     home.form()?;
     home.set_secret("mail/marie", PASSWORD)?;
-    home.apply(&maison_yaml(&home.lab.floating().to_string()))?;
+    let yaml = maison_yaml(&home.lab.floating().to_string());
+    home.apply(&without_backups(&yaml))?;
     home.wait(PATIENCE.as_secs(), "mail to run", |s| s.runs_on("mail").is_some())?;
     let bytes = fill(&home.lab.radiator(SALON)?.paths()?.volume("mail").join("mnt"))?;
     ground.log(format!("{MESSAGES} messages, {} MB", bytes >> 20));
@@ -78,6 +80,7 @@ fn found(ground: &BenchEnvironment, home: &mut Home) -> Result<String> {
     home.switch_to(SALON);
     home.befriend(CHALET, SALON, "maison")?;
     home.wait_for_only_friend(60, SALON)?;
+    home.apply(&yaml)?;
     let ask = |args: &[&str]| -> Result<String> {
         let said = home.lab.radiator(SALON)?.thermidor(args, PATIENCE.as_secs())?;
         let words = String::from_utf8_lossy(&said.stderr);

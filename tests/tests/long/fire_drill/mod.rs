@@ -11,7 +11,7 @@ use std::path::PathBuf;
 use thermidor_api::recovery::RestoreLine;
 use thermidor_lab::home_images;
 use thermidor_tests::homes::friends::{
-    FriendHomes, MAISON, files, form_maison, radiators_yaml, wait_until_in_sync,
+    FriendHomes, MAISON, files, form_maison, radiators_yaml, wait_until_in_sync, without_backups,
 };
 use thermidor_tests::homes::mail_clients::{MAIL_SERVICE, MAIL_VOLUME, set_password};
 use thermidor_tests::homes::recovery::{confirm_on, json_output, wrap_restic};
@@ -74,9 +74,11 @@ fn form() -> Result<FriendHomes> {
     options.own_clocks = true;
     let home = form_maison("fire", options)?;
     set_password(&home)?;
-    home.apply(&maison_yaml())?;
+    home.apply(&without_backups(&maison_yaml()))?;
     wait_until_in_sync(&home, "mail")?;
-    FriendHomes::befriend(home)
+    let homes = FriendHomes::befriend(home)?;
+    homes.home.apply(&maison_yaml())?;
+    Ok(homes)
 }
 
 /// Makes a backup at both friends, and one with more mail at the friend that will be away. Returns what that one has.

@@ -70,6 +70,7 @@ pub fn home_spec() -> HomeSpec {
         notify: None,
         silence: Default::default(),
         router_forwards: false,
+        backup: Default::default(),
         backup_up: Vec::new(),
         backup_places: Default::default(),
         registries: Default::default(),

@@ -131,6 +131,13 @@ pub fn main(paths: &Paths, args: RestoreArgs) -> Result<(), CommandError> {
         }
     };
     let before: State = client::ask(paths, request::State)?;
+    if replaces_everything(&before, &service, &ask) {
+        for folder in before.declared_service(&service).into_iter().flat_map(|it| it.backed_up_folders()) {
+            eprintln!(
+                "{folder} stays as it is; `thermidor restore {service} {folder}` brings back its files."
+            );
+        }
+    }
     let is_asked = !args.yes;
     if let Some(warning) = mail_devices::before_restore(&before, &service, &ask) {
         mail_devices::warn(&warning, is_asked)?;

@@ -1,4 +1,4 @@
-//! `thermidor add backup`: tests a place, backs every service with data up to it, and prints the recovery kit.
+//! `thermidor add backup`: tests a place, backs the whole home up to it, and prints the recovery kit.
 
 use super::backup_entry::{with_changed_place, with_new_place};
 use super::backup_target::BackupTarget;
@@ -23,7 +23,7 @@ use thermidor_model::name::HomeName;
 use thermidor_model::place_address::PlaceKind;
 use thermidor_model::spec::HomeSpec;
 use thermidor_model::{ServiceName, State};
-use thermidor_yaml::Change;
+use thermidor_yaml::{Change, Kind};
 
 #[derive(Debug, Default, PartialEq, Args)]
 pub struct BackupFlags {
@@ -157,12 +157,15 @@ fn declare(
         let (spec, _) = apply::validate(file, &text)?;
         (text, spec)
     } else {
-        with_all_services(file, text, name)?
+        with_whole_home(file, text, name)?
     };
 
     let proposal = home_file.proposal(paths, &text, consent)?;
     let password = login.and_then(|login| login.password).map(Password::Typed);
     proposal.show(password.as_ref().map(|_| secret.secret.as_str()).as_slice());
+    for service in spec.services_with_data().filter(|it| !is_trusted_anew && !is_backed_up(&spec, it, name)) {
+        eprintln!("{service} has a `backup:` of its own, and does not go to {name}.");
+    }
     if consent.dry_run {
         return proposal.ensure_not_refused();
     }
@@ -186,22 +189,26 @@ pub fn from_page(paths: &Paths, service: &ServiceName, name: &HomeName) -> Resul
     // Services may share their `backup:` through an anchor.
     let is_refused = |change: &Change| {
         let steps = Vec::from_iter(change.what.split('.'));
-        takes_something_away(change)
+        // Whoever adds a backup expects its upload.
+        (takes_something_away(change) && change.kind != Kind::Added)
             || matches!(steps[..], [_, other, "backup", ..] if other != service.as_str())
     };
     change_for_page(paths, true, is_refused, |declared| {
         if is_backed_up(&declared.spec, service, name) {
             return Err(CommandError::new(format!("{service} is backed up to {name} already")));
         }
-        let text = thermidor_yaml::with_backup_to(&declared.text, service.as_str(), name.as_str())
-            .ok_or_else(|| elsewhere(&format!("the page can't add `backup:` to the entry of {service}")))?;
+        let present = declared.spec.services.get(service).and_then(|it| it.backup.as_ref());
+        let text = thermidor_yaml::with_backup_to(&declared.text, service.as_str(), name.as_str(), present)
+            .ok_or_else(|| {
+            elsewhere(&format!("the page can't add `backup:` to the entry of {service}"))
+        })?;
         prepare(paths, &state, &declared.spec, name, None).map(|()| text)
     })
 }
 
 fn is_backed_up(spec: &HomeSpec, service: &ServiceName, name: &HomeName) -> bool {
     let backup = spec.services.get(service).and_then(|it| it.backup.as_ref());
-    backup.is_some_and(|backup| backup.to.contains(name) || backup.spread.contains(name))
+    backup.is_some_and(|backup| backup.names().any(|it| it == name))
 }
 
 /// Tests and claims a place, unless it has backups already: another disk must not become that place.
@@ -232,8 +239,9 @@ fn tested_text(name: &HomeName, tested: &PreparedPlace) -> String {
     text
 }
 
-/// The text in which each service with data is backed up to `name`, and what it declares.
-fn with_all_services(
+/// The text in which the home's `backup:` has `name`, and what it declares. While the home has none, the services' own
+/// entries are no exceptions to it, so they get the name too.
+fn with_whole_home(
     file: &Path,
     mut text: String,
     name: &HomeName,
@@ -241,20 +249,35 @@ fn with_all_services(
     let (old, _) = apply::validate(file, &text)?;
     let without_backups = |spec: &HomeSpec| {
         let mut rest = spec.clone();
+        rest.backup.inherited = None;
         rest.services.values_mut().for_each(|service| service.backup = None);
         rest
     };
+    let checked = |grown: Option<String>, is_covered: &dyn Fn(&HomeSpec) -> bool, key: &str| {
+        grown
+            .and_then(|grown| Some((apply::validate(file, &grown).ok()?.0, grown)))
+            .filter(|(new, _)| is_covered(new) && without_backups(new) == without_backups(&old))
+            .ok_or_else(|| unsafe_form(file, format!("add {name} to `to:` in {key}, and run this again")))
+    };
+
     let mut spec = old.clone();
+    let is_inherited =
+        |spec: &HomeSpec| spec.backup.inherited.iter().flat_map(|it| it.names()).any(|it| it == name);
+    if !is_inherited(&spec) {
+        let grown = thermidor_yaml::with_home_backup_to(&text, name.as_str());
+        (spec, text) = checked(grown, &is_inherited, "the top-level `backup:`")?;
+    }
+    if old.backup.inherited.is_some() {
+        return Ok((text, spec));
+    }
+
     for service in old.services_with_data() {
         let is_covered = |spec: &HomeSpec| is_backed_up(spec, service, name);
-        if !is_covered(&spec) {
-            (spec, text) = thermidor_yaml::with_backup_to(&text, service.as_str(), name.as_str())
-                .and_then(|grown| Some((apply::validate(file, &grown).ok()?.0, grown)))
-                .filter(|(new, _)| is_covered(new) && without_backups(new) == without_backups(&old))
-                .ok_or_else(|| {
-                    let backup = thermidor_yaml::usual_backup(&[name.as_str()]);
-                    unsafe_form(file, format!("give {service} `backup: {backup}`, and run this again"))
-                })?;
+        if let Some(own) = &old.services[service].backup
+            && !is_covered(&spec)
+        {
+            let grown = thermidor_yaml::with_backup_to(&text, service.as_str(), name.as_str(), Some(own));
+            (spec, text) = checked(grown, &is_covered, &format!("the `backup:` of {service}"))?;
         }
     }
     Ok((text, spec))

@@ -136,7 +136,7 @@ impl Recipe {
     ) -> Result<NewService, CommandError> {
         let (domain, account) = (answers.domain.as_deref(), answers.account.as_deref());
         self.ensure_own_flags(answers)?;
-        let (mut lines, login, endpoint, wanted_gib) = match self {
+        let (lines, login, endpoint, wanted_gib) = match self {
             Self::Mail => {
                 let domain = answer("add", "Domain of the mail addresses", "--domain", domain, |given| {
                     domain_of(given).map_err(|e| e.to_string())
@@ -165,10 +165,6 @@ impl Recipe {
                 (passage.vault_lines(name), None, Endpoint::AfterPairing(passage.next_steps(state)), 10)
             }
         };
-        let places = Vec::from_iter(old.backup_places.keys().map(|name| name.as_str()));
-        if matches!(self, Self::Mail | Self::Yacy) && !places.is_empty() {
-            lines.push(format!("  backup: {}", thermidor_yaml::usual_backup(&places)));
-        }
         let mut entries = vec![Entry { section: "services", lines }];
         if !old.volumes.contains_key(name) {
             let size = size(name, state, home, wanted_gib);

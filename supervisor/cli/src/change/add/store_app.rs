@@ -8,9 +8,8 @@ use crate::every_day::checks::print_step;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use thermidor_api::{CommandError, client, request};
-use thermidor_app_store::{AppChoices, NewFolder, NewProject, StoreEntry, quoted};
+use thermidor_app_store::{AppChoices, NewFolder, NewProject, StoreEntry};
 use thermidor_host::paths::Paths;
-use thermidor_model::name::HomeName;
 use thermidor_model::spec::web_types::published;
 use thermidor_model::spec::{HomeSpec, WEB_HTTP, WEB_HTTPS};
 use thermidor_model::{ServiceName, State};
@@ -105,31 +104,6 @@ pub fn print_origin(entry: &StoreEntry) {
     entry.warnings().iter().for_each(|words| eprintln!("warning: {words}"));
 }
 
-/// The places and friends that have other backups of the home, or else all.
-fn backup_line(old: &HomeSpec, state: &State, notes: &mut Vec<String>) -> String {
-    let confirmed =
-        state.friends.iter().filter(|(_, friend)| friend.is_confirmed()).map(|(name, _)| name.clone());
-    let (to, spread) = match old.services.values().find_map(|service| service.backup.clone()) {
-        Some(backup) => (backup.to, backup.spread),
-        None => (old.backup_places.keys().cloned().chain(confirmed).collect(), Vec::new()),
-    };
-    let key = |key: &str, friends: Vec<HomeName>| match friends.is_empty() {
-        true => String::new(),
-        false => format!(
-            ", {key}: [ {} ]",
-            Vec::from_iter(friends.iter().map(|it| quoted(it.as_str()))).join(", ")
-        ),
-    };
-    let keys = key("to", to) + &key("spread", spread);
-    if keys.is_empty() {
-        notes.push(
-            "It gets no backup yet: `thermidor add backup` sets up a disk, a server or a friend.".into(),
-        );
-        return "# backup: { every: 6h, to: [ PLACE ] }".to_owned();
-    }
-    format!("backup: {{ every: 6h{keys} }}")
-}
-
 pub struct NewApp {
     pub name: ServiceName,
     pub project: NewProject,
@@ -150,8 +124,12 @@ impl NewApp {
     ) -> Result<Self, CommandError> {
         let (mut project, name) = (NewProject::of(entry, &choices)?, choices.name);
         let size = size(name.as_str(), state, &client::ask(paths, request::Status)?, SIZE_GIB);
-        let backup = backup_line(old, state, &mut project.notes);
-        let own = [backup, remarked(&format!("size: {size}"), "it can grow, but not shrink")];
+        if old.backup.inherited.is_none() {
+            project
+                .notes
+                .push("It gets no backup yet: `thermidor add backup` backs up the whole home.".into());
+        }
+        let own = [remarked(&format!("size: {size}"), "it can grow, but not shrink")];
         let mut lines = vec![format!("{name}:")];
         lines.extend(project.lines.iter().chain(&own).map(|line| format!("  {line}")));
         let hint = "write `apps:` on a line of its own, with each app below it";
@@ -224,18 +202,5 @@ impl NewApp {
         let hint =
             "if `thermidor status` shows the app, `thermidor home-yaml --to FOLDER` writes out its files";
         execute_with_secrets(paths, proposal, &secrets, Some(&self.name), Some(hint.into()))
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use thermidor_model::testing::home_of;
-
-    #[test]
-    fn a_home_without_backups_is_told_of_places_too() {
-        let (state, mut notes) = (home_of(1), Vec::new());
-        assert!(backup_line(state.spec().unwrap(), &state, &mut notes).starts_with('#'));
-        assert!(notes[0].contains("`thermidor add backup`"));
     }
 }

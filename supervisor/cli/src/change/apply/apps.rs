@@ -34,6 +34,8 @@ pub struct AppFolders {
     pub archives: BTreeMap<String, SharedBytes>,
     pub copies: PendingCopies,
     pub followed: Vec<FollowedApp>,
+    /// How much is still to be copied into the volume of each app.
+    pub arriving_bytes: BTreeMap<ServiceName, u64>,
     /// What has changed in each app's archive.
     changed: BTreeMap<ServiceName, Vec<String>>,
     changes: Vec<Change>,
@@ -160,6 +162,7 @@ impl AppFolders {
             false => around.origins.for_apply(app)?,
         };
         if let Some(copy) = &copy {
+            self.arriving_bytes.insert(name.clone(), copy.bytes());
             let advice = media_advice(app, base, copy, size_bytes)?;
             self.copies.has_media |= !advice.is_empty();
             match size_bytes.and_then(|size| copy.size_refusal(name, size, &advice)) {

@@ -1,6 +1,7 @@
 //! `thermidor apply`: reads home.yaml, shows what would change, asks, then applies it.
 
 mod apps;
+mod backup_sizes;
 mod changed_images;
 mod edited_folders;
 mod old_copy;
@@ -262,10 +263,12 @@ impl Proposal {
         }
         let old = state.declared.as_ref().map(|d| &d.spec);
         spec.keep_inner_ports(old);
+        spec.keep_folders_unprotected(old);
         let home: HomeStatus = client::ask(paths, request::Status)?;
         let ended_targets = if keep_overrides { Vec::new() } else { ended_targets(&state, &spec) };
         let mut difference = compared(old, &spec, &state, &home, &ended_targets);
         folders.add_to(&mut difference);
+        difference.changes.extend(backup_sizes::changes(&spec, &state, &home, &folders.arriving_bytes));
         let kept_variables = kept_sources.as_ref().map(|it| &it.variables);
         let former = old.map(|spec| FormerDeclaration { spec, variables: kept_variables });
         if let Some(former) = &former {
@@ -354,9 +357,13 @@ impl Proposal {
         self.spec.missing_secrets(&known.collect()).iter().for_each(|words| eprintln!("warning: {words}"));
         let of_backups =
             self.spec.backup_warnings().into_iter().chain(self.spec.lending_warnings(&self.state));
-        let of_names =
-            crate::backups::backup::unusable_names(&self.spec, &self.state).into_iter().map(|it| it.warning);
-        of_backups.chain(of_names).for_each(|words| eprintln!("warning: {words}"));
+        let mut unusable = crate::backups::backup::unusable_names(&self.spec, &self.state);
+        if !self.spec.unknown_place_refusals(&self.state).is_empty() {
+            unusable.clear();
+        }
+        of_backups
+            .chain(unusable.into_iter().map(|it| it.warning))
+            .for_each(|words| eprintln!("warning: {words}"));
         self.spec.exposure_warnings(self.state.spec()).iter().for_each(|words| eprintln!("warning: {words}"));
         self.spec.own_channel_warnings(&self.state).iter().for_each(|words| eprintln!("warning: {words}"));
         self.blocked_ports().iter().for_each(|words| eprintln!("warning: {words}"));
@@ -579,6 +586,7 @@ fn compared(
     let mut difference = thermidor_yaml::difference(old, new, &now);
     difference.refusals.extend(oversized_volumes(new, state, home));
     difference.refusals.extend(new.backup_refusals(state));
+    difference.refusals.extend(new.unknown_place_refusals(state));
     difference
 }
 

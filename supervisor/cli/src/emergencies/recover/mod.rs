@@ -59,7 +59,8 @@ pub struct RecoverArgs {
     /// Use the backups as they were at this time: a date like 2026-11-25, or a duration ago like 3d.
     #[arg(long, value_name = "TIME")]
     as_of: Option<String>,
-    /// Confirm that no radiator of the old home runs, and that none will return as it was.
+    /// Confirm that no radiator of the old home runs, and that none will return as it was. Without it, this is a
+    /// rehearsal: it opens the newest backup, and changes nothing.
     #[arg(long)]
     others_are_unplugged: bool,
     /// Accept the newest backup that is available, even if an unreachable place or friend may have a newer one.
@@ -73,13 +74,6 @@ pub struct RecoverArgs {
 pub fn main(paths: &Paths, args: &RecoverArgs) -> Result<(), CommandError> {
     if thermidor_raft::Identity::exists(&paths.data) {
         return Err(refused(thermidor_raft::RecoverError::Already(paths.data.clone())));
-    }
-    if !args.others_are_unplugged {
-        return Err(refused(
-            "this creates the home again; if a radiator of the old one still ran, both homes would run \
-             at once",
-        )
-        .with_hint("unplug all old radiators, then add `--others-are-unplugged`"));
     }
     let listen = listen_address(args.listen.as_deref())?;
     let as_of = args.as_of.as_deref().map(crate::backups::restore::moment_s).transpose()?;
@@ -109,6 +103,13 @@ pub fn main(paths: &Paths, args: &RecoverArgs) -> Result<(), CommandError> {
         listen,
         is_asked: !args.yes,
     };
+    if !args.others_are_unplugged {
+        print_line(&crate::arguments::runtime()?.block_on(rehearse(paths, &wanted))?);
+        return Err(refused("this was a rehearsal: nothing was changed, here or at any place or friend").with_hint(
+            "if the home is lost, unplug all old radiators, then add `--others-are-unplugged`. That shuts the old \
+             home out of its backups",
+        ));
+    }
     let awaited = daemon_is_waiting(paths);
     crate::machines::listen_address::save_listen_address(paths, listen)?;
     let done = crate::arguments::runtime()?.block_on(recover(paths, wanted))?;
@@ -136,27 +137,46 @@ struct RecoverGoal {
     is_asked: bool,
 }
 
-/// Finds the home's export and recreates the home here. Returns the report for the user.
-async fn recover(paths: &Paths, wanted: RecoverGoal) -> Result<String, CommandError> {
-    let RecoverGoal { kit, friends, listed, places, as_of, accept_older, radiator, listen, is_asked } =
-        wanted;
+/// Finds the home's export, and writes nothing where it looks. Its generation is the highest that was seen, because an
+/// export from before an earlier recovery must not found that generation a second time.
+async fn find_export(paths: &Paths, wanted: &RecoverGoal) -> Result<FoundExport, CommandError> {
     let desk = ExportSearch {
         dir: paths.data.join("recover"),
-        kit: &kit,
-        as_of,
-        accept_older,
+        kit: &wanted.kit,
+        as_of: wanted.as_of,
+        accept_older: wanted.accept_older,
         last_generation: Cell::new(0),
     };
-    let found = desk.find(&places, &friends, &listed).await;
+    let found = desk.find(&wanted.places, &wanted.friends, &wanted.listed).await;
     // The folder holds the home's state unencrypted.
     let cleaned = std::fs::remove_dir_all(&desk.dir);
-    let FoundExport { home: mut found, from, now, logins } = found?;
+    let mut found = found?;
     if let Err(e) = cleaned {
         eprintln!(
             "warning: can't delete {}, which holds the home's secrets; delete it by hand: {e}",
             desk.dir.display()
         );
     }
+    found.home.state.generation = found.home.state.generation.max(desk.last_generation.get());
+    Ok(found)
+}
+
+/// What a recovery would bring back.
+async fn rehearse(paths: &Paths, wanted: &RecoverGoal) -> Result<String, CommandError> {
+    let FoundExport { home, from, .. } = find_export(paths, wanted).await?;
+    let name = home.state.home.as_ref().map(ToString::to_string).unwrap_or_default();
+    let mut lines = vec![format!("The kit opens the backup of {name} at {from}.")];
+    for service in home.state.spec().into_iter().flat_map(|spec| spec.services_with_data()) {
+        let fate = if home.state.is_backed_up(service) { "would be restored" } else { "has no backup" };
+        lines.push(format!("{service} {fate}."));
+    }
+    Ok(lines.join("\n"))
+}
+
+/// Finds the home's export and recreates the home here. Returns the report for the user.
+async fn recover(paths: &Paths, wanted: RecoverGoal) -> Result<String, CommandError> {
+    let FoundExport { home: mut found, from, now, logins } = find_export(paths, &wanted).await?;
+    let RecoverGoal { radiator, listen, is_asked, .. } = wanted;
     if unix_ms().saturating_sub(now) > CLOCKS_APART_MAX_MS {
         eprintln!(
             "warning: this machine's clock is more than a day ahead of the friends', so theirs was used: check it"
@@ -165,8 +185,6 @@ async fn recover(paths: &Paths, wanted: RecoverGoal) -> Result<String, CommandEr
     if found.state.mail_volumes().next().is_some() {
         mail_devices::warn(&mail_devices::before_loss("the last backup"), is_asked)?;
     }
-    // An export from before an earlier recovery must not found that generation a second time.
-    found.state.generation = found.state.generation.max(desk.last_generation.get());
     move_contexts_to_files(paths, &mut found.state);
     let mut notes = Vec::new();
     for (name, login) in &logins {
@@ -214,12 +232,22 @@ fn next(state: &State, radiator: &RadiatorName, from: &HomeName) -> String {
     for service in state.services.keys() {
         let own =
             |(_, v): (_, &thermidor_model::state::Volume)| !matches!(v.driver, VolumeDriver::Shared { .. });
-        if state.blocked_by_restore(service).is_some() {
+        if state.blocked_by_restore(service).is_some() && !state.is_backed_up(service) {
+            lines.push(format!(
+                "{service} had no backup, and waits: `thermidor restore {service} --cancel` starts it empty."
+            ));
+        } else if state.blocked_by_restore(service).is_some() {
             lines.push(format!(
                 "{service} starts once its data is restored; `thermidor status` shows the progress."
             ));
         } else if state.volumes_of(service).any(own) {
             lines.push(format!("{service} was never backed up: it starts with empty volumes."));
+        }
+        for folder in state.declared_service(service).into_iter().flat_map(|it| it.backed_up_folders()) {
+            lines.push(format!(
+                "{service} needs {folder}. If that is lost too, mount an empty one and run \
+                 `thermidor service accept-folders {service}`: it is then restored with the rest."
+            ));
         }
     }
     for friend in state.friends.keys() {

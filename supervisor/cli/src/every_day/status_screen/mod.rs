@@ -27,7 +27,7 @@ pub struct StatusArgs {
     /// Show the details: votes, probes, replicas, and why each service runs where it does.
     #[arg(long, short)]
     wide: bool,
-    /// Exit with 1 if a person is needed, for monitors and scripts.
+    /// Exit with 1 if a person is needed, data has no backup, or no recovery kit is printed; for monitors and scripts.
     #[arg(long)]
     check: bool,
     #[command(flatten)]
@@ -46,9 +46,14 @@ pub fn main(paths: &Paths, args: &StatusArgs) -> Result<(), CommandError> {
         format => print(&home, format)?,
     }
     show::require_quorum(&home)?;
-    match args.check && verdict.needs_a_person() {
-        true => Err(CommandError::new(format!("{} needs attention", home.home))),
-        false => Ok(()),
+    if args.check && verdict.needs_a_person() {
+        return Err(CommandError::new(format!("{} needs attention", home.home)));
+    }
+    match verdict.missing_protection() {
+        Some(lack) if args.check => {
+            Err(CommandError::new(format!("{} needs attention: {}", home.home, lack.text)))
+        }
+        _ => Ok(()),
     }
 }
 
@@ -188,6 +193,7 @@ fn services(home: &HomeStatus, terminal: Terminal) -> String {
     };
     let backup = |line: &ServiceLine| match home.backups.iter().find(|it| it.subject == line.name) {
         None => plain(if volumes(line).is_empty() { "" } else { "none" }),
+        Some(backup) if !backup.missing.is_empty() => ("partial".to_owned(), Colour::Yellow),
         Some(backup) => {
             let age =
                 backup.age_ms.map_or("not yet".to_owned(), |ms| format!("{} ago", rounded_duration(ms)));

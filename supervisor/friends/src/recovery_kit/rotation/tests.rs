@@ -61,6 +61,7 @@ impl KitHome {
             is_scheduled: false,
             progress: &progress,
             positions: &[],
+            exclude: &[],
         };
         let record = round.back_up_files(&files, &was, unix_ms).await;
         let (friend, was, noted) = (lender.name.clone(), Box::new(was), Box::new(record.clone()));

@@ -1,0 +1,158 @@
+//! Backups that are declared once for the home: who inherits them, and what each backup has.
+
+use thermidor_model::State;
+use thermidor_model::backup::{BackupSpec, Retention};
+use thermidor_model::backup_sources::{NewSource, folder_name, path_on_radiator};
+use thermidor_model::spec::HomeSpec;
+use thermidor_model::testing::{declare, done, joined};
+
+const COMPOSE: &str = "services:
+  web:
+    image: x
+    volumes:
+      - ./data:/data
+      - /mnt/disk/photos:/photos
+      - /mnt/disk/photos/raw:/raw
+      - /mnt/films:/films:ro
+      - /run/udev:/run/udev
+      - /srv/agent.sock:/agent.sock
+";
+
+const TO_USB: &str = "backup: { every: 6h, to: [usb], drill: 14d }";
+
+/// `of_notes` and `of_album` are further keys of these entries.
+fn home(top: &str, of_notes: &str, of_album: &str) -> HomeSpec {
+    let text = format!(
+        "home: maison
+radiators: {{ salon: {{ heats: room, power: 250 }} }}
+backup_places: {{ usb: {{ address: /mnt/usb }}, nas: {{ address: /mnt/nas }} }}
+services:
+  notes: {{ image: x, volumes: ['notes:/data'], {of_notes} }}
+  clock: {{ image: x }}
+volumes: {{ notes: {{ size: 1g }} }}
+apps:
+  album: {{ compose: compose.yaml, host: [/mnt/disk/photos, /mnt/films, /run/udev, /srv/agent.sock], {of_album} }}
+  media: {{ folder: ./media }}
+{top}
+"
+    );
+    let files = |path: &str| match path.trim_start_matches("./") {
+        "compose.yaml" => Ok(COMPOSE.to_owned()),
+        _ => thermidor_yaml::no_files(path),
+    };
+    thermidor_yaml::parse(&text, "home.yaml", &Default::default(), &files).unwrap_or_else(|e| panic!("{e}")).0
+}
+
+fn backup<'a>(spec: &'a HomeSpec, service: &str) -> &'a BackupSpec {
+    spec.services[service].backup.as_ref().unwrap()
+}
+
+fn declared(spec: HomeSpec) -> State {
+    let mut state = joined(1);
+    let command = declare(&state, spec);
+    done(&mut state, command);
+    state
+}
+
+fn plan(old: &HomeSpec, new: &HomeSpec) -> thermidor_yaml::Difference {
+    thermidor_yaml::difference(Some(old), new, &declared(old.clone()))
+}
+
+#[test]
+fn all_data_inherits_the_backups_of_the_home() {
+    let spec = home(TO_USB, "", "");
+    for service in ["notes", "album", "media"] {
+        let BackupSpec { every_ms, to, drill_ms, .. } = backup(&spec, service);
+        assert_eq!((*every_ms, to[0].as_str(), *drill_ms), (6 * 3_600_000, "usb", 14 * 86_400_000));
+    }
+    assert_eq!(spec.services["clock"].backup, None);
+    assert_eq!(Vec::from_iter(&backup(&spec, "album").folders), ["/mnt/disk/photos"]);
+    assert_eq!(home("backup: { up: 1m }", "", "").services_without_backup().count(), 3);
+}
+
+#[test]
+fn a_service_overrides_single_keys_or_opts_out() {
+    let spec = home(TO_USB, "backup: { to: [nas], keep: 8w }", "backup: none");
+    let notes = backup(&spec, "notes");
+    assert_eq!((notes.every_ms, &notes.to), (6 * 3_600_000, &vec!["nas".parse().unwrap()]));
+    assert_eq!(notes.keep, Retention { all_days: 2, daily_days: 31, weekly_days: 56, monthly_days: 56 });
+    assert_eq!((&spec.services["album"].backup, spec.services_without_backup().count()), (&None, 0));
+}
+
+#[test]
+fn another_place_is_one_change_and_a_shorter_retention_needs_consent() {
+    let old = home("backup: { to: [usb], drill: never }", "", "");
+    let more = home("backup: { to: [usb, nas], drill: never }", "", "");
+    assert_eq!(plan(&old, &more).to_string(), "~ backup: every 1h to usb -> every 1h to usb and nas\n");
+    assert_eq!(more.new_backup_sources(&declared(old.clone())).len(), 4);
+    assert_eq!(old.new_backup_sources(&declared(more)), []);
+
+    for (keep, is_shorter) in [("30d", true), ("{ monthly: 5y }", false)] {
+        let changed =
+            plan(&old, &home(&format!("backup: {{ to: [usb], drill: never, keep: {keep} }}"), "", ""));
+        assert_eq!((changed.changes.len(), changed.needs_consent()), (1, is_shorter), "{changed}");
+    }
+}
+
+#[test]
+fn exclusions_are_names_or_paths_in_the_container_or_on_the_radiator() {
+    for (entry, pattern) in [
+        ("thumbs", "*/**/thumbs"),
+        ("/data/cache", "album/folder/data/cache"),
+        ("web:/data", "album/folder/data/*"),
+        ("/photos/small", "host@mnt@disk@photos/small"),
+        ("/mnt/disk/photos/small", "host@mnt@disk@photos/small"),
+    ] {
+        let spec = home(TO_USB, "", &format!("backup: {{ exclude: ['{entry}'] }}"));
+        assert_eq!(spec.services["album"].backup_exclusions(), [pattern]);
+    }
+    let spec = home(TO_USB, "", "backup: { exclude: [/photos] }");
+    assert!(
+        backup(&spec, "album").folders.is_empty() && spec.services["album"].missing_from_backup().is_empty()
+    );
+}
+
+#[test]
+fn a_host_folder_is_named_as_on_the_radiator_or_in_the_container() {
+    let state = declared(home(TO_USB, "", ""));
+    let album = "album".parse().unwrap();
+    let path = state.path_of_part(&album, "/mnt/disk/photos/2026").unwrap();
+    assert_eq!(path, "host@mnt@disk@photos/2026");
+    assert_eq!(state.part_in_container(&album, &path), "/mnt/disk/photos/2026");
+
+    let behind = |path| state.declared_service(&album).unwrap().host_path_behind(None, path);
+    assert_eq!((behind("/raw/a").as_deref(), behind("/data/a")), (Some("/mnt/disk/photos/raw/a"), None));
+    assert_eq!(path_on_radiator(&folder_name("/srv/a@b/100%40")).unwrap(), "/srv/a@b/100%40");
+}
+
+#[test]
+fn a_place_that_does_not_exist_is_refused_unless_it_was_missing_before() {
+    let (right, wrong) = (home(TO_USB, "", ""), home(TO_USB, "backup: { to: [ubs] }", ""));
+    let refusals = wrong.unknown_place_refusals(&declared(right.clone()));
+    assert!(matches!(&refusals[..], [only] if only.contains("names ubs, but there is no such place")));
+    assert_eq!(wrong.unknown_place_refusals(&declared(wrong.clone())), [""; 0]);
+
+    let mut retired = right.clone();
+    retired.backup_places.remove("usb");
+    assert_eq!(retired.unknown_place_refusals(&declared(right)).len(), 1);
+}
+
+#[test]
+fn an_upgraded_home_uploads_its_host_folders_once_it_declares_backups_for_all() {
+    let own = "backup: { every: 1h, to: [usb] }";
+    let mut stored = home("", own, own);
+    stored.services.get_mut("album").unwrap().backup.as_mut().unwrap().folders.clear();
+    assert_eq!(stored.services["album"].missing_from_backup(), ["/mnt/disk/photos"]);
+    let state = declared(stored.clone());
+
+    let mut unchanged = home("", own, own);
+    unchanged.keep_folders_unprotected(Some(&stored));
+    assert_eq!(unchanged, stored);
+
+    let mut covered = home(TO_USB, own, own);
+    covered.keep_folders_unprotected(Some(&stored));
+    let sources = Vec::from_iter(covered.new_backup_sources(&state).into_iter().map(|(_, source)| source));
+    let expected =
+        [NewSource::HostFolder("/mnt/disk/photos".into()), NewSource::Volume("media".parse().unwrap())];
+    assert_eq!(sources, expected);
+}

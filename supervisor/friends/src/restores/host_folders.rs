@@ -1,0 +1,144 @@
+//! Restores into an app's `host:` folders. Other programs may use these too, so a restore writes to one only if it is
+//! named, or if it is empty after the loss of the home.
+
+use super::Restores;
+use super::find_snapshot::MissingPath;
+use super::stages::{Place, places};
+use crate::backups::own_folders_inside;
+use std::io;
+use std::path::Path;
+use thermidor_backup::restore;
+use thermidor_host::mountinfo;
+use thermidor_model::backup_sources::{folder_name, path_on_radiator};
+use thermidor_model::folder_look::FolderLook;
+use thermidor_model::host_needs::{accept_hint, lack_words};
+use thermidor_model::restore::{Restore, RestoreOptions, RestoreStage};
+use thermidor_model::spec::app_paths::{clean, overlap};
+use thermidor_model::{ServiceName, State};
+use thermidor_volume::host_path::look_at;
+
+/// The folders that a request may concern.
+pub(super) fn concerned_folders(state: &State, service: &ServiceName, wish: &RestoreOptions) -> Vec<Place> {
+    let folders = state.declared_service(service).into_iter().flat_map(|spec| spec.backed_up_folders());
+    let all = folders.map(|folder| Place { volume: folder_name(folder), root: folder.into() });
+    all.filter(|place| place.is_meant_by(wish)).collect()
+}
+
+/// Apps may share a folder, which has room for one restore. One that names it comes first, then that of the first app.
+fn is_taken_by_other(state: &State, service: &ServiceName, place: &Place) -> bool {
+    let names_it = |restore: &Restore| restore.wish.path.is_some() && place.is_meant_by(&restore.wish);
+    let is_named_here = state.restores.get(service).is_some_and(names_it);
+    state.restores.iter().filter(|(other, _)| *other != service).any(|(other, restore)| {
+        let concerns_it =
+            concerned_folders(state, other, &restore.wish).iter().any(|it| it.root == place.root);
+        concerns_it && (names_it(restore) || (!is_named_here && other < service))
+    })
+}
+
+impl Restores {
+    /// The volumes of a service, and the folders that its restore is to fill.
+    pub(super) async fn places_to_fill(
+        &self,
+        state: &State,
+        service: &ServiceName,
+        wish: &RestoreOptions,
+    ) -> anyhow::Result<Vec<Place>> {
+        let stage = state.restores.get(service).map(|restore| restore.stage);
+        let was_lost = stage == Some(RestoreStage::Filling { held: true });
+        let mut all = places(&self.paths, state, service);
+        for place in concerned_folders(state, service, wish) {
+            if wish.path.is_some() {
+                self.ensure_restorable(state, service, wish, &place).await?;
+                all.push(place);
+            } else if was_lost
+                && !is_taken_by_other(state, service, &place)
+                && place.run(is_empty_folder).await?
+            {
+                all.push(place);
+            }
+        }
+        Ok(all)
+    }
+
+    /// The volumes of a service, and the folders in which a restore has files.
+    pub(super) async fn places_in_use(
+        &self,
+        state: &State,
+        service: &ServiceName,
+        wish: &RestoreOptions,
+    ) -> anyhow::Result<Vec<Place>> {
+        let mut all = places(&self.paths, state, service);
+        for place in concerned_folders(state, service, wish) {
+            if !is_taken_by_other(state, service, &place) && place.run(restore::has_restore_entries).await? {
+                all.push(place);
+            }
+        }
+        Ok(all)
+    }
+
+    /// The same for a stage that puts files in use. A named folder may have been unmounted since it was filled, or the
+    /// app may have moved away from it.
+    pub(super) async fn filled_places(
+        &self,
+        state: &State,
+        service: &ServiceName,
+        restore: &Restore,
+    ) -> anyhow::Result<Vec<Place>> {
+        let all = self.places_in_use(state, service, &restore.wish).await?;
+        let named = restore.wish.path.as_deref().and_then(path_on_radiator);
+        if let Some(path) = named.filter(|_| !all.iter().any(|place| place.is_meant_by(&restore.wish))) {
+            anyhow::bail!(
+                "the restored files of {path} are not on this radiator: mount the disk that has them"
+            );
+        }
+        Ok(all)
+    }
+
+    async fn ensure_restorable(
+        &self,
+        state: &State,
+        service: &ServiceName,
+        wish: &RestoreOptions,
+        place: &Place,
+    ) -> anyhow::Result<()> {
+        let folder = place.root.display().to_string();
+        let known = state.least_in_host_folders(service, self.node.id()).remove(&folder).flatten();
+        // Its files may be what is missing.
+        let least = FolderLook { has_files: false, ..known.unwrap_or_default() };
+        if let Some(lack) = place.run(look_at).await?.lack(&least, &folder) {
+            anyhow::bail!("{}. {}", lack_words(&[lack]), accept_hint(service));
+        }
+
+        // Restored files get to their places by being renamed.
+        let named = wish.path.as_deref().map(clean).unwrap_or_default();
+        let target = path_on_radiator(&named).unwrap_or_else(|| folder.clone());
+        let inner_mounts = place.run(mounts_below).await?;
+        let own_folders = own_folders_inside(state, service, &self.paths.data);
+        let obstacle = if is_taken_by_other(state, service, place) {
+            "is in use by the restore of another app"
+        } else if !place.run(|root| Ok(root.is_dir())).await? {
+            "is mounted as a single file"
+        } else if inner_mounts.iter().any(|point| overlap(point, &target)) {
+            "is on several file systems"
+        } else if wish.replace && own_folders.iter().any(|own| overlap(&clean(own), &named)) {
+            "contains backups or data of Thermidor itself"
+        } else {
+            return Ok(());
+        };
+        let text = format!("{folder} {obstacle}, so nothing was changed. Add `--to FOLDER` to get a copy");
+        Err(MissingPath(text).into())
+    }
+}
+
+fn is_empty_folder(root: &Path) -> io::Result<bool> {
+    Ok(root.is_dir() && mounts_below(root)?.is_empty() && !restore::has_data(root)?)
+}
+
+/// The mount points inside a folder, below the path by which it is given.
+fn mounts_below(root: &Path) -> io::Result<Vec<String>> {
+    let real = root.canonicalize()?;
+    let inner = mountinfo::all()?.into_iter().filter(|mount| mount.point != real);
+    Ok(inner
+        .filter_map(|mount| Some(root.join(mount.point.strip_prefix(&real).ok()?).display().to_string()))
+        .collect())
+}
