@@ -47,6 +47,8 @@ pub struct Inputs<'a> {
     pub seconds: f64,
     /// Room or water, °C, not yet checked for plausibility.
     pub temperature_c: Option<f64>,
+    /// That temperature comes from a plug, and may be the plug's own.
+    pub may_measure_plug: bool,
     pub outdoor_c: Option<f64>,
     /// Air in the computer's case, °C.
     pub case_c: Option<f64>,

@@ -81,8 +81,12 @@ impl DeviceTrial {
         let switch = SwitchSpec::Command { on: Vec::new(), off: Vec::new() };
         spec.power_w = self.computer_w;
         spec.sensor = Some(SensorSpec::Mqtt { topic: "room".into(), path: String::new(), stale_s: 7200 });
-        spec.heating.element =
-            (self.element_w > 0.0).then_some(ElementSpec { power_w: self.element_w, switch, reports: None });
+        spec.heating.element = (self.element_w > 0.0).then_some(ElementSpec {
+            power_w: self.element_w,
+            switch,
+            lacks_timer: false,
+            reports: None,
+        });
         let mut regulator = Regulator::new(&spec, Memory::default());
         self.run(weather, |inputs| regulator.step(inputs))
     }

@@ -114,6 +114,7 @@ impl SimulatedRadiator {
             weekday: step.now.weekday,
             seconds: step.seconds,
             temperature_c: self.spec.sensor.is_some().then(|| self.space.temperature_c()),
+            may_measure_plug: false,
             outdoor_c: self.knows_outdoor.then_some(step.outdoor_c),
             case_c: None,
             chip_hot: false,

@@ -32,8 +32,7 @@ impl Regulator {
         let paused = HeatOrder { activity: pause.unwrap_or_default(), ..HeatOrder::default() };
         let Some(target_c) = decision.target_c else { return paused };
         let Some(temperature_c) = decision.temperature_c else {
-            let kept_c = if pause.is_some() { FROST_C } else { target_c };
-            return self.fallback(inputs, kept_c, targets.mode).unwrap_or(paused);
+            return self.fallback(inputs, &targets, target_c, pause.is_some()).unwrap_or(paused);
         };
         let store = self.store(temperature_c + self.unreported_k());
         let mut order = self.for_comfort(inputs, &targets, &store, target_c, pause.is_some());
@@ -78,6 +77,14 @@ impl Regulator {
         let (step_k, cadence) = (self.plausibility.step_k(), &self.plausibility.cadence);
         let pauses = self.window.pauses(inputs, temperature_c, step_k.min(0.5), cadence.every_s());
         let heat_w = inputs.computer_w + inputs.element_w;
+        match temperature_c.filter(|_| self.doubt.is_none()) {
+            Some(room_c) => {
+                let wanted_w = if self.wanted_heat { heat_w } else { 0.0 };
+                self.last_trusted.renew(inputs, room_c, decision.target_c, wanted_w);
+            }
+            None => self.last_trusted.grow_older(inputs),
+        }
+
         self.room.set_sensor(step_k, cadence.is_fresh());
         self.room.follow_heat(heat_w, temperature_c, inputs.seconds);
         let is_doubtful = self

@@ -2,6 +2,7 @@
 //! computer and element within the limits (`supply`).
 
 mod demand;
+mod fallback;
 mod supply;
 mod unseen;
 
@@ -12,6 +13,7 @@ use super::element::ElementCycle;
 use super::estimator::{LearnedRoom, RoomEstimator};
 use super::glitch::Outdoors;
 use super::hot_water::HotWater;
+use super::last_trusted::LastTrusted;
 use super::limits::{Overheating, element_w};
 use super::open_window::OpenWindow;
 use super::outlook::Outlook;
@@ -21,11 +23,10 @@ use super::reckoning::{DROP_RESERVE_K, Reckoning};
 use super::store::HeatStore;
 use super::targets::FROST_C;
 use super::tariff::PriceComparison;
-use crate::limits::LOW_SHARE;
-use demand::FROST_MARGIN_K;
+use fallback::Doubt;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
-use thermidor_model::heat::{Activity, Decision, Inputs, Mode};
+use thermidor_model::heat::{Activity, Decision, Inputs};
 use thermidor_model::name::UnixMs;
 use thermidor_model::spec::{Heats, RadiatorSpec, SensorSpec};
 
@@ -43,9 +44,6 @@ const FULL_SHARE: f64 = 0.7;
 const BELOW_K: f64 = 0.15;
 /// The same where heat is held back by a guess, which may itself let the room cool, K.
 const GUESSED_BELOW_K: f64 = 1.5;
-/// A warmer room is more likely a cold one in °F, °C.
-const LIKELY_MAX_C: f64 = 40.0;
-const FREEZING_F: f64 = 32.0;
 
 /// What a regulator keeps over a restart. The learned room changes every quarter of an hour: store it now and then.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -55,6 +53,7 @@ pub struct Memory {
     pub balance: HeatBalance,
     pub ramps: RampLessons,
     pub sensor: SensorDoubts,
+    pub last_trusted: LastTrusted,
     /// The end of a tank's last disinfection.
     pub disinfected_ms: Option<UnixMs>,
 }
@@ -64,9 +63,12 @@ impl Memory {
         self.disinfected_ms
     }
 
-    /// Whether it has news for `stored` that a power cut must not lose: a disinfection, or a condemned sensor.
+    /// Whether it has news for `stored` that a power cut must not lose: a disinfection, or a sensor that is condemned or
+    /// lost.
     pub fn is_urgent(&self, stored: &Self) -> bool {
-        self.disinfected_ms != stored.disinfected_ms || self.sensor.condemn_beyond(&stored.sensor)
+        self.disinfected_ms != stored.disinfected_ms
+            || self.sensor.condemn_beyond(&stored.sensor)
+            || self.last_trusted.is_lost_after(&stored.last_trusted)
     }
 }
 
@@ -92,8 +94,11 @@ pub struct Regulator {
     controller: Controller,
     room: RoomEstimator,
     balance: HeatBalance,
-    /// Its sensor has read what no room has in °F.
-    reads_celsius: bool,
+    /// Of a room.
+    last_trusted: LastTrusted,
+    /// Whether the last step asked for heat.
+    wanted_heat: bool,
+    doubt: Option<Doubt>,
     tank: Option<HotWater>,
     window: OpenWindow,
     preheating: Preheating,
@@ -144,7 +149,9 @@ impl Regulator {
             controller,
             room: RoomEstimator::new(loss_w_per_k, capacity_j_per_k, memory.room.filter(|_| tank.is_none())),
             balance: memory.balance,
-            reads_celsius: false,
+            last_trusted: memory.last_trusted,
+            wanted_heat: false,
+            doubt: None,
             tank,
             window: OpenWindow::default(),
             preheating: Preheating::new(memory.ramps),
@@ -162,6 +169,7 @@ impl Regulator {
             balance: self.balance,
             ramps: self.preheating.lessons,
             sensor: self.plausibility.doubts(),
+            last_trusted: self.last_trusted,
             disinfected_ms: self.tank.as_ref().and_then(|tank| tank.disinfection.last_ms()),
         }
     }
@@ -179,21 +187,17 @@ impl Regulator {
         self.absent_s = if inputs.anybody_home == Some(false) { self.absent_s + inputs.seconds } else { 0.0 };
         let mut decision = Decision::default();
         decision.temperature_c = self.believe(inputs, &mut decision.troubles);
-        self.reads_celsius |= decision.temperature_c.is_some_and(|c| c < FREEZING_F);
-        // It stays believed: if it is true, a fallback would heat a room that is far too hot.
-        if self.tank.is_none()
-            && !self.reads_celsius
-            && !self.is_simulated()
-            && decision.temperature_c.is_some_and(|c| c > LIKELY_MAX_C)
-        {
-            decision.troubles.push(format!(
-                "the room's sensor reads more than {LIKELY_MAX_C} °C, so nothing heats, not even against frost: if it reports °F, give it `unit: F`"
-            ));
+        if let Some(reading_c) = decision.temperature_c {
+            self.doubt = self.doubt_of(inputs, reading_c);
+            decision.troubles.extend(self.doubt.map(|doubt| doubt.to_string()));
         }
+
         let may_be_hot = self.plausibility.may_be_hot() && !self.is_simulated();
         let allowance = self.overheating.check(&self.spec, inputs, may_be_hot);
         self.limit_w = allowance.computer_w;
         let order = self.order(inputs, &mut decision);
+        self.wanted_heat = order.heat_w > 0.0;
+
         // A full reserve holds heat back until the reading moves, as a test does.
         let is_tested = self.tests_sensor(&order) || self.reserve_k(decision.target_c) > DROP_RESERVE_K;
         self.supply(inputs, order, allowance, &mut decision);
@@ -309,47 +313,5 @@ impl Regulator {
                 lift_k: self.room.air_k_per_w() * (self.room.recent_w() - self.room.holding_w(temperature_c)),
             },
         }
-    }
-}
-
-/// A room needs no heat when it is less than this colder outdoors, K.
-const MILD_K: f64 = 3.0;
-/// For this long the last temperature tells the season, s.
-const SEASON_S: f64 = 3.0 * 86_400.0;
-/// Each kelvin between the room and frost protection changes the heat by this many times the loss.
-const FROST_GAIN: f64 = 4.0;
-
-impl Regulator {
-    /// The heat for a room or a tank whose sensor has failed.
-    /// `None` if the place is likely to stay above `kept_c` without heat.
-    fn fallback(&self, inputs: &Inputs<'_>, kept_c: f64, mode: Mode) -> Option<HeatOrder> {
-        if self.spec.sensor.is_none() || !self.makes_heat {
-            return None;
-        }
-        let may_rest = inputs.off || (mode == Mode::Summer && self.tank.is_none());
-        let is_needed = match (inputs.outdoor_c, self.plausibility.last_believed()) {
-            (Some(outdoor_c), _) => outdoor_c < (kept_c - MILD_K).max(FROST_C),
-            (None, Some((last_c, _))) if last_c < kept_c + MILD_K => true,
-            (None, Some((_, age_s))) if age_s < SEASON_S => false,
-            (None, _) => !may_rest,
-        };
-        let declared_w = self.spec.heating.fallback_w;
-        let low_w = declared_w.unwrap_or(LOW_SHARE * self.spec.power_w);
-        let safe_c = FROST_C + FROST_MARGIN_K;
-        let (heat_w, with_element_w) =
-            match (&self.tank, self.frost_loss_w_per_k.zip(self.unseen_c), inputs.outdoor_c) {
-                (Some(tank), ..) => (low_w.min(tank.harmless_w()), 0.0),
-                (None, Some((loss_w_per_k, room_c)), Some(outdoor_c)) => {
-                    let frost_w = loss_w_per_k * (safe_c - outdoor_c + FROST_GAIN * (safe_c - room_c));
-                    let heat_w = frost_w.max(declared_w.unwrap_or(0.0));
-                    (heat_w, heat_w)
-                }
-                // A loss that is only guessed from the power is no reason to switch an element on unseen.
-                (None, _, outdoor_c) => {
-                    let frost_w = outdoor_c.map_or(0.0, |c| (safe_c - c) * LOSS_PER_W * self.spec.power_w);
-                    (low_w.max(frost_w), declared_w.unwrap_or(0.0))
-                }
-            };
-        is_needed.then_some(HeatOrder { heat_w, with_element_w, activity: Activity::Fallback, held_c: None })
     }
 }

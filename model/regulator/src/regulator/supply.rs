@@ -36,7 +36,17 @@ impl Regulator {
         if let Some(room) = &mut self.reckoning {
             room.meet_reserve(reserve_k);
         }
-        let is_full = decision.temperature_c.is_some() && self.doubt_sensor(both_w, reserve_k, &mut order);
+        let mut is_full =
+            decision.temperature_c.is_some() && self.doubt_sensor(both_w, reserve_k, &mut order);
+        if let Some(frost_w) =
+            self.doubted_frost_w(inputs, decision).filter(|w| *w > order.with_element_w.max(0.0))
+        {
+            order.heat_w = order.heat_w.max(frost_w);
+            order.with_element_w = frost_w;
+            order.activity = Activity::FrostProtection;
+            is_full = false;
+        }
+
         let wants_element = order.with_element_w > alone_w;
         let element_may = both_w > alone_w
             && allowance.stop.is_none()

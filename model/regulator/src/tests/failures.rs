@@ -10,26 +10,6 @@ fn settled(spec: RadiatorSpec) -> Rig<'static> {
 }
 
 #[test]
-fn a_dead_sensor_gives_low_power_but_none_in_summer() {
-    let mut rig = settled(with_element(salon(), 1000.0));
-    rig.hours_with(5, |told| told.temperature_c = None);
-    assert_eq!(
-        (rig.decision.activity, rig.decision.demand_w, rig.heat_w()),
-        (Activity::Fallback, None, 50.0)
-    );
-    for outdoor_c in [23.0, 24.0] {
-        rig.minute(|told| (told.temperature_c, told.outdoor_c) = (None, Some(outdoor_c)));
-    }
-    assert_eq!(rig.heat_w(), 0.0);
-    assert_eq!(rig.minute(|_| {}).activity, Activity::Heating);
-
-    let mut hot = Rig::new(salon(), 27.0);
-    hot.minute(|told| told.outdoor_c = None);
-    hot.minute(|told| (told.temperature_c, told.outdoor_c) = (None, None));
-    assert_eq!(hot.heat_w(), 0.0);
-}
-
-#[test]
 fn one_bad_reading_changes_nothing_even_if_it_stands_for_an_hour() {
     for lie_c in [0.0, 35.0, 85.0, -127.0, f64::NAN] {
         let (mut rig, mut twin) =
@@ -89,7 +69,7 @@ fn a_stuck_sensor_is_found_before_the_room_is_hot_or_freezes() {
         assert!(rig.minutes_until(stuck, |rig| !rig.decision.troubles.is_empty()) <= 12 * 60 + 1);
         assert!((14.0..25.0).contains(&rig.room.temperature_c), "{stuck_c}: {}", rig.room.temperature_c);
         rig.hours_with(3, stuck);
-        assert_eq!((rig.decision.activity, rig.heat_w()), (Activity::Fallback, 50.0));
+        assert_eq!(rig.decision.activity, Activity::Fallback);
         assert!(rig.minutes_until(|_| {}, |rig| rig.decision.troubles.is_empty()) <= 60);
     }
 }
@@ -201,19 +181,6 @@ fn a_dead_sensor_does_not_let_a_room_freeze_if_the_weather_is_known() {
 }
 
 #[test]
-fn without_any_temperature_the_last_one_or_summer_decides_also_after_days() {
-    for (last_c, off, mode, heat_w) in
-        [(7.3, true, Mode::Home, 50.0), (19.0, true, Mode::Home, 0.0), (28.0, false, Mode::Summer, 0.0)]
-    {
-        let mut rig = Rig::new(salon(), last_c);
-        (rig.inputs.off, rig.inputs.mode.mode) = (off, mode);
-        rig.minute(|told| told.outdoor_c = None);
-        rig.hours_with(80, |told| (told.temperature_c, told.outdoor_c) = (None, None));
-        assert_eq!(rig.heat_w(), heat_w, "{last_c}");
-    }
-}
-
-#[test]
 fn an_element_whose_plug_fails_does_not_wind_the_controller_up() {
     let demand_w = |fault: Option<ElementFault>| {
         let mut rig = Rig::new(with_element(RadiatorSpec { power_w: 150.0, ..salon() }, 500.0), 18.8);
@@ -236,18 +203,6 @@ fn an_element_that_may_be_on_keeps_its_place_on_the_socket() {
     let mut rig = Rig::new(spec, 22.0);
     for (fault, limit_w) in [(ElementFault::MayBeOn, 180.0), (ElementFault::StaysOff, 500.0)] {
         assert_eq!(rig.minute(|told| told.element_fault = Some(fault)).limit_w.round(), limit_w);
-    }
-}
-
-#[test]
-fn a_room_that_reads_like_fahrenheit_is_a_trouble_and_gets_no_heat() {
-    let mut rig = Rig::new(with_element(salon(), 1000.0), 44.0);
-    let troubles = rig.minute(|_| {}).troubles.clone();
-    assert!(matches!(troubles.as_slice(), [words] if words.contains("`unit: F`")), "{troubles:?}");
-    assert_eq!(rig.heat_w(), 0.0);
-    for (heats, at_c) in [(Heats::Room, 39.0), (Heats::Water { tank_l: 200.0 }, 44.0)] {
-        let mut rig = Rig::new(RadiatorSpec { heats, ..salon() }, at_c);
-        assert_eq!(rig.minute(|_| {}).troubles, [""; 0]);
     }
 }
 

@@ -52,7 +52,8 @@ impl Watchers {
         let (on, off) = (format!("http://{host}/on"), format!("http://{host}/off"));
         let switch = SwitchSpec::Http { on, off, body: None, token: None };
         let mut spec = salon();
-        spec.heating.element = Some(ElementSpec { power_w: 1000.0, switch, reports: None });
+        spec.heating.element =
+            Some(ElementSpec { power_w: 1000.0, switch, lacks_timer: false, reports: None });
         Self::of(spec)
     }
 

@@ -3,6 +3,7 @@
 mod cold_room;
 mod controller;
 mod failures;
+mod fallback;
 mod heater_watch;
 mod house_limit;
 mod limits;
@@ -49,7 +50,7 @@ fn salon_with_setback() -> RadiatorSpec {
 
 fn with_element(mut spec: RadiatorSpec, power_w: f64) -> RadiatorSpec {
     let switch = SwitchSpec::Command { on: Vec::new(), off: Vec::new() };
-    spec.heating.element = Some(ElementSpec { power_w, switch, reports: None });
+    spec.heating.element = Some(ElementSpec { power_w, switch, lacks_timer: false, reports: None });
     spec
 }
 

@@ -73,6 +73,7 @@ impl HeatedRoom {
             weekday: now.weekday,
             seconds,
             temperature_c: readings.temperature_c,
+            may_measure_plug: readings.may_measure_plug,
             outdoor_c: readings.outdoor_c,
             case_c: readings.case_c,
             chip_hot: readings.chip_hot,

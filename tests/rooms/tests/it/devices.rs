@@ -148,8 +148,11 @@ fn a_large_element_keeps_a_room_warm_between_hourly_reports() {
 fn a_room_without_its_sensor_stays_just_above_frost_through_three_bitter_weeks() {
     let weather: Vec<(f64, f64)> =
         mannheim()[..24 * 24].iter().map(|(outdoor_c, sun)| (outdoor_c - 8.0, *sun)).collect();
-    // What holds 7 °C from the first hour on, without sun and people.
-    let enough_kwh: f64 = weather[72..].iter().map(|(outdoor_c, _)| 0.018 * (7.0 - outdoor_c)).sum();
+    // What holds the target for a day and then 7 °C, without sun and people.
+    let holding_kwh = |hours: &[(f64, f64)], room_c: f64| -> f64 {
+        hours.iter().map(|(outdoor_c, _)| 0.018 * (room_c - outdoor_c)).sum()
+    };
+    let enough_kwh = holding_kwh(&weather[72..96], 19.0) + holding_kwh(&weather[96..], 7.0);
     for room in rooms().into_iter().filter(|room| !room.without_outdoor_sensor) {
         for of in [DeviceTrial::mini_pc, DeviceTrial::workstation] {
             let trial =

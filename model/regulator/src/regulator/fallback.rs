@@ -1,0 +1,209 @@
+//! The heat for a room or a tank whose reading is missing or in doubt.
+
+use super::demand::FROST_MARGIN_K;
+use super::{HeatOrder, Regulator};
+use crate::controller::LOSS_PER_W;
+use crate::hot_water::HotWater;
+use crate::last_trusted::FREEZING_F;
+use crate::limits::{LOW_SHARE, element_w};
+use crate::targets::{FROST_C, Targets};
+use thermidor_model::heat::{Activity, Decision, Inputs, Mode};
+
+const HOUR_S: f64 = 3600.0;
+const DAY_S: f64 = 24.0 * HOUR_S;
+/// Frost protection holds this temperature, °C.
+const SAFE_C: f64 = FROST_C + FROST_MARGIN_K;
+/// A room needs no heat when it is less than this colder outdoors, K.
+const MILD_K: f64 = 3.0;
+/// An element that nobody watches is on for at most this share of the time.
+const ELEMENT_SHARE_MAX: f64 = 0.5;
+/// The share of a room's recent heat that keeps frost away in the same weather, down to about -5 °C.
+const FROST_SHARE: f64 = 0.5;
+/// Each kelvin between the room and frost protection changes the heat by this many times the loss.
+const FROST_GAIN: f64 = 4.0;
+/// An element is usually this many times as strong as its room needs.
+const ELEMENT_OVERSIZE: f64 = 2.0;
+/// The fastest that an unheated room is expected to cool, K/h.
+const COOLING_K_PER_H: f64 = 0.5;
+/// A room that got less than this share of the radiator's power counts as unheated.
+const UNHEATED_SHARE: f64 = 0.02;
+/// An unheated room that was at least this warm, °C, rules frost out for so long, s.
+const FROST_FREE: [(f64, f64); 2] = [(18.0, 3.0 * DAY_S), (22.0, 30.0 * DAY_S)];
+/// For this long a tank's last temperature tells whether it needs heat, s.
+const TANK_KNOWN_S: f64 = 3.0 * DAY_S;
+/// A warmer room is more likely a cold one in °F, °C.
+const LIKELY_MAX_C: f64 = 40.0;
+
+/// Why a room's reading, which is used, may be far too high.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, derive_more::Display)]
+pub(super) enum Doubt {
+    #[display(
+        "the room's sensor reads as if it were in °F, so the room is only kept from freezing: give it `unit: F`, or check it"
+    )]
+    Fahrenheit,
+    #[display(
+        "the room's sensor may measure a plug, so the room always gets heat against frost: `thermidor sensor test` shows the line to add"
+    )]
+    Plug,
+}
+
+impl Regulator {
+    pub(super) fn doubt_of(&self, inputs: &Inputs<'_>, reading_c: f64) -> Option<Doubt> {
+        if self.tank.is_some() || self.is_simulated() {
+            return None;
+        }
+
+        // A room in °F that cools from 41 to 39 has not become more plausible.
+        let is_too_warm = reading_c > LIKELY_MAX_C
+            || self.doubt == Some(Doubt::Fahrenheit)
+            || inputs.outdoor_c.is_some_and(|c| c < FROST_C);
+        if inputs.may_measure_plug {
+            Some(Doubt::Plug)
+        } else {
+            (is_too_warm && !self.last_trusted.is_celsius(reading_c)).then_some(Doubt::Fahrenheit)
+        }
+    }
+
+    /// The order without a reading; `None` if no heat is needed. `is_paused`: only frost protection is allowed.
+    pub(super) fn fallback(
+        &self,
+        inputs: &Inputs<'_>,
+        targets: &Targets<'_>,
+        target_c: f64,
+        is_paused: bool,
+    ) -> Option<HeatOrder> {
+        if self.spec.sensor.is_none() || !self.makes_heat {
+            return None;
+        }
+
+        let kept_c = if is_paused { FROST_C } else { target_c };
+        let (heat_w, with_element_w) = match &self.tank {
+            Some(tank) => (self.tank_fallback_w(tank, inputs, kept_c)?, 0.0),
+            None => {
+                let against_frost = self.unseen_frost_w(inputs, targets.mode);
+                let heat_w =
+                    self.kept_heat_w(inputs, kept_c).into_iter().chain(against_frost).reduce(f64::max)?;
+                (heat_w, heat_w)
+            }
+        };
+        Some(HeatOrder { heat_w, with_element_w, activity: Activity::Fallback, held_c: None })
+    }
+
+    /// Only the computer heats, and no more than the tank loses.
+    fn tank_fallback_w(&self, tank: &HotWater, inputs: &Inputs<'_>, kept_c: f64) -> Option<f64> {
+        let is_needed = match self.plausibility.last_believed() {
+            Some((last_c, _)) if last_c < kept_c + MILD_K => true,
+            Some((_, age_s)) if age_s < TANK_KNOWN_S => false,
+            _ => !inputs.off,
+        };
+        let low_w = self.spec.heating.fallback_w.unwrap_or(LOW_SHARE * self.spec.power_w);
+        is_needed.then(|| low_w.min(tank.harmless_w()))
+    }
+
+    /// The room's recent heat, on the first day without a reading.
+    fn kept_heat_w(&self, inputs: &Inputs<'_>, target_c: f64) -> Option<f64> {
+        let last = self.last_trusted.reading;
+        let is_mild = self.trusted_outdoor_c(inputs).is_some_and(|c| c >= target_c - MILD_K);
+        let was_warm = self.was_unheated() && last.is_some_and(|last| last.room_c >= target_c + MILD_K);
+        if target_c <= FROST_C || self.last_trusted.age_s >= DAY_S || is_mild || was_warm {
+            return None;
+        }
+
+        // A lower target, as at night or while everybody is away, still saves heat.
+        let then_c = last.and_then(|last| last.target_c).unwrap_or(target_c).max(target_c);
+        let share = (target_c - FROST_C) / (then_c - FROST_C);
+        Some((share * self.last_trusted.heat_w).clamp(self.floor_w(), self.cap_w()))
+    }
+
+    /// Frost protection without a reading.
+    fn unseen_frost_w(&self, inputs: &Inputs<'_>, mode: Mode) -> Option<f64> {
+        let by_weather = inputs.outdoor_c.and_then(|c| self.frost_by_weather_w(c, self.unseen_c));
+        let is_blind = self.trusted_outdoor_c(inputs).is_none() && self.may_have_cooled(inputs, mode);
+        by_weather.into_iter().chain(is_blind.then(|| self.blind_frost_w())).reduce(f64::max)
+    }
+
+    /// The least heat while the reading is in doubt, W; `None` if it is not, or if there can be no frost.
+    pub(super) fn doubted_frost_w(&self, inputs: &Inputs<'_>, decision: &Decision) -> Option<f64> {
+        let reading_c = decision.temperature_c?;
+        if !self.makes_heat || decision.target_c.is_none() || self.is_simulated() {
+            return None;
+        }
+
+        // Heat is held back to test a reading that stays the same, but not until the room freezes.
+        let room = self.reckoning.as_ref()?;
+        let may_be_stuck = self.plausibility.is_doubtful(Some(room)) && reading_c + room.rise_k() < FROST_C;
+        let freezes_in_fahrenheit = (reading_c - FREEZING_F) / 1.8 < SAFE_C;
+        let needs_cap = match self.doubt {
+            Some(Doubt::Fahrenheit) if freezes_in_fahrenheit => true,
+            Some(Doubt::Plug) => false,
+            _ if may_be_stuck => false,
+            _ => return None,
+        };
+
+        let is_summer = inputs.mode.mode == Mode::Summer;
+        let frost_w = match inputs.outdoor_c {
+            Some(outdoor_c) => self.frost_by_weather_w(outdoor_c, None)?,
+            None if is_summer && reading_c >= SAFE_C => return None,
+            None => self.blind_frost_w(),
+        };
+        // In °F the reading rises with the heat, and so ends it.
+        Some(if needs_cap { frost_w.max(self.cap_w()) } else { frost_w })
+    }
+
+    /// `room_c` is the reckoned temperature, if there is one.
+    fn frost_by_weather_w(&self, outdoor_c: f64, room_c: Option<f64>) -> Option<f64> {
+        let heat_w = match self.frost_loss_w_per_k {
+            Some(loss_w_per_k) => {
+                let missing_k = SAFE_C - room_c.unwrap_or(SAFE_C);
+                let frost_w = loss_w_per_k * (SAFE_C - outdoor_c + FROST_GAIN * missing_k);
+                frost_w.max(self.spec.heating.fallback_w.unwrap_or(0.0))
+            }
+            None => {
+                let needed_w = self.spec.power_w + element_w(&self.spec) / ELEMENT_OVERSIZE;
+                (LOSS_PER_W * needed_w * (SAFE_C - outdoor_c)).clamp(self.floor_w(), self.cap_w())
+            }
+        };
+        (outdoor_c < FROST_C).then_some(heat_w)
+    }
+
+    /// Without the weather, it is taken to be as cold as it was, and 0 °C at best.
+    fn blind_frost_w(&self) -> f64 {
+        let as_before_w = FROST_SHARE * self.last_trusted.heat_w.min(self.cap_w());
+        let at_zero_w = self.frost_loss_w_per_k.unwrap_or(0.0) * SAFE_C;
+        as_before_w.max(at_zero_w).clamp(self.floor_w(), self.cap_w())
+    }
+
+    /// Whether a room can be near frost by now, if nothing is known of the weather.
+    fn may_have_cooled(&self, inputs: &Inputs<'_>, mode: Mode) -> bool {
+        let Some(last) = self.last_trusted.reading else { return !inputs.off && mode != Mode::Summer };
+        let age_s = self.last_trusted.age_s;
+        if last.room_c - COOLING_K_PER_H * age_s / HOUR_S >= SAFE_C {
+            return false;
+        }
+        if mode == Mode::Summer {
+            return last.room_c < FROST_C + MILD_K;
+        }
+
+        // A radiator that was switched off in warm weather stays off.
+        let rules_frost_out =
+            |(warm_c, for_s): (f64, f64)| last.room_c >= warm_c && (inputs.off || age_s < for_s);
+        !(self.was_unheated() && FROST_FREE.into_iter().any(rules_frost_out))
+    }
+
+    fn trusted_outdoor_c(&self, inputs: &Inputs<'_>) -> Option<f64> {
+        let is_doubted = self.last_trusted.reading.is_some_and(|last| last.contradicts_outdoors);
+        if is_doubted { None } else { inputs.outdoor_c }
+    }
+
+    fn was_unheated(&self) -> bool {
+        self.last_trusted.heat_w < UNHEATED_SHARE * self.controller.power_w()
+    }
+
+    fn floor_w(&self) -> f64 {
+        self.spec.heating.fallback_w.unwrap_or(LOW_SHARE * self.controller.power_w())
+    }
+
+    fn cap_w(&self) -> f64 {
+        (self.spec.power_w + ELEMENT_SHARE_MAX * element_w(&self.spec)).max(self.floor_w())
+    }
+}

@@ -1,0 +1,205 @@
+//! A room or a tank whose reading is missing or in doubt.
+
+use super::*;
+
+const FLOOR_W: f64 = 152.5;
+const CAP_W: f64 = 775.0;
+
+/// A computer of 25 W with a heater of 1,500 W, in a room that is at this temperature with 0 °C outdoors.
+fn mini_pc(room_c: f64) -> Rig<'static> {
+    let mut rig = Rig::new(with_element(RadiatorSpec { power_w: 25.0, ..salon() }, 1500.0), room_c);
+    rig.around_c = 0.0;
+    rig
+}
+
+fn without_outdoors(told: &mut Inputs<'_>) {
+    told.outdoor_c = None;
+}
+
+fn without_any_sensor(told: &mut Inputs<'_>) {
+    (told.temperature_c, told.outdoor_c) = (None, None);
+}
+
+/// The mean heat of these hours, W.
+fn mean_w<'a>(rig: &mut Rig<'a>, hours: u32, tamper: impl Fn(&mut Inputs<'a>)) -> f64 {
+    let each_minute = (0..hours * 60).map(|_| {
+        rig.minute(&tamper);
+        rig.heat_w()
+    });
+    each_minute.sum::<f64>() / f64::from(hours * 60)
+}
+
+/// The element's cycles leave a few minutes of its power open at each end of a measurement.
+#[track_caller]
+fn assert_about(heat_w: f64, expected_w: f64) {
+    assert!((heat_w - expected_w).abs() <= 0.1 * expected_w + 10.0, "{heat_w} W instead of {expected_w} W");
+}
+
+#[test]
+fn a_room_keeps_its_heat_for_a_day_and_is_then_only_kept_from_freezing() {
+    for knows_weather in [true, false] {
+        let weather = move |told: &mut Inputs<'_>| told.outdoor_c = knows_weather.then_some(0.0);
+        let dead = move |told: &mut Inputs<'_>| {
+            weather(told);
+            told.temperature_c = None;
+        };
+        let mut rig = mini_pc(19.0);
+        rig.hours_with(72, weather);
+
+        assert_between(rig.hours_with(24, dead), 18.0, 20.5);
+        assert_eq!((rig.decision.activity, rig.decision.demand_w), (Activity::Fallback, None));
+        assert!(rig.hours_with(120, dead).0 >= FROST_C, "{knows_weather}");
+        assert_between(rig.hours_with(24, dead), FROST_C, 11.5);
+    }
+}
+
+#[test]
+fn a_cold_room_gets_the_heater_up_to_the_cap_also_if_outdoors_reads_in_fahrenheit() {
+    for outdoor_c in [None, Some(23.0)] {
+        let dead = move |told: &mut Inputs<'_>| (told.temperature_c, told.outdoor_c) = (None, outdoor_c);
+        let mut rig = mini_pc(9.0);
+        for _ in 0..10 {
+            rig.minute(|told| told.outdoor_c = outdoor_c);
+        }
+
+        assert_about(mean_w(&mut rig, 24, dead), CAP_W);
+        assert_about(mean_w(&mut rig, 24, dead), CAP_W / 2.0);
+    }
+}
+
+#[test]
+fn a_restart_forgets_neither_the_heat_nor_how_long_the_sensor_has_been_dead() {
+    let mut rig = mini_pc(19.0);
+    rig.hours_with(48, without_outdoors);
+    let stored = rig.regulator.memory();
+    rig.hours_with(1, without_any_sensor);
+    assert!(rig.regulator.memory().is_urgent(&Memory::default()));
+    assert!(!rig.regulator.memory().is_urgent(&stored), "the file is from the same moment");
+
+    rig.restart();
+    assert_about(mean_w(&mut rig, 12, without_any_sensor), 18.0 * 19.0);
+
+    rig.restart();
+    rig.inputs.unix_ms += 12 * HOUR_MS;
+    assert_about(mean_w(&mut rig, 12, without_any_sensor), 18.0 * 19.0 / 2.0);
+}
+
+#[test]
+fn a_sensor_that_never_gave_a_reading_leaves_the_floor_except_in_summer() {
+    let settings: [(fn(&mut Inputs<'_>), f64); 5] = [
+        (|_| {}, FLOOR_W),
+        (|told| told.mode.mode = Mode::Holiday, FLOOR_W),
+        (|told| told.mode.mode = Mode::Summer, 0.0),
+        (|told| told.off = true, 0.0),
+        (|told| told.outdoor_c = Some(18.0), 0.0),
+    ];
+    for (set, heat_w) in settings {
+        let mut rig = mini_pc(12.0);
+        let dead = |told: &mut Inputs<'_>| {
+            without_any_sensor(told);
+            set(told);
+        };
+        assert_about(mean_w(&mut rig, 72, dead), heat_w);
+    }
+}
+
+#[test]
+fn a_room_that_was_warm_without_heat_gets_none_for_weeks() {
+    let mut rig = mini_pc(25.0);
+    rig.around_c = 25.0;
+    rig.hours_with(1, without_outdoors);
+
+    assert_eq!(mean_w(&mut rig, 29 * 24, without_any_sensor), 0.0);
+    rig.hours_with(24, without_any_sensor);
+    assert_about(mean_w(&mut rig, 24, without_any_sensor), FLOOR_W);
+}
+
+#[test]
+fn off_and_holidays_end_the_kept_heat_but_not_frost_protection() {
+    let settings: [fn(&mut Inputs<'_>); 2] = [|told| told.off = true, |told| told.mode.mode = Mode::Holiday];
+    for set in settings {
+        let mut rig = mini_pc(19.0);
+        rig.hours_with(48, without_outdoors);
+        rig.hours_with(1, without_any_sensor);
+
+        set(&mut rig.inputs);
+        rig.hours_with(1, without_any_sensor);
+        assert_eq!(mean_w(&mut rig, 12, without_any_sensor), 0.0);
+        assert!(rig.hours_with(240, without_any_sensor).0 >= FROST_C);
+    }
+}
+
+#[test]
+fn a_lower_target_lowers_the_kept_heat_and_the_limit_of_the_house_holds_the_heater() {
+    let mut rig = mini_pc(19.0);
+    rig.hours_with(48, without_outdoors);
+
+    rig.inputs.mode.mode = Mode::Away;
+    assert_about(mean_w(&mut rig, 12, without_any_sensor), 18.0 * 19.0 * 0.75);
+    rig.inputs.house_is_full = true;
+    assert_eq!(mean_w(&mut rig, 6, without_any_sensor), 25.0);
+}
+
+#[test]
+fn the_element_of_a_tank_stays_off() {
+    let tank = RadiatorSpec { heats: Heats::Water { tank_l: 200.0 }, ..salon() };
+    let mut rig = Rig::new(with_element(tank, 2000.0), 30.0);
+    rig.inputs.override_c = Some(55.0);
+    assert!(rig.minute(|_| {}).element_on);
+
+    assert!((0..3 * 1440).all(|_| !rig.minute(without_any_sensor).element_on));
+    assert_eq!((rig.decision.activity, rig.heat_w()), (Activity::Fallback, 50.0));
+}
+
+#[test]
+fn a_room_that_reads_in_fahrenheit_is_reported_and_kept_from_freezing() {
+    for (room_c, outdoor_c) in [(5.0, None), (5.0, Some(-10.0)), (2.0, Some(-10.0))] {
+        let in_fahrenheit = move |told: &mut Inputs<'_>| {
+            told.temperature_c = told.temperature_c.map(|c| 32.0 + 1.8 * c);
+            told.outdoor_c = outdoor_c;
+        };
+        let mut rig = mini_pc(room_c);
+        rig.around_c = -10.0;
+        let troubles = rig.minute(in_fahrenheit).troubles.clone();
+        assert!(matches!(troubles.as_slice(), [words] if words.contains("`unit: F`")), "{troubles:?}");
+
+        rig.hours_with(24, in_fahrenheit);
+        assert_between(rig.hours_with(72, in_fahrenheit), 6.5, 9.0);
+    }
+}
+
+#[test]
+fn a_room_that_has_warmed_to_41_c_gets_no_heat_also_after_a_restart() {
+    let mut rig = mini_pc(30.0);
+    rig.around_c = 45.0;
+    rig.minutes_until(without_outdoors, |rig| rig.room.temperature_c > 41.0);
+
+    rig.restart();
+    assert_eq!(mean_w(&mut rig, 3, without_outdoors), 0.0);
+    assert_eq!(rig.decision.troubles, [""; 0]);
+}
+
+#[test]
+fn the_temperature_of_a_plug_does_not_let_its_room_freeze() {
+    let in_plug = |told: &mut Inputs<'_>| {
+        told.temperature_c = told.temperature_c.map(|c| c + 20.0);
+        told.may_measure_plug = true;
+    };
+    let mut rig = mini_pc(8.0);
+    rig.around_c = -10.0;
+
+    assert!(rig.hours_with(120, in_plug).0 >= FROST_C);
+    assert!(rig.decision.troubles.iter().any(|words| words.contains("may measure a plug")));
+}
+
+#[test]
+fn the_test_of_a_stuck_sensor_does_not_let_a_room_freeze() {
+    let stuck = |told: &mut Inputs<'_>| told.temperature_c = Some(8.0);
+    let mut rig = mini_pc(8.0);
+    rig.around_c = -10.0;
+    rig.inputs.override_c = Some(8.0);
+    rig.hours(96);
+
+    let (lowest_c, _) = rig.hours_with(96, stuck);
+    assert!(lowest_c >= 6.0, "{lowest_c}");
+}
