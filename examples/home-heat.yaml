@@ -13,7 +13,7 @@ home: maison
 
 address: 192.168.1.50/24
 
-mqtt: { host: broker.lan, user: thermidor, password: secret:mqtt }
+mqtt: { host: broker.lan, user: thermidor, password: secret:mqtt, home_assistant: true }
 
 outdoor: { mqtt: zigbee2mqtt/garden }
 

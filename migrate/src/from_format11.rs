@@ -4,6 +4,7 @@
 //! JSON, so it has one form whichever release stored the state. A field with its default value may be missing.
 
 mod app_caveats;
+mod heating;
 
 use serde_json::{Value, json};
 use thermidor_format11::OldState;
@@ -15,6 +16,7 @@ const STEPS: &[fn(&mut Value)] = &[
     drop_context_pieces,
     drop_passwords_from_addresses,
     app_caveats::mark,
+    heating::record_omissions,
     set_format,
 ];
 

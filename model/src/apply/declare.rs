@@ -61,6 +61,7 @@ impl State {
         self.home = Some(spec.home.clone());
         self.begin_applied_updates(at, spec);
         self.inherit_versions(spec);
+        self.end_inherited_heating(spec);
         self.rename_accounts(spec);
         self.keep_former_mail_hosts(spec);
         self.rename_backups(spec);

@@ -1,7 +1,9 @@
 //! What the regulator gets and decides, as reports and the state have it.
 
 mod decision;
+mod omissions;
 mod prices;
 
 pub use decision::{Activity, Air, ByClass, Decision, ElementFault, HeatReport, Inputs, Mode, ModeOverride};
+pub use omissions::{InheritedHeating, Omission};
 pub use prices::{PriceSlot, Prices};

@@ -133,6 +133,7 @@ crate::open_enum! {
         NobodyToNotify = "nobody-to-notify",
         RadiatorUndeclared = "radiator-undeclared",
         TargetUnfollowed = "target-unfollowed",
+        HeatingIncomplete = "heating-incomplete",
         NoFailover = "no-failover",
         AppCaveat = "app-caveat",
         InheritedCertificate = "inherited-certificate",
@@ -189,9 +190,8 @@ impl ProblemCode {
             | StepFailed => Severity::Error,
             OlderMember | NotDeclared | OwnCertificate | InheritedCertificate | DnsProviderWithdrawn
             | NoFloatingAddress | ImageAwaited | NoBackup | NoKit | NobodyToNotify | RadiatorUndeclared
-            | TargetUnfollowed | AppCaveat | NoFailover | CopiesWithoutPlace | RadiatorStillOff => {
-                Severity::Notice
-            }
+            | TargetUnfollowed | HeatingIncomplete | AppCaveat | NoFailover | CopiesWithoutPlace
+            | RadiatorStillOff => Severity::Notice,
             _ => Severity::Warning,
         }
     }

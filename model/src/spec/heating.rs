@@ -40,8 +40,18 @@ pub struct MqttSpec {
     pub tls: bool,
     pub user: Option<String>,
     pub password: Option<SecretName>,
-    /// The prefix of Home Assistant's discovery; `None`: nothing is published.
+    /// The prefix of Home Assistant's discovery, as written; see [`State::assistant_prefix`](crate::State::assistant_prefix).
     pub home_assistant: Option<String>,
+    /// `home_assistant: false`
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub declines_home_assistant: bool,
+}
+
+impl MqttSpec {
+    /// Whether `home_assistant:` is written.
+    pub fn mentions_home_assistant(&self) -> bool {
+        self.home_assistant.is_some() || self.declines_home_assistant
+    }
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -52,6 +62,9 @@ pub struct EnergySpec {
     pub feed_in: f64,
     /// The power that the house sends to the grid, W; negative while it buys.
     pub surplus: Option<SensorSpec>,
+    /// `surplus` has no `factor`, which says which way the meter counts.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub surplus_lacks_sign: bool,
     /// Of bought power, g/kWh.
     pub co2_g_per_kwh: Option<f64>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -73,7 +86,7 @@ pub enum PriceSpec {
     /// `usual`, except in these spans of the day, which don't overlap.
     Fixed { usual: f64, hours: Vec<(Window, f64)> },
     /// A number, or a list as evcc, Tibber or aWATTar publish it. `add` is added to each price, for fees and taxes.
-    Read { from: SensorSpec, add: f64 },
+    Read { from: SensorSpec, add: Option<f64> },
 }
 
 /// Work that is done for its heat.
@@ -103,7 +116,7 @@ pub struct RadiatorHeating {
     pub quiet: Vec<(Window, f64)>,
     /// `socket:`, the most that computer and element take together, W.
     pub socket_w: Option<f64>,
-    /// `fallback:`, the heat without a temperature, W; `None`: a tenth of `power`.
+    /// `fallback:`, the least heat without a temperature, W; `None`: a tenth of computer and element.
     pub fallback_w: Option<f64>,
     /// `case:`, the air in the computer's case, °C.
     pub case: Option<SensorSpec>,
@@ -136,6 +149,9 @@ pub struct RadiatorHeating {
 pub struct ElementSpec {
     pub power_w: f64,
     pub switch: SwitchSpec,
+    /// Neither does `on` start a timer in the plug, nor does `timer: true` say that the plug has one.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub lacks_timer: bool,
     /// Where its plug reports its watts, or whether it is on.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reports: Option<SensorSpec>,

@@ -92,6 +92,7 @@ pub enum Reminder {
     Address,
     Undeclared,
     Target,
+    Heating,
     Failover,
     Apps,
     Certificate,
@@ -99,13 +100,14 @@ pub enum Reminder {
 }
 
 impl Reminder {
-    pub const ALL: [Self; 10] = [
+    pub const ALL: [Self; 11] = [
         Self::Backup,
         Self::Kit,
         Self::Notify,
         Self::Address,
         Self::Undeclared,
         Self::Target,
+        Self::Heating,
         Self::Failover,
         Self::Apps,
         Self::Certificate,
@@ -121,6 +123,7 @@ impl Reminder {
             Self::Address => "address",
             Self::Undeclared => "undeclared",
             Self::Target => "target",
+            Self::Heating => "heating",
             Self::Failover => "failover",
             Self::Apps => "apps",
             Self::Certificate => "certificate",

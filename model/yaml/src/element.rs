@@ -44,14 +44,9 @@ pub(super) fn read(key: &Key, node: &Node, path: &str, findings: &mut Findings) 
             None
         }
     };
-    if has_own_timer != Some(true) && switch.as_ref().is_some_and(|switch| !starts_timer(switch)) {
-        let message = format!(
-            "`{path}` has no timer, so the heater stays on when nothing can reach its plug: put one into `on`, or set \
-             one in the plug and write `timer: true`"
-        );
-        findings.notice(key.place, message);
-    }
-    Some(ElementSpec { power_w: power_w?, switch: switch?, reports })
+    let switch = switch?;
+    let lacks_timer = has_own_timer != Some(true) && !starts_timer(&switch);
+    Some(ElementSpec { power_w: power_w?, switch, lacks_timer, reports })
 }
 
 /// Whether `on` names one of [`TIMERS`], followed by a time. A time of 0 is no timer.

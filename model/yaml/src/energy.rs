@@ -16,6 +16,7 @@ pub(super) fn read(node: &Node, findings: &mut Findings) -> Option<EnergySpec> {
         price: fields.take("price").and_then(|n| price(n, findings)),
         feed_in: fields.take("feed_in").and_then(|n| euros(n, "energy.feed_in", findings)).unwrap_or(0.0),
         surplus: sensor::take(&mut fields, "surplus", SensorUse::Power, findings),
+        surplus_lacks_sign: node.key_at("surplus").is_some() && node.key_at("surplus.factor").is_none(),
         co2_g_per_kwh: fields
             .take("co2")
             .and_then(|n| number(n, "energy.co2", "in g/kWh", 0.0..=2000.0, findings)),
@@ -56,6 +57,6 @@ fn price(node: &Node, findings: &mut Findings) -> Option<PriceSpec> {
         let hours = day_spans::read(fields, "0.18", "euros", findings, euros);
         return Some(PriceSpec::Fixed { usual: usual?, hours });
     }
-    let add = fields.read("add", euros, findings).unwrap_or(0.0);
+    let add = fields.read("add", euros, findings);
     Some(PriceSpec::Read { from: sensor::read(fields, SensorUse::Price, &["add"], findings)?, add })
 }

@@ -23,11 +23,12 @@ pub(super) fn read(key: &Key, node: &Node, findings: &mut Findings) -> Option<Mq
     }
     let user = fields.take("user").and_then(|n| non_empty_text(n, "mqtt.user", findings)).map(str::to_string);
     let password = fields.take("password").and_then(|n| password(n, "mqtt.password", "mqtt", findings));
-    let home_assistant =
-        fields.take("home_assistant").map_or(Some(DISCOVERY_PREFIX.to_string()), |n| prefix(n, findings));
+    let stated = fields.take("home_assistant");
+    let home_assistant = stated.and_then(|n| prefix(n, findings));
+    let declines_home_assistant = stated.is_some() && home_assistant.is_none();
     fields.finish(&["host", "port", "tls", "user", "password", "home_assistant"], findings);
     let port = port.unwrap_or(if tls { 8883 } else { 1883 });
-    Some(MqttSpec { host: host?, port, tls, user, password, home_assistant })
+    Some(MqttSpec { host: host?, port, tls, user, password, home_assistant, declines_home_assistant })
 }
 
 fn host(node: &Node, path: &str, findings: &mut Findings) -> Option<String> {

@@ -7,7 +7,7 @@ use super::secret_reference::secret;
 use super::service::{absolute, argv};
 use super::yaml_tree::{Key, Node, Value};
 use std::collections::BTreeMap;
-use thermidor_model::spec::units::{METER_SIGN_HINT, TEMPERATURE_UNITS};
+use thermidor_model::spec::units::TEMPERATURE_UNITS;
 use thermidor_model::spec::{EnvValue, SecretName, SensorSpec};
 
 const HOUR_S: u64 = 3600;
@@ -130,12 +130,6 @@ pub(super) fn read(
         [(key, value)] => {
             let sensor = source(key, value, &path, of, findings);
             let shift = own_offset.map_or(Some(0.0), |n| shift(n, &path, &key.text, of, findings));
-            if of == SensorUse::Power && factor.is_none() {
-                findings.notice(
-                    place,
-                    format!("`{path}` does not say which way the meter counts: {METER_SIGN_HINT}"),
-                );
-            }
             if unit.is_none() && factor.is_none() {
                 return Some(shifted(sensor?, shift?));
             }

@@ -70,7 +70,7 @@ impl EnergyRecorder {
     pub fn record(&mut self, sample: &EnergySample, service_w: &BTreeMap<ServiceName, f64>) {
         let state = self.node.state().borrow();
         self.follow(&state);
-        let month = CalendarMonth::of(jiff::Zoned::now().date());
+        let month = CalendarMonth::of(thermidor_host::time_zone::now().date());
         self.shared.lock().energy.record(month, sample, service_w);
         self.has_counted = true;
         self.save_in_s -= sample.seconds.max(0.0);

@@ -53,7 +53,7 @@ pub async fn dial(
 ) -> Result<Warned<SetTarget>, CommandError> {
     let state = node.state().borrow();
     let comfort = state.spec().and_then(|home| home.radiators.get(&radiator)?.comfort.as_ref());
-    let until_ms = comfort.and_then(|comfort| next_step_ms(comfort, &Zoned::now()));
+    let until_ms = comfort.and_then(|comfort| next_step_ms(comfort, &thermidor_host::time_zone::now()));
     let Warned { warnings, .. } = match until_ms {
         Some(until_ms) => set_target_until(node, radiator, celsius, until_ms).await?,
         None => set_target(node, radiator, Some(celsius)).await?,

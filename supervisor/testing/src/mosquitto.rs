@@ -136,6 +136,7 @@ impl Mosquitto {
             user: self.user.clone().map(|(user, _)| user),
             password: self.password().map(|_| SecretName("mqtt".into())),
             home_assistant: None,
+            declines_home_assistant: false,
         }
     }
 

@@ -54,7 +54,9 @@ impl<'a> Heater<'a> {
     /// The declaration of an element that is on while a file exists.
     fn element(&self) -> String {
         let file = self.file("element");
-        format!("{{ power: 1000, command: {{ on: [ touch, {file:?} ], off: [ rm, \"-f\", {file:?} ] }} }}")
+        format!(
+            "{{ power: 1000, timer: true, command: {{ on: [ touch, {file:?} ], off: [ rm, \"-f\", {file:?} ] }} }}"
+        )
     }
 
     fn element_is_on(&self) -> bool {
@@ -220,7 +222,7 @@ fn a_dead_broker_is_told_once_and_an_elastic_service_works_while_its_room_is_col
     let part = r#"{ image: "thermidor/record:1", command: [ sleep, 9d ] }"#;
     salon.write("chain.yaml", &format!("services:\n  node: {part}\n  index: {part}\n"));
     home.apply(&format!(
-        "home: maison\nmqtt: {{ host: {host}, home_assistant: false }}\nradiators:\n  \
+        "home: maison\nmqtt: {{ host: {host} }}\nradiators:\n  \
          salon: {{ heats: room, power: 250, sensor: {COLD_HALL}, comfort: {{ target: 10 }} }}\n  \
          bureau:\n    heats: room\n    power: 250\n    sensor: {{ mqtt: {{ topic: z/bureau, stale: 3s }} }}\n    \
          element: {}\n    comfort: {{ target: 19 }}\n  \
@@ -308,7 +310,7 @@ fn broker_fails(bureau: &Heater<'_>, broker: &mut Mosquitto) {
     std::thread::sleep(Duration::from_secs(13));
     falls_back("z/bureau did not return");
     assert_eq!(told(), 1);
-    assert!(!bureau.element_is_on(), "no `fallback` is declared for it");
+    assert!(!bureau.element_is_on(), "the floor for a warm room takes far longer to make it due");
     hears(broker);
 }
 

@@ -133,10 +133,10 @@ fn off_on_the_thermostat_stops_the_heater_also_without_a_majority_and_keeps_fros
     // After an edit the regulator believes any temperature, and may switch the element at once.
     let declare = |celsius: u32| {
         home.apply(&format!(
-            "home: maison\nmqtt: {host}\nradiators:\n  salon: {{ heats: room, power: 250 }}\n  bureau:\n    \
+            "home: maison\nmqtt: {{ host: {host}, home_assistant: true }}\nradiators:\n  salon: {{ heats: room, power: 250 }}\n  bureau:\n    \
              heats: room\n    power: 250\n    comfort: {{ target: 20 }}\n    \
              sensor: {{ command: [echo, \"{celsius}\"] }}\n    case: {{ command: [echo, \"61\"] }}\n    case_limit: 60\n    \
-             element: {{ power: 1000, command: {{ on: [ touch, {file:?} ], off: [ rm, \"-f\", {file:?} ] }} }}\n"
+             element: {{ power: 1000, timer: true, command: {{ on: [ touch, {file:?} ], off: [ rm, \"-f\", {file:?} ] }} }}\n"
         ))
         .unwrap();
     };

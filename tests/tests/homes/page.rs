@@ -19,7 +19,7 @@ radiators:
     heats: room
     power: 50
     sensor: { command: [echo, \"19.3\"] }
-    element: { power: 500, command: { on: [\"true\"], off: [\"true\", off] } }
+    element: { power: 500, timer: true, command: { on: [\"true\"], off: [\"true\", off] } }
     comfort: { target: 20 }
   bureau: { heats: room, power: 50 }
   cave: { heats: room, power: 50 }

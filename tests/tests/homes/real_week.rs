@@ -69,7 +69,7 @@ fn a_house_reads_its_devices_keeps_its_limit_and_follows_dial_boost_and_heat_off
         [0, 1].map(|later| ["mon", "tue", "wed", "thu", "fri", "sat", "sun"][(weekday + later) % 7]);
     let declare = |energy: &str| {
         home.apply(&format!(
-            "home: maison\nmqtt: {host}\noutdoor: {{ mqtt: garden }}\nenergy: {{ price: {{ mqtt: prices }}, {energy} }}\nradiators:\n  \
+            "home: maison\nmqtt: {{ host: {host}, home_assistant: true }}\noutdoor: {{ mqtt: garden }}\nenergy: {{ price: {{ mqtt: prices }}, {energy} }}\nradiators:\n  \
              salon: {{ heats: room, power: 50, sensor: {{ mqtt: salon, offset: -1.5 }}, meter: {{ mqtt: plug }}, {}, \
              comfort: {{ target: 21, schedule: {{ {today}-{tomorrow}: 15 }} }} }}\n  \
              bureau: {{ heats: room, power: 50, sensor: {{ mqtt: bureau }}, {}, comfort: {{ target: 20 }} }}\n",
@@ -129,6 +129,6 @@ fn a_house_reads_its_devices_keeps_its_limit_and_follows_dial_boost_and_heat_off
     }
 
     broker.publish("em", r#"{"id":0,"total_act_power":2500.0,"total_aprt_power":2600.1}"#, true).unwrap();
-    declare("surplus: { mqtt: em }");
+    declare("surplus: { mqtt: em, factor: -1 }");
     prints(&home, &["status"], &["The house buys 2500 W."]);
 }

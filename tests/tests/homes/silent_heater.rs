@@ -40,7 +40,7 @@ fn serve(home: &Home, answer: impl Fn(&TcpStream) -> io::Result<()> + Send + 'st
     address
 }
 
-/// It has no timer, and wants a token.
+/// It wants a token, and its timer does not work.
 fn plug(home: &Home, household: SharedHousehold) -> SocketAddr {
     let bureau = home.lab.radiator("bureau").unwrap().address();
     serve(home, move |mut stream| {
@@ -124,7 +124,7 @@ fn another_radiator_switches_it_off_and_tells_the_household_also_without_a_major
     home.apply(&format!(
         "home: maison\nradiators:\n  bureau: {{ heats: room, power: 250 }}\n  salon:\n    heats: room\n    \
          power: 250\n    sensor: {{ command: [echo, \"12\"] }}\n    comfort: {{ target: 20 }}\n    \
-         element: {{ power: 2000, http: {{ on: \"http://{plug}/on\", off: \"http://{plug}/off\", token: \"secret:key\" }} }}\n\
+         element: {{ power: 2000, timer: true, http: {{ on: \"http://{plug}/on\", off: \"http://{plug}/off\", token: \"secret:key\" }} }}\n\
          notify:\n  to: marie@elsewhere.example\n  from: home@elsewhere.example\n  \
          smtp: {{ host: {}, port: {}, tls: false, user: marie, password: \"secret:key\" }}\n",
         smtp.ip(),

@@ -54,7 +54,7 @@ fn heated_home(test: &str, more_services: &str) -> Result<Home> {
     let radiators = ROOMS.map(|(name, celsius)| {
         format!(
             "  {name}:\n    heats: room\n    power: 50\n    sensor: {{ command: [echo, \"{celsius}\"] }}\n    \
-             element: {{ power: 500, command: {{ on: [\"true\"], off: [\"true\", off] }} }}\n    \
+             element: {{ power: 500, timer: true, command: {{ on: [\"true\"], off: [\"true\", off] }} }}\n    \
              comfort: {{ target: 20 }}\n"
         )
     });

@@ -26,7 +26,7 @@ pub(super) struct Radiator {
     quiet: Option<BTreeMap<String, f64>>,
     /// The most that computer and element take together, in watts.
     socket: Option<f64>,
-    /// The heat while the temperature is unknown, in watts. Default: a tenth of `power`.
+    /// The least heat while the temperature is unknown, in watts. Default: a tenth of computer and element.
     fallback: Option<f64>,
     /// Where the temperature of the air in the computer's case is read.
     case: Option<Sensor>,
@@ -193,7 +193,8 @@ struct Element {
     http: Option<HttpSwitch>,
     /// It is switched by two commands.
     command: Option<CommandSwitch>,
-    /// Whether a timer that is set in the plug switches it off when `on` is no longer repeated. Default: false.
+    /// Whether a timer that is set in the plug switches it off when `on` is no longer repeated. It is needed unless
+    /// `on` starts a timer.
     timer: Option<bool>,
     /// Where the plug reports its watts, or whether it is on. Heat then counts only as far as the plug reports it.
     reports: Option<Sensor>,
@@ -294,7 +295,7 @@ pub(super) struct Mqtt {
     /// `secret:NAME`.
     #[schemars(regex(pattern = "^secret:"))]
     password: Option<String>,
-    /// Whether radiators are announced to Home Assistant, or the prefix of its discovery. Default: true.
+    /// Whether Home Assistant may see and control the radiators, or the prefix of its discovery. Default: false.
     home_assistant: Option<TextOr<bool>>,
 }
 
@@ -305,7 +306,7 @@ pub(super) struct Energy {
     price: Option<Price>,
     /// What a kWh of one's own would earn, in euros. Default: 0.
     feed_in: Option<f64>,
-    /// The power that the house sends to the grid, in watts; negative while it buys.
+    /// The power that the house sends to the grid, in watts; negative while it buys. It needs `factor`, -1 or 1.
     surplus: Option<Sensor>,
     /// CO2 of bought power, g/kWh.
     co2: Option<f64>,
@@ -345,7 +346,7 @@ struct PriceRead {
     mqtt: Option<TextOr<Topic>>,
     /// Each price is multiplied by this: 0.01 for cents.
     factor: Option<f64>,
-    /// Then this is added, for fees and taxes. Default: 0.
+    /// Then this is added, for fees and taxes. Wholesale prices need it. Default: 0.
     add: Option<f64>,
 }
 

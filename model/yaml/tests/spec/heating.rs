@@ -81,6 +81,7 @@ fn every_key_is_read() {
         user: Some("thermidor".into()),
         password: Some(secret("mqtt")),
         home_assistant: Some("ha".into()),
+        declines_home_assistant: false,
     };
     assert_eq!(spec.heating.mqtt, Some(broker));
     let service = |name: &str| FillerSpec::Service(name.parse().unwrap());
@@ -210,7 +211,8 @@ fn a_host_is_enough_for_a_broker() {
         let mqtt = home("", &format!("mqtt: {given}")).heating.mqtt.unwrap();
         (mqtt.host, mqtt.port, mqtt.home_assistant)
     };
-    assert_eq!(broker("broker.lan"), ("broker.lan".into(), 1883, Some("homeassistant".into())));
+    assert_eq!(broker("broker.lan"), ("broker.lan".into(), 1883, None));
+    assert_eq!(broker("{ host: b, home_assistant: true }"), ("b".into(), 1883, Some("homeassistant".into())));
     assert_eq!(broker("{ host: \"fd00::1\", port: 1, home_assistant: false }"), ("fd00::1".into(), 1, None));
 }
 
@@ -231,7 +233,7 @@ fn a_surplus_by_mqtt_is_soon_stale_and_a_price_late() {
     let energy = home("", "mqtt: b\nenergy: { price: { mqtt: p }, surplus: { mqtt: s } }").heating.energy;
     let topic = |topic: &str, stale_s| SensorSpec::Mqtt { topic: topic.into(), path: String::new(), stale_s };
     assert_eq!(energy.surplus, Some(topic("s", 300)));
-    assert_eq!(energy.price, Some(PriceSpec::Read { from: topic("p", 86_400), add: 0.0 }));
+    assert_eq!(energy.price, Some(PriceSpec::Read { from: topic("p", 86_400), add: None }));
 }
 
 #[test]
@@ -332,7 +334,7 @@ fn an_element_in_kilowatts_gets_a_notice() {
 }
 
 #[test]
-fn a_plug_without_a_timer_gets_a_notice() {
+fn a_new_plug_without_a_timer_is_refused() {
     let cases = [
         (r#"http: { on: "http://p/relay/0?turn=on", off: "http://p/relay/0?turn=off" }"#, false),
         (r#"http: { on: "http://p/relay/0?turn=on&timer=0", off: "http://p/off" }"#, false),
@@ -356,12 +358,59 @@ fn a_plug_without_a_timer_gets_a_notice() {
         ("command: { on: relay on, off: relay off }", false),
     ];
     for (switch, has_timer) in cases {
-        let (_, notices) = read(&format!(
-            "home: maison\nmqtt: b\nradiators: {{ salon: {{ heats: room, power: 250, element: {{ power: 500, {switch} }} }} }}"
-        ));
-        let is_warned =
-            notices.iter().any(|notice| notice.contains("`radiators.salon.element` has no timer"));
-        assert_eq!(is_warned, !has_timer, "{switch}");
+        let spec = home(&format!("element: {{ power: 500, {switch} }}"), "mqtt: b");
+        let refusals = difference(None, &spec, &State::default()).refusals;
+        assert_eq!(refusals.iter().any(|words| words.contains("`timer: true`")), !has_timer, "{switch}");
+    }
+}
+
+#[test]
+fn an_omission_is_refused_only_in_a_new_or_changed_entry_and_its_hint_mends_it() {
+    let mut state = State::default();
+    let declared = |entry: &str, more: &str| {
+        let entry = entry.replace("MORE", more);
+        if entry.starts_with("element") { home(&entry, "") } else { home("", &entry) }
+    };
+    for (entry, line) in [
+        ("element: { power: 900, command: { on: relay 1 on, off: relay 1 off } MORE }", "timer: true"),
+        ("energy: { surplus: { file: /meter1 MORE } }", "factor: -1"),
+        ("energy: { surplus: { file: /meter1, unit: kW MORE } }", "factor: 1"),
+        ("energy: { price: { http: 'https://api.awattar.de/v1/marketdata', factor: 2 MORE } }", "add: 0.18"),
+        ("energy: { price: { command: [curl, 'https://api.energy-charts.info/1'] MORE } }", "add: 0"),
+        ("mqtt: { host: broker1 MORE }", "home_assistant: true"),
+        ("mqtt: { host: broker1 MORE }", "home_assistant: false"),
+    ] {
+        state.inherited_heating.home_assistant = entry.starts_with("mqtt").then(|| "homeassistant".into());
+        let old = declared(entry, "");
+        let changed = declared(&entry.replace('1', "2"), "");
+        let mended = declared(entry, &format!(", {line}"));
+
+        assert!(difference(Some(&old), &old, &state).is_empty(), "{entry}");
+        for (old, new) in [(&home("", ""), &old), (&old, &changed)] {
+            let refusals = difference(Some(old), new, &state).refusals;
+            assert!(matches!(&refusals[..], [words] if words.contains(&format!("`{line}`"))), "{refusals:?}");
+        }
+        let mending = difference(Some(&old), &mended, &state);
+        assert_eq!((mending.changes.len(), mending.refusals.len()), (1, 0), "{entry}");
+    }
+}
+
+#[test]
+fn the_prices_of_a_supplier_need_no_surcharge() {
+    let spec = home("", "energy: { price: { http: 'http://evcc.lan:7070/api/tariff/grid' } }");
+    assert_eq!(difference(None, &spec, &State::default()).refusals, [""; 0]);
+}
+
+#[test]
+fn a_time_zone_is_a_name_and_its_change_is_shown() {
+    let paris = home("", "time_zone: Europe/Paris");
+    let shown = difference(Some(&home("", "")), &paris, &State::default()).to_string();
+    assert_eq!(shown, "+ time_zone: Europe/Paris  (schedules and all other times of day follow it)\n");
+
+    for wrong in ["../../etc/passwd", "/etc/localtime", "'+01:00'", "Europe Paris"] {
+        let text = format!("home: maison\ntime_zone: {wrong}\n");
+        let errors = parse(&text, "home.yaml", &BTreeMap::new(), &no_files).unwrap_err();
+        assert!(errors.render(false).contains("`time_zone: Europe/Paris`"), "{wrong}");
     }
 }
 

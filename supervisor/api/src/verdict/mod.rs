@@ -5,6 +5,7 @@ mod causes;
 mod condition;
 mod mail_to_do;
 mod merged;
+mod omissions;
 mod plugs;
 mod table;
 #[cfg(test)]

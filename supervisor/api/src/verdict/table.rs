@@ -299,6 +299,9 @@ table! {
     AppCaveat: "An app works differently than its authors meant", "Une appli ne fonctionne pas comme prévu", "Eine App arbeitet anders als vorgesehen",
         "It lacks a VPN, a login or a common folder that it would have under Docker Compose.",
         "run `thermidor apply`, which says how to change or accept that";
+    HeatingIncomplete: "A setting for the heating is missing", "Il manque un réglage du chauffage", "Eine Einstellung der Heizung fehlt",
+        "A heater may stay on, costs may be wrong, or others may control the heating.",
+        "add the line that `thermidor status` names with `thermidor edit`";
     NoFailover: "One failure would stop the home", "Une seule panne arrêterait la maison", "Ein Ausfall würde das Haus stoppen",
         "Failover needs three machines, of which one may be a witness.",
         "add a machine with `thermidor invite`";

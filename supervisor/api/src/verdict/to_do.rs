@@ -17,6 +17,7 @@ pub(super) fn of(home: &HomeStatus, state: Option<&State>) -> Vec<Problem> {
         Reminder::Address => no_address(home, spec),
         Reminder::Undeclared => undeclared(home),
         Reminder::Target => unfollowed_target(home, state, spec),
+        Reminder::Heating => super::omissions::to_do(state, spec),
         Reminder::Failover => no_failover(home),
         Reminder::Apps => super::app_to_do::unaccepted_caveat(spec),
         Reminder::Certificate => super::mail_to_do::inherited_certificate(state),

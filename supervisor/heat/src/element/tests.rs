@@ -17,7 +17,7 @@ fn open(_: &SecretName) -> anyhow::Result<String> {
 }
 
 fn declared(switch: SwitchSpec) -> ElementSpec {
-    ElementSpec { power_w: 1000.0, switch, reports: None }
+    ElementSpec { power_w: 1000.0, switch, lacks_timer: false, reports: None }
 }
 
 /// It appends its name and each state to a file.

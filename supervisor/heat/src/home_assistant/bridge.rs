@@ -27,7 +27,7 @@ use tokio::sync::watch::{self, error::RecvError};
 use tracing::{debug, warn};
 
 /// Where Home Assistant says that it has started, whatever its discovery prefix.
-const BIRTH_TOPIC: &str = "homeassistant/status";
+pub(super) const BIRTH_TOPIC: &str = "homeassistant/status";
 
 /// The shortest time between two sets of measurements.
 const FIGURES_EVERY: Duration = Duration::from_secs(5);
@@ -55,7 +55,7 @@ impl AssistantSettings {
         // The topics of a superseded home are its successor's.
         let mqtt = state.spec().filter(|_| state.superseded_by().is_none())?.heating.mqtt.as_ref()?;
         Some(Self {
-            prefix: mqtt.home_assistant.clone()?,
+            prefix: state.assistant_prefix()?.to_owned(),
             radiator: state.members.get(&node)?.name.clone(),
             password: mqtt.password.as_ref().and_then(|name| state.secrets.get(&name.0)).cloned(),
             mqtt: mqtt.clone(),
@@ -65,7 +65,7 @@ impl AssistantSettings {
 
 /// Whether home.yaml no longer wants the entities. They stay when only one radiator stops speaking, as when it leaves.
 pub fn is_withdrawn(state: &State) -> bool {
-    state.spec().and_then(|spec| spec.heating.mqtt.as_ref()?.home_assistant.as_ref()).is_none()
+    state.assistant_prefix().is_none()
 }
 
 pub struct AssistantBridge {

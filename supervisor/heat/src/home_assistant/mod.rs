@@ -4,6 +4,7 @@
 mod bridge;
 mod discovery;
 mod inventory;
+mod lookout;
 mod orders;
 mod states;
 #[cfg(test)]
@@ -27,6 +28,16 @@ const AGAIN: Duration = Duration::from_secs(5);
 
 /// Runs for as long as the daemon lives. Without `mqtt:` it only waits for a change of the state.
 pub async fn run(
+    node: Node,
+    leader: Leader,
+    shared: SharedObserved,
+    heat: SharedHeat,
+    reports: watch::Receiver<Option<Report>>,
+) {
+    tokio::join!(lookout::run(node.clone()), keep_bridge(node, leader, shared, heat, reports));
+}
+
+async fn keep_bridge(
     node: Node,
     leader: Leader,
     shared: SharedObserved,

@@ -55,8 +55,15 @@ fn only_members_of_the_present_home_connect_and_only_home_yaml_withdraws_the_ent
     assert!(AssistantSettings::of(&state, 1).is_none());
     for home_assistant in [None, Some("ha".to_string())] {
         let is_wanted = home_assistant.is_some();
-        let mqtt =
-            MqttSpec { host: "b".into(), port: 1883, tls: false, user: None, password: None, home_assistant };
+        let mqtt = MqttSpec {
+            host: "b".into(),
+            port: 1883,
+            tls: false,
+            user: None,
+            password: None,
+            home_assistant,
+            declines_home_assistant: false,
+        };
         state.declared.as_mut().unwrap().spec.heating.mqtt = Some(mqtt);
         assert_eq!(AssistantSettings::of(&state, 1).is_some(), is_wanted);
         assert_eq!(is_withdrawn(&state), !is_wanted);

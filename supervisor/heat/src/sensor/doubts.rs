@@ -1,7 +1,8 @@
-//! Why a reading may be wrong. It is used all the same, since a home may have relied on it for long.
+//! Why a reading may be wrong.
 
 #[derive(Debug, Clone, Default, PartialEq)]
 pub(super) struct ReadingDoubts {
+    /// Why a price seems to lack tax or fees.
     pub tax: Option<String>,
     /// Its name, unless it is the euro.
     pub currency: Option<&'static str>,
@@ -10,7 +11,7 @@ pub(super) struct ReadingDoubts {
 }
 
 impl ReadingDoubts {
-    /// `adds_fees`: home.yaml adds something to the price, so its author knows what it lacks.
+    /// `adds_fees`: home.yaml says what to add to the price, so its author knows what it lacks.
     pub(super) fn words(self, adds_fees: bool) -> Option<String> {
         let currency = self.currency.map(|name| {
             format!("the prices are {name}, not euros: add `factor:` with what one is worth in euros, or 1 to keep them")

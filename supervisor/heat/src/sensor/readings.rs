@@ -25,6 +25,8 @@ const FIRST_MAX: Duration = Duration::from_millis(500);
 pub struct Readings {
     /// Room or water, °C.
     pub temperature_c: Option<f64>,
+    /// That temperature comes from a plug, and may be the plug's own.
+    pub may_measure_plug: bool,
     pub outdoor_c: Option<f64>,
     pub case_c: Option<f64>,
     pub air: Air,
@@ -124,6 +126,8 @@ impl SensorRole {
 
 /// Each declared sensor is read in a task of its own until this is dropped.
 pub struct Sensors {
+    /// Whether a price that is in doubt is used, as it was before the home's upgrade.
+    pub uses_doubted_price: bool,
     sysfs: PathBuf,
     running: BTreeMap<SensorRole, Arc<RunningSensor>>,
     /// There is one while a sensor needs it.
@@ -140,6 +144,7 @@ impl Sensors {
 
     pub fn new(sysfs: PathBuf) -> Self {
         Self {
+            uses_doubted_price: false,
             sysfs,
             running: BTreeMap::new(),
             broker: None,
@@ -239,11 +244,19 @@ impl Sensors {
 
     fn collect(&mut self, home: &HomeHeating, radiator: &RadiatorSpec, readings: &mut Readings) {
         let mut values = BTreeMap::new();
-        let adds_fees = matches!(home.energy.price, Some(PriceSpec::Read { add, .. }) if add != 0.0);
+        let adds_fees = matches!(home.energy.price, Some(PriceSpec::Read { add: Some(_), .. }));
         for (role, sensor) in &self.running {
             let (value, trouble) = sensor.latest();
-            let doubt = sensor.doubts().words(adds_fees).filter(|_| value.is_some());
-            readings.doubts.extend(doubt.map(|why| role.trouble(why)));
+            let doubts = sensor.doubts();
+            readings.may_measure_plug |= *role == SensorRole::Temperature && doubts.in_plug.is_some();
+            if let (Some(why), Some(_)) = (doubts.words(adds_fees), &value) {
+                if *role == SensorRole::Price && !self.uses_doubted_price {
+                    readings.troubles.push(role.trouble(why));
+                    continue;
+                }
+                readings.doubts.push(role.trouble(why));
+            }
+
             let list = if sensor.is_awaited() { &mut readings.awaited } else { &mut readings.troubles };
             list.extend(trouble.map(|why| role.trouble(why.to_string())));
             values.extend(value.map(|value| (*role, value)));
@@ -270,9 +283,8 @@ impl Sensors {
                 .troubles
                 .push(SensorRole::Meter.trouble("the plug reports no watts, only whether it is on".into()));
         }
-        let has_factor = matches!(home.energy.surplus, Some(SensorSpec::Converted { .. }));
         let passed = std::mem::replace(&mut self.collected, Instant::now()).elapsed();
-        match home.energy.surplus.is_some() && !has_factor {
+        match home.energy.surplus_lacks_sign {
             true => {
                 let trouble = self.nights.observe(readings.surplus_w, now().minute_of_day, passed);
                 readings.surplus_w.take_if(|_| trouble.is_some());
@@ -287,11 +299,11 @@ impl Sensors {
                 Prices::Daily { usual: *usual, hours: hours.clone() }
             }
             (Some(PriceSpec::Read { add, .. }), Some(SensorValue::Number(price))) => {
-                Prices::Daily { usual: price + add, hours: Vec::new() }
+                Prices::Daily { usual: price + add.unwrap_or(0.0), hours: Vec::new() }
             }
             (Some(PriceSpec::Read { add, .. }), Some(SensorValue::Slots(mut slots))) => {
                 for slot in &mut slots {
-                    slot.price += add;
+                    slot.price += add.unwrap_or(0.0);
                 }
                 Prices::Published(slots)
             }

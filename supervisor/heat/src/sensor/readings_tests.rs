@@ -228,24 +228,48 @@ async fn a_long_list_of_prices_is_asked_for_once_and_outlasts_stale() {
     let mut radiator = SensedRadiator::new(None);
     let from =
         SensorSpec::Http { url, path: String::new(), stale_s: 1, token: None, headers: BTreeMap::new() };
-    radiator.home.energy.price = Some(PriceSpec::Read { from, add: 0.125 });
+    radiator.home.energy.price = Some(PriceSpec::Read { from, add: Some(0.125) });
     radiator.until(|readings| readings.prices != Prices::Unknown).await;
     tokio::time::sleep(Duration::from_millis(1200)).await;
     assert_eq!(radiator.read().await.prices.at(now_ms, 0), Some(0.375));
     assert_eq!(asked.load(Ordering::Relaxed), 1);
-    radiator.home.energy.price = Some(PriceSpec::Read { from: command(&["echo", "0.5"]), add: 0.125 });
+    radiator.home.energy.price = Some(PriceSpec::Read { from: command(&["echo", "0.5"]), add: Some(0.125) });
     radiator.until(|readings| readings.prices.at(0, 0) == Some(0.625)).await;
 }
 
 #[tokio::test]
-async fn a_doubtful_price_is_used_and_has_a_warning_until_home_yaml_settles_it() {
-    let mut radiator = SensedRadiator::new(None);
+async fn a_doubtful_price_is_refused_until_home_yaml_settles_it_unless_the_home_has_inherited_it() {
     let untaxed = r#"{"price":0.25,"price_incl_vat":0.3}"#;
-    for (message, add, doubts) in [(untaxed, 0.0, 1), (untaxed, 0.25, 0), ("0.25 NOK/kWh", 0.5, 1)] {
+    let wholesale =
+        format!(r#"[{{"start_timestamp":{},"marketprice":250,"unit":"Eur/MWh"}}]"#, unix_ms() - 60_000);
+    for (message, add, line) in [
+        (untaxed, None, Some("`path: price_incl_vat`")),
+        (untaxed, Some(0.25), None),
+        (wholesale.as_str(), None, Some("`add: 0.18`")),
+        (wholesale.as_str(), Some(0.0), None),
+        ("0.25 NOK/kWh", Some(0.5), Some("`factor:`")),
+    ] {
+        let mut radiator = SensedRadiator::new(None);
         radiator.home.energy.price = Some(PriceSpec::Read { from: command(&["echo", message]), add });
-        let readings = radiator.until(|readings| readings.prices.at(0, 0) == Some(0.25 + add)).await;
-        let test = radiator.sensors.list(&readings, None).tests().remove(0);
-        assert_eq!((test.trouble, usize::from(test.warning.is_some())), (None, doubts), "{readings:?}");
+        radiator.sensors.uses_doubted_price = true;
+        let price = Some(0.25 + add.unwrap_or(0.0));
+        let inherited = radiator.until(|readings| readings.prices.at(unix_ms(), 0) == price).await;
+        assert_eq!((inherited.troubles.len(), inherited.doubts.len()), (0, usize::from(line.is_some())));
+
+        radiator.sensors.uses_doubted_price = false;
+        let new = radiator.read().await;
+        assert_eq!(new.prices == Prices::Unknown, line.is_some(), "{message}");
+        assert!(line.is_none_or(|line| new.troubles[0].words.contains(line)), "{new:?}");
+    }
+}
+
+#[tokio::test]
+async fn the_regulator_hears_that_a_temperature_may_be_that_of_a_plug() {
+    for (message, is_plug) in [(r#"{"power":900,"temperature":38}"#, true), (r#"{"temperature":38}"#, false)]
+    {
+        let mut radiator = SensedRadiator::new(Some(command(&["echo", message])));
+        let readings = radiator.until(|readings| readings.temperature_c == Some(38.0)).await;
+        assert_eq!(readings.may_measure_plug, is_plug);
     }
 }
 

@@ -194,6 +194,7 @@ impl Thermostat {
         let node = &self.node;
         let makes_heat = has_filler(state, node.id(), &room.spec);
         let open = |name: &SecretName| open_named(node, state, name);
+        self.sensors.uses_doubted_price = state.inherited_heating.price;
         let readings = self.sensors.read(&home.heating, &room.spec, makes_heat, open).await;
         // The home's state is read last: what is no longer unstored is in it, though maybe not in that of this step.
         let unstored = self.heat.lock().unstored_heat_off;

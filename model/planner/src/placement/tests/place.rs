@@ -109,7 +109,7 @@ fn a_power_off_warns_of_the_heater_that_then_stays_cold() {
     let mut spec = home_spec();
     let switch = SwitchSpec::Mqtt { topic: "plug".into(), on: "ON".into(), off: "OFF".into() };
     spec.radiators.get_mut(&radiator("bureau")).unwrap().heating.element =
-        Some(ElementSpec { power_w: 1000.0, switch, reports: None });
+        Some(ElementSpec { power_w: 1000.0, switch, lacks_timer: false, reports: None });
     let home = running(spec);
     let warnings = |node, power_off| off_warnings(&home.state, home.now(), node, power_off);
     assert!(warnings(BUREAU, true)[0].starts_with("nothing switches the heater of bureau on"));

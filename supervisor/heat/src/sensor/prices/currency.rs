@@ -1,4 +1,4 @@
-//! Prices in other currencies than euros. They are read all the same, since they tell cheap hours from dear ones.
+//! Prices in other currencies than euros.
 
 use crate::sensor::error::Flaw;
 use crate::sensor::leaves::has_any;

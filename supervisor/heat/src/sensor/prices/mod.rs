@@ -9,7 +9,7 @@ mod units;
 
 use super::doubts::ReadingDoubts;
 use super::error::Flaw;
-use super::leaves::{leaves, listed};
+use super::leaves::{has_any, leaves, listed, plain};
 use super::payload::SaidValue;
 use super::quantity::{Conversion, Quantity, SensorValue};
 use super::stamp::time_ms;
@@ -20,8 +20,10 @@ use serde_json::Value;
 use shapes::PriceList;
 pub(super) use shapes::is_list;
 use std::collections::BTreeMap;
+use thermidor_host::time_zone;
 use thermidor_model::heat::PriceSlot;
 use thermidor_model::name::UnixMs;
+use thermidor_model::spec::units::SURCHARGE_HINT;
 pub(super) use units::{of_key as unit_of_key, stated_in as unit_stated_in};
 
 /// The longest that a price without an end lasts.
@@ -75,15 +77,27 @@ pub(super) fn slots(
         }
     }
     let (place, mut doubts) = (listed(places), ReadingDoubts::default());
-    if let Some(list) = lists.first().filter(|_| field.is_empty() && declared.is_empty()) {
-        let taken = EntryFields::of(list, field)?.price;
-        doubts.tax = tax_doubt(&list.entries[0], &taken, |name| list.path_of(name));
+    if let Some(list) = lists.first() {
+        let fields = EntryFields::of(list, field)?;
+        if field.is_empty() && declared.is_empty() {
+            doubts.tax = tax_doubt(&list.entries[0], &fields.price, |name| list.path_of(name));
+        }
+        let unit = units::of(list, &fields, !declared.is_empty())?;
+        if doubts.tax.is_none() && is_wholesale(&fields.price, unit.as_deref()) {
+            doubts.tax = Some(format!("these are wholesale prices: {SURCHARGE_HINT}"));
+        }
     }
     match (lists.is_empty(), slots.is_empty()) {
         (true, _) => Ok(None),
         (_, true) => Err(Flaw::Absent("its list has no price".into())),
         _ => Ok(Some(SaidValue { value: SensorValue::Slots(slots), age: None, place, doubts })),
     }
+}
+
+/// Only exchanges count in MWh.
+fn is_wholesale(field: &str, unit: Option<&str>) -> bool {
+    has_any(&plain(field), "marketprice spot dayahead wholesale")
+        || unit.is_some_and(|it| plain(it).contains("mwh"))
 }
 
 fn read(
@@ -93,7 +107,7 @@ fn read(
 ) -> Result<(DatedPrices, String), Flaw> {
     let fields = EntryFields::of(list, field)?;
     let unit = units::of(list, &fields, !declared.is_empty())?;
-    let zone = if fields.start.to_lowercase().contains("utc") { TimeZone::UTC } else { TimeZone::system() };
+    let zone = if fields.start.to_lowercase().contains("utc") { TimeZone::UTC } else { time_zone::get() };
     let (mut prices, mut repeats) = (DatedPrices::new(), 0);
     for entry in list.entries.iter() {
         let entry = leaves(entry);

@@ -1,0 +1,105 @@
+//! Whether the home serves Home Assistant, and what it has told the household about that.
+
+use super::{Applied, stale};
+use crate::command::Outcome;
+use crate::heat::Omission;
+use crate::name::UnixMs;
+use crate::spec::HomeSpec;
+use crate::state::{State, Weight};
+
+const FOUND: &str = "Home Assistant seems to use the MQTT broker. To show it the radiators and let it control them, \
+    add `home_assistant: true` to `mqtt` with `thermidor edit`";
+
+impl State {
+    /// The prefix of Home Assistant's discovery; `None`: the home publishes no state by MQTT, and obeys no command.
+    pub fn assistant_prefix(&self) -> Option<&str> {
+        let written = self.spec()?.heating.mqtt.as_ref()?.home_assistant.as_deref();
+        written.or(self.inherited_heating.home_assistant.as_deref())
+    }
+
+    /// Whether `mqtt:` says nothing about Home Assistant, and the household has not heard of that yet.
+    pub fn may_tell_of_assistant(&self) -> bool {
+        let mqtt = self.spec().and_then(|spec| spec.heating.mqtt.as_ref());
+        !self.has_told_of_assistant && mqtt.is_some_and(|mqtt| !mqtt.mentions_home_assistant())
+    }
+
+    pub(super) fn tell_of_assistant(&mut self, at: UnixMs) -> Applied {
+        if !self.may_tell_of_assistant() {
+            return stale("nothing is left to tell about Home Assistant");
+        }
+
+        let text = match self.inherited_heating.home_assistant {
+            Some(_) => format!("{}: {}", Omission::HomeAssistant.text(), Omission::HomeAssistant.hint()),
+            None => FOUND.to_owned(),
+        };
+        self.has_told_of_assistant = true;
+        self.record_event(at, Weight::Mail, "home-assistant", text);
+        Ok(Outcome::Done)
+    }
+
+    /// An entry that changes gets the present defaults.
+    pub(super) fn end_inherited_heating(&mut self, spec: &HomeSpec) {
+        let old = self.spec().map(|old| &old.heating);
+        let keeps_broker = old.is_some_and(|old| old.mqtt == spec.heating.mqtt);
+        let keeps_price = old.is_some_and(|old| old.energy.price == spec.heating.energy.price);
+
+        self.inherited_heating.price &= keeps_price;
+        if !keeps_broker {
+            self.inherited_heating.home_assistant = None;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::spec::MqttSpec;
+    use crate::testing::{declare, done, home_of, home_spec};
+    use crate::{Command, Proposal};
+
+    fn declare_broker(state: &mut State, declines_home_assistant: bool) {
+        let mut spec = home_spec(1);
+        spec.heating.mqtt = Some(MqttSpec {
+            host: "broker.lan".into(),
+            port: 1883,
+            tls: false,
+            user: None,
+            password: None,
+            home_assistant: None,
+            declines_home_assistant,
+        });
+        let command = declare(state, spec);
+        done(state, command);
+    }
+
+    fn told(state: &mut State) -> Option<String> {
+        let outcome = state.apply(&Proposal { at_ms: 0, command: Command::TellOfHomeAssistant });
+        (outcome == Outcome::Done).then(|| state.events.back().unwrap().text.clone())
+    }
+
+    #[test]
+    fn a_broker_alone_serves_nobody_and_a_home_assistant_on_it_is_mentioned_once() {
+        let mut state = home_of(1);
+        declare_broker(&mut state, true);
+        assert_eq!(told(&mut state), None);
+
+        declare_broker(&mut state, false);
+        assert_eq!(state.assistant_prefix(), None);
+        assert_eq!(told(&mut state).as_deref(), Some(FOUND));
+        assert_eq!(told(&mut state), None);
+    }
+
+    #[test]
+    fn an_upgraded_home_keeps_home_assistant_until_its_file_decides() {
+        let mut state = home_of(1);
+        declare_broker(&mut state, false);
+        state.inherited_heating.home_assistant = Some("homeassistant".into());
+
+        declare_broker(&mut state, false);
+        assert_eq!(state.assistant_prefix(), Some("homeassistant"));
+        assert!(told(&mut state).unwrap().contains("can control the heating"));
+
+        declare_broker(&mut state, true);
+        assert_eq!(state.assistant_prefix(), None);
+    }
+}
