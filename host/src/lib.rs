@@ -24,3 +24,4 @@ pub mod slowness;
 pub mod tcp_sockets;
 pub mod threads;
 pub mod ticks;
+pub mod time_zone;

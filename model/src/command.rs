@@ -532,6 +532,14 @@ pub enum Command {
         radiator: RadiatorName,
         on: bool,
     },
+    /// The zone that `time_zone:` names, or the first one of a home that names none.
+    SetTimeZone {
+        zone: crate::time_zone::HomeTimeZone,
+        /// The radiators whose schedules have so far followed another zone.
+        moved: Vec<RadiatorName>,
+    },
+    /// Tells the household, once, that `mqtt:` should say whether Home Assistant is wanted.
+    TellOfHomeAssistant,
     ExtendLeases {
         number: u64,
     },

@@ -65,6 +65,7 @@ pub mod superseded;
 pub mod telemetry;
 #[doc(hidden)]
 pub mod testing;
+pub mod time_zone;
 pub mod timing;
 mod unknown_names;
 pub mod update;

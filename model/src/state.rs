@@ -71,6 +71,14 @@ pub struct State {
     pub tokens: BTreeMap<String, Invitation>,
     /// The last applied home.yaml.
     pub declared: Option<Declared>,
+    /// `None` until the radiators have proposed one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub time_zone: Option<crate::time_zone::HomeTimeZone>,
+    #[serde(default, skip_serializing_if = "crate::spec::is_default")]
+    pub inherited_heating: crate::heat::InheritedHeating,
+    /// Whether the household has heard that `mqtt:` leaves Home Assistant open.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_told_of_assistant: bool,
     /// CLI changes to fields that home.yaml also sets.
     pub overrides: Overrides,
     pub services: BTreeMap<ServiceName, Service>,
@@ -209,6 +217,9 @@ impl Default for State {
             next_node: 1,
             tokens: BTreeMap::new(),
             declared: None,
+            time_zone: None,
+            inherited_heating: Default::default(),
+            has_told_of_assistant: false,
             overrides: Overrides::default(),
             services: BTreeMap::new(),
             retired_epochs: BTreeMap::new(),

@@ -87,6 +87,7 @@ pub fn without_readings(minute: usize, seconds: f64, reachable_w: f64) -> Inputs
         weekday: (minute / 1440 % 7) as u16,
         seconds,
         temperature_c: None,
+        may_measure_plug: false,
         outdoor_c: None,
         case_c: None,
         chip_hot: false,
@@ -139,6 +140,7 @@ pub fn home_spec(radiators: usize) -> HomeSpec {
         gateway: None,
         heating: Default::default(),
         formerly: None,
+        time_zone: None,
     }
 }
 

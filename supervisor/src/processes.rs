@@ -301,7 +301,8 @@ fn vault() -> Result<(), CommandError> {
 /// Serves the web page on the listening socket that is its standard input.
 fn page(paths: &Paths) -> Result<(), CommandError> {
     let listener = std::io::stdin().as_fd().try_clone_to_owned().map_err(refused)?;
-    let zone = jiff::tz::TimeZone::system();
+    thermidor_host::time_zone::load(&paths.run);
+    let zone = thermidor_host::time_zone::get();
     rustix::thread::set_name(c"thermidor").map_err(refused)?;
     confinement::confine_to(&paths.page())
         .map_err(|e| CommandError::new(format!("the page's process can't give up its privileges: {e}")))?;

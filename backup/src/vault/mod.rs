@@ -88,11 +88,11 @@ pub struct VaultSettings {
     /// A clock that nobody can set, in ms from any starting point.
     pub uptime: Clock,
     /// Time zone of the agreed hours.
-    pub zone: TimeZone,
+    pub zone: fn() -> TimeZone,
 }
 
 impl VaultSettings {
-    /// The system's clock and time zone, and a minute of silence.
+    /// The system's clock, the home's time zone, and a minute of silence.
     pub fn new(name: HomeName) -> Self {
         let begun = Instant::now();
         Self {
@@ -100,7 +100,7 @@ impl VaultSettings {
             silence: Duration::from_secs(60),
             clock: Arc::new(unix_ms),
             uptime: Arc::new(move || begun.elapsed().as_millis() as u64),
-            zone: TimeZone::system(),
+            zone: thermidor_host::time_zone::get,
         }
     }
 }
@@ -298,6 +298,6 @@ impl Vault {
 
     /// Minute of the day in the vault's time zone.
     fn minute(&self) -> u16 {
-        crate::schedule::minute(self.now(), &self.0.settings.zone)
+        crate::schedule::minute(self.now(), &(self.0.settings.zone)())
     }
 }

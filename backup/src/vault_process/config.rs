@@ -6,7 +6,6 @@ use crate::transport::{TransportKey, TransportKeyPair};
 use crate::vault::{HomeKey, Terms, TransferLimits, Window};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
-use jiff::tz::TimeZone;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -21,9 +20,6 @@ use thermidor_model::name::HomeName;
 use zeroize::Zeroizing;
 
 const FILE: &str = "vault.json";
-/// The radiator's time zone, in which the agreed hours are given. The container itself has none.
-const LOCAL_TIME: &str = "localtime";
-
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
 pub struct VaultConfig {
     /// Format of this record.
@@ -187,22 +183,6 @@ impl VaultConfig {
         let text = serde_json::to_vec(self).map_err(|e| ConfigError::Unreadable(path.clone(), e))?;
         write_if_changed(&path, &Zeroizing::new(text)).map_err(|e| ConfigError::Io(path, e))
     }
-}
-
-/// Copies the radiator's time zone, if it has one.
-pub fn write_local_time(folder: &Path) -> Result<bool, ConfigError> {
-    let Ok(zone) = fs::read("/etc/localtime") else { return Ok(false) };
-    let path = folder.join(LOCAL_TIME);
-    write_if_changed(&path, &zone).map_err(|e| ConfigError::Io(path, e))
-}
-
-/// The time zone that the daemon has written; UTC without one.
-pub(super) fn zone(folder: &Path) -> TimeZone {
-    let Ok(bytes) = fs::read(folder.join(LOCAL_TIME)) else { return TimeZone::UTC };
-    TimeZone::tzif("the radiator's", &bytes).unwrap_or_else(|error| {
-        tracing::warn!(%error, "can't read the radiator's time zone: the agreed hours are taken as UTC");
-        TimeZone::UTC
-    })
 }
 
 /// Hash of the last file that was read, to notice changes.

@@ -9,7 +9,7 @@ mod purge;
 mod status;
 
 pub use authorization::{Access, RECOVERING_GENERATION, authorize};
-pub use config::{ConfigError, FriendConfig, VaultConfig, write_local_time};
+pub use config::{ConfigError, FriendConfig, VaultConfig};
 pub use status::{AnnouncedStatus, FriendStatus, Status, StatusError};
 
 use crate::gateway::Gateway;
@@ -114,8 +114,8 @@ pub async fn run(places: ProcessPaths, ending: impl Future<Output = ()>) -> Resu
             () = tokio::time::sleep(LOOK) => {}
         }
     };
-    let mut settings = VaultSettings::new(first.home.clone());
-    settings.zone = config::zone(&places.config);
+    thermidor_host::time_zone::load(&places.config);
+    let settings = VaultSettings::new(first.home.clone());
     let listener = TcpListener::bind(places.listen).await.map_err(listening(places.listen.to_string()))?;
     let passed = match places.passed {
         Some(at) => Some(TcpListener::bind(at).await.map_err(listening(at.to_string()))?),
@@ -154,6 +154,7 @@ pub async fn run(places: ProcessPaths, ending: impl Future<Output = ()>) -> Resu
                 Err(error) => tracing::warn!("the new configuration is ignored: {}", chain(&error)),
             },
             _ = tending.tick() => {
+                thermidor_host::time_zone::load(&places.config);
                 run_due_deletions(&vault).await;
                 let gone = present.borrow().as_ref().map(|it| it.config.gone.clone()).unwrap_or_default();
                 if remove_friend_data(&vault, gone).await {

@@ -13,6 +13,7 @@ mod energy;
 mod former_replicas;
 mod friends;
 mod heat_off;
+mod home_assistant;
 mod home_name;
 mod host_folders;
 mod idempotency;
@@ -124,6 +125,8 @@ impl State {
             Command::EndTargets => self.end_targets(at),
             Command::SetMode { mode } => self.set_mode(at, *mode),
             Command::SetHeat { radiator, on } => self.set_heat(at, radiator, *on),
+            Command::SetTimeZone { zone, moved } => self.set_time_zone(at, zone, moved),
+            Command::TellOfHomeAssistant => self.tell_of_assistant(at),
             Command::SetStopped { service, stopped } => self.set_stopped(at, service, *stopped),
             Command::SetPartStopped { app, part, stopped } => self.set_part_stopped(at, app, part, *stopped),
             Command::HoldApp { id, hold } => self.hold_app(*id, hold),

@@ -18,6 +18,9 @@ pub struct HomeSpec {
     /// `formerly:`, the name from which the home is renamed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub formerly: Option<HomeName>,
+    /// `time_zone:`; the zone in force is [`State::time_zone`](crate::State::time_zone).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub time_zone: Option<String>,
     /// `address:`, the floating address: the router forwards its ports there.
     pub address: Option<AddressSpec>,
     /// `router: forward`: the home keeps those forwards itself.

@@ -144,6 +144,7 @@ pub(super) const READ_TOP_KEYS: &[&str] = &[
     "notify",
     "silence",
     "formerly",
+    "time_zone",
     "backup",
     "mqtt",
     "outdoor",

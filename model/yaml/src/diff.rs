@@ -55,7 +55,8 @@ pub fn difference(old: Option<&HomeSpec>, new: &HomeSpec, state: &State) -> Diff
         false => "the forwards that the home has made are removed",
     };
     out.field("router".into(), old.map(router).unwrap_or_default(), router(new), consequence);
-    heating::of_home(old, new, &mut out);
+    heating::of_time_zone(old, new, &mut out);
+    heating::of_home(old, new, state, &mut out);
     radiators(old, new, state, &mut out);
     placement(old, new, &mut out);
     services(old, new, state, &mut out);

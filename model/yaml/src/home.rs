@@ -103,6 +103,7 @@ fn read(root: &Node, outside: &SpecInputs<'_>, findings: &mut Findings) -> Optio
     let home = home.and_then(|n| name::<HomeName>(text(n, "home", findings)?, n.place, findings));
     let formerly = fields.take("formerly");
     let formerly = formerly.and_then(|n| name::<HomeName>(text(n, "formerly", findings)?, n.place, findings));
+    let time_zone = fields.take("time_zone").and_then(|n| super::time_zone::read(n, findings));
     let address = fields.take("address").and_then(|n| address(n, findings));
     let router_forwards = fields.take("router").is_some_and(|n| super::router::read(n, address, findings));
     let placement = fields.take("placement").map_or_else(PlacementSpec::default, |n| placement(n, findings));
@@ -163,6 +164,7 @@ fn read(root: &Node, outside: &SpecInputs<'_>, findings: &mut Findings) -> Optio
     let mut spec = HomeSpec {
         home: home?,
         formerly,
+        time_zone,
         address,
         router_forwards,
         radiators: drafts.radiators.into_iter().filter_map(|(n, r)| Some((n, r?))).collect(),

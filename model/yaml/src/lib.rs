@@ -50,6 +50,7 @@ mod secret_reference;
 mod sensor;
 mod service;
 mod stores;
+mod time_zone;
 mod traefik_labels;
 mod volumes;
 mod web;

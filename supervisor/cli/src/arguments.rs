@@ -107,24 +107,24 @@ pub fn duration_s(text: &str) -> Result<u64, CommandError> {
     }
 }
 
-/// A time on this machine's clock.
+/// A time in the home's time zone.
 pub(crate) fn local_time(at: jiff::civil::DateTime) -> Result<jiff::Timestamp, jiff::Error> {
-    Ok(at.to_zoned(jiff::tz::TimeZone::system())?.timestamp())
+    Ok(at.to_zoned(thermidor_host::time_zone::get())?.timestamp())
 }
 
-/// A date, perhaps with a time of day; in this machine's time zone unless the text has an offset.
+/// A date, perhaps with a time of day; in the home's time zone unless the text has an offset.
 pub(crate) fn date_and_time(text: &str) -> Result<jiff::Timestamp, jiff::Error> {
     text.parse().or_else(|_| text.parse().and_then(local_time))
 }
 
 /// A time to come, as Unix ms: a duration from now, the next such time of day, `tomorrow`, or a date.
 pub(crate) fn moment_ms(text: &str) -> Result<u64, CommandError> {
-    moment_near(text, &jiff::Zoned::now(), 1)
+    moment_near(text, &thermidor_host::time_zone::now(), 1)
 }
 
 /// The same backwards: `1h` is an hour ago, and `08:00` the last such time.
 pub(crate) fn past_moment_ms(text: &str) -> Result<u64, CommandError> {
-    moment_near(text, &jiff::Zoned::now(), -1)
+    moment_near(text, &thermidor_host::time_zone::now(), -1)
 }
 
 fn moment_near(text: &str, now: &jiff::Zoned, direction: i64) -> Result<u64, CommandError> {

@@ -320,6 +320,7 @@ pub fn main(cli: Cli, run_process: RunProcess, commit: &str) -> Result<(), Comma
         && let Ok(identity) = thermidor_raft::Identity::load(&paths.data)
     {
         thermidor_host::slowness::set(identity.own.timing.slowness());
+        thermidor_host::time_zone::load(&paths.run);
     }
     match cli.verb {
         CliCommand::Lab(command) => Err(command.hand_over()),

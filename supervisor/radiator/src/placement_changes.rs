@@ -27,7 +27,8 @@ fn is_placed_alike(a: &State, b: &State) -> bool {
             part_versions, updates, unrestored, friends, parted, pairing, kit, kit_change, backup_folders, rewound,
             gateway_offer, volume_branches, backup_checks;
         left_out: events, memory, notified, once, secrets, mail_accounts, mail, contexts, backups, energy, web_auto_update,
-            backup_days, kept_backups, page, acme_account, mail_certificates, void_heads, lease_extension
+            backup_days, kept_backups, page, acme_account, mail_certificates, void_heads, time_zone, inherited_heating,
+            has_told_of_assistant, lease_extension
     }
 }
 

@@ -220,7 +220,7 @@ async fn take(
         .instance(service, Instant::now())
         .is_some_and(|runs| runs.healthy == Some(true));
     if !is_healthy
-        || !QUIET_HOURS.contains(&jiff::Zoned::now().hour())
+        || !QUIET_HOURS.contains(&thermidor_host::time_zone::now().hour())
         || state.update_refusal(service).is_some()
     {
         return Ok(());

@@ -17,6 +17,7 @@ mod readdress;
 mod revoke_member;
 mod router_forwards;
 mod shutdown;
+mod time_zone;
 mod updates;
 mod upgrade;
 
@@ -67,12 +68,14 @@ pub async fn run(options: RunOptions) -> anyhow::Result<()> {
 
     let context = Context::new(options, node.clone())?;
     here.get_or_init(|| Arc::new(context.clone()));
+    time_zone::take_over(&node.state().borrow(), &context.paths);
     let listener = api_server::listen(&context.paths).context("opening the command socket")?;
     refusal::forget(&context.paths);
     let (paths, leader, shared) = (context.paths.clone(), context.leader.clone(), context.shared.clone());
     let mut tasks = JoinSet::new();
     tasks.spawn(api_server::run(context.clone(), listener));
     tasks.spawn(systemd::run(node.clone()));
+    tasks.spawn(time_zone::follow(node.clone(), paths.clone()));
     tasks.spawn(context.upgrades.clone().run());
 
     // One future for all of the daemon's life, so that no signal falls between two.
@@ -194,6 +197,7 @@ fn start_radiator(tasks: &mut JoinSet<()>, context: Context, thermostat_stop: &T
     tasks.spawn(recovery_kit::rotation::run(node.clone(), paths.clone(), backups.queue.clone()));
     tasks.spawn(backups::lateness::run(node.clone(), shared.tracker.clone()));
     tasks.spawn(backups::run(backups));
+    tasks.spawn(time_zone::settle(node.clone()));
     tasks.spawn(heater_watch::run(node.clone(), heat.clone()));
     tasks.spawn(history::run(node.clone(), paths.data.clone(), heat.clone()));
     let last_report = reports.subscribe();
@@ -231,6 +235,7 @@ fn handlers(here: &Arc<OnceLock<Arc<Context>>>) -> BTreeMap<&'static str, Handle
         .with(|c, from, ask| async move { c.build_contexts.answer_hold(from, ask).await })
         .with(|c, _, ask| async move { app_files::answer(&c.containers, ask).await })
         .with(|c, _, ask| async move { unfailing(heater_watch::answer(&c.heat, ask)) })
+        .with(|_, _, _: time_zone::ShowMachineZone| async move { unfailing(time_zone::of_machine()) })
         .with(|c, _, _: ShowSensors| async move { unfailing(c.heat.lock().sensors.tests()) })
         .with(|c, _, ask| async move { history::answer(&c.paths.data, &c.heat, ask).await })
         .with(|c, _, _: ShowLedger| async move { unfailing(c.heat.lock().energy.clone()) })

@@ -44,7 +44,7 @@ fn gvisor_date(version: &str) -> Option<u32> {
 
 /// Those that have energy left this month. The one that has got least, for what it has given, is first.
 pub async fn friends_in_turn(parts: &WorkParts, state: &State) -> Vec<(HomeName, LendingTerms)> {
-    let month = CalendarMonth::of(jiff::Zoned::now().date());
+    let month = CalendarMonth::of(thermidor_host::time_zone::now().date());
     let this_month = energy::report(&parts.node, state, Some(month)).await.friends;
     let all_months = energy::report(&parts.node, state, None).await.friends;
     let declared = state.spec().into_iter().flat_map(|home| home.heating.lending.clone());

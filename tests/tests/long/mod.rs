@@ -13,6 +13,7 @@ mod database_under_load;
 mod fire_drill;
 mod friends_faults;
 mod gateway;
+mod heat_defaults;
 mod host_path_volumes;
 mod hostile_input;
 mod jobs;

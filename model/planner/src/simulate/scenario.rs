@@ -107,7 +107,7 @@ impl<'a> Scenario<'a> {
 
     /// The home as it is simulated: without what needs files or a network.
     pub(super) fn home(&self, heating: Heating) -> HomeSpec {
-        let mut spec = HomeSpec { formerly: None, address: None, ..self.spec.clone() };
+        let mut spec = HomeSpec { formerly: None, time_zone: None, address: None, ..self.spec.clone() };
         for service in spec.services.values_mut() {
             service.build = None;
             service.app.iter_mut().flat_map(|app| app.parts.values_mut()).for_each(|part| part.build = None);

@@ -2,17 +2,18 @@
 
 use super::value_text::{line, listed, sensor};
 use super::{Difference, words_of};
-use thermidor_model::RadiatorName;
 use thermidor_model::backup::Window;
+use thermidor_model::heat::Omission;
 use thermidor_model::spec::units::{duration_text, span_text};
 use thermidor_model::spec::{
     AirMailSpec, ElementSpec, FillerSpec, HomeHeating, HomeSpec, LendingTerms, MqttSpec, PriceSpec,
     RadiatorHeating, RadiatorSpec, RoomSpec, SwitchSpec, exact_size_text,
 };
+use thermidor_model::{RadiatorName, State};
 
 const LEFT_ALONE: &str = "the heater is no longer switched: see that it is off";
 
-pub(super) fn of_home(old: Option<&HomeSpec>, new: &HomeSpec, out: &mut Difference) {
+pub(super) fn of_home(old: Option<&HomeSpec>, new: &HomeSpec, state: &State, out: &mut Difference) {
     let none = HomeHeating::default();
     let was = old.map_or(&none, |old| &old.heating);
     for ((key, from), (_, to)) in home_keys(was).into_iter().zip(home_keys(&new.heating)) {
@@ -20,6 +21,23 @@ pub(super) fn of_home(old: Option<&HomeSpec>, new: &HomeSpec, out: &mut Differen
             if key == "filler" && from.is_empty() { "radiators use power to make heat" } else { "" };
         out.field(key.into(), from, to, consequence);
     }
+
+    for omission in Omission::all_in(new, state) {
+        if !old.is_some_and(|old| omission.is_unchanged(old, new)) {
+            out.refusals.push(format!("{}: {}", omission.text(), omission.hint()));
+        }
+    }
+}
+
+pub(super) fn of_time_zone(old: Option<&HomeSpec>, new: &HomeSpec, out: &mut Difference) {
+    let [from, to] =
+        [old, Some(new)].map(|spec| spec.and_then(|it| it.time_zone.clone()).unwrap_or_default());
+    let consequence = if to.is_empty() {
+        "the home keeps this zone"
+    } else {
+        "schedules and all other times of day follow it"
+    };
+    out.field("time_zone".into(), from, to, consequence);
 }
 
 pub(super) fn of_radiator(
@@ -52,13 +70,14 @@ fn home_keys(heating: &HomeHeating) -> KeyTexts {
         let [memory, disk] = [terms.memory_bytes, terms.disk_bytes].map(exact_size_text);
         format!("{friend} ({} kWh a month, {memory} of memory, {disk} of disk)", terms.kwh_a_month)
     };
+    let sign = if energy.surplus_lacks_sign { ", without a sign" } else { "" };
     vec![
         ("mqtt", words_of(mqtt, broker)),
         ("outdoor", words_of(outdoor, sensor)),
         ("presence", words_of(presence, sensor)),
         ("energy.price", words_of(&energy.price, price)),
         ("energy.feed_in", amount(unless_0(energy.feed_in), "€/kWh")),
-        ("energy.surplus", words_of(&energy.surplus, sensor)),
+        ("energy.surplus", words_of(&energy.surplus, sensor) + sign),
         ("energy.co2", amount(energy.co2_g_per_kwh, "g/kWh")),
         ("energy.limit", amount(energy.limit.as_ref().map(|limit| limit.limit_w), "W")),
         ("energy.shed", listed(energy.limit.iter().flat_map(|it| &it.shed))),
@@ -111,6 +130,7 @@ fn broker(mqtt: &MqttSpec) -> String {
     parts.extend(mqtt.user.iter().map(|user| format!("user {user}")));
     parts.extend(mqtt.password.iter().map(|secret| format!("password secret:{}", secret.0)));
     parts.extend(mqtt.home_assistant.iter().map(|prefix| format!("Home Assistant under {prefix}")));
+    parts.extend(mqtt.declines_home_assistant.then(|| "no Home Assistant".to_string()));
     parts.join(", ")
 }
 
@@ -119,8 +139,8 @@ fn price(price: &PriceSpec) -> String {
         PriceSpec::Fixed { usual, hours } => {
             [vec![format!("{usual} €/kWh")], by_hours(hours, "€/kWh")].concat().join(", ")
         }
-        PriceSpec::Read { from, add } if *add == 0.0 => sensor(from),
-        PriceSpec::Read { from, add } => format!("{}, and {add} €/kWh more", sensor(from)),
+        PriceSpec::Read { from, add: None } => sensor(from),
+        PriceSpec::Read { from, add: Some(add) } => format!("{}, and {add} €/kWh more", sensor(from)),
     }
 }
 
@@ -150,7 +170,8 @@ fn element(element: &ElementSpec) -> String {
         SwitchSpec::Command { on, off } => format!("command, on {}, off {}", line(on), line(off)),
     };
     let reports = words_of(&element.reports, |from| format!(", reports {}", sensor(from)));
-    format!("{} W, {switch}{reports}", element.power_w)
+    let timer = if element.lacks_timer { ", without a timer" } else { "" };
+    format!("{} W, {switch}{timer}{reports}", element.power_w)
 }
 
 fn mailed(mail: &AirMailSpec) -> String {

@@ -39,6 +39,8 @@ struct Home {
     home: String,
     /// Its name until now, to rename a home that has no friends yet.
     formerly: Option<String>,
+    /// The zone of all times of day, such as `Europe/Paris`. Default: the one that the home has, at first its machines'.
+    time_zone: Option<String>,
     /// The home's floating address, with the prefix length of its network: `192.168.1.50/24`.
     address: Option<String>,
     /// `forward`: the home asks the router to forward the ports of mail, web and vault to `address`, by NAT-PMP or
@@ -556,6 +558,7 @@ enum Reminder {
     Address,
     Undeclared,
     Target,
+    Heating,
     Failover,
     Apps,
 }

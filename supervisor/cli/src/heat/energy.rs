@@ -22,7 +22,9 @@ pub struct EnergyArgs {
 }
 
 pub fn main(paths: &Paths, args: &EnergyArgs) -> Result<(), CommandError> {
-    let month = args.month.map(|given| given.unwrap_or_else(|| CalendarMonth::of(jiff::Zoned::now().date())));
+    let month = args
+        .month
+        .map(|given| given.unwrap_or_else(|| CalendarMonth::of(thermidor_host::time_zone::now().date())));
     let report: EnergyReport = client::ask(paths, request::Energy { month })?;
     match args.output.format {
         Format::Table => print_line(&text(&report)),

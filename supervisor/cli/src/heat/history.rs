@@ -64,7 +64,7 @@ pub fn main(paths: &Paths, args: &HistoryArgs) -> Result<(), CommandError> {
         None if is_table => fitting.unwrap_or(7 * DAY_MS),
         None => STEP_MS,
     };
-    let mut rows = HistoryRows { step_ms, zone: TimeZone::system(), means: BTreeMap::new() };
+    let mut rows = HistoryRows { step_ms, zone: thermidor_host::time_zone::get(), means: BTreeMap::new() };
     let mut is_current = true;
     for from_ms in (rows.beginning_ms(since_ms)..until_ms).step_by(PIECE_MS as usize) {
         let piece = client::ask(paths, request::History { radiator: radiator.clone(), from_ms, until_ms })?;

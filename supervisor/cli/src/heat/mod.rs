@@ -9,3 +9,4 @@ pub mod month;
 pub mod radiator_control;
 pub mod sensor_test;
 pub mod simulate;
+pub(crate) mod time_zone;

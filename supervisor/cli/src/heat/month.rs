@@ -39,7 +39,7 @@ pub fn of_year(text: &str) -> Result<u8, MonthError> {
 
 /// `2026-01`, or the latest month with this number or name that has begun.
 pub fn of_calendar(text: &str) -> Result<CalendarMonth, MonthError> {
-    of_calendar_on(text, jiff::Zoned::now().date())
+    of_calendar_on(text, thermidor_host::time_zone::now().date())
 }
 
 fn of_calendar_on(text: &str, today: Date) -> Result<CalendarMonth, MonthError> {

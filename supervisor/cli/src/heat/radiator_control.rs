@@ -156,7 +156,7 @@ fn target_wish(text: &str) -> Result<TargetWish, CommandError> {
 fn set_target_c(state: &State, radiator: &RadiatorName) -> Option<f64> {
     state.overrides.target_at(radiator, unix_ms()).or_else(|| {
         let comfort = state.spec()?.radiators.get(radiator)?.comfort.as_ref()?;
-        Some(comfort.target_at(minute_of_week(jiff::Zoned::now().datetime())))
+        Some(comfort.target_at(minute_of_week(thermidor_host::time_zone::now().datetime())))
     })
 }
 

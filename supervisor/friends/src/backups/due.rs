@@ -2,7 +2,6 @@
 
 use super::queue::QueueState;
 use super::wanted::{backup_candidates, complete_records, home_backup_radiator, retry_ms, wanted_backups};
-use jiff::tz::TimeZone;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 use thermidor_backup::job::{Forget, is_unfinished};
@@ -149,7 +148,7 @@ impl ScheduleInputs<'_> {
         };
         let mine: Vec<_> = wishes.iter().filter(is_mine).cloned().collect();
         let busy = self.queue.running.keys().chain(self.left_out).cloned().collect();
-        let next = decide(&mine, records, &busy, self.awake, self.now, &TimeZone::system());
+        let next = decide(&mine, records, &busy, self.awake, self.now, &thermidor_host::time_zone::get());
         let (mut due, later): (Vec<_>, Vec<_>) =
             next.into_iter().partition(|decision| decision.at <= self.now);
         // A service is paused or stopped once for all friends whose turn is near.

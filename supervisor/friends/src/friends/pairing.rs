@@ -144,7 +144,7 @@ fn refusal_text(error: &PairingError) -> Option<String> {
         PairingError::WrongCode => Some(format!(
             "somebody tried a wrong code at {}, so the code is no longer valid. Anybody who reaches the vault can do \
              that; `thermidor friend invite` prints a new one",
-            jiff::Zoned::now().strftime("%H:%M")
+            thermidor_host::time_zone::now().strftime("%H:%M")
         )),
         _ => error.is_about_names().then(|| format!("a pairing failed: {error}")),
     }

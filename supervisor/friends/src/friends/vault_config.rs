@@ -4,7 +4,8 @@ use crate::recovery_kit::{kit, previous_kit};
 use std::collections::BTreeMap;
 use thermidor_backup::transport::TransportKey;
 use thermidor_backup::vault::HomeKey;
-use thermidor_backup::vault_process::{FriendConfig, VaultConfig, write_local_time};
+use thermidor_backup::vault_process::{FriendConfig, VaultConfig};
+use thermidor_host::time_zone::ZoneText;
 use thermidor_model::ServiceName;
 use thermidor_model::friends::Friend;
 use thermidor_model::name::HomeName;
@@ -26,7 +27,8 @@ pub fn write(
     folder: &std::path::Path,
 ) -> anyhow::Result<()> {
     let (Some(kit), Some(home)) = (kit(node)?, state.home.clone()) else { return Ok(()) };
-    write_local_time(folder)?;
+    let zone = state.time_zone.clone().map(|it| ZoneText { name: it.name, rule: it.rule });
+    zone.unwrap_or_else(ZoneText::of_machine).write(folder)?;
     let friends = lent(state, settings);
     let gone = state.parted.keys().filter(|home| !friends.contains_key(*home)).cloned().collect();
     let mut config =

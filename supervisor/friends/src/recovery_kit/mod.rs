@@ -181,7 +181,7 @@ pub(super) async fn record_printed(node: &Node, printed_ms: Option<UnixMs>, spli
 
 /// Today's date, for the printed page.
 pub(super) fn today() -> String {
-    jiff::Zoned::now().strftime("%Y-%m-%d").to_string()
+    thermidor_host::time_zone::now().strftime("%Y-%m-%d").to_string()
 }
 
 /// The friends for the printed page: those that can store backups.

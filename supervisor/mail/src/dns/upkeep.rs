@@ -89,7 +89,8 @@ async fn tend(
     let mut dns = ServiceDns::of(parts, service).await?;
     dns.note_own().await?;
     let (record, now_ms) = (dns.record(), unix_ms());
-    let is_check_due = may_check && record.is_due(now_ms, last_night_ms(now_ms, TimeZone::system()));
+    let is_check_due =
+        may_check && record.is_due(now_ms, last_night_ms(now_ms, thermidor_host::time_zone::get()));
     let goal = |dns: &ServiceDns<'_>| Some((dns.settings.clone(), dns.inputs.clone()));
     if dns.provider().is_some() && (is_check_due || memory.written != goal(&dns)) {
         let trouble = match dns.write(WriteScope::Automatic).await {

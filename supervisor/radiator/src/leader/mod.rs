@@ -466,7 +466,7 @@ fn differs(old: &Report, new: &Report) -> bool {
 
 /// The wall clock in the form that the planner takes.
 pub fn now() -> Now {
-    let zoned = jiff::Zoned::now();
+    let zoned = thermidor_host::time_zone::now();
     let minute_of_day = zoned.hour() as u16 * 60 + zoned.minute() as u16;
     let weekday = zoned.weekday().to_monday_zero_offset() as u16;
     Now { unix_ms: zoned.timestamp().as_millisecond().max(0) as u64, minute_of_day, weekday }

@@ -82,6 +82,7 @@ async fn follow_port(parts: &PageParts) {
         tokio::select! {
             changed = applied.wait_for(|state| wanted(state, &parts.logins) != now) => if changed.is_err() { return },
             _ = local.changed(), if now.is_none() => {}
+            () = thermidor_host::time_zone::changed() => {}
             () = serving => {}
             () = local_name::run(&parts.watch.node, has_page) => {}
         }

@@ -3,7 +3,6 @@
 use super::Updates;
 use crate::daemon::auto_update::{CHECK_EVERY, QUIET_HOURS};
 use anyhow::{anyhow, bail, ensure};
-use jiff::Zoned;
 use std::collections::BTreeMap;
 use std::time::Instant;
 use thermidor_host::clock::unix_ms;
@@ -25,7 +24,7 @@ pub async fn run(updates: Updates) {
             return std::future::pending().await;
         }
         tick(CHECK_EVERY).await;
-        let now = Zoned::now();
+        let now = thermidor_host::time_zone::now();
         if !QUIET_HOURS.contains(&now.hour()) {
             continue;
         }

@@ -78,6 +78,7 @@ pub fn home_spec() -> HomeSpec {
         gateway: None,
         heating: Default::default(),
         formerly: None,
+        time_zone: None,
     }
 }
 

@@ -459,8 +459,8 @@ fn parse_moment_s(text: &str, time_of_day: jiff::civil::Time) -> Result<u64, Com
         return Ok(now.saturating_sub(seconds));
     }
     let day = match text {
-        "today" => Some(jiff::Zoned::now().date()),
-        "yesterday" => jiff::Zoned::now().date().yesterday().ok(),
+        "today" => Some(thermidor_host::time_zone::now().date()),
+        "yesterday" => thermidor_host::time_zone::now().date().yesterday().ok(),
         // A date with a time would be parsed as a date too.
         _ => text.parse().ok().filter(|_| !text.contains(['T', 't', ' ', ':'])),
     };

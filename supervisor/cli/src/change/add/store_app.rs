@@ -93,7 +93,7 @@ pub fn choices(
         media: None,
         home_address: home_address
             .ok_or_else(|| CommandError::new("home.yaml names no radiator of this home"))?,
-        time_zone: jiff::tz::TimeZone::system().iana_name().unwrap_or("UTC").to_owned(),
+        time_zone: thermidor_host::time_zone::text().to_string(),
         taken_ports,
     })
 }

@@ -584,6 +584,7 @@ fn compared(
         }
     }
     let mut difference = thermidor_yaml::difference(old, new, &now);
+    difference.refusals.extend(crate::heat::time_zone::refusal(old, new));
     difference.refusals.extend(oversized_volumes(new, state, home));
     difference.refusals.extend(new.backup_refusals(state));
     difference.refusals.extend(new.unknown_place_refusals(state));

@@ -1,0 +1,161 @@
+//! Gives the home its time zone, and this member's processes that of the home.
+
+use anyhow::Context as _;
+use futures::future::join_all;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+use thermidor_host::paths::Paths;
+use thermidor_host::slowness;
+use thermidor_host::time_zone::{self, ZoneText};
+use thermidor_model::state::{Role, Weight};
+use thermidor_model::time_zone::HomeTimeZone;
+use thermidor_model::{Command, RadiatorName, State};
+use thermidor_radiator::command_support::{record, tell};
+use thermidor_radiator::member_call::{MemberCall, call};
+use thermidor_raft::Node;
+use tracing::{debug, warn};
+
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
+const RETRY_DELAY: Duration = Duration::from_secs(5);
+
+/// How long the choice of a zone waits for every radiator.
+const ALL_ANSWERS_TIMEOUT: Duration = Duration::from_secs(600);
+
+/// How often a radiator looks whether somebody has set its machine to another zone.
+const MACHINE_CHECK_INTERVAL: Duration = Duration::from_secs(600);
+
+#[derive(Debug, Serialize, Deserialize)]
+pub struct ShowMachineZone;
+
+impl MemberCall for ShowMachineZone {
+    const NAME: &'static str = "machine-zone";
+    type Answer = HomeTimeZone;
+}
+
+pub fn of_machine() -> HomeTimeZone {
+    stored(ZoneText::of_machine())
+}
+
+fn stored(ZoneText { name, rule }: ZoneText) -> HomeTimeZone {
+    HomeTimeZone { name, rule }
+}
+
+/// Makes the home's zone that of the daemon and of the processes that start from now on.
+pub fn take_over(state: &State, paths: &Paths) {
+    let Some(HomeTimeZone { name, rule }) = state.time_zone.clone() else { return };
+    let text = ZoneText { name, rule };
+
+    // The file comes first, since the page's process is started anew when the zone is set.
+    if let Err(e) = text.write(&paths.run) {
+        warn!("can't pass the home's time zone on to the command line and the page: {e}");
+    }
+    if let Err(e) = time_zone::set(text) {
+        warn!("can't use the home's time zone: {e}");
+    }
+}
+
+/// Runs on every member, for as long as the daemon lives.
+pub async fn follow(node: Node, paths: Paths) {
+    let mut states = node.state();
+    loop {
+        let zone = {
+            let state = states.borrow_and_update();
+            take_over(&state, &paths);
+            state.time_zone.clone()
+        };
+        if states.wait_for(|state| state.time_zone != zone).await.is_err() {
+            return;
+        }
+    }
+}
+
+/// Runs on every radiator. They all come to the same zone, and the home takes the first proposal.
+pub async fn settle(node: Node) {
+    let is_open = |state: &State| state.time_zone.is_none() || state.awaited_time_zone().is_some();
+    let (mut states, began) = (node.state(), Instant::now());
+    loop {
+        let state = states.borrow_and_update();
+        if is_open(&state) {
+            if let Err(e) = propose_zone(&node, &state, began.elapsed() >= ALL_ANSWERS_TIMEOUT).await {
+                debug!("the home's time zone is not settled yet: {e:#}");
+            }
+            let settled = states.wait_for(|state| !is_open(state));
+            if matches!(tokio::time::timeout(RETRY_DELAY, settled).await, Ok(Err(_))) {
+                return;
+            }
+            continue;
+        }
+
+        let me = state.members.get(&node.id());
+        if let Some((key, text)) = me.and_then(|me| untold_difference(&state, &me.name, &of_machine())) {
+            tell(&node, Weight::Mail, key, text).await;
+        }
+        drop(state);
+        let opened = states.wait_for(|state| is_open(state));
+        if matches!(tokio::time::timeout(MACHINE_CHECK_INTERVAL, opened).await, Ok(Err(_))) {
+            return;
+        }
+    }
+}
+
+async fn propose_zone(node: &Node, state: &State, has_waited_long: bool) -> anyhow::Result<()> {
+    if let Some(name) = state.awaited_time_zone() {
+        let zone = ZoneText::named(name).with_context(|| format!("this machine does not know {name}"))?;
+        return record(node, Command::SetTimeZone { zone: stored(zone), moved: Vec::new() }).await;
+    }
+
+    let radiators = state.members.iter().filter(|(_, member)| member.role == Role::Radiator);
+    let answers = radiators.map(|(id, member)| async move {
+        let answer = call(node, *id, &ShowMachineZone, slowness::stretched(ANSWER_TIMEOUT)).await;
+        (member.name.clone(), answer.ok())
+    });
+    let machines = BTreeMap::from_iter(join_all(answers).await);
+    let zone = state.time_zone_to_adopt(&machines, has_waited_long).context("a radiator has not answered")?;
+
+    let others =
+        machines.into_iter().filter(|(_, own)| own.as_ref().is_some_and(|own| own.rule != zone.rule));
+    let moved = others.map(|(name, _)| name).filter(|name| state.has_schedule(name)).collect();
+    record(node, Command::SetTimeZone { zone, moved }).await
+}
+
+/// The key and the text of an event. Whoever has set a machine's zone may expect the schedules to follow it.
+fn untold_difference(state: &State, name: &RadiatorName, machine: &HomeTimeZone) -> Option<(String, String)> {
+    let home = state.time_zone.as_ref()?;
+    let key = format!("time-zone/{name}");
+    let is_declared = state.spec().is_some_and(|spec| spec.time_zone.is_some());
+    if is_declared || machine.is_utc() || machine.rule == home.rule || state.last_told(&key).is_some() {
+        return None;
+    }
+
+    let text = format!(
+        "{name} is set to {}, but the home's schedules follow {}: write the right one as `time_zone:` with `thermidor edit`",
+        machine.as_str(),
+        home.as_str()
+    );
+    Some((key, text))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use thermidor_model::testing::{done, home_of};
+
+    #[test]
+    fn a_machine_that_somebody_has_set_to_another_zone_is_reported_once() {
+        let [utc, paris] = ["UTC", "Europe/Paris"].map(|name| stored(ZoneText::named(name).unwrap()));
+        let (mut state, salon) = (home_of(1), "salon".parse().unwrap());
+        state.time_zone = Some(paris.clone());
+        assert_eq!([&utc, &paris].map(|machine| untold_difference(&state, &salon, machine)), [None, None]);
+
+        state.time_zone = Some(utc);
+        let (key, text) = untold_difference(&state, &salon, &paris).unwrap();
+        assert!(
+            text.starts_with("salon is set to Europe/Paris, but the home's schedules follow UTC"),
+            "{text}"
+        );
+
+        done(&mut state, Command::Tell { weight: Weight::Mail, key, text });
+        assert_eq!(untold_difference(&state, &salon, &paris), None);
+    }
+}
