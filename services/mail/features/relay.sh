@@ -26,17 +26,10 @@ relay_transport() { # name nexthop
   fi
   echo "    -o smtp_tls_security_level=$level"
   echo "    -o smtp_tls_secure_cert_match=nexthop"
-  echo "    -o smtp_tls_mandatory_protocols=>=TLSv1.2"
 }
 
 relay_configure() {
   local name use nexthop route
-  [ -e "$fresh/sending" ] || return 0
-  cat >> "$fresh/main.cf" <<END || return 1
-smtp_address_preference = ipv4
-smtp_balance_inet_protocols = no
-delay_warning_time = 4h
-END
   [ -e "$fresh/relays" ] || return 0
   chmod 0644 "$fresh/relay-transport" || return 1
   add_to transport_maps "texthash:$current/relay-transport"
@@ -50,7 +43,7 @@ END
         echo "default_transport = direct" >> "$fresh/main.cf" || return 1
         # Only the last address's answer is kept: a failure over IPv6 would make greylisting look like a blocked port.
         cat >> "$fresh/master.cf" <<END
-direct unix - - n - - smtp
+direct unix - - n - - smtp-direct
     -o inet_protocols=ipv4
     -o smtp_connect_timeout=15s
     -o smtp_delivery_status_filter=pcre:/usr/share/thermidor/features/relay/direct-status

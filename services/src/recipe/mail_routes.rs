@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use thermidor_model::mail::MailRecords;
 use thermidor_model::mail::holding::{HoldOrder, HoldRequest, PIECE_BYTES, opening_key, sealing_key};
 use thermidor_model::name::HomeName;
-use thermidor_model::spec::{MailFeatures, MailSpec, RelayLogin, RelayUse};
+use thermidor_model::spec::{MailSpec, RelayLogin, RelayUse};
 
 /// The mark in the queue on mail that a server does not take from this home's address.
 pub const ADDRESS_REFUSED: &str = "this address is refused: ";
@@ -30,7 +30,8 @@ pub struct MailRoutes<'a> {
 impl MailRoutes<'_> {
     pub fn files(&self) -> BTreeMap<String, String> {
         let mut files = RouteFiles::new();
-        if *self.settings.features != MailFeatures::default() {
+        // An older image, which runs until the new one is built, uses no relay without this file.
+        if !self.settings.features.relays.is_empty() {
             add_line(&mut files, "sending", "on");
         }
         let held = self.add_holding_for_friends(&mut files);

@@ -130,7 +130,7 @@ impl UpdatingHome {
         let package = self.package;
         let apt_get = format!(
             "rm -rf /usr/share/thermidor /var/lib/roundcube/plugins/thermidor_*\n\
-             [ \"$1\" = install ] || exit 0\n{more}\n\
+             [ \"$1\" = install ] || exit 0\ncase $* in *python3-dnspython) exit 0; esac\n{more}\n\
              sed -i '/^Package: {package}$/,/^$/s/^Version: .*/&.{suffix}/' /var/lib/dpkg/status"
         );
         let root = tempfile::tempdir()?;

@@ -9,3 +9,4 @@ mod people;
 mod routes;
 mod search;
 mod submission;
+mod verified_tls;
