@@ -27,9 +27,15 @@ RUN apt-get update \
       rspamd unbound dns-root-data redis-server radicale age \
  && rm -rf /var/lib/apt/lists/* /var/spool/postfix/* /etc/dovecot/private /etc/ssl/private/*
 
+# For the MTA-STS policies of other domains.
+RUN apt-get update \
+ && DEBIAN_FRONTEND=noninteractive apt-get install -y --no-install-recommends python3-dnspython \
+ && rm -rf /var/lib/apt/lists/*
+
 COPY main.cf master.cf dovecot.conf hooks.sh mark-delivered repair-folders expire-outgoing proxy-gate /usr/share/thermidor/
 COPY after-dovecot /usr/lib/postfix/sbin/qmgr-after-dovecot
 COPY after-dovecot /usr/lib/postfix/sbin/smtpd-after-dovecot
+COPY features/sending/smtp-direct /usr/lib/postfix/sbin/
 COPY features /usr/share/thermidor/features
 COPY entrypoint /usr/local/bin/entrypoint
 
@@ -39,6 +45,7 @@ RUN ln -sf /run/thermidor/current/main.cf /run/thermidor/current/master.cf /etc/
  && chmod -R a+rX /usr/share/thermidor \
  && chmod 0755 /usr/local/bin/entrypoint \
  && /usr/share/thermidor/features/webmail/prepare \
+ && sievec -c /usr/share/thermidor/dovecot.conf /usr/share/thermidor/features/people/returned.sieve \
  && mkdir -p /srv/mail /etc/thermidor
 RUN /usr/share/thermidor/features/filter/prepare
 RUN /usr/share/thermidor/features/search/prepare

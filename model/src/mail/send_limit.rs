@@ -45,8 +45,8 @@ impl LimitRefusal {
             ),
             None => format!(
                 "{service}: the Sieve script of {account} has forwarded or answered {limit} messages in an hour, so \
-                 further ones stay in its folder `Not sent`. If its owner did not write that script, the password is \
-                 stolen: change both. Otherwise raise `send_limit` in home.yaml"
+                 further ones wait in `thermidor mail queue`. If its owner did not write that script, the password is \
+                 stolen: change both, and remove them. Otherwise raise `send_limit` in home.yaml"
             ),
         };
         let key = format!("send-limit/{service}/{account}/{at_ms}");

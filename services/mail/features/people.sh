@@ -157,21 +157,41 @@ END
 # An account loses its sessions when it is gone or loses a password: somebody else may know that one.
 people_follow() {
   local name names
+  people_disable_left_filters || say "the filters of a removed account can't be switched off"
   if [ -z "$before" ]; then
+    # Dovecot makes this folder only at its start, so it could not open ManageSieve later.
+    install -d -m 0700 /run/dovecot/srv.managesieve-login || return 1
     install -d -m 0755 /run/password-losses && install -d -m 0770 -o nobody -g vmail "$state/people"
     return
   fi
+  differs passwd app-passwords || return 0
+  # Dovecot looks at a file of passwords once a second. Until then an old password would work, and a new one would not.
+  sleep 1.2
   names=$({
     people_lost <(cut -d: -f1,2 "$before/passwd") <(cut -d: -f1,2 "$fresh/passwd")
     people_lost "$before/app-passwords" "$fresh/app-passwords"
   } | sort -u)
   [ -n "$names" ] || return 0
-  # Dovecot looks at a file of passwords once a second. Until then a program would log in again with the old one.
-  sleep 1.2
   people_count_loss || return 1
   for name in $names; do
     echo "$people_losses" > "/run/password-losses/.new" && mv "/run/password-losses/.new" "/run/password-losses/$name" || return 1
     if doveadm kick "$name"; then say "$name has lost a password, and so its sessions"; fi
+  done
+}
+
+# Whoever reopens a mailbox must not have its new mail forwarded to the former owner. The scripts stay, but none is active.
+people_disable_left_filters() {
+  local active box accounts
+  accounts=$'\n'$(< "$fresh/passwd") || return 1
+  for active in "$state"/boxes/*/.dovecot.sieve; do
+    box=${active%/*}
+    if [[ ! -L $active && ! -e $active || $accounts == *$'\n'"${box##*/}":* ]]; then continue; fi
+    if [ -L "$active" ]; then
+      rm "$active"
+    else
+      install -d -m 0700 -o vmail -g vmail "$box/sieve" && mv -T --backup=numbered "$active" "$box/sieve/former.sieve"
+    fi && sync "$box" || return 1
+    say "${box##*/} is no account, so its filters were switched off"
   done
 }
 

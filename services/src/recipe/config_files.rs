@@ -19,16 +19,21 @@ pub(super) fn mount(plan: &mut ContainerSpec, folder: &Path) {
     plan.mounts.push(BindMount::plain(folder, CONFIG, true));
 }
 
-/// Makes these files, by name, the content of `folder/current`. Returns whether anything changed; an equal set is not
-/// written again.
-pub(super) fn write(folder: &Path, files: &BTreeMap<impl AsRef<str>, String>) -> io::Result<bool> {
+/// A hash of the names and contents.
+pub(super) fn version(files: &BTreeMap<impl AsRef<str>, String>) -> String {
     let mut hash = blake3::Hasher::new();
     for (name, text) in files {
         hash.update(name.as_ref().as_bytes())
             .update(&(text.len() as u64).to_le_bytes())
             .update(text.as_bytes());
     }
-    let version = hash.finalize().to_hex()[..16].to_owned();
+    hash.finalize().to_hex()[..16].to_owned()
+}
+
+/// Makes these files, by name, the content of `folder/current`. Returns whether anything changed; an equal set is not
+/// written again.
+pub(super) fn write(folder: &Path, files: &BTreeMap<impl AsRef<str>, String>) -> io::Result<bool> {
+    let version = version(files);
     let name = format!("v-{version}");
     let current = folder.join("current");
     fs::create_dir_all(folder)?;

@@ -15,8 +15,8 @@ use thermidor_model::{ServiceName, State};
 
 pub use super::config_files::CONFIG;
 pub use super::mail_config::{
-    Account, ConfigError, MailConfig, SALT, hash_password, hash_password_with, is_account, is_password_of,
-    write_config,
+    Account, ConfigError, MailConfig, SALT, config_name, hash_password, hash_password_with, is_account,
+    is_password_of, write_config,
 };
 pub use super::mail_people::{IMPORT_LOGIN, ImportClient, PeopleConfig, refusal_file};
 
@@ -131,12 +131,19 @@ pub fn mail_image() -> ImageSource {
             asset!("features/filter/verdict.sieve"),
             asset!("features/former_names.sh"),
             asset!("features/people.sh"),
+            asset!("features/people/forwards"),
             asset!("features/people/password-notice"),
             asset!("features/people/quota-policy"),
             asset!("features/people/quota-warning"),
+            asset!("features/people/returned.sieve"),
             asset!("features/people/send-limit.sh"),
             asset!("features/people/sieve-sendmail"),
             asset!("features/people/submission-policy"),
+            asset!("features/sending.sh"),
+            asset!("features/sending/dns_lookup.py"),
+            asset!("features/sending/mta_sts.py"),
+            asset!("features/sending/smtp-direct"),
+            asset!("features/sending/tls-policy"),
         ],
     )
 }

@@ -102,11 +102,19 @@ fn crypt(password: &str, salt: &str) -> Result<String, ConfigError> {
 /// Writes a configuration into the folder that the container sees as `/etc/thermidor`. Returns whether anything
 /// changed; an equal configuration is not written again.
 pub fn write_config(folder: &Path, config: &MailConfig) -> Result<bool, ConfigError> {
-    let own = render(config)?;
-    let mut files = config.files.clone();
-    files.extend(own.into_iter().map(|(name, text)| (name.to_owned(), text)));
-    config_files::write(folder, &files)
+    config_files::write(folder, &all_files(config)?)
         .map_err(|source| ConfigError::Files { path: folder.to_owned(), source })
+}
+
+/// The name of this configuration's folder, also in the container.
+pub fn config_name(config: &MailConfig) -> Result<String, ConfigError> {
+    Ok(format!("v-{}", config_files::version(&all_files(config)?)))
+}
+
+fn all_files(config: &MailConfig) -> Result<BTreeMap<String, String>, ConfigError> {
+    let mut files = config.files.clone();
+    files.extend(render(config)?.into_iter().map(|(name, text)| (name.to_owned(), text)));
+    Ok(files)
 }
 
 /// Renders the files, by name. Every value is checked, because the formats have no quoting.

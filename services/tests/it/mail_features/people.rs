@@ -8,7 +8,9 @@ use crate::engine::{PATIENCE, TestEngine, name};
 use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
 use std::time::{Duration, Instant};
-use thermidor_services::recipe::mail::{ImportClient, MailConfig, PeopleConfig, hash_password, write_config};
+use thermidor_services::recipe::mail::{
+    ImportClient, MailConfig, PeopleConfig, config_name, hash_password, write_config,
+};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpStream;
 
@@ -139,6 +141,40 @@ async fn addresses_quotas_and_filters_work_together() {
     })
     .await;
     arrives(&mut paul, "<away@test>").await;
+}
+
+#[tokio::test]
+async fn sieve_opens_its_port_while_mail_runs_and_a_reopened_mailbox_forwards_nothing() {
+    let stage = TestEngine::set().await;
+    let paper = paper();
+    let mut config = household(&paper);
+    let ip = serve(&stage, &config).await;
+    let take = async |config: &MailConfig| {
+        write_config(&config_folder(&stage), config).unwrap();
+        let wanted = config_name(config).unwrap();
+        until(&stage, &wanted, async || shell(&stage, "ls /run/thermidor | grep ^v-").await.trim() == wanted)
+            .await;
+    };
+    shell(&stage, r#"echo 'redirect "marie@example.org";' | doveadm sieve put -u paul -a away"#).await;
+
+    config.files = PeopleConfig { managesieve: true, ..PeopleConfig::default() }.files().unwrap();
+    let paul = config.accounts.remove("paul").unwrap();
+    take(&config).await;
+    let mut sieve = BufReader::new(TcpStream::connect((ip, 14190)).await.unwrap());
+    sieve.write_all(&header([192, 0, 2, 7])).await.unwrap();
+    let mut greeting = String::new();
+    tokio::time::timeout(PATIENCE, sieve.read_line(&mut greeting)).await.unwrap().unwrap();
+    assert!(greeting.contains("IMPLEMENTATION"), "{greeting}");
+
+    config.accounts.insert("paul".into(), paul);
+    take(&config).await;
+    deliver(ip, "paul@example.org", "<new@test>", 1).await;
+    arrives(&mut inbox(ip, &paper, "paul", "open it").await.unwrap(), "<new@test>").await;
+    assert_eq!(
+        shell(&stage, "doveadm sieve list -u paul").await.trim(),
+        "away",
+        "it is kept, but not active"
+    );
 }
 
 #[tokio::test]

@@ -112,7 +112,7 @@ async fn an_account_sends_up_to_its_limit_and_only_with_its_present_password() {
 }
 
 #[tokio::test]
-async fn a_sieve_script_forwards_up_to_the_limit_and_loses_no_message() {
+async fn a_sieve_script_forwards_up_to_the_limit_and_the_rest_later() {
     let stage = TestEngine::set().await;
     let (paper, volume) = (paper(), stage.folder("volume"));
     let mut config = household(&paper);
@@ -142,13 +142,23 @@ async fn a_sieve_script_forwards_up_to_the_limit_and_loses_no_message() {
         assert_eq!(LimitRefusal::read(account, &noted).unwrap().client, None);
     }
     is_queued("far far far far").await;
-    let folders =
-        "for name in marie paul; do doveadm mailbox status -u $name messages INBOX 'Not sent' | sort; done";
-    let kept = "INBOX messages=0\nNot sent messages=1\nINBOX messages=3\nNot sent messages=1";
-    assert_eq!(shell(&stage, folders).await.trim(), kept);
-    let kept = shell(&stage, "doveadm fetch -u marie hdr mailbox 'Not sent'").await;
-    assert!(kept.contains("X-Not-Sent-To: far@elsewhere.example"), "{kept}");
-    assert!(shell(&stage, "doveadm mailbox list -s -u marie").await.contains("Not sent"));
+    let queue = "/usr/share/thermidor/features/relay/queue";
+    let waiting =
+        format!("{queue} list | grep -o '[a-z]* has reached its send_limit' | cut -d' ' -f1 | xargs");
+    until(&stage, "both wait", async || shell(&stage, &waiting).await.trim() == "marie paul").await;
+    shell(&stage, &format!("{queue} retry")).await;
+    assert_eq!(shell(&stage, &waiting).await.trim(), "marie paul", "the hour is not over");
+
+    // Paul's is removed. Marie's outlasts a kill, and leaves by itself when the hour is over.
+    shell(&stage, &format!("{queue} remove $({queue} list | grep 'paul has reached' | cut -d'\"' -f4)"))
+        .await;
+    stage.engine.kill(&name("mail")).await.unwrap();
+    for account in ["marie", "paul"] {
+        std::fs::write(volume.join(format!("people/sieve-{account}")), "1 2\n").unwrap();
+    }
+    let ip = start(&stage, 2).await;
+    is_queued("far far far far far").await;
+    until(&stage, "none waits", async || shell(&stage, &waiting).await.trim().is_empty()).await;
     assert_eq!(send(&mut log_in(ip, &paper, MARIE).await, 2).await, TAKEN, "her own count is untouched");
 }
 
