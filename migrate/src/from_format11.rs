@@ -5,6 +5,7 @@
 
 mod app_caveats;
 mod heating;
+mod mail_updates;
 
 use serde_json::{Value, json};
 use thermidor_format11::OldState;
@@ -17,6 +18,7 @@ const STEPS: &[fn(&mut Value)] = &[
     drop_passwords_from_addresses,
     app_caveats::mark,
     heating::record_omissions,
+    mail_updates::turn_on_mail_updates,
     set_format,
 ];
 

@@ -61,7 +61,7 @@ impl State {
     /// The services that get security updates by themselves, each with the time for which its new image must stay
     /// healthy, s.
     pub fn auto_updated_services(&self) -> BTreeMap<ServiceName, u64> {
-        let mail = self.mail_services().filter(|(_, settings)| settings.features.auto_update);
+        let mail = self.mail_services().filter(|(_, settings)| !settings.features.auto_update_off);
         let two_probes = |every_s: u64| (2 * every_s).clamp(WAIT_MIN_S, WAIT_MAX_S);
         let mail = mail.map(|(name, settings)| (name.clone(), two_probes(settings.probe_every_s)));
         let web = self.spec().and_then(|spec| spec.web_server());
@@ -214,10 +214,7 @@ mod tests {
 
     fn home() -> State {
         let mut state = serving_home(3, 1);
-        let mut recipe = mail_on(box_volume()).recipe;
-        if let Some(RecipeSpec::Mail(settings)) = &mut recipe {
-            settings.features.auto_update = true;
-        }
+        let recipe = mail_on(box_volume()).recipe;
         state.declared.as_mut().unwrap().spec.services.get_mut(&mail()).unwrap().recipe = recipe;
         state
     }

@@ -115,7 +115,11 @@ mod tests {
         let (text, features) = run(format!("{head}{tail}"), Some(MailSwitch::Certificate));
         assert!(text.starts_with(head) && text.ends_with(tail), "{text}");
         assert!(
-            features.dkim && features.sieve && features.pages && features.calendars && features.auto_update
+            features.dkim
+                && features.sieve
+                && features.pages
+                && features.calendars
+                && !features.auto_update_off
         );
         assert!(!features.spam_filter && !features.acme);
         assert_eq!(run(text.clone(), None), (text, features));
