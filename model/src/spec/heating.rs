@@ -108,6 +108,9 @@ pub enum FillerSpec {
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct RadiatorHeating {
+    /// There is no `power:`, so the radiator's watts are a guess.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_power_guessed: bool,
     /// `idle:`, the machine's power without any work, W.
     pub idle_w: f64,
     /// `limit:`, the most that the computer takes for heat, W.

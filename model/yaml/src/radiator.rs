@@ -29,16 +29,26 @@ const KEYS: &[&str] = &[
     "room",
 ];
 
+/// What the planner assumes of a radiator without `power:`.
+const GUESSED_POWER_W: f64 = 250.0;
+
 pub(super) fn read(key: &Key, node: &Node, findings: &mut Findings) -> Option<RadiatorSpec> {
     let path = format!("radiators.{}", key.text);
     let mut fields = Fields::of(node, key.place, &path, findings)?;
     let heats_node = fields.need("heats", "room", findings);
     let tank = fields.take_entry("tank");
     let heats = heats_node.and_then(|n| heats(n, tank, &fields, findings));
-    let power = fields.need("power", "250", findings);
-    let power = power.and_then(|n| watts(n, &fields.at("power"), 1.0, findings));
+    // Every other key is about heat, which can't be planned from a guess.
+    let is_power_guessed =
+        heats == Some(Heats::Room) && KEYS.iter().all(|key| fields.place_of(key).is_none());
+    let power = if is_power_guessed {
+        Some((GUESSED_POWER_W, key.place))
+    } else {
+        fields.need("power", "250", findings).and_then(|n| watts(n, &fields.at("power"), 1.0, findings))
+    };
     let sensor = sensor::take(&mut fields, "sensor", SensorUse::Own, findings);
     let mut heating = powers(&mut fields, power, findings);
+    heating.is_power_guessed = is_power_guessed;
     let comfort = fields
         .take("comfort")
         .and_then(|n| comfort::read(n, &fields.at("comfort"), heats, &mut heating, findings));

@@ -12,8 +12,8 @@ pub(super) struct Radiator {
     heats: Heats,
     /// Size of the tank in litres, with `heats: water`.
     tank: Option<f64>,
-    /// Electric power at full load, in watts.
-    power: f64,
+    /// Electric power at full load, in watts. The other keys need it, and so does `energy` unless the machine measures it.
+    power: Option<f64>,
     /// Where its temperature is read.
     sensor: Option<Sensor>,
     /// The target temperature.

@@ -37,7 +37,10 @@ fn text(report: &EnergyReport) -> String {
     let mut parts = match (report.months.as_slice(), report.month) {
         ([], Some(month)) => vec![format!("no energy was counted in {month}")],
         ([], None) => {
-            vec!["no energy was counted yet: a radiator counts once home.yaml declares it".to_string()]
+            vec![
+                "no energy was counted yet: a radiator counts once home.yaml declares its `power:`"
+                    .to_string(),
+            ]
         }
         ([only], _) => tables(report, &only.name),
         ([first, .., last], _) => tables(report, &format!("{} to {}", first.name, last.name)),

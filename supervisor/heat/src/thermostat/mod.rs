@@ -243,7 +243,10 @@ impl Thermostat {
             feed_in: home.heating.energy.feed_in,
             co2_g_per_kwh: home.heating.energy.co2_g_per_kwh,
         };
-        self.energy.record(&energy, &self.sources.reported().service_w);
+        let machine = self.sources.reported();
+        if machine.is_metered || !room.spec.heating.is_power_guessed {
+            self.energy.record(&energy, &machine.service_w);
+        }
         let sample = HistoryPoint {
             at_ms: clock.unix_ms,
             temperature_c: decision.temperature_c,

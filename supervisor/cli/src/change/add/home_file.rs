@@ -18,15 +18,12 @@ use thermidor_model::spec::HomeSpec;
 use thermidor_model::state::{Role, State};
 use thermidor_yaml::{Addition, Entry, NewKey};
 
-/// The `power` of a radiator about which nobody was asked.
-const GUESSED_W: u16 = 250;
-
 pub struct HomeFile<'a> {
     pub path: &'a Path,
     /// If there is no file: what the home has declared, or a new declaration of its radiators.
     pub text: String,
     pub is_new: bool,
-    guesses_power: bool,
+    lacks_power: bool,
     /// What the file had when it was read.
     saved: String,
     /// That of the home's declaration at that time.
@@ -41,13 +38,13 @@ impl<'a> HomeFile<'a> {
             true => state.declared.as_ref().map_or_else(|| founded(state, &[]), |d| d.text.clone()),
             false => apply::read(path)?,
         };
-        let guesses_power = is_new && state.declared.is_none();
+        let lacks_power = is_new && state.declared.is_none();
         Ok(Self {
             path,
             saved: text.clone(),
             text,
             is_new,
-            guesses_power,
+            lacks_power,
             revision: state.declared.as_ref().map_or(0, |declared| declared.revision),
             borrowed: BorrowedFiles::default(),
         })
@@ -90,9 +87,9 @@ impl<'a> HomeFile<'a> {
         consent: &Consent,
     ) -> Result<Self, CommandError> {
         let mut file = Self::complete(paths, path, state, consent)?;
-        if file.guesses_power && consent.is_asked() {
+        if file.lacks_power && consent.is_asked() {
             file.text = founded(state, &super::machine_kind::asked(&radiator_names(state))?);
-            file.guesses_power = false;
+            file.lacks_power = false;
         }
         Ok(file)
     }
@@ -150,15 +147,13 @@ impl<'a> HomeFile<'a> {
         }
         draft.save()?;
         print_step(&format!("declared, and written to {}", self.path.display()));
-        self.warn_of_guess();
+        self.mention_missing_power();
         updates.follow(paths, Default::default(), || copies.run(paths))
     }
 
-    pub fn warn_of_guess(&self) {
-        if self.guesses_power {
-            eprintln!(
-                "warning: `power: {GUESSED_W}` is a guess, and a mini-PC has a tenth of it: give each radiator's watts with `thermidor edit`"
-            );
+    pub fn mention_missing_power(&self) {
+        if self.lacks_power {
+            eprintln!("To count energy, give each radiator's `power:` with `thermidor edit`.");
         }
     }
 }
@@ -212,13 +207,12 @@ fn founded(state: &State, powers_w: &[u16]) -> String {
     let mut text =
         format!("# What this home runs. Change it with `thermidor edit`.\n\nhome: {home}\n\nradiators:\n");
     for (count, name) in radiator_names(state).into_iter().enumerate() {
-        let watts = powers_w.get(count).copied().unwrap_or(GUESSED_W);
-        let (heats, power) = match count {
-            0 => (
-                "    heats: room                   # or water",
-                format!("    power: {watts:<22} # W at full power"),
-            ),
-            _ => ("    heats: room", format!("    power: {watts}")),
+        let heats =
+            if count == 0 { "    heats: room                   # or water" } else { "    heats: room" };
+        let power = match (powers_w.get(count), count) {
+            (Some(watts), 0) => format!("    power: {watts:<22} # W at full power"),
+            (Some(watts), _) => format!("    power: {watts}"),
+            (None, _) => "    # power: 25                   # W at full power".to_owned(),
         };
         // Writing to a string can't fail.
         let _ = writeln!(text, "  {name}:\n{heats}\n{power}");
@@ -291,5 +285,25 @@ mod tests {
     fn the_first_file_has_the_watts_that_were_given() {
         let text = founded(&thermidor_model::testing::joined(2), &[25, 180]);
         assert!(text.contains("power: 25 ") && text.ends_with("power: 180\n"), "{text}");
+    }
+
+    #[test]
+    fn the_first_file_makes_no_watts_up() {
+        let text = founded(&thermidor_model::testing::joined(2), &[]);
+        let read = |text: &str| {
+            thermidor_yaml::parse(
+                text,
+                "home.yaml",
+                &std::collections::BTreeMap::new(),
+                &thermidor_yaml::no_files,
+            )
+        };
+        let is_guessed = |text: &str| {
+            let (spec, _) = read(text).unwrap();
+            Vec::from_iter(spec.radiators.values().map(|radiator| radiator.heating.is_power_guessed))
+        };
+        assert_eq!(is_guessed(&text), [true, true]);
+        assert_eq!(is_guessed(&text.replace("# power", "power")), [false, false]);
+        assert!(read(&format!("{text}    limit: 20\n")).is_err(), "heat needs the watts");
     }
 }

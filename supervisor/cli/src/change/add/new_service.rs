@@ -3,9 +3,8 @@
 use super::gateway::{GatewayAnswers, NewPassage};
 use super::home_file::quoted;
 use crate::arguments::usage_error;
-use crate::console::question::answer;
+use crate::console::question::{answer, answer_or_default};
 use clap::{Args, ValueEnum};
-use std::io::IsTerminal;
 use thermidor_api::CommandError;
 use thermidor_api::status::HomeStatus;
 use thermidor_model::ServiceName;
@@ -199,25 +198,19 @@ pub fn account_line(account: &str, more: &str) -> String {
     format!("      {account}: {{ password: secret:mail/{account}{more} }}")
 }
 
-/// A script that gives no answer gets YaCy's own default, and no site.
+/// Without an answer it joins no network, in which peers would learn what people search for.
 fn yacy_lines(answers: &AddAnswers) -> Result<Vec<String>, CommandError> {
-    let unasked = (!std::io::stdin().is_terminal()).then_some("");
-    let modes = "Mode: freeworld (the public network), webportal (only sites that you name) or intranet (your LAN) [freeworld]";
-    let network =
-        answer("add", modes, "--network", answers.network.as_deref().or(unasked), |given| match given {
-            "" if unasked.is_some() => Ok(None),
-            "" => Ok(Some(YACY_NETWORKS[0])),
-            _ => YACY_NETWORKS
-                .into_iter()
-                .find(|it| *it == given)
-                .map(Some)
-                .ok_or(format!("`{given}` is none of the three")),
-        })?;
-    let site = answer(
+    let modes = "Mode: webportal (only sites that you name), intranet (your LAN) or freeworld (the public network, whose \
+                 peers learn your searches) [webportal]";
+    let network = answer_or_default("add", modes, "--network", answers.network.as_deref(), |given| {
+        let wanted = if given.is_empty() { "webportal" } else { given };
+        YACY_NETWORKS.into_iter().find(|it| *it == wanted).ok_or(format!("`{given}` is none of the three"))
+    })?;
+    let site = answer_or_default(
         "add",
         "A first site to index (Enter for none)",
         "--site",
-        answers.site.as_deref().or(unasked),
+        answers.site.as_deref(),
         |given| {
             let url = CrawledSite::url_of(given).map(Some);
             url.or(given.is_empty().then_some(None))
@@ -227,7 +220,7 @@ fn yacy_lines(answers: &AddAnswers) -> Result<Vec<String>, CommandError> {
     let mut lines =
         vec!["yacy:".into(), remarked("  recipe: yacy", "a web page on port 8090"), "  settings:".into()];
     lines.push(remarked("    password: secret:yacy", "of the login admin"));
-    lines.extend(network.map(|network| format!("    network: {network}")));
+    lines.push(format!("    network: {network}"));
     lines.extend(site.map(|url| format!("    sites: [ {} ]", quoted(&url))));
     lines.push(remarked("  heat: elastic", "it crawls while heat is wanted"));
     lines.push("  volumes: [ \"yacy:/opt/yacy_search_server/DATA\" ]".into());
@@ -297,6 +290,15 @@ mod tests {
         assert_eq!(size("mail", &state, &home, 50), "14g");
         let kept = spec::exact_size_text(state.volumes["box"].size_bytes);
         assert_eq!(size("box", &state, &home, 50), kept);
+    }
+
+    #[test]
+    fn yacy_joins_the_public_network_only_if_that_is_asked_for() {
+        for (given, network) in [("", "webportal"), ("freeworld", "freeworld")] {
+            let answers =
+                AddAnswers { network: Some(given.into()), site: Some(String::new()), ..Default::default() };
+            assert!(yacy_lines(&answers).unwrap().contains(&format!("    network: {network}")));
+        }
     }
 
     #[test]

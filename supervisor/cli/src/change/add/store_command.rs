@@ -118,7 +118,7 @@ pub fn add(paths: &Paths, id: &str, args: &AddArgs) -> Result<(), CommandError> 
             .with_hint("run this again"));
     }
     app.declare(paths, proposal, Some((&home_file, folder)))?;
-    home_file.warn_of_guess();
+    home_file.mention_missing_power();
     if let Some(site) = site {
         eprintln!("`thermidor web` shows what your devices need to open {site}.");
     }

@@ -99,7 +99,7 @@ pub fn add(paths: &Paths, order: AppOrder, is_final: bool) -> Result<(), Command
         return Err(changed("home.yaml"));
     }
     app.show(paths, &proposal);
-    home_file.warn_of_guess();
+    home_file.mention_missing_power();
     if !is_final {
         return proposal.ensure_not_refused();
     }
