@@ -210,6 +210,8 @@ pub enum Command {
         account: String,
         /// The account; `None` removes it.
         value: Option<MailAccount>,
+        /// Whether a new account may have the mailbox of a removed one.
+        reopen: bool,
     },
     /// Changes a record of a mail service.
     Mail {

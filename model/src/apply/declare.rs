@@ -54,6 +54,7 @@ impl State {
             .into_iter()
             .chain(self.interrupted_updates(spec))
             .chain(self.services_without_complete_radiator(spec))
+            .chain(self.reused_mail_accounts(spec))
             .next()
         {
             return invalid(why);
@@ -63,6 +64,7 @@ impl State {
         self.inherit_versions(spec);
         self.end_inherited_heating(spec);
         self.rename_accounts(spec);
+        self.note_undeclared_mail_accounts(spec);
         self.keep_former_mail_hosts(spec);
         self.rename_backups(spec);
         self.forget_removed_places(at, spec);
@@ -402,6 +404,7 @@ impl State {
         service: &ServiceName,
         account: &str,
         value: Option<&MailAccount>,
+        reopen: bool,
     ) -> Applied {
         let Some(spec) = self.spec().and_then(|s| s.services.get(service)) else {
             return refuse(self.unknown_service(service));
@@ -414,6 +417,16 @@ impl State {
                 "{account} is declared in home.yaml: change it there and run `thermidor apply home.yaml`"
             ));
         }
+        if value.is_some() && !reopen && self.is_removed_mail_account(service, account) {
+            return advise(
+                format!("a removed account {account} still has its mailbox"),
+                ": ",
+                format!(
+                    "choose another name, or give it that mail with `thermidor mail account add {account} --reopen`"
+                ),
+            );
+        }
+
         let accounts = self.mail_accounts.entry(service.clone()).or_default();
         match value {
             Some(value) => {
@@ -427,9 +440,10 @@ impl State {
                         "`thermidor mail account ls` lists all accounts",
                     );
                 }
-                self.forget_removed_mail_accounts();
+                self.mail.entry(service.clone()).or_default().people.removed.insert(account.to_owned());
             }
         }
+        self.forget_removed_mail_accounts();
         Ok(Outcome::Done)
     }
 }

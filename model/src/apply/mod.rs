@@ -142,9 +142,10 @@ impl State {
             Command::SetSecret { name, sealed } => {
                 self.minding_passwords(at, |state| state.set_secret(name, sealed.as_ref()))
             }
-            Command::SetMailAccount { service, account, value } => {
-                self.minding_passwords(at, |state| state.set_mail_account(service, account, value.as_ref()))
-            }
+            Command::SetMailAccount { service, account, value, reopen } => self
+                .minding_passwords(at, |state| {
+                    state.set_mail_account(service, account, value.as_ref(), *reopen)
+                }),
             Command::Mail { service, change } => self.change_mail(at, service, change),
             Command::WebAutoUpdate { service, change } => self.change_web_auto_update(at, service, change),
             Command::Wish { service, to } => self.request_move(service, *to),

@@ -4,7 +4,8 @@ use crate::name::ServiceName;
 use crate::state::State;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// RFC 2142 requires these names. Unless they are somebody's, the first account gets their mail.
+/// RFC 2142 requires these names. Unless they are somebody's, the first account gets their mail. Those of home.yaml come
+/// first, so that no new member of the family takes it by the alphabet.
 const DUTIES: [&str; 2] = ["abuse", "postmaster"];
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -95,7 +96,7 @@ impl State {
             given.insert(account.clone(), [account.clone()].into());
             given.remove(&format!("{account}@{}", settings.domain));
         }
-        if let Some(first) = accounts.first() {
+        if let Some(first) = settings.accounts.keys().next().or(accounts.first()) {
             for duty in DUTIES {
                 given.entry(duty.to_owned()).or_insert_with(|| [first.clone()].into());
             }

@@ -33,6 +33,9 @@ pub struct PeopleRecord {
     /// By account and label.
     #[serde(skip_serializing_if = "is_default")]
     pub app_passwords: BTreeMap<String, BTreeMap<String, AppPassword>>,
+    /// The names that have a mailbox, but no account any more.
+    #[serde(skip_serializing_if = "is_default")]
+    pub removed: BTreeSet<String>,
     /// The radiators on which an import from files is about to log in, and until when it may.
     #[serde(skip_serializing_if = "is_default")]
     pub importers: BTreeMap<IpAddr, UnixMs>,
@@ -76,6 +79,10 @@ pub enum PeopleChange {
     },
     /// Those whose time has run out.
     DismissImporters,
+    /// The volume has these mailboxes. Those without an account count as removed.
+    FoundMailboxes {
+        names: BTreeSet<String>,
+    },
 }
 
 impl PeopleRecord {
@@ -98,13 +105,18 @@ impl PeopleRecord {
                 self.importers.retain(|_, until_ms| *until_ms > view.at);
                 return Ok(Vec::new());
             }
+            PeopleChange::FoundMailboxes { names } => {
+                self.removed.extend(names.difference(&view.state.mail_account_names(view.service)).cloned());
+                return Ok(Vec::new());
+            }
         };
         let text = format!("{}: {}", view.service, done.map_err(Refusal::Invalid)?);
         Ok(vec![MailEvent { weight: Weight::Note, key: format!("mail-people/{}", view.service), text }])
     }
 
-    /// Forgets all other accounts, so that a new one of the same name inherits no password and no alias.
+    /// Forgets all other accounts, so that a reopened one has no former password and no alias.
     pub fn keep_only(&mut self, accounts: &BTreeSet<String>) {
+        self.removed.retain(|account| !accounts.contains(account));
         self.quotas.retain(|account, _| accounts.contains(account));
         self.app_passwords.retain(|account, _| accounts.contains(account));
         self.aliases.retain(|_, to| {

@@ -1,7 +1,7 @@
 //! Addresses, quotas and app passwords in the home's state.
 
 use crate::mail::MailChange;
-use crate::mail::people::{APP_PASSWORDS_MAX, PeopleChange};
+use crate::mail::people::{APP_PASSWORDS_MAX, PeopleChange, PeopleRecord};
 use crate::spec::{MailAccountSpec, MailSpec, RecipeSpec, SecretName};
 use crate::state::{MailAccount, Sealed};
 use crate::testing::{box_volume, declare, done, home_spec, joined, mail_on};
@@ -33,7 +33,10 @@ fn home(edit: fn(&mut MailSpec)) -> State {
     let mut state = joined(1);
     declare_mail(&mut state, edit);
     let value = Some(MailAccount { password_hash: "$6$".into(), aliases: [].into() });
-    done(&mut state, Command::SetMailAccount { service: mail(), account: "paul".into(), value });
+    done(
+        &mut state,
+        Command::SetMailAccount { service: mail(), account: "paul".into(), value, reopen: false },
+    );
     state
 }
 
@@ -134,11 +137,75 @@ fn a_removed_account_leaves_no_password_alias_or_quota() {
     let quotas = ["marie", "paul"].map(|account| state.mail_quota_bytes(&mail(), account));
     assert_eq!(quotas, [Some(1 << 30), Some(1 << 31)]);
 
-    done(&mut state, Command::SetMailAccount { service: mail(), account: "paul".into(), value: None });
+    done(
+        &mut state,
+        Command::SetMailAccount { service: mail(), account: "paul".into(), value: None, reopen: false },
+    );
     let people = &state.mail[&mail()].people;
     assert_eq!((people.aliases["family"].len(), people.app_passwords.len(), people.quotas.len()), (1, 1, 0));
     declare_mail(&mut state, |settings| settings.accounts.clear());
-    assert_eq!(state.mail[&mail()].people, Default::default());
+    let removed = ["marie", "paul"].map(String::from).into();
+    assert_eq!(state.mail[&mail()].people, PeopleRecord { removed, ..PeopleRecord::default() });
+}
+
+fn set_account(state: &mut State, account: &str, exists: bool, reopen: bool) -> Outcome {
+    let value = exists.then(|| MailAccount { password_hash: "$6$".into(), aliases: [].into() });
+    let command = Command::SetMailAccount { service: mail(), account: account.into(), value, reopen };
+    state.apply(&Proposal { at_ms: 1_000_000, command })
+}
+
+#[test]
+fn the_name_of_a_removed_account_is_given_again_only_to_reopen_its_mailbox() {
+    let mut state = home(|_| {});
+    assert_eq!(set_account(&mut state, "paul", false, false), Outcome::Done);
+    declare_mail(&mut state, |settings| settings.accounts.clear());
+    // An earlier release has removed Lea.
+    let names = ["lea".to_owned()].into();
+    change(&mut state, PeopleChange::FoundMailboxes { names }).unwrap();
+
+    for account in ["paul", "marie", "lea"] {
+        let Outcome::Refused(why) = set_account(&mut state, account, true, false) else {
+            panic!("{account}")
+        };
+        assert!(why.to_string().contains(&format!("account add {account} --reopen")), "{why}");
+        assert!(!state.mail_account_names(&mail()).contains(account));
+
+        assert_eq!(set_account(&mut state, account, true, true), Outcome::Done);
+        let names = [account.to_owned()].into();
+        change(&mut state, PeopleChange::FoundMailboxes { names }).unwrap();
+        assert_eq!(set_account(&mut state, account, true, false), Outcome::Done, "its password can change");
+    }
+}
+
+#[test]
+fn home_yaml_reopens_a_mailbox_only_if_it_says_so_also_under_a_new_name_of_the_service() {
+    let mut state = home(|_| {});
+    let with_marie = state.spec().unwrap().clone();
+    declare_mail(&mut state, |_| {});
+    declare_mail(&mut state, |settings| settings.accounts.clear());
+
+    let mut renamed = with_marie.clone();
+    let service = renamed.services.remove(&mail()).unwrap();
+    renamed.services.insert(ServiceName::new("post").unwrap(), service);
+    for spec in [with_marie, renamed] {
+        let command = declare(&state, spec);
+        let outcome = state.apply(&Proposal { at_ms: 1_000_000, command });
+        assert!(
+            matches!(&outcome, Outcome::Refused(why) if why.to_string().contains("`reopen: true`")),
+            "{outcome:?}"
+        );
+    }
+
+    declare_mail(&mut state, |settings| settings.features.reopened = ["marie".to_owned()].into());
+    declare_mail(&mut state, |_| {});
+    assert!(!state.is_removed_mail_account(&mail(), "marie"));
+}
+
+#[test]
+fn a_new_account_does_not_take_the_mail_of_postmaster() {
+    let mut state = home(|_| {});
+    assert_eq!(set_account(&mut state, "anna", true, false), Outcome::Done);
+    assert_eq!(Vec::from_iter(&state.mail_recipients(&mail())["postmaster@example.org"]), ["marie"]);
 }
 
 #[test]
@@ -162,7 +229,7 @@ fn a_new_password_deletes_the_app_passwords_of_its_account_only() {
     };
     let paul = |hash: &str| {
         let value = Some(MailAccount { password_hash: hash.into(), aliases: ["office".to_owned()].into() });
-        Command::SetMailAccount { service: mail(), account: "paul".into(), value }
+        Command::SetMailAccount { service: mail(), account: "paul".into(), value, reopen: false }
     };
     let mut before = home(|_| {});
     done(&mut before, secret("mail/marie", 1));

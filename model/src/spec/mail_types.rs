@@ -24,6 +24,9 @@ pub struct MailFeatures {
     /// The own quotas of accounts in home.yaml.
     #[serde(skip_serializing_if = "is_default")]
     pub quotas: BTreeMap<String, u64>,
+    /// The accounts in home.yaml that may have the mailbox of a removed one.
+    #[serde(skip_serializing_if = "is_default")]
+    pub reopened: BTreeSet<String>,
     /// `search_index: false`.
     #[serde(skip_serializing_if = "is_default")]
     pub no_search_index: bool,
@@ -60,9 +63,9 @@ pub struct MailFeatures {
     /// Friends for whom this home does so.
     #[serde(skip_serializing_if = "is_default")]
     pub holds_for: BTreeSet<HomeName>,
-    /// Whether the image gets Debian's security updates by itself.
+    /// `auto_update: false`.
     #[serde(skip_serializing_if = "is_default")]
-    pub auto_update: bool,
+    pub auto_update_off: bool,
     /// Recipients in other domains in an hour, for each account that has no limit of its own. 0: no limit.
     #[serde(skip_serializing_if = "is_default")]
     pub send_limit: Option<u32>,

@@ -75,6 +75,7 @@ pub fn difference(old: Option<&HomeSpec>, new: &HomeSpec, state: &State) -> Diff
     overrides(new, state, &mut out);
     out.refusals.extend(new.places_refusal(state));
     out.refusals.extend(mail_refusals::of_home(new, state));
+    out.refusals.extend(state.reused_mail_accounts(new));
     out.refusals.extend(hidden_files(old, new, state));
     out.refusals.extend(state.interrupted_restores(new).into_iter().chain(state.interrupted_updates(new)));
     out.refusals.extend(state.services_without_complete_radiator(new));
@@ -135,7 +136,7 @@ fn radiators(old: Option<&HomeSpec>, new: &HomeSpec, state: &State, out: &mut Di
                 let fields = |r: &RadiatorSpec| {
                     [
                         ("heats", heats_text(&r.heats)),
-                        ("power", format!("{} W", r.power_w)),
+                        ("power", power_text(r)),
                         ("sensor", r.sensor.as_ref().map_or_else(String::new, value_text::sensor)),
                         ("comfort", r.comfort.as_ref().map_or_else(String::new, value_text::comfort)),
                     ]
@@ -158,7 +159,15 @@ fn radiators(old: Option<&HomeSpec>, new: &HomeSpec, state: &State, out: &mut Di
 }
 
 fn radiator_text(radiator: &RadiatorSpec) -> String {
-    format!("{}, {} W", heats_text(&radiator.heats), radiator.power_w)
+    format!("{}, {}", heats_text(&radiator.heats), power_text(radiator))
+}
+
+fn power_text(radiator: &RadiatorSpec) -> String {
+    if radiator.heating.is_power_guessed {
+        "unknown watts".to_owned()
+    } else {
+        format!("{} W", radiator.power_w)
+    }
 }
 
 fn heats_text(heats: &Heats) -> String {

@@ -153,6 +153,8 @@ requests! {
             aliases: Option<Vec<String>>,
             /// Deletes the account.
             remove: bool,
+            /// Whether a new account may have the mailbox of a removed one.
+            reopen: bool,
         } -> Done,
         /// Mail accounts, from home.yaml and from the command line.
         MailAccounts { service: ServiceName } -> Vec<AccountLine>,

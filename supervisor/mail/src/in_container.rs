@@ -69,6 +69,8 @@ pub(super) enum Tool {
     DrawSealingKey,
     /// Prints the name of each mailbox on the volume. Dovecot lists only those that have an account.
     ListMailboxes,
+    /// Prints the name of each configuration that the server has. While it takes a new one, there are two.
+    ListConfigs,
 }
 
 impl Tool {
@@ -76,6 +78,7 @@ impl Tool {
         let (fixed, values): (&[&str], Vec<String>) = match self {
             Self::UsedSpace => (&USED_SPACE, Vec::new()),
             Self::ListMailboxes => (&["ls", "-1A", "/srv/mail/boxes"], Vec::new()),
+            Self::ListConfigs => (&["sh", "-c", "cd /run/thermidor && echo v-*"], Vec::new()),
             Self::ListImportClients => (&["cat", "/run/thermidor/current/importers"], Vec::new()),
             Self::SendPasswordNotice { to, client, deed } => {
                 (&[PASSWORD_NOTICE], vec![to, client.to_string(), deed])

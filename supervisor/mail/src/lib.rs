@@ -4,6 +4,7 @@
 
 pub(crate) mod acme;
 pub mod config;
+mod config_in_force;
 mod daemon_parts;
 mod dkim;
 mod dns;
@@ -12,6 +13,7 @@ mod holding;
 mod import_login;
 mod imports;
 mod in_container;
+mod left_mailboxes;
 mod login_pauses;
 mod own_certificate;
 mod own_mailbox;
@@ -25,6 +27,7 @@ mod turns;
 mod webmail;
 
 pub use config::MailConfigs;
+pub use config_in_force::{ConfigProgress, ConfigQuestion, config_progress};
 pub use daemon_parts::MailParts;
 pub use in_container::{ToolRequest, answer_member};
 pub use login_pauses::LoginPauses;
@@ -47,6 +50,7 @@ pub async fn run(parts: MailParts, reports: watch::Receiver<Option<Report>>) {
         () = holding::run(&parts) => {}
         () = import_login::run(&parts) => {}
         () = imports::run(&parts) => {}
+        () = Box::pin(left_mailboxes::run(&parts)) => {}
         () = Box::pin(own_certificate::run(&parts)) => {}
         () = pages::run(&parts) => {}
         () = webmail::run(&parts) => {}

@@ -1,5 +1,6 @@
 //! Aliases, quotas and passwords: what the command line asks for, and what a person may do for his own account.
 
+use super::config_in_force::await_changes;
 use super::daemon_parts::MailParts;
 use super::in_container::{Tool, run_in};
 use rand::Rng;
@@ -56,10 +57,7 @@ pub(super) async fn answer(
             let said = run_in(parts, &service, Tool::UsedSpace).await?;
             return reply.with(used_bytes(&said));
         }
-        PeopleRequest::StoredMailboxes(reply) => {
-            let said = run_in(parts, &service, Tool::ListMailboxes).await?;
-            return reply.with(said.lines().map(str::to_owned).collect::<BTreeSet<_>>());
-        }
+        PeopleRequest::AwaitChanges(reply) => return reply.with(await_changes(parts, &service).await?),
         PeopleRequest::AddAppPassword { account, label, reply } => {
             return reply.with(add_app_password(parts, &service, account, label).await?);
         }
@@ -103,7 +101,12 @@ pub(super) async fn change_own_password(
         (Some(made), _) => {
             let value =
                 Some(MailAccount { password_hash: hash_password(new).map_err(failed)?, ..made.clone() });
-            Command::SetMailAccount { service: service.clone(), account: account.to_owned(), value }
+            Command::SetMailAccount {
+                service: service.clone(),
+                account: account.to_owned(),
+                value,
+                reopen: false,
+            }
         }
         (None, Some(own)) => {
             if state.spec().is_some_and(|home| has_other_uses(home, &own.password.0)) {
@@ -233,6 +236,7 @@ fn without_own_alias(
                 service: service.clone(),
                 account: account.clone(),
                 value: Some(value),
+                reopen: false,
             });
         }
     }

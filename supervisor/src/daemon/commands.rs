@@ -253,9 +253,8 @@ async fn execute(context: &Context, request: Request) -> Result<EncodedAnswer, C
         Request::SetSecret { name, value, reply } => {
             reply.with(propose(set_secret(node, &state, name, value)?).await?)
         }
-        Request::MailAccount { service, account, password, aliases, remove, reply } => {
-            reply.with(propose(mail_account(&state, service, account, password, aliases, remove)?).await?)
-        }
+        Request::MailAccount { service, account, password, aliases, remove, reopen, reply } => reply
+            .with(propose(mail_account(&state, service, account, password, aliases, remove, reopen)?).await?),
         Request::ConfirmFriend { home, words, reply } => {
             reply.with(propose(Command::ConfirmFriend { home, words }).await?)
         }

@@ -31,9 +31,10 @@ pub(super) fn mail_account(
     password: Option<String>,
     aliases: Option<Vec<String>>,
     remove: bool,
+    reopen: bool,
 ) -> Result<Command, CommandError> {
     if remove {
-        return Ok(Command::SetMailAccount { service, account, value: None });
+        return Ok(Command::SetMailAccount { service, account, value: None, reopen });
     }
     let names = std::iter::once(&account).chain(aliases.iter().flatten());
     if names.clone().any(|n| n == PROBE_ACCOUNT) {
@@ -66,6 +67,13 @@ pub(super) fn mail_account(
         {
             known.password_hash.clone()
         }
+        // `add` with a name that is in use would hand that mailbox to somebody else.
+        (Some(_), Some(_)) if aliases.is_some() => {
+            return Err(CommandError::new(format!(
+                "the account {account} exists already, with another password"
+            ))
+            .with_hint(format!("choose another name, or run `thermidor mail account password {account}`")));
+        }
         (Some(password), _) => thermidor_services::recipe::mail::hash_password(&password)
             .map_err(|e| CommandError::new(e.to_string()))?,
         (None, Some(known)) => known.password_hash.clone(),
@@ -73,7 +81,12 @@ pub(super) fn mail_account(
     };
     let kept = known.into_iter().flat_map(|known| known.aliases.iter().cloned());
     let aliases = kept.chain(aliases.into_iter().flatten()).collect();
-    Ok(Command::SetMailAccount { service, account, value: Some(MailAccount { password_hash, aliases }) })
+    Ok(Command::SetMailAccount {
+        service,
+        account,
+        value: Some(MailAccount { password_hash, aliases }),
+        reopen,
+    })
 }
 
 /// Why the password of an account can't be changed that was not made by command.
@@ -105,7 +118,7 @@ mod tests {
         let state = serving_home(3, 1);
         let mail = ServiceName::new("mail").unwrap();
         assert!(mail_accounts(&state, &mail).unwrap_err().text.contains("not a mail service"));
-        let bad = mail_account(&state, mail, "Marie Dupont".into(), Some("x".into()), None, false);
+        let bad = mail_account(&state, mail, "Marie Dupont".into(), Some("x".into()), None, false, false);
         assert!(bad.unwrap_err().text.contains("not a valid account name"));
     }
 
@@ -122,7 +135,7 @@ mod tests {
         let first = declare(&state, spec);
         done(&mut state, first);
         let change = |state: &State, account: &str, aliases| {
-            mail_account(state, name.clone(), account.into(), Some("x".into()), aliases, false)
+            mail_account(state, name.clone(), account.into(), Some("x".into()), aliases, false, false)
         };
         assert!(change(&state, "mari", None).unwrap_err().text.contains("mail has no account mari"));
         assert_eq!(
@@ -135,14 +148,19 @@ mod tests {
     }
 
     #[test]
-    fn an_account_that_is_added_again_keeps_its_aliases() {
+    fn an_account_is_added_again_only_with_its_password_and_keeps_its_aliases() {
         let (mut state, service) = (joined(1), ServiceName::new("mail").unwrap());
-        let old = MailAccount { password_hash: "old".into(), aliases: ["office".to_owned()].into() };
+        let password_hash = thermidor_services::recipe::mail::hash_password("old").unwrap();
+        let old = MailAccount { password_hash, aliases: ["office".to_owned()].into() };
         state.mail_accounts.entry(service.clone()).or_default().insert("lea".into(), old);
-        let added =
-            mail_account(&state, service, "lea".into(), Some("new".into()), Some(vec!["shop".into()]), false);
-        let Command::SetMailAccount { value: Some(new), .. } = added.unwrap() else { panic!("no account") };
-        assert_ne!(new.password_hash, "old");
+        let add = |password: &str| {
+            let aliases = Some(vec!["shop".into()]);
+            mail_account(&state, service.clone(), "lea".into(), Some(password.into()), aliases, false, false)
+        };
+        assert!(add("new").unwrap_err().text.contains("exists already"));
+        let Command::SetMailAccount { value: Some(new), .. } = add("old").unwrap() else {
+            panic!("no account")
+        };
         assert_eq!(Vec::from_iter(new.aliases), ["office", "shop"]);
     }
 }

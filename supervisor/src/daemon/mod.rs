@@ -246,6 +246,7 @@ fn handlers(here: &Arc<OnceLock<Arc<Context>>>) -> BTreeMap<&'static str, Handle
         .with(|c, _, ask: PreparedQuestion| async move { unfailing(c.updates.why_unprepared(&ask).await) })
         .with(|c, _, FetchImages(number)| async move { unfailing(c.updates.fetch(number)) })
         .with(|c, _, ask| async move { unfailing(thermidor_mail::answer_member(&c.mail(), ask).await) })
+        .with(|c, _, ask| async move { thermidor_mail::config_progress(&c.mail(), ask).await })
         .with(|c, _, ask| async move { trim::answer(&c.paths, ask).await })
         .with(|c, _, ask| async move { snapshots::answer(&c.paths, ask).await })
         .with(|c, _, ask| async move { write_back::answer(&c.paths, ask).await })

@@ -20,6 +20,7 @@ mod jobs;
 mod kept_backups;
 mod lent_jobs;
 mod long_stop;
+mod mail_accounts;
 mod mail_certificate;
 mod mail_holding;
 mod mail_image;

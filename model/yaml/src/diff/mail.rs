@@ -83,10 +83,18 @@ fn accounts(path: &str, was: &MailSpec, now: &MailSpec, out: &mut Difference) {
     for (name, account) in &now.accounts {
         let Some(before) = was.accounts.get(name) else {
             // A mailbox belongs to the name of its account.
-            let renamed = "it does not get the mailbox of a removed account";
-            out.add(at(name), "", if gone.is_empty() { "" } else { renamed });
+            let consequence = if now.features.reopened.contains(name) {
+                "it gets the mail that a removed account of this name has left"
+            } else if gone.is_empty() {
+                ""
+            } else {
+                "it does not get the mailbox of a removed account"
+            };
+            out.add(at(name), "", consequence);
             continue;
         };
+        let reopens = |mail: &MailSpec| if mail.features.reopened.contains(name) { "true" } else { "" };
+        out.field(format!("{}.reopen", at(name)), reopens(was).to_owned(), reopens(now).to_owned(), "");
         out.field(format!("{}.password", at(name)), secret(&before.password), secret(&account.password), "");
         for alias in before.aliases.difference(&account.aliases) {
             out.remove(format!("{}.aliases", at(name)), alias, mail_to(alias, now));
@@ -154,20 +162,20 @@ fn switches(path: &str, was: &MailFeatures, now: &MailFeatures, out: &mut Differ
         ("pages", was.pages, now.pages, "mail programs no longer set themselves up"),
         ("calendars", was.calendars, now.calendars, "calendars and contacts stay, but can't be reached"),
         ("webmail", was.webmail, now.webmail, "its contacts and settings stay, and filters go on working"),
-        ("auto_update", was.auto_update, now.auto_update, "security updates need `thermidor update`"),
     ];
     let text = |is_on: bool| if is_on { "true".to_string() } else { String::new() };
     for (key, was, now, without) in all {
         out.field(format!("{path}.{key}"), text(was), text(now), if now { "" } else { without });
     }
-    let index = |is_off: bool| if is_off { "false".to_string() } else { String::new() };
-    let consequence = if now.no_search_index { "a search reads every message" } else { "" };
-    out.field(
-        format!("{path}.search_index"),
-        index(was.no_search_index),
-        index(now.no_search_index),
-        consequence,
-    );
+
+    let on_by_default = [
+        ("search_index", was.no_search_index, now.no_search_index, "a search reads every message"),
+        ("auto_update", was.auto_update_off, now.auto_update_off, "security updates need `thermidor update`"),
+    ];
+    let text = |is_off: bool| if is_off { "false".to_string() } else { String::new() };
+    for (key, was_off, is_off, without) in on_by_default {
+        out.field(format!("{path}.{key}"), text(was_off), text(is_off), if is_off { without } else { "" });
+    }
 }
 
 fn junk(path: &str, was: &JunkSpec, now: &JunkSpec, out: &mut Difference) {

@@ -72,6 +72,7 @@ pub(super) fn read(
     let mut features = switches(&mut fields, findings);
     let search_index = fields.read("search_index", boolean, findings);
     features.no_search_index = search_index == Some(false);
+    features.auto_update_off = fields.read("auto_update", boolean, findings) == Some(false);
     features.domains = other_domains(&mut fields, domain.as_deref(), findings);
     // Without the first domain, no address is reported as foreign.
     let domains: Vec<String> = match &domain {
@@ -115,7 +116,6 @@ fn switches(fields: &mut Fields<'_>, findings: &mut Findings) -> MailFeatures {
         pages: is_on("pages"),
         calendars: is_on("calendars"),
         webmail: is_on("webmail"),
-        auto_update: is_on("auto_update"),
         ..MailFeatures::default()
     }
 }

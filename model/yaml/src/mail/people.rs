@@ -1,7 +1,7 @@
 //! Who gets which mail, and how much: `accounts`, `aliases`, `catch_all`, `quota` and `send_limit`.
 
 use crate::diagnostics::{Findings, Place};
-use crate::fields::{Fields, items, size, text};
+use crate::fields::{Fields, boolean, items, size, text};
 use crate::secret_reference::password;
 use crate::yaml_tree::{Key, Node, Value};
 use std::collections::{BTreeMap, BTreeSet};
@@ -130,7 +130,10 @@ impl AddressBook<'_> {
         }
         features.quotas.extend(quota(&mut fields, findings).map(|bytes| (key.text.clone(), bytes)));
         features.send_limits.extend(send_limit(&mut fields, findings).map(|limit| (key.text.clone(), limit)));
-        fields.finish(&["password", "aliases", "quota", "send_limit"], findings);
+        if fields.read("reopen", boolean, findings) == Some(true) {
+            features.reopened.insert(key.text.clone());
+        }
+        fields.finish(&["password", "aliases", "quota", "send_limit", "reopen"], findings);
         Some(MailAccountSpec { password: password?, aliases })
     }
 

@@ -62,7 +62,7 @@ pub(super) struct MailSettings {
     held_by: Option<OneOrMany<String>>,
     /// Friends for whom this home does so.
     holds_for: Option<OneOrMany<String>>,
-    /// Whether the image gets Debian's security updates by itself. Default: false.
+    /// Whether the image gets Debian's security updates by itself. Default: true.
     auto_update: Option<bool>,
 }
 
@@ -96,6 +96,8 @@ struct Account {
     quota: Option<String>,
     /// Its own limit, in place of the service's `send_limit`.
     send_limit: Option<SendLimit>,
+    /// Whether it may have the mailbox of a removed account with this name. Default: false.
+    reopen: Option<bool>,
 }
 
 #[derive(JsonSchema)]

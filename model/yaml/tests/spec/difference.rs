@@ -188,8 +188,12 @@ fn with_mail() -> State {
     done(&mut state, first);
     let account = MailAccount { password_hash: "$6$".into(), aliases: [].into() };
     let (service, account_name) = ("mail".parse().unwrap(), "paul".to_owned());
-    let command =
-        thermidor_model::Command::SetMailAccount { service, account: account_name, value: Some(account) };
+    let command = thermidor_model::Command::SetMailAccount {
+        service,
+        account: account_name,
+        value: Some(account),
+        reopen: false,
+    };
     done(&mut state, command);
     state
 }

@@ -72,7 +72,11 @@ fn every_setting_is_read() {
         [("smtp.example.com", 587, RelayUse::Refused), ("192.0.2.7", 465, outlook)]
     );
     assert!(
-        features.sieve && features.dkim && features.spam_filter && features.auto_update && !features.pages
+        features.sieve
+            && features.dkim
+            && features.spam_filter
+            && !features.auto_update_off
+            && !features.pages
     );
     assert_eq!(features.dns.unwrap().provider.unwrap().values["user"], "marie");
     let secrets = ["mail/dns", "mail/marie", "mail/paul", "mail/relay"];
@@ -190,7 +194,6 @@ fn the_difference_names_each_setting_and_where_mail_goes_then() {
 - sieve: true  (filters go on working, but can't be changed)
 - dkim: true  (mail is sent without a signature, and more of it lands in junk)
 - spam_filter: true  (spam goes to the inbox; what was learned stays)
-- auto_update: true  (security updates need `thermidor update`)
 - relay: smtp.example.com:587 for refused, as marie with secret:mail/relay, spf include:example.com; 192.0.2.7:465 for \
 outlook.com  (all mail is sent from the home's own address)
 ~ dns: inwx, user marie, password secret:mail/dns, address 192.0.2.1, resolver [::1]:53 -> manual  (`thermidor mail dns` \
@@ -205,6 +208,32 @@ shows the records to write)
 fn the_search_index_can_be_switched_off() {
     assert!(mail("search_index: false").features.no_search_index);
     assert_eq!(mail("search_index: true"), mail(""));
+}
+
+#[test]
+fn security_updates_are_on_unless_they_are_switched_off() {
+    let is_updated = |settings: &str| {
+        let mut state = joined(1);
+        let command = declare(&state, home(settings));
+        done(&mut state, command);
+        state.auto_updated_services().contains_key(&name())
+    };
+    assert_eq!(["", "auto_update: true", "auto_update: false"].map(is_updated), [true, true, false]);
+    let changes = difference(Some(&home("")), &home("auto_update: false"), &State::default()).to_string();
+    assert!(changes.contains("auto_update: false  (security updates need"), "{changes}");
+}
+
+#[test]
+fn the_plan_refuses_the_name_of_a_removed_account_unless_it_is_reopened() {
+    let mut state = State::default();
+    state.mail.entry(name()).or_default().people.removed.insert("lea".into());
+    let plan = |more: &str| {
+        let new = home(&format!("accounts: {{ lea: {{ password: \"secret:lea\"{more} }} }}"));
+        difference(Some(&home("")), &new, &state)
+    };
+    assert!(plan("").refusals.concat().contains("add `reopen: true`"));
+    let reopened = plan(", reopen: true");
+    assert!(reopened.refusals.is_empty() && reopened.to_string().contains("it gets the mail that a removed"));
 }
 
 #[test]

@@ -17,8 +17,8 @@ requests! {
         SetQuota { account: String, bytes: Option<u64> } -> Done,
         /// Bytes by account. Only a service with a quota counts them.
         UsedSpace -> BTreeMap<String, u64>,
-        /// The names of the mailboxes on the volume, also those of removed accounts.
-        StoredMailboxes -> BTreeSet<String>,
+        /// Answered once the server follows the accounts and addresses that the home has now. `false`: it is not running.
+        AwaitChanges -> bool,
         AppPasswords -> Vec<AppPasswordLine>,
         /// Answered with the password.
         AddAppPassword { account: String, label: String } -> String,

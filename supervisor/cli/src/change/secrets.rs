@@ -22,7 +22,7 @@ pub fn set(paths: &Paths, name: String) -> Result<(), CommandError> {
     if let Some(words) = state.spec().and_then(|spec| spec.unused_secret(&name)) {
         eprintln!("{name} is set, but {words}");
     }
-    Ok(())
+    crate::mail::accounts::await_declared_changes(paths, &state)
 }
 
 /// Names the app passwords that a new password takes with it, by the state before that was set.

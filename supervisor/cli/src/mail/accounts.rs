@@ -6,8 +6,8 @@ use crate::console::secret_input::read_new_password;
 use clap::Subcommand;
 use std::convert::Infallible;
 use thermidor_api::mail::people::{
-    AddAlias, AddAppPassword, AliasLine, Aliases, AppPasswordLine, AppPasswords, RemoveAlias,
-    RemoveAppPassword, SetQuota, StoredMailboxes, UsedSpace,
+    AddAlias, AddAppPassword, AliasLine, Aliases, AppPasswordLine, AppPasswords, AwaitChanges, RemoveAlias,
+    RemoveAppPassword, SetQuota, UsedSpace,
 };
 use thermidor_api::status::AccountLine;
 use thermidor_api::{CommandError, client, format, request};
@@ -28,6 +28,9 @@ pub enum AccountArgs {
         /// Another name whose mail the account receives; repeat for several.
         #[arg(long, value_parser = lowercase)]
         alias: Vec<String>,
+        /// Give it the mail that a removed account of this name has left.
+        #[arg(long)]
+        reopen: bool,
     },
     /// Change an account's password, read from standard input; ends its sessions and app passwords.
     Password {
@@ -95,22 +98,62 @@ fn lowercase(typed: &str) -> Result<String, Infallible> {
     Ok(typed.to_ascii_lowercase())
 }
 
+/// Returns once the server follows the change that was just made.
+fn await_changes(paths: &Paths, service: &ServiceName) -> Result<(), CommandError> {
+    if !client::ask(paths, request::Mail { service: service.clone(), ask: AwaitChanges })? {
+        eprintln!("{service} is not running, so this takes effect when it starts");
+    }
+    Ok(())
+}
+
+/// The same after a change of home.yaml or of a secret, for the services whose people it has changed.
+pub fn await_declared_changes(paths: &Paths, before: &State) -> Result<(), CommandError> {
+    if before.mail_services().next().is_none() {
+        return Ok(());
+    }
+    let now: State = client::ask(paths, request::State)?;
+    for (service, settings) in now.mail_services() {
+        let Some(was) = before.mail_settings(service) else { continue };
+        let secrets = Vec::from_iter(settings.accounts.values().map(|account| &account.password.0));
+        let has_changed = was.accounts != settings.accounts
+            || before.mail_recipients(service) != now.mail_recipients(service)
+            || secrets.iter().any(|name| before.secrets.get(*name) != now.secrets.get(*name));
+        // Until every account has its password, the server keeps its former configuration.
+        if has_changed && secrets.iter().all(|name| now.secrets.contains_key(*name)) {
+            client::ask(paths, request::Mail { service: service.clone(), ask: AwaitChanges })?;
+        }
+    }
+    Ok(())
+}
+
 pub fn account(paths: &Paths, service: ServiceName, verb: AccountArgs) -> Result<(), CommandError> {
     let (request, done) = match verb {
         AccountArgs::Ls(output) => return list_accounts(paths, service, output.format),
-        AccountArgs::Add { account, alias } => {
+        AccountArgs::Add { account, alias, reopen } => {
             let account = account_named(paths, &service, account)?;
             let state: State = client::ask(paths, request::State)?;
             let done = if state.mail_account_names(&service).contains(&account) {
+                format!("the account {account} existed already")
+            } else if reopen && state.is_removed_mail_account(&service, &account) {
                 format!(
-                    "the account {account} existed already: its password was changed, and it keeps its aliases"
+                    "the account {account} was added, with its former mail and with its filters switched off"
                 )
             } else {
                 format!("the account {account} was added")
             };
             let done = with_aliases(done, "it also gets the mail of", &alias);
             let password = Some(read_new_password(&format!("password of {account}: "))?);
-            (request::MailAccount { service, account, password, aliases: Some(alias), remove: false }, done)
+            (
+                request::MailAccount {
+                    service,
+                    account,
+                    password,
+                    aliases: Some(alias),
+                    remove: false,
+                    reopen,
+                },
+                done,
+            )
         }
         AccountArgs::Password { account } => {
             let account = account_named(paths, &service, account)?;
@@ -125,10 +168,20 @@ pub fn account(paths: &Paths, service: ServiceName, verb: AccountArgs) -> Result
                     client::ask(paths, request::SetSecret { name, value: password })?;
                     eprintln!("{done}");
                     print_lost_app_passwords(&state, &service, &account);
-                    return Ok(());
+                    return await_changes(paths, &service);
                 }
             }
-            (request::MailAccount { service, account, password, aliases: None, remove: false }, done)
+            (
+                request::MailAccount {
+                    service,
+                    account,
+                    password,
+                    aliases: None,
+                    remove: false,
+                    reopen: false,
+                },
+                done,
+            )
         }
         AccountArgs::Quota { account, size } => {
             let bytes = size_bytes(&size);
@@ -139,8 +192,9 @@ pub fn account(paths: &Paths, service: ServiceName, verb: AccountArgs) -> Result
             let account = account_named(paths, &service, account)?;
             let quota = bytes.map_or_else(|| "that of home.yaml, if it has one".to_owned(), format::bytes);
             let done = format!("the quota of {account} is now {quota}");
-            return client::ask(paths, request::Mail { service, ask: SetQuota { account, bytes } })
-                .map(|_| eprintln!("{done}"));
+            client::ask(paths, request::Mail { service: service.clone(), ask: SetQuota { account, bytes } })?;
+            eprintln!("{done}");
+            return await_changes(paths, &service);
         }
         AccountArgs::Rm { account } => {
             let account = account_named(paths, &service, account)?;
@@ -148,20 +202,30 @@ pub fn account(paths: &Paths, service: ServiceName, verb: AccountArgs) -> Result
             let gone = aliases_only_of(state.mail_aliases(&service), &account);
             let done = format!("the account {account} was deleted, and its mail stays on the volume");
             let done = with_aliases(done, "these aliases went with it:", &gone);
-            (request::MailAccount { service, account, password: None, aliases: None, remove: true }, done)
+            (
+                request::MailAccount {
+                    service,
+                    account,
+                    password: None,
+                    aliases: None,
+                    remove: true,
+                    reopen: false,
+                },
+                done,
+            )
         }
     };
-    if request.password.is_none() {
-        return client::ask(paths, request).map(|_| eprintln!("{done}"));
-    }
+
     let before: State = client::ask(paths, request::State)?;
     client::ask(paths, request.clone())?;
     eprintln!("{done}");
-    print_lost_app_passwords(&before, &request.service, &request.account);
-    Ok(())
+    if request.password.is_some() && request.aliases.is_none() {
+        print_lost_app_passwords(&before, &request.service, &request.account);
+    }
+    await_changes(paths, &request.service)
 }
 
-/// Unlike `account add` it replaces no password: an admin's phone must not open the mailboxes of others.
+/// It reopens no mailbox and confirms no password: an admin's phone must not open the mailboxes of others.
 pub fn add_from_page(
     paths: &Paths,
     service: ServiceName,
@@ -177,21 +241,19 @@ pub fn add_from_page(
     if password.chars().count() < PASSWORD_MIN {
         return Err(CommandError::new(format!("the password must have at least {PASSWORD_MIN} characters")));
     }
-    if client::ask(paths, request::Mail { service: service.clone(), ask: StoredMailboxes })?
-        .contains(&account)
-    {
-        return Err(CommandError::new(format!(
-            "a removed account {account} still has its mailbox; nothing was changed"
-        ))
-        .with_hint(format!(
-            "choose another name, or reopen it with `thermidor mail account add {account}`"
-        )));
-    }
+
     let done = format!("the account {account} was added");
-    let (password, aliases) = (Some(password), Some(Vec::new()));
-    client::ask(paths, request::MailAccount { service, account, password, aliases, remove: false })?;
+    let request = request::MailAccount {
+        service: service.clone(),
+        account,
+        password: Some(password),
+        aliases: Some(Vec::new()),
+        remove: false,
+        reopen: false,
+    };
+    client::ask(paths, request)?;
     eprintln!("{done}");
-    Ok(())
+    await_changes(paths, &service)
 }
 
 fn with_aliases(done: String, words: &str, aliases: &[String]) -> String {
@@ -238,7 +300,7 @@ pub fn alias(paths: &Paths, service: ServiceName, verb: AliasArgs) -> Result<(),
             let accounts = named(accounts)?;
             let done = format!("mail for {alias} now reaches {}", accounts.join(", "));
             let ask = AddAlias { alias, accounts: accounts.into_iter().collect() };
-            client::ask(paths, request::Mail { service, ask })?;
+            client::ask(paths, request::Mail { service: service.clone(), ask })?;
             done
         }
         AliasArgs::Rm { alias, accounts } => {
@@ -248,12 +310,12 @@ pub fn alias(paths: &Paths, service: ServiceName, verb: AliasArgs) -> Result<(),
                 false => format!("{alias} no longer leads to {}", accounts.join(", ")),
             };
             let ask = RemoveAlias { alias, accounts: accounts.into_iter().collect() };
-            client::ask(paths, request::Mail { service, ask })?;
+            client::ask(paths, request::Mail { service: service.clone(), ask })?;
             done
         }
     };
     eprintln!("{done}");
-    Ok(())
+    await_changes(paths, &service)
 }
 
 pub fn app_password(paths: &Paths, service: ServiceName, verb: AppPasswordArgs) -> Result<(), CommandError> {
@@ -267,16 +329,18 @@ pub fn app_password(paths: &Paths, service: ServiceName, verb: AppPasswordArgs) 
         AppPasswordArgs::Add { account, label } => {
             let account = account_named(paths, &service, account)?;
             let ask = AddAppPassword { account, label };
-            let password: String = client::ask(paths, request::Mail { service, ask })?;
+            let password: String = client::ask(paths, request::Mail { service: service.clone(), ask })?;
             eprintln!(
                 "Type this in place of the account's password. It is not shown again, and holds until that is changed."
             );
             print_line(&password);
-            Ok(())
+            await_changes(paths, &service)
         }
         AppPasswordArgs::Rm { account, label } => {
             let account = account_named(paths, &service, account)?;
-            client::ask(paths, request::Mail { service, ask: RemoveAppPassword { account, label } }).map(drop)
+            let ask = RemoveAppPassword { account, label };
+            client::ask(paths, request::Mail { service: service.clone(), ask })?;
+            await_changes(paths, &service)
         }
     }
 }

@@ -154,6 +154,7 @@ pub fn carry_out(
         )?;
     }
     let (sent_early, mut sent_late) = (early.send(paths), Ok(()));
+    let state_before = proposal.state.clone();
     let executed = proposal.execute(paths);
     if executed.is_err() && sends_early {
         eprintln!("warning: the edits that were sent stay in their apps");
@@ -168,6 +169,7 @@ pub fn carry_out(
         copies.run(paths)
     })?;
     sent_early.and(sent_late)?;
+    crate::mail::accounts::await_declared_changes(paths, &state_before)?;
     match changed.is_empty() {
         true => Ok(()),
         false => {

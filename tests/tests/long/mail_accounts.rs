@@ -1,0 +1,140 @@
+//! The home of `add mail --yes`. Each command about an account is in force when it returns, also if it is given on a
+//! standby, and no name is given again by mistake.
+
+use anyhow::{Context, Result, ensure};
+use std::time::Duration;
+use thermidor_api::{client, request};
+use thermidor_lab::command::{output, until};
+use thermidor_lab::home::Home;
+use thermidor_lab::{Lab, home_images};
+use thermidor_tests::homes::provider::finish;
+
+const RADIATORS: [&str; 2] = ["salon", "bureau"];
+const PASSWORD: &str = "lavande-et-thym-7";
+const OTHER_PASSWORD: &str = "romarin-et-sauge-8";
+
+/// `HOST NAME [PASSWORD]`: prints the code for that recipient, or whether IMAP takes the password. It tries only once.
+const CLIENT: &str = r#"
+import imaplib, smtplib, sys
+host, name, *password = sys.argv[1:]
+if password:
+    try:
+        print(imaplib.IMAP4_SSL(host, timeout=60).login(name, password[0])[0])
+    except imaplib.IMAP4.error:
+        print("NO")
+else:
+    smtp = smtplib.SMTP(host, local_hostname="other.example", timeout=60)
+    smtp.ehlo()
+    smtp.mail("a@other.example")
+    print(smtp.rcpt(f"{name}@example.org")[0])
+"#;
+
+struct MailHome {
+    home: Home,
+    active: String,
+}
+
+impl MailHome {
+    fn form() -> Result<Self> {
+        let name = format!("accounts-{}", std::process::id());
+        let lab = Lab::new(&name, &RADIATORS, thermidor_tests::options(&home_images())?)?;
+        let home = Home::new(lab, RADIATORS[0]);
+        home.form()?;
+
+        let salon = home.lab.radiator(RADIATORS[0])?;
+        let file = salon.dir().join("home.yaml").display().to_string();
+        let address = home.lab.floating().to_string();
+        let add = ["add", "mail", "--domain", "example.org", "--account", "marie", "--yes", "--file", &file];
+        finish(salon.thermidor_command(&add, 300)?.args(["--floating-address", &address]), "")?;
+
+        let status = home.wait(120, "mail to run", |status| status.runs_on("mail").is_some())?;
+        let active = status.runs_on("mail").context("it runs nowhere")?.to_owned();
+        Ok(Self { home, active })
+    }
+
+    /// Runs a command on the standby.
+    fn run(&self, command: &str, input: &str) -> Result<String> {
+        let standby = RADIATORS.into_iter().find(|name| *name != self.active).context("no standby")?;
+        let args = Vec::from_iter(command.split(' '));
+        finish(&mut self.home.lab.radiator(standby)?.thermidor_command(&args, 120)?, input)
+    }
+
+    fn refuses(&self, command: &str, input: &str, words: &str) -> Result<()> {
+        let outcome = self.run(command, input);
+        ensure!(outcome.as_ref().is_err_and(|e| e.to_string().contains(words)), "{command}: {outcome:?}");
+        Ok(())
+    }
+
+    fn answers(&self, args: &[&str], wanted: &str) -> Result<()> {
+        let address = self.home.lab.floating().to_string();
+        let said = output(self.home.lab.client("python3").args(["-c", CLIENT, &address]).args(args))?;
+        ensure!(said.trim() == wanted, "{args:?}: {said}");
+        Ok(())
+    }
+
+    fn edit(&self, old: &str, new: &str) -> Result<()> {
+        let text = self.home.run_here(&["home-yaml"])?;
+        ensure!(text.contains(old), "{text}");
+        let salon = self.home.lab.radiator(RADIATORS[0])?;
+        let file = salon.dir().join("home.yaml");
+        std::fs::write(&file, format!("{}\n", text.trim_end().replace(old, new)))?;
+        finish(&mut salon.thermidor_command(&["apply", "--yes", &file.to_string_lossy()], 120)?, "").map(drop)
+    }
+}
+
+fn commands_are_in_force(mail: &MailHome) -> Result<()> {
+    mail.run("mail account add lea", PASSWORD)?;
+    mail.answers(&["lea"], "250")?;
+    mail.answers(&["lea", PASSWORD], "OK")?;
+    mail.run("mail alias add office lea", "")?;
+    mail.answers(&["office"], "250")?;
+    mail.run("mail account password lea", OTHER_PASSWORD)?;
+    mail.answers(&["lea", OTHER_PASSWORD], "OK")?;
+    mail.run("secret set mail/marie", PASSWORD)?;
+    mail.answers(&["marie", PASSWORD], "OK")?;
+    mail.edit("secret:mail/marie }", "secret:mail/marie, aliases: [ contact ] }")?;
+    mail.answers(&["contact"], "250")?;
+
+    mail.refuses("mail account add lea", PASSWORD, "exists already")?;
+    mail.run("mail account rm lea", "")?;
+    mail.answers(&["lea"], "550")?;
+    mail.answers(&["lea", OTHER_PASSWORD], "NO")
+}
+
+fn mailboxes_stay_closed(mail: &MailHome) -> Result<()> {
+    mail.refuses("mail account add lea", PASSWORD, "account add lea --reopen")?;
+    mail.run("mail account add lea --reopen", PASSWORD)?;
+    mail.answers(&["lea"], "250")?;
+    mail.answers(&["office"], "550")?;
+
+    // As if an earlier release had removed Luc.
+    let leave = ["exec", "thermidor.maison.mail", "mkdir", "/srv/mail/boxes/luc"];
+    mail.home.lab.radiator(&mail.active)?.run("docker", &leave)?;
+    mail.home.run_here(&["service", "restart", "mail"])?;
+    let paths = mail.home.lab.radiator(RADIATORS[0])?.paths()?;
+    let service = "mail".parse()?;
+    until(Duration::from_secs(120), "the home to know that mailbox", || {
+        let state = client::ask(&paths, request::State);
+        Ok(state.is_ok_and(|state| state.is_removed_mail_account(&service, "luc")).then_some(()))
+    })?;
+    mail.refuses("mail account add luc", PASSWORD, "still has its mailbox")
+}
+
+fn energy_needs_the_watts(mail: &MailHome) -> Result<()> {
+    let report = mail.run("energy", "")?;
+    ensure!(report.contains("no energy was counted") && report.contains("`power:`"), "{report}");
+    mail.edit("# power: 25", "power: 25")?;
+    until(Duration::from_secs(120), "energy to be counted", || {
+        let said = mail.home.lab.radiator(RADIATORS[0])?.thermidor(&["energy"], 30)?;
+        Ok(String::from_utf8_lossy(&said.stdout).contains("kWh").then_some(()))
+    })?;
+    Ok(())
+}
+
+#[test]
+fn account_commands_are_in_force_at_once_and_give_no_mailbox_away() -> Result<()> {
+    let mail = MailHome::form()?;
+    commands_are_in_force(&mail)?;
+    mailboxes_stay_closed(&mail)?;
+    energy_needs_the_watts(&mail)
+}
