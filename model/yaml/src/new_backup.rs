@@ -3,7 +3,7 @@
 
 use super::diagnostics::Findings;
 use super::new_keys::{NewKey, with_keys};
-use super::yaml_tree::{self, Node, Value, get};
+use super::yaml_tree::{self, Node, Value, as_text, get};
 use thermidor_model::backup::BackupSpec;
 
 /// The text in which the whole home is backed up to `name` too.
@@ -39,8 +39,8 @@ pub fn with_backup_to(text: &str, service: &str, name: &str, present: Option<&Ba
         keys.push(list_key("spread", &shares));
     }
 
+    let value = format!("{{ {} }}", Vec::from_iter(keys.iter().map(NewKey::line)).join(", "));
     let Some(backup) = get(entry, "backup") else {
-        let value = format!("{{ {} }}", Vec::from_iter(keys.iter().map(NewKey::line)).join(", "));
         if matches!(entry.value, Value::Map(_)) {
             return with_keys(
                 text,
@@ -54,6 +54,9 @@ pub fn with_backup_to(text: &str, service: &str, name: &str, present: Option<&Ba
     };
     match get(backup, "to") {
         Some(to) => with_name_in(text, to, name),
+        None if as_text(backup) == Some("none") => {
+            around(text, backup).map(|(before, _, after)| format!("{before}{value}{after}"))
+        }
         None => with_keys(text, &[section, service, "backup"], &keys),
     }
 }
@@ -98,6 +101,7 @@ mod tests {
             (" [a, 'b']", " { compose: [a, 'b'], backup: { to: [ usb ] } }"),
             ("\n    size: 1g", "\n    size: 1g\n    backup: { to: [ usb ] }"),
             (" { backup: { to: [a, \"b\"] } }", " { backup: { to: [a, \"b\", usb] } }"),
+            (" { backup: none }", " { backup: { to: [ usb ] } }"),
             (" { backup: { to: a } }", " { backup: { to: [ a, usb ] } }"),
             (" { backup: { spread: [a] } }", " { backup: { to: [ usb ], spread: [a] } }"),
             (

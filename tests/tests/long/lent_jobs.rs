@@ -25,7 +25,7 @@ fn a_friend_runs_a_job_under_gvisor_within_its_terms() -> Result<()> {
     set_password(&home)?;
     let terms = |kwh: &str| {
         format!(
-            "home: alpes\nradiators:\n{}services:\n{MAIL_SERVICE}volumes:\n{MAIL_VOLUME}\
+            "home: alpes\nsilence: [ backup ]\nradiators:\n{}services:\n{MAIL_SERVICE}volumes:\n{MAIL_VOLUME}\
              jobs: {{ for: {{ maison: {{ kwh_a_month: {kwh}, memory: 192m, disk: 1g }} }} }}\n",
             hall("chalet")
         )

@@ -14,6 +14,7 @@ mod fire_drill;
 mod friends_faults;
 mod gateway;
 mod heat_defaults;
+mod home_backup;
 mod host_path_volumes;
 mod hostile_input;
 mod jobs;

@@ -48,7 +48,7 @@ fn home_with_deleted_mail() -> Result<Home> {
 
     write_project_file(&home, "notes/compose.yaml", NOTES)?;
     let text = std::fs::read_to_string(salon.dir().join("home.yaml"))?;
-    home.apply(&format!("{text}apps:\n  notes: {{ compose: apps/notes, size: 256m }}\n"))?;
+    home.apply(&format!("{text}apps:\n  notes: {{ compose: apps/notes, size: 256m, backup: none }}\n"))?;
     home.wait(240, "the app and the floating address", |status| {
         status.runs_on("notes").is_some() && status.address_holder().is_some()
     })?;

@@ -71,7 +71,8 @@ fn the_first_home_looks_as_the_tutorial_and_the_readme_show_it() {
     let is_back = || {
         std::thread::sleep(Duration::from_millis(500));
         let said = salon.thermidor(&["status", "--check"], 60)?;
-        Ok((said.status.success() && said.stdout.starts_with(verdict.as_bytes())).then_some(()))
+        let lacks_only_a_backup = String::from_utf8_lossy(&said.stderr).contains(": mail has no backup");
+        Ok((lacks_only_a_backup && said.stdout.starts_with(verdict.as_bytes())).then_some(()))
     };
     until(whole, "the first line to be as before", is_back).unwrap();
     home.lab.ensure_no_panic().unwrap();
