@@ -10,12 +10,15 @@ pub use forwards::{ForwardKeeper, ForwardOutcome};
 
 use crate::DnsError;
 use procfs::net::RouteEntry;
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::io;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr, UdpSocket};
 use std::time::Duration;
 use upnp::Upnp;
 
 const NAT_PMP_PORT: u16 = 5351;
 const SSDP: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::new(239, 255, 255, 250)), 1900);
+/// An address that only a route to the whole internet covers (RFC 5737).
+const FAR_AWAY: IpAddr = IpAddr::V4(Ipv4Addr::new(203, 0, 113, 254));
 const ANSWER_MAX: Duration = Duration::from_secs(2);
 
 /// A port of the router's outer address, and the port at home to which it leads.
@@ -60,9 +63,28 @@ async fn ask(contact: RouterContact) -> Result<IpAddr, DnsError> {
     address.ok_or_else(|| DnsError::new("the router does not tell its outer address"))
 }
 
+/// Whether this machine reaches the internet from another network than the router's, as it does in a VPN.
+pub fn is_bypassed() -> Result<bool, DnsError> {
+    let routes = procfs::net::route().map_err(|e| DnsError::at("the table of routes", &e))?;
+    let Some(router) = gateway(&routes) else { return Ok(false) };
+    let network = |peer| source_network(peer).map_err(|e| DnsError::at(format!("the route to {peer}"), &e));
+    Ok(network(router)? != network(FAR_AWAY)?)
+}
+
+/// The first 24 bits of the address that this machine would send from. Nothing is sent.
+fn source_network(peer: IpAddr) -> io::Result<u32> {
+    let socket = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0))?;
+    socket.connect((peer, NAT_PMP_PORT))?;
+    match socket.local_addr()?.ip() {
+        IpAddr::V4(source) => Ok(source.to_bits() >> 8),
+        IpAddr::V6(_) => Err(io::Error::other("it is not one of IPv4")),
+    }
+}
+
+/// OpenVPN may add a default route of its own before the router's.
 fn gateway(routes: &[RouteEntry]) -> Option<IpAddr> {
-    let default =
-        routes.iter().find(|route| route.destination.is_unspecified() && !route.gateway.is_unspecified());
+    let is_default = |route: &&RouteEntry| route.mask.is_unspecified() && !route.gateway.is_unspecified();
+    let default = routes.iter().filter(is_default).find(|route| !route.iface.starts_with("tun"));
     default.map(|route| route.gateway.into())
 }
 

@@ -153,3 +153,33 @@ async fn nonsense_is_never_taken_for_a_forward() {
     let outcome = keep_vault(RouterContact { from: HOME, nat_pmp: unwilling().await, ssdp }).await.unwrap();
     assert_eq!(outcome.refused[&VAULT].to_string(), "its answer (200 OK) is not valid UPnP");
 }
+
+/// The test runs again in a network namespace of its own, with a router and then with a VPN's routes too.
+#[test]
+fn a_vpn_is_noticed_by_its_routes() {
+    const EXPECTED: &str = "THERMIDOR_TEST_IS_BYPASSED";
+    if let Ok(expected) = std::env::var(EXPECTED) {
+        return assert_eq!(super::is_bypassed().unwrap().to_string(), expected);
+    }
+
+    let lan = "ip link add lan type veth peer name tun0; ip link set lan up; ip link set tun0 up; \
+               ip address add 192.168.1.2/24 dev lan; ip address add 10.8.0.2/24 dev tun0; \
+               ip route add default via 192.168.1.1 metric 100";
+    for (routes, expected) in [
+        ("true", false),
+        ("ip route add default via 10.8.0.1 metric 50", true),
+        ("ip route add 0.0.0.0/1 via 10.8.0.1; ip route add 128.0.0.0/1 via 10.8.0.1", true),
+        (
+            "ip route add default dev tun0 table 7; ip rule add priority 9 table 7; \
+             ip rule add priority 8 table main suppress_prefixlength 0",
+            true,
+        ),
+    ] {
+        let script =
+            format!("{lan}; {routes}; exec \"$0\" --exact router::tests::a_vpn_is_noticed_by_its_routes");
+        let mut command = std::process::Command::new("unshare");
+        command.args(["--net", "sh", "-ec", &script]).arg(std::env::current_exe().unwrap());
+        let ended = command.env(EXPECTED, expected.to_string()).output().unwrap();
+        assert!(String::from_utf8_lossy(&ended.stdout).contains("ok. 1 passed"), "{routes}: {ended:?}");
+    }
+}

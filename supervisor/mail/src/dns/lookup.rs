@@ -44,17 +44,30 @@ pub(super) fn is_at_router(settings: &MailSpec, gateway: Option<&MailGateway>) -
 }
 
 /// The addresses for the records. Connections may leave by a VPN, so the router is asked about one that is new.
-pub(super) async fn arriving(is_at_router: bool, seen: Vec<IpAddr>, known: &[IpAddr]) -> Vec<IpAddr> {
-    if seen.is_empty() || seen == known || !is_at_router {
-        return seen;
+pub(super) async fn arriving(
+    is_at_router: bool,
+    seen: Vec<IpAddr>,
+    known: &[IpAddr],
+) -> Result<Vec<IpAddr>, UnknownAddress> {
+    if seen == known || !is_at_router {
+        return Ok(seen);
     }
-    routers_if_public(router::outer_address().await.ok(), seen)
+    choose(router::outer_address().await.ok(), router::is_bypassed()?, seen)
 }
 
-fn routers_if_public(outer: Option<IpAddr>, seen: Vec<IpAddr>) -> Vec<IpAddr> {
+#[derive(Debug, PartialEq, thiserror::Error)]
+pub(super) enum UnknownAddress {
+    #[error("this radiator reaches the internet through a VPN, and the router does not tell its own address")]
+    BehindVpn,
+    #[error(transparent)]
+    Routes(#[from] DnsError),
+}
+
+fn choose(outer: Option<IpAddr>, is_in_vpn: bool, seen: Vec<IpAddr>) -> Result<Vec<IpAddr>, UnknownAddress> {
     match outer {
-        Some(outer) if outer.is_ipv4() && !public_address::is_private(outer) => vec![outer],
-        _ => seen,
+        Some(outer) if outer.is_ipv4() && !public_address::is_private(outer) => Ok(vec![outer]),
+        _ if is_in_vpn => Err(UnknownAddress::BehindVpn),
+        _ => Ok(seen),
     }
 }
 
@@ -105,9 +118,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_routers_address_comes_before_a_vpns_unless_another_router_is_in_front() {
+    fn the_routers_address_comes_first_and_a_vpns_is_never_taken() {
         let [seen, public, private] = [[198, 51, 100, 1], [192, 0, 2, 1], [192, 168, 0, 2]].map(IpAddr::from);
-        let chosen = [Some(public), Some(private), None].map(|outer| routers_if_public(outer, vec![seen]));
-        assert_eq!(chosen, [[public], [seen], [seen]]);
+        let chosen = |is_in_vpn| {
+            [Some(public), Some(private), None].map(|outer| choose(outer, is_in_vpn, vec![seen]).ok())
+        };
+        assert_eq!(chosen(false), [Some(vec![public]), Some(vec![seen]), Some(vec![seen])]);
+        assert_eq!(chosen(true), [Some(vec![public]), None, None]);
     }
 }

@@ -87,12 +87,16 @@ impl<'a> ServiceDns<'a> {
         })?;
         let resolver = lookup::resolver(&settings).await.map_err(|e| CommandError::new(e.to_string()))?;
         let mut inputs = inputs_of(&state, service);
-        let addresses = lookup::addresses(&settings, inputs.gateway.as_ref(), &resolver).await;
+        let mut addresses = lookup::addresses(&settings, inputs.gateway.as_ref(), &resolver).await;
         let known =
             state.mail.get(service).map(|records| records.checks.addresses.clone()).unwrap_or_default();
         let is_at_router = lookup::is_at_router(&settings, inputs.gateway.as_ref());
-        inputs.addresses =
-            lookup::arriving(is_at_router, addresses.clone().unwrap_or_default(), &known).await;
+        if let Ok(seen) = addresses.clone() {
+            match lookup::arriving(is_at_router, seen, &known).await {
+                Ok(arriving) => inputs.addresses = arriving,
+                Err(why) => addresses = Err(why.to_string()),
+            }
+        }
         let receives = super::gateway::receives(&settings, inputs.gateway.as_ref(), &resolver).await;
         let receiver = inputs.gateway.as_ref().filter(|_| receives).map(|gateway| gateway.name.clone());
         if let Some(gateway) = inputs.gateway.as_ref().filter(|it| it.sends && !receives) {
@@ -323,8 +327,9 @@ impl<'a> ServiceDns<'a> {
                 }
                 continue;
             }
-            info!(service = %self.service, "the DNS record {what} is written");
             let edits = std::mem::take(&mut planned.edits);
+            let removed = Vec::from_iter(edits.iter().flat_map(|edit| &edit.remove));
+            info!(service = %self.service, ?removed, "the DNS record {what} is written");
             has_made_room |=
                 purpose == RecordPurpose::Address && edits.iter().any(|edit| edit.kind == RecordKind::Cname);
             planned.standing = RecordStanding::Right;
