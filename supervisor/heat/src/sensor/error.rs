@@ -31,12 +31,12 @@ pub(crate) enum SensorError {
         #[source]
         source: std::io::Error,
     },
-    #[error("`{command}` ended with {status}: {words}")]
+    #[error("`{command}` ended with {status}")]
     Ended {
         command: String,
         status: std::process::ExitStatus,
-        /// The first line that it wrote to standard error.
-        words: String,
+        /// It may contain a secret, so only `thermidor sensor test` shows it.
+        stderr: Vec<u8>,
     },
     #[error("can't read {path}")]
     File {

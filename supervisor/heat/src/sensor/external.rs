@@ -106,8 +106,7 @@ pub(crate) async fn command(argv: &[String], max_bytes: usize) -> Result<Vec<u8>
         return Err(SensorError::Long { from: name, max_bytes });
     };
     if !status.success() {
-        let words = String::from_utf8_lossy(&err).lines().next().unwrap_or("no error message").to_string();
-        return Err(SensorError::Ended { command: name, status, words });
+        return Err(SensorError::Ended { command: name, status, stderr: err });
     }
     Ok(out)
 }

@@ -126,7 +126,7 @@ async fn a_command_or_a_url_gives_the_number_or_says_what_is_wrong() {
     let frozen = r#"{"entity_id":"sensor.a","state":"20","last_updated":"2021-01-01T00:00:00+00:00"}"#;
     for (sensor, why) in [
         (command(&["/no/such/program"]), "can't run"),
-        (command(&["sh", "-c", "echo no sensor >&2; exit 3"]), "exit status: 3: no sensor"),
+        (command(&["sh", "-c", "echo no sensor >&2; exit 3"]), "exit status: 3"),
         (command(&["echo", "tepid"]), "did not return a temperature: `tepid` is not a number"),
         (command(&["head", "-c", "100000", "/dev/zero"]), "longer than"),
         (command(&[]), "no program is declared"),
@@ -271,6 +271,14 @@ async fn the_regulator_hears_that_a_temperature_may_be_that_of_a_plug() {
         let readings = radiator.until(|readings| readings.temperature_c == Some(38.0)).await;
         assert_eq!(readings.may_measure_plug, is_plug);
     }
+}
+
+#[tokio::test]
+async fn only_the_test_of_a_sensor_shows_what_its_command_wrote_to_standard_error() {
+    let mut radiator = SensedRadiator::new(Some(command(&["sh", "-c", "echo sesame >&2; exit 3"])));
+    let readings = radiator.until(|readings| !readings.troubles.is_empty()).await;
+    assert!(!readings.troubles[0].words.contains("sesame"), "{readings:?}");
+    assert_eq!(radiator.sensors.list(&readings, None).tests()[0].message.as_deref(), Some("sesame\n"));
 }
 
 #[tokio::test]

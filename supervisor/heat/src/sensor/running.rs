@@ -216,7 +216,10 @@ impl SensorTask {
                 let made = client.clone().map_or_else(|| external::client(&self.setup.headers), Ok)?;
                 (external::http(client.insert(made), url, max_bytes).await?, Duration::ZERO)
             }
-            SensorSpec::Command { argv, .. } => (external::command(argv, max_bytes).await?, Duration::ZERO),
+            SensorSpec::Command { argv, .. } => {
+                let output = external::command(argv, max_bytes).await;
+                (output.inspect_err(|error| self.keep_stderr(error))?, Duration::ZERO)
+            }
             SensorSpec::File { path, .. } => external::file(path, max_bytes).await?,
             source => {
                 let (root, source, quantity) = (root.to_owned(), source.clone(), self.reader.quantity);
@@ -230,6 +233,17 @@ impl SensorTask {
             self.left(stamped, self.stale.max(ASKED_AGE_MAX))?;
         }
         self.counting(said.value, age)
+    }
+
+    /// What a command that has failed wrote to standard error stands in for its message.
+    fn keep_stderr(&self, error: &SensorError) {
+        let SensorError::Ended { stderr, .. } = error else { return };
+        let text = String::from_utf8_lossy(&stderr[..stderr.len().min(KEPT_MAX)]).into_owned();
+        let place = Err(Flaw::Absent("the command has failed".into()));
+        self.tell.send_if_modified(|latest| {
+            latest.heard = Some(HeardMessage { text, at: since_boot(), place });
+            false
+        });
     }
 
     async fn listen(self, broker: Broker) {

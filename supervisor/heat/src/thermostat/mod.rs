@@ -3,6 +3,7 @@
 
 mod heat_sources;
 mod memory_file;
+mod off_marker;
 mod room;
 
 use super::energy::EnergyRecorder;
@@ -13,6 +14,7 @@ use crate::sensor::{Readings, Sensors};
 use crate::shared::SharedHeat;
 use heat_sources::HeatSources;
 use memory_file::MemoryFile;
+use off_marker::OffMarker;
 use room::HeatedRoom;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -78,6 +80,7 @@ pub struct Thermostat {
     wish: Draw,
     memory: MemoryFile,
     memory_trouble: Option<String>,
+    off_marker: OffMarker,
     energy: EnergyRecorder,
     tracker: ProblemTracker,
     episodes: Episodes,
@@ -96,7 +99,11 @@ impl Thermostat {
         heat: SharedHeat,
         stop: &ThermostatStop,
     ) -> Self {
+        let off_marker = OffMarker::open(&paths.data);
+        heat.lock().unstored_heat_off = off_marker.is_off().then_some(true);
+
         Self {
+            off_marker,
             data: paths.data.clone(),
             sensors: Sensors::of_this_machine(),
             room: None,
@@ -151,6 +158,10 @@ impl Thermostat {
             self.sources.note_plug(self.room.as_ref(), readings.plug, passed);
             self.record(state, passed, &readings, &decision).await;
         }
+
+        let unstored = self.heat.lock().unstored_heat_off;
+        self.off_marker.set(unstored == Some(true)).await;
+
         let of_sensors = readings.troubles.iter().map(|trouble| &trouble.words);
         let mut troubles: Vec<String> = of_sensors.chain(&decision.troubles).cloned().collect();
         troubles.extend(self.sources.element_state().trouble.into_iter().chain(self.memory_trouble.clone()));
