@@ -7,7 +7,7 @@ pub(super) struct PrivateSetting<'s> {
     /// No other value of the declaration has it.
     pub place: String,
     pub value: &'s mut String,
-    pub is_url: bool,
+    pub may_be_url: bool,
 }
 
 #[derive(Default)]
@@ -15,17 +15,17 @@ struct PrivateSettings<'s>(Vec<PrivateSetting<'s>>);
 
 impl<'s> PrivateSettings<'s> {
     fn url(&mut self, place: String, value: &'s mut String) {
-        self.0.push(PrivateSetting { place, value, is_url: true });
+        self.0.push(PrivateSetting { place, value, may_be_url: true });
     }
 
     fn text(&mut self, place: String, value: Option<&'s mut String>) {
-        self.0.extend(value.map(|value| PrivateSetting { place, value, is_url: false }));
+        self.0.extend(value.map(|value| PrivateSetting { place, value, may_be_url: false }));
     }
 
     /// The program stays readable, because problems name it.
     fn arguments(&mut self, place: &str, words: &'s mut [String]) {
         for (at, word) in words.iter_mut().enumerate().skip(1) {
-            self.text(format!("{place}.{at}"), Some(word));
+            self.url(format!("{place}.{at}"), word);
         }
     }
 

@@ -65,9 +65,10 @@ impl SealedValues {
 
         for setting in spec.private_settings().into_iter().filter(|setting| is_clear(setting.value)) {
             let mut placeholder = placeholder(PLACEHOLDER_START, &setting.place, setting.value, key);
-            // Decisions need the server: whether a plug is local, and whether a channel leads to the home itself.
-            if setting.is_url
+            // The server says whether a plug is local, prices are wholesale, or a channel leads to the home itself.
+            if setting.may_be_url
                 && let Ok(url) = Url::parse(setting.value)
+                && ["http", "https"].contains(&url.scheme())
             {
                 placeholder = format!("{placeholder} {}", url.origin().ascii_serialization());
             }

@@ -155,7 +155,7 @@ fn a_witness_stores_no_password_of_a_url_and_still_reports_that_it_is_alone() ->
 
     an_exposed_cookie_is_exchanged_once_and_only_by_a_device(&home)?;
 
-    eventually("the lent topic", || Ok(home.run_on(WITNESS, &["notify", "test"])?))?;
+    eventually("the lent topic", || home.run_on(WITNESS, &["notify", "test"]))?;
     home.lab.radiator("salon")?.power_off()?;
     hears("/off/hunter3", "")?;
     home.lab.radiator("bureau")?.power_off()?;

@@ -3,6 +3,7 @@
 use super::apps::read;
 use std::collections::BTreeMap;
 use thermidor_model::State;
+use thermidor_model::heat::Omission;
 use thermidor_model::spec::{
     HomeSpec, SealedValues, UnknownPlaceholder, UsedVariable, ValueMask, is_sealed_text,
 };
@@ -285,4 +286,20 @@ fn a_difference_shows_urls_without_login_and_query_and_still_sees_them_change() 
     assert!(!shown.contains("hunter"), "{shown}");
     assert!(shown.contains("-> 2000 W, on http://plug/on, off http://plug/cm"), "{shown}");
     assert!(shown.contains("-> http://probe/t, valid"), "{shown}");
+}
+
+#[test]
+fn sealed_wholesale_prices_keep_their_to_do() {
+    for source in ["http: \"https://api.awattar.de/v1\"", "command: [ curl, \"https://api.awattar.de/v1\" ]"]
+    {
+        let text = format!(
+            "home: maison\nradiators: {{ salon: {{ heats: room, power: 250 }} }}\nenergy: {{ price: {{ {source} }} }}"
+        );
+        let spec = thermidor_yaml::parse(&text, "home.yaml", &BTreeMap::new(), &no_files).unwrap().0;
+        assert_eq!(
+            Omission::all_in(&sealed(spec, 1).0, &State::default()),
+            [Omission::Surcharge],
+            "{source}"
+        );
+    }
 }
