@@ -2,7 +2,7 @@
 
 use super::{Applied, stale};
 use crate::command::Outcome;
-use crate::heat::Omission;
+use crate::heat::{InheritedHeating, Omission};
 use crate::name::UnixMs;
 use crate::spec::HomeSpec;
 use crate::state::{State, Weight};
@@ -39,9 +39,12 @@ impl State {
 
     /// An entry that changes gets the present defaults.
     pub(super) fn end_inherited_heating(&mut self, spec: &HomeSpec) {
-        let old = self.spec().map(|old| &old.heating);
-        let keeps_broker = old.is_some_and(|old| old.mqtt == spec.heating.mqtt);
-        let keeps_price = old.is_some_and(|old| old.energy.price == spec.heating.energy.price);
+        let Some(old) = self.spec().filter(|_| self.inherited_heating != InheritedHeating::default()) else {
+            return;
+        };
+        let keeps_broker = old.heating.mqtt == spec.heating.mqtt;
+        // Right after an upgrade the daemon seals URLs and commands, which is no change.
+        let keeps_price = old.heating.energy.price == spec.heating.energy.price || old.has_clear_values();
 
         self.inherited_heating.price &= keeps_price;
         if !keeps_broker {
@@ -53,7 +56,7 @@ impl State {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::spec::MqttSpec;
+    use crate::spec::{MqttSpec, PriceSpec, SealedValues, SensorSpec};
     use crate::testing::{declare, done, home_of, home_spec};
     use crate::{Command, Proposal};
 
@@ -87,6 +90,27 @@ mod tests {
         assert_eq!(state.assistant_prefix(), None);
         assert_eq!(told(&mut state).as_deref(), Some(FOUND));
         assert_eq!(told(&mut state), None);
+    }
+
+    #[test]
+    fn an_inherited_price_outlasts_its_sealing_but_not_a_change() {
+        let mut state = home_of(1);
+        let mut declare_price = |argument: &str, is_sealed: bool| {
+            let mut spec = home_spec(1);
+            let from = SensorSpec::Command { argv: vec!["prices".into(), argument.into()], stale_s: 60 };
+            spec.heating.energy.price = Some(PriceSpec::Read { from, add: None });
+            if is_sealed {
+                SealedValues::take(&mut spec, &[1; 32]);
+            }
+            let command = declare(&state, spec);
+            done(&mut state, command);
+            state.inherited_heating.price |= !is_sealed;
+            state.inherited_heating.price
+        };
+
+        assert!(declare_price("today", false));
+        assert!(declare_price("today", true) && declare_price("today", true));
+        assert!(!declare_price("tomorrow", true));
     }
 
     #[test]

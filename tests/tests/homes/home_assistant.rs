@@ -155,6 +155,7 @@ fn off_on_the_thermostat_stops_the_heater_also_without_a_majority_and_keeps_fros
     broker.publish(command, "off", false).unwrap();
     element_is(false);
     shows(&broker, shown, "off");
+    home.lab.radiator("bureau").unwrap().unit("run", |unit| unit.kill9()).unwrap();
     home.lab.heal().unwrap();
     prints(&home, &["events"], "the heat of bureau is off");
     prints(&home, &["status", "--wide"], "bureau: thermostat is switched off");

@@ -2,6 +2,8 @@
 
 use super::*;
 
+type Setting = fn(&mut Inputs<'_>);
+
 const FLOOR_W: f64 = 152.5;
 const CAP_W: f64 = 775.0;
 
@@ -86,7 +88,7 @@ fn a_restart_forgets_neither_the_heat_nor_how_long_the_sensor_has_been_dead() {
 
 #[test]
 fn a_sensor_that_never_gave_a_reading_leaves_the_floor_except_in_summer() {
-    let settings: [(fn(&mut Inputs<'_>), f64); 5] = [
+    let settings: [(Setting, f64); 5] = [
         (|_| {}, FLOOR_W),
         (|told| told.mode.mode = Mode::Holiday, FLOOR_W),
         (|told| told.mode.mode = Mode::Summer, 0.0),
@@ -116,7 +118,7 @@ fn a_room_that_was_warm_without_heat_gets_none_for_weeks() {
 
 #[test]
 fn off_and_holidays_end_the_kept_heat_but_not_frost_protection() {
-    let settings: [fn(&mut Inputs<'_>); 2] = [|told| told.off = true, |told| told.mode.mode = Mode::Holiday];
+    let settings: [Setting; 2] = [|told| told.off = true, |told| told.mode.mode = Mode::Holiday];
     for set in settings {
         let mut rig = mini_pc(19.0);
         rig.hours_with(48, without_outdoors);
