@@ -80,8 +80,10 @@ impl State {
             .retain(|_, hold| spec.services.get(&hold.app).is_some_and(|it| it.app.is_some()));
         self.overrides.heat_off.retain(|radiator| spec.radiators.contains_key(radiator));
         if !keep_overrides {
-            self.overrides.targets_c.retain(|name, _| !names_target(spec, name));
-            self.overrides.target_ends_ms.retain(|name, _| !names_target(spec, name));
+            for room in self.targets_ended_by(spec) {
+                self.overrides.targets_c.remove(&room);
+                self.overrides.target_ends_ms.remove(&room);
+            }
         }
         let changes = changed_services(self.spec(), spec);
         self.declared = Some(Declared { revision: revision + 1, text: text.to_string(), spec: spec.clone() });
@@ -94,6 +96,17 @@ impl State {
             format!("revision {} was applied{changes}", revision + 1),
         );
         Ok(Outcome::Done)
+    }
+
+    /// The rooms with a target that somebody has set, and whose `comfort:` a declaration changes. A room without a
+    /// `comfort:` has no other target, and keeps its own.
+    pub fn targets_ended_by(&self, new: &HomeSpec) -> Vec<RadiatorName> {
+        let is_edited = |room: &&RadiatorName| {
+            let [old, new] =
+                [self.spec(), Some(new)].map(|spec| spec?.radiators.get(*room)?.comfort.as_ref());
+            new.is_some() && old != new
+        };
+        self.overrides.targets_c.keys().filter(is_edited).cloned().collect()
     }
 
     fn declare_services(&mut self, at: UnixMs, spec: &HomeSpec) {
@@ -446,10 +459,6 @@ impl State {
         self.forget_removed_mail_accounts();
         Ok(Outcome::Done)
     }
-}
-
-fn names_target(spec: &HomeSpec, radiator: &RadiatorName) -> bool {
-    spec.radiators.get(radiator).is_some_and(|r| r.comfort.is_some())
 }
 
 /// "; it adds wiki and changes mail, web", or nothing if the services stay as they are.

@@ -43,6 +43,11 @@ fn a_change_needs_yes_and_leaves_the_familys_target_alone() {
         run(dir, "apply home.yaml --yes", 0);
         assert!(run(dir, "home-yaml", 0).contains("power: 200"));
         assert!(run(dir, "target salon +1", 0).contains("23.5 → 24.5"));
+
+        let text = fs::read_to_string(dir.join("home.yaml")).unwrap();
+        fs::write(dir.join("home.yaml"), text.replace("target: 20", "target: 19")).unwrap();
+        run(dir, "apply home.yaml --yes", 0);
+        assert!(run(dir, "target salon +1", 0).contains("19 → 20"), "an edited room follows its file");
     });
 }
 

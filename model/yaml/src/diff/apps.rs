@@ -413,7 +413,7 @@ mod tests {
     fn a_renamed_folder_needs_consent_because_its_data_would_seem_gone() {
         let changes = after(&home_with_app("wiki", app_with_contents(&[("folder/pages", Arrival::Empty)])));
         let line = "~ apps.wiki.web.volumes: ./data at /mnt/0 -> ./pages at /mnt/0  (the app restarts without the data";
-        assert!(changes.to_string().starts_with(line) && changes.needs_consent(), "{changes}");
+        assert!(changes.to_string().starts_with(line) && changes.removes_or_loses(), "{changes}");
     }
 
     #[test]
@@ -423,6 +423,6 @@ mod tests {
             MountSource::Host { path: "/srv/data".into(), propagation: None };
         let changes =
             difference(Some(&home_with_app("wiki", app)), &home_with_app("wiki", wiki()), &joined(1));
-        assert!(changes.to_string().contains("may be older") && changes.needs_consent(), "{changes}");
+        assert!(changes.to_string().contains("may be older") && changes.removes_or_loses(), "{changes}");
     }
 }

@@ -73,8 +73,8 @@ impl Difference {
         self.changes.is_empty() && self.refusals.is_empty()
     }
 
-    /// Whether to ask a person first: something is removed or lost, or an override would be cleared.
-    pub fn needs_consent(&self) -> bool {
+    /// Whether something is removed or lost, or an override would be cleared.
+    pub fn removes_or_loses(&self) -> bool {
         self.changes.iter().any(|c| c.kind == Kind::Removed || c.loses)
     }
 

@@ -42,7 +42,7 @@ notify: { to: a@b.c, smtp: { host: s.c } }
 #[test]
 fn the_same_home_changes_nothing() {
     let difference = difference(Some(&spec(OLD)), &spec(OLD), &State::default());
-    assert!(difference.is_empty() && !difference.needs_consent());
+    assert!(difference.is_empty() && !difference.removes_or_loses());
     assert_eq!(difference.to_string(), "nothing changes\n");
 }
 
@@ -96,9 +96,9 @@ fn values_of_the_environment_are_not_shown() {
 fn the_first_declaration_is_all_new_and_removals_need_consent() {
     let first = difference(None, &spec(OLD), &State::default());
     assert!(first.changes.iter().all(|c| c.kind == Kind::Added), "{first}");
-    assert!(!first.needs_consent());
+    assert!(!first.removes_or_loses());
     let last = difference(Some(&spec(OLD)), &spec("home: maison\n"), &State::default());
-    assert!(last.needs_consent() && last.changes.iter().all(|c| c.kind == Kind::Removed), "{last}");
+    assert!(last.removes_or_loses() && last.changes.iter().all(|c| c.kind == Kind::Removed), "{last}");
 }
 
 #[test]
@@ -112,7 +112,9 @@ fn fewer_replicas_need_consent_and_more_do_not() {
     let from_to = |from, to| difference(Some(&spec(from)), &spec(to), &State::default());
     let fewer = from_to(3, 1);
     assert_eq!(fewer.to_string(), "~ volumes.notes.replicas: 3 -> 1  (2 copies of its data are deleted)\n");
-    assert!(fewer.needs_consent() && from_to(3, 2).needs_consent() && !from_to(1, 3).needs_consent());
+    assert!(
+        fewer.removes_or_loses() && from_to(3, 2).removes_or_loses() && !from_to(1, 3).removes_or_loses()
+    );
 }
 
 #[test]
@@ -266,7 +268,7 @@ fn renaming_an_account_or_domain_shows_the_loss_and_needs_consent() {
 + services.mail.settings.accounts.anne  (it does not get the mailbox of a removed account)
 ";
     assert_eq!(renamed.to_string(), expected);
-    assert!(renamed.needs_consent());
+    assert!(renamed.removes_or_loses());
     let kept = mail_settings(&account("marie", ""), &account("anne", ", aliases: [marie]")).to_string();
     assert!(kept.contains("accounts.marie  (mail to it goes to anne; its mailbox stays"), "{kept}");
 
@@ -276,7 +278,7 @@ fn renaming_an_account_or_domain_shows_the_loss_and_needs_consent() {
 ~ services.mail.settings.hostname: mail.a.example -> mail.b.example  (mail programs must connect to the new name; `thermidor mail dns` shows the records to change)
 ";
     assert_eq!(moved.to_string(), expected);
-    assert!(moved.needs_consent());
+    assert!(moved.removes_or_loses());
 
     let more = account("marie", ", aliases: [info]") + ", message_max: 10m, probe_every: 1m";
     let fewer = mail_settings(&more, &account("marie", ", aliases: [post]").replace("mail/marie", "m"));

@@ -169,10 +169,13 @@ fn the_order_of_filler_is_a_change_and_a_removed_limit_needs_consent() {
         difference(Some(&read(ALL).0), &read(&ALL.replace(from, to)).0, &State::default())
     };
     let swapped = shown("batch, { service: load }", "{ service: load }, batch");
-    assert!(swapped.to_string().contains("-> load, batch, boinc") && !swapped.needs_consent(), "{swapped}");
+    assert!(
+        swapped.to_string().contains("-> load, batch, boinc") && !swapped.removes_or_loses(),
+        "{swapped}"
+    );
     let unlimited = shown("    socket: 2300\n", "");
     assert_eq!(unlimited.to_string(), "- radiators.salon.socket: 2300 W\n");
-    assert!(unlimited.needs_consent());
+    assert!(unlimited.removes_or_loses());
 }
 
 #[test]

@@ -90,7 +90,7 @@ fn another_place_is_one_change_and_a_shorter_retention_needs_consent() {
     for (keep, is_shorter) in [("30d", true), ("{ monthly: 5y }", false)] {
         let changed =
             plan(&old, &home(&format!("backup: {{ to: [usb], drill: never, keep: {keep} }}"), "", ""));
-        assert_eq!((changed.changes.len(), changed.needs_consent()), (1, is_shorter), "{changed}");
+        assert_eq!((changed.changes.len(), changed.removes_or_loses()), (1, is_shorter), "{changed}");
     }
 }
 

@@ -102,8 +102,8 @@ fn lists_and_expiry_are_read_and_shown() {
     assert_eq!(mail("expire: { junk: never }"), mail(""));
     let changes = |was: &str, now: &str| difference(Some(&home(was)), &home(now), &State::default());
     assert!(changes("", lists).to_string().contains("allow_senders: ann@a.example"));
-    assert!(changes("", month).needs_consent() && changes(month, week).needs_consent());
-    assert!(!changes(week, month).needs_consent() && !changes(week, "").needs_consent());
+    assert!(changes("", month).removes_or_loses() && changes(month, week).removes_or_loses());
+    assert!(!changes(week, month).removes_or_loses() && !changes(week, "").removes_or_loses());
 }
 
 #[test]

@@ -49,7 +49,7 @@ fn with_lan(lan: bool) -> String {
 #[test]
 fn a_new_service_has_its_own_network_and_the_lan_only_as_declared() {
     let mut state = joined(1);
-    assert!(!apply(&mut state, HOME).needs_consent());
+    assert!(!apply(&mut state, HOME).removes_or_loses());
     assert!(has_own_network(&state) && !state.spec().unwrap().services["notes"].reaches_lan());
     assert!(apply(&mut state, HOME).is_empty() && has_own_network(&state));
     assert_eq!(apply(&mut state, &with_lan(false)).to_string(), "+ services.notes.lan: false\n");
@@ -71,7 +71,7 @@ fn an_upgraded_home_keeps_its_shared_network_until_a_plan_says_otherwise() {
          published ports; `lan: true` keeps the LAN open. Without `mem_limit` it gets at most three quarters of a \
          radiator's memory)"
     );
-    assert!(plan.needs_consent() && has_own_network(&state));
+    assert!(plan.removes_or_loses() && has_own_network(&state));
 }
 
 #[test]

@@ -96,7 +96,7 @@ fn so_is_one_whose_optional_env_file_is_missing_but_not_one_whose_file_is_empty(
 fn any_other_missing_variable_is_shown_and_stops_no_script() {
     for (name, what) in [("TITLE", "apps.wiki.${TITLE}"), ("SITE", "${SITE}")] {
         let (out, warnings) = guarded(name, true);
-        assert!(!out.needs_consent() && out.refusals.is_empty(), "{out:?}");
+        assert!(!out.removes_or_loses() && out.refusals.is_empty(), "{out:?}");
         let [warning] = &warnings[..] else { panic!("{warnings:?}") };
         assert!(warning.starts_with(&format!("the variable {name} of ")), "{warning}");
         let line = format!("~ {what}  (it had a value and is not set now, so it becomes empty)");
@@ -113,7 +113,7 @@ fn what_was_emptied_on_purpose_or_has_a_default_is_a_warning() {
     ];
     for (changed, warning) in cases {
         let (out, warnings) = guarded(changed, true);
-        assert!(!out.needs_consent() && out.refusals.is_empty(), "{out:?}");
+        assert!(!out.removes_or_loses() && out.refusals.is_empty(), "{out:?}");
         assert_eq!(warnings, [warning]);
     }
 }
@@ -122,7 +122,7 @@ fn what_was_emptied_on_purpose_or_has_a_default_is_a_warning() {
 fn another_value_is_no_loss_although_a_variable_was_never_set() {
     for knows_variables in [true, false] {
         let (out, warnings) = guarded("DB_PASSWORD=other", knows_variables);
-        assert_eq!((out.changes.len(), out.needs_consent(), warnings.len()), (1, false, 0), "{out:?}");
+        assert_eq!((out.changes.len(), out.removes_or_loses(), warnings.len()), (1, false, 0), "{out:?}");
     }
 }
 
@@ -131,7 +131,7 @@ fn a_home_that_an_earlier_version_has_declared_is_asked_too() {
     let (out, _) = guarded("DB_PASSWORD", false);
     let line =
         "~ apps.wiki.${DB_PASSWORD}  (it may have had a value and is not set now, so it becomes empty)";
-    assert!(out.needs_consent() && out.to_string().contains(line), "{out}");
+    assert!(out.removes_or_loses() && out.to_string().contains(line), "{out}");
 }
 
 #[test]

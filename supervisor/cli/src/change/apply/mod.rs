@@ -219,8 +219,7 @@ pub struct Proposal {
     state: State,
     /// This is a witness, which can't compare the values that are sealed.
     hides_values: bool,
-    /// The rooms whose target, which somebody has set, ends with this declaration.
-    ended_targets: Vec<RadiatorName>,
+    keep_overrides: bool,
     pub difference: Difference,
     /// To be run after [`Self::execute`].
     pub copies: PendingCopies,
@@ -267,7 +266,7 @@ impl Proposal {
         spec.keep_inner_ports(old);
         spec.keep_folders_unprotected(old);
         let home: HomeStatus = client::ask(paths, request::Status)?;
-        let ended_targets = if keep_overrides { Vec::new() } else { ended_targets(&state, &spec) };
+        let ended_targets = if keep_overrides { Vec::new() } else { state.targets_ended_by(&spec) };
         let mut difference = compared(old, &spec, &state, &home, &ended_targets);
         folders.add_to(&mut difference);
         difference.changes.extend(backup_sizes::changes(&spec, &state, &home, &folders.arriving_bytes));
@@ -294,7 +293,7 @@ impl Proposal {
             kept_sources,
             state,
             hides_values,
-            ended_targets,
+            keep_overrides,
             difference,
             copies,
             followed: folders.followed,
@@ -441,7 +440,8 @@ impl Proposal {
         }
         let question =
             if self.copies.has_media { "Apply, and copy those folders all the same?" } else { "Apply?" };
-        ensure_confirmed(question, None)
+        let loss = if self.difference.removes_or_loses() { "This removes or loses something. " } else { "" };
+        ensure_confirmed(&format!("{loss}{question}"), None)
     }
 
     /// For files that were written out from the home: their place is still where they were first applied from.
@@ -458,17 +458,12 @@ impl Proposal {
             revision_was,
             text: self.text.clone(),
             spec: Box::new(self.spec),
-            keep_overrides: true,
+            keep_overrides: self.keep_overrides,
             contexts: self.contexts,
             sources: Some(Box::new(self.sources)),
         };
         // Passing build contexts to the other radiators may take minutes.
         client::wait_for(paths, apply)?;
-        for room in self.ended_targets {
-            if let Err(e) = client::ask(paths, request::Target { radiator: room.clone(), celsius: None }) {
-                eprintln!("warning: {room} keeps the target that was set by command: {}", e.text);
-            }
-        }
         note_revision(paths, &self.file, &self.text, revision_was + 1);
         certificates::delete_unused(paths, &self.state, &self.keys)
     }
@@ -555,16 +550,6 @@ pub fn pack_contexts(
         packed.insert(hash, SharedBytes::from(bytes));
     }
     Ok(packed)
-}
-
-/// The rooms with a target that somebody has set, and whose `comfort:` a declaration changes. A room without a
-/// `comfort:` has no other target, and keeps its own.
-fn ended_targets(state: &State, new: &HomeSpec) -> Vec<RadiatorName> {
-    let is_edited = |room: &&RadiatorName| {
-        let [old, new] = [state.spec(), Some(new)].map(|spec| spec?.radiators.get(*room)?.comfort.as_ref());
-        new.is_some() && old != new
-    };
-    state.overrides.targets_c.keys().filter(is_edited).cloned().collect()
 }
 
 /// The changes that the new declaration makes. Overrides that are kept are none of them.

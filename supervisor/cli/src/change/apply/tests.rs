@@ -95,7 +95,7 @@ fn only_the_target_of_an_edited_room_ends() {
     new.radiators.get_mut(&salon).unwrap().comfort.as_mut().unwrap().target_c = 19.0;
     state.declared.as_mut().unwrap().spec = old;
     state.overrides.targets_c = [(bureau, 23.0), (salon.clone(), 25.5)].into();
-    assert_eq!(ended_targets(&state, &new), [salon]);
+    assert_eq!(state.targets_ended_by(&new), [salon]);
 }
 
 #[test]
