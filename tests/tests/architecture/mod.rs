@@ -4,6 +4,7 @@ mod crates;
 mod deleting_hints;
 mod error_types;
 mod own_sentences;
+mod questions;
 
 use std::collections::BTreeMap;
 use std::fs;

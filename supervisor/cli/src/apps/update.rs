@@ -1,7 +1,8 @@
 //! `thermidor update`: shows what is newer, asks, and follows the update, which the daemons carry out.
 
 use crate::arguments::duration_s;
-use crate::console::output::{Format, Output, confirmed, ensure_confirmed, print, print_line, table};
+use crate::console::output::{Format, Output, print, print_line, table};
+use crate::console::question::{confirmed, ensure_confirmed};
 use clap::Args;
 use std::time::{Duration, Instant};
 use thermidor_api::status::VERSION;

@@ -1,6 +1,7 @@
 //! `kit print`, `kit split`, `kit replace` and `kit show`.
 
-use crate::console::output::{Format, Output, ensure_confirmed, print_line};
+use crate::console::output::{Format, Output, print_line};
+use crate::console::question::ensure_confirmed;
 use crate::standard_streams::write_output;
 use clap::{Args, Subcommand, ValueEnum};
 use std::path::{Path, PathBuf};

@@ -1,6 +1,6 @@
 //! `thermidor secret set` and `secret rm`, with what home.yaml says of that secret.
 
-use crate::console::output::ensure_confirmed;
+use crate::console::question::ensure_confirmed;
 use crate::console::secret_input::{ensure_long_enough, read_value};
 use thermidor_api::{CommandError, client, request};
 use thermidor_host::paths::Paths;

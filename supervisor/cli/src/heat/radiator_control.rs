@@ -2,7 +2,8 @@
 
 use crate::arguments::{MemberAddress, moment_ms};
 use crate::console::outcome::{self, Progress, Wait};
-use crate::console::output::{ensure_confirmed, local_time, time_of_day};
+use crate::console::output::{local_time, time_of_day};
+use crate::console::question::ensure_confirmed;
 use crate::every_day::show;
 use clap::Args;
 use std::net::SocketAddr;

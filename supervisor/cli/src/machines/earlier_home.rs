@@ -3,7 +3,7 @@
 use super::listen_address::{save_address, saved_address};
 use super::system::stop::end_containers;
 use crate::arguments::{name_here, refused, runtime};
-use crate::console::output::ensure_confirmed;
+use crate::console::question::ensure_confirmed;
 use crate::every_day::checks::{own_engine, print_step};
 use std::collections::BTreeSet;
 use std::net::SocketAddr;

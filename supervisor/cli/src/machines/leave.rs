@@ -1,7 +1,7 @@
 //! `thermidor leave`: removes a member for good, also one that was stolen.
 
 use crate::arguments::refused;
-use crate::console::output::ensure_confirmed;
+use crate::console::question::ensure_confirmed;
 use std::collections::BTreeMap;
 use thermidor_api::status::RemovedStolenRadiator;
 use thermidor_api::{CommandError, client, refusal, request};

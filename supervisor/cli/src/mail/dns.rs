@@ -1,6 +1,7 @@
 //! `thermidor mail dns` and `thermidor mail check`.
 
-use crate::console::output::{Format, Output, confirmed, print, print_line, print_list};
+use crate::console::output::{Format, Output, print, print_line, print_list};
+use crate::console::question::confirmed;
 use crate::every_day::checks::{print_obstacle, print_step};
 use clap::Args;
 use std::collections::{BTreeMap, BTreeSet};

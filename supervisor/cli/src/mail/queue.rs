@@ -1,6 +1,7 @@
 //! `thermidor mail queue` and `thermidor mail test`.
 
-use crate::console::output::{Format, Output, confirmed, local_time, print, print_line, table};
+use crate::console::output::{Format, Output, local_time, print, print_line, table};
+use crate::console::question::confirmed;
 use clap::{Args, Subcommand};
 use serde_json::json;
 use std::time::{Duration, Instant};

@@ -2,7 +2,7 @@
 
 use crate::arguments::refused;
 use crate::backups::restore::mail_devices::before_loss;
-use crate::console::output::ensure_confirmed;
+use crate::console::question::ensure_confirmed;
 use crate::emergencies::rescue::held_text;
 use std::time::{Duration, Instant};
 use thermidor_api::format::bytes;

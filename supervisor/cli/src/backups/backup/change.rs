@@ -2,7 +2,8 @@
 
 use super::{subject, wait};
 use crate::backups::restore::moment_s;
-use crate::console::output::{ensure_confirmed, local_time};
+use crate::console::output::local_time;
+use crate::console::question::ensure_confirmed;
 use clap::Args;
 use thermidor_api::backups::{BackupChange, BackupLine, BackupList, ChangeRequest, StartedTasks};
 use thermidor_api::states::BackupState;

@@ -1,6 +1,6 @@
 //! `backup release`: lets kept backups expire like any other.
 
-use crate::console::output::ensure_confirmed;
+use crate::console::question::ensure_confirmed;
 use clap::Args;
 use thermidor_api::{CommandError, client, request};
 use thermidor_backup::restic::SnapshotId;

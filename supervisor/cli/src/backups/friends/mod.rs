@@ -6,12 +6,10 @@ mod remove;
 use crate::arguments::refused;
 use crate::change::add::vault;
 use crate::change::apply::Consent;
-use crate::console::output::{
-    Format, Output, confirmed, ensure_confirmed, print, print_line, table, time_or_dash,
-};
+use crate::console::output::{Format, Output, print, print_line, table, time_or_dash};
+use crate::console::question::{can_ask, confirmed, ensure_confirmed};
 use clap::Subcommand;
 use serde::Serialize;
-use std::io::IsTerminal;
 use thermidor_api::format::bytes;
 use thermidor_api::friends::{FriendInvitation, FriendLine, FriendList, PairedHome, RemovedFriendLine};
 use thermidor_api::status::VERSION;
@@ -110,11 +108,7 @@ fn friends(paths: &Paths, look: bool) -> Result<FriendList, CommandError> {
 }
 
 fn offer_vault(paths: &Paths, yes: bool, question: &str) -> Result<(), CommandError> {
-    if yes
-        || !std::io::stdin().is_terminal()
-        || vault::has_vault(&client::ask(paths, request::State)?)
-        || !confirmed(question)?
-    {
+    if yes || vault::has_vault(&client::ask(paths, request::State)?) || !confirmed(question)? {
         return Ok(());
     }
     vault::add(
@@ -224,7 +218,7 @@ fn compare(
     let later = format!(
         "Compare the words by voice, then run `thermidor friend confirm {home}` here. The other home confirms too."
     );
-    if !yes && !std::io::stdin().is_terminal() {
+    if !yes && !can_ask() {
         eprintln!("{later}");
         return Ok(None);
     }

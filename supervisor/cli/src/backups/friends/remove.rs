@@ -1,7 +1,8 @@
 //! `friend rm`: shows which backups each home loses, asks, then removes the friend or the backups it left here.
 
 use super::friends;
-use crate::console::output::{ensure_confirmed, local_time, time_or_dash};
+use crate::console::output::{local_time, time_or_dash};
+use crate::console::question::ensure_confirmed;
 use thermidor_api::format::bytes;
 use thermidor_api::friends::{FriendLine, FriendList, HeldShares, RemovedFriendLine};
 use thermidor_api::{CommandError, client, request};

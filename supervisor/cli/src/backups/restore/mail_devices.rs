@@ -1,6 +1,6 @@
 //! What a person must know before mail goes back in time: mail programs follow the server, and drop what it has lost.
 
-use crate::console::output::ensure_confirmed;
+use crate::console::question::ensure_confirmed;
 use std::path::Path;
 use thermidor_api::{CommandError, RestoreRequest};
 use thermidor_model::restore::{RestoreOptions, RestoreStage};

@@ -4,7 +4,8 @@ pub(crate) mod from_page;
 pub(crate) mod mail_devices;
 pub(crate) mod progress_bar;
 
-use crate::console::output::{ensure_confirmed, local_time, print_line};
+use crate::console::output::{local_time, print_line};
+use crate::console::question::ensure_confirmed;
 use crate::every_day::show::home;
 use clap::Args;
 use progress_bar::ProgressBar;

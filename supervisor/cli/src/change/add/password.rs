@@ -1,8 +1,8 @@
 //! The password of a first login: set before, typed, or drawn.
 
 use super::new_service::FirstLogin;
+use crate::console::question::can_ask;
 use crate::console::secret_input::{ensure_typed_again, read_hidden};
-use std::io::IsTerminal;
 use thermidor_api::CommandError;
 use thermidor_model::mail::people::PASSWORD_MIN;
 use thermidor_model::state::State;
@@ -25,7 +25,7 @@ impl Password {
             eprintln!("The password of {} is the secret {}, which is set.", login.user, login.secret);
             return Ok(Self::Set);
         }
-        while std::io::stdin().is_terminal() {
+        while can_ask() {
             let typed = read_hidden(&format!("Password of {} (Enter for a random one): ", login.user))?;
             match typed.chars().count() {
                 0 => break,

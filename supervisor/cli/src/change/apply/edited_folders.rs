@@ -4,7 +4,7 @@ use super::apps::data_change;
 use super::side_by_side;
 use crate::apps::data_copy::CopyConnection;
 use crate::arguments::refused;
-use crate::console::output::confirmed;
+use crate::console::question::confirmed;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;

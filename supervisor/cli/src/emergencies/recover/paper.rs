@@ -1,8 +1,9 @@
 //! Reads a recovery kit or one of its shares, from a file or from the terminal.
 
 use crate::arguments::refused;
+use crate::console::question::can_ask;
 use crate::console::text_file;
-use std::io::{IsTerminal, Read};
+use std::io::Read;
 use std::path::Path;
 use thermidor_api::CommandError;
 
@@ -23,7 +24,7 @@ pub(crate) fn read_paper(from: &Path) -> Result<String, CommandError> {
 pub(super) fn typed(prompt: &str) -> Result<(String, bool), CommandError> {
     let mut text = String::new();
     let stdin = std::io::stdin();
-    if !stdin.is_terminal() {
+    if !can_ask() {
         text = text_file::read_all(stdin.lock().take(PAPER_MAX)).map_err(refused)?;
         return Ok((text, false));
     }

@@ -4,11 +4,10 @@ use crate::arguments::usage_error;
 use crate::change::add::home_file::quoted;
 use crate::change::add::new_service::FirstLogin;
 use crate::change::add::password::Password;
-use crate::console::question::answer;
+use crate::console::question::{answer, can_ask};
 use crate::console::secret_input::read_secret;
 use clap::Args;
 use std::collections::BTreeMap;
-use std::io::IsTerminal;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use thermidor_api::CommandError;
@@ -113,7 +112,7 @@ impl DnsFlags {
             return Err(usage(format!("--address {address} is not an address of the internet")).with_hint(
 "give the public address that the router's own page shows, or leave `--address` out: the home finds it"));
         }
-        let is_asked = self.dns.is_none() && std::io::stdin().is_terminal();
+        let is_asked = self.dns.is_none() && can_ask();
         if is_asked {
             eprintln!("The home can write the DNS records at {}.", provider_names());
         }
@@ -190,7 +189,7 @@ impl RelayFlags {
 
     /// `is_needed`: the checks say that this line can't send.
     pub fn answered(&self, is_needed: bool, home_file: &Path) -> Result<Option<AnsweredKey>, CommandError> {
-        let asks = self.relay.is_none() && is_needed && !self.no_relay && std::io::stdin().is_terminal();
+        let asks = self.relay.is_none() && is_needed && !self.no_relay && can_ask();
         if asks {
             eprintln!(
                 "Mail from this line would be refused. A relay sends it for you, such as your provider's server."
@@ -248,7 +247,7 @@ pub fn foreign_secret(login: &FirstLogin, state: &State) -> Result<Password, Com
         eprintln!("The {what} is the secret {secret}, which is set.");
         return Ok(Password::Set);
     }
-    if !std::io::stdin().is_terminal() {
+    if !can_ask() {
         return Err(usage(format!("the {what} is missing"))
             .with_hint(format!("without a terminal, set it first: `thermidor secret set {secret} < FILE`")));
     }

@@ -2,9 +2,8 @@
 
 use super::answers::COMMAND;
 use crate::change::add::home_file::{warn_of_kept_key, with_top_key};
-use crate::console::question::answer;
+use crate::console::question::{answer, can_ask};
 use clap::Args;
-use std::io::IsTerminal;
 use std::path::Path;
 use std::time::{Duration, Instant};
 use thermidor_api::status::HomeStatus;
@@ -52,7 +51,7 @@ impl GatewayFlag {
                 "This line is closed to mail. A gateway is a way around that: a friend with a public address, or a small \
                  rented server. Run `thermidor add gateway` there, pair the two homes, and give this command `{FLAG} NAME`."
             );
-            if friends.is_empty() || !std::io::stdin().is_terminal() {
+            if friends.is_empty() || !can_ask() {
                 return Ok(None);
             }
         }

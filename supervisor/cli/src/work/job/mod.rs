@@ -4,7 +4,8 @@ mod results;
 mod server;
 mod submit;
 
-use crate::console::output::{Format, Output, confirmed, print_line, print_list, table};
+use crate::console::output::{Format, Output, print_line, print_list, table};
+use crate::console::question::confirmed;
 use crate::heat::energy::used;
 use crate::work::search::printable;
 use clap::Subcommand;
