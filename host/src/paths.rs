@@ -57,6 +57,11 @@ impl Paths {
         self.data.join("thermidor.sock")
     }
 
+    /// The record of this machine's last switch between versions.
+    pub fn switch_record(&self) -> PathBuf {
+        self.data.join("upgrade/switch.json")
+    }
+
     /// All that the web page's process can see: the folder with the daemon's socket for it.
     pub fn page(&self) -> PathBuf {
         self.run.join("page")

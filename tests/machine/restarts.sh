@@ -19,14 +19,14 @@ outdated() {
 upgrade_to_a_broken_version() {
   local daemon
   daemon=$(main_process thermidor)
-  ! thermidor upgrade /media/packages/broken.deb </dev/null 2>upgrade.log || return 1
+  ! thermidor upgrade --yes /media/packages/broken.deb </dev/null 2>upgrade.log || return 1
   grep 'its program does not start' upgrade.log
   [ "$(main_process thermidor)" = "$daemon" ]
   is_whole
 }
 
 sick_version_is_on_trial() {
-  setsid thermidor upgrade /media/packages/sick.deb </dev/null >/dev/null 2>&1 &
+  setsid thermidor upgrade --yes /media/packages/sick.deb </dev/null >/dev/null 2>&1 &
   patience=600 soon phase_is trial
   soon grep -q '^exec /usr/lib/thermidor/sound' /usr/bin/thermidor
   kill_unit thermidor-switcher
@@ -60,7 +60,7 @@ upgrade_by_apt() {
 }
 
 upgrade_by_command() {
-  thermidor upgrade /media/packages/3.deb
+  thermidor upgrade --yes /media/packages/3.deb
   [ "$(version)" = 3.0 ]
   is_whole
   [ -z "$(outdated)" ]

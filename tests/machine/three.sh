@@ -154,7 +154,7 @@ thermidor secret set mail/marie <<<"$password"
 touch refused declined waited accepted
 stream 0 $salon $bureau $ballon &
 soon test -s accepted
-step upgrade thermidor upgrade /media/packages/2.deb --timeout 10m
+step upgrade thermidor upgrade --yes /media/packages/2.deb --timeout 10m
 touch enough
 wait $!
 lost=$(wc -l <accepted)

@@ -103,6 +103,9 @@ pub fn send(
         if e.kind() == std::io::ErrorKind::PermissionDenied {
             return needs_root();
         }
+        if let Err(switching) = crate::upgrade::ensure_not_switching(paths) {
+            return switching;
+        }
         if !thermidor_raft::Identity::exists(&paths.data) {
             return CommandError::new(format!("this machine belongs to no home: {} has none", paths.data.display()))
                 .with_hint(

@@ -1,12 +1,14 @@
 //! The steps of `thermidor upgrade`, and what members tell one another about a switch of versions. Programs of different
 //! releases exchange these, from 0.2.0 on, so only optional fields may be added.
 
+use crate::CommandError;
 use crate::answer::requests;
 use crate::format::listed;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::fmt;
 use std::path::PathBuf;
+use thermidor_host::paths::Paths;
 
 /// The error of a step for a member that can't be reached.
 pub const NO_ANSWER: &str = "it does not answer";
@@ -216,7 +218,9 @@ impl fmt::Display for Obstacle {
         match self {
             Self::NotStaged(members) => write!(f, "it is not installed on {}", listed(members)),
             Self::FailedOn(members) => write!(f, "it has failed on {}", listed(members)),
-            Self::NotReady(members) => write!(f, "it is not ready on {}", listed(members)),
+            Self::NotReady(members) => {
+                write!(f, "the new version is still being prepared on {}", listed(members))
+            }
             Self::NoMajority => f.write_str("too few voters are on and have it"),
             Self::DataElsewhere(service) => {
                 write!(f, "too few of the members that have it hold the data of {service}")
@@ -226,9 +230,54 @@ impl fmt::Display for Obstacle {
     }
 }
 
+/// Fails while this machine switches between versions. Its daemon restarts then, and the services that ran are started again.
+pub fn ensure_not_switching(paths: &Paths) -> Result<(), CommandError> {
+    #[derive(Deserialize)]
+    struct Record {
+        progress: Progress,
+    }
+
+    // Most machines have no record, and only root can read one.
+    let bytes = std::fs::read(paths.switch_record()).unwrap_or_default();
+    match serde_json::from_slice(&bytes) {
+        Ok(Record { progress }) if progress.phase.is_under_way() => {
+            let text = format!(
+                "the home is switching to version {}: this machine {}",
+                progress.release, progress.phase
+            );
+            Err(CommandError::new(text).with_hint(
+                "try again in a minute. If it takes longer, `journalctl -u 'thermidor*'` shows why",
+            ))
+        }
+        _ => Ok(()),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_command_that_finds_no_daemon_during_a_switch_says_so() {
+        let folder = tempfile::tempdir().unwrap();
+        let paths = Paths { data: folder.path().into(), run: folder.path().into() };
+        std::fs::create_dir(folder.path().join("upgrade")).unwrap();
+        let error_in = |phase| {
+            let release = Release { commit: "abc".into(), package: Some("2.0".into()) };
+            let progress = Progress { release, phase, left_out: BTreeSet::new(), obstacle: None };
+            std::fs::write(paths.switch_record(), serde_json::json!({ "progress": progress }).to_string())
+                .unwrap();
+            crate::client::ask(&paths, crate::request::Status).unwrap_err().text
+        };
+
+        assert_eq!(
+            error_in(Phase::Trial),
+            "the home is switching to version 2.0: this machine starts the new version"
+        );
+        assert!(
+            !error_in(Phase::Ready).contains("switching") && !error_in(Phase::Done).contains("switching")
+        );
+    }
 
     #[test]
     fn the_progress_of_a_member_with_the_rolling_installer_is_read_from_its_record() {

@@ -96,7 +96,7 @@ impl PackagedHome {
     /// Runs `thermidor upgrade`, and returns whether it succeeded and everything that it printed.
     pub fn upgrade(&self, args: &[&str]) -> Result<(bool, String)> {
         let radiator = self.home.lab.radiator(self.home.current_radiator())?;
-        let done = radiator.thermidor(&[&["upgrade"], args].concat(), UPGRADE_S)?;
+        let done = radiator.thermidor(&[&["upgrade", "--yes"], args].concat(), UPGRADE_S)?;
         let text = String::from_utf8([done.stdout, done.stderr].concat())?;
         println!("  # thermidor upgrade {}\n{text}", args.join(" "));
         Ok((done.status.success(), text))

@@ -27,7 +27,6 @@ const ALLOWED: &[(&str, &str)] = &[
     ("emergencies/recover/paper.rs", "a person ends the text with an empty line"),
     ("heat/radiator_control.rs", "it shows the moves; `--power-off` is always awaited"),
     ("machines/join_code.rs", "a person may type the code again"),
-    ("machines/upgrade/mod.rs", "a script still upgrades without `--yes`"),
     ("mail/setup/answers.rs", "it asks for values that flags give too"),
     ("mail/setup/gateway.rs", "it asks for a value that a flag gives too"),
 ];

@@ -48,8 +48,8 @@ table! {
         "You may not hear of other problems.",
         "correct `notify:` with `thermidor edit`, then run `thermidor notify test`";
     OlderMember: "An upgrade is not finished", "Une mise à jour n’est pas terminée", "Ein Upgrade ist nicht abgeschlossen",
-        "A machine with an older version takes no part in the home.",
-        "install the new version on the machines that `thermidor upgrade` names";
+        "The home switches when every machine that is on is ready. One that has missed the switch takes no part.",
+        "run `thermidor upgrade FILE`, which sends the package to the machines that lack it, and shows what the home waits for";
     KeysMissing: "The home's keys are not fully replaced", "Les clés ne sont pas toutes remplacées", "Die Schlüssel sind nicht ganz ersetzt",
         "A radiator without the new keys still trusts the stolen machine.",
         "make sure that the stolen machine is not in your network, then switch all radiators on";

@@ -126,6 +126,11 @@ pub fn main(paths: &Paths, verb: ServiceVerb) -> Result<(), CommandError> {
 }
 
 fn set_stopped(paths: &Paths, name: &ServiceOrPart, stopped: bool) -> Result<(), CommandError> {
+    // The switch would undo it.
+    if stopped {
+        thermidor_api::upgrade::ensure_not_switching(paths)?;
+    }
+
     let ServiceOrPart { service, part } = name.clone();
     match part {
         Some(part) => client::ask(paths, request::SetPartStopped { app: service, part, stopped }).map(drop),

@@ -87,16 +87,12 @@ impl ProgramLocations {
 }
 
 impl SwitchRecord {
-    fn path(paths: &Paths) -> PathBuf {
-        folder(paths).join("switch.json")
-    }
-
     pub fn read(paths: &Paths) -> Result<Option<Self>> {
-        read_json(&Self::path(paths))
+        read_json(&paths.switch_record())
     }
 
     pub fn write(&self, paths: &Paths) -> Result<()> {
-        write_json(paths, &Self::path(paths), self)
+        write_json(paths, &paths.switch_record(), self)
     }
 
     /// The version of the package that this machine runs while its processes have that version.

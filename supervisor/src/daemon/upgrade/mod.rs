@@ -14,6 +14,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use thermidor_api::upgrade::{
     Installation, InstallationStage, NO_ANSWER, Obstacle, Phase, Release, Software, UpgradeStep,
+    ensure_not_switching,
 };
 use thermidor_api::{CommandError, EncodedAnswer};
 use thermidor_host::disk_space::DiskSpace;
@@ -160,6 +161,10 @@ impl Upgrades {
 
     /// For `status`: why the home does not switch to a version that some member has staged.
     pub fn problem(&self) -> Option<Problem> {
+        if let Err(switching) = ensure_not_switching(&self.paths) {
+            return Some(Problem::new(ProblemCode::OlderMember, switching.text));
+        }
+
         let announced = self.announced.lock().clone();
         let (release, obstacle, _) =
             announced.filter(|(_, _, at)| at.elapsed() < stretched(ANNOUNCEMENT_LIFE))?;

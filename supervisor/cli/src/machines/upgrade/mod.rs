@@ -8,11 +8,10 @@ use crate::arguments::{duration_s, refused};
 use crate::console::output::ensure_confirmed;
 use clap::Args;
 use std::collections::{BTreeMap, BTreeSet};
-use std::io::IsTerminal;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 use thermidor_api::status::HomeStatus;
-use thermidor_api::upgrade::{Inspect, Install, NO_ANSWER, Phase, Receive, Software, UpgradeStep};
+use thermidor_api::upgrade::{Inspect, Install, NO_ANSWER, Receive, Software, UpgradeStep};
 use thermidor_api::{Ask, CommandError, client, request};
 use thermidor_host::paths::Paths;
 use thermidor_host::slowness::stretched_less;
@@ -61,21 +60,15 @@ type UpgradeSteps<'a> = Vec<(UpgradedMember<'a>, UpgradeAction<'a>)>;
 pub fn main(paths: &Paths, args: &UpgradeArgs) -> Result<(), CommandError> {
     let patience = Duration::from_secs(duration_s(&args.timeout)?);
     let packages = read_packages(&args.packages)?;
-    let steps = survey(paths, &packages, args.force)?;
+    let home: HomeStatus = client::ask(paths, request::Status)?;
+    let steps = survey(paths, &home, &packages, args.force)?;
     steps.iter().for_each(|(member, action)| println!("{}: {}", member.name, action.describe()));
-    let left_out = left_out(&steps, args.force)?;
+    let left_out = left_out(&home, &steps, args.force)?;
     if args.dry_run {
         return Ok(());
     }
 
-    let is_staged = steps
-        .iter()
-        .any(|(_, action)| matches!(action, UpgradeAction::Follow(it) if it.phase == Phase::Ready));
-    let lacking = steps.iter().find(|(_, action)| *action == UpgradeAction::UpToDate);
-    if packages.is_empty()
-        && is_staged
-        && let Some((member, _)) = lacking
-    {
+    if let Some((member, _)) = steps.iter().find(|(_, action)| *action == UpgradeAction::Lacking) {
         return Err(CommandError::new(format!(
             "the home does not switch yet: {} lacks the new version",
             member.name
@@ -108,19 +101,31 @@ pub fn main(paths: &Paths, args: &UpgradeArgs) -> Result<(), CommandError> {
 /// Asks every member what it has, and decides what it gets.
 fn survey<'a>(
     paths: &'a Paths,
+    home: &HomeStatus,
     packages: &'a [PackageFile],
     force: bool,
 ) -> Result<UpgradeSteps<'a>, CommandError> {
-    let home: HomeStatus = client::ask(paths, request::Status)?;
     if !home.quorum && !packages.is_empty() {
         return Err(CommandError::no_quorum("the home has no quorum")
             .with_hint("`thermidor status` shows which members are missing"));
     }
-    let mut steps = Vec::new();
+
+    let mut answers = Vec::new();
     for line in home.radiators.iter().filter(|line| line.address.is_some()) {
         let member = UpgradedMember { paths, name: line.name.parse().map_err(refused)? };
-        let action = match with_retries(|| member.ask(Inspect)) {
-            Ok(software) => plan::action(&software, packages, force),
+        let answer = with_retries(|| member.ask(Inspect));
+        answers.push((line, member, answer));
+    }
+    let mut switches = answers.iter().filter_map(|(_, _, answer)| answer.as_ref().ok()?.progress());
+    let waiting = switches.find(|progress| packages.is_empty() && !progress.phase.is_over());
+
+    let mut steps = Vec::new();
+    for (line, member, answer) in answers {
+        let action = match answer {
+            Ok(software) => match (plan::action(&software, packages, force), &waiting) {
+                (UpgradeAction::UpToDate, Some(waiting)) => plan::beside_staged(&software, &waiting.release),
+                (action, _) => action,
+            },
             Err(e) => plan::without_answer(line, e.text),
         };
         refuse_downgrade(&line.name, &action)?;
@@ -141,17 +146,27 @@ fn with_retries<T>(mut ask: impl FnMut() -> Result<T, CommandError>) -> Result<T
 }
 
 /// The members without which the home switches. That takes `--force`.
-fn left_out(steps: &UpgradeSteps<'_>, force: bool) -> Result<BTreeSet<String>, CommandError> {
+fn left_out(
+    home: &HomeStatus,
+    steps: &UpgradeSteps<'_>,
+    force: bool,
+) -> Result<BTreeSet<String>, CommandError> {
     let blocking = steps.iter().filter(|(_, action)| matches!(action, UpgradeAction::Block(_)));
     let names: BTreeSet<String> = blocking.map(|(member, _)| member.name.to_string()).collect();
-    if force || names.is_empty() {
+    let can_force = plan::has_majority(&home.radiators, &names);
+    if names.is_empty() || (force && can_force) {
         return Ok(names);
     }
-    let names = Vec::from_iter(names).join(", ");
-    Err(CommandError::new(format!("the home is not upgraded, because of {names}; nothing was changed")).with_hint(
+
+    let hint = if can_force {
         "the list above says why. `--force` switches the other members; one that is left out takes no part in the home \
-         until it has the new version",
-    ))
+         until it has the new version"
+    } else {
+        "the list above says why. The other members have too few votes to switch alone"
+    };
+    let names = Vec::from_iter(names).join(", ");
+    Err(CommandError::new(format!("the home is not upgraded, because of {names}; nothing was changed"))
+        .with_hint(hint))
 }
 
 fn read_packages(files: &[PathBuf]) -> Result<Vec<PackageFile>, CommandError> {
@@ -189,8 +204,7 @@ fn refuse_downgrade(member: &str, action: &UpgradeAction<'_>) -> Result<(), Comm
 
 fn confirm(args: &UpgradeArgs) -> Result<(), CommandError> {
     eprintln!("All services stop while the home switches, usually for less than half a minute.");
-    // Like `apply`, it asks only in a terminal.
-    if !args.yes && std::io::stdin().is_terminal() {
+    if !args.yes {
         ensure_confirmed("Upgrade?", None)?;
     }
     eprintln!("Once every member has the package, the home goes on without this command.");
@@ -205,9 +219,9 @@ fn follow(paths: &Paths, members: &[&UpgradedMember<'_>], patience: Duration) ->
         for member in members {
             let Some(progress) = member.ask(Inspect).ok().as_ref().and_then(plan::progress) else { continue };
             let name = member.name.as_str();
-            if known.get(name) != Some(&progress) {
-                eprintln!("  {}", plan::describe(name, &progress));
-                known.insert(name, progress);
+            let line = plan::describe(name, &progress);
+            if known.insert(name, progress).is_none_or(|before| plan::describe(name, &before) != line) {
+                eprintln!("  {line}");
                 changed = Instant::now();
             }
         }
@@ -229,7 +243,8 @@ fn follow(paths: &Paths, members: &[&UpgradedMember<'_>], patience: Duration) ->
 
 fn failed(paths: &Paths, why: String) -> CommandError {
     CommandError::new(why).with_hint(format!(
-        "the home runs its previous version. On that member, `journalctl -u 'thermidor*'` and {} show more",
+        "the home runs its previous version. On that member, `journalctl -u 'thermidor*'` and {} show more. \
+         `apt install --reinstall ./FILE.deb` tries again, on each member where it has failed",
         record::log(paths).display()
     ))
 }

@@ -1,9 +1,9 @@
 //! What `thermidor upgrade` does with each member, and what their answers mean.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use thermidor_api::states::RadiatorState;
 use thermidor_api::status::RadiatorLine;
-use thermidor_api::upgrade::{InstallationStage, NO_ANSWER, Phase, Progress, Software};
+use thermidor_api::upgrade::{InstallationStage, NO_ANSWER, Phase, Progress, Release, Software};
 use thermidor_machine::upgrade::dpkg::PackageFile;
 
 #[derive(Debug, PartialEq, Eq)]
@@ -14,6 +14,10 @@ pub enum UpgradeAction<'a> {
     },
     /// It has staged this version, or has tried it.
     Follow(Progress),
+    /// apt has installed the version that the others have staged, and its switcher is about to say so.
+    Staging,
+    /// The others have staged a version that it does not have.
+    Lacking,
     UpToDate,
     /// The others upgrade it when it returns.
     Off,
@@ -69,9 +73,9 @@ pub fn action<'a>(software: &Software, packages: &'a [PackageFile], force: bool)
         return pending.map_or_else(|| UpgradeAction::Block(advice.into()), UpgradeAction::Follow);
     };
 
-    // `--force` stages it again, with other members left out.
-    let is_staged =
-        |it: &Progress| it.release.package.as_ref() == Some(version) && (!force || it.phase.is_under_way());
+    // Staging records who is left out, so it is repeated if that may have changed.
+    let may_differ = |it: &Progress| (force || !it.left_out.is_empty()) && !it.phase.is_under_way();
+    let is_staged = |it: &Progress| it.release.package.as_ref() == Some(version) && !may_differ(it);
     if let Some(progress) = pending.clone().filter(is_staged) {
         return UpgradeAction::Follow(progress);
     }
@@ -93,6 +97,24 @@ pub fn action<'a>(software: &Software, packages: &'a [PackageFile], force: bool)
         )),
         Some(package) => UpgradeAction::Stage { package, previous: running },
     }
+}
+
+/// What a command without packages does with a member that has staged nothing, while others have staged `release`.
+pub fn beside_staged<'a>(software: &Software, release: &Release) -> UpgradeAction<'a> {
+    let installed = software.package.as_ref().map(|package| &package.version);
+    if software.running.as_ref().is_some_and(|running| running.matches(release)) {
+        UpgradeAction::UpToDate
+    } else if installed.is_some() && installed == release.package.as_ref() {
+        UpgradeAction::Staging
+    } else {
+        UpgradeAction::Lacking
+    }
+}
+
+/// Whether the members that are not left out have most of the votes.
+pub fn has_majority(members: &[RadiatorLine], left_out: &BTreeSet<String>) -> bool {
+    let voters = || members.iter().filter(|member| member.votes);
+    2 * voters().filter(|voter| !left_out.contains(&voter.name)).count() > voters().count()
 }
 
 /// `known` has the last progress of those of the members that have told it.
@@ -123,6 +145,8 @@ impl UpgradeAction<'_> {
         match self {
             Self::Stage { package, previous } => format!("{previous} -> {}", package.version),
             Self::Follow(progress) => format!("has {} already, and {}", progress.release, progress.phase),
+            Self::Staging => "has the new package".into(),
+            Self::Lacking => "lacks the new version".into(),
             Self::UpToDate => "up to date".into(),
             Self::Off => "off; the others upgrade it when it returns".into(),
             Self::Block(why) => format!("left out: {why}"),
@@ -130,7 +154,7 @@ impl UpgradeAction<'_> {
     }
 
     pub fn switches(&self) -> bool {
-        matches!(self, Self::Stage { .. } | Self::Follow(_))
+        matches!(self, Self::Stage { .. } | Self::Follow(_) | Self::Staging)
     }
 
     pub fn stays_behind(&self) -> bool {
@@ -142,7 +166,7 @@ impl UpgradeAction<'_> {
 mod tests {
     use super::*;
     use thermidor_api::status::HomeStatus;
-    use thermidor_api::upgrade::{InstalledPackage, Release};
+    use thermidor_api::upgrade::InstalledPackage;
     use thermidor_model::testing::serving_home;
 
     fn package(architecture: &str) -> PackageFile {
@@ -192,6 +216,28 @@ mod tests {
         assert_eq!(words("1", "2", Phase::Failed { why: "x".into() }, false), "1 -> 2");
         assert_eq!(words("2", "2", Phase::Done, false), "up to date");
         assert_eq!(words("2", "3", Phase::Ready, false), "2 -> 2", "this withdraws the staged one");
+    }
+
+    #[test]
+    fn a_version_that_was_staged_without_some_members_is_staged_again() {
+        let forced = Progress { left_out: ["cave".into()].into(), ..in_phase("2", Phase::Ready) };
+        assert_eq!(action(&software("1", Some(forced)), &[package("amd64")], false).describe(), "1 -> 2");
+    }
+
+    #[test]
+    fn a_member_lacks_a_staged_version_only_without_its_package() {
+        let installed = |version| Software { running: None, ..software(version, None) };
+        assert_eq!(beside_staged(&installed("1"), &release("2")), UpgradeAction::Lacking);
+        assert_eq!(beside_staged(&installed("2"), &release("2")), UpgradeAction::Staging);
+        assert_eq!(beside_staged(&software("2", None), &release("2")), UpgradeAction::UpToDate);
+    }
+
+    #[test]
+    fn the_only_voter_is_never_left_out() {
+        let mut members = HomeStatus::of(&serving_home(2, 1), None).radiators;
+        (members[0].votes, members[1].votes) = (true, false);
+        let without = |index: usize| has_majority(&members, &[members[index].name.clone()].into());
+        assert!(!without(0) && without(1));
     }
 
     #[test]
