@@ -72,6 +72,7 @@ pub(super) fn complete(spec: &mut HomeSpec, root: &Node, findings: &mut Findings
         }
     }
 
+    back_up_implied_folders(spec, root);
     for service in spec.services.values_mut() {
         let Some(mut backup) = service.backup.take() else { continue };
         backup.folders = service.folders_to_back_up(&backup);
@@ -79,6 +80,24 @@ pub(super) fn complete(spec: &mut HomeSpec, root: &Node, findings: &mut Findings
             backup.mode = backup.mode.filter(|mode| *mode == BackupMode::Running);
         }
         service.backup = Some(backup);
+    }
+}
+
+/// A shared folder that has no entry, and inherits nothing, gets the backup of one of its apps: it has that app's files.
+fn back_up_implied_folders(spec: &mut HomeSpec, root: &Node) {
+    let mut offers = Vec::new();
+    for service in spec.services.values() {
+        let Some((app, backup)) = service.app.as_ref().zip(service.backup.as_ref()) else { continue };
+        offers.extend(app.shared_folders().into_iter().map(|folder| (folder.clone(), backup.clone())));
+    }
+
+    for (folder, mut backup) in offers {
+        let has_entry = root.key_at(&format!("apps.{folder}")).is_some();
+        if !has_entry && let Some(service) = spec.services.get_mut(&folder) {
+            // These are paths of the app's containers.
+            backup.exclude.clear();
+            service.backup.get_or_insert(backup);
+        }
     }
 }
 

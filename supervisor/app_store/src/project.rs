@@ -55,6 +55,11 @@ pub struct NewProject {
 impl NewProject {
     pub fn of(entry: &StoreEntry, choices: &AppChoices) -> Result<Self, StoreError> {
         let (name, offer) = (&choices.name, &entry.offer);
+        if choices.site.is_some() && has_login_in_labels(entry) {
+            let why = "its site relies on a login or filter in Traefik's labels, which the home's web server lacks; \
+                       `thermidor add` with `--web none` publishes only its port";
+            return Err(StoreError::Refused(why.to_owned()));
+        }
         let (mut substitution, compose) = substituted(entry, choices)?;
         let mut text = format!(
             "# {}, from {}.\n# `thermidor add` has written this file. It is yours to change.\n",
@@ -239,6 +244,20 @@ fn of_runtipi(entry: &StoreEntry, choices: &AppChoices) -> Substitution {
         substitution.set(name, value);
     }
     substitution
+}
+
+/// Labels are dropped, in whichever of the store's formats they are written.
+fn has_login_in_labels(entry: &StoreEntry) -> bool {
+    const KINDS: [&str; 5] =
+        [".basicauth.", ".digestauth.", ".forwardauth.", ".ipallowlist.", ".ipwhitelist."];
+
+    let files = entry.files.iter().filter(|(path, _)| path.starts_with("docker-compose."));
+    files.map(|(_, content)| String::from_utf8_lossy(content).to_lowercase()).any(|text| {
+        let mut labels = text.lines().filter(|line| !line.trim_start().starts_with('#'));
+        labels.any(|line| {
+            line.contains("traefik.http.middlewares.") && KINDS.iter().any(|it| line.contains(*it))
+        })
+    })
 }
 
 fn data_files(entry: &StoreEntry, substitution: &mut Substitution) -> Result<EntryFiles, StoreError> {

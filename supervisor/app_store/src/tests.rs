@@ -148,6 +148,15 @@ fn an_answer_must_fit_its_question() {
 }
 
 #[test]
+fn an_entry_whose_login_is_in_its_labels_gets_no_site() {
+    let compose = with_keys("labels: { traefik.http.middlewares.in.basicAuth.users: a }");
+    let store = store_with(json!([]), &[(YAML, &compose)]);
+    let refusal = project(&store, &choices(&[])).err().unwrap().to_string();
+    assert!(refusal.contains("`--web none`"), "{refusal}");
+    assert!(project(&store, &AppChoices { site: None, ..choices(&[]) }).is_ok());
+}
+
+#[test]
 fn whatever_reaches_beyond_a_container_needs_consent() {
     let fields = json!([{ "type": "password", "env_variable": "P", "default": "/srv" }]);
     let demands = |compose: &str| {

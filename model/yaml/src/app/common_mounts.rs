@@ -40,6 +40,16 @@ fn source_of(content: &Content, inputs: &SpecInputs<'_>) -> Option<String> {
     }
 }
 
+/// Whether the home has a copy of a source for this app, or is about to get one. `places` are those in its volume.
+fn has_copy(app: &ServiceName, source: &str, places: &[String], inputs: &SpecInputs<'_>) -> bool {
+    let Some(state) = inputs.destination.state else { return false };
+    let mut settled = state.settled_contents(app).keys();
+    let declared = state.declared_app(app).into_iter().flat_map(|app| app.contents.values());
+    let mut sources = declared.filter_map(|content| source_of(content, inputs));
+    settled.any(|place| places.iter().any(|at| overlap(place, at)))
+        || sources.any(|had| overlap(&had, source))
+}
+
 fn apps(services: &Drafts) -> impl Iterator<Item = (&ServiceName, &AppSpec)> {
     let all = services.iter().filter_map(|(name, draft)| Some((name, draft.spec.app.as_deref()?)));
     all.filter(|(_, app)| !app.is_folder)
@@ -80,14 +90,8 @@ impl CommonMount {
         mounting.map(|(_, app)| app.folder.as_str()).collect()
     }
 
-    /// Whether the home has a copy for this app, or is about to get one.
     fn has_copy(&self, app: &ServiceName, inputs: &SpecInputs<'_>) -> bool {
-        let Some(state) = inputs.destination.state else { return false };
-        let mut settled = state.settled_contents(app).keys();
-        let declared = state.declared_app(app).into_iter().flat_map(|app| app.contents.values());
-        let mut sources = declared.filter_map(|content| source_of(content, inputs));
-        settled.any(|place| self.places[app].iter().any(|at| overlap(place, at)))
-            || sources.any(|source| overlap(&source, &self.source))
+        has_copy(app, &self.source, &self.places[app], inputs)
     }
 
     fn is_file(&self, inputs: &SpecInputs<'_>) -> bool {
@@ -216,5 +220,39 @@ pub(super) fn report_own_copies(services: &mut Drafts, inputs: &SpecInputs<'_>, 
         if let Some(app) = services.get_mut(name).and_then(|draft| draft.spec.app.as_deref_mut()) {
             found.report(name, app, inputs, findings);
         }
+    }
+}
+
+/// Reports the apps that get a copy of a folder which another app keeps on the radiator with `host:`. A folder around
+/// the app's whole project, as a file manager has it, does not count.
+pub(super) fn report_copies_of_host_folders(
+    services: &mut Drafts,
+    inputs: &SpecInputs<'_>,
+    findings: &mut Findings,
+) {
+    let of_apps =
+        apps(services).flat_map(|(name, app)| app.host_folders().into_iter().map(move |path| (name, path)));
+    let kept: Vec<(ServiceName, String)> =
+        of_apps.map(|(name, path)| (name.clone(), path.to_owned())).collect();
+
+    for (name, draft) in services {
+        let Some(app) = draft.spec.app.as_deref_mut().filter(|app| !app.is_folder) else { continue };
+        let project = whole_path(inputs, &app.folder);
+        let mut found = Vec::new();
+        for (at, content) in &app.contents {
+            let Some(source) = source_of(content, inputs) else { continue };
+            let has_it = |(other, path): &&(ServiceName, String)| {
+                other != name && below(path, &source).is_some() && below(path, &project).is_none()
+            };
+            let Some((other, path)) = kept.iter().find(has_it) else { continue };
+            found.push(FoundCaveat {
+                caveat: Caveat::OwnCopies,
+                place: draft.place,
+                text: format!("it has its own copy of {source}, whereas {other} uses {path} of the radiator"),
+                remedy: "to share it, list it under this app's `host:` too".to_owned(),
+                is_known: has_copy(name, &source, std::slice::from_ref(at), inputs),
+            });
+        }
+        found.into_iter().for_each(|it| it.report(name, app, inputs, findings));
     }
 }

@@ -145,6 +145,7 @@ pub(super) fn add_all<'n>(
     shared_networks::join(&sharing.networks, services, home.inputs, findings);
     shared_folders::warn_of_unmounted(services, findings);
     common_mounts::report_own_copies(services, home.inputs, findings);
+    common_mounts::report_copies_of_host_folders(services, home.inputs, findings);
 }
 
 /// The entry that would declare a folder, at the position of one of its apps. Their `size:` was meant for its files, and

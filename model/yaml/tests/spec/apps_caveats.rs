@@ -112,6 +112,27 @@ fn apps_that_mount_one_folder_share_it_for_as_long_as_one_of_them_is_left() {
 }
 
 #[test]
+fn a_folder_that_is_shared_unasked_stays_in_a_backup() {
+    let apps = "one: { compose: ./one, backup: { every: 24h, to: [ alpes ] } }, two: ./two";
+    let (spec, _) = read_for(&joined(1), apps, SHARING).unwrap();
+    let places = |name: &str| spec.services[name].backup.as_ref().unwrap().to.clone();
+    assert_eq!(places("shared"), places("one"));
+}
+
+#[test]
+fn a_copy_of_what_another_app_keeps_on_the_radiator_is_refused() {
+    let one = "one: { compose: ./one, host: ../shared }";
+    let errors = read_for(&joined(1), &format!("{one}, two: ./two"), SHARING).unwrap_err();
+    assert!(
+        errors.contains("whereas one uses /srv/home/shared") && errors.contains("`host:` too"),
+        "{errors}"
+    );
+
+    let advised = format!("{one}, two: {{ compose: ./two, host: /srv/home/shared/in }}");
+    assert_eq!(read_for(&joined(1), &advised, SHARING).unwrap().1, "");
+}
+
+#[test]
 fn copies_that_a_home_has_are_neither_merged_nor_hidden() {
     let apart = "one: ./one, two: { compose: ./two, accept: own-copies }";
     let state = upgraded_home_with(apart, SHARING);
