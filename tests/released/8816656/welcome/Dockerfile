@@ -1,0 +1,3 @@
+FROM debian:bookworm-slim
+COPY page /page
+CMD ["sleep", "infinity"]
