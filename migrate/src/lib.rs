@@ -1,4 +1,4 @@
-//! Converts what older releases stored to the present format, so that no other crate needs to know an older one.
+//! Converts the states and logs of older releases to the present format, so that no other crate needs to know an older one.
 //!
 //! [`replay`] brings an old state to the end of its log, by the rules under which the log was written. [`state`] then
 //! converts it.
