@@ -28,6 +28,9 @@ pub struct SwitchRecord {
     pub patience_s: u64,
     /// The members that switch together.
     pub participants: BTreeSet<NodeId>,
+    /// The names of all members. A daemon on trial tells none.
+    #[serde(default)]
+    pub names: BTreeMap<NodeId, String>,
     /// The services that no person had stopped, until they are started again.
     pub services: BTreeMap<ServiceName, PausedService>,
     /// Whether the home has an event about its result.

@@ -3,7 +3,7 @@
 use super::record::{self, InstallOrder, ProgramLocations, SwitchRecord};
 use super::{boot_unit, home, programs, rolling_installer, switcher};
 use anyhow::{Context as _, Result};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::OpenOptions;
 use std::path::Path;
 use std::process::{Command, Stdio};
@@ -75,6 +75,7 @@ fn new_record(paths: &Paths, arrival: Arrival) -> Result<SwitchRecord> {
         to: from.next(FORMAT),
         patience_s,
         participants,
+        names: BTreeMap::new(),
         services,
         reported: false,
     })

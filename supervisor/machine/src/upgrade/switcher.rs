@@ -8,7 +8,7 @@ use super::{boot_unit, dpkg, home, programs, rehearsal, rolling_installer};
 use crate::membership::{is_locked, lock_file};
 use anyhow::{Context as _, Result};
 use rustix::fs::{FlockOperation, flock};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
@@ -40,7 +40,6 @@ struct Switcher<'a> {
     record: SwitchRecord,
     runtime: &'a Runtime,
     peers: Peers,
-    names: BTreeMap<NodeId, String>,
     phase_began: Instant,
     runs_program_of_phase: bool,
 }
@@ -65,14 +64,12 @@ pub fn run(paths: &Paths) -> Result<()> {
         wait_for_installers(paths, &record);
         let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
         let peers = runtime.block_on(async { Peers::open(paths) })?;
-        let (names, phase_began) = (BTreeMap::new(), Instant::now());
         Switcher {
             paths,
             record,
             runtime: &runtime,
             peers,
-            names,
-            phase_began,
+            phase_began: Instant::now(),
             runs_program_of_phase: false,
         }
         .run();
@@ -175,7 +172,8 @@ impl Switcher<'_> {
 
         let home = if *phase == Phase::Trial { None } else { home::view(self.paths).ok() };
         if let Some(home) = &home {
-            self.names = home.state.members.iter().map(|(id, member)| (*id, member.name.clone())).collect();
+            self.record.names =
+                home.state.members.iter().map(|(id, member)| (*id, member.name.clone())).collect();
         }
         // A daemon of the old version ends when it meets the new version's beginning in its log.
         let tells_its_version =
@@ -183,7 +181,7 @@ impl Switcher<'_> {
         let committed = if tells_its_version { None } else { version::committed(&self.paths.data).ok() };
 
         let slowness = self.peers.identity().own.timing.slowness();
-        let (names, waited) = (self.names.clone(), self.phase_began.elapsed());
+        let (names, waited) = (self.record.names.clone(), self.phase_began.elapsed());
         Sight { me, is_witness, members, names, home, committed, waited, slowness }
     }
 

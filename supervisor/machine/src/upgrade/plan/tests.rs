@@ -47,6 +47,7 @@ impl Scene {
             to: NEW,
             patience_s: 300,
             participants: [1, 2, 3].into(),
+            names: BTreeMap::new(),
             services: ["mail", "calendar"].map(paused).into(),
             reported: false,
         };
