@@ -78,6 +78,15 @@ install_without_a_package() {
   ./thermidor system install
   hash -r
   is_whole
+
+  # On a member, another program is staged, and the home then switches to it.
+  printf 4.0 >>thermidor
+  ./thermidor system install 2>&1 | grep 'is staged'
+  patience=600 soon phase_is "done"
+  cmp thermidor /usr/local/bin/thermidor
+  is_whole
+  [ -z "$(outdated)" ]
+
   thermidor system remove
   only_data_stay notes
 }

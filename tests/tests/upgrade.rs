@@ -1,17 +1,23 @@
 //! A home is upgraded from a released version in the ways that its manual names, while mail arrives.
 //! `make test TIER=upgrade` builds the released program.
 
+use crate::released::EARLY_RELEASES;
 use anyhow::{Context, Result, ensure};
 use std::fs;
-use std::path::PathBuf;
+use std::io::{BufRead, BufReader, Write};
+use std::net::{IpAddr, SocketAddr, TcpListener};
+use std::path::{Path, PathBuf};
+use std::sync::mpsc::{Receiver, channel};
+use std::time::Duration;
 use thermidor_api::upgrade::Phase;
+use thermidor_lab::home::Home;
 use thermidor_lab::images::Image;
-use thermidor_lab::{Options, home_images};
+use thermidor_lab::{CLIENT, Options, Radiator, home_images, switch};
 use thermidor_services::recipe::mail::mail_image;
 use thermidor_tests::homes::agreement::{GreetedClient, Sight};
 use thermidor_tests::homes::mail_clients::{MAIL_SERVICE, MAIL_VOLUME, MailClients, set_password};
 use thermidor_tests::homes::new_image::upgrade_without_mirror;
-use thermidor_tests::homes::packaged::PackagedHome;
+use thermidor_tests::homes::packaged::{PackagedHome, SwitchStep, WITNESS};
 use thermidor_tests::homes::three_radiators::{RADIATORS, RecordHome};
 use thermidor_tests::image_registry::stdout;
 use thermidor_tests::options;
@@ -25,12 +31,24 @@ const COMMIT: &str = "THERMIDOR_RELEASED_COMMIT";
 /// The releases after which CHANGELOG.md leaves steps to a person.
 const WITH_STEPS_BY_HAND: [&str; 2] = ["8816656", "1b6871b"];
 
+/// Three times as long as a radiator waits before it switches off the heater of a silent one.
+const HEATER_WATCH_TIME: Duration = Duration::from_secs(30);
+
+/// How long a person takes from one machine to the next.
+const WALK_TIME: Duration = Duration::from_secs(10);
+
 fn released_program() -> Result<PathBuf> {
     std::env::var_os(RELEASED).map(PathBuf::from).context("run `make test TIER=upgrade`")
 }
 
+/// The first seven digits of its commit.
+fn release() -> Result<String> {
+    let commit = std::env::var(COMMIT).context("run `make test TIER=upgrade`")?;
+    Ok(commit.get(..7).context("FROM needs seven digits")?.to_owned())
+}
+
 fn released_mail_image() -> Result<Image> {
-    crate::released::mail_image_of(&std::env::var(COMMIT).context("run `make test TIER=upgrade`")?)
+    crate::released::mail_image_of(&release()?)
 }
 
 /// The images that a home needs before and after the upgrade.
@@ -69,8 +87,19 @@ fn the_released_package_upgrades_itself_with_one_command() -> Result<()> {
         ensure!(home.processes() == processes, "a process was restarted");
         home.wait_until_whole()?;
 
+        // Before 0.2.0 the installer can't repack a package that it has put back, so the changelog says to use apt there.
+        let mut remaining = RADIATORS.len();
+        if EARLY_RELEASES.contains(&release()?.as_str()) {
+            let failed = RADIATORS.into_iter().find(|name| text.contains(&format!("failed on {name}")));
+            home.apt_install(failed.context("no radiator is named")?, "2")?;
+            remaining -= 1;
+        }
+
         let (done, text) = home.upgrade(&[&home.package("2")])?;
-        ensure!(done && text.matches("was upgraded").count() == 3, "{text}");
+        ensure!(done && text.matches("was upgraded").count() == remaining, "{text}");
+        let salon = home.home.lab.radiator(home.home.current_radiator())?;
+        salon.run("/usr/lib/thermidor/thermidor", &["upgrade"])?;
+        ensure!(home.versions()? == ["2.0"; 3], "the new command has not followed the switch to its end");
         ensure_upgraded(&home)?;
         let address = (home.home.lab.floating(), 25).into();
         let client = GreetedClient { home: &home.home, service: "mail", address, first_words: "" };
@@ -99,7 +128,7 @@ fn the_released_package_comes_back_and_is_then_upgraded_by_apt_while_a_radiator_
         home.wait_for_phase(first, |phase| *phase == Phase::Ready)?;
         ensure!(home.processes() == processes, "apt has restarted a process");
 
-        home.home.run_here(&["off", away, "--power-off", "--yes"])?;
+        home.home.run_here(&["off", away, "--power-off"])?;
         home.home.lab.radiator(away)?.power_off()?;
         home.apt_install(second, "2")?;
         ensure!(home.wait_for_phase(first, Phase::is_over)? == Phase::Done);
@@ -113,32 +142,160 @@ fn the_released_package_comes_back_and_is_then_upgraded_by_apt_while_a_radiator_
     Ok(())
 }
 
-/// The only way from the first release.
+/// A home migrates only once, so the earlier cuts hit a version that fails.
+#[test]
+#[ignore = "needs a released package: make test TIER=upgrade"]
+fn the_released_package_survives_power_cuts_while_it_goes_back_and_on_trial() -> Result<()> {
+    let home = home_from_released_package("released-cuts-trial")?;
+    home.survives_power_cut("sick", SwitchStep::Staged, &["ballon", "bureau", "salon"])?;
+    home.survives_power_cut("sick", SwitchStep::Returning, &RADIATORS)?;
+    home.survives_power_cut("2", SwitchStep::Trial, &RADIATORS)
+}
+
+#[test]
+#[ignore = "needs a released package: make test TIER=upgrade"]
+fn the_released_package_survives_power_cuts_while_it_stops_and_after_the_migration() -> Result<()> {
+    let home = home_from_released_package("released-cuts-start")?;
+    home.survives_power_cut("sick", SwitchStep::Stopping, &["ballon"])?;
+    home.survives_power_cut("2", SwitchStep::Starting, &RADIATORS)?;
+    ensure_upgraded(&home)
+}
+
+/// A plug on the client's machine, which records who has sent it a request.
+fn plug(home: &Home) -> Result<(SocketAddr, Receiver<IpAddr>)> {
+    let listener = home.lab.as_client(|| TcpListener::bind((switch::address(CLIENT), 0)))??;
+    let address = listener.local_addr()?;
+    let (senders, received) = channel();
+    std::thread::spawn(move || {
+        while let Ok((mut stream, peer)) = listener.accept() {
+            BufReader::new(&stream).lines().map_while(Result::ok).find(String::is_empty);
+            let answered =
+                stream.write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 0\r\nconnection: close\r\n\r\n");
+            if answered.is_ok() && senders.send(peer.ip()).is_err() {
+                return;
+            }
+        }
+    });
+    Ok((address, received))
+}
+
+#[test]
+#[ignore = "needs a released package: make test TIER=upgrade"]
+fn the_released_package_switches_with_a_witness_and_switches_no_heater_when_it_returns() -> Result<()> {
+    let mut home = home_from_released_package("released-heater")?;
+    home.add_witness()?;
+    let [heated, second, away] = RADIATORS;
+    let (plug, senders) = plug(&home.home)?;
+    let heater = format!(
+        "sensor: {{ command: [echo, \"12\"] }}, comfort: {{ target: 20 }}, \
+         element: {{ power: 2000, http: {{ on: \"http://{plug}/on\", off: \"http://{plug}/off\" }} }}, heats"
+    );
+    home.home.apply(&home.yaml().replacen("heats", &heater, 1))?;
+    senders.recv_timeout(HEATER_WATCH_TIME * 4).context("the heater was never switched")?;
+
+    // The hold keeps it on the old program for longer than it would bear with a silent radiator.
+    home.apt_mark(away, "hold")?;
+    home.home.run_here(&["off", away, "--power-off"])?;
+    home.home.lab.radiator(away)?.power_off()?;
+    home.under_mail(|| {
+        let members = [heated, second, WITNESS];
+        members.iter().try_for_each(|member| home.apt_install(member, "2"))?;
+        for member in members {
+            ensure!(home.wait_for_phase(member, Phase::is_over)? == Phase::Done, "{member} has failed");
+        }
+        home.wait_until_on(WITNESS)?;
+
+        senders.try_iter().for_each(drop);
+        home.power_on(away)?;
+        home.wait_for_warning(&format!("{away} runs an older version"))?;
+        std::thread::sleep(HEATER_WATCH_TIME);
+        let returned = IpAddr::from(home.home.lab.radiator(away)?.address());
+        ensure!(senders.try_iter().all(|sender| sender != returned), "{away} has switched the heater");
+
+        home.apt_mark(away, "unhold")?;
+        home.apt_install(away, "2")?;
+        home.wait_for_phase(away, |phase| *phase == Phase::Done)?;
+        home.home.run_here(&["on", away])?;
+        home.wait_until_whole()
+    })?;
+    ensure!(home.versions()? == ["2.0"; 4], "{:?}", home.versions());
+    Ok(())
+}
+
+#[test]
+#[ignore = "needs a released program: make test TIER=upgrade"]
+fn a_friend_may_still_run_the_release() -> Result<()> {
+    crate::released::friends_back_up_and_restore(&released_program()?)
+}
+
+#[test]
+#[ignore = "needs a released program: make test TIER=upgrade"]
+fn backups_at_places_of_the_release_are_recovered_and_continued() -> Result<()> {
+    crate::released::places_are_recovered(&released_program()?)
+}
+
+/// `system install` on a member with the first release. It refuses before it would need systemd.
+fn demands_a_backup(member: &Radiator, old: &Path, new: &Path) -> Result<()> {
+    let script = r#"mount -t tmpfs none /usr/local/bin; cp "$1" /usr/local/bin/thermidor
+        mkdir -p /run/systemd/system; trap 'rmdir /run/systemd/system' EXIT
+        if "$2" system install 2>&1; then exit 1; fi
+        cmp "$1" /usr/local/bin/thermidor"#;
+    let (old, new) = (old.to_string_lossy(), new.to_string_lossy());
+    let said = member.run("unshare", &["--mount", "sh", "-ec", script, "sh", &old, &new])?;
+    ensure!(said.contains("back up every service") && said.contains("--no-way-back"), "{said}");
+    Ok(())
+}
+
 #[test]
 #[ignore = "needs a released program: make test TIER=upgrade"]
 fn stopped_machines_whose_program_was_replaced_by_hand_arrive_with_their_data() -> Result<()> {
+    arrives_with_its_data("released-by-hand", |radiators, new| {
+        radiators.iter().try_for_each(|radiator| radiator.power_off())?;
+        for radiator in radiators {
+            radiator.install(new);
+            radiator.power_on()?;
+        }
+        Ok(())
+    })
+}
+
+/// It is what `system install --no-way-back` does, and the documented way from the first release.
+#[test]
+#[ignore = "needs a released program: make test TIER=upgrade"]
+fn running_members_whose_program_is_replaced_in_turn_arrive_with_their_data() -> Result<()> {
+    arrives_with_its_data("released-in-turn", |radiators, new| {
+        for radiator in radiators {
+            radiator.install(new);
+            for name in ["guard", "ingress", "run"] {
+                radiator.unit(name, |unit| unit.down())??;
+                radiator.unit(name, |unit| unit.up())?;
+            }
+            std::thread::sleep(WALK_TIME);
+        }
+        Ok(())
+    })
+}
+
+/// `replace` gives the radiators of a released home the current program, while records and mail are written.
+fn arrives_with_its_data(test: &str, replace: fn(&[Radiator], &Path) -> Result<()>) -> Result<()> {
     let (old, new) = (released_program()?, options(&images_of_both()?)?);
     let released = |options: &mut Options| *options = Options { binary: old.clone(), ..new.clone() };
-    let mut home = RecordHome::form_on("released-by-hand", &released, &[])?;
+    let mut home = RecordHome::form_on(test, &released, &[])?;
     set_password(&home.home)?;
     home.declare_with(MAIL_SERVICE, MAIL_VOLUME)?;
     home.home.wait(180, "mail to run", |s| s.runs_on("mail").is_some())?;
     home.wait_until_healed()?;
 
+    if release()? == "8816656" {
+        demands_a_backup(&home.home.lab.radiators()[0], &old, &new.binary)?;
+    }
+
     let clients = MailClients::start_sender(&home.home.lab)?;
-    home.audit_during(|home| {
-        home.home.lab.radiators().iter().try_for_each(|radiator| radiator.power_off())?;
-        for radiator in home.home.lab.radiators() {
-            radiator.install(&new.binary);
-            radiator.power_on()?;
-        }
-        Ok(())
-    })?;
+    home.audit_during(|home| replace(home.home.lab.radiators(), &new.binary))?;
     home.home.wait(180, "mail to run", |s| s.runs_on("mail").is_some())?;
     println!("{:?}", clients.stop(&home.home.lab)?);
 
-    let commit = std::env::var(COMMIT)?;
-    if !WITH_STEPS_BY_HAND.iter().any(|release| commit.starts_with(release)) {
+    if !WITH_STEPS_BY_HAND.contains(&release()?.as_str()) {
         home.agrees("an upgrade that leaves nothing to a person", Sight::is_healthy)?;
     }
     home.check_replicas()
@@ -158,9 +315,7 @@ fn the_released_mail_image_stands_in_until_the_new_one_is_there() -> Result<()> 
 #[test]
 #[ignore = "needs a released program: make test TIER=upgrade"]
 fn a_script_for_the_release_still_works() -> Result<()> {
-    let old = released_program()?;
-    let commit = std::env::var(COMMIT)?;
-    crate::released::script_runs_with_both(commit.get(..7).context("FROM needs seven digits")?, &old)
+    crate::released::script_runs_with_both(&release()?, &released_program()?)
 }
 
 #[test]

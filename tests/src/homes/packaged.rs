@@ -3,10 +3,11 @@
 
 use super::mail_clients::{ClientsReport, MAIL_SERVICE, MAIL_VOLUME, MailClients, set_password};
 use crate::options;
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, ensure};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
+use thermidor_api::states::RadiatorState;
 use thermidor_api::upgrade::Phase;
 use thermidor_host::paths::Paths;
 use thermidor_lab::command::{output, until};
@@ -17,6 +18,7 @@ use thermidor_machine::replaced_program::runs_replaced_program;
 use thermidor_machine::upgrade::record::{self, SwitchRecord};
 
 pub const RADIATORS: [&str; 3] = ["salon", "bureau", "ballon"];
+pub const WITNESS: &str = "router";
 const VERBS: [&str; 4] = ["run", "guard", "ingress", "volume-process"];
 /// How long an upgrade may take, s.
 const UPGRADE_S: u64 = 900;
@@ -34,10 +36,34 @@ done"#;
 const START_SWITCHER: &str =
     r#"setsid --fork /usr/lib/thermidor/thermidor switch </dev/null >>"$THERMIDOR_DATA/upgrade/log" 2>&1"#;
 
+/// A moment of a switch that every participant passes. It may skip single phases.
+#[derive(Debug, Clone, Copy)]
+pub enum SwitchStep {
+    Staged,
+    Stopping,
+    Trial,
+    Starting,
+    Returning,
+}
+
+impl SwitchStep {
+    fn includes(self, phase: &Phase) -> bool {
+        match self {
+            Self::Staged => !phase.is_over(),
+            Self::Stopping => matches!(phase, Phase::Stopping | Phase::Trial),
+            Self::Trial => *phase == Phase::Trial,
+            Self::Starting => *phase == Phase::Starting,
+            Self::Returning => matches!(phase, Phase::Returning { .. }),
+        }
+    }
+}
+
 #[derive(Debug)]
 pub struct PackagedHome {
     pub home: Home,
     packages: PathBuf,
+    /// The package with which the home was formed.
+    first: String,
 }
 
 impl PackagedHome {
@@ -54,20 +80,49 @@ impl PackagedHome {
         let packages = lab.dir().join("packages");
         let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("packages.sh");
         output(Command::new(script).arg(program).arg(&packages))?;
-        let formed = Self { home: Home::new(lab, RADIATORS[0]), packages };
-        let first = first.map_or_else(|| formed.package("1"), |first| first.display().to_string());
-        for radiator in formed.home.lab.radiators() {
-            let system = radiator.dir().join("system");
-            radiator.run_at_each_boot(format!("system={}\n{MOUNT}", system.display()))?;
-            radiator
-                .run("sh", &["-ec", r#"rm -rf /var/lib/apt/lists/*; dpkg --install "$1""#, "sh", &first])?;
-            radiator.install(Path::new("/usr/bin/thermidor"));
-        }
+        let first = first.unwrap_or(&packages.join("1.deb")).display().to_string();
+
+        let formed = Self { home: Home::new(lab, RADIATORS[0]), packages, first };
+        RADIATORS.iter().try_for_each(|radiator| formed.install_first_package(radiator))?;
         formed.home.form()?;
         set_password(&formed.home)?;
         formed.home.apply(&formed.yaml())?;
         formed.wait_until_whole()?;
         Ok(formed)
+    }
+
+    fn install_first_package(&self, machine: &str) -> Result<()> {
+        let machine = self.home.lab.radiator(machine)?;
+        machine.run_at_each_boot(format!("system={}\n{MOUNT}", machine.dir().join("system").display()))?;
+        let install = r#"rm -rf /var/lib/apt/lists/*; dpkg --install "$1""#;
+        machine.run("sh", &["-ec", install, "sh", &self.first])?;
+        machine.install(Path::new("/usr/bin/thermidor"));
+        Ok(())
+    }
+
+    /// Lets [`WITNESS`] join, with the first package.
+    pub fn add_witness(&mut self) -> Result<()> {
+        self.home.lab.add_witness(WITNESS)?;
+        self.install_first_package(WITNESS)?;
+        self.home.join(WITNESS, &["--witness"])?;
+        self.home.start_units(WITNESS, false)?;
+        self.wait_until_on(WITNESS)
+    }
+
+    pub fn wait_until_on(&self, member: &str) -> Result<()> {
+        let is_on = |s: &Status| s.member(member).is_some_and(|it| it.state == RadiatorState::On);
+        self.home.wait(120, &format!("{member} to be on"), is_on).map(drop)
+    }
+
+    /// Waits until `status` has a warning with these words.
+    pub fn wait_for_warning(&self, words: &str) -> Result<()> {
+        self.home.wait(120, words, |s| s.warnings.iter().any(|warning| warning.contains(words))).map(drop)
+    }
+
+    /// Runs `apt-mark hold` or `unhold` on a member.
+    pub fn apt_mark(&self, member: &str, mark: &str) -> Result<()> {
+        self.home.lab.radiator(member)?.run("apt-mark", &[mark, "thermidor"])?;
+        Ok(())
     }
 
     pub fn wait_until_whole(&self) -> Result<()> {
@@ -79,7 +134,7 @@ impl PackagedHome {
         self.home.wait(180, "mail to run, with its data on every radiator", is_whole).map(drop)
     }
 
-    fn yaml(&self) -> String {
+    pub fn yaml(&self) -> String {
         let radiators: String =
             RADIATORS.iter().map(|r| format!("  {r}: {{ heats: room, power: 250 }}\n")).collect();
         format!(
@@ -104,16 +159,14 @@ impl PackagedHome {
 
     /// Installs a package on one radiator, as a person does.
     pub fn apt_install(&self, radiator: &str, package: &str) -> Result<()> {
-        let options =
-            ["install", "--yes", "--reinstall", "--allow-downgrades", "-o", "APT::Sandbox::User=root"];
-        self.home
-            .lab
-            .radiator(radiator)?
-            .run("apt-get", &[&options[..], &[&self.package(package)]].concat())?;
+        // The daemon may be installing a package that it was sent.
+        let script = r#"apt-get install --yes --reinstall --allow-downgrades \
+            -o APT::Sandbox::User=root -o DPkg::Lock::Timeout=300 "$1""#;
+        self.home.lab.radiator(radiator)?.run("sh", &["-ec", script, "sh", &self.package(package)])?;
         Ok(())
     }
 
-    /// The version of the test package whose program the units of each radiator run.
+    /// The version of the test package whose program the units of each member run.
     pub fn versions(&self) -> Result<Vec<String>> {
         let script = "tail --bytes=3 /usr/bin/thermidor | tr --delete --complement 0-9.";
         self.home.lab.radiators().iter().map(|radiator| Ok(radiator.run("sh", &["-c", script])?)).collect()
@@ -141,6 +194,50 @@ impl PackagedHome {
             radiator.run("sh", &["-c", START_SWITCHER])?;
         }
         Ok(())
+    }
+
+    /// Installs a package everywhere, and cuts the power of these radiators when the first of them is at that step.
+    /// Checks that the home then ends on one version, with all mail that it has accepted.
+    pub fn survives_power_cut(&self, package: &str, step: SwitchStep, radiators: &[&str]) -> Result<()> {
+        self.under_mail(|| {
+            self.stage_everywhere(package)?;
+            let phase = self.wait_for_phase(radiators[0], |phase| step.includes(phase))?;
+            radiators.iter().try_for_each(|radiator| self.home.lab.radiator(radiator)?.power_off())?;
+            println!("the power of {radiators:?} has failed in the phase {phase:?} of the package {package}");
+            self.restore_power(radiators)
+        })?;
+
+        let versions = self.versions()?;
+        ensure!(versions.iter().all(|version| *version == versions[0]), "{versions:?}");
+        ensure!(self.outdated().is_empty(), "{:?}", self.outdated());
+        Ok(())
+    }
+
+    /// On a busy computer the switch would overtake the last apt, so the first switcher is paused until that has ended.
+    fn stage_everywhere(&self, package: &str) -> Result<()> {
+        let [first, others @ ..] = RADIATORS;
+        self.apt_install(first, package)?;
+        let machine = self.home.lab.radiator(first)?;
+        let switcher = machine.pids_of("switch").pop().context("no switcher runs")?;
+        let signal = |name: &str| output(Command::new("kill").args([name, &switcher.to_string()]));
+
+        signal("-STOP")?;
+        others.iter().try_for_each(|radiator| self.apt_install(radiator, package))?;
+        signal("-CONT")?;
+        Ok(())
+    }
+
+    /// The other radiators must first end the switch alone.
+    fn restore_power(&self, radiators: &[&str]) -> Result<()> {
+        if radiators.len() < RADIATORS.len() {
+            self.wait_for_phase(self.home.current_radiator(), Phase::is_over)?;
+            self.home.wait(120, "mail to run without that radiator", |s| s.runs_on("mail").is_some())?;
+        }
+        radiators.iter().try_for_each(|radiator| self.power_on(radiator))?;
+        for radiator in RADIATORS {
+            self.wait_for_phase(radiator, Phase::is_over)?;
+        }
+        self.wait_until_whole()
     }
 
     pub fn outdated(&self) -> Vec<String> {

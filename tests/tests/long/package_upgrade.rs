@@ -2,7 +2,9 @@
 
 use anyhow::{Result, ensure};
 use thermidor_api::upgrade::Phase;
-use thermidor_tests::homes::packaged::{PackagedHome, RADIATORS};
+use thermidor_lab::images::BASE;
+use thermidor_tests::homes::apps::{eventually, in_part, write_project_file};
+use thermidor_tests::homes::packaged::{PackagedHome, RADIATORS, SwitchStep, WITNESS};
 
 fn ensure_runs(home: &PackagedHome, version: &str) -> Result<()> {
     for radiator in RADIATORS {
@@ -32,9 +34,7 @@ fn all_go_back_from_a_daemon_that_fails_on_trial(home: &PackagedHome) -> Result<
 fn apt_on_one_machine_restarts_nothing(home: &PackagedHome) -> Result<()> {
     let processes = home.processes();
     home.apt_install("bureau", "2")?;
-    let says_who_lacks_it =
-        |warning: &String| warning.contains("version 2.0 waits, because it is not installed on");
-    home.home.wait(120, "status to say who lacks it", |s| s.warnings.iter().any(says_who_lacks_it))?;
+    home.wait_for_warning("version 2.0 waits, because it is not installed on")?;
     ensure!(home.processes() == processes && home.versions()? == ["1.0"; 3], "a process was restarted");
     Ok(())
 }
@@ -90,33 +90,59 @@ fn a_home_switches_as_a_whole_or_not_at_all() -> Result<()> {
     Ok(())
 }
 
-/// Cuts the power of these radiators when the first of them is in that phase, or as soon as it can after that.
-fn cut_power_in(home: &PackagedHome, phase: &Phase, radiators: &[&str]) -> Result<()> {
-    let package = if home.versions()?[0] == "2.0" { "3" } else { "2" };
-    println!("switching to {package}, with a power cut on {radiators:?} in the phase {phase:?}");
-    RADIATORS.iter().try_for_each(|radiator| home.apt_install(radiator, package))?;
-    home.wait_for_phase(radiators[0], |now| now == phase || now.is_over())?;
-    for radiator in radiators {
-        home.home.lab.radiator(radiator)?.power_off()?;
+/// Adds the apps `wiki` and `shop`, and stops the shop and the wiki's part `search`.
+fn add_stopped_apps(home: &PackagedHome) -> Result<()> {
+    let part = format!("{{ image: \"{BASE}\", command: [ sleep, infinity ], stop_grace_period: 1s }}");
+    write_project_file(
+        &home.home,
+        "two/compose.yaml",
+        &format!("services:\n  site: {part}\n  search: {part}\n"),
+    )?;
+    let app = "{ compose: ./apps/two, size: 64m }";
+    home.home.apply(&format!("{}apps:\n  wiki: {app}\n  shop: {app}\n", home.yaml()))?;
+    for app in ["wiki", "shop"] {
+        eventually("the app to run", || in_part(&home.home, app, "search", "true"))?;
     }
+    home.home.run_here(&["stop", "shop"])?;
+    home.home.run_here(&["stop", "wiki/search"]).map(drop)
+}
 
-    if radiators.len() < RADIATORS.len() {
-        home.wait_for_phase(home.home.current_radiator(), Phase::is_over)?;
-        home.home.wait(120, "mail to run without that radiator", |s| s.runs_on("mail").is_some())?;
-    }
-    radiators.iter().try_for_each(|radiator| home.power_on(radiator))?;
-    home.wait_for_phase(RADIATORS[0], Phase::is_over)?;
-    ensure_runs(home, &home.versions()?[0])
+#[test]
+fn force_leaves_a_held_witness_behind_and_what_a_person_has_stopped_stays_so() -> Result<()> {
+    let mut home = PackagedHome::form("package-force")?;
+    home.add_witness()?;
+    add_stopped_apps(&home)?;
+    home.apt_mark(WITNESS, "hold")?;
+
+    let (done, text) = home.upgrade(&[&home.package("2")])?;
+    ensure!(!done && text.contains("because of router; nothing was changed"), "{text}");
+    home.under_mail(|| {
+        let (done, text) = home.upgrade(&[&home.package("2"), "--force"])?;
+        ensure!(done && text.contains("Every member but router runs version 2.0"), "{text}");
+        home.wait_until_whole()
+    })?;
+    ensure!(home.versions()? == ["2.0", "2.0", "2.0", "1.0"], "{:?}", home.versions());
+    home.wait_for_warning("router runs an older version")?;
+
+    home.apt_mark(WITNESS, "unhold")?;
+    home.apt_install(WITNESS, "2")?;
+    home.wait_for_phase(WITNESS, |phase| *phase == Phase::Done)?;
+    home.wait_until_on(WITNESS)?;
+    ensure!(home.versions()? == ["2.0"; 4], "{:?}", home.versions());
+
+    eventually("the wiki to run", || in_part(&home.home, "wiki", "site", "true"))?;
+    ensure!(in_part(&home.home, "wiki", "search", "true").is_err(), "the stopped part runs");
+    home.home.wait(10, "the shop to be stopped", |s| s.runs_on("shop").is_none()).map(drop)
 }
 
 #[test]
 fn a_power_cut_at_any_step_ends_on_one_version() -> Result<()> {
     let home = PackagedHome::form("package-cuts")?;
-    for phase in [Phase::Stopping, Phase::Trial, Phase::Starting] {
-        home.under_mail(|| {
-            cut_power_in(&home, &phase, &["ballon"])?;
-            cut_power_in(&home, &phase, &RADIATORS)
-        })?;
+    for step in [SwitchStep::Stopping, SwitchStep::Trial, SwitchStep::Starting] {
+        for radiators in [&["ballon"][..], &RADIATORS] {
+            let package = if home.versions()?[0] == "2.0" { "3" } else { "2" };
+            home.survives_power_cut(package, step, radiators)?;
+        }
     }
     Ok(())
 }

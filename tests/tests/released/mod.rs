@@ -1,18 +1,23 @@
 //! The current program can read everything that released versions have stored: it recovers a home from its printed kit
 //! and its friend's vault, and continues with its radiators' disks. `tests/released/` has a folder for each version.
 
+mod friends;
 mod home;
 mod mail_certificate;
 mod make;
+mod places;
 mod replay;
 mod script;
 
+pub use friends::friends_back_up_and_restore;
+pub use home::EARLY_RELEASES;
 pub use make::mail_image_of;
+pub use places::places_are_recovered;
 
 use anyhow::{Context, Result, bail, ensure};
 use home::{
-    CHALET, Contents, EARLY_RELEASES, MACHINES, MAISON, NOTES, PATIENCE, RESTORED, SET_ASIDE, holds,
-    json_output, json_outputs, kept, lab, notes_run, notes_say, unpack,
+    CHALET, Contents, MACHINES, MAISON, NOTES, PATIENCE, RESTORED, SET_ASIDE, holds, json_output,
+    json_outputs, kept, lab, notes_run, notes_say, unpack,
 };
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
