@@ -18,6 +18,9 @@ pub const VALID_AFTER: Duration = Duration::from_secs(790 * DAY_S);
 
 const RENEWAL_AGE: Duration = Duration::from_secs(730 * DAY_S);
 
+/// A machine without a battery starts with a wrong clock, which must not replace a good certificate.
+const CLOCK_SETTLING_TIME: Duration = Duration::from_secs(3600);
+
 /// How the names of the secrets with a certificate and its key begin. The host name follows.
 pub const OWN_SECRETS: &str = "certificate/home-of-";
 
@@ -60,6 +63,8 @@ pub struct CertificateFacts<'a> {
     pub root_id: Option<&'a str>,
     pub thefts: u64,
     pub now_ms: UnixMs,
+    /// For how long the daemon has been running.
+    pub uptime: Duration,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -94,7 +99,8 @@ impl CertificateFacts<'_> {
 
         let [issued, now] = [recorded.issued_ms, self.now_ms].map(Duration::from_millis);
         let is_current = issued <= now + VALID_BEFORE && now < issued + RENEWAL_AGE;
-        (!is_current || recorded.names != *self.names).then_some(CertificateStep::Renew)
+        let is_due = !is_current && self.uptime >= CLOCK_SETTLING_TIME;
+        (is_due || recorded.names != *self.names).then_some(CertificateStep::Renew)
     }
 }
 
@@ -169,6 +175,7 @@ mod tests {
             root_id: Some("root"),
             thefts: 0,
             now_ms: ISSUED_MS,
+            uptime: CLOCK_SETTLING_TIME,
         };
         let new = CertificateFacts { recorded: None, has_secret: false, is_active_here: false, ..usual };
         let upgraded = CertificateFacts { has_inherited: true, ..new };
@@ -181,6 +188,7 @@ mod tests {
             ("an ordinary day", on_day(20_729), None),
             ("two years", on_day(20_730), Some(Renew)),
             ("a slow clock", on_day(19_971), None),
+            ("a start in 1970", CertificateFacts { uptime: Duration::ZERO, ..on_day(0) }, None),
             ("issued by a wrong clock", on_day(19_000), Some(Renew)),
             ("another floating address", CertificateFacts { names: &more_names, ..usual }, Some(Renew)),
             ("another root", CertificateFacts { root_id: Some("other"), ..usual }, Some(Create)),

@@ -3,7 +3,7 @@
 use crate::daemon_parts::MailParts;
 use crate::turns::LastTroubles;
 use anyhow::Context as _;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use thermidor_host::clock::unix_ms;
 use thermidor_host::ticks::tick;
 use thermidor_model::mail::own_certificate::{CertificateFacts, CertificateStep, OwnCertificate, own_secret};
@@ -19,12 +19,13 @@ const RETRY_DELAY: Duration = Duration::from_secs(5);
 
 pub(super) async fn run(parts: &MailParts) {
     let (mut applied, mut troubles) = (parts.node.state(), LastTroubles::new());
+    let started = Instant::now();
     loop {
         let state = applied.borrow_and_update();
         let hosts = hosts(&state, parts);
         let mut pause = RENEWAL_CHECK_INTERVAL;
         for (service, host) in &hosts {
-            let outcome = tend(parts, &state, service, host).await;
+            let outcome = tend(parts, &state, service, host, started.elapsed()).await;
             if outcome.is_err() {
                 pause = RETRY_DELAY;
             }
@@ -54,7 +55,13 @@ fn hosts(state: &State, parts: &MailParts) -> Vec<(ServiceName, String)> {
     all
 }
 
-async fn tend(parts: &MailParts, state: &State, service: &ServiceName, host: &str) -> anyhow::Result<()> {
+async fn tend(
+    parts: &MailParts,
+    state: &State,
+    service: &ServiceName,
+    host: &str,
+    uptime: Duration,
+) -> anyhow::Result<()> {
     let node = &parts.node;
     let recorded = state.mail_certificates.get(host);
     let present = parts.configs.stored_certificate(state, own_secret(host));
@@ -70,6 +77,7 @@ async fn tend(parts: &MailParts, state: &State, service: &ServiceName, host: &st
         root_id: root_id.as_deref(),
         thefts: state.keys.sealed_under,
         now_ms: unix_ms(),
+        uptime,
     };
     let Some(step) = facts.next_step() else { return Ok(()) };
 
