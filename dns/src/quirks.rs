@@ -7,19 +7,10 @@ pub(crate) fn ttl_min_s(provider: &str) -> u32 {
     if matches!(provider, "godaddy" | "porkbun") { 600 } else { 0 }
 }
 
-/// How the TTL of existing values can be changed without a moment in which the name has none.
-pub(crate) enum TtlChange {
-    AddAgain,
-    ReplaceSet,
-}
-
-/// `None`: the library changes only values there. At netcup the TTL belongs to the whole zone.
-pub(crate) fn ttl_change(provider: &str) -> Option<TtlChange> {
-    match provider {
-        "rfc2136" => Some(TtlChange::AddAgain),
-        "desec" | "gandi" | "godaddy" | "hetzner" | "hostinger" | "powerdns" => Some(TtlChange::ReplaceSet),
-        _ => None,
-    }
+/// Whether the library replaces a set and its TTL without a moment in which the name has no value. Elsewhere it deletes
+/// first, or changes only values. At netcup the TTL belongs to the whole zone.
+pub(crate) fn can_change_ttl(provider: &str) -> bool {
+    matches!(provider, "desec" | "gandi" | "godaddy" | "hetzner" | "hostinger" | "powerdns")
 }
 
 /// Whether the library may find no records at the zone's own name. It looks for `""` at Infomaniak, which lists `"."`,

@@ -1,7 +1,7 @@
 //! Reads and changes records at a provider, value by value: what is not named stays. Each change is read back.
 
 use crate::providers::{self, SECRET_KEYS};
-use crate::quirks::{self, TtlChange};
+use crate::quirks;
 use crate::values::{of_record, to_record};
 use crate::{DnsError, Kind, Resolver};
 use dns_update::{DnsRecord, DnsUpdater};
@@ -114,8 +114,7 @@ impl Writer {
 
     /// Returns whether it could try. Other records than addresses may share their set with values that are not ours.
     async fn lower_ttl(&self, (zone, name, kind): RecordSet<'_>, ttl_s: u32) -> Result<bool, DnsError> {
-        let Some(way) = quirks::ttl_change(&self.provider) else { return Ok(false) };
-        if !matches!(kind, Kind::A | Kind::AAAA) {
+        if !matches!(kind, Kind::A | Kind::AAAA) || !quirks::can_change_ttl(&self.provider) {
             return Ok(false);
         }
         let records = self.records(zone, name, kind).await?;
@@ -124,14 +123,7 @@ impl Writer {
         }
 
         let ttl_s = ttl_s.max(quirks::ttl_min_s(&self.provider));
-        match way {
-            TtlChange::AddAgain => {
-                self.call(self.client.add_to_rrset(name, kind, ttl_s, records, zone)).await?
-            }
-            TtlChange::ReplaceSet => {
-                self.call(self.client.set_rrset(name, kind, ttl_s, records, zone)).await?
-            }
-        }
+        self.call(self.client.set_rrset(name, kind, ttl_s, records, zone)).await?;
         Ok(true)
     }
 

@@ -126,38 +126,50 @@ async fn an_alias_counts_as_removed_although_a_wildcard_has_the_same_target() {
 }
 
 #[tokio::test]
-async fn a_long_ttl_is_lowered_for_an_address_and_named_for_another_record() {
-    let knot = Knot::start(&[(ZONE, "mail 86400 A 192.0.2.1\n@ 172800 MX 10 mail\nwww CNAME mail")]).await;
+async fn a_long_ttl_that_cannot_be_lowered_is_a_failure() {
+    let knot = Knot::start(&[(ZONE, "mail 86400 A 192.0.2.1\nwww CNAME mail")]).await;
     let writer = signing(&knot, TSIG_SECRET).await.unwrap();
-    let (resolver, host) = (knot.resolver(), "mail.example.org");
+    let host = (ZONE, "mail.example.org", Kind::A);
 
+    let failure = writer.limit_ttl(host, 300, 3600).await.unwrap_err().to_string();
+    assert!(failure.starts_with("rfc2136 publishes it with a TTL of 86400 s"), "{failure}");
+    // An alias is not followed.
     writer.limit_ttl((ZONE, "www.example.org", Kind::A), 300, 3600).await.unwrap();
-    assert_eq!(resolver.ttl_s(host, Kind::A).await.unwrap(), Some(86_400), "an alias is not followed");
 
-    writer.limit_ttl((ZONE, host, Kind::A), 300, 3600).await.unwrap();
-    assert_eq!(resolver.ttl_s(host, Kind::A).await.unwrap(), Some(300));
-    assert_eq!(resolver.values(host, Kind::A).await.unwrap(), ["192.0.2.1"]);
-
-    let failure = writer.limit_ttl((ZONE, ZONE, Kind::MX), 3600, 86_400).await.unwrap_err().to_string();
-    assert!(failure.starts_with("rfc2136 publishes it with a TTL of 172800 s"), "{failure}");
+    writer.change(host, 300, &["192.0.2.2".into()], &["192.0.2.1".into()]).await.unwrap();
+    writer.limit_ttl(host, 300, 3600).await.unwrap();
 }
 
 /// Gandi, Hostinger and PowerDNS keep the TTL of a set to which a value is added.
 #[tokio::test]
-async fn a_set_is_replaced_for_its_ttl_and_a_name_server_that_keeps_the_old_one_is_noticed() {
+async fn a_set_is_replaced_to_lower_its_ttl() {
     let knot = Knot::start(&[(ZONE, "mail 10800 A 192.0.2.1")]).await;
-    let (sender, bodies) = std::sync::mpsc::channel();
+    let (sender, mut bodies) = tokio::sync::mpsc::unbounded_channel();
     let port = web_server(move |_, body| {
-        sender.send(body.to_owned()).unwrap();
+        if !body.is_empty() {
+            sender.send(body.to_owned()).unwrap();
+        }
         let set = r#"{"name":"mail.example.org.","type":"A","ttl":10800,"records":[{"content":"192.0.2.1","disabled":false}]}"#;
         Some(format!(r#"{{"rrsets":[{set}]}}"#))
     })
     .await;
     let url = format!("http://127.0.0.1:{port}");
     let writer = writer(&knot, "powerdns", &[("url", &url), ("token", "sesame")]).await.unwrap();
+    let host = (ZONE, "mail.example.org", Kind::A);
 
-    let failure = writer.limit_ttl((ZONE, "mail.example.org", Kind::A), 300, 3600).await.unwrap_err();
-    assert!(failure.to_string().contains("a TTL of 10800 s"), "{failure}");
-    let sent: String = bodies.try_iter().collect();
-    assert!(sent.contains(r#""ttl":300"#) && sent.contains("192.0.2.1"), "{sent}");
+    // The provider passes what it is sent on to its name server.
+    let publish = async {
+        let sent: serde_json::Value = serde_json::from_str(&bodies.recv().await.unwrap()).unwrap();
+        let set = &sent["rrsets"][0];
+        let ttl_s = u32::try_from(set["ttl"].as_u64().unwrap()).unwrap();
+        let values = [set["records"][0]["content"].as_str().unwrap().to_owned()];
+        let server = signing(&knot, TSIG_SECRET).await.unwrap();
+        server.change(host, ttl_s, &[], &["192.0.2.1".into()]).await.unwrap();
+        server.change(host, ttl_s, &values, &[]).await.unwrap();
+    };
+    let both = async { tokio::join!(writer.limit_ttl(host, 300, 3600), publish) };
+    let (limited, ()) = tokio::time::timeout(std::time::Duration::from_secs(60), both).await.unwrap();
+    limited.unwrap();
+    assert_eq!(knot.resolver().ttl_s(host.1, Kind::A).await.unwrap(), Some(300));
+    assert_eq!(knot.resolver().values(host.1, Kind::A).await.unwrap(), ["192.0.2.1"]);
 }
