@@ -21,7 +21,7 @@ pub(super) fn of_home(old: Option<&HomeSpec>, new: &HomeSpec, out: &mut Differen
         let Some((old, former)) = old.and_then(|old| Some((old, old.services.get(name)?))) else { continue };
         let path = format!("{}.{name}.backup", if service.app.is_some() { "apps" } else { "services" });
         let own = (retention(former.backup.as_ref()), retention(service.backup.as_ref()));
-        if service.backup.is_some() && own != of_home {
+        if service.backup.is_some() && (now.is_none() || own != of_home) {
             compare_retention(format!("{path}.keep"), own, out);
         }
         if former.backup.is_none() && service.backup.is_none() {

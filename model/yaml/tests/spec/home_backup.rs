@@ -95,6 +95,16 @@ fn another_place_is_one_change_and_a_shorter_retention_needs_consent() {
 }
 
 #[test]
+fn removing_the_homes_entry_shortens_no_retention_unasked() {
+    let own = "backup: { to: [nas] }";
+    let changed = plan(&home("backup: { to: [usb], keep: 5y }", own, own), &home("", own, own));
+    assert!(
+        changed.changes.iter().any(|it| it.what == "services.notes.backup.keep" && it.loses),
+        "{changed}"
+    );
+}
+
+#[test]
 fn exclusions_are_names_or_paths_in_the_container_or_on_the_radiator() {
     for (entry, pattern) in [
         ("thumbs", "*/**/thumbs"),

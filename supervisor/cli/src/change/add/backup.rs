@@ -239,8 +239,8 @@ fn tested_text(name: &HomeName, tested: &PreparedPlace) -> String {
     text
 }
 
-/// The text in which the home's `backup:` has `name`, and what it declares. While the home has none, the services' own
-/// entries are no exceptions to it, so they get the name too.
+/// The text in which the home's `backup:` has `name`, and what it declares. A service's own entry gets the name too,
+/// unless it is an exception: one that leaves out a place of the home's.
 fn with_whole_home(
     file: &Path,
     mut text: String,
@@ -267,13 +267,13 @@ fn with_whole_home(
         let grown = thermidor_yaml::with_home_backup_to(&text, name.as_str());
         (spec, text) = checked(grown, &is_inherited, "the top-level `backup:`")?;
     }
-    if old.backup.inherited.is_some() {
-        return Ok((text, spec));
-    }
 
+    let of_home =
+        Vec::from_iter(old.backup.inherited.iter().flat_map(|it| it.names()).filter(|it| *it != name));
     for service in old.services_with_data() {
         let is_covered = |spec: &HomeSpec| is_backed_up(spec, service, name);
         if let Some(own) = &old.services[service].backup
+            && of_home.iter().all(|place| own.names().any(|it| it == *place))
             && !is_covered(&spec)
         {
             let grown = thermidor_yaml::with_backup_to(&text, service.as_str(), name.as_str(), Some(own));
@@ -281,4 +281,29 @@ fn with_whole_home(
         }
     }
     Ok((text, spec))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_further_place_reaches_every_service_but_the_exceptions() {
+        let text = "home: maison
+radiators: { salon: { heats: room, power: 250 } }
+backup_places: { usb: { address: /mnt/usb }, nas: { address: /mnt/nas }, far: { address: /mnt/far } }
+volumes: { a: { size: 1g }, b: { size: 1g }, c: { size: 1g } }
+services:
+  heir: { image: x, volumes: ['a:/data'] }
+  alike: { image: x, volumes: ['b:/data'], backup: { to: [ usb ] } }
+  apart: { image: x, volumes: ['c:/data'], backup: { to: [ nas ] } }
+backup: { to: [ usb ] }
+";
+        let folder = tempfile::tempdir().unwrap();
+        let far = "far".parse().unwrap();
+        let (_, spec) = with_whole_home(&folder.path().join("home.yaml"), text.into(), &far).unwrap();
+        let goes_there =
+            ["heir", "alike", "apart"].map(|name| is_backed_up(&spec, &name.parse().unwrap(), &far));
+        assert_eq!(goes_there, [true, true, false]);
+    }
 }
