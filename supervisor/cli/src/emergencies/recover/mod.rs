@@ -20,16 +20,18 @@ use std::cell::Cell;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use thermidor_api::CommandError;
+use thermidor_api::format::listed;
 use thermidor_app_data::context_files::ContextFiles;
 use thermidor_backup::recovery_kit::{EnteredKit, Friend, Kit};
 use thermidor_host::clock::unix_ms;
 use thermidor_host::paths::Paths;
+use thermidor_model::backup::Subject;
 use thermidor_model::fingerprint::Fingerprint;
 use thermidor_model::name::HomeName;
 use thermidor_model::place_address::PlaceAddress;
 use thermidor_model::spec::VolumeDriver;
 use thermidor_model::timing::CLOCKS_APART_MAX_MS;
-use thermidor_model::{RadiatorName, State};
+use thermidor_model::{RadiatorName, ServiceName, State};
 use thermidor_raft::{ExportedKeys, RecoverOptions};
 
 #[derive(Debug, Args)]
@@ -167,10 +169,28 @@ async fn rehearse(paths: &Paths, wanted: &RecoverGoal) -> Result<String, Command
     let name = home.state.home.as_ref().map(ToString::to_string).unwrap_or_default();
     let mut lines = vec![format!("The kit opens the backup of {name} at {from}.")];
     for service in home.state.spec().into_iter().flat_map(|spec| spec.services_with_data()) {
-        let fate = if home.state.is_backed_up(service) { "would be restored" } else { "has no backup" };
-        lines.push(format!("{service} {fate}."));
+        lines.push(format!("{service} {}.", fate(&home.state, service)));
     }
     Ok(lines.join("\n"))
+}
+
+/// What a recovery would do about a service's data.
+fn fate(state: &State, service: &ServiceName) -> String {
+    if !state.is_backed_up(service) {
+        return "has no backup".into();
+    }
+    let mut words = String::from("would be restored");
+    let missing = state.declared_service(service).map(|spec| spec.missing_from_backup()).unwrap_or_default();
+    if !missing.is_empty() {
+        words += &format!(" without {}", listed(&missing));
+    }
+
+    // The home's own backup may be older than the service's first.
+    let records = state.backups.get(&Subject::Service(service.clone()));
+    if !records.is_some_and(|records| records.values().any(|record| record.made.is_some())) {
+        words += ", if it has been backed up since the home's settings were";
+    }
+    words
 }
 
 /// Finds the home's export and recreates the home here. Returns the report for the user.
