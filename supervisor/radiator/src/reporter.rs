@@ -7,6 +7,7 @@ use crate::images::image_age;
 use crate::ingress::blocked_ports::BlockedPorts;
 use crate::leader::Leader;
 use crate::member_call::call_leader;
+use crate::sealed_declaration::SealedDeclaration;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
@@ -37,9 +38,10 @@ pub async fn run(
     let every = Duration::from_millis(node.state().borrow().timing.report_ms);
     let mut leadership = node.leadership();
     let mut blocked_ports = BlockedPorts::default();
+    let declaration = SealedDeclaration::new(node.clone());
     loop {
         let state = node.state().borrow();
-        let reading = dial.read(&state).await;
+        let reading = dial.read(&declaration.state_with_settings()).await;
         let mut report = draw(node.id(), &shared.lock(), &state, reading);
         blocked_ports.add_to(&mut report, &run_dir, &state, Instant::now());
         reports.send_replace(Some(report.clone()));
