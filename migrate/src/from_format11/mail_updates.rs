@@ -3,7 +3,8 @@
 use serde_json::{Value, json};
 
 pub(super) fn turn_on_mail_updates(state: &mut Value) {
-    let text = state["declared"]["text"].as_str().unwrap_or_default().to_owned();
+    let text = state["declared"]["text"].as_str().unwrap_or_default();
+    let written: Value = serde_saphyr::from_str(text).unwrap_or_default();
     let Some(services) = state.pointer_mut("/declared/spec/services").and_then(Value::as_object_mut) else {
         return;
     };
@@ -13,34 +14,10 @@ pub(super) fn turn_on_mail_updates(state: &mut Value) {
         let was_on = features.and_then(|features| features.remove("auto_update")) == Some(json!(true));
 
         // The state has no trace of a `false`. If the text has the key and it was off, somebody has chosen that.
-        if !was_on && lines_of(&text, name).iter().any(|line| line.contains("auto_update")) {
+        if !was_on && !written["services"][name]["settings"]["auto_update"].is_null() {
             mail["features"]["auto_update_off"] = json!(true);
         }
     }
-}
-
-/// The lines of a service's entry, without comments. If it has no lines of its own, or takes keys from elsewhere, all.
-fn lines_of<'t>(text: &'t str, service: &str) -> Vec<&'t str> {
-    let without_comment = |line: &'t str| line.split(" #").next().unwrap_or(line);
-    let is_content = |line: &&str| !line.trim().is_empty() && !line.trim_start().starts_with('#');
-    let lines: Vec<&str> = text.lines().filter(is_content).map(without_comment).collect();
-
-    let own = block(&lines, "services").and_then(|services| block(&services[1..], service));
-    match own {
-        Some(own) if !own.iter().any(|line| line.contains(" *")) => own.to_vec(),
-        _ => lines,
-    }
-}
-
-/// The line of a key on the outermost level of `lines`, and those that are indented below it.
-fn block<'l, 't>(lines: &'l [&'t str], key: &str) -> Option<&'l [&'t str]> {
-    let indent = |line: &str| line.len() - line.trim_start().len();
-    let level = indent(lines.first()?);
-    let head = format!("{key}:");
-    let start =
-        lines.iter().position(|line| indent(line) == level && line.trim_start().starts_with(&head))?;
-    let below = lines[start + 1..].iter().take_while(|line| indent(line) > level).count();
-    Some(&lines[start..=start + below])
 }
 
 #[cfg(test)]
