@@ -55,7 +55,7 @@ impl LastTrusted {
         self.reading = Some(TrustedReading {
             room_c,
             target_c,
-            is_celsius: self.is_celsius(room_c),
+            is_celsius: room_c < FREEZING_F || self.continues_in_celsius(room_c),
             contradicts_outdoors: needs_heat && is_warmer_outdoors,
         });
         self.since_ms = Some(inputs.unix_ms);
@@ -69,11 +69,11 @@ impl LastTrusted {
         self.age_s = (self.age_s + inputs.seconds).max(by_clock_s);
     }
 
-    /// Whether a reading is certain not to be in °F.
-    pub(super) fn is_celsius(&self, reading: f64) -> bool {
+    /// Whether a reading is near the last trusted one, and that was in °C.
+    pub(super) fn continues_in_celsius(&self, reading: f64) -> bool {
         let continues =
             |last: TrustedReading| last.is_celsius && (reading - last.room_c).abs() <= SAME_UNIT_K;
-        reading < FREEZING_F || self.reading.is_some_and(continues)
+        self.reading.is_some_and(continues)
     }
 
     /// Whether the sensor is lost, and `stored` has nothing from about that moment.

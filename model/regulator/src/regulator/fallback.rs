@@ -33,6 +33,8 @@ const FROST_FREE: [(f64, f64); 2] = [(18.0, 3.0 * DAY_S), (22.0, 30.0 * DAY_S)];
 const TANK_KNOWN_S: f64 = 3.0 * DAY_S;
 /// A warmer room is more likely a cold one in °F, °C.
 const LIKELY_MAX_C: f64 = 40.0;
+/// A lower reading is more likely a heated room in °C than a frozen one in °F.
+const LIKELY_MIN_F: f64 = 25.0;
 
 /// Why a room's reading, which is used, may be far too high.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, derive_more::Display)]
@@ -53,15 +55,18 @@ impl Regulator {
             return None;
         }
 
-        // A room in °F that cools from 41 to 39 has not become more plausible.
-        let is_too_warm = reading_c > LIKELY_MAX_C
-            || self.doubt == Some(Doubt::Fahrenheit)
-            || inputs.outdoor_c.is_some_and(|c| c < FROST_C);
         if inputs.may_measure_plug {
-            Some(Doubt::Plug)
-        } else {
-            (is_too_warm && !self.last_trusted.is_celsius(reading_c)).then_some(Doubt::Fahrenheit)
+            return Some(Doubt::Plug);
         }
+
+        let is_doubted = match self.doubted_f {
+            Some(last_f) => may_still_be_fahrenheit(inputs, last_f, reading_c),
+            None => {
+                let is_frosty = inputs.outdoor_c.is_some_and(|c| c < FROST_C);
+                reading_c > LIKELY_MAX_C || (is_frosty && reading_c >= FREEZING_F)
+            }
+        };
+        (is_doubted && !self.last_trusted.continues_in_celsius(reading_c)).then_some(Doubt::Fahrenheit)
     }
 
     /// The order without a reading; `None` if no heat is needed. `is_paused`: only frost protection is allowed.
@@ -132,9 +137,9 @@ impl Regulator {
         // Heat is held back to test a reading that stays the same, but not until the room freezes.
         let room = self.reckoning.as_ref()?;
         let may_be_stuck = self.plausibility.is_doubtful(Some(room)) && reading_c + room.rise_k() < FROST_C;
-        let freezes_in_fahrenheit = (reading_c - FREEZING_F) / 1.8 < SAFE_C;
+        let freezes_in_fahrenheit = to_celsius(reading_c) < SAFE_C;
         let needs_cap = match self.doubt {
-            Some(Doubt::Fahrenheit) if freezes_in_fahrenheit => true,
+            Some(Doubt::Fahrenheit) if freezes_in_fahrenheit => reading_c >= LIKELY_MIN_F,
             Some(Doubt::Plug) => false,
             _ if may_be_stuck => false,
             _ => return None,
@@ -206,4 +211,18 @@ impl Regulator {
     fn cap_w(&self) -> f64 {
         (self.spec.power_w + ELEMENT_SHARE_MAX * element_w(&self.spec)).max(self.floor_w())
     }
+}
+
+fn to_celsius(fahrenheit: f64) -> f64 {
+    (fahrenheit - FREEZING_F) / 1.8
+}
+
+/// A room in °F that cools from 41 to 39 has not become more plausible, nor has one that freezes while it is cold outdoors.
+fn may_still_be_fahrenheit(inputs: &Inputs<'_>, last_f: f64, reading: f64) -> bool {
+    let is_converted = (reading - to_celsius(last_f)).abs() < (reading - last_f).abs();
+    let may_be_frozen = match inputs.outdoor_c {
+        Some(outdoor_c) => outdoor_c < FROST_C,
+        None => inputs.mode.mode != Mode::Summer && reading >= LIKELY_MIN_F,
+    };
+    reading >= FREEZING_F || (may_be_frozen && !is_converted)
 }

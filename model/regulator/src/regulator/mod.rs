@@ -54,6 +54,8 @@ pub struct Memory {
     pub ramps: RampLessons,
     pub sensor: SensorDoubts,
     pub last_trusted: LastTrusted,
+    /// The room's last reading, if that seemed to be in °F.
+    pub doubted_f: Option<f64>,
     /// The end of a tank's last disinfection.
     pub disinfected_ms: Option<UnixMs>,
 }
@@ -63,11 +65,12 @@ impl Memory {
         self.disinfected_ms
     }
 
-    /// Whether it has news for `stored` that a power cut must not lose: a disinfection, or a sensor that is condemned or
-    /// lost.
+    /// Whether it has news for `stored` that a power cut must not lose: a disinfection, or a sensor that is condemned,
+    /// lost or doubted.
     pub fn is_urgent(&self, stored: &Self) -> bool {
         self.disinfected_ms != stored.disinfected_ms
             || self.sensor.condemn_beyond(&stored.sensor)
+            || self.doubted_f.is_some() != stored.doubted_f.is_some()
             || self.last_trusted.is_lost_after(&stored.last_trusted)
     }
 }
@@ -99,6 +102,8 @@ pub struct Regulator {
     /// Whether the last step asked for heat.
     wanted_heat: bool,
     doubt: Option<Doubt>,
+    /// The last reading, if that seemed to be in °F.
+    doubted_f: Option<f64>,
     tank: Option<HotWater>,
     window: OpenWindow,
     preheating: Preheating,
@@ -152,6 +157,7 @@ impl Regulator {
             last_trusted: memory.last_trusted,
             wanted_heat: false,
             doubt: None,
+            doubted_f: memory.doubted_f,
             tank,
             window: OpenWindow::default(),
             preheating: Preheating::new(memory.ramps),
@@ -170,6 +176,7 @@ impl Regulator {
             ramps: self.preheating.lessons,
             sensor: self.plausibility.doubts(),
             last_trusted: self.last_trusted,
+            doubted_f: self.doubted_f,
             disinfected_ms: self.tank.as_ref().and_then(|tank| tank.disinfection.last_ms()),
         }
     }
@@ -189,6 +196,7 @@ impl Regulator {
         decision.temperature_c = self.believe(inputs, &mut decision.troubles);
         if let Some(reading_c) = decision.temperature_c {
             self.doubt = self.doubt_of(inputs, reading_c);
+            self.doubted_f = (self.doubt == Some(Doubt::Fahrenheit)).then_some(reading_c);
             decision.troubles.extend(self.doubt.map(|doubt| doubt.to_string()));
         }
 

@@ -170,6 +170,43 @@ fn a_room_that_reads_in_fahrenheit_is_reported_and_kept_from_freezing() {
     }
 }
 
+fn fahrenheit_with(outdoor_c: Option<f64>) -> impl Fn(&mut Inputs<'_>) + Copy {
+    move |told| {
+        told.temperature_c = told.temperature_c.map(|c| 32.0 + 1.8 * c);
+        told.outdoor_c = outdoor_c;
+    }
+}
+
+#[test]
+fn a_room_in_fahrenheit_is_heated_after_a_power_cut_also_if_it_has_frozen() {
+    for (cooled_c, outdoor_c) in [(4.0, None), (-2.0, None), (-2.0, Some(-10.0)), (-4.5, Some(-10.0))] {
+        let mut rig = mini_pc(5.0);
+        rig.around_c = -10.0;
+        rig.minute(fahrenheit_with(outdoor_c));
+        let memory = rig.regulator.memory();
+        assert!(memory.is_urgent(&Memory { doubted_f: None, ..memory.clone() }));
+
+        rig.restart();
+        rig.room.temperature_c = cooled_c;
+        rig.hours_with(48, fahrenheit_with(outdoor_c));
+        let (lowest_c, _) = rig.hours_with(24, fahrenheit_with(outdoor_c));
+        assert!(lowest_c >= 6.5, "{lowest_c} after {cooled_c} with {outdoor_c:?}");
+    }
+}
+
+#[test]
+fn the_doubt_about_fahrenheit_ends_with_the_right_unit_or_where_no_room_can_be_frozen() {
+    for (reading, outdoor_c) in [(5.0, Some(-10.0)), (30.0, Some(20.0)), (24.0, None)] {
+        let mut rig = mini_pc(5.0);
+        rig.minute(fahrenheit_with(None));
+        assert_eq!(rig.regulator.memory().doubted_f, Some(41.0));
+
+        rig.restart();
+        rig.minute(|told| (told.temperature_c, told.outdoor_c) = (Some(reading), outdoor_c));
+        assert_eq!(rig.regulator.memory().doubted_f, None, "{reading}");
+    }
+}
+
 #[test]
 fn a_room_that_has_warmed_to_41_c_gets_no_heat_also_after_a_restart() {
     let mut rig = mini_pc(30.0);
