@@ -29,6 +29,8 @@ const COOLING_K_PER_H: f64 = 0.5;
 const UNHEATED_SHARE: f64 = 0.02;
 /// An unheated room that was at least this warm, °C, rules frost out for so long, s.
 const FROST_FREE: [(f64, f64); 2] = [(18.0, 3.0 * DAY_S), (22.0, 30.0 * DAY_S)];
+/// While the heat is off, a plug that reads this much is taken to be in a room without frost, °C.
+const WARM_PLUG_C: f64 = 18.0;
 /// For this long a tank's last temperature tells whether it needs heat, s.
 const TANK_KNOWN_S: f64 = 3.0 * DAY_S;
 /// A warmer room is more likely a cold one in °F, °C.
@@ -146,9 +148,10 @@ impl Regulator {
         };
 
         let is_summer = inputs.mode.mode == Mode::Summer;
+        let stays_off = inputs.off && self.doubt == Some(Doubt::Plug) && reading_c >= WARM_PLUG_C;
         let frost_w = match inputs.outdoor_c {
             Some(outdoor_c) => self.frost_by_weather_w(outdoor_c, None)?,
-            None if is_summer && reading_c >= SAFE_C => return None,
+            None if stays_off || (is_summer && reading_c >= SAFE_C) => return None,
             None => self.blind_frost_w(),
         };
         // In °F the reading rises with the heat, and so ends it.

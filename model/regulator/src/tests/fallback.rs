@@ -232,6 +232,18 @@ fn the_temperature_of_a_plug_does_not_let_its_room_freeze() {
 }
 
 #[test]
+fn with_the_heat_off_a_plug_gets_heat_only_at_a_sign_of_frost() {
+    for (room_c, outdoor_c, is_heated) in [(25.0, None, false), (12.0, None, true), (25.0, Some(-10.0), true)]
+    {
+        let mut rig = mini_pc(room_c);
+        (rig.around_c, rig.inputs.off) = (room_c, true);
+
+        let heat_w = mean_w(&mut rig, 3, |told| (told.may_measure_plug, told.outdoor_c) = (true, outdoor_c));
+        assert_eq!(heat_w > 0.0, is_heated, "{heat_w} W at {room_c} with {outdoor_c:?}");
+    }
+}
+
+#[test]
 fn the_test_of_a_stuck_sensor_does_not_let_a_room_freeze() {
     let stuck = |told: &mut Inputs<'_>| told.temperature_c = Some(8.0);
     let mut rig = mini_pc(8.0);
