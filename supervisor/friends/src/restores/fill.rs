@@ -5,6 +5,7 @@ use super::Restores;
 use super::damaged_names::{damaged_names, first_names};
 use super::find_snapshot::{MissingPath, SnapshotOffer};
 use super::friend_backups::ReadPurpose;
+use super::host_folders::ensure_first_in_folders;
 use super::obstacles::{NoRoom, NothingMissing};
 use super::plan::RestorePlan;
 use super::progress::report_progress_of;
@@ -44,6 +45,10 @@ impl Restores {
         held: bool,
     ) -> anyhow::Result<bool> {
         let Restore { number, ref wish, .. } = *wanted;
+        if held {
+            ensure_first_in_folders(state, service)?;
+        }
+
         let plan =
             self.plan(state, service, wish, held.then_some(wanted.begun_ms), ReadPurpose::Home).await?;
         let (offer, mut source) = (&plan.offer, plan.offer.source());
@@ -52,7 +57,8 @@ impl Restores {
         if wanted.source.as_ref() != Some(&source) {
             self.tell_restore(service, RestoreOrder::Chosen { number, source: source.clone() }).await;
         }
-        let fetches = self.make_room(state, service, wish, &plan).await?;
+        let (to_fill, skipped) = self.places_to_fill(state, service, wish, &plan).await?;
+        let fetches = self.make_room(state, service, wish, &plan, to_fill).await?;
         if !wanted.trouble.is_empty() {
             self.tell_restore(
                 service,
@@ -81,18 +87,24 @@ impl Restores {
             tokio::time::sleep(DAMAGE_AGAIN).await;
             read_anew = Some(offer.backups.read_contents().await?);
         }
+
+        let mut lacks =
+            Vec::from_iter(skipped.iter().map(|(place, why)| why.remark(service, place, &source)));
         if !left_out.is_empty() {
             left_out
                 .iter()
                 .for_each(|name| tracing::warn!(%service, "damaged in the backup, and left out: {name}"));
-            source.remarks.push(format!("Damaged in the backup, and left out: {}", first_names(&left_out)));
+            lacks.push(format!("Damaged in the backup, and left out: {}", first_names(&left_out)));
+        }
+        if !lacks.is_empty() {
+            source.remarks.append(&mut lacks);
             // The restore must not end without saying so.
             let command =
                 Command::Restore { service: service.clone(), order: RestoreOrder::Chosen { number, source } };
             self.node
                 .propose(command, within(RECORD_MAX))
                 .await
-                .context("can't record which files are damaged")?;
+                .context("can't record which files are left out")?;
         }
         Ok(state
             .unrestored_since(service)
@@ -107,10 +119,10 @@ impl Restores {
         service: &ServiceName,
         wish: &RestoreOptions,
         plan: &RestorePlan,
+        to_fill: Vec<Place>,
     ) -> anyhow::Result<Vec<VolumeFetch>> {
         let (offer, only_deleted) = (&plan.offer, wish.deleted_since_s.is_some());
         let mut fetches = Vec::new();
-        let to_fill = self.places_to_fill(state, service, wish).await?;
         for place in self.places_in_use(state, service, &RestoreOptions::default()).await? {
             if to_fill.iter().all(|it| it.volume != place.volume) {
                 place.run(restore::discard_restored).await?;

@@ -1,8 +1,9 @@
 //! Restores into an app's `host:` folders. Other programs may use these too, so a restore writes to one only if it is
-//! named, or if it is empty after the loss of the home.
+//! named, or if it is empty after the loss of the home. A folder that it then leaves out is reported.
 
 use super::Restores;
 use super::find_snapshot::MissingPath;
+use super::plan::RestorePlan;
 use super::stages::{Place, places};
 use crate::backups::own_folders_inside;
 use std::io;
@@ -12,8 +13,9 @@ use thermidor_host::mountinfo;
 use thermidor_model::backup_sources::{folder_name, path_on_radiator};
 use thermidor_model::folder_look::FolderLook;
 use thermidor_model::host_needs::{accept_hint, lack_words};
-use thermidor_model::restore::{Restore, RestoreOptions, RestoreStage};
+use thermidor_model::restore::{Restore, RestoreOptions, RestoreSource, RestoreStage};
 use thermidor_model::spec::app_paths::{clean, overlap};
+use thermidor_model::spec::suggest::shell_word;
 use thermidor_model::{ServiceName, State};
 use thermidor_volume::host_path::look_at;
 
@@ -35,29 +37,101 @@ fn is_taken_by_other(state: &State, service: &ServiceName, place: &Place) -> boo
     })
 }
 
+/// Fails while the restore of an earlier app may still fill a folder that this one uses too. If this app started first,
+/// it would find nothing there, and its first file would keep the other restore out.
+pub(super) fn ensure_first_in_folders(state: &State, service: &ServiceName) -> anyhow::Result<()> {
+    let own = concerned_folders(state, service, &RestoreOptions::default());
+    for (other, restore) in state.restores.iter().filter(|(other, _)| *other < service) {
+        let is_under_way = restore.stage.holds() || restore.stage == RestoreStage::Cleaning;
+        let is_shared = |it: &Place| {
+            own.iter().any(|own| own.root.starts_with(&it.root) || it.root.starts_with(&own.root))
+        };
+        let shared = concerned_folders(state, other, &restore.wish).into_iter().find(is_shared);
+        if let Some(place) = shared.filter(|_| is_under_way) {
+            anyhow::bail!("it goes on once {other} is restored, since both use {}", place.root.display());
+        }
+    }
+    Ok(())
+}
+
+/// Why a folder is not filled after the loss of the home.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Skipped {
+    NotInBackup,
+    Missing,
+    SingleFile,
+    InnerMount,
+    HasFiles,
+    OtherRestore,
+}
+
+impl Skipped {
+    fn of(root: &Path) -> io::Result<Option<Self>> {
+        Ok(if !root.try_exists()? {
+            Some(Self::Missing)
+        } else if !root.is_dir() {
+            Some(Self::SingleFile)
+        } else if !mounts_below(root)?.is_empty() {
+            Some(Self::InnerMount)
+        } else {
+            restore::has_data(root)?.then_some(Self::HasFiles)
+        })
+    }
+
+    /// The command names the snapshot, because later ones have the folder as it is now.
+    pub fn remark(self, service: &ServiceName, place: &Place, source: &RestoreSource) -> String {
+        let (folder, RestoreSource { friend, snapshot, .. }) = (place.root.display().to_string(), source);
+        let command = format!(
+            "thermidor restore {service} {} --from {friend} --snapshot {snapshot}",
+            shell_word(&folder)
+        );
+        let (merge, copy) =
+            (format!("`{command}` adds what is missing"), format!("`{command} --to FOLDER` gets a copy"));
+        let (why, remedy) = match self {
+            Self::NotInBackup => {
+                ("is not in that backup", format!("`thermidor backup ls {service}` lists the others"))
+            }
+            Self::Missing => ("does not exist", copy),
+            Self::SingleFile => ("is mounted as a single file", copy),
+            Self::InnerMount => ("is on several file systems", copy),
+            Self::HasFiles => ("already has files", merge),
+            Self::OtherRestore => ("is in use by the restore of another app", format!("after that, {merge}")),
+        };
+        format!("{folder} {why}, so it was not restored with {service}: {remedy}")
+    }
+}
+
 impl Restores {
-    /// The volumes of a service, and the folders that its restore is to fill.
+    /// The volumes of a service and the folders that its restore is to fill, and the folders that it should but can't.
     pub(super) async fn places_to_fill(
         &self,
         state: &State,
         service: &ServiceName,
         wish: &RestoreOptions,
-    ) -> anyhow::Result<Vec<Place>> {
+        plan: &RestorePlan,
+    ) -> anyhow::Result<(Vec<Place>, Vec<(Place, Skipped)>)> {
         let stage = state.restores.get(service).map(|restore| restore.stage);
         let was_lost = stage == Some(RestoreStage::Filling { held: true });
-        let mut all = places(&self.paths, state, service);
+        let (mut all, mut skipped) = (places(&self.paths, state, service), Vec::new());
         for place in concerned_folders(state, service, wish) {
             if wish.path.is_some() {
                 self.ensure_restorable(state, service, wish, &place).await?;
                 all.push(place);
-            } else if was_lost
-                && !is_taken_by_other(state, service, &place)
-                && place.run(is_empty_folder).await?
-            {
-                all.push(place);
+            } else if was_lost {
+                let why = if plan.paths.iter().all(|(volume, _)| *volume != place.volume) {
+                    Some(Skipped::NotInBackup)
+                } else if is_taken_by_other(state, service, &place) {
+                    Some(Skipped::OtherRestore)
+                } else {
+                    place.run(Skipped::of).await?
+                };
+                match why {
+                    Some(why) => skipped.push((place, why)),
+                    None => all.push(place),
+                }
             }
         }
-        Ok(all)
+        Ok((all, skipped))
     }
 
     /// The volumes of a service, and the folders in which a restore has files.
@@ -128,10 +202,6 @@ impl Restores {
         let text = format!("{folder} {obstacle}, so nothing was changed. Add `--to FOLDER` to get a copy");
         Err(MissingPath(text).into())
     }
-}
-
-fn is_empty_folder(root: &Path) -> io::Result<bool> {
-    Ok(root.is_dir() && mounts_below(root)?.is_empty() && !restore::has_data(root)?)
 }
 
 /// The mount points inside a folder, below the path by which it is given.

@@ -224,6 +224,8 @@ mod damage_tests;
 #[cfg(test)]
 mod database_tests;
 #[cfg(test)]
+mod folder_tests;
+#[cfg(test)]
 mod order_tests;
 #[cfg(test)]
 mod part_tests;

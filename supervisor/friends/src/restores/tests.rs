@@ -29,7 +29,7 @@ const PATIENCE: Duration = Duration::from_secs(60);
 pub(super) struct MailHome {
     home: SmallHome,
     pub restores: Restores,
-    task: JoinHandle<()>,
+    pub task: JoinHandle<()>,
 }
 
 impl Deref for MailHome {
@@ -92,7 +92,7 @@ impl MailHome {
     }
 
     /// The same with another name for the volume.
-    async fn back_up_as(&self, friend: &Friend, volume: &str) -> String {
+    pub async fn back_up_as(&self, friend: &Friend, volume: &str) -> String {
         self.back_up_with(friend, volume, ResticSettings::new(self.dir.path().join("cache")), None).await
     }
 
