@@ -266,6 +266,11 @@ impl Restore {
         }
     }
 
+    /// The key of the event about excluded files that the present turn has set aside.
+    pub fn excluded_event_key(&self, service: &ServiceName) -> String {
+        format!("{}/excluded/{}.{}", event_key(service), self.number, self.turn)
+    }
+
     /// The number that marks the backups made since these files were first asked for.
     pub fn first_number(&self) -> u64 {
         self.replaces.unwrap_or(self.number)
@@ -316,6 +321,12 @@ impl State {
     pub fn impossible_restore(&self, service: &ServiceName) -> Option<&str> {
         let last = self.last_restore_event(service)?;
         (last.key == impossible_event_key(service)).then_some(last.text.as_str())
+    }
+
+    /// The sentence that names the files which `--keep` would delete although no backup has them.
+    pub fn excluded_aside_text(&self, service: &ServiceName) -> Option<&str> {
+        let key = self.restores.get(service)?.excluded_event_key(service);
+        self.last_told_of(&[key]).map(|event| event.text.as_str())
     }
 
     /// What happened last to a restore of a service.

@@ -111,6 +111,11 @@ pub fn exchange_part(
     exchange_in_steps(root, restore, turn, restored, Some(path), &mut || Ok(()))
 }
 
+/// The folder with the files that a finished exchange has set aside, at their paths from the root.
+pub(super) fn set_aside_folder(root: &Path) -> io::Result<Option<PathBuf>> {
+    read(root)?.filter(Journal::is_over).map_or(Ok(None), |journal| journal.aside_in(root))
+}
+
 /// Deletes the files that a finished exchange has set aside.
 pub(super) fn delete_set_aside(root: &Path) -> io::Result<()> {
     let before = root.join(BEFORE);

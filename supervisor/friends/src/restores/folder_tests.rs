@@ -92,3 +92,30 @@ async fn a_folder_that_a_recovery_leaves_out_is_reported_with_its_command() {
     std::fs::write(photos.join("stray"), "").unwrap();
     assert_reported("already has files", "").await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_whole_restore_leaves_excluded_files_in_place_or_names_them() {
+    let home = MailHome::new().await;
+    let alice = home.add_friend("alice").await;
+    home.put("a", "early");
+    home.put("b.tmp", "early");
+    home.back_up(&alice).await;
+    let exclude = vec!["/srv/films".to_owned(), "*.tmp".to_owned()];
+    declare_backups(&home, &alice, BackupSpec { exclude, ..Default::default() }).await;
+    for name in ["a", "b.tmp", "films/long"] {
+        home.put(name, "late");
+    }
+
+    home.order(RestoreOrder::Begin { wish: RestoreOptions::default() }).await;
+    home.until_stage(Some(RestoreStage::Swapped)).await;
+    let state = home.state();
+    let named = state.excluded_aside_text(&mail()).unwrap();
+    assert!(named.ends_with("only copy: /srv/b.tmp"), "{named}");
+
+    home.order(RestoreOrder::Keep).await;
+    home.until_stage(None).await;
+    assert_eq!(
+        (home.read("a").as_deref(), home.read("films/long").as_deref()),
+        (Some("early"), Some("late"))
+    );
+}

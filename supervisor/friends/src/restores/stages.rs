@@ -1,6 +1,7 @@
 //! What each stage does to a service's volumes, on the radiator where they are attached.
 
 use super::Restores;
+use super::damaged_names::first_names;
 use super::databases::left_alone_text;
 use super::find_snapshot::ALL_VOLUMES;
 use anyhow::Context as _;
@@ -14,8 +15,10 @@ use thermidor_model::backup_sources::path_on_radiator;
 use thermidor_model::reconcile::Device;
 use thermidor_model::restore::{Restore, RestoreOptions, RestoreOrder, RestoreStage};
 use thermidor_model::restore_part::MAILDIR;
+use thermidor_model::state::Weight;
 use thermidor_model::{ServiceName, State, VolumeName};
 use thermidor_radiator::apps::app_files::tell_restored;
+use thermidor_radiator::command_support::tell;
 
 /// How long a service must have been stopped before its files are exchanged.
 pub(super) const SETTLED: Duration = Duration::from_millis(700);
@@ -114,13 +117,18 @@ impl Restores {
 
     async fn swap(&self, state: &State, service: &ServiceName, wanted: &Restore) -> anyhow::Result<bool> {
         let (number, turn, mut earlier) = (wanted.number, wanted.turn, false);
+        let exclusions =
+            state.declared_service(service).map(|spec| spec.backup_exclusions()).unwrap_or_default();
+        let mut left_aside = Vec::new();
         for place in self.filled_places(state, service, wanted).await? {
             let (restored, boxes) = (place.in_snapshot(), place.mailboxes(state, service));
             let part = wanted.wish.path.as_deref().and_then(path_in_volume);
+            let staged = restored.clone();
+            if !place.run(move |root| restore::has_restored(root, number, &staged)).await? {
+                continue;
+            }
+
             let swap = move |root: &Path| {
-                if !restore::has_restored(root, number, &restored)? {
-                    return Ok(false);
-                }
                 if let Some(boxes) = boxes
                     && let Some(next) = restore::next_files(root, number, turn, &restored)?
                 {
@@ -140,6 +148,22 @@ impl Restores {
                 Ok(restore::exchange(root, number, turn, &restored)?.earlier)
             };
             earlier |= place.run(swap).await?;
+
+            let (volume, patterns) = (place.volume.clone(), exclusions.clone());
+            for path in place.run(move |root| restore::put_back_excluded(root, &volume, &patterns)).await? {
+                left_aside
+                    .push(state.part_in_container(service, &format!("{}/{}", place.volume, path.display())));
+            }
+        }
+
+        if !left_aside.is_empty() {
+            let text = format!(
+                "{service}: these paths are excluded from its backups, but could not stay in place, and \
+                 `thermidor restore {service} --keep` deletes their only copy: {}",
+                first_names(&left_aside)
+            );
+            let is_told = tell(&self.node, Weight::Mail, wanted.excluded_event_key(service), text).await;
+            anyhow::ensure!(is_told, "can't record which excluded files are set aside");
         }
         Ok(earlier)
     }

@@ -214,6 +214,9 @@ fn confirm_keep(state: &State, service: &ServiceName) -> Result<(), CommandError
     let swapped = state.restores.get(service).filter(|restore| restore.stage == RestoreStage::Swapped);
     let Some((used, aside)) = swapped.map(Restore::files_used_and_aside) else { return Ok(()) };
     eprintln!("{service} runs with {used}, and keeps them.");
+    if let Some(excluded) = state.excluded_aside_text(service) {
+        eprintln!("warning: {excluded}");
+    }
     ensure_confirmed(&format!("Delete for good {aside}?"), None)
 }
 
@@ -263,6 +266,8 @@ fn swapped_text(state: &State, service: &ServiceName, restore: &Restore) -> Stri
     let (used, part) = (restore.files_used_and_aside().0, part.unwrap_or_default());
     // It may not answer yet.
     let choice = format!("{service} now has {used}{part}. {}", restore.aside_text(service));
+    let excluded = state.excluded_aside_text(service).map(|text| format!(". {text}"));
+    let choice = choice + &excluded.unwrap_or_default();
     match &restore.source {
         Some(source) => format!("{choice}. The restored files are from {source}"),
         None => choice,
