@@ -14,7 +14,7 @@ use thermidor_model::spec::app_paths::{below, is_rooted, overlap};
 use thermidor_model::spec::sharing::FOLDER_CONTENT;
 use thermidor_model::spec::{AppSpec, Arrival, Caveat, Content, Origin};
 
-type Drafts = BTreeMap<ServiceName, Draft>;
+type Services = BTreeMap<ServiceName, Draft>;
 
 /// The home adds the web server and its volume after the apps are read.
 const RESERVED_NAMES: [&str; 3] = [HOME_ITSELF, "web", "web-certificates"];
@@ -50,12 +50,12 @@ fn has_copy(app: &ServiceName, source: &str, places: &[String], inputs: &SpecInp
         || sources.any(|had| overlap(&had, source))
 }
 
-fn apps(services: &Drafts) -> impl Iterator<Item = (&ServiceName, &AppSpec)> {
+fn apps(services: &Services) -> impl Iterator<Item = (&ServiceName, &AppSpec)> {
     let all = services.iter().filter_map(|(name, draft)| Some((name, draft.spec.app.as_deref()?)));
     all.filter(|(_, app)| !app.is_folder)
 }
 
-fn common_mounts(services: &Drafts, inputs: &SpecInputs<'_>) -> Vec<CommonMount> {
+fn common_mounts(services: &Services, inputs: &SpecInputs<'_>) -> Vec<CommonMount> {
     let mut sources = Vec::new();
     for (name, app) in apps(services).filter(|(_, app)| !app.accepted.contains(&Caveat::OwnCopies)) {
         for (at, content) in &app.contents {
@@ -85,7 +85,7 @@ fn common_mounts(services: &Drafts, inputs: &SpecInputs<'_>) -> Vec<CommonMount>
 }
 
 impl CommonMount {
-    fn projects<'a>(&self, services: &'a Drafts) -> BTreeSet<&'a str> {
+    fn projects<'a>(&self, services: &'a Services) -> BTreeSet<&'a str> {
         let mounting = apps(services).filter(|(name, _)| self.places.contains_key(*name));
         mounting.map(|(_, app)| app.folder.as_str()).collect()
     }
@@ -100,7 +100,7 @@ impl CommonMount {
 
     /// The path of the folder, if it is shared unasked. One that contains a whole project is not, since that would take
     /// the project's database out of its own backups and rollbacks.
-    fn path_to_share(&self, services: &Drafts, inputs: &SpecInputs<'_>) -> Option<&str> {
+    fn path_to_share(&self, services: &Services, inputs: &SpecInputs<'_>) -> Option<&str> {
         let Origin::Path(path) = &self.origin else { return None };
         let contains = |project: &str| below(&self.source, &whole_path(inputs, project)).is_some();
         let stays_apart = self.projects(services).into_iter().any(contains)
@@ -119,7 +119,7 @@ pub(super) struct ImpliedFolder {
 
 /// `services` were read with the `declared` folders only. `is_free` says whether home.yaml leaves a name unused.
 pub(super) fn implied_folders(
-    services: &Drafts,
+    services: &Services,
     declared: &[SharedFolder],
     is_free: impl Fn(&str) -> bool,
     inputs: &SpecInputs<'_>,
@@ -181,7 +181,7 @@ fn folder_name(path: &str, is_free: impl Fn(&str) -> bool, inputs: &SpecInputs<'
 }
 
 /// Reports what several apps mount and don't share.
-pub(super) fn report_own_copies(services: &mut Drafts, inputs: &SpecInputs<'_>, findings: &mut Findings) {
+pub(super) fn report_own_copies(services: &mut Services, inputs: &SpecInputs<'_>, findings: &mut Findings) {
     for common in common_mounts(services, inputs) {
         let names = common.places.keys().map(ServiceName::as_str).collect::<Vec<_>>().join(", ");
         let (what, path, first) = match &common.origin {
@@ -226,7 +226,7 @@ pub(super) fn report_own_copies(services: &mut Drafts, inputs: &SpecInputs<'_>, 
 /// Reports the apps that get a copy of a folder which another app keeps on the radiator with `host:`. A folder around
 /// the app's whole project, as a file manager has it, does not count.
 pub(super) fn report_copies_of_host_folders(
-    services: &mut Drafts,
+    services: &mut Services,
     inputs: &SpecInputs<'_>,
     findings: &mut Findings,
 ) {

@@ -146,7 +146,11 @@ fn copies_that_a_home_has_are_neither_merged_nor_hidden() {
     let errors = read_for(&state, BOTH, SHARING).unwrap_err();
     assert!(errors.contains("fetch the files of one") && errors.contains(line), "{errors}");
     assert_eq!(read_for(&state, apart, SHARING).unwrap().1, "");
-    assert_eq!(read_for(&state, &format!("{BOTH}, {line}"), SHARING).unwrap().0.groups().len(), 1);
+
+    let (sharing, _) = read_for(&state, &format!("{BOTH}, {line}"), SHARING).unwrap();
+    let changes = difference(state.spec(), &sharing, &state);
+    let words = "without its own copy, which stays at outside/1/shared";
+    assert!(changes.changes.iter().any(|it| it.loses && it.consequence.contains(words)), "{changes}");
 }
 
 #[test]

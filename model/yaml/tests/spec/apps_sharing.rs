@@ -72,18 +72,13 @@ fn mounts_in_a_declared_folder_are_shared() {
 
 #[test]
 fn no_files_go_out_of_sight_without_consent() {
-    let apart = "three: { compose: ./one, accept: own-copies }";
-    let renamed = "films: { folder: ./media }";
-    for (from, to, words) in [
-        (apart, format!("{apart}, {MEDIA}"), "without its own copy, which stays at outside/1/media"),
-        (MEDIA, renamed.to_owned(), "they stay in the shared folder's volume"),
-    ] {
-        let mut state = joined(1);
-        let command = declare(&state, with_media(from).unwrap().0);
-        done(&mut state, command);
-        let changes = difference(state.spec(), &with_media(&to).unwrap().0, &state);
-        assert!(changes.changes.iter().any(|it| it.loses && it.consequence.contains(words)), "{changes}");
-    }
+    let mut state = joined(1);
+    let command = declare(&state, with_media(MEDIA).unwrap().0);
+    done(&mut state, command);
+
+    let changes = difference(state.spec(), &with_media("films: { folder: ./media }").unwrap().0, &state);
+    let words = "they stay in the shared folder's volume";
+    assert!(changes.changes.iter().any(|it| it.loses && it.consequence.contains(words)), "{changes}");
 }
 
 #[test]
