@@ -100,6 +100,13 @@ impl DeviceTrial {
         both.skip(from).map(|(real_c, ideal_c)| real_c - ideal_c.max(TARGET_C)).fold(0.0, f64::max)
     }
 
+    /// The same until a stuck sensor is given up. From then on the room gets the fallback's floor, whatever it needs.
+    pub fn overheated_until_found_k(&self, weather: &[(f64, f64)]) -> f64 {
+        let troubles = self.regulated(weather).troubles;
+        let found = troubles.iter().find(|(_, words)| words.contains("no longer changes"));
+        self.overheated_k(&weather[..found.map_or(weather.len(), |(hour, _)| hour + 1)])
+    }
+
     /// Computer and element are on from 0.3 K below the target until 0.3 K above it.
     pub fn with_hysteresis(&self, weather: &[(f64, f64)]) -> DeviceFigures {
         let (comfort, mut is_on) = (self.comfort(), false);

@@ -15,8 +15,8 @@ const DAY_S: f64 = 24.0 * HOUR_S;
 const SAFE_C: f64 = FROST_C + FROST_MARGIN_K;
 /// A room needs no heat when it is less than this colder outdoors, K.
 const MILD_K: f64 = 3.0;
-/// An element that nobody watches is on for at most this share of the time.
-const ELEMENT_SHARE_MAX: f64 = 0.5;
+/// An unseen room gets at most this share of the radiator's power, or all that the computer gives.
+const CAP_SHARE: f64 = 0.5;
 /// The share of a room's recent heat that keeps frost away in the same weather, down to about -5 °C.
 const FROST_SHARE: f64 = 0.5;
 /// Each kelvin between the room and frost protection changes the heat by this many times the loss.
@@ -160,7 +160,12 @@ impl Regulator {
 
     /// `room_c` is the reckoned temperature, if there is one.
     fn frost_by_weather_w(&self, outdoor_c: f64, room_c: Option<f64>) -> Option<f64> {
-        let heat_w = match self.frost_loss_w_per_k {
+        // A reading that is too high teaches a loss that is too low.
+        let known_loss = match self.doubt {
+            Some(_) => self.spec.heating.room.map(|room| room.loss_w_per_k),
+            None => self.frost_loss_w_per_k,
+        };
+        let heat_w = match known_loss {
             Some(loss_w_per_k) => {
                 let missing_k = SAFE_C - room_c.unwrap_or(SAFE_C);
                 let frost_w = loss_w_per_k * (SAFE_C - outdoor_c + FROST_GAIN * missing_k);
@@ -212,7 +217,8 @@ impl Regulator {
     }
 
     fn cap_w(&self) -> f64 {
-        (self.spec.power_w + ELEMENT_SHARE_MAX * element_w(&self.spec)).max(self.floor_w())
+        let full_w = self.spec.power_w + element_w(&self.spec);
+        (CAP_SHARE * full_w).max(self.spec.power_w).max(self.floor_w())
     }
 }
 

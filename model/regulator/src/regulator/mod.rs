@@ -204,11 +204,12 @@ impl Regulator {
         let allowance = self.overheating.check(&self.spec, inputs, may_be_hot);
         self.limit_w = allowance.computer_w;
         let order = self.order(inputs, &mut decision);
-        self.wanted_heat = order.heat_w > 0.0;
 
         // A full reserve holds heat back until the reading moves, as a test does.
         let is_tested = self.tests_sensor(&order) || self.reserve_k(decision.target_c) > DROP_RESERVE_K;
         self.supply(inputs, order, allowance, &mut decision);
+        self.wanted_heat = decision.computer_w > 0.0 || decision.element_on;
+
         if self.tank.is_none() {
             self.judge_room(inputs, is_tested, &mut decision);
         }

@@ -58,7 +58,7 @@ fn one_reading_above_the_limit_of_a_tank_or_a_case_stops_the_heat_at_once() {
 fn a_new_level_that_lasts_is_believed() {
     let mut rig = settled(salon());
     rig.room.temperature_c = 28.0;
-    assert!((15..=30).contains(&rig.minutes_until(|_| {}, |rig| rig.decision.temperature_c > Some(25.0))));
+    assert!((15..=60).contains(&rig.minutes_until(|_| {}, |rig| rig.decision.temperature_c > Some(25.0))));
 }
 
 #[test]

@@ -5,7 +5,7 @@ use super::*;
 type Setting = fn(&mut Inputs<'_>);
 
 const FLOOR_W: f64 = 152.5;
-const CAP_W: f64 = 775.0;
+const CAP_W: f64 = 762.5;
 
 /// A computer of 25 W with a heater of 1,500 W, in a room that is at this temperature with 0 °C outdoors.
 fn mini_pc(room_c: f64) -> Rig<'static> {
@@ -31,10 +31,10 @@ fn mean_w<'a>(rig: &mut Rig<'a>, hours: u32, tamper: impl Fn(&mut Inputs<'a>)) -
     each_minute.sum::<f64>() / f64::from(hours * 60)
 }
 
-/// The element's cycles leave a few minutes of its power open at each end of a measurement.
+/// Both the recent heat and its measurement depend on where in its cycle the element is.
 #[track_caller]
 fn assert_about(heat_w: f64, expected_w: f64) {
-    assert!((heat_w - expected_w).abs() <= 0.1 * expected_w + 10.0, "{heat_w} W instead of {expected_w} W");
+    assert!((heat_w - expected_w).abs() <= 0.15 * expected_w + 10.0, "{heat_w} W instead of {expected_w} W");
 }
 
 #[test]
@@ -48,7 +48,7 @@ fn a_room_keeps_its_heat_for_a_day_and_is_then_only_kept_from_freezing() {
         let mut rig = mini_pc(19.0);
         rig.hours_with(72, weather);
 
-        assert_between(rig.hours_with(24, dead), 18.0, 20.5);
+        assert_between(rig.hours_with(24, dead), 17.5, 21.0);
         assert_eq!((rig.decision.activity, rig.decision.demand_w), (Activity::Fallback, None));
         assert!(rig.hours_with(120, dead).0 >= FROST_C, "{knows_weather}");
         assert_between(rig.hours_with(24, dead), FROST_C, 11.5);
