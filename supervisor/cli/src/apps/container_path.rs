@@ -77,7 +77,7 @@ pub fn for_restore(
     let is_plain = text.starts_with('/') && !text.split('/').any(|step| step == "..");
     let Some(app) = state.declared_app(name).filter(|_| is_plain) else { return Ok(typed.into()) };
     if let Some(on_radiator) = in_host_folder(state, name, part, &clean(text)) {
-        eprintln!("{typed} is {on_radiator} on the radiator.");
+        eprintln!("{on_radiator} is in a `host:` folder of {name}.");
         return Ok(on_radiator);
     }
     let path = rooted(text);

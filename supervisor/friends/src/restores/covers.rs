@@ -22,7 +22,7 @@ const PAUSE_MAX: Duration = Duration::from_secs(10);
 const REPEATS_MAX: u32 = 3;
 
 /// While this is held the service does not start. It counts the starts that have covered something.
-type NoStart = OwnedMutexGuard<u64>;
+pub(super) type NoStart = OwnedMutexGuard<u64>;
 
 /// Starts a service's container, on files that are not half moved and with the folders of its restore covered.
 pub async fn start_covered(

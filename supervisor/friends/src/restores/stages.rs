@@ -1,12 +1,13 @@
 //! What each stage does to a service's volumes, on the radiator where they are attached.
 
 use super::Restores;
+use super::covers::NoStart;
 use super::damaged_names::first_names;
 use super::databases::left_alone_text;
 use super::find_snapshot::ALL_VOLUMES;
 use anyhow::Context as _;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use thermidor_api::format::timestamp;
 use thermidor_backup::restore::{self, OpenFolder, PresentMail};
 use thermidor_host::clock::unix_ms;
@@ -22,6 +23,8 @@ use thermidor_radiator::command_support::tell;
 
 /// How long a service must have been stopped before its files are exchanged.
 pub(super) const SETTLED: Duration = Duration::from_millis(700);
+/// How long a service may take to stop before its restore reports that.
+const STOP_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A volume and the folder where it is mounted here, or a `host:` folder.
 pub(super) struct Place {
@@ -98,10 +101,7 @@ impl Restores {
                 return Ok(RestoreOrder::Merged { number, summary });
             }
             RestoreStage::Swapping | RestoreStage::Undoing => {
-                // If the service was starting when it was held, its container appears first.
-                tokio::time::sleep(SETTLED).await;
-                let _no_start = self.no_start(state, service).await?;
-                anyhow::ensure!(self.is_ready(state, service, stage), "its container has not stopped yet");
+                let _no_start = self.until_stopped(state, service, stage).await?;
                 let has_earlier = self.swap(state, service, restore).await?;
                 tell_restored(&self.node, &self.paths, state, service).await?;
                 has_earlier
@@ -113,6 +113,25 @@ impl Restores {
             RestoreStage::Swapped => true,
         };
         Ok(RestoreOrder::Done { number, stage, earlier })
+    }
+
+    /// Waits until a held service has stopped, and keeps it from starting. If it was starting when it was held, its
+    /// container appears first.
+    async fn until_stopped(
+        &self,
+        state: &State,
+        service: &ServiceName,
+        stage: RestoreStage,
+    ) -> anyhow::Result<NoStart> {
+        let began = Instant::now();
+        loop {
+            tokio::time::sleep(SETTLED).await;
+            let no_start = self.no_start(state, service).await?;
+            if self.is_ready(state, service, stage) {
+                return Ok(no_start);
+            }
+            anyhow::ensure!(began.elapsed() < STOP_TIMEOUT, "its container has not stopped yet");
+        }
     }
 
     async fn swap(&self, state: &State, service: &ServiceName, wanted: &Restore) -> anyhow::Result<bool> {

@@ -16,6 +16,8 @@ use thermidor_yaml::{Change, Kind};
 /// A larger source needs consent: it takes hours on a home's uplink, and may fill a place.
 const LARGE_BYTES: u64 = 5 << 30;
 
+const LINE_PREFIX: &str = "backup of ";
+
 /// How long the files of a folder are counted. A file server may not answer at all.
 const COUNTING_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -54,6 +56,10 @@ pub(super) fn changes(
     changes
 }
 
+pub(super) fn is_new_source(change: &Change) -> bool {
+    change.what.starts_with(LINE_PREFIX)
+}
+
 fn change(service: &ServiceName, source: &str, size: SourceSize, places: &str) -> Change {
     let (amount, may_be_large) = match size {
         SourceSize::Known(0) => ("empty".to_owned(), false),
@@ -68,7 +74,7 @@ fn change(service: &ServiceName, source: &str, size: SourceSize, places: &str) -
     };
     Change {
         kind: Kind::Added,
-        what: format!("backup of {service}"),
+        what: format!("{LINE_PREFIX}{service}"),
         from: String::new(),
         to: format!("{source}, {amount}"),
         consequence,

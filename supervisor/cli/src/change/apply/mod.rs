@@ -42,7 +42,7 @@ use thermidor_model::state::{Role, State};
 use thermidor_model::{RadiatorName, ServiceName, VolumeName};
 use thermidor_network::PortHolder;
 use thermidor_services::recipe;
-use thermidor_yaml::{Difference, FormerDeclaration, Notice};
+use thermidor_yaml::{Difference, FormerDeclaration, Kind, Notice};
 
 pub const STALE: &str = "home.yaml was changed from elsewhere meanwhile; nothing was changed";
 
@@ -440,7 +440,14 @@ impl Proposal {
         }
         let question =
             if self.copies.has_media { "Apply, and copy those folders all the same?" } else { "Apply?" };
-        let loss = if self.difference.removes_or_loses() { "This removes or loses something. " } else { "" };
+        let mut grave = self.difference.changes.iter().filter(|it| it.loses || it.kind == Kind::Removed);
+        let loss = if !self.difference.removes_or_loses() {
+            ""
+        } else if grave.all(backup_sizes::is_new_source) {
+            "This may begin a large upload. "
+        } else {
+            "This removes or loses something. "
+        };
         ensure_confirmed(&format!("{loss}{question}"), None)
     }
 
