@@ -193,7 +193,7 @@ async fn a_password_in_a_url_is_in_no_trouble() {
     for status in ["500 Oops", "200 OK"] {
         let url = answering(status, "tepid").await;
         let with_password = format!("{}/cm?password=sesame", url.replace("://", "://ada:sesame@"));
-        let readings = SensedRadiator::new(Some(http(with_password))).trouble(&format!("{url}/cm")).await;
+        let readings = SensedRadiator::new(Some(http(with_password))).trouble(&url).await;
         assert!(!readings.troubles[0].words.contains("sesame"), "{readings:?}");
     }
 }
