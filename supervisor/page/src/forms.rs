@@ -2,20 +2,17 @@
 
 use crate::replies::{html, or_failure, status_of};
 use crate::screens::{Language, editor, outcome};
-use crate::visit::{Visit, fields, header, language_header};
+use crate::visit::{Visit, Visited, fields, header, language_header};
 use axum::extract::Extension;
 use axum::http::header::{REFERER, SET_COOKIE};
 use axum::http::{StatusCode, Uri};
 use axum::response::{IntoResponse, Redirect, Response};
 use serde_json::Value;
-use std::sync::Arc;
 use thermidor_api::CommandError;
 use thermidor_api::mail::people::{MailboxChange, MailboxForm, MailboxOutcome};
 use thermidor_api::page::deed::{Deed, DeedReport};
 use thermidor_api::page::{Act, HomeYaml, Invite, OwnMailbox, Right, View, WhoAmI, YamlDraft};
 use thermidor_model::{Problem, ProblemCode};
-
-type Visited = Extension<Arc<Visit>>;
 
 /// The script sends this header, and shows the answer within the screen.
 const IN_PLACE: &str = "x-in-place";

@@ -8,17 +8,14 @@
 
 use crate::replies::{html, json_error, or_failure, status_of};
 use crate::screens::entry;
-use crate::visit::{Visit, bearer, cookie, header};
+use crate::visit::{Visit, Visited, bearer, cookie, header};
 use axum::extract::{Extension, Path};
 use axum::http::StatusCode;
 use axum::http::header::{SET_COOKIE, USER_AGENT};
 use axum::response::{AppendHeaders, IntoResponse, Redirect, Response};
-use std::sync::Arc;
 use thermidor_api::CommandError;
 use thermidor_api::page::{ExchangeCookie, LogOut, PeekLink, SparePath, UseLink, WhoAmI, no_login};
 use thermidor_model::page::{LOGIN_MS, is_device_token};
-
-type Visited = Extension<Arc<Visit>>;
 
 /// The header in which the script is given a token.
 const TOKEN_HEADER: &str = "x-login";

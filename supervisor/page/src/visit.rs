@@ -4,6 +4,7 @@ use crate::daemon::Daemon;
 use crate::rates::Rates;
 use crate::screens::{DayCurves, Language, Locale};
 use axum::body::Bytes;
+use axum::extract::Extension;
 use axum::http::header::{ACCEPT_LANGUAGE, AUTHORIZATION, AsHeaderName, COOKIE};
 use axum::http::request::Parts;
 use jiff::tz::TimeZone;
@@ -36,6 +37,9 @@ pub struct Visit {
     pub is_secure: bool,
     pub body: Bytes,
 }
+
+/// How a route takes its visit.
+pub type Visited = Extension<Arc<Visit>>;
 
 pub fn header(head: &Parts, name: impl AsHeaderName) -> Option<&str> {
     head.headers.get(name)?.to_str().ok()

@@ -198,7 +198,7 @@ radiators:
       power: 2000
       timer: true
       reports: { http: "http://plug/state?password=hunter2" }
-      http: { on: "http://me:hunter2@plug/on", off: "http://plug/off?password=hunter2", body: { key: hunter2 } }
+      http: { on: "http://me:hunter2@plug/on", off: "http://plug/off?password=hunter2", body: '{"key": "hunter2"}' }
   bureau:
     heats: room
     power: 250

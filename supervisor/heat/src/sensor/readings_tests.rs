@@ -192,7 +192,7 @@ async fn a_token_is_sent_to_its_server_alone_is_in_no_error_and_counts_when_it_c
 async fn a_password_in_a_url_is_in_no_trouble() {
     for status in ["500 Oops", "200 OK"] {
         let url = answering(status, "tepid").await;
-        let with_password = format!("{}/cm?password=sesame", url.replace("://", "://ada:sesame@"));
+        let with_password = format!("{}/sesame?password=sesame", url.replace("://", "://ada:sesame@"));
         let readings = SensedRadiator::new(Some(http(with_password))).trouble(&url).await;
         assert!(!readings.troubles[0].words.contains("sesame"), "{readings:?}");
     }
