@@ -211,15 +211,14 @@ fn the_page_opens_when_asked_and_keeps_strangers_out() {
     let family = plain.logged_in(&invitation).unwrap();
     assert_eq!(plain.form(&invitation, &[]).unwrap().status, 410);
     let tap = r#"deed={"do":"target","radiator":"salon","celsius":21.5}"#;
-    for origin in
-        [format!("Origin: http://{at}:8080"), format!("Origin: https://{at}:{PORT}"), "Origin:".to_owned()]
-    {
+    for origin in [format!("Origin: http://{at}:8080"), format!("Origin: https://{at}:{PORT}")] {
         assert_eq!(
             family.send("POST", "/do", &["-H", &origin, "--data-urlencode", tap]).unwrap().status,
             403,
             "{origin}"
         );
     }
+    assert_eq!(plain.send("POST", "/login", &["-d", ""]).unwrap().status, 403, "it has no origin");
     let rebound = family.with_header("Host: evil.example:7472").get("/").unwrap();
     assert!(rebound.status == 421 && rebound.body.contains("page.names"), "{rebound:?}");
     assert_eq!(family.form("/do", &[("deed", &"x".repeat(20_000))]).unwrap().status, 413);
