@@ -14,23 +14,30 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::{env, fs};
 
-/// Sends the replies for one request.
-fn answer(stream: UnixStream, answers: &Value) -> std::io::Result<()> {
+/// Sends the replies for one request. The state has a declaration once it is applied.
+fn answer(stream: UnixStream, answers: &mut Value) -> std::io::Result<()> {
     let mut line = String::new();
     BufReader::new(&stream).read_line(&mut line)?;
     let request: Value = serde_json::from_str(&line)?;
     let name = request["do"].as_str().unwrap_or_default();
+    if name == "apply" && answers["state"].is_array() {
+        let revision = request["revision_was"].as_u64().unwrap_or_default() + 1;
+        let declared = json!({ "revision": revision, "text": request["text"], "spec": request["spec"] });
+        answers["state"][0]["ok"]["declared"] = declared;
+    }
+
     let unknown = json!([{ "refused": { "text": format!("no answer for {name}"), "exit": 1 } }]);
     let mut replies = answers.get(name).unwrap_or(&unknown).as_array().into_iter().flatten();
     replies.try_for_each(|reply| writeln!(&stream, "{reply}"))
 }
 
-/// Listens where the daemon would, for as long as the test runs.
-fn stand_in(socket: &Path, answers: Value) {
+/// Listens where the daemon would, in place of the stand-in before it.
+fn stand_in(socket: &Path, mut answers: Value) {
+    thermidor_host::durable_file::remove_if_there(socket).unwrap();
     let listener = UnixListener::bind(socket).unwrap();
     std::thread::spawn(move || {
         for stream in listener.incoming() {
-            answer(stream.unwrap(), &answers).unwrap();
+            answer(stream.unwrap(), &mut answers).unwrap();
         }
     });
 }
@@ -61,12 +68,16 @@ fn printed(file: &Path) -> String {
         file.file_stem().unwrap().to_string_lossy()
     ));
     fs::create_dir_all(&data).unwrap();
-    if let Ok(answers) = fs::read(file.with_extension("json")) {
-        stand_in(&data.join("thermidor.sock"), serde_json::from_slice(&answers).unwrap());
-    }
+    let answers = fs::read(file.with_extension("json")).ok();
+    let run_with_answers = |line| {
+        if let Some(answers) = &answers {
+            stand_in(&data.join("thermidor.sock"), serde_json::from_slice(answers).unwrap());
+        }
+        run(line, &data)
+    };
     let kept = fs::read_to_string(file).unwrap();
     let lines = kept.lines().filter_map(|line| line.strip_prefix("$ "));
-    let all: Vec<String> = lines.map(|line| run(line, &data)).collect();
+    let all: Vec<String> = lines.map(run_with_answers).collect();
     fs::remove_dir_all(&data).unwrap();
     assert!(!all.is_empty(), "{} names no command", file.display());
     all.join("\n")

@@ -1,6 +1,5 @@
 //! What commands print: tables, JSON or YAML, and lines.
 
-pub use super::question::ensure_confirmed;
 use clap::{Args, ValueEnum};
 use comfy_table::{ColumnConstraint, ContentArrangement, Table, Width, presets};
 use serde::Serialize;

@@ -5,7 +5,7 @@ mod plan;
 
 use self::plan::{Outcome, UpgradeAction};
 use crate::arguments::{duration_s, refused};
-use crate::console::output::ensure_confirmed;
+use crate::console::question::ensure_confirmed;
 use clap::Args;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
