@@ -19,7 +19,7 @@ pub fn put_back_excluded(root: &Path, volume: &str, patterns: &[String]) -> io::
     let Some(aside) = set_aside_folder(root)?.filter(|_| patterns.may_match()) else { return Ok(Vec::new()) };
     let (aside, in_use) = (OpenFolder::open(&aside)?, OpenFolder::open(root)?);
     let top = Visit { folder: PathBuf::new(), patterns, is_in_database: false };
-    let mut walk = Walk { aside, in_use, pending: vec![top], left: Vec::new() };
+    let mut walk = ExcludedSearch { aside, in_use, pending: vec![top], left: Vec::new() };
 
     while let Some(visit) = walk.pending.pop() {
         // The service waits, and must not do so for ever because of one folder.
@@ -85,14 +85,14 @@ struct Visit<'a> {
     is_in_database: bool,
 }
 
-struct Walk<'a> {
+struct ExcludedSearch<'a> {
     aside: OpenFolder,
     in_use: OpenFolder,
     pending: Vec<Visit<'a>>,
     left: Vec<PathBuf>,
 }
 
-impl<'a> Walk<'a> {
+impl<'a> ExcludedSearch<'a> {
     fn visit(&mut self, visit: &Visit<'a>) -> io::Result<()> {
         let Visit { folder, patterns, is_in_database } = visit;
         let (mut aside, mut in_use) = (&self.aside, &self.in_use);

@@ -48,7 +48,7 @@ table! {
         "You may not hear of other problems.",
         "correct `notify:` with `thermidor edit`, then run `thermidor notify test`";
     OlderMember: "An upgrade is not finished", "Une mise à jour n’est pas terminée", "Ein Upgrade ist nicht abgeschlossen",
-        "The home switches when every machine that is on is ready. One that has missed the switch takes no part.",
+        "The home waits for a machine before it switches, or a machine has missed the switch.",
         "run `thermidor upgrade FILE`, which sends the package to the machines that lack it, and shows what the home waits for";
     KeysMissing: "The home's keys are not fully replaced", "Les clés ne sont pas toutes remplacées", "Die Schlüssel sind nicht ganz ersetzt",
         "A radiator without the new keys still trusts the stolen machine.",
