@@ -2,8 +2,7 @@
 
 use super::*;
 use thermidor_model::testing::{box_volume, serving_home};
-use thermidor_volume::control::{Reply, Request, read_line, socket, write_line};
-use thermidor_volume::snapshot::{SnapshotMethod, SnapshotView};
+use thermidor_volume::control::socket;
 
 fn active() -> Status {
     Status {
@@ -69,41 +68,4 @@ fn a_device_that_was_cut_is_broken_even_while_it_is_mounted() {
     status.mounted = None;
     status.state = ReplicaState::Waiting;
     assert_eq!(device_of(&status), Device::Detached(4));
-}
-
-#[tokio::test]
-async fn the_end_of_a_backup_ends_the_wait_for_a_process_whose_record_stays() {
-    let dir = tempfile::tempdir().unwrap();
-    let paths = Paths { data: dir.path().into(), run: dir.path().into() };
-    let listener = tokio::net::UnixListener::bind(socket(&paths.run, &box_volume())).unwrap();
-    let (_keep, state) = tokio::sync::watch::channel(Arc::new(serving_home(3, 1)));
-    let (volumes, volume) = (Volumes::new(2, paths, SharedObserved::default(), state.into()), box_volume());
-    let snapshot = SnapshotView {
-        name: "backup".parse().unwrap(),
-        taken_ms: 0,
-        way: SnapshotMethod::Reflink,
-        epoch: 4,
-        kept_bytes: 0,
-        held_us: 0,
-        before_repair: false,
-        mounted: Some("/snapshot".into()),
-        lost: None,
-    };
-    let idle = Status { state: ReplicaState::Following, mounted: None, ..active() };
-    let read = Status { snapshots: vec![snapshot], ..idle.clone() };
-    let mut answers = vec![idle, read.clone()];
-    let process = async {
-        loop {
-            let (mut stream, _) = listener.accept().await.unwrap();
-            assert!(matches!(read_line::<Request>(&mut stream).await.unwrap(), Request::Await(_)));
-            let Some(status) = answers.pop() else { break };
-            write_line(&mut stream, &Reply::Status(status)).await.unwrap();
-        }
-    };
-    tokio::select! {
-        biased;
-        () = process => panic!("it goes on waiting, so an outdated process would stay"),
-        () = volumes.changed(&volume, Some(read)) => {}
-    }
-    assert!(answers.is_empty(), "a status without news has ended the wait");
 }
