@@ -87,6 +87,7 @@ impl State {
         }
         let changes = changed_services(self.spec(), spec);
         self.declared = Some(Declared { revision: revision + 1, text: text.to_string(), spec: spec.clone() });
+        self.replace_made_mail_accounts(|settings, account| settings.features.reopened.contains(account));
         self.forget_removed_mail_accounts();
         self.memory.forget_replica_removals();
         self.record_event(
@@ -425,7 +426,8 @@ impl State {
         let Some(RecipeSpec::Mail(mail)) = &spec.recipe else {
             return invalid(format!("{service} does not use the recipe `mail`"));
         };
-        if mail.accounts.contains_key(account) {
+        let is_change = value.is_some() && self.is_made_mail_account(service, account);
+        if mail.accounts.contains_key(account) && !is_change {
             return invalid(format!(
                 "{account} is declared in home.yaml: change it there and run `thermidor apply home.yaml`"
             ));

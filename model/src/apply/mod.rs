@@ -139,9 +139,15 @@ impl State {
                 self.agree_part_version(service, *epoch, part, image)
             }
             Command::Update { service, order } => self.update(at, service, order),
-            Command::SetSecret { name, sealed } => {
-                self.minding_passwords(at, |state| state.set_secret(name, sealed.as_ref()))
-            }
+            Command::SetSecret { name, sealed } => self.minding_passwords(at, |state| {
+                let outcome = state.set_secret(name, sealed.as_ref())?;
+                if sealed.is_some() {
+                    state.replace_made_mail_accounts(|settings, account| {
+                        settings.accounts[account].password.0 == *name
+                    });
+                }
+                Ok(outcome)
+            }),
             Command::SetMailAccount { service, account, value, reopen } => self
                 .minding_passwords(at, |state| {
                     state.set_mail_account(service, account, value.as_ref(), *reopen)

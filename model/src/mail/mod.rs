@@ -17,7 +17,7 @@ mod in_state;
 pub mod own_certificate;
 pub mod people;
 pub mod relays;
-mod removed_accounts;
+pub mod removed_accounts;
 pub mod send_limit;
 pub mod spf;
 pub mod sts;

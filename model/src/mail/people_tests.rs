@@ -201,6 +201,81 @@ fn home_yaml_reopens_a_mailbox_only_if_it_says_so_also_under_a_new_name_of_the_s
     assert!(!state.is_removed_mail_account(&mail(), "marie"));
 }
 
+fn add_paul(settings: &mut MailSpec) {
+    let password = SecretName("mail/paul".into());
+    settings.accounts.insert("paul".into(), MailAccountSpec { password, aliases: [].into() });
+}
+
+fn spec_with_paul() -> crate::spec::HomeSpec {
+    let mut state = joined(1);
+    declare_mail(&mut state, add_paul);
+    state.spec().unwrap().clone()
+}
+
+#[test]
+fn an_account_made_by_command_is_declared_only_with_reopen_and_then_loses_its_passwords() {
+    let mut state = home(|_| {});
+    state.mail_accounts.get_mut(&mail()).unwrap().get_mut("paul").unwrap().aliases.insert("shop".into());
+    change(&mut state, app_password("paul", "phone")).unwrap();
+    let command = declare(&state, spec_with_paul());
+    let outcome = state.apply(&Proposal { at_ms: 1_000_000, command });
+    assert!(
+        matches!(&outcome, Outcome::Refused(why) if why.to_string().contains("made by command")),
+        "{outcome:?}"
+    );
+
+    declare_mail(&mut state, |settings| {
+        add_paul(settings);
+        settings.features.reopened.insert("paul".into());
+    });
+    assert!(!state.is_made_mail_account(&mail(), "paul"));
+    assert!(state.mail[&mail()].people.app_passwords.is_empty());
+    assert_eq!(Vec::from_iter(&state.mail_recipients(&mail())["shop@example.org"]), ["paul"]);
+}
+
+#[test]
+fn an_account_that_is_both_declared_and_made_keeps_its_password_until_it_gets_another() {
+    let mut state = home(|_| {});
+    state.declared.as_mut().unwrap().spec = spec_with_paul();
+    declare_mail(&mut state, add_paul);
+    assert!(state.is_made_mail_account(&mail(), "paul"));
+    assert_eq!(set_account(&mut state, "paul", true, false), Outcome::Done);
+
+    for (name, stays) in [("mail/marie", true), ("mail/paul", false)] {
+        done(
+            &mut state,
+            Command::SetSecret {
+                name: name.into(),
+                sealed: Some(Sealed { nonce: [1; 12], bytes: vec![1], key: 0 }),
+            },
+        );
+        assert_eq!(state.is_made_mail_account(&mail(), "paul"), stays, "{name}");
+    }
+}
+
+#[test]
+fn only_a_new_service_waits_for_a_secret() {
+    let waits =
+        |state: &State| state.awaited_mail_secret(&mail(), state.mail_settings(&mail()).unwrap()).is_some();
+    let mut new = joined(1);
+    declare_mail(&mut new, add_paul);
+    assert!(waits(&new));
+
+    let mut with_one_secret = new.clone();
+    done(
+        &mut with_one_secret,
+        Command::SetSecret {
+            name: "mail/paul".into(),
+            sealed: Some(Sealed { nonce: [1; 12], bytes: vec![1], key: 0 }),
+        },
+    );
+    assert!(!waits(&with_one_secret));
+    assert!(!waits(&home(|_| {})), "Paul was made by command");
+
+    declare_mail(&mut new, |_| {});
+    assert!(!waits(&new), "Paul must be closed");
+}
+
 #[test]
 fn a_new_account_does_not_take_the_mail_of_postmaster() {
     let mut state = home(|_| {});

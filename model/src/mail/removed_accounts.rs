@@ -2,7 +2,7 @@
 //! only if somebody asks to reopen the mailbox.
 
 use crate::name::ServiceName;
-use crate::spec::{HomeSpec, MailSpec, RecipeSpec};
+use crate::spec::{HomeSpec, MailSpec, RecipeSpec, SecretName};
 use crate::state::State;
 use std::collections::BTreeSet;
 
@@ -13,29 +13,108 @@ fn mail_services(spec: &HomeSpec) -> impl Iterator<Item = (&ServiceName, &MailSp
     })
 }
 
+/// An account that a declaration adds, or to which it gives another secret.
+pub struct ChangedLogin<'a> {
+    /// Its place in home.yaml.
+    pub path: String,
+    /// The name that its service has before the declaration.
+    pub service: ServiceName,
+    pub account: &'a str,
+    pub secret: &'a SecretName,
+    pub is_new: bool,
+    pub reopens: bool,
+}
+
 impl State {
     pub fn is_removed_mail_account(&self, service: &ServiceName, account: &str) -> bool {
         self.mail.get(service).is_some_and(|records| records.people.removed.contains(account))
     }
 
-    /// One refusal for each account of `new` that would get the mailbox of a removed one without `reopen: true`.
-    pub fn reused_mail_accounts(&self, new: &HomeSpec) -> Vec<String> {
+    /// The accounts of `new` that are not declared with that secret now.
+    pub fn changed_mail_logins<'a>(&self, new: &'a HomeSpec) -> Vec<ChangedLogin<'a>> {
         let renamed = self.renamed(new);
-        let mut refusals = Vec::new();
+        let mut changed = Vec::new();
         for (service, settings) in mail_services(new) {
             let former = renamed.iter().find(|(_, heir)| *heir == service).map_or(service, |(was, _)| was);
-            for account in settings.accounts.keys() {
-                if self.is_removed_mail_account(former, account)
-                    && !settings.features.reopened.contains(account)
-                {
-                    refusals.push(format!(
-                        "`services.{service}.settings.accounts.{account}`: a removed account {account} still has its \
-                         mailbox: choose another name, or add `reopen: true` to give that mail to this account"
-                    ));
+            for (account, declared) in &settings.accounts {
+                let present = self.mail_settings(former).and_then(|present| present.accounts.get(account));
+                if present.is_some_and(|present| present.password == declared.password) {
+                    continue;
                 }
+                changed.push(ChangedLogin {
+                    path: format!("services.{service}.settings.accounts.{account}"),
+                    service: former.clone(),
+                    account,
+                    secret: &declared.password,
+                    is_new: present.is_none(),
+                    reopens: settings.features.reopened.contains(account),
+                });
+            }
+        }
+        changed
+    }
+
+    /// One refusal for each account of `new` that would get the mailbox of another without `reopen: true`.
+    pub fn reused_mail_accounts(&self, new: &HomeSpec) -> Vec<String> {
+        let mut refusals = Vec::new();
+        for ChangedLogin { path, service, account, is_new, reopens, .. } in self.changed_mail_logins(new) {
+            if !is_new || reopens {
+                continue;
+            }
+            if self.is_removed_mail_account(&service, account) {
+                refusals.push(format!(
+                    "`{path}`: a removed account {account} still has its mailbox: choose another name, or add \
+                     `reopen: true` to give that mail to this account"
+                ));
+            } else if self.is_made_mail_account(&service, account) {
+                refusals.push(format!(
+                    "`{path}`: the account {account} was made by command: choose another name, or add `reopen: true` \
+                     to declare it with its mail, aliases and filters"
+                ));
             }
         }
         refusals
+    }
+
+    /// Whether the account was made by command. An earlier release let home.yaml declare the same name beside it.
+    pub fn is_made_mail_account(&self, service: &ServiceName, account: &str) -> bool {
+        self.mail_accounts.get(service).is_some_and(|made| made.contains_key(account))
+    }
+
+    /// Lets the declared accounts that `takes_over` selects replace those of their names that were made by command.
+    /// The aliases stay, and the former passwords end.
+    pub(crate) fn replace_made_mail_accounts(&mut self, takes_over: impl Fn(&MailSpec, &str) -> bool) {
+        let mut selected = Vec::new();
+        for (service, settings) in self.mail_services() {
+            let accounts = settings.accounts.keys().filter(|account| takes_over(settings, account));
+            selected.extend(accounts.map(|account| (service.clone(), account.clone())));
+        }
+
+        for (service, account) in selected {
+            let made = self.mail_accounts.get_mut(&service).and_then(|made| made.remove(&account));
+            let Some(made) = made else { continue };
+            let people = &mut self.mail.entry(service).or_default().people;
+            people.app_passwords.remove(&account);
+            for alias in made.aliases {
+                people.aliases.entry(alias).or_default().insert(account.clone());
+            }
+        }
+    }
+
+    /// The secret for which a new service waits, because none of its accounts has a password yet. A service that has
+    /// removed an account does not wait: that account would stay open.
+    pub fn awaited_mail_secret<'a>(
+        &self,
+        service: &ServiceName,
+        settings: &'a MailSpec,
+    ) -> Option<&'a SecretName> {
+        let has_secret = settings.accounts.values().any(|own| self.secrets.contains_key(&own.password.0));
+        let has_made = self.mail_accounts.get(service).is_some_and(|made| !made.is_empty());
+        let has_removed = self.mail.get(service).is_some_and(|records| !records.people.removed.is_empty());
+        if has_secret || has_made || has_removed {
+            return None;
+        }
+        settings.accounts.values().next().map(|first| &first.password)
     }
 
     /// Before `new` is declared, and after the records of renamed services have their new names.
@@ -55,9 +134,7 @@ impl State {
         }
 
         for (service, mut gone) in leaving {
-            gone.retain(|account| {
-                !self.mail_accounts.get(&service).is_some_and(|made| made.contains_key(account))
-            });
+            gone.retain(|account| !self.is_made_mail_account(&service, account));
             if !gone.is_empty() {
                 self.mail.entry(service).or_default().people.removed.extend(gone);
             }

@@ -15,6 +15,7 @@ mod imports;
 mod in_container;
 mod left_mailboxes;
 mod login_pauses;
+mod new_logins;
 mod own_certificate;
 mod own_mailbox;
 pub(crate) mod pages;
@@ -31,6 +32,7 @@ pub use config_in_force::{ConfigProgress, ConfigQuestion, config_progress};
 pub use daemon_parts::MailParts;
 pub use in_container::{ToolRequest, answer_member};
 pub use login_pauses::LoginPauses;
+pub use new_logins::{check_declared_logins, check_reopening};
 pub use own_mailbox::change_own_mailbox;
 
 use thermidor_api::mail::MailRequest;

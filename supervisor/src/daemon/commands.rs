@@ -185,6 +185,7 @@ async fn execute(context: &Context, request: Request) -> Result<EncodedAnswer, C
             reply.with(propose(command).await?)
         }
         Request::Apply { revision_was, mut text, mut spec, keep_overrides, contexts, sources, reply } => {
+            thermidor_mail::check_declared_logins(&context.mail(), &state, &spec).await?;
             let specs = &context.containers.specs;
             let removed = specs.removed_after(&state, &spec);
             let sealed = specs.sealed.seal(&state, &mut text, &mut spec, sources.as_deref(), &removed)?;
@@ -253,8 +254,14 @@ async fn execute(context: &Context, request: Request) -> Result<EncodedAnswer, C
         Request::SetSecret { name, value, reply } => {
             reply.with(propose(set_secret(node, &state, name, value)?).await?)
         }
-        Request::MailAccount { service, account, password, aliases, remove, reopen, reply } => reply
-            .with(propose(mail_account(&state, service, account, password, aliases, remove, reopen)?).await?),
+        Request::MailAccount { service, account, password, aliases, remove, reopen, reply } => {
+            if reopen {
+                thermidor_mail::check_reopening(&context.mail(), &state, &service, &account).await?;
+            }
+            reply.with(
+                propose(mail_account(&state, service, account, password, aliases, remove, reopen)?).await?,
+            )
+        }
         Request::ConfirmFriend { home, words, reply } => {
             reply.with(propose(Command::ConfirmFriend { home, words }).await?)
         }

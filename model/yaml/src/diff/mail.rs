@@ -84,7 +84,7 @@ fn accounts(path: &str, was: &MailSpec, now: &MailSpec, out: &mut Difference) {
         let Some(before) = was.accounts.get(name) else {
             // A mailbox belongs to the name of its account.
             let consequence = if now.features.reopened.contains(name) {
-                "it gets the mail that a removed account of this name has left"
+                "it gets the mail that a removed or command-made account of this name has"
             } else if gone.is_empty() {
                 ""
             } else {

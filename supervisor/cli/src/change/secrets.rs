@@ -51,5 +51,6 @@ pub fn remove(paths: &Paths, name: String, yes: bool) -> Result<(), CommandError
         eprintln!("{name} is a DKIM key. The home will make another, which needs new DNS records.");
         ensure_confirmed("Delete it?", Some(&format!("`thermidor secret rm {name} --yes` deletes it")))?;
     }
-    client::ask(paths, request::SetSecret { name, value: None }).map(drop)
+    client::ask(paths, request::SetSecret { name, value: None })?;
+    crate::mail::accounts::await_declared_changes(paths, &state)
 }

@@ -118,8 +118,7 @@ pub fn await_declared_changes(paths: &Paths, before: &State) -> Result<(), Comma
         let has_changed = was.accounts != settings.accounts
             || before.mail_recipients(service) != now.mail_recipients(service)
             || secrets.iter().any(|name| before.secrets.get(*name) != now.secrets.get(*name));
-        // Until every account has its password, the server keeps its former configuration.
-        if has_changed && secrets.iter().all(|name| now.secrets.contains_key(*name)) {
+        if has_changed && now.awaited_mail_secret(service, settings).is_none() {
             client::ask(paths, request::Mail { service: service.clone(), ask: AwaitChanges })?;
         }
     }

@@ -65,9 +65,18 @@ impl MailConfigs {
         name: &ServiceName,
         settings: &MailSpec,
     ) -> anyhow::Result<mail::MailConfig> {
+        if let Some(first) = state.awaited_mail_secret(name, settings) {
+            anyhow::bail!("run `thermidor secret set {}`", first.0);
+        }
+
         let mut accounts = BTreeMap::new();
         for (account, declared) in &settings.accounts {
-            let password = self.required_secret(state, &declared.password)?;
+            // Without its secret an account keeps its mail and filters, under a password that nobody is told.
+            let password = if state.secrets.contains_key(&declared.password.0) {
+                self.required_secret(state, &declared.password)?
+            } else {
+                derived_password(&self.node, &format!("locked password of {name}/{account}"))?
+            };
             let password_hash = self.hash(&format!("{name}/{account}"), &password)?;
             // Whole addresses are in the files of `people_files`.
             let aliases = declared.aliases.iter().filter(|alias| !alias.contains('@')).cloned().collect();

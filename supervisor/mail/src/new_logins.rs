@@ -1,0 +1,128 @@
+//! Refuses new logins for what the home's state can't show: a short password, or a mailbox whose filters may be on.
+
+use super::config_in_force::await_changes;
+use super::daemon_parts::MailParts;
+use thermidor_api::CommandError;
+use thermidor_model::mail::people::PASSWORD_MIN;
+use thermidor_model::mail::removed_accounts::ChangedLogin;
+use thermidor_model::spec::HomeSpec;
+use thermidor_model::{ServiceName, State};
+
+/// Checks the accounts that `new` adds, or to which it gives another secret.
+pub async fn check_declared_logins(
+    parts: &MailParts,
+    state: &State,
+    new: &HomeSpec,
+) -> Result<(), CommandError> {
+    for login in state.changed_mail_logins(new) {
+        if let Some(password) = parts.configs.secret(state, login.secret) {
+            ensure_long_enough(&login, &password)?;
+        }
+        if login.reopens {
+            check_reopening(parts, state, &login.service, login.account).await?;
+        }
+    }
+    Ok(())
+}
+
+/// The server switches the filters of a mailbox off when it follows a configuration without that account.
+pub async fn check_reopening(
+    parts: &MailParts,
+    state: &State,
+    service: &ServiceName,
+    account: &str,
+) -> Result<(), CommandError> {
+    if !state.is_removed_mail_account(service, account) {
+        return Ok(());
+    }
+    ensure_followed(service, account, await_changes(parts, service).await)
+}
+
+/// `awaited` is the outcome of [`await_changes`], whose error speaks of a change that is saved.
+fn ensure_followed(
+    service: &ServiceName,
+    account: &str,
+    awaited: Result<bool, CommandError>,
+) -> Result<(), CommandError> {
+    let (why, hint) = match awaited {
+        Ok(true) => return Ok(()),
+        Ok(false) => (
+            "is not running",
+            format!(
+                "let it run without that account first, as with `thermidor service start {service}`, and try again"
+            ),
+        ),
+        Err(_) => (
+            "has not taken its newest configuration",
+            format!("see `thermidor status` and `thermidor logs {service}`, and try again"),
+        ),
+    };
+    let text =
+        format!("{service} {why}, so the former filters of {account} may still be on; nothing was changed");
+    Err(CommandError::new(text).with_hint(hint))
+}
+
+fn ensure_long_enough(login: &ChangedLogin<'_>, password: &str) -> Result<(), CommandError> {
+    if password.chars().count() >= PASSWORD_MIN {
+        return Ok(());
+    }
+    let (path, secret) = (&login.path, &login.secret.0);
+    Err(CommandError::new(format!(
+        "`{path}`: a password must have at least {PASSWORD_MIN} characters, and the secret {secret} has fewer; nothing \
+         was changed"
+    ))
+    .with_hint(format!("run `thermidor secret set {secret}`, and try again")))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use thermidor_model::spec::{MailAccountSpec, RecipeSpec, SecretName};
+    use thermidor_model::testing::{box_volume, declare, done, home_spec, joined, mail_on};
+
+    fn with_marie(service_name: &str, secret: &str) -> HomeSpec {
+        let mut service = mail_on(box_volume());
+        if let Some(RecipeSpec::Mail(settings)) = &mut service.recipe {
+            let password = SecretName(secret.into());
+            settings.accounts = [("marie".into(), MailAccountSpec { password, aliases: [].into() })].into();
+        }
+        let mut spec = home_spec(1);
+        spec.services.insert(ServiceName::new(service_name).unwrap(), service);
+        spec
+    }
+
+    #[test]
+    fn a_short_secret_is_refused_only_where_an_account_newly_gets_it() {
+        let mut state = joined(1);
+        let first = with_marie("mail", "mail/marie");
+        let logins = state.changed_mail_logins(&first);
+        let refusal = ensure_long_enough(&logins[0], "sesame").unwrap_err();
+        assert!(refusal.text.contains("accounts.marie") && !format!("{refusal:?}").contains("sesame"));
+        ensure_long_enough(&logins[0], &"x".repeat(PASSWORD_MIN)).unwrap();
+
+        let command = declare(&state, first);
+        done(&mut state, command);
+        for (service, secret, checked) in
+            [("mail", "mail/marie", 0), ("post", "mail/marie", 0), ("mail", "other", 1)]
+        {
+            assert_eq!(
+                state.changed_mail_logins(&with_marie(service, secret)).len(),
+                checked,
+                "{service} {secret}"
+            );
+        }
+    }
+
+    #[test]
+    fn a_mailbox_is_reopened_only_once_the_running_server_has_followed() {
+        let service = ServiceName::new("mail").unwrap();
+        ensure_followed(&service, "lea", Ok(true)).unwrap();
+        for awaited in [Ok(false), Err(CommandError::new("the change is saved"))] {
+            let refusal = ensure_followed(&service, "lea", awaited).unwrap_err();
+            assert!(
+                refusal.text.ends_with("filters of lea may still be on; nothing was changed"),
+                "{refusal}"
+            );
+        }
+    }
+}
