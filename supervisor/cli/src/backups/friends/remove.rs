@@ -7,6 +7,7 @@ use thermidor_api::format::bytes;
 use thermidor_api::friends::{FriendLine, FriendList, HeldShares, RemovedFriendLine};
 use thermidor_api::{CommandError, client, request};
 use thermidor_host::paths::Paths;
+use thermidor_model::State;
 use thermidor_model::name::HomeName;
 
 pub(super) fn main(paths: &Paths, home: &HomeName, delete_data: bool, yes: bool) -> Result<(), CommandError> {
@@ -23,6 +24,9 @@ pub(super) fn main(paths: &Paths, home: &HomeName, delete_data: bool, yes: bool)
             "This home is the gateway of {home}: without it, the internet no longer reaches the mail, web sites and vault there."
         );
     }
+    if let Some(warning) = held_mail(&state, home) {
+        eprintln!("{warning}");
+    }
     if !yes {
         for line in parting.lost(list.vault_trouble.as_deref()) {
             eprintln!("{line}");
@@ -34,6 +38,18 @@ pub(super) fn main(paths: &Paths, home: &HomeName, delete_data: bool, yes: bool)
     client::ask(paths, request::RemoveFriend { home: home.clone(), delete_data })?;
     eprintln!("{}", parting.done());
     Ok(())
+}
+
+/// The record of a holder outlasts `held_by`, and so may the mail that waits there.
+fn held_mail(state: &State, home: &HomeName) -> Option<String> {
+    let is_named = state.mail_services().any(|(_, settings)| settings.features.held_by.contains(home));
+    let has_held = state.mail.values().any(|records| records.holding.held_by.contains_key(home));
+    (is_named || has_held).then(|| {
+        format!(
+            "{home} may hold the only copy of mail for this home, and that mail is lost. To keep it, first remove \
+             {home} from `held_by` and from the MX records, and have {home} check its queue."
+        )
+    })
 }
 
 /// The row of `friend ls` for a friend that was removed and whose backups are still here.
@@ -196,6 +212,15 @@ mod tests {
 
     fn home(name: &str) -> HomeName {
         HomeName::new(name).unwrap()
+    }
+
+    #[test]
+    fn the_loss_of_held_mail_is_told_also_after_held_by_was_removed() {
+        let mut state = State::default();
+        let records = state.mail.entry("mail".parse().unwrap()).or_default();
+        records.holding.held_by.insert(home("alice"), Default::default());
+        assert!(held_mail(&state, &home("alice")).unwrap().contains("that mail is lost"));
+        assert_eq!(held_mail(&state, &home("bob")), None);
     }
 
     #[test]
