@@ -132,6 +132,7 @@ impl<'a> HomeFile<'a> {
         mut proposal: Proposal,
         secrets: &[(&FirstLogin, &Password)],
     ) -> Result<(), CommandError> {
+        let before: State = client::ask(paths, request::State)?;
         let draft = self.draft(&proposal.text)?;
         let updates = proposal.changed_images(&Default::default())?;
         let copies = std::mem::take(&mut proposal.copies);
@@ -148,7 +149,8 @@ impl<'a> HomeFile<'a> {
         draft.save()?;
         print_step(&format!("declared, and written to {}", self.path.display()));
         self.mention_missing_power();
-        updates.follow(paths, Default::default(), || copies.run(paths))
+        updates.follow(paths, Default::default(), || copies.run(paths))?;
+        crate::mail::accounts::await_declared_changes(paths, &before)
     }
 
     pub fn mention_missing_power(&self) {
