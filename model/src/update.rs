@@ -82,7 +82,7 @@ pub struct FormerService {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct AppliedChange {
     pub images: Vec<ImageChange>,
-    /// Whether a person has asked for it to go back if it fails.
+    /// Whether it goes back by itself if it fails. That of a stopped service waits for `--undo`.
     pub rolls_back: bool,
     /// `None` once it is in force again, or never will be.
     pub former: Option<Box<FormerService>>,
@@ -162,7 +162,7 @@ pub enum UpdateOrder {
         stage: UpdateStage,
         result: StageResult,
     },
-    /// From `apply`: go back if the new version fails.
+    /// From `apply`: the limits for going back, in place of the default ones.
     Watch {
         wait_s: u64,
         timeout_s: u64,

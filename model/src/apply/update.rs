@@ -57,9 +57,9 @@ impl State {
         }
         self.follow_applied_update(service);
         if let UpdateStage::Cleaning(end) = next.stage {
-            // The script that has applied it has ended long ago.
+            // The script that has applied it may have ended long ago.
             let is_unnoticed =
-                end == UpdateEnd::Unchanged && !next.rolls_back() && *order != UpdateOrder::Cancel;
+                end == UpdateEnd::Unchanged && next.applied.is_some() && *order != UpdateOrder::Cancel;
             let has_failed = is_unnoticed || matches!(end, UpdateEnd::WentBack | UpdateEnd::StaysNew);
             let weight = if has_failed { Weight::Mail } else { Weight::Note };
             self.record_event(at, weight, &format!("update/{service}"), next.description(service));

@@ -138,6 +138,8 @@ impl State {
                 .unwrap_or_else(|| FormerService { spec: declared, versions: self.agreed_versions(name) });
             let listed: Vec<String> = images.iter().map(ToString::to_string).collect();
             let text = format!("{name} is being updated: {}", listed.join(", "));
+            // Nobody may be there when a stopped service is started.
+            let rolls_back = !self.overrides.stopped.contains(name);
             self.restores_begun += 1;
             let update = Update {
                 number: self.restores_begun,
@@ -151,7 +153,7 @@ impl State {
                 snapshot: None,
                 keeps_data: false,
                 why: String::new(),
-                applied: Some(AppliedChange { images, rolls_back: false, former: Some(Box::new(former)) }),
+                applied: Some(AppliedChange { images, rolls_back, former: Some(Box::new(former)) }),
             };
             self.updates.insert(name.clone(), update);
             self.record_event(at, Weight::Note, &format!("update/{name}"), text);
@@ -232,7 +234,7 @@ impl State {
         }
     }
 
-    /// From now on the update goes back by itself. One that is decided already stays as it is.
+    /// Sets the limits within which the update goes back by itself. One that is decided already stays as it is.
     pub(super) fn watch_update(&mut self, name: &ServiceName, wait_s: u64, timeout_s: u64) -> Applied {
         if wait_s.max(timeout_s) > UPDATE_LIMIT_MAX_S {
             return invalid(format!("an update needs limits of at most {UPDATE_LIMIT_MAX_S} s"));
@@ -248,6 +250,13 @@ impl State {
 
     /// Lets the new images start without a snapshot.
     pub(super) fn waive_update(&mut self, name: &ServiceName) -> Applied {
+        // The snapshot may have been quicker than this order.
+        if let Some(Update { applied: Some(applied), stage: UpdateStage::Trying, .. }) =
+            self.updates.get_mut(name)
+        {
+            applied.rolls_back = false;
+        }
+
         let waits = |update: &Update| update.gives_way() && update.stage.end() != Some(UpdateEnd::Unchanged);
         if !self.updates.get(name).is_some_and(waits) {
             return advise(format!("{name} waits for no snapshot"), ": ", "see `thermidor status`");

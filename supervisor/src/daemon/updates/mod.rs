@@ -36,8 +36,8 @@ const FETCHING_MAX_H: u64 = 3;
 /// What the snapshots may take, beyond the grace period of the stop.
 const STOPPING_MAX_MIN: u64 = 10;
 
-/// An update's number, its stage, the epoch in which that is done, and whether it goes back by itself.
-type StageKey = (u64, UpdateStage, u64, bool);
+/// An update's number, its stage, the epoch in which that is done, whether it goes back by itself, and its limits.
+type StageKey = (u64, UpdateStage, u64, bool, (u64, u64));
 
 /// Works on updates for as long as the daemon lives. Without one it only waits.
 pub async fn run(updates: Updates) {
@@ -51,7 +51,8 @@ pub async fn run(updates: Updates) {
             let (update, placed) = (state.open_update(service)?, state.services.get(service)?);
             // A service that leaves must be able to detach its volumes.
             let is_here = placed.active == Some(node.id()) && placed.phase == Phase::Run;
-            is_here.then_some((update.number, update.stage, placed.epoch, update.rolls_back()))
+            let limits_s = (update.wish.wait_s, update.wish.timeout_s);
+            is_here.then_some((update.number, update.stage, placed.epoch, update.rolls_back(), limits_s))
         };
         tasks.retain(|service, (key, task)| {
             let goes_on = due(service) == Some(*key);

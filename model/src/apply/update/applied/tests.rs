@@ -68,6 +68,18 @@ fn trying() -> State {
     state
 }
 
+/// The same for a service that was stopped when its tag changed, and has been started since.
+fn trying_after_a_stop() -> State {
+    let mut state = serving_home(3, 1);
+    done(&mut state, agree(OLD, "sha256:a"));
+    state.overrides.stopped.insert(mail());
+    apply_image(&mut state, NEW);
+    state.overrides.stopped.clear();
+    done(&mut state, agree(NEW, "sha256:b"));
+    report(&mut state, &[StageResult::Done, StageResult::Snapshots([1, 2].into())]);
+    state
+}
+
 fn stage(state: &State) -> UpdateStage {
     state.updates[&mail()].stage
 }
@@ -109,9 +121,20 @@ fn the_old_version_runs_until_the_image_is_there_and_the_new_one_starts_after_th
 }
 
 #[test]
-fn one_that_is_watched_goes_back_to_the_former_declaration_and_version() {
+fn the_orders_of_apply_count_also_if_the_snapshot_was_quicker() {
     let mut state = trying();
     done(&mut state, order(WATCH));
+    let wish = &state.updates[&mail()].wish;
+    assert_eq!((wish.wait_s, wish.timeout_s), (5, 50));
+
+    let mut state = trying();
+    done(&mut state, order(UpdateOrder::Waive));
+    assert_eq!((stage(&state), runs(&state).0), (UpdateStage::Over(UpdateEnd::StaysNew), NEW));
+}
+
+#[test]
+fn a_failing_tag_goes_back_to_the_former_declaration_and_version_without_a_further_order() {
+    let mut state = trying();
     let other = declare(&state, edit(&state, |service| service.image = Some("other".into())));
     assert!(is_refused(&mut state, 0, other));
     report(&mut state, &[failed()]);
@@ -130,8 +153,8 @@ fn one_that_is_watched_goes_back_to_the_former_declaration_and_version() {
 }
 
 #[test]
-fn one_that_nobody_watches_stays_and_goes_back_when_asked_to() {
-    let mut state = trying();
+fn that_of_a_stopped_service_stays_and_goes_back_when_asked_to() {
+    let mut state = trying_after_a_stop();
     report(&mut state, &[failed()]);
     let (weight, text) = last_event(&state);
     assert!(weight == Weight::Mail && text.contains("`thermidor update mail --undo`"), "{text}");
@@ -176,7 +199,7 @@ fn a_correction_before_the_switch_keeps_the_version_that_ran_as_the_way_back() {
 
 #[test]
 fn what_a_script_did_after_apply_is_still_accepted() {
-    for state in [fetching(), trying()] {
+    for state in [fetching(), trying_after_a_stop()] {
         let mut without = state.spec().unwrap().clone();
         without.services.clear();
         let restore = RestoreOrder::Begin { wish: RestoreOptions::default() };
@@ -218,8 +241,10 @@ fn the_files_of_the_former_declaration_are_kept_for_as_long_as_it_may_return() {
     let next = edit(&state, |service| (service.image, service.build) = (Some(NEW.into()), build("new")));
     let was = state.spec().unwrap().services[&mail()].clone();
     assert_eq!(state.ways_back(&next), [&was]);
+    state.overrides.stopped.insert(mail());
     let command = declare(&state, next.clone());
     done(&mut state, command);
+    state.overrides.stopped.clear();
     report(&mut state, &[StageResult::Done, StageResult::Snapshots([1].into()), failed(), StageResult::Done]);
     assert_eq!((state.ways_back(&next), state.used_context_files().len()), (vec![&was], 2));
 
