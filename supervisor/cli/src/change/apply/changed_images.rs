@@ -1,5 +1,5 @@
-//! What `apply` does about a changed image. The home begins an update by itself; this says so beforehand, follows
-//! it, and has it go back if it fails.
+//! What `apply` does about a changed image. The home begins an update by itself; this says so beforehand, sets
+//! its limits, and follows it.
 
 use crate::apps::update::{UpdateLimits, follow_order, send_order};
 use crate::console::outcome::Wait;
@@ -43,6 +43,9 @@ impl ChangedImages {
         let (wait_s, timeout_s) = args.limits.seconds()?;
         let mut all = Self::default();
         let renamed = state.renamed_with_other_images(spec);
+        if let Some(name) = renamed.first().filter(|_| !args.no_snapshot) {
+            return Err(to_apply_separately(name, "it is renamed too"));
+        }
         all.notes.extend(renamed.iter().map(|name| without_snapshot(name, "it is renamed too")));
         for name in state.changed_images(spec).into_keys() {
             if state.updates.get(&name).is_some_and(|update| update.can_be_undone(unix_ms())) {
@@ -53,7 +56,13 @@ impl ChangedImages {
                 ));
             }
             let hindrance = state.why_no_update(&name, &spec.services[&name]);
+            // Otherwise it has no snapshots even if nothing else changes.
+            let could_have_one =
+                state.declared_service(&name).is_some_and(|was| state.why_no_update(&name, was).is_none());
             let (note, order) = match &hindrance {
+                Some(why) if could_have_one && !args.no_snapshot => {
+                    return Err(to_apply_separately(&name, why));
+                }
                 Some(why) => (without_snapshot(&name, why), None),
                 None if args.no_snapshot => {
                     (without_snapshot(&name, "you have asked for none"), Some(UpdateOrder::Waive))
@@ -124,6 +133,13 @@ pub fn renew_images(paths: &Paths) -> Result<(), CommandError> {
     Ok(())
 }
 
+fn to_apply_separately(name: &ServiceName, why: &str) -> CommandError {
+    CommandError::new(format!(
+        "{name} would get another image without a snapshot, because {why}; nothing was changed"
+    ))
+    .with_hint("apply these changes separately, or use `thermidor apply --no-snapshot`")
+}
+
 fn without_snapshot(name: &ServiceName, why: &str) -> String {
     format!(
         "warning: {name} gets another image without a snapshot, because {why}: only a backup undoes what that does to \
@@ -166,16 +182,21 @@ mod tests {
     }
 
     #[test]
-    fn the_new_image_of_a_renamed_service_gets_no_snapshot_but_a_warning() {
-        let (state, args) = (serving_home(3, 1), ApplyLine::parse_from(["apply"]).args);
-        let mut spec = state.spec().unwrap().clone();
-        let mut service = spec.services.remove(&mail()).unwrap();
-        service.image = Some("example/plain:2".into());
-        spec.services.insert("post".parse().unwrap(), service);
-        let notes = ChangedImages::of(&state, &spec, &args).unwrap().notes.concat();
-        assert!(
-            notes.contains("post gets another image without a snapshot, because it is renamed"),
-            "{notes}"
-        );
+    fn a_new_tag_with_another_name_or_other_volumes_needs_no_snapshot() {
+        let state = serving_home(3, 1);
+        let mut tagged = state.spec().unwrap().clone();
+        tagged.services.get_mut(&mail()).unwrap().image = Some("example/plain:2".into());
+        let (mut renamed, mut unmounted) = (tagged.clone(), tagged);
+        let service = renamed.services.remove(&mail()).unwrap();
+        renamed.services.insert("post".parse().unwrap(), service);
+        unmounted.services.get_mut(&mail()).unwrap().volumes.clear();
+
+        for (spec, why) in [(renamed, "it is renamed too"), (unmounted, "its volumes change too")] {
+            let of = |line: &[&str]| ChangedImages::of(&state, &spec, &ApplyLine::parse_from(line).args);
+            let refusal = of(&["apply"]).unwrap_err();
+            assert!(refusal.text.contains(why), "{refusal:?}");
+            let notes = of(&["apply", "--no-snapshot"]).unwrap().notes.concat();
+            assert!(notes.contains(&format!("without a snapshot, because {why}")), "{notes}");
+        }
     }
 }
