@@ -9,7 +9,7 @@ pub enum Caveat {
     NoVpn,
     /// A site leads to a part without the logins and filters of its Traefik labels.
     NoMiddlewares,
-    /// The app has a copy of a folder or volume that it would share with other apps.
+    /// The app has a copy of a file, folder or volume that it would share with other apps.
     OwnCopies,
 }
 

@@ -19,6 +19,9 @@ type Services = BTreeMap<ServiceName, Draft>;
 /// The home adds the web server and its volume after the apps are read.
 const RESERVED_NAMES: [&str; 3] = [HOME_ITSELF, "web", "web-certificates"];
 
+const CONFIGURATION_ENDINGS: [&str; 12] =
+    ["cfg", "cnf", "conf", "crt", "env", "ini", "key", "pem", "sh", "toml", "yaml", "yml"];
+
 /// A folder, file or volume that apps of several projects mount, and one of them writes to.
 struct CommonMount {
     /// That of the outermost mount.
@@ -180,6 +183,12 @@ fn folder_name(path: &str, is_free: impl Fn(&str) -> bool, inputs: &SpecInputs<'
         .find(|name| !has_other_data(name))
 }
 
+/// Whether a file is of a kind that apps only read, even where its mount lacks `:ro`.
+fn is_configuration(source: &str) -> bool {
+    let ending = source.rsplit_once('.').map(|(_, ending)| ending);
+    source.starts_with("/etc/") || ending.is_some_and(|ending| CONFIGURATION_ENDINGS.contains(&ending))
+}
+
 /// Reports what several apps mount and don't share.
 pub(super) fn report_own_copies(services: &mut Services, inputs: &SpecInputs<'_>, findings: &mut Findings) {
     for common in common_mounts(services, inputs) {
@@ -198,22 +207,25 @@ pub(super) fn report_own_copies(services: &mut Services, inputs: &SpecInputs<'_>
         let newcomer = common.places.keys().rfind(|app| !common.has_copy(app, inputs));
         let Some(name) = newcomer.or(common.places.keys().next_back()) else { continue };
         let place = services[name].place;
-        // Such a file is usually a configuration that lacks `:ro`.
-        if common.is_file(inputs) {
+        let is_file = common.is_file(inputs);
+        if is_file && is_configuration(&common.source) {
             findings.notice(place, format!("{text}. To share it, mount the folder that has it"));
             continue;
         }
 
-        let entry = folder_name(path, |name| !services.contains_key(name), inputs);
-        let entry = entry.map_or("NAME".to_owned(), |name| name.to_string());
-        let path =
-            if is_rooted(path) || path.starts_with('.') { path.to_owned() } else { format!("./{path}") };
-        let fetch = match common.places.keys().find(|app| common.has_copy(app, inputs)) {
-            Some(owner) => format!("fetch the files of {owner} into {path} with `thermidor cp`, "),
-            None => String::new(),
+        let remedy = if is_file {
+            "add `:ro` to its mounts if no app writes to it, or else mount the folder that has it".to_owned()
+        } else {
+            let entry = folder_name(path, |name| !services.contains_key(name), inputs);
+            let entry = entry.map_or("NAME".to_owned(), |name| name.to_string());
+            let path =
+                if is_rooted(path) || path.starts_with('.') { path.to_owned() } else { format!("./{path}") };
+            let fetch = match common.places.keys().find(|app| common.has_copy(app, inputs)) {
+                Some(owner) => format!("fetch the files of {owner} into {path} with `thermidor cp`, "),
+                None => String::new(),
+            };
+            format!("to share it, {fetch}{first}add `{entry}: {{ folder: {path:?} }}` under `apps:`")
         };
-        let remedy =
-            format!("to share it, {fetch}{first}add `{entry}: {{ folder: {path:?} }}` under `apps:`");
 
         let found =
             FoundCaveat { caveat: Caveat::OwnCopies, place, text, remedy, is_known: newcomer.is_none() };

@@ -16,7 +16,8 @@ fn read_for(state: &State, apps: &str, files: Files<'_>) -> Result<(HomeSpec, St
         let found = files.iter().find(|(name, _)| *name == path);
         found.map(|(_, text)| text.to_string()).ok_or_else(|| FileError::Missing("it is not there".into()))
     };
-    let destination = Destination { state: Some(state), is_file: &|path| path.ends_with(".conf") };
+    let destination =
+        Destination { state: Some(state), is_file: &|path| path.ends_with(".conf") || path.ends_with(".db") };
     let (spec, notices, _) =
         parse_for(destination, &text, "home.yaml", &env, &file).map_err(|e| e.to_string())?;
     Ok((spec, notices.iter().map(|notice| notice.message.as_str()).collect()))
@@ -154,13 +155,14 @@ fn copies_that_a_home_has_are_neither_merged_nor_hidden() {
 }
 
 #[test]
-fn a_volume_or_a_folder_around_a_project_is_refused_and_a_file_is_copied() {
+fn a_volume_a_data_file_or_a_folder_around_a_project_is_refused_and_a_configuration_is_copied() {
     let volume = service("volumes: [ 'v:/v' ]") + "volumes: { v: { external: true } }";
     let file = service("volumes: [ '../a.conf:/a.conf' ]");
     for (one, two, is_refused) in [
         (volume.clone(), volume, true),
         (service("volumes: [ '..:/all:ro' ]"), service("volumes: [ './db:/db' ]"), true),
         (file.clone(), file, false),
+        (service("volumes: [ '../a.db:/a.db' ]"), service("volumes: [ '../a.db:/a.db:ro' ]"), true),
     ] {
         let files = [("one/compose.yaml", one.as_str()), ("two/compose.yaml", two.as_str())];
         let read = read_for(&joined(1), BOTH, &files);

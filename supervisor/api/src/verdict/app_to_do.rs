@@ -11,7 +11,7 @@ pub(super) fn unaccepted_caveat(spec: &HomeSpec) -> Option<Problem> {
     let what = match caveat {
         Caveat::NoVpn => "bypasses any VPN on its external network",
         Caveat::NoMiddlewares => "has a site without the middlewares of its Traefik labels, such as a login",
-        Caveat::OwnCopies => "has its own copy of a folder or volume that another app mounts too",
+        Caveat::OwnCopies => "has its own copy of a file, folder or volume that another app mounts too",
     };
     let hint = format!(
         "`thermidor apply` says how to change that; to keep it, add `accept: [ {} ]` to its entry with `thermidor edit`",
