@@ -50,6 +50,9 @@ pub struct ImportArgs {
     /// Do not ask for confirmation.
     #[arg(long, short)]
     yes: bool,
+    /// Let --yes accept other images, and jobs that run again.
+    #[arg(long, requires = "yes")]
+    force: bool,
 }
 
 pub fn main(paths: &Paths, args: &ImportArgs) -> Result<(), CommandError> {
@@ -122,13 +125,17 @@ pub fn main(paths: &Paths, args: &ImportArgs) -> Result<(), CommandError> {
     }
     let declared = state.declared_service(name);
     crate::every_day::checks::firewall::warn_of_closed(paths, &NeededPorts::of_services(declared));
-    let question = match (undeclared.is_empty(), first.unlike.is_empty()) {
-        (true, true) => "Import?",
-        (true, false) => "Import with these images?",
-        (false, true) => "Import without these mounts?",
-        (false, false) => "Import with these images, and without these mounts?",
-    };
-    if !agreed(args, question)? {
+    let risks = [
+        (!first.unlike.is_empty(), "with these images"),
+        (
+            app.once.iter().any(|job| !copy.completed_jobs.contains(job)),
+            "with these jobs running on the data",
+        ),
+        (!undeclared.is_empty(), "without these mounts"),
+    ];
+    let risks: Vec<&str> =
+        risks.into_iter().filter_map(|(is_there, words)| is_there.then_some(words)).collect();
+    if !agreed(args, &question(args, &risks)?)? {
         return Ok(());
     }
     if !first.versions.is_empty() {
@@ -197,6 +204,19 @@ fn show(copy: &DataCopy, containers: &[ProjectContainer]) {
             container.name
         ));
     }
+}
+
+/// What a person is asked. `--yes` alone answers only the plain question.
+fn question(args: &ImportArgs, risks: &[&str]) -> Result<String, CommandError> {
+    if risks.is_empty() {
+        return Ok("Import?".to_owned());
+    }
+    let risks = risks.join(", and ");
+    if args.yes && !args.force && !args.dry_run {
+        return Err(CommandError::new(format!("`--yes` does not import {risks}; nothing was changed"))
+            .with_hint("if the warnings above do not matter, add `--force`"));
+    }
+    Ok(format!("Import {risks}?"))
 }
 
 /// `false` for a dry run.
@@ -338,5 +358,23 @@ impl OldContainers for DockerContainers<'_> {
                 container.name
             ));
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_script_takes_a_risk_only_with_force() {
+        let asked = |yes, force, risks: &[&str]| {
+            let app = ServiceName::new("wiki").unwrap();
+            question(&ImportArgs { app, start_empty: false, dry_run: false, yes, force }, risks).ok()
+        };
+        let risks = ["with these images"];
+        assert_eq!(asked(true, false, &[]).as_deref(), Some("Import?"));
+        assert_eq!(asked(false, false, &risks).as_deref(), Some("Import with these images?"));
+        assert_eq!(asked(true, false, &risks), None);
+        assert!(asked(true, true, &risks).is_some());
     }
 }

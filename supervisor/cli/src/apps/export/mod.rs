@@ -7,6 +7,7 @@ mod snapshots;
 use crate::apps::compose_project::ProjectEngine;
 use crate::arguments::{refused, until_signal};
 use crate::change::home_yaml;
+use crate::console::question::ensure_confirmed;
 use anyhow::{Context as _, anyhow, ensure};
 use clap::Args;
 use std::collections::BTreeSet;
@@ -60,12 +61,16 @@ pub struct ExportArgs {
     app: ServiceName,
     /// A new or empty folder on this radiator.
     folder: PathBuf,
+    /// Do not ask before exporting a copy that may be out of date.
+    #[arg(long, short)]
+    yes: bool,
 }
 
 pub fn main(paths: &Paths, args: &ExportArgs) -> Result<(), CommandError> {
     home_yaml::ensure_no_witness(paths)?;
     let ask = || client::ask(paths, request::Export { service: args.app.clone() });
-    let plan = plan_after_end(&args.app, ask, ENDING_MAX)?;
+    let accept_outdated = || if args.yes { Ok(()) } else { ensure_confirmed("Export this copy?", None) };
+    let plan = plan_after_end(&args.app, ask, accept_outdated, ENDING_MAX)?;
     let name = SnapshotName::new(SnapshotPurpose::export_name(clock::unix_ms())).map_err(refused)?;
     let export = Export { paths, args, plan, name };
     let unreadable = export.run().map_err(|e| refused(format!("{e:#}; nothing was exported")))?;
@@ -118,6 +123,7 @@ pub fn main(paths: &Paths, args: &ExportArgs) -> Result<(), CommandError> {
 fn plan_after_end(
     app: &ServiceName,
     mut ask: impl FnMut() -> Result<ExportAnswer, CommandError>,
+    accept_outdated: impl FnOnce() -> Result<(), CommandError>,
     patience: Duration,
 ) -> Result<ExportPlan, CommandError> {
     let mut waits_since = None;
@@ -129,6 +135,7 @@ fn plan_after_end(
                     eprintln!(
                         "warning: this radiator can't reach the home's leader, so its copy of {app} may be out of date"
                     );
+                    accept_outdated()?;
                 }
                 return Ok(*plan);
             }
@@ -425,9 +432,24 @@ mod tests {
         let app = ServiceName::new("wiki").unwrap();
         let ending = || Ok(ExportAnswer::Ending { radiator: "salon".into() });
         let mut answers = [ending(), Err(CommandError::new("refused"))].into_iter();
-        let plan = plan_after_end(&app, || answers.next().unwrap(), ENDING_MAX);
+        let plan = plan_after_end(&app, || answers.next().unwrap(), || Ok(()), ENDING_MAX);
         assert!(plan.is_err_and(|e| e.text == "refused"));
-        assert!(plan_after_end(&app, ending, Duration::ZERO).is_err());
+        assert!(plan_after_end(&app, ending, || Ok(()), Duration::ZERO).is_err());
+    }
+
+    #[test]
+    fn a_copy_that_may_be_out_of_date_leaves_only_with_consent() {
+        let is_exported = |is_current: bool, agrees: bool| {
+            let ready = || {
+                let radiator = "salon".parse().unwrap();
+                let plan = ExportPlan { radiator, volumes: [].into(), project: None, warnings: Vec::new() };
+                Ok(ExportAnswer::Ready { plan: Box::new(plan), is_current })
+            };
+            let answer = || if agrees { Ok(()) } else { Err(CommandError::new("no")) };
+            plan_after_end(&ServiceName::new("wiki").unwrap(), ready, answer, ENDING_MAX).is_ok()
+        };
+        assert!(is_exported(true, false) && is_exported(false, true));
+        assert!(!is_exported(false, false));
     }
 
     #[test]
