@@ -35,7 +35,7 @@ YAML
 thermidor init maison --radiator salon --slow 20
 
 declare_films ""
-soon says "is not mounted.*host:" apply home.yaml --dry-run
+soon says "no disk is mounted.*host:" apply home.yaml --dry-run
 mount -t nfs4 10.0.2.15:/srv/films /mnt/films
 soon says "on the NAS 10.0.2.15:/srv/films.*shared: true.*type: nfs.*size:" apply home.yaml --yes
 holds offers_the_nas_before_a_larger_volume

@@ -8,6 +8,7 @@ use super::origins::{AppOrigins, OriginKind, resolve};
 use super::source::DataSource;
 use anyhow::{bail, ensure};
 use std::collections::BTreeSet;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use thermidor_model::app_data::{UNNAMED, is_within, needs_import};
 use thermidor_model::apply::CONTEXT_MAX_BYTES;
@@ -20,6 +21,9 @@ const TRAVELS_MAX: usize = 1400 << 10;
 /// Room for the archive's own head, bytes.
 const HEAD_BYTES: usize = 64;
 
+/// The folders in which disks are usually mounted.
+pub const MOUNT_FOLDERS: &[&str] = &["/media", "/mnt", "/run/media"];
+
 pub struct AppSurroundings<'a> {
     pub origins: AppOrigins<'a>,
     pub home_file: &'a Path,
@@ -28,6 +32,10 @@ pub struct AppSurroundings<'a> {
     /// The app as it is declared now.
     pub former: Option<&'a AppSpec>,
     pub former_archive: &'a FileArchive,
+    /// Then `~` is root's folder, and not the user's.
+    pub is_under_sudo: bool,
+    /// See [`MOUNT_FOLDERS`].
+    pub mount_folders: &'a [&'a str],
 }
 
 #[derive(Debug, Default)]
@@ -43,6 +51,8 @@ pub struct Arrangement {
     /// The origins of data that the app has already.
     pub followed: Vec<FollowedFolder>,
     pub warnings: Vec<String>,
+    /// New origins that are empty by mistake.
+    pub refusals: Vec<String>,
 }
 
 /// Sets the arrival of each content and the hash of the archive, and holds the app for `import` if Docker has its data.
@@ -91,6 +101,12 @@ pub fn arrange(app: &mut AppSpec, around: &AppSurroundings<'_>) -> anyhow::Resul
 
 fn travels(arrival: Arrival) -> bool {
     matches!(arrival, Arrival::File | Arrival::SettingsFolder)
+}
+
+/// Whether a path lies in a folder for mount points, and yet on the file system that is around that folder.
+fn lacks_its_disk(path: &Path, mount_folder: &Path) -> bool {
+    let device = |path: &Path| path.ancestors().find_map(|it| it.metadata().ok()).map(|about| about.dev());
+    path.starts_with(mount_folder) && device(path) == mount_folder.parent().and_then(device)
 }
 
 /// `nginx.conf` and `.env`, but not `conf.d`.
@@ -222,23 +238,38 @@ impl FoundContent {
         self.content.arrival == Arrival::File
     }
 
-    /// For a new mount from outside the project that has nothing in it.
-    fn absent_disk_warning(&self) -> Option<String> {
-        let Origin::Path(path) = &self.content.origin else { return None };
-        let is_bare = self.kind == OriginKind::EmptyFolder
+    /// Whether it is a new mount from outside the project that has nothing in it.
+    fn is_bare(&self) -> bool {
+        let is_empty = self.kind == OriginKind::EmptyFolder
             || (self.kind == OriginKind::Missing && !looks_like_a_file(&self.source.origin));
-        if !is_bare || self.was.is_some() || is_within(&self.source.at, "folder") {
-            return None;
-        }
-        let name = self.name();
-        if path.starts_with('~') {
+        let is_path = matches!(self.content.origin, Origin::Path(_));
+        is_empty && is_path && self.was.is_none() && !is_within(&self.source.at, "folder")
+    }
+
+    /// Why a bare mount is not the folder that its user means.
+    fn wrong_folder(&self, around: &AppSurroundings<'_>) -> Option<String> {
+        let Origin::Path(path) = &self.content.origin else { return None };
+        let (name, origin) = (self.name(), &self.source.origin);
+        if path.starts_with('~') && around.is_under_sudo {
             return Some(format!(
-                "{path} is {name} here, which has no files. Under sudo `~` is root's folder: write the full path if you mean your own"
+                "{path} is {name} under sudo, which has no files: write the full path that you mean"
             ));
         }
+
+        around.mount_folders.iter().any(|folder| lacks_its_disk(origin, Path::new(folder))).then(|| {
+            format!(
+                "{name} has no files, and no disk is mounted there: mount it, or use a named volume to start empty. {}",
+                host_advice(origin)
+            )
+        })
+    }
+
+    /// For a bare mount in another place.
+    fn absent_disk_warning(&self) -> Option<String> {
         (self.content.read_only || self.kind == OriginKind::EmptyFolder).then(|| {
             format!(
-                "{name} has no files: if it is a disk or a NAS, that is not mounted. {}",
+                "{} has no files: if it is a disk or a NAS, that is not mounted. {}",
+                self.name(),
                 host_advice(&self.source.origin)
             )
         })
@@ -278,7 +309,12 @@ impl ArchivePacker<'_> {
 
     fn first_arrival(&mut self, it: &FoundContent, is_settled: bool) -> anyhow::Result<Arrival> {
         let (name, is_required) = (it.name(), it.is_required());
-        self.out.warnings.extend(it.absent_disk_warning());
+        if it.is_bare() && !is_settled {
+            match it.wrong_folder(self.around) {
+                Some(why) => self.out.refusals.push(why),
+                None => self.out.warnings.extend(it.absent_disk_warning()),
+            }
+        }
         let real = it.source.origin.canonicalize().ok();
         let holds = |path: &Path| {
             path.canonicalize().ok().zip(real.as_ref()).is_some_and(|(path, real)| path.starts_with(real))

@@ -239,10 +239,13 @@ fn a_changed_file_arrives_and_data_stay(home: &Home) -> Result<()> {
     let settings = in_projects(home, "guestbook/nginx.conf")?;
     fs::write(&settings, fs::read_to_string(&settings)?.replace("Stay warm", "Stay warmer"))?;
     write_project_file(home, "guestbook/uploads/note", "changed in the folder\n")?;
-    declare_apps(home, &[APP])?;
+    ensure!(declare_apps(home, &[APP]).is_err(), "the app has changed the note too, so it is not sent");
     wait_for_page(home, GUESTBOOK_PORT, "/motto", "Stay warmer\n")?;
     wait_for_entries(home, GUESTBOOK_PORT, &["first", "second"])?;
-    check_uploads(home)
+    check_uploads(home)?;
+
+    write_project_file(home, "guestbook/uploads/note", "from the folder\nfrom the app\n")?;
+    declare_apps(home, &[APP])
 }
 
 /// It has the same names for its parts and its volume.
@@ -307,7 +310,7 @@ networks: { default: { ipam: { config: [ { subnet: 10.42.42.0/24 } ] } } }
     let warned = String::from_utf8(salon.thermidor(&["import", "diary", "--dry-run"], 120)?.stderr)?;
     assert!(warned.contains("warning: behind will have no network"), "{warned}");
     salon.run("docker", &["rm", "--force", "--volumes", "behind"])?;
-    home.run_here(&["import", "diary", "--yes"])?;
+    home.run_here(&["import", "diary", "--yes", "--force"])?;
     wait_for_entries(home, PORT, &["dear diary"])?;
     let found = home.run_here(&["exec", "diary/db", "getent", "hosts", "diary-web-1"])?;
     assert!(found.contains("10.42.42.42"), "{found}");

@@ -47,6 +47,10 @@ fn apply(home: &Home, flags: &[&str]) -> Result<String> {
     Ok(text)
 }
 
+fn failed_apply(home: &Home, flag: &str) -> Result<String> {
+    home.expect_refusal_on(MAISON[0], &["apply", &home_file(home), flag])
+}
+
 fn in_web(home: &Home, script: &str) -> Result<String> {
     eventually(script, || in_part(home, "papers", "web", script))
 }
@@ -74,7 +78,7 @@ fn the_folders_of_an_app_are_alive() -> Result<()> {
 fn a_single_file_is_overwritten_on_request(home: &Home) -> Result<()> {
     in_web(home, "echo own >/local.php")?;
     write_project_file(home, "papers/local.php", "second")?;
-    ensure!(apply(home, &[])?.contains("keeps its own version"));
+    ensure!(failed_apply(home, "--yes")?.contains("keeps its own version"));
     assert_eq!(in_web(home, "cat /local.php")?, "own");
     apply(home, &["--overwrite", "papers"])?;
     assert_eq!(in_web(home, "cat /local.php")?, "second");
@@ -88,7 +92,7 @@ fn edits_arrive(home: &Home) -> Result<()> {
     apply(home, &[])?;
     assert_eq!(in_web(home, "cat /config/app.yml; echo own >/config/app.yml")?, "second");
     write_project_file(home, "papers/config/app.yml", "third")?;
-    ensure!(apply(home, &[])?.contains("keeps its own version"));
+    ensure!(failed_apply(home, "--yes")?.contains("keeps its own version"));
     assert_eq!(in_web(home, "cat /config/app.yml")?, "own");
     apply(home, &["--overwrite", "papers"])?;
     assert_eq!(in_web(home, "cat /config/app.yml")?, "third");
@@ -180,17 +184,12 @@ fn a_disk_is_left_where_it_is(home: &Home) -> Result<()> {
         )
     };
     declare("")?;
-    for (script, words) in [
-        ("mkdir -p /run/media/disk", "is not mounted"),
-        (
-            "mount -t tmpfs disk /run/media/disk; head -c 2M /dev/zero >/run/media/disk/a",
-            "another file system",
-        ),
-    ] {
-        shell(script)?;
-        let said = apply(home, &["--dry-run"])?;
-        ensure!(said.contains(words) && said.contains(LINE), "{said}");
-    }
+    shell("mkdir -p /run/media/disk")?;
+    let said = failed_apply(home, "--dry-run")?;
+    ensure!(said.contains("no disk is mounted") && said.contains(LINE), "{said}");
+    shell("mount -t tmpfs disk /run/media/disk; head -c 2M /dev/zero >/run/media/disk/a")?;
+    let said = apply(home, &["--dry-run"])?;
+    ensure!(said.contains("another file system") && said.contains(LINE), "{said}");
     shell("head -c 70M /dev/zero >/run/media/disk/b")?;
     let refusal = home.expect_refusal_on(MAISON[0], &["apply", &home_file(home)])?;
     ensure!(refusal.split_once(LINE).is_some_and(|(_, later)| later.contains("`size: ")), "{refusal}");

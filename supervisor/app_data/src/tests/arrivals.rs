@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::time::SystemTime;
 use thermidor_model::app_data::UNNAMED;
-use thermidor_model::spec::{AppSpec, Arrival};
+use thermidor_model::spec::{AppSpec, Arrival, Origin};
 use thermidor_model::testing::app_with_contents;
 use thermidor_services::docker::compose_project::ComposeProject;
 
@@ -41,12 +41,15 @@ impl AppliedApp {
     }
 
     pub fn apply(&mut self, ends: &TwoEnds, mut app: AppSpec) -> anyhow::Result<Arrangement> {
+        let mount_folder = ends.here.join("mnt");
         let around = AppSurroundings {
             origins: self.origins(ends),
             home_file: &ends.here.join("home.yaml"),
             data: &ends.volume,
             former: self.app.as_ref(),
             former_archive: &self.archive,
+            is_under_sudo: true,
+            mount_folders: &[mount_folder.to_str().unwrap()],
         };
         let arranged = arrange(&mut app, &around)?;
         self.archive = arranged.archive.as_deref().map(FileArchive::unpack).transpose()?.unwrap_or_default();
@@ -219,4 +222,24 @@ fn a_volume_from_before_a_copy_shows_what_it_lacks() {
     assert_eq!(lacking(), [("folder/later", true)]);
     put(&ends.volume, "folder/later/page", "the app's");
     assert_eq!(lacking(), [("folder/later", false)]);
+}
+
+#[test]
+fn a_new_mount_is_refused_if_its_disk_is_absent_or_sudo_has_changed_its_meaning() {
+    let ends = TwoEnds::new();
+    fs::create_dir_all(ends.here.join("mnt/disk")).unwrap();
+    put(&ends.here, "mnt/full/film", "1");
+    for (path, is_refused) in [
+        ("./mnt/disk", true),
+        ("./mnt/disk/films", true),
+        ("~/thermidor-has-no-such-folder", true),
+        ("./mnt/full", false),
+        ("./srv/new", false),
+    ] {
+        let mut app = app_with_contents(&[("outside/data", Arrival::Empty)]);
+        app.contents.get_mut("outside/data").unwrap().origin = Origin::Path(path.into());
+        let mut home = AppliedApp::default();
+        assert_eq!(!home.apply(&ends, app.clone()).unwrap().refusals.is_empty(), is_refused, "{path}");
+        assert!(home.apply(&ends, app).unwrap().refusals.is_empty(), "{path} is declared already");
+    }
 }

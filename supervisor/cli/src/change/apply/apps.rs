@@ -13,7 +13,7 @@ use std::path::Path;
 use thermidor_api::CommandError;
 use thermidor_api::format::bytes;
 use thermidor_app_data::archive::FileArchive;
-use thermidor_app_data::arrivals::{AppSurroundings, Arrangement, arrange};
+use thermidor_app_data::arrivals::{AppSurroundings, Arrangement, MOUNT_FOLDERS, arrange};
 use thermidor_app_data::context_files::ContextFiles;
 use thermidor_app_data::copy::DataCopy;
 use thermidor_app_data::media::media_advice;
@@ -135,8 +135,17 @@ impl AppFolders {
             data: &paths.data,
             former,
             former_archive: &former_archive,
+            is_under_sudo: std::env::var_os("SUDO_USER").is_some_and(|user| user != "root"),
+            mount_folders: MOUNT_FOLDERS,
         };
-        let Arrangement { archive, changed, missing, empty, followed, warnings } = arrange(app, &around)?;
+        let Arrangement { archive, changed, missing, empty, followed, mut warnings, refusals } =
+            arrange(app, &around)?;
+        // Without a home, nothing tells whether a mount is new.
+        if is_live {
+            self.refusals.extend(refusals.iter().map(|words| format!("{name}: {words}")));
+        } else {
+            warnings.extend(refusals);
+        }
         warnings.iter().for_each(|words| eprintln!("warning: {name}: {words}"));
         self.archives.extend(app.files_hash.clone().zip(archive.map(SharedBytes::from)));
         self.changed.insert(name.clone(), changed);

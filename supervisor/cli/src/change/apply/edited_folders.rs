@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use thermidor_api::CommandError;
 use thermidor_api::format::bytes;
-use thermidor_app_data::live::edits::FolderEdits;
+use thermidor_app_data::live::edits::{EditSummary, FolderEdits};
 use thermidor_app_data::live::followed::{FolderBeginning, FollowedFolder};
 use thermidor_app_data::live::writers::WrittenFiles;
 use thermidor_app_data::media::{LARGE_BYTES, MediaFolder, host_advice};
@@ -37,10 +37,20 @@ struct EditedFolder {
 }
 
 #[derive(Default)]
-pub struct EditedFolders(Vec<EditedFolder>);
+pub struct EditedFolders {
+    folders: Vec<EditedFolder>,
+    /// A line for each folder whose edits can't be sent until a person has done something.
+    unsent: Vec<String>,
+}
+
+/// Whether some of a folder's edits stay behind.
+fn leaves_edits(summary: &EditSummary, overwrites: bool) -> bool {
+    let has_conflicts = !overwrites && !summary.conflicts.is_empty();
+    has_conflicts || !summary.busy.is_empty() || !summary.databases.is_empty()
+}
 
 impl EditedFolders {
-    /// An app that can't be asked gets a warning, and its edits wait for the next `apply`.
+    /// An app that can't be reached only gets a warning: it may have no edits, and its radiator may be off for months.
     pub fn find(paths: &Paths, state: &State, apps: &[FollowedApp], overwritten: &[ServiceName]) -> Self {
         let (written, has_given_up) = (WrittenFiles::default(), AtomicBool::new(false));
         let apps: Vec<&FollowedApp> = apps.iter().filter(|app| !app.folders.is_empty()).collect();
@@ -55,14 +65,14 @@ impl EditedFolders {
                 .map(|folder| app.edits(paths, state, folder, &mut line, &written))
                 .collect();
             has_given_up.fetch_or(line.has_given_up(), Ordering::Relaxed);
-            (app, edits)
+            (app, edits, line.has_given_up())
         });
-        let mut all = Vec::new();
-        for (app, of_folders) in found {
+        let (mut folders, mut unsent) = (Vec::new(), Vec::new());
+        for (app, of_folders, is_unreachable) in found {
             let overwrites = overwritten.contains(&app.name);
             for (folder, edits) in app.folders.iter().zip(of_folders) {
                 match edits {
-                    Ok(edits) => all.push(EditedFolder { app: app.name.clone(), edits, overwrites }),
+                    Ok(edits) => folders.push(EditedFolder { app: app.name.clone(), edits, overwrites }),
                     Err(e) if folder.beginning == FolderBeginning::Delivered => {
                         eprintln!(
                             "warning: can't tell whether {} has changed {}; if so, it keeps its version: {e:#}",
@@ -70,12 +80,16 @@ impl EditedFolders {
                         )
                     }
                     Err(e) => {
-                        eprintln!("warning: {}: edits in {} are not sent: {e:#}", app.name, folder.name)
+                        eprintln!("warning: {}: edits in {} are not sent: {e:#}", app.name, folder.name);
+                        unsent.extend(
+                            (!is_unreachable)
+                                .then(|| format!("{} may lack edits in {}", app.name, folder.name)),
+                        );
                     }
                 }
             }
         }
-        Self(all)
+        Self { folders, unsent }
     }
 
     /// The edits that the changed apps must find when they restart, and those that can wait for the declaration.
@@ -84,17 +98,17 @@ impl EditedFolders {
         let shared: Vec<&ServiceName> = apps.flat_map(|app| app.shared_folders()).collect();
         let is_needed =
             |it: &EditedFolder| changed.contains(&it.app.to_string()) || shared.contains(&&it.app);
-        let (early, late) = self.0.into_iter().partition(is_needed);
-        (Self(early), Self(late))
+        let (early, late) = self.folders.into_iter().partition(is_needed);
+        (Self { folders: early, unsent: Vec::new() }, Self { folders: late, unsent: self.unsent })
     }
 
     pub fn sends_files(&self) -> bool {
-        self.0.iter().any(|it| it.edits.sends_files(it.overwrites))
+        self.folders.iter().any(|it| it.edits.sends_files(it.overwrites))
     }
 
     pub fn changes(&self) -> Vec<Change> {
         let mut all = Vec::new();
-        for it in self.0.iter().filter(|it| it.edits.sends_files(it.overwrites)) {
+        for it in self.folders.iter().filter(|it| it.edits.sends_files(it.overwrites)) {
             let summary = &it.edits.summary;
             let replaced = it.overwrites.then_some((
                 Kind::Changed,
@@ -113,7 +127,7 @@ impl EditedFolders {
 
     /// Warns of what is not sent. With `may_ask`, a person on a terminal decides about conflicts.
     pub fn settle(&mut self, may_ask: bool) -> Result<(), CommandError> {
-        for EditedFolder { app, edits, overwrites } in &mut self.0 {
+        for EditedFolder { app, edits, overwrites } in &mut self.folders {
             let summary = &edits.summary;
             if !summary.deleted.is_empty() {
                 eprintln!(
@@ -130,7 +144,8 @@ impl EditedFolders {
             if !summary.databases.is_empty() {
                 eprintln!(
                     "warning: {app}: not sent, because a database is only replaced as a whole: {}. To use yours, run \
-                     `thermidor stop {app}`, copy it with `thermidor cp`, and run `thermidor start {app}`",
+                     `thermidor stop {app}`, copy it with `thermidor cp`, and run `thermidor start {app}`. Then, \
+                     or to keep the app's, move yours out of its folder",
                     summary.databases
                 );
             }
@@ -153,7 +168,7 @@ impl EditedFolders {
         Ok(())
     }
 
-    /// One folder's failure does not hold up the others.
+    /// Fails if any edit stays behind. One folder's failure does not hold up the others.
     pub fn send(self, paths: &Paths) -> Result<(), CommandError> {
         let send = |it: EditedFolder, shown_bytes: u64| {
             let mut line = CopyConnection::waiting(paths, &it.app, shown_bytes, SEND_PATIENCE);
@@ -162,10 +177,13 @@ impl EditedFolders {
             drop(line);
             (it, sent)
         };
-        let ends = side_by_side::transfer(self.0, |it| it.edits.summary.bytes, send);
-        let mut failures = Vec::new();
+        let ends = side_by_side::transfer(self.folders, |it| it.edits.summary.bytes, send);
+        let mut failures = self.unsent;
         for (EditedFolder { app, edits, overwrites }, sent) in ends {
             let folder = &edits.folder.name;
+            if leaves_edits(&edits.summary, overwrites) {
+                failures.push(format!("{app} lacks some edits in {folder}"));
+            }
             match (sent, edits.sends_files(overwrites)) {
                 (Ok(_), false) => {}
                 (Err(e), false) => eprintln!("warning: {app}: can't record the state of {folder}: {e:#}"),
@@ -180,10 +198,8 @@ impl EditedFolders {
         }
         match failures.is_empty() {
             true => Ok(()),
-            false => {
-                Err(refused(failures.join("\n"))
-                    .with_hint("the rest is applied; run `thermidor apply` again"))
-            }
+            false => Err(refused(failures.join("\n"))
+                .with_hint("the rest is applied; follow any warning above, and run `thermidor apply` again")),
         }
     }
 }
@@ -239,6 +255,18 @@ pub fn ensure_acceptable(now: &State, spec: &HomeSpec, revision_was: u64) -> Res
 mod tests {
     use super::*;
     use thermidor_model::testing::{declare, done, serving_home};
+
+    #[test]
+    fn edits_that_stay_behind_are_a_failure_and_deletions_are_none() {
+        let mut summaries: [EditSummary; 4] = Default::default();
+        summaries[0].busy.count = 1;
+        summaries[1].databases.count = 1;
+        summaries[2].conflicts.count = 1;
+        summaries[3].deleted.count = 1;
+        let failures = |overwrites| summaries.each_ref().map(|it| leaves_edits(it, overwrites));
+        assert_eq!(failures(false), [true, true, true, false]);
+        assert_eq!(failures(true), [true, true, false, false]);
+    }
 
     #[test]
     fn a_plan_that_another_apply_has_overtaken_is_refused() {

@@ -128,8 +128,11 @@ pub fn carry_out(
         if edits.sends_files() {
             proposal.confirm(consent)?;
         }
-        edits.send(paths)?;
-        return if proposal.keep_sources(paths) { applied() } else { Ok(()) };
+        let sent = edits.send(paths);
+        if proposal.keep_sources(paths) {
+            applied()?;
+        }
+        return sent;
     }
     if proposal.difference.is_empty() {
         eprintln!("This machine lacks a build context, which applying the file brings back.");
