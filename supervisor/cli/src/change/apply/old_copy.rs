@@ -7,6 +7,7 @@ use std::path::Path;
 use thermidor_api::{CommandError, client, request};
 use thermidor_host::paths::Paths;
 use thermidor_model::State;
+use thermidor_model::spec::is_sealed_text;
 use thermidor_model::update::UpdateEnd;
 
 #[derive(Debug, PartialEq)]
@@ -23,7 +24,9 @@ pub fn of_all(
     file: &Path,
     text: &str,
 ) -> Result<Option<Warning>, CommandError> {
-    if is_last_applied(state, known_revision(paths, state, file)) {
+    // A witness has such a text without its values, so it can neither compare nor apply a file.
+    let is_sealed = state.declared.as_ref().is_some_and(|declared| is_sealed_text(&declared.text));
+    if is_sealed || is_last_applied(state, known_revision(paths, state, file)) {
         return Ok(None);
     }
     let copy = HomeCopy::of(paths, state)?;
