@@ -20,7 +20,7 @@ fn answer(stream: UnixStream, answers: &mut Value) -> std::io::Result<()> {
     BufReader::new(&stream).read_line(&mut line)?;
     let request: Value = serde_json::from_str(&line)?;
     let name = request["do"].as_str().unwrap_or_default();
-    if name == "apply" && answers["state"].is_array() {
+    if name == "apply" && answers["apply"][0].get("ok").is_some() {
         let revision = request["revision_was"].as_u64().unwrap_or_default() + 1;
         let declared = json!({ "revision": revision, "text": request["text"], "spec": request["spec"] });
         answers["state"][0]["ok"]["declared"] = declared;

@@ -185,6 +185,9 @@ fn keys(schema: &Value) -> BTreeSet<String> {
     found
 }
 
+/// The changelog has a step for each.
+const WITHDRAWN_KEYS: [&str; 1] = [r#".services.*.settings.dns.provider="infomaniak""#];
+
 #[test]
 fn every_key_of_home_yaml_of_released_versions_is_known() {
     let now = keys(&serde_json::to_value(thermidor_yaml::schema()).unwrap());
@@ -192,7 +195,8 @@ fn every_key_of_home_yaml_of_released_versions_is_known() {
         let schema: Value = serde_json::from_slice(&fs::read(version.join("schema.json")).unwrap()).unwrap();
         let then = keys(&schema);
         assert!(then.len() > 100, "{}: {then:?}", version.display());
-        let forgotten: Vec<_> = then.difference(&now).collect();
+        let forgotten: Vec<_> =
+            then.difference(&now).filter(|key| !WITHDRAWN_KEYS.contains(&key.as_str())).collect();
         assert_eq!(forgotten, Vec::<&String>::new(), "{}", version.display());
     }
 }

@@ -108,7 +108,7 @@ fn friends(paths: &Paths, look: bool) -> Result<FriendList, CommandError> {
 }
 
 fn offer_vault(paths: &Paths, yes: bool, question: &str) -> Result<(), CommandError> {
-    if yes || vault::has_vault(&client::ask(paths, request::State)?) || !confirmed(question)? {
+    if yes || !can_ask() || vault::has_vault(&client::ask(paths, request::State)?) || !confirmed(question)? {
         return Ok(());
     }
     vault::add(
