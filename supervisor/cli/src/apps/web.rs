@@ -74,14 +74,13 @@ fn report(paths: &Paths) -> Result<WebReport, CommandError> {
             .extend(state.own_certificate_hosts(service, settings).into_iter().map(String::from));
     }
     report.mail_hosts.retain(|host| state.mail_certificates.get(host).is_some_and(|it| it.root_id.is_some()));
-    if home.web_server().is_some() || !report.mail_hosts.is_empty() {
-        let pem: Option<String> = client::ask(paths, request::WebAuthority)?;
-        let root = pem.as_deref().map(WebRoot::read).transpose().map_err(refused)?;
-        report.root =
-            root.map(|root| RootReport { name: root.name, fingerprint: root.fingerprint, pem: root.pem });
-    }
 
-    let Some((_, server, settings)) = home.web_server() else { return Ok(report) };
+    let Some((_, server, settings)) = home.web_server() else {
+        if !report.mail_hosts.is_empty() {
+            report.root = root(paths)?;
+        }
+        return Ok(report);
+    };
     let published =
         |target| server.ports.iter().find(|port| port.target == target).map(|port| port.published);
     let radiator = state.members.values().find(|member| member.role == Role::Radiator);
@@ -112,7 +111,16 @@ fn report(paths: &Paths) -> Result<WebReport, CommandError> {
             trouble,
         });
     }
+
+    // Asked last, because the root may be made while the sites are tried.
+    report.root = root(paths)?;
     Ok(report)
+}
+
+fn root(paths: &Paths) -> Result<Option<RootReport>, CommandError> {
+    let pem: Option<String> = client::ask(paths, request::WebAuthority)?;
+    let root = pem.as_deref().map(WebRoot::read).transpose().map_err(refused)?;
+    Ok(root.map(|root| RootReport { name: root.name, fingerprint: root.fingerprint, pem: root.pem }))
 }
 
 fn text(report: &WebReport) -> Result<String, CommandError> {
