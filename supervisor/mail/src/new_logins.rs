@@ -87,7 +87,7 @@ mod tests {
             settings.accounts = [("marie".into(), MailAccountSpec { password, aliases: [].into() })].into();
         }
         let mut spec = home_spec(1);
-        spec.services.insert(ServiceName::new(service_name).unwrap(), service);
+        spec.services = [(ServiceName::new(service_name).unwrap(), service)].into();
         spec
     }
 
