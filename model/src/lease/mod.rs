@@ -18,8 +18,13 @@ pub use holder::{Holder, HolderAction, LeaseStatus};
 
 use crate::name::ServiceName;
 use std::fmt;
+use std::time::Duration;
 
 pub(crate) const MS: u64 = 1_000_000;
+
+/// How long a service stays frozen after its lease has run out, before it is killed. It is limited because a mount that
+/// holds its I/O blocks every `sync` on the machine.
+pub const PAUSE_MAX: Duration = Duration::from_secs(11 * 60);
 
 /// The latest time, by the reader's clock, that another machine describes as `ago_ns` ago: the other clock may run 5 %
 /// faster.

@@ -16,6 +16,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use thermidor_host::clock::boottime_ns;
 use thermidor_model::Backoff;
+use thermidor_model::lease::PAUSE_MAX;
 
 const SLOT: usize = 80;
 const NAME: usize = 48;
@@ -39,6 +40,29 @@ pub struct PageLease {
     pub epoch: u64,
     /// When it ends, CLOCK_BOOTTIME ns.
     pub until_ns: u64,
+}
+
+/// What a process may do for one epoch of a service.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Standing {
+    /// It may serve until then, CLOCK_BOOTTIME ns.
+    Held { until_ns: u64 },
+    /// The lease ran out then, and may still be renewed. Requests and clients wait.
+    Paused { since_ns: u64 },
+    /// The epoch is over on this radiator. Requests fail, and clients are reset.
+    Ended,
+}
+
+impl PageLease {
+    /// The standing of this lease's epoch at `now_ns`.
+    pub fn standing(self, now_ns: u64) -> Standing {
+        match self.until_ns {
+            0 => Standing::Ended,
+            until_ns if until_ns > now_ns => Standing::Held { until_ns },
+            since_ns if Duration::from_nanos(now_ns - since_ns) < PAUSE_MAX => Standing::Paused { since_ns },
+            _ => Standing::Ended,
+        }
+    }
 }
 
 /// Where a name was found last. The slot itself says whether it is still there.
@@ -121,6 +145,13 @@ impl LeasePage {
         // The clock is read last, since reading the page may wait.
         let held = self.held(name, 0).filter(|held| held.epoch == epoch && held.until_ns > boottime_ns());
         held.map(|held| held.until_ns)
+    }
+
+    /// Whether exactly this epoch is held, paused or ended now.
+    pub fn standing(&self, name: &str, epoch: u64) -> Standing {
+        let lease = self.held(name, 0).filter(|lease| lease.epoch == epoch);
+        // The clock is read last, since reading the page may wait.
+        lease.map_or(Standing::Ended, |lease| lease.standing(boottime_ns()))
     }
 
     /// The slots in use with their numbers, the damaged ones as errors.
@@ -250,6 +281,17 @@ mod tests {
         assert!(!reader.holds("mail", 4));
         LeasePage::create(&path).unwrap();
         assert_eq!(reader.held("notes", 0), None, "a new guard holds nothing");
+    }
+
+    #[test]
+    fn a_lease_that_runs_out_pauses_for_a_limited_time() {
+        let lease = PageLease { epoch: 3, until_ns: 100 };
+        let limit_ns = 100 + PAUSE_MAX.as_nanos() as u64;
+        assert_eq!(lease.standing(99), Standing::Held { until_ns: 100 });
+        assert_eq!(lease.standing(100), Standing::Paused { since_ns: 100 });
+        assert_eq!(lease.standing(limit_ns - 1), Standing::Paused { since_ns: 100 });
+        assert_eq!(lease.standing(limit_ns), Standing::Ended);
+        assert_eq!(PageLease { epoch: 3, until_ns: 0 }.standing(1), Standing::Ended);
     }
 
     #[test]
