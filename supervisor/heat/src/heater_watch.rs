@@ -61,7 +61,7 @@ pub fn answer(shared: &SharedHeat, _: ShowHeaters) -> HeaterNews {
 }
 
 /// Runs for as long as the daemon lives. While no other radiator heats, it only waits for a change of the state.
-pub async fn run(node: Node, shared: SharedHeat) {
+pub async fn run(node: Node, declaration: SealedDeclaration, shared: SharedHeat) {
     let (mut states, me) = (node.state(), node.id());
     while states.wait_for(|state| !HeaterWatch::to_ask(state, me).is_empty()).await.is_ok() {
         let mut switching: BTreeMap<NodeId, Errand> = BTreeMap::new();
@@ -84,7 +84,9 @@ pub async fn run(node: Node, shared: SharedHeat) {
                 watch.duties(&state, me)
             };
             for id in duties.switch_off {
-                let begin = || Errand(tokio::spawn(switch_off(node.clone(), shared.clone(), id)));
+                let begin = || {
+                    Errand(tokio::spawn(switch_off(node.clone(), declaration.clone(), shared.clone(), id)))
+                };
                 switching.entry(id).or_insert_with(begin);
             }
             telling.retain(|(id, notice), errand| {
@@ -92,9 +94,9 @@ pub async fn run(node: Node, shared: SharedHeat) {
             });
             for (id, message) in duties.tell {
                 telling.entry((id, message.notice)).or_insert_with(|| {
-                    let (node, shared) = (node.clone(), shared.clone());
+                    let (node, declaration, shared) = (node.clone(), declaration.clone(), shared.clone());
                     Errand(tokio::spawn(async move {
-                        tell(&node, id, &message).await;
+                        tell(&node, &declaration, id, &message).await;
                         shared.lock().heaters.note_told(id, asked_ms, message.notice);
                     }))
                 });
@@ -118,9 +120,8 @@ async fn ask(node: &Node, other: NodeId) -> Option<(NodeId, Option<HeaterNews>)>
 }
 
 /// Tries until this radiator or another one has succeeded.
-async fn switch_off(node: Node, shared: SharedHeat, radiator: NodeId) {
+async fn switch_off(node: Node, declaration: SealedDeclaration, shared: SharedHeat, radiator: NodeId) {
     let mut has_failed = false;
-    let declaration = SealedDeclaration::new(node.clone());
     loop {
         let state = declaration.state_with_settings();
         if !shared.lock().heaters.duties(&state, node.id()).switch_off.contains(&radiator) {
@@ -149,7 +150,7 @@ fn switch_of(node: &Node, state: &State, radiator: NodeId) -> anyhow::Result<Swi
 }
 
 /// Returns once the home has the event, or its mail has been sent from here.
-async fn tell(node: &Node, radiator: NodeId, message: &HeaterMessage) {
+async fn tell(node: &Node, declaration: &SealedDeclaration, radiator: NodeId, message: &HeaterMessage) {
     let HeaterMessage { notice, weight, key, text } = message;
     info!("{text}");
     let (mut mail_at, mut pause) = (Instant::now(), notifier::BACKOFF.first);
@@ -167,7 +168,7 @@ async fn tell(node: &Node, radiator: NodeId, message: &HeaterMessage) {
         if can_mail && mail_at <= Instant::now() {
             let code =
                 (*notice != HeaterNotice::Back).then_some(thermidor_model::ProblemCode::HeaterUnwatched);
-            match notifier::notify_directly(&SealedDeclaration::new(node.clone()), &state, code, text).await {
+            match notifier::notify_directly(declaration, &state, code, text).await {
                 Ok(()) => return,
                 Err(e) => warn!("can't mail a notification, trying again later: {e:#}"),
             }

@@ -29,6 +29,7 @@ const AGAIN: Duration = Duration::from_millis(100);
 /// Reports for as long as the daemon lives. `reports` gets each report, whether or not a leader does.
 pub async fn run(
     node: Node,
+    declaration: SealedDeclaration,
     leader: Leader,
     run_dir: PathBuf,
     shared: SharedObserved,
@@ -38,7 +39,6 @@ pub async fn run(
     let every = Duration::from_millis(node.state().borrow().timing.report_ms);
     let mut leadership = node.leadership();
     let mut blocked_ports = BlockedPorts::default();
-    let declaration = SealedDeclaration::new(node.clone());
     loop {
         let state = node.state().borrow();
         let reading = dial.read(&declaration.state_with_settings()).await;

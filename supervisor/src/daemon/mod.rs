@@ -146,7 +146,7 @@ fn start_radiator(tasks: &mut JoinSet<()>, context: Context, thermostat_stop: &T
         engine,
         shared,
         heat,
-        watch: home_watch::HomeWatch { reports, .. },
+        watch: home_watch::HomeWatch { reports, sealed, .. },
         containers,
         volumes,
         backups,
@@ -198,14 +198,14 @@ fn start_radiator(tasks: &mut JoinSet<()>, context: Context, thermostat_stop: &T
     tasks.spawn(backups::lateness::run(node.clone(), shared.tracker.clone()));
     tasks.spawn(backups::run(backups));
     tasks.spawn(time_zone::settle(node.clone()));
-    tasks.spawn(heater_watch::run(node.clone(), heat.clone()));
+    tasks.spawn(heater_watch::run(node.clone(), sealed.clone(), heat.clone()));
     tasks.spawn(history::run(node.clone(), paths.data.clone(), heat.clone()));
     let last_report = reports.subscribe();
     tasks.spawn(air_mail::run(node.clone(), shared.tracker.clone(), last_report.clone()));
     tasks.spawn(home_assistant::run(node.clone(), leader.clone(), shared.clone(), heat, last_report));
     // The two loops share a task, so a tick wakes one thread.
-    let reporter = reporter::run(node, leader, paths.run, shared, thermostat.dial(), reports);
-    tasks.spawn(futures::future::join(thermostat.run(), reporter).map(drop));
+    let reporter = reporter::run(node, sealed.clone(), leader, paths.run, shared, thermostat.dial(), reports);
+    tasks.spawn(futures::future::join(thermostat.run(sealed), reporter).map(drop));
 }
 
 /// The requests that this member answers for others, besides consensus.

@@ -132,9 +132,8 @@ impl Thermostat {
     }
 
     /// Runs until it is stopped, at the ticks of the reports.
-    pub async fn run(mut self) {
+    pub async fn run(mut self, declaration: SealedDeclaration) {
         let every = Duration::from_millis(self.node.state().borrow().timing.report_ms).min(STEP_MAX);
-        let declaration = SealedDeclaration::new(self.node.clone());
         loop {
             let state = declaration.state_with_settings();
             let measurements = self.step(&state).await;
