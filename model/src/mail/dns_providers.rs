@@ -76,7 +76,7 @@ const WITHDRAWN: &[Provider] = &[Provider { name: "infomaniak", keys: &[TOKEN] }
 /// What to do in place of naming a withdrawn provider.
 pub const WITHDRAWN_ADVICE: &str = "move the domain's DNS to another provider, or write `dns: manual`";
 
-/// What is wrong with a provider that is no longer offered; `None` for any other.
+/// What is wrong with a withdrawn provider; `None` for any other.
 pub fn withdrawal(name: &str) -> Option<String> {
     let is_withdrawn = WITHDRAWN.iter().any(|provider| provider.name == name);
     is_withdrawn.then(|| format!("the home can't maintain MX and SPF records at {name}"))

@@ -308,7 +308,7 @@ table! {
     InheritedCertificate: "Mail has an old certificate", "Le courrier a un ancien certificat", "Die Mail hat ein altes Zertifikat",
         "It is from an earlier release, and the home's root does not vouch for it.",
         "remove the secret that `thermidor status` names, and install the root from `thermidor web`";
-    DnsProviderWithdrawn: "The DNS provider is no longer offered", "Le fournisseur DNS n’est plus proposé", "Der DNS-Anbieter wird nicht mehr angeboten",
+    DnsProviderWithdrawn: "The DNS provider is not supported", "Le fournisseur DNS n’est pas pris en charge", "Der DNS-Anbieter wird nicht unterstützt",
         "The home still writes its address and DKIM keys there, but not MX and SPF.",
         "move the domain's DNS to another provider, or write `dns: manual`";
 }
