@@ -7,6 +7,7 @@ use crate::format::listed;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::fmt;
+use std::io::ErrorKind;
 use std::path::PathBuf;
 use thermidor_host::paths::Paths;
 
@@ -237,20 +238,26 @@ pub fn ensure_not_switching(paths: &Paths) -> Result<(), CommandError> {
         progress: Progress,
     }
 
-    // Most machines have no record, and only root can read one.
-    let bytes = std::fs::read(paths.switch_record()).unwrap_or_default();
-    match serde_json::from_slice(&bytes) {
-        Ok(Record { progress }) if progress.phase.is_under_way() => {
-            let text = format!(
-                "the home is switching to version {}: this machine {}",
-                progress.release, progress.phase
-            );
-            Err(CommandError::new(text).with_hint(
-                "try again in a minute. If it takes longer, `journalctl -u 'thermidor*'` shows why",
-            ))
-        }
-        _ => Ok(()),
+    let path = paths.switch_record();
+    let unreadable = |why: &dyn fmt::Display| {
+        CommandError::new(format!("can't read {}: {why}", path.display()))
+            .with_hint("it records the last switch of versions. If none is under way, delete it")
+    };
+    let bytes = match std::fs::read(&path) {
+        Ok(bytes) => bytes,
+        // Most machines have no record, and only root can read one.
+        Err(e) if matches!(e.kind(), ErrorKind::NotFound | ErrorKind::PermissionDenied) => return Ok(()),
+        Err(e) => return Err(unreadable(&e)),
+    };
+    let Record { progress } = serde_json::from_slice(&bytes).map_err(|e| unreadable(&e))?;
+    if !progress.phase.is_under_way() {
+        return Ok(());
     }
+
+    let text =
+        format!("the home is switching to version {}: this machine {}", progress.release, progress.phase);
+    Err(CommandError::new(text)
+        .with_hint("try again in a minute. If it takes longer, `journalctl -u 'thermidor*'` shows why"))
 }
 
 #[cfg(test)]
@@ -277,6 +284,11 @@ mod tests {
         assert!(
             !error_in(Phase::Ready).contains("switching") && !error_in(Phase::Done).contains("switching")
         );
+
+        std::fs::write(paths.switch_record(), "{").unwrap();
+        assert!(ensure_not_switching(&paths).unwrap_err().text.starts_with("can't read"));
+        std::fs::remove_file(paths.switch_record()).unwrap();
+        ensure_not_switching(&paths).unwrap();
     }
 
     #[test]
