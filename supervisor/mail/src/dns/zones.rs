@@ -38,7 +38,7 @@ pub(super) struct MailZones<'a> {
     resolver: &'a Resolver,
     writer: Option<Writer>,
     /// By mail domain. One that fails here is not asked again for each record: a provider may lock a wrong login out.
-    zones: BTreeMap<String, Result<DomainZone, String>>,
+    zones: BTreeMap<String, Result<DomainZone, DnsError>>,
 }
 
 impl<'a> MailZones<'a> {
@@ -53,7 +53,7 @@ impl<'a> MailZones<'a> {
                 }
                 Ok::<_, DnsError>(DomainZone { origin, source })
             };
-            let zone = zone.await.map_err(|e| e.to_string());
+            let zone = zone.await;
             zones.insert(domain, zone);
         }
         Self { settings, resolver, writer, zones }
@@ -120,31 +120,30 @@ impl<'a> MailZones<'a> {
         Ok(false)
     }
 
-    fn zone(&self, name: &str) -> Result<Option<&DomainZone>, String> {
+    fn zone(&self, name: &str) -> Result<Option<&DomainZone>, DnsError> {
         let zone = domain_of(self.settings, name).and_then(|domain| self.zones.get(domain));
-        zone.map(|zone| zone.as_ref().map_err(String::clone)).transpose()
+        zone.map(|zone| zone.as_ref().map_err(DnsError::clone)).transpose()
     }
 
-    async fn read(&self, name: &str, kind: Kind) -> Result<Vec<String>, String> {
-        let values = match (self.zone(name)?, &self.writer) {
+    async fn read(&self, name: &str, kind: Kind) -> Result<Vec<String>, DnsError> {
+        match (self.zone(name)?, &self.writer) {
             // What a provider calls an alias there stands beside the other records.
             (Some(zone), _) if kind == Kind::CNAME && name == zone.origin => Ok(Vec::new()),
             (Some(zone), Some(writer)) => writer.values(&zone.origin, name, kind).await,
             (Some(zone), None) => zone.source.values(name, kind).await,
             (None, _) => self.resolver.values(name, kind).await,
-        };
-        values.map_err(|e| e.to_string())
+        }
     }
 
     /// The host's own address is read where it is written, for a resolver may still have the one before.
-    async fn behind_alias(&self, target: &str, kind: Kind) -> Result<Vec<String>, String> {
+    async fn behind_alias(&self, target: &str, kind: Kind) -> Result<Vec<String>, DnsError> {
         if target == self.settings.hostname {
             let values = self.read(target, kind).await?;
             if !values.is_empty() {
                 return Ok(values);
             }
         }
-        self.resolver.values(target, kind).await.map_err(|e| e.to_string())
+        self.resolver.values(target, kind).await
     }
 
     /// A record that can't be read counts as one that brings in no other.
@@ -161,26 +160,23 @@ impl<'a> MailZones<'a> {
         included
     }
 
-    pub(super) async fn write(&self, planned: &PlannedRecord) -> Result<(), String> {
+    pub(super) async fn write(&self, planned: &PlannedRecord) -> anyhow::Result<()> {
         let name = planned.record.name.as_str();
         let (Some(zone), Some(writer)) = (self.zone(name)?, &self.writer) else {
-            return Err("no provider has this name".into());
+            anyhow::bail!("no provider has this name");
         };
         for edit in &planned.edits {
             let place = (zone.origin.as_str(), name, library_kind(edit.kind));
-            writer
-                .change(place, edit.kind.ttl_s(), &edit.add, &edit.remove)
-                .await
-                .map_err(|e| e.to_string())?;
+            writer.change(place, edit.kind.ttl_s(), &edit.add, &edit.remove).await?;
         }
         Ok(())
     }
 
     /// Reads a record's TTL back, and lowers it if it is too long and the provider allows that.
-    pub(super) async fn limit_ttl(&self, record: &WantedRecord) -> Result<(), String> {
+    pub(super) async fn limit_ttl(&self, record: &WantedRecord) -> Result<(), DnsError> {
         let (Some(zone), Some(writer)) = (self.zone(&record.name)?, &self.writer) else { return Ok(()) };
         let set = (zone.origin.as_str(), record.name.as_str(), library_kind(record.kind));
-        writer.limit_ttl(set, record.kind.ttl_s(), record.kind.ttl_max_s()).await.map_err(|e| e.to_string())
+        writer.limit_ttl(set, record.kind.ttl_s(), record.kind.ttl_max_s()).await
     }
 }
 
