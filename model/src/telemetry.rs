@@ -320,7 +320,7 @@ pub enum LeaseState {
 }
 
 /// The guard's request to the leader, sent every `renew_ms`.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LeaseRequest {
     pub node: NodeId,
     /// Epochs of services that were stopped or fenced: the leader need not wait for these leases.
@@ -330,6 +330,12 @@ pub struct LeaseRequest {
     /// The epoch in which the floating address is held here now.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub held_address: Option<u64>,
+    /// Epochs of services that are paused here. The answer says which of them are lost.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub paused: BTreeMap<ServiceName, u64>,
+    /// The same for the floating address.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub paused_address: Option<u64>,
     /// Whether the radiator's daemon answered within `daemon_absent_max_ms`. Without it nothing is granted.
     pub daemon_alive: bool,
     /// The latest notice that the guard has obeyed.
@@ -344,6 +350,12 @@ pub struct LeaseGrant {
     pub services: BTreeMap<ServiceName, u64>,
     /// The epoch of the floating address, if granted.
     pub address: Option<u64>,
+    /// The paused epochs of the request that no leader will grant again.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub lost: BTreeMap<ServiceName, u64>,
+    /// The same for the floating address.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub lost_address: Option<u64>,
     /// Length of the leases, counted from when the request was *sent*, ms.
     pub lease_ms: u64,
     /// Members and their addresses, so that a guard whose daemon is down can find the next leader.

@@ -122,8 +122,15 @@ impl GrantedLeases {
             members: state.members.iter().map(|(node, member)| (*node, member.address)).collect(),
             at_ms,
             extension: self.extension.as_mut().and_then(|it| it.answer(request, received_ns)),
+            lost: request.paused.clone(),
+            lost_address: request.paused_address.filter(|epoch| *epoch < state.address.epoch),
             ..LeaseGrant::default()
         };
+        // A service that was recorded as stopped keeps its epoch, but starts again only in a newer one.
+        grant.lost.retain(|name, epoch| {
+            !state.is_active_on(name, request.node) || state.services[name].epoch > *epoch
+        });
+
         let radiator = state.members.get(&request.node).is_some_and(|m| m.role == Role::Radiator);
         if !radiator || !request.daemon_alive {
             return grant;

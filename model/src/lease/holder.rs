@@ -1,7 +1,7 @@
-//! The radiator's side: what it may serve until when, and what has to be fenced now.
+//! The radiator's side: what it may serve until when, and what has to be paused or fenced now.
 
-use super::{LeaseScope, MS};
-use crate::name::NodeId;
+use super::{LeaseScope, MS, PAUSE_MAX};
+use crate::name::{NodeId, ServiceName};
 use crate::telemetry::{ExtensionNotice, LeaseGrant, LeaseRequest};
 use crate::timing::Timing;
 use std::collections::BTreeMap;
@@ -26,15 +26,46 @@ pub struct Holder {
 struct HeldLease {
     epoch: u64,
     serve_until_ns: u64,
-    fencing: bool,
+    stage: Stage,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Stage {
+    Serving,
+    Paused,
+    Fencing,
+}
+
+impl HeldLease {
+    fn serving(epoch: u64, until_ns: u64) -> Self {
+        Self { epoch, serve_until_ns: until_ns, stage: Stage::Serving }
+    }
+
+    /// When the guard has to pause it, ns.
+    fn pause_ns(&self, timing: &Timing) -> u64 {
+        self.serve_until_ns.saturating_sub(timing.fence_ms * MS / 2)
+    }
+
+    /// When it can no longer be renewed, ns. That is a little before the readers of the lease page give it up.
+    fn pause_end_ns(&self, timing: &Timing) -> u64 {
+        self.pause_ns(timing).saturating_add(PAUSE_MAX.as_secs() * 1000 * MS)
+    }
+
+    fn fence(&mut self, right: &LeaseScope, why: &'static str) -> HolderAction {
+        self.stage = Stage::Fencing;
+        HolderAction::Fence { right: right.clone(), epoch: self.epoch, why }
+    }
 }
 
 /// What the guard has to do.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum HolderAction {
-    /// The radiator may serve until then: publish it in the lease file.
+    /// The radiator may serve until then: publish it in the lease file, and continue what is paused.
     Serve { right: LeaseScope, epoch: u64, until_ns: u64 },
-    /// The right is lost: end it in the lease file, kill the service, then call [`Holder::fenced`].
+    /// The lease was not renewed in time, but may still be: freeze the service, or remove the floating address. The lease
+    /// file keeps its deadline.
+    Pause { right: LeaseScope, epoch: u64 },
+    /// The epoch is over here: end it in the lease file, kill the service, then call [`Holder::fenced`].
     Fence { right: LeaseScope, epoch: u64, why: &'static str },
 }
 
@@ -44,6 +75,10 @@ pub enum LeaseStatus {
     Held {
         epoch: u64,
         until_ns: u64,
+    },
+    /// It has run out, and goes on if the leader grants the same epoch again.
+    Paused {
+        epoch: u64,
     },
     Fencing {
         epoch: u64,
@@ -66,13 +101,13 @@ impl Holder {
         }
     }
 
-    /// Continues a lease that an earlier guard of this radiator published. If it has ended, or soon does, the next
-    /// [`Holder::tick`] fences it.
+    /// Continues a lease that an earlier guard of this radiator published. If it has run out, the next
+    /// [`Holder::tick`] pauses it, or fences it after [`PAUSE_MAX`].
     pub fn resume(&mut self, right: LeaseScope, epoch: u64, until_ns: u64) {
         if until_ns == 0 {
             self.ended.insert(right, epoch);
         } else {
-            self.leases.insert(right, HeldLease { epoch, serve_until_ns: until_ns, fencing: false });
+            self.leases.insert(right, HeldLease::serving(epoch, until_ns));
         }
     }
 
@@ -88,23 +123,31 @@ impl Holder {
     /// The request to send to the leader now. Every request contains the rights that ended here, because no answer
     /// confirms that the leader has received them.
     pub fn request(&self, now_ns: u64) -> LeaseRequest {
-        let mut returned = BTreeMap::new();
-        for (right, epoch) in &self.ended {
-            if let LeaseScope::Service(name) = right {
-                returned.insert(name.clone(), *epoch);
-            }
-        }
-        LeaseRequest {
+        let mut request = LeaseRequest {
             node: self.node,
-            returned,
-            returned_address: self.ended.get(&LeaseScope::Address).copied(),
-            held_address: match self.status(&LeaseScope::Address, now_ns) {
-                LeaseStatus::Held { epoch, .. } => Some(epoch),
-                LeaseStatus::Fencing { .. } | LeaseStatus::None => None,
-            },
             daemon_alive: self.daemon_alive(now_ns),
             extension: self.extension,
+            ..LeaseRequest::default()
+        };
+
+        for (right, epoch) in &self.ended {
+            match right {
+                LeaseScope::Service(name) => request.returned.extend([(name.clone(), *epoch)]),
+                LeaseScope::Address => request.returned_address = Some(*epoch),
+            }
         }
+
+        for right in self.leases.keys() {
+            match (right, self.status(right, now_ns)) {
+                (LeaseScope::Service(name), LeaseStatus::Paused { epoch }) => {
+                    request.paused.insert(name.clone(), epoch);
+                }
+                (LeaseScope::Address, LeaseStatus::Paused { epoch }) => request.paused_address = Some(epoch),
+                (LeaseScope::Address, LeaseStatus::Held { epoch, .. }) => request.held_address = Some(epoch),
+                _ => {}
+            }
+        }
+        request
     }
 
     /// Takes the leader's answer to the request sent at `sent_ns`. Late answers do no harm: the lease counts from the
@@ -118,36 +161,35 @@ impl Holder {
             Some(_) => (self.timing.extended_lease_ms(), Vec::new()),
             None => (usual_ms, Vec::new()),
         };
-        // Fencing begins fence_ms before the lease ends, and the right to serve ends half-way between the two, so that
+
+        // An epoch that is over stays so, however late the answer is.
+        for (right, epoch) in rights(&grant.lost, grant.lost_address) {
+            changes.extend(self.fence_up_to(&right, epoch, "the home has gone on without it"));
+        }
+
+        // The pause begins fence_ms before the lease ends, and the right to serve ends half-way between the two, so that
         // an operation that was checked at the last moment still ends in time.
         let end_ns = sent_ns.saturating_add(lease_ms * MS);
         let until_ns = end_ns.saturating_sub(fence_ns / 2);
         if !self.daemon_alive(now_ns) || now_ns.saturating_add(fence_ns) >= end_ns {
             return changes;
         }
-        let services = grant.services.iter().map(|(name, epoch)| (LeaseScope::Service(name.clone()), *epoch));
-        let granted = services.chain(grant.address.map(|epoch| (LeaseScope::Address, epoch)));
-        for (right, epoch) in granted {
-            if self.ended.get(&right).is_some_and(|ended| *ended >= epoch) {
+
+        for (right, epoch) in rights(&grant.services, grant.address) {
+            if self.has_ended(&right, epoch) {
                 continue;
             }
             match self.leases.get_mut(&right) {
-                Some(lease) if lease.fencing || lease.epoch > epoch => {}
-                Some(lease) if lease.epoch == epoch => {
-                    if until_ns > lease.serve_until_ns && lease.serve_until_ns > now_ns {
-                        lease.serve_until_ns = until_ns;
-                        changes.push(HolderAction::Serve { right, epoch, until_ns });
-                    }
-                }
+                Some(lease) if lease.stage == Stage::Fencing || lease.epoch > epoch => {}
                 // The newer epoch is taken up once the service of the older one is dead.
-                Some(lease) => {
-                    lease.fencing = true;
-                    let epoch = lease.epoch;
-                    changes.push(HolderAction::Fence { right, epoch, why: "a newer epoch began" });
+                Some(lease) if lease.epoch < epoch => {
+                    changes.push(lease.fence(&right, "a newer epoch began"))
                 }
-                None => {
-                    let lease = HeldLease { epoch, serve_until_ns: until_ns, fencing: false };
-                    self.leases.insert(right.clone(), lease);
+                Some(lease) if until_ns <= lease.serve_until_ns => {}
+                Some(lease) if now_ns >= lease.pause_end_ns(&self.timing) => {}
+                // Any other radiator would have needed a newer epoch, so none has served during a pause.
+                _ => {
+                    self.leases.insert(right.clone(), HeldLease::serving(epoch, until_ns));
                     changes.push(HolderAction::Serve { right, epoch, until_ns });
                 }
             }
@@ -156,8 +198,8 @@ impl Holder {
     }
 
     fn shorten(&mut self, until_ns: u64) -> Vec<HolderAction> {
-        let long =
-            self.leases.iter_mut().filter(|(_, lease)| !lease.fencing && lease.serve_until_ns > until_ns);
+        let serving = self.leases.iter_mut().filter(|(_, lease)| lease.stage == Stage::Serving);
+        let long = serving.filter(|(_, lease)| lease.serve_until_ns > until_ns);
         let shorten = |(right, lease): (&LeaseScope, &mut HeldLease)| {
             lease.serve_until_ns = until_ns;
             HolderAction::Serve { right: right.clone(), epoch: lease.epoch, until_ns }
@@ -165,29 +207,34 @@ impl Holder {
         long.map(shorten).collect()
     }
 
-    /// Returns what has to be fenced now. `asleep_ns` is BOOTTIME - MONOTONIC: if it has grown, the machine slept, and
-    /// all leases from before are dropped.
+    /// Returns what has to be paused or fenced now. `asleep_ns` is BOOTTIME - MONOTONIC: if it has grown, the machine
+    /// slept, and all leases from before are dropped.
     pub fn tick(&mut self, now_ns: u64, asleep_ns: u64) -> Vec<HolderAction> {
         let woke = self.asleep_ns.is_some_and(|before| asleep_ns > before + WAKE_NS);
         self.asleep_ns = Some(self.asleep_ns.map_or(asleep_ns, |before| before.max(asleep_ns)));
-        let ahead_ns = self.timing.fence_ms * MS / 2;
+
         let mut changes = Vec::new();
-        for (right, lease) in self.leases.iter_mut().filter(|(_, lease)| !lease.fencing) {
-            let due = now_ns.saturating_add(ahead_ns) >= lease.serve_until_ns;
-            if woke || due {
-                lease.fencing = true;
-                let why = if woke { "the machine slept" } else { "its lease was not renewed" };
-                changes.push(HolderAction::Fence { right: right.clone(), epoch: lease.epoch, why });
+        for (right, lease) in self.leases.iter_mut().filter(|(_, lease)| lease.stage != Stage::Fencing) {
+            if woke {
+                changes.push(lease.fence(right, "the machine slept"));
+            } else if now_ns >= lease.pause_end_ns(&self.timing) {
+                changes.push(lease.fence(right, "it was paused for too long"));
+            } else if lease.stage == Stage::Serving && now_ns >= lease.pause_ns(&self.timing) {
+                lease.stage = Stage::Paused;
+                changes.push(HolderAction::Pause { right: right.clone(), epoch: lease.epoch });
             }
         }
         changes
     }
 
-    /// The next time at which [`Holder::tick`] has to fence something if nothing is renewed, ns.
+    /// The next time at which [`Holder::tick`] has to pause or fence something if nothing is renewed, ns.
     pub fn due_ns(&self) -> Option<u64> {
-        let ahead_ns = self.timing.fence_ms * MS / 2;
-        let held = self.leases.values().filter(|lease| !lease.fencing);
-        held.map(|lease| lease.serve_until_ns.saturating_sub(ahead_ns)).min()
+        let due_ns = |lease: &HeldLease| match lease.stage {
+            Stage::Serving => Some(lease.pause_ns(&self.timing)),
+            Stage::Paused => Some(lease.pause_end_ns(&self.timing)),
+            Stage::Fencing => None,
+        };
+        self.leases.values().filter_map(due_ns).min()
     }
 
     /// Nothing of that epoch runs here: the next request releases it.
@@ -202,33 +249,33 @@ impl Holder {
     /// The daemon has stopped the service cleanly. The same as [`Holder::fenced`], but without effect while the epoch
     /// is being fenced: then the guard itself must see the service end.
     pub fn release(&mut self, right: &LeaseScope, epoch: u64) -> bool {
-        let fencing = self.leases.get(right).is_some_and(|lease| lease.fencing && lease.epoch <= epoch);
+        let fencing =
+            self.leases.get(right).is_some_and(|lease| lease.stage == Stage::Fencing && lease.epoch <= epoch);
         if !fencing {
             self.fenced(right, epoch);
         }
         !fencing
     }
 
-    /// Begins to fence that epoch, or an older one, before its lease ends.
+    /// Begins to fence that epoch, or an older one, whether it is held or paused.
     pub fn give_up(&mut self, right: &LeaseScope, epoch: u64) -> Vec<HolderAction> {
-        match self.leases.get_mut(right).filter(|lease| !lease.fencing && lease.epoch <= epoch) {
-            Some(lease) => {
-                lease.fencing = true;
-                let epoch = lease.epoch;
-                vec![HolderAction::Fence { right: right.clone(), epoch, why: "it is to move" }]
-            }
-            None => Vec::new(),
-        }
+        self.fence_up_to(right, epoch, "it was given up").into_iter().collect()
+    }
+
+    fn fence_up_to(&mut self, right: &LeaseScope, epoch: u64, why: &'static str) -> Option<HolderAction> {
+        let lease = self.leases.get_mut(right)?;
+        (lease.stage != Stage::Fencing && lease.epoch <= epoch).then(|| lease.fence(right, why))
     }
 
     /// The present state of a right.
     pub fn status(&self, right: &LeaseScope, now_ns: u64) -> LeaseStatus {
-        match self.leases.get(right) {
-            Some(lease) if lease.fencing => LeaseStatus::Fencing { epoch: lease.epoch },
-            Some(lease) if lease.serve_until_ns > now_ns => {
-                LeaseStatus::Held { epoch: lease.epoch, until_ns: lease.serve_until_ns }
-            }
-            _ => LeaseStatus::None,
+        let Some(&HeldLease { epoch, serve_until_ns: until_ns, stage }) = self.leases.get(right) else {
+            return LeaseStatus::None;
+        };
+        match stage {
+            Stage::Serving if until_ns > now_ns => LeaseStatus::Held { epoch, until_ns },
+            Stage::Serving | Stage::Paused => LeaseStatus::Paused { epoch },
+            Stage::Fencing => LeaseStatus::Fencing { epoch },
         }
     }
 
@@ -242,8 +289,17 @@ impl Holder {
         self.ended.get(right).is_some_and(|ended| *ended >= epoch)
     }
 
-    /// All rights that are held or being fenced.
+    /// All rights that are held, paused or being fenced.
     pub fn scopes(&self) -> impl Iterator<Item = &LeaseScope> {
         self.leases.keys()
     }
+}
+
+/// The services and the address of a message, each with its epoch.
+fn rights(
+    services: &BTreeMap<ServiceName, u64>,
+    address: Option<u64>,
+) -> impl Iterator<Item = (LeaseScope, u64)> {
+    let services = services.iter().map(|(name, epoch)| (LeaseScope::Service(name.clone()), *epoch));
+    services.chain(address.map(|epoch| (LeaseScope::Address, epoch)))
 }

@@ -37,14 +37,7 @@ fn home(epoch: u64, active: Option<NodeId>) -> State {
 }
 
 fn ask(node: NodeId) -> LeaseRequest {
-    LeaseRequest {
-        node,
-        returned: BTreeMap::new(),
-        returned_address: None,
-        held_address: None,
-        extension: None,
-        daemon_alive: true,
-    }
+    LeaseRequest { node, daemon_alive: true, ..LeaseRequest::default() }
 }
 
 fn grant(epoch: u64) -> LeaseGrant {
@@ -423,7 +416,7 @@ impl World {
             match old.status(&right(), now) {
                 LeaseStatus::Held { epoch, until_ns } => new.resume(right(), epoch, until_ns),
                 LeaseStatus::Fencing { epoch } => new.resume(right(), epoch, 0),
-                LeaseStatus::None => {}
+                LeaseStatus::Paused { .. } | LeaseStatus::None => {}
             }
             for (name, epoch) in old.request(now).returned {
                 new.fenced(&LeaseScope::Service(name), epoch);

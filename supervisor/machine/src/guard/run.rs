@@ -302,12 +302,18 @@ impl Guard {
     }
 
     /// Every lost lease is ended on the page before the first kill begins.
-    fn obey(&mut self, changes: Vec<HolderAction>) {
+    fn obey(&mut self, mut changes: Vec<HolderAction>) {
+        for change in changes.clone() {
+            if let HolderAction::Pause { right, epoch } = change {
+                changes.extend(self.holder.give_up(&right, epoch));
+            }
+        }
         for change in &changes {
             let (right, held) = match change {
                 HolderAction::Serve { right, epoch, until_ns } => {
                     (right, PageLease { epoch: *epoch, until_ns: *until_ns })
                 }
+                HolderAction::Pause { .. } => continue,
                 HolderAction::Fence { right, epoch, why } => {
                     tracing::warn!(%right, epoch, why, "fencing a lost lease");
                     (right, PageLease { epoch: *epoch, until_ns: 0 })
@@ -320,7 +326,7 @@ impl Guard {
                 HolderAction::Serve { right: LeaseScope::Address, epoch, .. } => {
                     self.keeper.set_epoch(Some(epoch))
                 }
-                HolderAction::Serve { .. } => {}
+                HolderAction::Serve { .. } | HolderAction::Pause { .. } => {}
                 HolderAction::Fence { right: LeaseScope::Address, .. } => self.keeper.set_epoch(None),
                 HolderAction::Fence { right: LeaseScope::Service(service), epoch, .. } => {
                     self.fence(service, epoch)
@@ -516,7 +522,7 @@ impl Guard {
         let lease = |right: &LeaseScope| {
             let (epoch, left_ms) = match self.holder.status(right, now) {
                 LeaseStatus::Held { epoch, until_ns } => (epoch, until_ns.saturating_sub(now) / MS),
-                LeaseStatus::Fencing { epoch } => (epoch, 0),
+                LeaseStatus::Paused { epoch } | LeaseStatus::Fencing { epoch } => (epoch, 0),
                 LeaseStatus::None => return None,
             };
             let registered = match right {
@@ -548,7 +554,7 @@ impl Guard {
 fn over_when_empty(lease_status: LeaseStatus, registered: u64) -> u64 {
     match lease_status {
         LeaseStatus::Fencing { epoch } => epoch.max(registered),
-        LeaseStatus::Held { .. } | LeaseStatus::None => registered,
+        LeaseStatus::Held { .. } | LeaseStatus::Paused { .. } | LeaseStatus::None => registered,
     }
 }
 

@@ -28,14 +28,7 @@ pub(super) fn since(seconds: u64) -> Leadership {
 }
 
 pub(super) fn ask(node: NodeId) -> LeaseRequest {
-    LeaseRequest {
-        node,
-        returned: BTreeMap::new(),
-        returned_address: None,
-        held_address: None,
-        extension: None,
-        daemon_alive: true,
-    }
+    LeaseRequest { node, daemon_alive: true, ..LeaseRequest::default() }
 }
 
 #[tokio::test(flavor = "multi_thread")]
