@@ -8,6 +8,8 @@ use thermidor_model::name::UnixMs;
 const RECENT_S: f64 = 6.0 * 3600.0;
 /// A room that is not frozen reads at least this much in °F.
 pub(super) const FREEZING_F: f64 = 32.0;
+/// A room that seems to warm beyond this has thawed in °F, °C.
+const HOTTEST_C: f64 = 50.0;
 /// A reading that is further from the last one may be in another unit, K.
 const SAME_UNIT_K: f64 = 5.0;
 /// A room that needs heat although `outdoor:` reads this much higher casts doubt on that sensor, K.
@@ -55,7 +57,7 @@ impl LastTrusted {
         self.reading = Some(TrustedReading {
             room_c,
             target_c,
-            is_celsius: room_c < FREEZING_F || self.continues_in_celsius(room_c),
+            is_celsius: room_c < FREEZING_F || (room_c <= HOTTEST_C && self.continues_in_celsius(room_c)),
             contradicts_outdoors: needs_heat && is_warmer_outdoors,
         });
         self.since_ms = Some(inputs.unix_ms);

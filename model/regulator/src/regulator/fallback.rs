@@ -37,6 +37,8 @@ const TANK_KNOWN_S: f64 = 3.0 * DAY_S;
 const LIKELY_MAX_C: f64 = 40.0;
 /// A lower reading is more likely a heated room in °C than a frozen one in °F.
 const LIKELY_MIN_F: f64 = 25.0;
+/// A reading that is as likely to be in °C gets heat only below this: 3 °C if it is in °F.
+const AMBIGUOUS_HEATED_F: f64 = 37.4;
 
 /// Why a room's reading, which is used, may be far too high.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, derive_more::Display)]
@@ -45,6 +47,11 @@ pub(super) enum Doubt {
         "the room's sensor reads as if it were in °F, so the room is only kept from freezing: give it `unit: F`, or check it"
     )]
     Fahrenheit,
+    /// Nothing tells a room just above freezing from one in a heat wave.
+    #[display(
+        "the room's sensor may be in °F, so the room gets a little heat against frost: give it `unit: F`, or run `thermidor mode summer` if it is that warm"
+    )]
+    AmbiguousUnit,
     #[display(
         "the room's sensor may measure a plug, so the room always gets heat against frost: `thermidor sensor test` shows the line to add"
     )]
@@ -61,6 +68,10 @@ impl Regulator {
             return Some(Doubt::Plug);
         }
 
+        if self.last_trusted.continues_in_celsius(reading_c) {
+            return None;
+        }
+
         let is_doubted = match self.doubted_f {
             Some(last_f) => may_still_be_fahrenheit(inputs, last_f, reading_c),
             None => {
@@ -68,7 +79,13 @@ impl Regulator {
                 reading_c > LIKELY_MAX_C || (is_frosty && reading_c >= FREEZING_F)
             }
         };
-        (is_doubted && !self.last_trusted.continues_in_celsius(reading_c)).then_some(Doubt::Fahrenheit)
+        if is_doubted {
+            return Some(Doubt::Fahrenheit);
+        }
+
+        let lowest_f = if self.has_ambiguous_unit { LIKELY_MIN_F } else { FREEZING_F };
+        let may_be_winter = inputs.outdoor_c.is_none() && inputs.mode.mode != Mode::Summer;
+        (may_be_winter && reading_c >= lowest_f).then_some(Doubt::AmbiguousUnit)
     }
 
     /// The order without a reading; `None` if no heat is needed. `is_paused`: only frost protection is allowed.
@@ -139,23 +156,44 @@ impl Regulator {
         // Heat is held back to test a reading that stays the same, but not until the room freezes.
         let room = self.reckoning.as_ref()?;
         let may_be_stuck = self.plausibility.is_doubtful(Some(room)) && reading_c + room.rise_k() < FROST_C;
-        let freezes_in_fahrenheit = to_celsius(reading_c) < SAFE_C;
-        let needs_cap = match self.doubt {
-            Some(Doubt::Fahrenheit) if freezes_in_fahrenheit => reading_c >= LIKELY_MIN_F,
-            Some(Doubt::Plug) => false,
-            _ if may_be_stuck => false,
-            _ => return None,
-        };
+        match self.doubt {
+            Some(Doubt::Fahrenheit) if to_celsius(reading_c) < SAFE_C => {
+                self.fahrenheit_frost_w(inputs, reading_c)
+            }
+            // The room may really be that warm, so it gets no more than one whose sensor has never answered.
+            Some(Doubt::AmbiguousUnit) => {
+                (!inputs.off && reading_c < AMBIGUOUS_HEATED_F).then(|| self.floor_w())
+            }
+            Some(Doubt::Plug) if inputs.off && inputs.outdoor_c.is_none() && reading_c >= WARM_PLUG_C => None,
+            Some(Doubt::Plug) => self.least_frost_w(inputs, reading_c),
+            _ if may_be_stuck => self.least_frost_w(inputs, reading_c),
+            _ => None,
+        }
+    }
 
-        let is_summer = inputs.mode.mode == Mode::Summer;
-        let stays_off = inputs.off && self.doubt == Some(Doubt::Plug) && reading_c >= WARM_PLUG_C;
-        let frost_w = match inputs.outdoor_c {
-            Some(outdoor_c) => self.frost_by_weather_w(outdoor_c, None)?,
-            None if stays_off || (is_summer && reading_c >= SAFE_C) => return None,
-            None => self.blind_frost_w(),
-        };
-        // In °F the reading rises with the heat, and so ends it.
-        Some(if needs_cap { frost_w.max(self.cap_w()) } else { frost_w })
+    /// Frost protection for a room whose reading seems to be a cold one in °F.
+    fn fahrenheit_frost_w(&self, inputs: &Inputs<'_>, reading_f: f64) -> Option<f64> {
+        match inputs.outdoor_c {
+            // `outdoor:` is likely to have the room's unit. It may also be right, so a person's word for summer counts.
+            Some(outdoor) if outdoor >= FROST_C => {
+                let may_be_winter = !inputs.off && inputs.mode.mode != Mode::Summer;
+                if may_be_winter { self.frost_by_weather_w(to_celsius(outdoor), None) } else { None }
+            }
+            _ => {
+                let frost_w = self.least_frost_w(inputs, reading_f)?;
+                // In °F the reading rises with the heat, and so ends it.
+                Some(if reading_f >= LIKELY_MIN_F { frost_w.max(self.cap_w()) } else { frost_w })
+            }
+        }
+    }
+
+    /// Frost protection by the weather, or without it, for a room whose reading may be too high.
+    fn least_frost_w(&self, inputs: &Inputs<'_>, reading_c: f64) -> Option<f64> {
+        match inputs.outdoor_c {
+            Some(outdoor_c) => self.frost_by_weather_w(outdoor_c, None),
+            None if inputs.mode.mode == Mode::Summer && reading_c >= SAFE_C => None,
+            None => Some(self.blind_frost_w()),
+        }
     }
 
     /// `room_c` is the reckoned temperature, if there is one.

@@ -56,6 +56,8 @@ pub struct Memory {
     pub last_trusted: LastTrusted,
     /// The room's last reading, if that seemed to be in °F.
     pub doubted_f: Option<f64>,
+    /// Whether the last reading was as likely to be in °F as in °C.
+    pub has_ambiguous_unit: bool,
     /// The end of a tank's last disinfection.
     pub disinfected_ms: Option<UnixMs>,
 }
@@ -71,6 +73,7 @@ impl Memory {
         self.disinfected_ms != stored.disinfected_ms
             || self.sensor.condemn_beyond(&stored.sensor)
             || self.doubted_f.is_some() != stored.doubted_f.is_some()
+            || self.has_ambiguous_unit != stored.has_ambiguous_unit
             || self.last_trusted.is_lost_after(&stored.last_trusted)
     }
 }
@@ -104,6 +107,7 @@ pub struct Regulator {
     doubt: Option<Doubt>,
     /// The last reading, if that seemed to be in °F.
     doubted_f: Option<f64>,
+    has_ambiguous_unit: bool,
     tank: Option<HotWater>,
     window: OpenWindow,
     preheating: Preheating,
@@ -158,6 +162,7 @@ impl Regulator {
             wanted_heat: false,
             doubt: None,
             doubted_f: memory.doubted_f,
+            has_ambiguous_unit: memory.has_ambiguous_unit,
             tank,
             window: OpenWindow::default(),
             preheating: Preheating::new(memory.ramps),
@@ -177,6 +182,7 @@ impl Regulator {
             sensor: self.plausibility.doubts(),
             last_trusted: self.last_trusted,
             doubted_f: self.doubted_f,
+            has_ambiguous_unit: self.has_ambiguous_unit,
             disinfected_ms: self.tank.as_ref().and_then(|tank| tank.disinfection.last_ms()),
         }
     }
@@ -197,6 +203,7 @@ impl Regulator {
         if let Some(reading_c) = decision.temperature_c {
             self.doubt = self.doubt_of(inputs, reading_c);
             self.doubted_f = (self.doubt == Some(Doubt::Fahrenheit)).then_some(reading_c);
+            self.has_ambiguous_unit = self.doubt == Some(Doubt::AmbiguousUnit);
             decision.troubles.extend(self.doubt.map(|doubt| doubt.to_string()));
         }
 

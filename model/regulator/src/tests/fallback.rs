@@ -178,6 +178,60 @@ fn fahrenheit_with(outdoor_c: Option<f64>) -> impl Fn(&mut Inputs<'_>) + Copy {
 }
 
 #[test]
+fn a_room_in_fahrenheit_is_kept_from_freezing_if_outdoors_is_in_fahrenheit_too() {
+    for outdoor_c in [-10.0, -5.0, 3.0] {
+        let in_fahrenheit = fahrenheit_with(Some(32.0 + 1.8 * outdoor_c));
+        let mut rig = mini_pc(5.0);
+        rig.around_c = outdoor_c;
+
+        rig.hours_with(96, in_fahrenheit);
+        assert_between(rig.hours_with(48, in_fahrenheit), 6.5, 9.0);
+    }
+}
+
+#[test]
+fn a_room_just_above_32_f_gets_the_floor_without_outdoors_also_after_a_restart() {
+    let mut rig = mini_pc(1.0);
+    rig.around_c = -5.0;
+    let troubles = rig.minute(fahrenheit_with(None)).troubles.clone();
+    assert!(matches!(troubles.as_slice(), [words] if words.contains("may be in °F")), "{troubles:?}");
+    assert_between(rig.hours_with(120, fahrenheit_with(None)), 0.5, 4.0);
+
+    rig.restart();
+    rig.room.temperature_c = -2.0;
+    assert_about(mean_w(&mut rig, 12, fahrenheit_with(None)), FLOOR_W);
+}
+
+#[test]
+fn a_room_that_is_first_read_in_a_heat_wave_gets_little_heat_or_none() {
+    let settings: [(Setting, f64); 4] = [
+        (|_| {}, 38.0),
+        (|told| told.off = true, 33.0),
+        (|told| told.mode.mode = Mode::Summer, 33.0),
+        (|told| told.outdoor_c = Some(32.0), 33.0),
+    ];
+    for (set, most_c) in settings {
+        let mut rig = mini_pc(33.0);
+        rig.around_c = 32.0;
+        let (_, highest_c) = rig.hours_with(120, |told| {
+            without_outdoors(told);
+            set(told);
+        });
+        assert!(highest_c <= most_c, "{highest_c} instead of {most_c}");
+    }
+}
+
+#[test]
+fn a_room_in_fahrenheit_that_was_first_read_frozen_is_doubted_once_it_has_thawed() {
+    let mut rig = mini_pc(-1.0);
+    rig.around_c = 14.0;
+    rig.minutes_until(fahrenheit_with(None), |rig| rig.room.temperature_c > 11.0);
+
+    rig.around_c = -10.0;
+    assert!(rig.hours_with(120, fahrenheit_with(None)).0 >= 6.5);
+}
+
+#[test]
 fn a_room_in_fahrenheit_is_heated_after_a_power_cut_also_if_it_has_frozen() {
     for (cooled_c, outdoor_c) in [(4.0, None), (-2.0, None), (-2.0, Some(-10.0)), (-4.5, Some(-10.0))] {
         let mut rig = mini_pc(5.0);
