@@ -1,12 +1,27 @@
 //! Switches an element so that its mean power is the wanted one, in cycles slow enough for a relay.
 
+use serde::{Deserialize, Serialize};
+use thermidor_model::heat::Inputs;
+use thermidor_model::name::UnixMs;
+
 /// The shortest time on, and the shortest time off, s. Only a limit ends the time on sooner.
 const STAY_MIN_S: f64 = 300.0;
 /// It switches when it is this many seconds of its power behind or ahead: three cycles an hour at half power.
 const SLACK_S: f64 = 150.0;
 
+/// How an element was last switched. It outlasts a restart, so that the element gets its rest.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum LastSwitch {
+    #[default]
+    Unknown,
+    On,
+    Off(UnixMs),
+}
+
 #[derive(Debug, Clone, Default)]
 pub(super) struct ElementCycle {
+    last: LastSwitch,
+    has_stepped: bool,
     on: bool,
     share: f64,
     /// Time until it may switch again, s.
@@ -16,6 +31,14 @@ pub(super) struct ElementCycle {
 }
 
 impl ElementCycle {
+    pub fn after(last: LastSwitch) -> Self {
+        Self { last, ..Self::default() }
+    }
+
+    pub fn last_switch(&self) -> LastSwitch {
+        self.last
+    }
+
     pub fn is_on(&self) -> bool {
         self.on
     }
@@ -25,9 +48,15 @@ impl ElementCycle {
         self.share
     }
 
-    /// Counts the last `seconds`, and says whether it should be on to be so for a `share` of the time.
-    pub fn is_due(&mut self, share: f64, seconds: f64) -> bool {
+    /// Counts the last step, and says whether it should be on to be so for a `share` of the time.
+    pub fn is_due(&mut self, share: f64, inputs: &Inputs<'_>) -> bool {
+        let seconds = inputs.seconds;
         self.stay_s = (self.stay_s - seconds).max(0.0);
+        if !self.has_stepped {
+            self.has_stepped = true;
+            self.resume_rest(inputs.unix_ms);
+        }
+
         self.share = share.clamp(0.0, 1.0);
         let behind_s = (self.share - f64::from(u8::from(self.on))) * seconds;
         self.owed_s = (self.owed_s + behind_s).clamp(-2.0 * STAY_MIN_S, 2.0 * STAY_MIN_S);
@@ -41,9 +70,21 @@ impl ElementCycle {
         }
     }
 
-    pub fn switch(&mut self, on: bool) {
+    /// An element that was on went off with its daemon, which may have been a moment ago.
+    fn resume_rest(&mut self, now_ms: UnixMs) {
+        let off_ms = match self.last {
+            LastSwitch::Unknown => return,
+            LastSwitch::On => now_ms,
+            LastSwitch::Off(off_ms) => off_ms.min(now_ms),
+        };
+        self.last = LastSwitch::Off(off_ms);
+        self.stay_s = (STAY_MIN_S - (now_ms - off_ms) as f64 / 1e3).max(0.0);
+    }
+
+    pub fn switch(&mut self, on: bool, now_ms: UnixMs) {
         if on != self.on {
             (self.on, self.stay_s) = (on, STAY_MIN_S);
+            self.last = if on { LastSwitch::On } else { LastSwitch::Off(now_ms) };
         }
     }
 }

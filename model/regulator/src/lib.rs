@@ -28,6 +28,7 @@ mod tariff;
 
 pub use balance::HeatBalance;
 pub use controller::{Controller, Sample};
+pub use element::LastSwitch;
 pub use estimator::{LearnedRoom, RoomEstimator};
 pub use heater_watch::{HeaterDuties, HeaterMessage, HeaterNews, HeaterNotice, HeaterWatch};
 pub use house_limit::{Draw, DrawRound, HouseShare};

@@ -9,7 +9,7 @@ mod unseen;
 use super::balance::HeatBalance;
 use super::cold_room::ColdRoom;
 use super::controller::{Controller, LOSS_PER_W};
-use super::element::ElementCycle;
+use super::element::{ElementCycle, LastSwitch};
 use super::estimator::{LearnedRoom, RoomEstimator};
 use super::glitch::Outdoors;
 use super::hot_water::HotWater;
@@ -58,6 +58,7 @@ pub struct Memory {
     pub doubted_f: Option<f64>,
     /// Whether the last reading was as likely to be in °F as in °C.
     pub has_ambiguous_unit: bool,
+    pub element: LastSwitch,
     /// The end of a tank's last disinfection.
     pub disinfected_ms: Option<UnixMs>,
 }
@@ -67,10 +68,11 @@ impl Memory {
         self.disinfected_ms
     }
 
-    /// Whether it has news for `stored` that a power cut must not lose: a disinfection, or a sensor that is condemned,
-    /// lost or doubted.
+    /// Whether it has news for `stored` that a power cut must not lose: a disinfection, a switch of the element, or a
+    /// sensor that is condemned, lost or doubted.
     pub fn is_urgent(&self, stored: &Self) -> bool {
         self.disinfected_ms != stored.disinfected_ms
+            || self.element != stored.element
             || self.sensor.condemn_beyond(&stored.sensor)
             || self.doubted_f.is_some() != stored.doubted_f.is_some()
             || self.has_ambiguous_unit != stored.has_ambiguous_unit
@@ -168,7 +170,7 @@ impl Regulator {
             preheating: Preheating::new(memory.ramps),
             prices: PriceComparison::default(),
             outlook: Outlook::default(),
-            element: ElementCycle::default(),
+            element: ElementCycle::after(memory.element),
             element_waits: false,
             cold_room: ColdRoom::default(),
         }
@@ -183,6 +185,7 @@ impl Regulator {
             last_trusted: self.last_trusted,
             doubted_f: self.doubted_f,
             has_ambiguous_unit: self.has_ambiguous_unit,
+            element: self.element.last_switch(),
             disinfected_ms: self.tank.as_ref().and_then(|tank| tank.disinfection.last_ms()),
         }
     }

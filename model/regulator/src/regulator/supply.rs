@@ -59,13 +59,13 @@ impl Regulator {
                 _ => decision.temperature_c.is_some() || wants_element,
             };
         let share = if element_may { (order.with_element_w - alone_w) / (both_w - alone_w) } else { 0.0 };
-        let element_is_due = self.element.is_due(share, inputs.seconds) && element_may;
+        let element_is_due = self.element.is_due(share, inputs) && element_may;
         // One that was shed goes on asking during its rest, or those before it in the list would take its place.
         self.element_waits = inputs.house_is_full && (element_is_due || (self.element_waits && share > 0.0));
         decision.element_waits = self.element_waits;
         // The computer makes room on the socket first, and the element waits until that is measured.
-        self.element
-            .switch(element_is_due && !inputs.house_is_full && element_fits(&self.spec, inputs.computer_w));
+        let is_on = element_is_due && !inputs.house_is_full && element_fits(&self.spec, inputs.computer_w);
+        self.element.switch(is_on, inputs.unix_ms);
         decision.element_on = self.element.is_on();
         decision.element_rests =
             share > 0.0 && !element_is_due && !self.element_waits && inputs.element_fault.is_none();

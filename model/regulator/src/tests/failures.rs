@@ -113,6 +113,26 @@ fn a_restart_while_heating_ahead_is_still_on_time() {
 }
 
 #[test]
+fn an_element_gets_one_rest_however_often_the_daemon_restarts() {
+    let mut rig = Rig::new(with_element(salon(), 1000.0), 10.0);
+    assert!(rig.minute(|_| {}).element_on);
+    let memory = rig.regulator.memory();
+    assert!(memory.is_urgent(&Memory { element: LastSwitch::Unknown, ..memory.clone() }));
+
+    let minutes = [(); 6].map(|()| {
+        rig.restart();
+        rig.minute(|_| {}).element_on
+    });
+    assert_eq!(minutes, [false, false, false, false, false, true]);
+
+    // A clock that has lost its time does not make the rest longer.
+    rig.minute(|told| told.house_is_full = true);
+    rig.restart();
+    rig.inputs.unix_ms = 0;
+    assert_eq!(rig.minutes_until(|_| {}, |rig| rig.decision.element_on), 6);
+}
+
+#[test]
 fn it_is_warm_at_seven_when_summer_time_begins_and_ends() {
     for (at, becomes) in [(2, 3), (3, 2)] {
         let mut rig = Rig::new(salon_with_setback(), 19.0);

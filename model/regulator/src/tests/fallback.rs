@@ -76,7 +76,8 @@ fn a_restart_forgets_neither_the_heat_nor_how_long_the_sensor_has_been_dead() {
     let stored = rig.regulator.memory();
     rig.hours_with(1, without_any_sensor);
     assert!(rig.regulator.memory().is_urgent(&Memory::default()));
-    assert!(!rig.regulator.memory().is_urgent(&stored), "the file is from the same moment");
+    let of_sensor = Memory { element: stored.element, ..rig.regulator.memory() };
+    assert!(!of_sensor.is_urgent(&stored), "the file is from the same moment");
 
     rig.restart();
     assert_about(mean_w(&mut rig, 12, without_any_sensor), 18.0 * 19.0);

@@ -7,7 +7,7 @@ use thermidor_model::heat::{Decision, ElementFault, Inputs};
 use thermidor_model::spec::RadiatorSpec;
 use thermidor_model::{RadiatorName, State};
 use thermidor_planner::placement::Now;
-use thermidor_regulator::{Memory, Regulator, SurplusTurn, surplus_share};
+use thermidor_regulator::{LastSwitch, Memory, Regulator, SurplusTurn, surplus_share};
 
 /// The heat of the last moments, W, with the meanings that [`Inputs`] gives these names.
 #[derive(Debug, Clone, Copy, Default)]
@@ -42,14 +42,21 @@ impl HeatedRoom {
         stored: Memory,
         data: &Path,
     ) -> Self {
+        let is_edit = before.is_some();
         let same = before.filter(|room| room.spec.sensor == spec.sensor && room.spec.heats == spec.heats);
         let kept = same.and_then(|room| Some((room.simulated?, room.regulator.memory())));
         let begun = || Some((SimulatedRoom::of(spec.sensor.as_ref()?, data)?, Memory::default()));
         let (simulated, memory) = kept.or_else(begun).unzip();
+
+        // An edit does not end the daemon, so an element that is on has no rest to begin.
+        let mut memory = memory.unwrap_or(stored);
+        if is_edit {
+            memory.element = LastSwitch::Unknown;
+        }
         Self {
             name: name.clone(),
             spec: spec.clone(),
-            regulator: Regulator::new(spec, memory.unwrap_or(stored)),
+            regulator: Regulator::new(spec, memory),
             simulated,
             surplus_w: 0.0,
             heat_off: false,
