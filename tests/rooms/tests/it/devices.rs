@@ -66,7 +66,7 @@ fn a_stuck_sensor_overheats_no_room_by_more_than_3_k_and_is_found() {
             for trial in [DeviceTrial::mini_pc, DeviceTrial::workstation]
                 .map(|of| DeviceTrial { fault, ..of(room, thermometer) })
             {
-                let overheated_k = trial.overheated_until_found_k(weather);
+                let overheated_k = trial.overheated_k(weather);
                 assert!(overheated_k <= 3.0, "{trial:?}: {overheated_k}");
                 let troubles = trial.regulated(weather).troubles;
                 assert!(
@@ -84,6 +84,13 @@ fn a_sensor_that_sticks_at_the_worst_moment_overheats_no_room_by_more_than_3_k_u
     let from_day = |day: usize| &mannheim[day * 24..(day + 9) * 24];
     let [plain, setback, massive, blind] = rooms();
     let blind_plain = RoomTrial { without_outdoor_sensor: true, ..plain };
+    // Once the sensor is given up, these rooms get heat against a frost that does not come. See the next test.
+    let blind_and_mild = [
+        "from the start, in mild weather",
+        "on the first morning, in halves",
+        "on the first morning, in wholes",
+    ];
+    let ever_max_k = |when: &str| if blind_and_mild.contains(&when) { 6.5 } else { 3.0 };
     let overheated: Vec<_> = [
         ("before sunny days", &piedmont[..], blind, Thermometer::WHOLES, 30, 0.0),
         ("from the start, in mild weather", from_day(80), blind, Thermometer::USUAL, 0, -1.0),
@@ -104,9 +111,38 @@ fn a_sensor_that_sticks_at_the_worst_moment_overheats_no_room_by_more_than_3_k_u
         let trial = DeviceTrial { fault, ..DeviceTrial::mini_pc(room, thermometer) };
         (when, trial.overheated_until_found_k(weather), trial.overheated_k(weather))
     })
-    .filter(|(_, until_found_k, ever_k)| *until_found_k > 3.0 || *ever_k > 7.0)
+    .filter(|(when, until_found_k, ever_k)| *until_found_k > 3.0 || *ever_k > ever_max_k(when))
     .collect();
     assert_eq!(overheated, []);
+}
+
+/// From a stuck sensor alone, a regulator gets the same inputs in any weather, and so gives the same heat. The room is
+/// linear, so that heat adds the same to it in both weathers: whatever the rule, the two stay as far apart as they are here.
+#[test]
+fn without_outdoors_no_rule_keeps_a_stuck_room_both_from_frost_and_within_3_k() {
+    const FROST_C: f64 = 7.0;
+    const TOO_WARM_C: f64 = 19.0 + 3.0;
+    let (mannheim, [.., blind]) = (mannheim(), rooms());
+    let (january, october) = (&mannheim[..9 * 24], &mannheim[290 * 24..299 * 24]);
+    let bitter = Vec::from_iter(january.iter().map(|(outdoor_c, sun)| (outdoor_c - 8.0, *sun)));
+    let healthy = DeviceTrial::workstation(blind, Thermometer::USUAL);
+    let stuck = DeviceTrial {
+        fault: Some((0, SensorFault::Stuck(-1.0))),
+        ..DeviceTrial::mini_pc(blind, Thermometer::USUAL)
+    };
+
+    let [mild, cold] = [october, &bitter[..]].map(|weather| stuck.regulated(weather));
+    assert_eq!((mild.kwh, mild.switchings), (cold.kwh, cold.switchings));
+
+    // Only those hours count in which the sun alone does not lift the room above its target.
+    let ideal_c = healthy.regulated(october).hourly_c;
+    let hours = (0..october.len()).filter(|hour| ideal_c[*hour] < 19.2);
+    let apart_k = hours.map(|hour| mild.hourly_c[hour] - cold.hourly_c[hour]).fold(0.0, f64::max);
+    assert!(apart_k > TOO_WARM_C - FROST_C + 3.0, "{apart_k}");
+
+    // Frost does more harm, and an ordinary January needs all of the floor.
+    let lowest_c = stuck.regulated(january).lowest_c;
+    assert!((FROST_C - 1.0..FROST_C + 2.0).contains(&lowest_c), "{lowest_c}");
 }
 
 #[test]
