@@ -63,6 +63,7 @@ impl State {
         self.begin_applied_updates(at, spec);
         self.inherit_versions(spec);
         self.end_inherited_heating(spec);
+        self.end_superseded_mail_passwords(spec);
         self.rename_accounts(spec);
         self.note_undeclared_mail_accounts(spec);
         self.keep_former_mail_hosts(spec);
@@ -87,7 +88,7 @@ impl State {
         }
         let changes = changed_services(self.spec(), spec);
         self.declared = Some(Declared { revision: revision + 1, text: text.to_string(), spec: spec.clone() });
-        self.replace_made_mail_accounts(|settings, account| settings.features.reopened.contains(account));
+        self.replace_made_mail_accounts(|_, settings, account| settings.features.reopened.contains(account));
         self.forget_removed_mail_accounts();
         self.memory.forget_replica_removals();
         self.record_event(

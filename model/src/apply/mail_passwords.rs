@@ -37,17 +37,19 @@ impl State {
         EarlierPasswords(all)
     }
 
-    /// Deletes the app passwords of the accounts that have another password now.
+    /// Deletes the app passwords of the accounts that have another password now, or have lost theirs.
     fn forget_older_app_passwords(&mut self, at: UnixMs, earlier: EarlierPasswords) {
         for (service, account, was) in earlier.0 {
             let now = self.stored_password(&service, &account);
-            if now.is_none() || now == was {
+            // A service that leaves home.yaml may return with the same people.
+            if now == was || self.mail_settings(&service).is_none() {
                 continue;
             }
+
+            let change = if now.is_some() { "has a new password" } else { "has no password any more" };
             let records = self.mail.get_mut(&service);
             if records.and_then(|records| records.people.app_passwords.remove(&account)).is_some() {
-                let text =
-                    format!("{service}: {account} has a new password, so its app passwords were deleted");
+                let text = format!("{service}: {account} {change}, so its app passwords were deleted");
                 self.record_event(at, Weight::Note, &format!("mail-people/{service}"), text);
             }
         }

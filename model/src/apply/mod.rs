@@ -141,11 +141,9 @@ impl State {
             Command::Update { service, order } => self.update(at, service, order),
             Command::SetSecret { name, sealed } => self.minding_passwords(at, |state| {
                 let outcome = state.set_secret(name, sealed.as_ref())?;
-                if sealed.is_some() {
-                    state.replace_made_mail_accounts(|settings, account| {
-                        settings.accounts[account].password.0 == *name
-                    });
-                }
+                state.replace_made_mail_accounts(|_, settings, account| {
+                    settings.accounts[account].password.0 == *name
+                });
                 Ok(outcome)
             }),
             Command::SetMailAccount { service, account, value, reopen } => self

@@ -253,6 +253,46 @@ fn an_account_that_is_both_declared_and_made_keeps_its_password_until_it_gets_an
     }
 }
 
+fn set_secret(state: &mut State, name: &str, is_set: bool) {
+    let sealed = is_set.then(|| Sealed { nonce: [1; 12], bytes: vec![1], key: 0 });
+    done(state, Command::SetSecret { name: name.into(), sealed });
+}
+
+#[test]
+fn an_account_that_is_both_declared_and_made_loses_its_password_with_its_secret_or_its_entry() {
+    let mut both = home(|_| {});
+    set_secret(&mut both, "mail/paul", true);
+    both.declared.as_mut().unwrap().spec = spec_with_paul();
+    assert!(both.is_made_mail_account(&mail(), "paul"));
+
+    let mut without_secret = both.clone();
+    set_secret(&mut without_secret, "mail/paul", false);
+    let mut with_another_secret = both.clone();
+    declare_mail(&mut with_another_secret, |settings| {
+        add_paul(settings);
+        settings.accounts.get_mut("paul").unwrap().password = SecretName("other".into());
+    });
+    let mut without_entry = both;
+    declare_mail(&mut without_entry, |_| {});
+
+    let states = [without_secret, with_another_secret, without_entry];
+    assert_eq!(states.each_ref().map(|it| it.is_made_mail_account(&mail(), "paul")), [false; 3]);
+    assert_eq!(states.each_ref().map(|it| it.is_removed_mail_account(&mail(), "paul")), [false, false, true]);
+}
+
+#[test]
+fn the_only_account_of_a_service_that_has_run_is_locked_without_its_secret() {
+    let mut state = joined(1);
+    declare_mail(&mut state, |_| {});
+    set_secret(&mut state, "mail/marie", true);
+    change(&mut state, app_password("marie", "phone")).unwrap();
+    state.services.get_mut(&mail()).unwrap().epoch = 1;
+
+    set_secret(&mut state, "mail/marie", false);
+    assert_eq!(state.awaited_mail_secret(&mail(), state.mail_settings(&mail()).unwrap()), None);
+    assert!(state.mail[&mail()].people.app_passwords.is_empty());
+}
+
 #[test]
 fn only_a_new_service_waits_for_a_secret() {
     let waits =

@@ -83,10 +83,13 @@ impl State {
 
     /// Lets the declared accounts that `takes_over` selects replace those of their names that were made by command.
     /// The aliases stay, and the former passwords end.
-    pub(crate) fn replace_made_mail_accounts(&mut self, takes_over: impl Fn(&MailSpec, &str) -> bool) {
+    pub(crate) fn replace_made_mail_accounts(
+        &mut self,
+        takes_over: impl Fn(&ServiceName, &MailSpec, &str) -> bool,
+    ) {
         let mut selected = Vec::new();
         for (service, settings) in self.mail_services() {
-            let accounts = settings.accounts.keys().filter(|account| takes_over(settings, account));
+            let accounts = settings.accounts.keys().filter(|account| takes_over(service, settings, account));
             selected.extend(accounts.map(|account| (service.clone(), account.clone())));
         }
 
@@ -101,8 +104,19 @@ impl State {
         }
     }
 
-    /// The secret for which a new service waits, because none of its accounts has a password yet. A service that has
-    /// removed an account does not wait: that account would stay open.
+    /// Before `new` is declared. An account that is both declared and made by command must not keep the command's password
+    /// when `new` removes it or gives it another secret.
+    pub(crate) fn end_superseded_mail_passwords(&mut self, new: &HomeSpec) {
+        let renamed = self.renamed(new);
+        self.replace_made_mail_accounts(|service, settings, account| {
+            let heir = renamed.get(service).unwrap_or(service);
+            let Some((_, now)) = mail_services(new).find(|(name, _)| *name == heir) else { return false };
+            now.accounts.get(account).is_none_or(|now| now.password != settings.accounts[account].password)
+        });
+    }
+
+    /// The secret for which a new service waits, because none of its accounts has a password yet. A service that has run,
+    /// or has removed an account, does not wait: its former passwords would stay in force.
     pub fn awaited_mail_secret<'a>(
         &self,
         service: &ServiceName,
@@ -111,7 +125,8 @@ impl State {
         let has_secret = settings.accounts.values().any(|own| self.secrets.contains_key(&own.password.0));
         let has_made = self.mail_accounts.get(service).is_some_and(|made| !made.is_empty());
         let has_removed = self.mail.get(service).is_some_and(|records| !records.people.removed.is_empty());
-        if has_secret || has_made || has_removed {
+        let has_run = self.services.get(service).is_some_and(|known| known.epoch > 0);
+        if has_secret || has_made || has_removed || has_run {
             return None;
         }
         settings.accounts.values().next().map(|first| &first.password)
@@ -133,8 +148,7 @@ impl State {
             }
         }
 
-        for (service, mut gone) in leaving {
-            gone.retain(|account| !self.is_made_mail_account(&service, account));
+        for (service, gone) in leaving {
             if !gone.is_empty() {
                 self.mail.entry(service).or_default().people.removed.extend(gone);
             }

@@ -82,6 +82,15 @@ impl MailHome {
     }
 }
 
+fn the_only_account_is_locked_without_its_secret(mail: &MailHome) -> Result<()> {
+    mail.run("secret set mail/marie", OTHER_PASSWORD)?;
+    mail.answers(&["marie", OTHER_PASSWORD], "OK")?;
+    mail.refuses("secret rm mail/marie", "", "can't log in")?;
+    mail.run("secret rm mail/marie --yes", "")?;
+    mail.answers(&["marie"], "250")?;
+    mail.answers(&["marie", OTHER_PASSWORD], "NO")
+}
+
 fn commands_are_in_force(mail: &MailHome) -> Result<()> {
     mail.run("mail account add lea", PASSWORD)?;
     mail.answers(&["lea"], "250")?;
@@ -134,6 +143,7 @@ fn energy_needs_the_watts(mail: &MailHome) -> Result<()> {
 #[test]
 fn account_commands_are_in_force_at_once_and_give_no_mailbox_away() -> Result<()> {
     let mail = MailHome::form()?;
+    the_only_account_is_locked_without_its_secret(&mail)?;
     commands_are_in_force(&mail)?;
     mailboxes_stay_closed(&mail)?;
     energy_needs_the_watts(&mail)

@@ -41,7 +41,7 @@ pub fn remove(paths: &Paths, name: String, yes: bool) -> Result<(), CommandError
     let asks = !yes && state.secrets.contains_key(&name);
     let users = state.spec().and_then(|spec| spec.secrets().remove(name.as_str()));
     if asks && let Some(users) = users {
-        eprintln!("`{}` needs {name}: without it the service can't start again.", users.join("`, `"));
+        eprintln!("{}", consequences(&state, &name, users));
         let hint = format!(
             "take it out of home.yaml first, or delete it nevertheless: `thermidor secret rm {name} --yes`"
         );
@@ -53,4 +53,25 @@ pub fn remove(paths: &Paths, name: String, yes: bool) -> Result<(), CommandError
     }
     client::ask(paths, request::SetSecret { name, value: None })?;
     crate::mail::accounts::await_declared_changes(paths, &state)
+}
+
+/// What happens without a secret. `users` are the keys of home.yaml that refer to it.
+fn consequences(state: &State, name: &str, mut users: Vec<String>) -> String {
+    let mut lines = Vec::new();
+    for (service, settings) in state.mail_services() {
+        for (account, _) in settings.accounts.iter().filter(|(_, declared)| declared.password.0 == name) {
+            users.retain(|key| *key != format!("services.{service}.settings.accounts.{account}.password"));
+            lines.push(format!(
+                "Without {name}, {account} still gets mail, but can't log in to {service}, and loses all app passwords."
+            ));
+        }
+    }
+
+    if !users.is_empty() {
+        lines.push(format!(
+            "`{}` needs {name}: without it that stops working, at the latest at its next start.",
+            users.join("`, `")
+        ));
+    }
+    lines.join("\n")
 }

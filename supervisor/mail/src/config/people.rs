@@ -39,7 +39,7 @@ impl MailConfigs {
         Ok(people.files()?)
     }
 
-    /// The hash of an account's password, if there is such an account.
+    /// The hash of an account's password, if there is such an account and it has one.
     pub(crate) fn account_hash(
         &self,
         state: &State,
@@ -52,6 +52,9 @@ impl MailConfigs {
         let Some(declared) = state.mail_settings(name).and_then(|all| all.accounts.get(account)) else {
             return Ok(None);
         };
+        if !state.secrets.contains_key(&declared.password.0) {
+            return Ok(None);
+        }
         let password = self.required_secret(state, &declared.password)?;
         self.hash(&format!("{name}/{account}"), &password).map(Some)
     }
