@@ -58,6 +58,8 @@ pub struct CertificateFacts<'a> {
     pub has_inherited: bool,
     /// Otherwise the service is active nowhere.
     pub is_active_here: bool,
+    /// Whether a person has stopped the service.
+    pub is_stopped: bool,
     pub names: &'a BTreeSet<String>,
     /// That of the home's present root.
     pub root_id: Option<&'a str>,
@@ -83,9 +85,10 @@ impl CertificateFacts<'_> {
         let Some(recorded) = self.recorded else {
             if self.has_inherited {
                 // Each radiator had its own, and mail programs know that of the active one.
-                return self.is_active_here.then_some(CertificateStep::Adopt);
+                return (self.is_active_here || self.is_stopped).then_some(CertificateStep::Adopt);
             }
-            return Some(CertificateStep::Create);
+            // A stopped service needs none yet, and another radiator may have one to adopt.
+            return (!self.is_stopped).then_some(CertificateStep::Create);
         };
         if !self.has_secret || recorded.thefts != self.thefts {
             return Some(CertificateStep::Create);
@@ -171,6 +174,7 @@ mod tests {
             has_secret: true,
             has_inherited: false,
             is_active_here: true,
+            is_stopped: false,
             names: &names,
             root_id: Some("root"),
             thefts: 0,
@@ -196,6 +200,8 @@ mod tests {
             ("a theft", CertificateFacts { thefts: 1, ..usual }, Some(Create)),
             ("an upgrade, before mail runs", upgraded, None),
             ("an upgrade", CertificateFacts { is_active_here: true, ..upgraded }, Some(Adopt)),
+            ("an upgrade of stopped mail", CertificateFacts { is_stopped: true, ..upgraded }, Some(Adopt)),
+            ("a new radiator beside stopped mail", CertificateFacts { is_stopped: true, ..new }, None),
             ("years later", CertificateFacts { names: &more_names, now_ms: 2 * ISSUED_MS, ..kept }, None),
             ("the change-over", CertificateFacts { has_secret: false, ..kept }, Some(Create)),
             ("a theft after an upgrade", CertificateFacts { thefts: 1, ..kept }, Some(Create)),

@@ -73,6 +73,7 @@ async fn tend(
         has_secret: present.is_some(),
         has_inherited: inherited.is_some(),
         is_active_here: state.active_radiator(service) == Some(node.id()),
+        is_stopped: state.overrides.stopped.contains(service),
         names: &names,
         root_id: root_id.as_deref(),
         thefts: state.keys.sealed_under,
