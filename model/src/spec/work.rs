@@ -50,7 +50,7 @@ impl Default for YacySpec {
 }
 
 impl YacySpec {
-    /// `None`: what a person has set in YaCy's own pages holds.
+    /// `None`: what YaCy has stored holds. A new one starts in `webportal`, or in `freeworld` if it contributes.
     pub fn declared_network(&self) -> Option<&str> {
         (self.names_defaults[0] || self.network != YACY_NETWORKS[0]).then_some(&self.network)
     }

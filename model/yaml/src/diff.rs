@@ -288,7 +288,11 @@ fn backups_of_renamed(name: &ServiceName, heir: &ServiceName, follow: bool, stat
 fn source_text(service: &ServiceSpec) -> String {
     match (&service.recipe, &service.image, &service.build) {
         (Some(RecipeSpec::Mail(mail)), _, _) => format!("mail for {}", mail.domain),
-        (Some(RecipeSpec::Yacy(yacy)), _, _) => format!("yacy in {}", yacy.network),
+        (Some(RecipeSpec::Yacy(yacy)), _, _) => match (yacy.declared_network(), yacy.contributes) {
+            (Some(network), _) => format!("yacy in {network}"),
+            (None, Some(_)) => "yacy in freeworld".into(),
+            (None, None) => "yacy in webportal, unless its volume has another network".into(),
+        },
         (Some(RecipeSpec::Vault(vault)), _, _) => {
             format!("vault, {} for each friend", size_text(vault.lend_bytes))
         }

@@ -29,8 +29,11 @@ done
 kept=DATA/SETTINGS
 file=$kept/yacy.conf
 [ -f "$file" ] || file=defaults/yacy.init
-put() { if grep -q "^${1%%=*}=" "$file"; then sed -i "s/^${1%%=*}=.*/$1/" "$file"; else printf '\n%s\n' "$1" >>"$file"; fi; }
+put() { if grep -q "^${1%%=*}=" "$file"; then sed -i "s|^${1%%=*}=.*|$1|" "$file"; else printf '\n%s\n' "$1" >>"$file"; fi; }
 mkdir -p $kept
+
+# The image would join the public network, whose peers learn what is searched. A network in home.yaml overrides this one.
+[ "$file" != defaults/yacy.init ] || put network.unit.definition=defaults/yacy.network.webportal.unit
 
 # YaCy stops its work by the machine's load, which filler raises although it yields. The first start sets one of these
 # limits anew, so they are raised until the second. After that they are a person's.
@@ -43,6 +46,10 @@ fi
 # home.yaml no longer asks for it.
 before=$kept/thermidor-before-contributing
 if [ -n "${CONTRIBUTE_PAUSE_MS-}" ]; then
+  # Only the public network has other peers. Later a person may choose another again.
+  if [ ! -e $before ] || [ "$file" = defaults/yacy.init ]; then
+    put network.unit.definition=defaults/yacy.network.freeworld.unit
+  fi
   if [ ! -e $before ]; then
     { printf 'crawlResponse=false\nautocrawl=false\n'; grep -E '^(50_localcrawl|62_remotetriggeredcrawl)_busysleep=' "$file" || :; } >$before
   fi

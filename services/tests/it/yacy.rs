@@ -165,3 +165,27 @@ async fn what_a_person_sets_in_yacy_stays_unless_home_yaml_says_otherwise() {
     has_heap(&serve(YacySpec { names_defaults: [true; 2], ..YacySpec::default() }).await, 600).await;
     has(&[&INTRANET.replace("intranet", "freeworld")]);
 }
+
+#[tokio::test]
+async fn a_new_yacy_joins_the_public_network_only_on_request_and_an_existing_one_stays_there() {
+    let stage = TestEngine::set().await;
+    let (search, mut epoch) = (name("search"), 0);
+    let file = stage.folder("volume").join("SETTINGS/yacy.conf");
+    let mut runs_in = async |settings: YacySpec, network: &str| {
+        epoch += 1;
+        assert_eq!(stage.engine.prepare(&plan_with(&stage, 0, None, settings)).await, Readiness::Ready);
+        start(&stage, epoch).await;
+        stage.engine.remove(&search).await.unwrap();
+        let kept = std::fs::read_to_string(&file).unwrap();
+        assert!(kept.contains(&format!("=defaults/yacy.network.{network}.unit")), "{network} in {kept}");
+    };
+    let contributing = YacySpec { contributes: Some(60), ..YacySpec::default() };
+
+    runs_in(YacySpec::default(), "webportal").await;
+    runs_in(YacySpec::default(), "webportal").await;
+    runs_in(contributing.clone(), "freeworld").await;
+    runs_in(YacySpec::default(), "freeworld").await;
+
+    std::fs::remove_file(&file).unwrap();
+    runs_in(contributing, "freeworld").await;
+}

@@ -46,7 +46,7 @@ fn found(home: &RecordHome, word: &str) -> Result<usize> {
 
 /// Runs a shell command in the stand-in, with the file of its index as `$0`.
 fn in_index(home: &RecordHome, radiator: &str, line: &str) -> Result<String> {
-    let index = "/opt/yacy_search_server/DATA/INDEX/freeworld/standin.txt";
+    let index = "/opt/yacy_search_server/DATA/INDEX/webportal/standin.txt";
     Ok(home
         .radiator(radiator)?
         .run("docker", &["exec", "thermidor.maison.search", "sh", "-c", line, index])?)

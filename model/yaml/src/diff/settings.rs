@@ -46,24 +46,19 @@ fn yacy(path: &str, was: &YacySpec, now: &YacySpec, out: &mut Difference) {
             ),
         ]
     };
-    let other_index = format!("{RESTARTS}; the index of {} is kept, but no longer searched", was.network);
-    let network = now.declared_network().or((was.network == now.network).then_some(&now.network));
-    let consequence = if network.is_some() { &other_index } else { "YaCy stays in its present network" };
-    out.field(
-        format!("{path}.network"),
-        was.network.clone(),
-        network.unwrap_or_default().to_owned(),
-        consequence,
-    );
-    // These change with no line of home.yaml after an upgrade.
-    let is_set = |is: bool| if is { "at each start" } else { "" }.to_owned();
-    for (key, at, is_same) in
-        [("network", 0, was.network == now.network), ("heap", 1, was.heap_mib == now.heap_mib)]
-    {
-        if is_same {
-            let (from, to) = (is_set(was.names_defaults[at]), is_set(now.names_defaults[at]));
-            out.field(format!("{path}.{key} is set"), from, to, RESTARTS);
-        }
+    let [from, to] = [was, now].map(|yacy| yacy.declared_network().unwrap_or_default().to_owned());
+    let other_index = format!("{RESTARTS}; the index of another network is kept, but no longer searched");
+    let consequence = if to.is_empty() { "YaCy stays in its present network" } else { &other_index };
+    out.field(format!("{path}.network"), from, to, consequence);
+    if was.contributes.is_none() && now.contributes.is_some() && now.declared_network().is_none() {
+        out.add(format!("{path}.network"), "freeworld", "its peers learn your searches");
+    }
+
+    // This changes with no line of home.yaml after an upgrade.
+    if was.heap_mib == now.heap_mib {
+        let [from, to] =
+            [was, now].map(|yacy| if yacy.names_defaults[1] { "at each start" } else { "" }.to_owned());
+        out.field(format!("{path}.heap is set"), from, to, RESTARTS);
     }
     let port = |yacy: &YacySpec| if yacy.follows_port { "the published one" } else { "8090" }.to_owned();
     out.field(format!("{path}: the port that it announces"), port(was), port(now), RESTARTS);

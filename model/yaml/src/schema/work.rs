@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 #[derive(JsonSchema)]
 #[schemars(deny_unknown_fields)]
 pub(super) struct YacySettings {
-    /// The search network. Default: what is set in YaCy's own pages, at first `freeworld`.
+    /// The search network. Default: what is set in YaCy's own pages, at first `webportal`. `contribute` switches to `freeworld`.
     network: Option<YacyNetwork>,
     /// Java heap. Default: what is set in YaCy's own pages, at first 600m.
     heap: Option<String>,

@@ -64,7 +64,7 @@ fn each_change_is_one_line_with_its_consequence() {
 - services.notes.ports: 80:80
 + services.notes.ports: 81:80
 + services.notes.backup: every 1h to alice, 22:00-06:00, a test restore every 7 days, again after 10m
-+ services.search: yacy in freeworld
++ services.search: yacy in webportal, unless its volume has another network
 - services.old: old  (it stops; its volumes are kept)
 ~ volumes.notes.size: 5 GiB -> 8 GiB  (it grows)
 ~ volumes.notes.replicas: 2 -> 3  (its data is copied)
@@ -318,7 +318,7 @@ volumes: { vault: { size: 1060g, on_degraded: stop }, index: }
     let expected = "\
 ~ radiators.salon.sensor: file /run/salon, valid for 10m -> a.b of http://s, valid for 5m
 ~ radiators.salon.comfort: 20 °C -> 20 °C, 17 °C at 22:00-06:00
-~ services.search.settings.network: freeworld -> intranet  (the service restarts; the index of freeworld is kept, but no longer searched)
++ services.search.settings.network: intranet  (the service restarts; the index of another network is kept, but no longer searched)
 - services.search.settings.sites: http://a.org/ (depth 3, every 12 h)  (its pages are deleted from the index, unless another site covers them)
 ~ services.search.settings.heap: 512 MiB -> 1 GiB  (the service restarts)
 ~ services.vault.settings.lend: 1060 GiB -> 1 TiB
