@@ -1,12 +1,15 @@
 //! The home's time zone, in which every process of a member reads and shows times of day. The daemon takes it from the
 //! state and writes it to a file, from which the others load it. Until then the machine's own zone stands in.
+//!
+//! A zone has a name such as `Europe/Paris`, if that is known, and its present rule as POSIX writes it. The rule serves
+//! machines and containers that lack the database.
 
 use crate::durable_file;
 use jiff::Zoned;
 use jiff::tz::TimeZone;
 use std::path::Path;
 use std::sync::LazyLock;
-use std::{fmt, fs, io};
+use std::{fs, io};
 use tokio::sync::watch;
 
 const FILE: &str = "time-zone";
@@ -16,68 +19,39 @@ const MACHINE_FILE: &str = "/etc/localtime";
 /// The rule of a machine that has no zone.
 const UTC_RULE: &str = "UTC0";
 
-static HOME: LazyLock<watch::Sender<Option<(ZoneText, TimeZone)>>> =
-    LazyLock::new(|| watch::Sender::new(None));
+/// The zone as the variable `TZ` takes it, and resolved.
+static HOME: LazyLock<watch::Sender<Option<(String, TimeZone)>>> = LazyLock::new(|| watch::Sender::new(None));
 
-/// A zone in the form in which it goes from machine to machine.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct ZoneText {
-    /// Such as `Europe/Paris`. A machine whose `/etc/localtime` is a copy does not know it.
-    pub name: Option<String>,
-    /// Its present rule as POSIX writes it, for machines and containers that lack the database.
-    pub rule: String,
+/// The rule of the zone of this name in the machine's database.
+pub fn rule_of(name: &str) -> Option<String> {
+    rule_in(&database_entry(name)?)
 }
 
-impl ZoneText {
-    /// The zone of this name in the machine's database.
-    pub fn named(name: &str) -> Option<Self> {
-        Some(Self { name: Some(name.to_owned()), rule: rule_in(&database_entry(name)?)? })
-    }
-
-    /// The zone to which the machine, or the variable `TZ`, is set.
-    pub fn of_machine() -> Self {
-        let variable = std::env::var("TZ").ok();
-        Self::of_setting(variable.as_deref().unwrap_or(MACHINE_FILE).trim_start_matches(':'))
-    }
-
-    /// `setting` is a name, a rule or a path.
-    fn of_setting(setting: &str) -> Self {
-        let target = fs::read_link(setting).map(|path| path.to_string_lossy().into_owned());
-        let path = target.as_deref().ok().filter(|path| path.contains("zoneinfo/")).unwrap_or(setting);
-        let name = path.rsplit("zoneinfo/").next().unwrap_or(path);
-
-        Self::named(name).unwrap_or_else(|| {
-            let in_file = fs::read(setting).ok().and_then(|bytes| rule_in(&bytes));
-            let written = TimeZone::posix(setting).is_ok().then(|| setting.to_owned());
-            Self { name: None, rule: in_file.or(written).unwrap_or_else(|| UTC_RULE.to_owned()) }
-        })
-    }
-
-    /// The database comes first: it also knows the past, and the machine's updates keep it current.
-    fn resolve(&self) -> io::Result<TimeZone> {
-        let known = self.name.as_deref().and_then(|name| TimeZone::tzif(name, &database_entry(name)?).ok());
-        known.map_or_else(|| TimeZone::posix(&self.rule).map_err(io::Error::other), Ok)
-    }
-
-    /// Writes the file that [`load`] reads.
-    pub fn write(&self, folder: &Path) -> io::Result<()> {
-        let text = format!("{}\n{}\n", self.name.as_deref().unwrap_or_default(), self.rule);
-        durable_file::write_if_changed(&folder.join(FILE), text.as_bytes()).map(drop)
-    }
-
-    fn read(folder: &Path) -> io::Result<Option<Self>> {
-        let Some(bytes) = durable_file::read_if_there(&folder.join(FILE))? else { return Ok(None) };
-        let text = String::from_utf8_lossy(&bytes);
-        let (name, rule) = text.split_once('\n').unwrap_or_default();
-        Ok(Some(Self { name: (!name.is_empty()).then(|| name.to_owned()), rule: rule.trim().to_owned() }))
-    }
+/// The name and the rule of the zone to which the machine, or the variable `TZ`, is set. A machine whose `/etc/localtime`
+/// is a copy does not know the name.
+pub fn of_machine() -> (Option<String>, String) {
+    let variable = std::env::var("TZ").ok();
+    of_setting(variable.as_deref().unwrap_or(MACHINE_FILE).trim_start_matches(':'))
 }
 
-/// As the variable `TZ` takes it.
-impl fmt::Display for ZoneText {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.name.as_deref().unwrap_or(&self.rule))
+/// `setting` is a name, a rule or a path.
+fn of_setting(setting: &str) -> (Option<String>, String) {
+    let target = fs::read_link(setting).map(|path| path.to_string_lossy().into_owned());
+    let path = target.as_deref().ok().filter(|path| path.contains("zoneinfo/")).unwrap_or(setting);
+    let name = path.rsplit("zoneinfo/").next().unwrap_or(path);
+    if let Some(rule) = rule_of(name) {
+        return (Some(name.to_owned()), rule);
     }
+
+    let in_file = fs::read(setting).ok().and_then(|bytes| rule_in(&bytes));
+    let written = TimeZone::posix(setting).is_ok().then(|| setting.to_owned());
+    (None, in_file.or(written).unwrap_or_else(|| UTC_RULE.to_owned()))
+}
+
+/// Writes the file that [`load`] reads.
+pub fn write(folder: &Path, name: Option<&str>, rule: &str) -> io::Result<()> {
+    let text = format!("{}\n{rule}\n", name.unwrap_or_default());
+    durable_file::write_if_changed(&folder.join(FILE), text.as_bytes()).map(drop)
 }
 
 fn database_entry(name: &str) -> Option<Vec<u8>> {
@@ -96,23 +70,40 @@ fn rule_in(tzif: &[u8]) -> Option<String> {
 }
 
 /// Sets the zone for the whole process.
-pub fn set(text: ZoneText) -> io::Result<()> {
-    if HOME.borrow().as_ref().is_none_or(|(known, _)| *known != text) {
-        let zone = text.resolve()?;
-        HOME.send_replace(Some((text, zone)));
+pub fn set(name: Option<&str>, rule: &str) -> io::Result<()> {
+    let variable = name.unwrap_or(rule);
+    if HOME.borrow().as_ref().is_some_and(|(known, _)| known == variable) {
+        return Ok(());
     }
+
+    // The database comes first: it also knows the past, and the machine's updates keep it current.
+    let known = name.and_then(|name| TimeZone::tzif(name, &database_entry(name)?).ok());
+    let zone = known.map_or_else(|| TimeZone::posix(rule).map_err(io::Error::other), Ok)?;
+    HOME.send_replace(Some((variable.to_owned(), zone)));
     Ok(())
 }
 
 /// Sets the zone that the daemon has written into a folder, if it has.
 pub fn load(folder: &Path) {
-    if let Err(e) = ZoneText::read(folder).and_then(|text| text.map_or(Ok(()), set)) {
+    if let Err(e) = set_from_file(&folder.join(FILE)) {
         tracing::debug!("can't read the home's time zone, so this machine's is used: {e}");
     }
 }
 
-pub fn text() -> ZoneText {
-    HOME.borrow().as_ref().map_or_else(ZoneText::of_machine, |(text, _)| text.clone())
+fn set_from_file(path: &Path) -> io::Result<()> {
+    let Some(bytes) = durable_file::read_if_there(path)? else { return Ok(()) };
+    let text = String::from_utf8_lossy(&bytes);
+    let (name, rule) = text.split_once('\n').unwrap_or_default();
+    set((!name.is_empty()).then_some(name), rule.trim())
+}
+
+/// The zone as the variable `TZ` takes it.
+pub fn variable() -> String {
+    if let Some((variable, _)) = HOME.borrow().as_ref() {
+        return variable.clone();
+    }
+    let (name, rule) = of_machine();
+    name.unwrap_or(rule)
 }
 
 pub fn get() -> TimeZone {
@@ -149,18 +140,15 @@ mod tests {
             ("/nowhere", None, UTC_RULE),
             ("", None, UTC_RULE),
         ] {
-            assert_eq!(
-                ZoneText::of_setting(setting),
-                ZoneText { name: name.map(String::from), rule: rule.into() }
-            );
+            assert_eq!(of_setting(setting), (name.map(String::from), rule.to_owned()));
         }
-        assert_eq!(["Europe", "Europe/Nowhere", "../zoneinfo/UTC"].map(ZoneText::named), [None, None, None]);
+        assert_eq!(["Europe", "Europe/Nowhere", "../zoneinfo/UTC"].map(rule_of), [None, None, None]);
     }
 
     #[test]
     fn a_process_without_the_database_follows_the_rule_in_summer_and_in_winter() {
         let dir = tempfile::tempdir().unwrap();
-        ZoneText { name: Some("Europe/Unknown".into()), rule: PARIS_RULE.into() }.write(dir.path()).unwrap();
+        write(dir.path(), Some("Europe/Unknown"), PARIS_RULE).unwrap();
         load(dir.path());
 
         let hour = |at: &str| at.parse::<jiff::Timestamp>().unwrap().to_zoned(get()).hour();

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 use thermidor_host::paths::Paths;
 use thermidor_host::slowness;
-use thermidor_host::time_zone::{self, ZoneText};
+use thermidor_host::time_zone;
 use thermidor_model::state::{Role, Weight};
 use thermidor_model::time_zone::HomeTimeZone;
 use thermidor_model::{Command, RadiatorName, State};
@@ -34,23 +34,24 @@ impl MemberCall for ShowMachineZone {
 }
 
 pub fn of_machine() -> HomeTimeZone {
-    stored(ZoneText::of_machine())
+    let (name, rule) = time_zone::of_machine();
+    HomeTimeZone { name, rule }
 }
 
-fn stored(ZoneText { name, rule }: ZoneText) -> HomeTimeZone {
-    HomeTimeZone { name, rule }
+/// The zone of this name in the machine's database.
+fn named(name: &str) -> Option<HomeTimeZone> {
+    Some(HomeTimeZone { name: Some(name.to_owned()), rule: time_zone::rule_of(name)? })
 }
 
 /// Makes the home's zone that of the daemon and of the processes that start from now on.
 pub fn take_over(state: &State, paths: &Paths) {
-    let Some(HomeTimeZone { name, rule }) = state.time_zone.clone() else { return };
-    let text = ZoneText { name, rule };
+    let Some(HomeTimeZone { name, rule }) = &state.time_zone else { return };
 
     // The file comes first, since the page's process is started anew when the zone is set.
-    if let Err(e) = text.write(&paths.run) {
+    if let Err(e) = time_zone::write(&paths.run, name.as_deref(), rule) {
         warn!("can't pass the home's time zone on to the command line and the page: {e}");
     }
-    if let Err(e) = time_zone::set(text) {
+    if let Err(e) = time_zone::set(name.as_deref(), rule) {
         warn!("can't use the home's time zone: {e}");
     }
 }
@@ -101,8 +102,8 @@ pub async fn settle(node: Node) {
 
 async fn propose_zone(node: &Node, state: &State, has_waited_long: bool) -> anyhow::Result<()> {
     if let Some(name) = state.awaited_time_zone() {
-        let zone = ZoneText::named(name).with_context(|| format!("this machine does not know {name}"))?;
-        return record(node, Command::SetTimeZone { zone: stored(zone), moved: Vec::new() }).await;
+        let zone = named(name).with_context(|| format!("this machine does not know {name}"))?;
+        return record(node, Command::SetTimeZone { zone, moved: Vec::new() }).await;
     }
 
     let radiators = state.members.iter().filter(|(_, member)| member.role == Role::Radiator);
@@ -143,7 +144,7 @@ mod tests {
 
     #[test]
     fn a_machine_that_somebody_has_set_to_another_zone_is_reported_once() {
-        let [utc, paris] = ["UTC", "Europe/Paris"].map(|name| stored(ZoneText::named(name).unwrap()));
+        let [utc, paris] = ["UTC", "Europe/Paris"].map(|name| named(name).unwrap());
         let (mut state, salon) = (home_of(1), "salon".parse().unwrap());
         state.time_zone = Some(paris.clone());
         assert_eq!([&utc, &paris].map(|machine| untold_difference(&state, &salon, machine)), [None, None]);

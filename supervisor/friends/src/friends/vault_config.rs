@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use thermidor_backup::transport::TransportKey;
 use thermidor_backup::vault::HomeKey;
 use thermidor_backup::vault_process::{FriendConfig, VaultConfig};
-use thermidor_host::time_zone::ZoneText;
+use thermidor_host::time_zone;
 use thermidor_model::ServiceName;
 use thermidor_model::friends::Friend;
 use thermidor_model::name::HomeName;
@@ -27,8 +27,9 @@ pub fn write(
     folder: &std::path::Path,
 ) -> anyhow::Result<()> {
     let (Some(kit), Some(home)) = (kit(node)?, state.home.clone()) else { return Ok(()) };
-    let zone = state.time_zone.clone().map(|it| ZoneText { name: it.name, rule: it.rule });
-    zone.unwrap_or_else(ZoneText::of_machine).write(folder)?;
+    let (zone_name, rule) =
+        state.time_zone.clone().map_or_else(time_zone::of_machine, |it| (it.name, it.rule));
+    time_zone::write(folder, zone_name.as_deref(), &rule)?;
     let friends = lent(state, settings);
     let gone = state.parted.keys().filter(|home| !friends.contains_key(*home)).cloned().collect();
     let mut config =

@@ -93,7 +93,7 @@ pub fn choices(
         media: None,
         home_address: home_address
             .ok_or_else(|| CommandError::new("home.yaml names no radiator of this home"))?,
-        time_zone: thermidor_host::time_zone::text().to_string(),
+        time_zone: thermidor_host::time_zone::variable(),
         taken_ports,
     })
 }
