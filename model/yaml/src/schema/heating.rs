@@ -193,7 +193,7 @@ struct Element {
     http: Option<HttpSwitch>,
     /// It is switched by two commands.
     command: Option<CommandSwitch>,
-    /// Whether a timer that is set in the plug switches it off when `on` is no longer repeated. It is needed unless
+    /// Whether the plug has a timer of its own, which switches it off unless it gets `on` again. It is needed unless
     /// `on` starts a timer.
     timer: Option<bool>,
     /// Where the plug reports its watts, or whether it is on. Heat then counts only as far as the plug reports it.
