@@ -7,13 +7,17 @@ use std::fs;
 use std::io::{BufRead, BufReader, Write};
 use std::net::{IpAddr, SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::mpsc::{Receiver, channel};
 use std::time::Duration;
 use thermidor_api::upgrade::Phase;
+use thermidor_api::{client, request};
+use thermidor_lab::command::until;
 use thermidor_lab::home::Home;
 use thermidor_lab::images::Image;
 use thermidor_lab::{CLIENT, Options, Radiator, home_images, switch};
 use thermidor_services::recipe::mail::mail_image;
+use thermidor_testing::mosquitto::Mosquitto;
 use thermidor_tests::homes::agreement::{GreetedClient, Sight};
 use thermidor_tests::homes::mail_clients::{MAIL_SERVICE, MAIL_VOLUME, MailClients, set_password};
 use thermidor_tests::homes::new_image::upgrade_without_mirror;
@@ -36,6 +40,12 @@ const HEATER_WATCH_TIME: Duration = Duration::from_secs(30);
 
 /// How long a person takes from one machine to the next.
 const WALK_TIME: Duration = Duration::from_secs(10);
+
+/// How long a home may take to show an effect.
+const PATIENCE: Duration = Duration::from_secs(120);
+
+/// It is in the URLs of a plug.
+const PLUG_PASSWORD: &str = "sesame-ouvre-toi";
 
 fn released_program() -> Result<PathBuf> {
     std::env::var_os(RELEASED).map(PathBuf::from).context("run `make test TIER=upgrade`")
@@ -161,17 +171,27 @@ fn the_released_package_survives_power_cuts_while_it_stops_and_after_the_migrati
     ensure_upgraded(&home)
 }
 
-/// A plug on the client's machine, which records who has sent it a request.
-fn plug(home: &Home) -> Result<(SocketAddr, Receiver<IpAddr>)> {
+struct PlugRequest {
+    sender: IpAddr,
+    /// Such as `GET /on HTTP/1.1`.
+    line: String,
+}
+
+/// A plug on the client's machine, which records its requests.
+fn plug(home: &Home) -> Result<(SocketAddr, Receiver<PlugRequest>)> {
     let listener = home.lab.as_client(|| TcpListener::bind((switch::address(CLIENT), 0)))??;
     let address = listener.local_addr()?;
-    let (senders, received) = channel();
+    let (requests, received) = channel();
     std::thread::spawn(move || {
         while let Ok((mut stream, peer)) = listener.accept() {
-            BufReader::new(&stream).lines().map_while(Result::ok).find(String::is_empty);
+            let mut lines = BufReader::new(&stream).lines().map_while(Result::ok);
+            let line = lines.next().unwrap_or_default();
+            lines.find(String::is_empty);
+            drop(lines);
+
             let answered =
                 stream.write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 0\r\nconnection: close\r\n\r\n");
-            if answered.is_ok() && senders.send(peer.ip()).is_err() {
+            if answered.is_ok() && requests.send(PlugRequest { sender: peer.ip(), line }).is_err() {
                 return;
             }
         }
@@ -179,19 +199,87 @@ fn plug(home: &Home) -> Result<(SocketAddr, Receiver<IpAddr>)> {
     Ok((address, received))
 }
 
+/// Waits for the next `on` that has the plug's password.
+fn await_heat(requests: &Receiver<PlugRequest>) -> Result<()> {
+    let on = format!("GET /on?password={PLUG_PASSWORD} ");
+    requests.try_iter().for_each(drop);
+    Ok(until(PATIENCE, "the plug's `on`", || {
+        Ok(requests.try_iter().find(|it| it.line.starts_with(&on)).map(drop))
+    })?)
+}
+
+fn witness_reads_password(home: &Home) -> Result<bool> {
+    let state: thermidor_model::State = client::ask(&home.lab.radiator(WITNESS)?.paths()?, request::State)?;
+    ensure!(state.spec().is_some(), "the witness has no declaration");
+    Ok(serde_json::to_string(&state)?.contains(PLUG_PASSWORD))
+}
+
+/// The broker forgets what is retained, so only a home that still serves Home Assistant is discovered again.
+fn serves_home_assistant(home: &Home, broker: &mut Mosquitto, target_c: f64) -> Result<()> {
+    broker.restart()?;
+    let found =
+        broker.client("mosquitto_sub").args(["-t", "homeassistant/#", "-C", "1", "-W", "120"]).output()?;
+    ensure!(String::from_utf8_lossy(&found.stdout).contains("thermidor/maison"), "{found:?}");
+
+    let heated = RADIATORS[0];
+    until(PATIENCE, "the target from Home Assistant", || {
+        let sent =
+            broker.publish(&format!("thermidor/maison/{heated}/target/set"), &target_c.to_string(), false);
+        std::thread::sleep(Duration::from_secs(1));
+        let reported_c = home.status()?.and_then(|status| status.member(heated)?.target_c);
+        Ok((sent.is_ok() && reported_c == Some(target_c)).then_some(()))
+    })?;
+    Ok(())
+}
+
+/// The file lacks the plug's timer, and says nothing of Home Assistant.
+fn has_heating_to_do(home: &Home) -> Result<()> {
+    let status: serde_json::Value = serde_json::from_str(&home.run_here(&["status", "-o", "json"])?)?;
+    let items = status["verdict"]["to_do"].as_array().context("the status has no to-dos")?;
+    let item = items.iter().find(|item| item["code"] == "heating-incomplete");
+    let text = item.and_then(|item| item["text"].as_str()).unwrap_or_default();
+    ensure!(text.contains("has no timer") && text.contains("can control the heating"), "{items:?}");
+    Ok(())
+}
+
+/// What a home keeps whose file has entries that would be refused if they were new.
+fn keeps_its_heating(home: &Home, requests: &Receiver<PlugRequest>, broker: &mut Mosquitto) -> Result<()> {
+    let is_sealed = || Ok(matches!(witness_reads_password(home), Ok(false)).then_some(()));
+    until(PATIENCE, "the URLs to be sealed", is_sealed)?;
+    await_heat(requests)?;
+    serves_home_assistant(home, broker, 22.0)?;
+    has_heating_to_do(home)?;
+
+    let file = home.lab.radiator(home.current_radiator())?.dir().join("home.yaml");
+    home.run_here(&["apply", &file.to_string_lossy(), "--yes"])?;
+    await_heat(requests)?;
+    serves_home_assistant(home, broker, 23.0)?;
+    has_heating_to_do(home)?;
+    ensure!(!witness_reads_password(home)?, "`apply` has stored the password in the clear");
+    Ok(())
+}
+
 #[test]
 #[ignore = "needs a released package: make test TIER=upgrade"]
-fn the_released_package_switches_with_a_witness_and_switches_no_heater_when_it_returns() -> Result<()> {
+fn the_released_package_keeps_its_heating_with_a_witness_and_switches_no_heater_when_it_returns() -> Result<()>
+{
     let mut home = home_from_released_package("released-heater")?;
     home.add_witness()?;
+    let home = Arc::new(home);
     let [heated, second, away] = RADIATORS;
-    let (plug, senders) = plug(&home.home)?;
+    let (plug, requests) = plug(&home.home)?;
+    let (for_broker, host) = (home.clone(), switch::address(CLIENT));
+    let launch = Box::new(move |program: &str| for_broker.home.lab.client(program));
+    let mut broker = Mosquitto::start((host, 1883).into(), None, launch)?;
+
+    // The reading moves, or the heater would be held back after some minutes.
     let heater = format!(
-        "sensor: {{ command: [echo, \"12\"] }}, comfort: {{ target: 20 }}, \
-         element: {{ power: 2000, http: {{ on: \"http://{plug}/on\", off: \"http://{plug}/off\" }} }}, heats"
+        "sensor: {{ command: [date, \"+12.0%S\"] }}, comfort: {{ target: 20 }}, element: {{ power: 2000, http: {{ \
+         on: \"http://{plug}/on?password={PLUG_PASSWORD}\", off: \"http://{plug}/off?password={PLUG_PASSWORD}\" }} }}, heats"
     );
-    home.home.apply(&home.yaml().replacen("heats", &heater, 1))?;
-    senders.recv_timeout(HEATER_WATCH_TIME * 4).context("the heater was never switched")?;
+    home.home.apply(&format!("mqtt: {host}\n{}", home.yaml().replacen("heats", &heater, 1)))?;
+    await_heat(&requests)?;
+    ensure!(home.home.run_on(WITNESS, &["home-yaml"])?.contains(PLUG_PASSWORD), "the release has sealed it");
 
     // The hold keeps it on the old program for longer than it would bear with a silent radiator.
     home.apt_mark(away, "hold")?;
@@ -204,13 +292,14 @@ fn the_released_package_switches_with_a_witness_and_switches_no_heater_when_it_r
             ensure!(home.wait_for_phase(member, Phase::is_over)? == Phase::Done, "{member} has failed");
         }
         home.wait_until_on(WITNESS)?;
+        keeps_its_heating(&home.home, &requests, &mut broker)?;
 
-        senders.try_iter().for_each(drop);
+        requests.try_iter().for_each(drop);
         home.power_on(away)?;
         home.wait_for_warning(&format!("{away} runs an older version"))?;
         std::thread::sleep(HEATER_WATCH_TIME);
         let returned = IpAddr::from(home.home.lab.radiator(away)?.address());
-        ensure!(senders.try_iter().all(|sender| sender != returned), "{away} has switched the heater");
+        ensure!(requests.try_iter().all(|it| it.sender != returned), "{away} has switched the heater");
 
         home.apt_mark(away, "unhold")?;
         home.apt_install(away, "2")?;
