@@ -55,6 +55,9 @@ impl Default for Timing {
     }
 }
 
+/// See [`Timing::blackout_min_ms`].
+const BLACKOUT_MIN_MS: u64 = 2_000;
+
 /// Lower limit of `forget_after_ms`: a member that only restarts must keep its vote.
 const FORGET_AFTER_MIN_MS: u64 = 5_000;
 
@@ -112,6 +115,11 @@ impl Timing {
     /// How many times [`slower`](Self::slower) than usual these times are; at least 1.
     pub fn slowness(&self) -> u32 {
         u32::try_from(self.lease_ms / Self::default().lease_ms).unwrap_or(u32::MAX).max(1)
+    }
+
+    /// A longer time without a working leader was a blackout, and no ordinary election, ms.
+    pub fn blackout_min_ms(&self) -> u64 {
+        (BLACKOUT_MIN_MS * u64::from(self.slowness())).max(self.election_max_ms * 6)
     }
 
     /// Length of a lease during a planned restart of the only voter, ms.

@@ -6,13 +6,17 @@
 //! of 5 %. The leader answers only after a quorum round that began after that. So a later leader is elected at least
 //! `election_max_ms` after it, because a voter that just heard from a leader refuses others; and the new leader waits
 //! for the rest of the lease.
+//!
+//! A lease that runs out is only paused. The leader grants the same epoch again unless it has begun to raise it.
 
+mod blackout;
 mod extension;
 mod grants;
 mod holder;
 #[cfg(test)]
 mod tests;
 
+pub use blackout::{Blackouts, Connectivity, GRACE_MAX_MS, Outage, grace_after_blackout_ms, grace_ms};
 pub use grants::{ADDRESS_DRAIN_MAX_MS, GrantedLeases, TermStart, may_drain_address};
 pub use holder::{Holder, HolderAction, LeaseStatus};
 
