@@ -39,7 +39,7 @@
 //! Primary::start(me: NodeId, volume: &VolumeName, config: &Volume, image: Image, lease_until_ms: u64,
 //!               limits: Limits, now_ms: u64) -> Result<(Primary, Vec<PrimaryEffect>), CannotServe>
 //! Primary::handle(&mut self, now_ms: u64, event: PrimaryEvent) -> Vec<PrimaryEffect>
-//! Primary::serving(&self, now_ms: u64) -> bool            reads allowed, not fenced
+//! Primary::serving(&self, now_ms: u64) -> bool            reads allowed: neither paused nor fenced
 //! Primary::progress(&self) -> BTreeMap<NodeId, Progress>  for status
 //! Primary::is_idle(&self) -> bool, into_image(self) -> Image
 //! Secondary::start(image: Image, limits: Limits) -> Secondary
@@ -66,6 +66,9 @@ pub use primary::{
 pub use secondary::{Secondary, SecondaryEffect, SecondaryEvent};
 pub use thermidor_model::replica::{EXTENT_BYTES, Position, ResyncMode, SIZE_MAX_BYTES};
 
+use thermidor_model::lease::PAUSE_MAX;
+use thermidor_model::timing::Timing;
+
 /// Limits of the protocol: every queue and every wait has one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct Limits {
@@ -77,6 +80,10 @@ pub struct Limits {
     /// If the primary's image was just opened, its disk may have lost the latest writes. It then waits so long for
     /// members that have not answered in this epoch before it drops them, ms.
     pub doubt_ms: u64,
+    /// How far the end of a lease lies after the moment at which it was asked for, ms.
+    pub lease_ms: u64,
+    /// How long the primary waits for a lease that has run out to be renewed, before it fails all requests, ms.
+    pub pause_max_ms: u64,
     /// Pause before a proposal without a known result is made again, ms.
     pub propose_again_ms: u64,
     /// Recent writes kept for replicas that reconnect, bytes.
@@ -107,6 +114,8 @@ impl Default for Limits {
             replica_timeout_ms: 500,
             flush_timeout_ms: 5_000,
             doubt_ms: 30_000,
+            lease_ms: Timing::default().lease_ms,
+            pause_max_ms: PAUSE_MAX.as_millis() as u64,
             propose_again_ms: 200,
             ring_bytes: 16 << 20,
             window_bytes: 8 << 20,
@@ -173,6 +182,12 @@ pub struct Rules {
     pub copy_when_sure: bool,
     /// An entry that is adopted into the map waits until earlier removals from the map have ended.
     pub adopt_after_removals: bool,
+    /// A write that is stored during a pause is answered only after it.
+    pub keep_replies: bool,
+    /// After a pause, the members' time to answer begins anew, with a grace for links that return late.
+    pub restart_clocks: bool,
+    /// A silent member is dropped only if the lease was renewed during its silence.
+    pub drop_when_renewed: bool,
 }
 
 impl Default for Rules {
@@ -202,6 +217,9 @@ impl Default for Rules {
             prove_epoch: true,
             copy_when_sure: true,
             adopt_after_removals: true,
+            keep_replies: true,
+            restart_clocks: true,
+            drop_when_renewed: true,
         }
     }
 }

@@ -207,7 +207,9 @@ impl AttachedDevice {
                 _ if view.fenced.is_some() => {
                     return Err(AttachError::Fenced(view.fenced.unwrap_or_default()));
                 }
-                _ if since.elapsed() > HAND_OVER_MAX => return Err(AttachError::Unconfirmed),
+                _ if self.primary.since_last_pause(since.elapsed()) > HAND_OVER_MAX => {
+                    return Err(AttachError::Unconfirmed);
+                }
                 _ => std::thread::sleep(POLL),
             }
         }

@@ -56,6 +56,8 @@ pub struct VolumeOptions {
     pub watchdog: Vec<OsString>,
     /// A member that is silent for this long is removed from the in-sync set.
     pub replica_timeout: Duration,
+    /// The length of a lease.
+    pub lease: Duration,
     /// Speed of the search for bit rot.
     pub pace: Pace,
     /// How often the file system is trimmed.

@@ -100,13 +100,16 @@ impl Grower {
             return Ok(());
         }
         image.check_growth(wanted_bytes)?;
+        if !self.primary.serves_after_pause() {
+            return Err(Fault::Failed.into());
+        }
         self.primary.enqueue(PrimaryEvent::Grow { size_bytes: wanted_bytes });
         let since = Instant::now();
         while image.size_bytes() < wanted_bytes {
-            if !self.primary.serves() {
+            if !self.primary.serves_after_pause() {
                 return Err(Fault::Failed.into());
             }
-            if since.elapsed() > LENGTHEN_MAX {
+            if self.primary.since_last_pause(since.elapsed()) > LENGTHEN_MAX {
                 return Err(Unfinished::Slow);
             }
             std::thread::sleep(POLL);

@@ -223,7 +223,11 @@ impl Process {
     }
 
     pub(super) fn limits(&self) -> Limits {
-        Limits { replica_timeout_ms: self.options.replica_timeout.as_millis() as u64, ..Limits::default() }
+        Limits {
+            replica_timeout_ms: self.options.replica_timeout.as_millis() as u64,
+            lease_ms: self.options.lease.as_millis() as u64,
+            ..Limits::default()
+        }
     }
 
     /// Ends the role and closes the image.

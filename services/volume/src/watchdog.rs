@@ -1,6 +1,6 @@
 //! The watchdog, a separate process beside an attached device. It aborts the device's FUSE connection when the volume
 //! process stalls or its lease has ended, so that a stopped or deadlocked process leaves no program hanging in the
-//! kernel. It uses no disk and allocates nothing while it waits.
+//! kernel. A paused lease has not ended. The watchdog uses no disk and allocates nothing while it waits.
 
 use std::ffi::OsString;
 use std::fs::{File, OpenOptions};
@@ -8,7 +8,7 @@ use std::io::{self, Read, Write};
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
-use thermidor_fence::lease_page::LeasePage;
+use thermidor_fence::lease_page::{LeasePage, Standing};
 
 /// How often the volume process sends a heartbeat.
 pub const BEAT: Duration = Duration::from_millis(400);
@@ -90,7 +90,7 @@ pub fn run(watch: &Watch, beats: impl Read + std::os::fd::AsFd) -> io::Result<Wa
             },
             Err(e) => return Err(e.into()),
         }
-        if page.holds(&watch.service, watch.epoch) {
+        if page.standing(&watch.service, watch.epoch) != Standing::Ended {
             leased = Instant::now();
         }
         let ended = if last_beat.elapsed() > stall_max {
@@ -192,6 +192,15 @@ mod tests {
         let (reader, _writer) = io::pipe().unwrap();
         assert_eq!(run(&watch, reader).unwrap(), WatchdogEnd::Unleased);
         assert_eq!(std::fs::read_to_string(&watch.abort).unwrap(), "1");
+    }
+
+    #[test]
+    fn during_a_pause_only_a_silent_process_is_cut_off() {
+        let dir = tempfile::tempdir().unwrap();
+        let (watch, page) = watch(dir.path(), 200, 50);
+        page.set("mail", PageLease { epoch: 4, until_ns: thermidor_host::clock::boottime_ns() }).unwrap();
+        let (reader, _writer) = io::pipe().unwrap();
+        assert_eq!(run(&watch, reader).unwrap(), WatchdogEnd::Stalled);
     }
 
     #[test]

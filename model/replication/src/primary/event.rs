@@ -76,9 +76,10 @@ pub enum PrimaryEvent {
     },
     /// Answers [`PrimaryEffect::Propose`].
     Answered(ProposalResult),
-    /// The end of the service's lease. Read it before every batch of events.
+    /// The end of the service's lease. Read it before every batch of events. From then on the primary pauses, until a
+    /// later end continues the same epoch.
     Lease {
-        /// CLOCK_BOOTTIME ms.
+        /// CLOCK_BOOTTIME ms; 0: the epoch is over on this radiator.
         until_ms: u64,
     },
     /// The file system is unmounted: make everything durable everywhere, then return [`PrimaryEffect::Detached`].

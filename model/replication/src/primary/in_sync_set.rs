@@ -40,13 +40,24 @@ impl Primary {
             if !peer.proved && self.waits_for_members() {
                 return peer.failed;
             }
-            let silent = self.now_ms >= peer.heard_ms + self.limits.replica_timeout_ms;
+            let silent = self.is_overdue(peer, peer.heard_ms, self.limits.replica_timeout_ms);
             let owes = self.flushes.front().is_some_and(|flush| {
                 let since_ms = flush.since_ms.max(peer.compared_ms);
-                flush.seq > peer.durable && self.now_ms >= since_ms + self.limits.flush_timeout_ms
+                flush.seq > peer.durable && self.is_overdue(peer, since_ms, self.limits.flush_timeout_ms)
             });
             peer.failed || silent || owes
         })
+    }
+
+    /// Whether a replica is to blame for an answer that it has owed since then. A lease that was asked for meanwhile
+    /// shows that the network has worked. Without that proof, a primary would ask to drop all members when the switch
+    /// fails, and the request could take effect when the links are back.
+    fn is_overdue(&self, peer: &Peer, since_ms: u64, timeout_ms: u64) -> bool {
+        let since_ms = since_ms.max(peer.grace_until_ms);
+        let renewed_ms = self.lease_until_ms.saturating_sub(self.limits.lease_ms);
+        // The last answer may be a ping's interval older than the cut.
+        let was_renewed = renewed_ms >= since_ms + timeout_ms.min(self.limits.replica_timeout_ms) / 2;
+        self.now_ms >= since_ms + timeout_ms && (was_renewed || !self.rules.drop_when_renewed)
     }
 
     /// The volume's record has changed.

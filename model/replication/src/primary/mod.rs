@@ -3,6 +3,7 @@
 
 mod event;
 mod in_sync_set;
+mod pause;
 mod peer;
 mod requests;
 mod resync;
@@ -79,6 +80,10 @@ pub struct Primary {
     /// An addition with an unknown result: the replica, and the set version it was computed from.
     maybe_in: Option<(NodeId, u64)>,
     lease_until_ms: u64,
+    /// When the lease ran out, while it may still be renewed.
+    paused_since_ms: Option<u64>,
+    /// Writes that were stored during the pause.
+    kept_replies: Vec<u64>,
     fenced: bool,
     started: bool,
     detaching: bool,
@@ -204,6 +209,8 @@ impl Primary {
             propose_after_ms: now_ms,
             maybe_in: None,
             lease_until_ms,
+            paused_since_ms: None,
+            kept_replies: Vec::new(),
             fenced: false,
             started: false,
             detaching: false,
@@ -306,6 +313,7 @@ impl Primary {
         is_durable
             && !set_changes
             && !self.fenced
+            && !self.is_paused()
             && !self.scrub.record.running
             && self.peers.iter().all(is_settled)
     }
@@ -324,7 +332,7 @@ impl Primary {
 
     pub fn handle(&mut self, now_ms: u64, event: PrimaryEvent) -> Vec<PrimaryEffect> {
         let has_rested = self.is_at_rest();
-        self.now_ms = self.now_ms.max(now_ms);
+        self.advance_clock(now_ms);
         if has_rested {
             // The time in which a member was asked nothing is no silence.
             for peer in self.peers.values_mut().filter(|peer| peer.stream.is_some()) {
@@ -334,9 +342,7 @@ impl Primary {
         if let PrimaryEvent::Lease { until_ms } = event {
             self.lease_until_ms = until_ms;
         }
-        if self.now_ms >= self.lease_until_ms {
-            self.fence("the lease ended".into());
-        }
+        self.follow_lease();
         match event {
             PrimaryEvent::Device { request, op } => self.waiting.push_back((request, op)),
             PrimaryEvent::Local(LocalEvent::Full { error }) if self.rules.full_passes => {
@@ -383,6 +389,8 @@ impl Primary {
         }
         if self.fenced {
             self.fail_all_requests();
+        } else if self.started && self.is_paused() {
+            self.ping();
         } else if self.started {
             self.ping();
             self.continue_resyncs();
@@ -431,6 +439,7 @@ impl Primary {
     fn fence(&mut self, why: String) {
         if !self.fenced {
             self.fenced = true;
+            self.paused_since_ms = None;
             self.local.drop_queued();
             self.out.push(PrimaryEffect::Fenced { why });
         }

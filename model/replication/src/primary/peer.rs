@@ -1,5 +1,6 @@
 //! What the primary knows of one secondary, and the stream to it.
 
+use super::pause::RECONNECT_MS;
 use std::collections::{BTreeSet, VecDeque};
 use thermidor_model::name::ReplicaId;
 use thermidor_model::replica::EXTENT_BYTES;
@@ -28,6 +29,8 @@ pub(super) struct Peer {
     pub alive_ms: u64,
     /// When extents of it were last compared. Until that is over it can't answer a flush.
     pub compared_ms: u64,
+    /// After a pause, its time to answer begins only then.
+    pub grace_until_ms: u64,
     /// Flushes wait for it already, but its addition to the set is not proposed yet.
     pub joining: bool,
 }
@@ -47,8 +50,14 @@ impl Peer {
             heard_ms: now_ms,
             alive_ms: now_ms,
             compared_ms: 0,
+            grace_until_ms: 0,
             joining: false,
         }
+    }
+
+    /// Its link works, so it needs only the time that a session takes to recover from a cut.
+    pub fn shorten_grace(&mut self, now_ms: u64) {
+        self.grace_until_ms = self.grace_until_ms.min(now_ms + RECONNECT_MS);
     }
 
     /// The stream, if `session` is the current one and the replica has proved its identity.

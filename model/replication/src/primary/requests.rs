@@ -144,7 +144,11 @@ impl Primary {
         if let LocalEvent::Stored { id } = event
             && let Some(request) = self.unanswered.remove(id)
         {
-            self.out.push(PrimaryEffect::Reply { request, ok: !self.fenced });
+            if self.is_paused() && self.rules.keep_replies {
+                self.kept_replies.push(request);
+            } else {
+                self.out.push(PrimaryEffect::Reply { request, ok: !self.fenced });
+            }
         }
     }
 
@@ -225,7 +229,8 @@ impl Primary {
         let waiting = self.waiting.drain(..).map(|(request, _)| request);
         let flushes = self.flushes.drain(..).filter_map(|flush| flush.request);
         let changes = std::mem::take(&mut self.unanswered).into_values();
-        let all: Vec<u64> = waiting.chain(flushes).chain(changes).collect();
+        let all: Vec<u64> =
+            waiting.chain(flushes).chain(changes).chain(self.kept_replies.drain(..)).collect();
         self.out.extend(all.into_iter().map(|request| PrimaryEffect::Reply { request, ok: false }));
     }
 }

@@ -99,6 +99,7 @@ impl Primary {
         peer.alive_ms = self.now_ms;
         if peer.stream.is_some() {
             peer.heard_ms = self.now_ms;
+            peer.shorten_grace(self.now_ms);
         }
         match frame {
             Frame::Present { mut header, marked, noted, past } => {

@@ -412,6 +412,10 @@ impl Primary {
         let wanted = |m: &mut PendingRepair| m.extent == extent && m.from == from;
         let repairing = self.scrub.repairing.take_if(wanted).filter(|_| !self.fenced && !self.detaching);
         match repairing {
+            Some(_) if self.is_paused() => {
+                self.out.push(PrimaryEffect::Reply { request, ok: false });
+                self.retry_scrub(extent, false, &BTreeMap::new());
+            }
             Some(repairing) if hash == Some(repairing.good) => {
                 let offset = extent * EXTENT_BYTES;
                 let len = EXTENT_BYTES.min(self.config.size_bytes - offset);

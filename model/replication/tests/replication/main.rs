@@ -6,6 +6,7 @@
 mod home_scenarios;
 mod mark_scenarios;
 mod model_checker;
+mod pause_scenarios;
 mod primary_fixture;
 mod primary_scenarios;
 mod resize_scenarios;

@@ -254,19 +254,6 @@ fn a_replica_beyond_the_ring_gets_changed_extents_during_writes_and_joins() {
 }
 
 #[test]
-fn no_request_succeeds_without_the_lease() {
-    let mut bench = PrimaryFixture::of_three();
-    bench.handle(PrimaryEvent::Lease { until_ms: 700 });
-    bench.write(0);
-    let flush = bench.flush();
-    bench.now_ms = 700;
-    bench.acknowledge(2);
-    bench.acknowledge(3);
-    assert_eq!(bench.replies(flush), [false]);
-    assert!(!bench.active.serving(699));
-}
-
-#[test]
 fn a_newer_epoch_ends_the_primary() {
     let mut bench = PrimaryFixture::of_three();
     bench.receive(2, Frame::Refused(thermidor_replication::SessionRefusal::OldEpoch(EPOCH + 1)));

@@ -18,7 +18,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{SyncSender, sync_channel};
 use std::thread::JoinHandle;
-use thermidor_fence::lease_page::LeasePage;
+use std::time::{Duration, Instant};
+use thermidor_fence::lease_page::{LeasePage, Standing};
 use thermidor_fence::volume_locks::VolumeLock;
 use thermidor_host::clock::boottime_ns;
 use thermidor_model::scrub::{Pace, ScrubRecord};
@@ -30,6 +31,8 @@ use thermidor_replication::{self as replication, CannotServe, DeviceOp, Op, OpKi
 const QUEUE_MAX: usize = 1024;
 /// Limit of the payloads of unanswered requests, bytes; the kernel's further requests wait.
 const UNANSWERED_MAX_BYTES: usize = 16 << 20;
+/// How often a read that waits in a pause looks at the lease.
+const PAUSE_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// Everything that is passed to the owner.
 pub enum PrimaryInput {
@@ -75,12 +78,16 @@ pub struct HeldLease {
 }
 
 impl HeldLease {
-    /// When it ends, CLOCK_BOOTTIME ms; 0: it is not held.
+    pub fn standing(&self) -> Standing {
+        self.page.standing(&self.service, self.epoch)
+    }
+
+    /// When it runs out or has run out, CLOCK_BOOTTIME ms; 0: it has ended.
     pub fn until_ms(&self) -> u64 {
-        self.page
-            .held(&self.service, boottime_ns())
-            .filter(|held| held.epoch == self.epoch)
-            .map_or(0, |held| held.until_ns / 1_000_000)
+        match self.standing() {
+            Standing::Held { until_ns } | Standing::Paused { since_ns: until_ns } => until_ns / 1_000_000,
+            Standing::Ended => 0,
+        }
     }
 
     /// Whether it is held now.
@@ -106,6 +113,8 @@ pub struct PrimaryView {
     pub scrub: Option<ScrubRecord>,
     /// How often that search has repaired the local image in this epoch.
     pub own_repairs: u64,
+    /// The last of the owner's ticks at which the lease was paused.
+    pub last_paused: Option<Instant>,
     /// Counts the owner's ticks; if it stops, the owner is stuck.
     pub beats: u64,
 }
@@ -227,6 +236,7 @@ impl Primary {
             proposals: 0,
             unflushed: None,
             waiting: HashMap::new(),
+            kept_replies: Vec::new(),
             payloads: BTreeMap::new(),
             sessions: BTreeMap::new(),
             last_logged: BTreeMap::new(),
@@ -261,6 +271,23 @@ impl Primary {
     /// Whether it may answer requests now.
     pub fn serves(&self) -> bool {
         !self.fenced.is_set() && self.right.holds()
+    }
+
+    /// The same, but waits for the end of a pause first.
+    pub fn serves_after_pause(&self) -> bool {
+        while !self.fenced.is_set() {
+            match self.right.standing() {
+                Standing::Held { .. } => return true,
+                Standing::Paused { .. } => std::thread::sleep(PAUSE_POLL_INTERVAL),
+                Standing::Ended => break,
+            }
+        }
+        false
+    }
+
+    /// The part of a wait that lies after the last pause. Only that counts against a time limit.
+    pub fn since_last_pause(&self, waited: Duration) -> Duration {
+        self.view.lock().last_paused.map_or(waited, |paused| waited.min(paused.elapsed()))
     }
 
     fn change(&self, op: Op, data: &[u8], done: Done) {
@@ -329,7 +356,7 @@ impl Device for Primary {
             return Err(Fault::Failed);
         }
         // Checked after the read, because the lease must still be held when the answer goes out.
-        if self.right.holds() {
+        if self.serves_after_pause() {
             return Ok(());
         }
         self.fence("the lease has ended".into());

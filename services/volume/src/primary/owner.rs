@@ -16,6 +16,7 @@ use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender};
 use std::time::{Duration, Instant};
+use thermidor_fence::lease_page::Standing;
 use thermidor_host::clock::boottime_ns;
 use thermidor_host::slowness;
 use thermidor_model::scrub::{Pace, ScrubRecord};
@@ -59,6 +60,8 @@ pub(crate) struct PrimaryOwner {
     pub(crate) unflushed: Option<Instant>,
     /// Requests not answered yet.
     pub(crate) waiting: HashMap<u64, (Bytes, Done)>,
+    /// Those of them that succeeded just when the lease ran out, before the state machine knew that.
+    pub(crate) kept_replies: Vec<u64>,
     /// Payloads by the operation's number, until the protocol no longer needs them.
     pub(crate) payloads: BTreeMap<u64, Bytes>,
     pub(crate) sessions: BTreeMap<(NodeId, u64), Session>,
@@ -129,7 +132,7 @@ impl PrimaryOwner {
     }
 
     fn sleeps_until_ms(&self) -> Option<u64> {
-        self.machine.sleeps_until_ms().filter(|_| self.stopping.is_none())
+        self.machine.sleeps_until_ms().filter(|_| self.stopping.is_none() && self.kept_replies.is_empty())
     }
 
     fn is_over(&self) -> bool {
@@ -152,6 +155,9 @@ impl PrimaryOwner {
 
     fn update_lease(&mut self) {
         self.handle([PrimaryEvent::Lease { until_ms: if self.revoked { 0 } else { self.right.until_ms() } }]);
+        for request in std::mem::take(&mut self.kept_replies) {
+            self.reply(request, true);
+        }
     }
 
     pub(crate) fn handle_input(&mut self, arrived: PrimaryInput) {
@@ -331,16 +337,20 @@ impl PrimaryOwner {
     }
 
     fn reply(&mut self, request: u64, ok: bool) {
+        // The lease is read again, because this thread may have been frozen since the batch began.
+        let standing = if ok && !self.revoked { self.right.standing() } else { Standing::Ended };
+        let outcome = match standing {
+            Standing::Held { .. } => Ok(()),
+            Standing::Paused { .. } => return self.kept_replies.push(request),
+            Standing::Ended => Err(Fault::Failed),
+        };
+
         let Some((_, done)) = self.waiting.remove(&request) else { return };
-        // Checked again, because this thread may have been frozen since the batch began.
-        if ok && !self.revoked && self.right.holds() {
-            return done(Ok(()));
-        }
-        done(Err(Fault::Failed));
-        if ok {
+        if ok && outcome.is_err() {
             self.fenced.set();
             try_enqueue(&self.queue, PrimaryInput::Fence("the lease has ended".into()));
         }
+        done(outcome);
     }
 
     /// A proposal is never cancelled, because it may still be looking for the new leader, which the next one needs.
@@ -379,6 +389,9 @@ impl PrimaryOwner {
         view.in_doubt = self.machine.in_doubt();
         view.progress = progress;
         view.own_repairs = self.machine.own_repairs();
+        if self.machine.is_paused() {
+            view.last_paused = Some(Instant::now());
+        }
         view.beats += 1;
     }
 }

@@ -88,7 +88,7 @@ impl Repair<'_> {
             let repairs = self.primary.view().own_repairs;
             self.with_state(|state| state.repairs_at_mount = repairs);
             let refusal = match self.attachment.mount(self.primary) {
-                Err(e) if e.is_damage() && self.primary.serves() => e,
+                Err(e) if e.is_damage() && self.primary.serves_after_pause() => e,
                 Err(e) => return Err(e),
                 Ok(()) => {
                     // Before the service starts, and deletes files itself.
@@ -147,7 +147,7 @@ impl Repair<'_> {
             return Err(Obstacle::ReplicasDiffer);
         }
         let (image, dir) = (self.image, &self.attachment.places.dir);
-        let copy = |path: &_| image.copy_to(path, &|| self.primary.serves());
+        let copy = |path: &_| image.copy_to(path, &|| self.primary.serves_after_pause());
         let seems_sound = differing.is_empty() && !is_found_here && ext4::recorded_damage(image).is_none();
         let earlier_attempt = self.snapshot_of_failed_attempt();
         // The image's own epoch is still the previous one, since nothing has been written yet.
@@ -199,7 +199,8 @@ impl Repair<'_> {
         let mut lost = Vec::new();
         if before.has_changed {
             let mut mounted = MountedSnapshot::make(before.snapshot.clone()).map_err(io::Error::other)?;
-            let compared = lost_files::compare(&mounted.point(), &places.mount(), || self.primary.serves());
+            let compared =
+                lost_files::compare(&mounted.point(), &places.mount(), || self.primary.serves_after_pause());
             mounted.unmount().or_else(|_| mounted.force_remove()).map_err(io::Error::other)?;
             lost = compared?;
         }
@@ -232,7 +233,7 @@ impl Repair<'_> {
             if record.next != progress.0 {
                 progress = (record.next, Instant::now());
             }
-            if progress.1.elapsed() > STALL_MAX {
+            if self.primary.since_last_pause(progress.1.elapsed()) > STALL_MAX {
                 return Some(Err(Obstacle::Unfinished("a replica is resyncing, or its disk hangs".into())));
             }
             (record.pass > before && !record.running).then_some(Ok(record.open))
@@ -260,7 +261,7 @@ impl Repair<'_> {
 
     fn ensure_serving(&self) -> Result<(), AttachError> {
         self.primary
-            .serves()
+            .serves_after_pause()
             .then_some(())
             .ok_or_else(|| AttachError::Fenced("its repair was interrupted".into()))
     }

@@ -58,7 +58,7 @@ impl Process {
         let (me, record) = (self.options.node, state.configured.as_ref().map(|c| &c.record));
         match &state.role {
             Role::Primary { primary, .. } if primary.serves() => Ok(SnapshotPoint::Primary(primary.clone())),
-            Role::Primary { .. } | Role::Ending(_) => Err(not_now("the device is cut off")),
+            Role::Primary { .. } | Role::Ending(_) => Err(not_now("the device is paused or cut off")),
             Role::Idle(words) => Err(Refused::NoImage(words.clone())),
             Role::Unconfigured => Err(not_now("the volume process has not received its configuration yet")),
             Role::Secondary(secondary) => match (secondary.view(), record) {
@@ -94,7 +94,7 @@ impl Process {
         let begun = begun.map_err(|e| refused(&e))?;
         let held = match snapshot_point {
             SnapshotPoint::Primary(primary) if primary.serves() => Ok(()),
-            SnapshotPoint::Primary(_) => Err(not_now("the device was cut off meanwhile")),
+            SnapshotPoint::Primary(_) => Err(not_now("the device was paused or cut off meanwhile")),
             SnapshotPoint::Secondary(stream) => self.wait_until_flushed(&stream).await,
             SnapshotPoint::AtRest { frames } => self.ensure_idle(frames).await,
         };

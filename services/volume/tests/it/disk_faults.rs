@@ -137,7 +137,7 @@ impl Mortal {
     }
 
     fn die(&self) {
-        self.0.end_lease(1, 0);
+        self.0.end_lease(1);
     }
 
     /// The disk works again, with all that was durable on it, and is mounted again.

@@ -389,7 +389,7 @@ fn invalid_snapshot_requests_are_refused_with_the_reason() {
     }
     home.wait(control.remove_snapshot(name("b"))).unwrap();
     // Without a lease, the primary takes no snapshot.
-    home.end_lease(1, 0);
+    home.end_lease(1);
     if let Err(e) = home.wait(control.take_snapshot(name("late"))) {
         assert!(e.to_string().contains("cut off"), "{e}");
         home.until("it follows again", || home.status(1).state != ReplicaState::Active);

@@ -28,6 +28,8 @@ const LIMITS: Limits = Limits {
     replica_timeout_ms: 2 * WAIT_MS,
     flush_timeout_ms: 100_000,
     doubt_ms: 0,
+    lease_ms: 0,
+    pause_max_ms: 0,
     propose_again_ms: 30,
     ring_bytes: 10 * BLOCK,
     window_bytes: 16 * BLOCK,

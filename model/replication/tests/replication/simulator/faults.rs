@@ -86,12 +86,17 @@ impl World {
             return;
         }
         node.lease = (epoch, until);
+        let resumes = matches!(&node.machine, Machine::Active(active) if active.is_paused());
+        self.resumed += u64::from(resumes);
         self.raft.lease_until_us = self.raft.lease_until_us.max(until);
         self.handle_primary(id, PrimaryEvent::Lease { until_ms: until / MS });
     }
 
     pub fn plan(&mut self) {
         self.after(10, 30, SimulatedEvent::Plan);
+        if self.now_us < self.grace_until_us {
+            return;
+        }
         let volume = self.raft.volume().clone();
         let usable: Vec<NodeId> = volume
             .in_sync
@@ -109,8 +114,9 @@ impl World {
             None => Some(ActivationReason::Start),
             Some(id) => {
                 let node = &self.nodes[&id];
-                let serves =
-                    matches!(&node.machine, Machine::Active(a) if a.epoch() == volume.epoch && !node.fenced);
+                let is_paused = ended && self.pauses();
+                let serves = !is_paused
+                    && matches!(&node.machine, Machine::Active(a) if a.epoch() == volume.epoch && !node.fenced);
                 let returned =
                     matches!(&node.machine, Machine::Active(a) if a.epoch() == volume.epoch && node.fenced);
                 let waits = self.now_us < self.activated_us + 120 * MS;
@@ -235,6 +241,9 @@ impl World {
         self.grow_something(id);
         self.harm_disk(id, long);
         self.spoil_disk(id);
+        if self.pauses() && self.dice.permille(100) {
+            self.black_out(long);
+        }
         match self.dice.range(0, 20) {
             0..=3 => self.crash(id, true, long),
             4 => self.crash(id, false, long),

@@ -28,7 +28,8 @@ impl World {
         let session = self.count();
         let pipe = || Pipe { queued: VecDeque::new(), travelling: VecDeque::new(), last_us: 0 };
         let ends = [(id, life), (to, self.nodes[&to].life)];
-        let delay_us = if self.dice.permille(100) { self.dice.range(1, 80) * MS } else { 300 };
+        let is_slow = self.has_slow_links && self.dice.permille(100);
+        let delay_us = if is_slow { self.dice.range(1, 80) * MS } else { 300 };
         self.connections
             .insert(session, Connection { ends, pipes: [pipe(), pipe()], delay_us, closed: false });
         self.handle_primary(id, PrimaryEvent::Connected { replica: to, session });
@@ -171,6 +172,9 @@ impl World {
         if ok && self.raft.volume().epoch != epoch {
             return self
                 .violate(format!("invariant 1: {id} answers in epoch {epoch} though a newer has begun"));
+        }
+        if ok && self.now_us / MS >= self.nodes[&id].lease.1 / MS {
+            return self.violate(format!("invariant 1: {id} answers without a lease"));
         }
         if self.client.at != Some((id, epoch)) || !self.client.answered(request, ok) {
             return;

@@ -19,11 +19,13 @@ pub const MS: u64 = 1000;
 pub const LEASE_MS: u64 = 150;
 pub const MARGIN_MS: u64 = 10;
 
-/// Small limits, so that all of them are reached.
+/// Small limits, so that all of them are reached. A lease that runs out ends at once, except in [`World::pausing`].
 const LIMITS: Limits = Limits {
     replica_timeout_ms: 100,
     flush_timeout_ms: 800,
     doubt_ms: 5_000,
+    lease_ms: 0,
+    pause_max_ms: 0,
     propose_again_ms: 30,
     ring_bytes: 10 * BLOCK,
     window_bytes: 8 * BLOCK,
@@ -117,6 +119,12 @@ pub struct World {
     pub harms: bool,
     pub harmed: u64,
     pub failovers: u64,
+    /// Leases that were renewed after they had run out.
+    pub resumed: u64,
+    /// The leader plans nothing until then.
+    pub grace_until_us: u64,
+    /// Whether some connections are so slow that their replica is dropped.
+    pub has_slow_links: bool,
     /// Of the largest device in this run.
     pub size_bytes: u64,
     pub rules: Rules,
@@ -162,6 +170,9 @@ impl World {
             harms: seed % 4 == 2,
             harmed: 0,
             failovers: 0,
+            resumed: 0,
+            grace_until_us: 0,
+            has_slow_links: true,
             size_bytes: most_bytes,
             rules,
             limits: Limits { marked_more_max: if seed % 3 == 1 { 2 } else { 0 }, ..LIMITS },
@@ -220,6 +231,10 @@ impl World {
 
     /// Runs until the home has recovered; an error is a broken invariant.
     pub fn run(&mut self) -> Result<(), String> {
+        self.run_until(|world| world.calm && world.healed())
+    }
+
+    pub fn run_until(&mut self, is_done: impl Fn(&mut Self) -> bool) -> Result<(), String> {
         let end_us = self.faults_until_us + 20_000 * MS;
         while let Some(((us, _), what)) = self.agenda.pop_first() {
             self.now_us = self.now_us.max(us);
@@ -231,7 +246,7 @@ impl World {
             if let Some(broken) = self.broken.take() {
                 return Err(broken);
             }
-            if self.calm && self.healed() {
+            if is_done(self) {
                 return Ok(());
             }
             if self.now_us > end_us {

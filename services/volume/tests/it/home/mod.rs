@@ -352,10 +352,17 @@ impl Home {
         self.radiators[&node].page.set("mail", PageLease { epoch, until_ns: u64::MAX }).unwrap();
     }
 
-    /// Ends a lease this many milliseconds from now.
-    pub fn end_lease(&self, node: NodeId, in_ms: u64) {
+    pub fn end_lease(&self, node: NodeId) {
+        self.set_lease(node, 0);
+    }
+
+    /// Lets a lease run out now. [`Self::grant`] renews it.
+    pub fn pause_lease(&self, node: NodeId) {
+        self.set_lease(node, boottime_ns());
+    }
+
+    fn set_lease(&self, node: NodeId, until_ns: u64) {
         let epoch = self.record().epoch;
-        let until_ns = boottime_ns() + in_ms * 1_000_000;
         self.radiators[&node].page.set("mail", PageLease { epoch, until_ns }).unwrap();
     }
 

@@ -64,6 +64,7 @@ pub fn be_a_process() {
         lease_page: root.join(node.to_string()).join("leases"),
         watchdog: again("be_a_watchdog").into_iter().map(OsString::from).collect(),
         replica_timeout: Duration::from_millis(replica_timeout_ms),
+        lease: Duration::from_millis(thermidor_model::timing::Timing::default().lease_ms),
         pace,
         trim_every: Duration::from_millis(trim_every_ms),
     };

@@ -2,6 +2,7 @@
 
 mod idle;
 mod in_use;
+mod pause;
 mod resync;
 
 use crate::home::letters::{deliver, has_all, read, write_synced};
@@ -73,7 +74,7 @@ fn a_volume_is_attached_only_while_the_lease_is_valid() {
     let mount = home.attach(1).unwrap();
     deliver(&mount, 0..2).unwrap();
     let mut open = File::create(mount.join("open")).unwrap();
-    home.end_lease(1, 0);
+    home.end_lease(1);
     let late = open.write_all(b"late").and_then(|()| open.sync_all());
     assert!(late.is_err(), "acknowledged without a lease");
     drop(open);
