@@ -281,6 +281,7 @@ fn volume(paths: &Paths, args: VolumeArgs) -> Result<(), CommandError> {
             lease_page: paths.lease_page(),
             watchdog: vec![std::env::current_exe().map_err(refused)?.into(), "volume-watchdog".into()],
             replica_timeout: Duration::from_millis(identity.own.timing.replica_timeout_ms),
+            lease: Duration::from_millis(identity.own.timing.lease_ms),
             pace: Pace::default(),
             trim_every: TRIM_EVERY,
         };

@@ -86,6 +86,7 @@ pub fn run_replica(orders: &str) -> Result<()> {
         }),
         watchdog: vec![std::env::current_exe()?.into(), WATCHDOG.into()],
         replica_timeout: Duration::from_millis(REPLICA_TIMEOUT_MS),
+        lease: Duration::from_millis(thermidor_model::timing::Timing::default().lease_ms),
         pace: Pace::default(),
         trim_every: Duration::from_secs(24 * 3600),
     };
