@@ -3,6 +3,7 @@
 use crate::states::BackupState;
 use serde::{Deserialize, Serialize};
 use thermidor_backup::schedule::{BackupSchedule, Task, summarize};
+use thermidor_model::State;
 use thermidor_model::backup::{BackupRecord, FailureEnds, Subject, TestRestore};
 use thermidor_model::backup_order::BackupOrder;
 use thermidor_model::kept_backups::KeptBackup;
@@ -213,6 +214,26 @@ impl From<BackupTask> for Task {
 }
 
 impl BackupLine {
+    /// The line of a subject at a friend, as far as the home's state tells it.
+    pub fn in_state(state: &State, subject: &Subject, friend: &HomeName) -> Self {
+        let record = state.backup_record(subject, friend);
+        let by = record.by.map(|node| state.name_of(node));
+        let mut line = Self::of(subject.as_str(), friend.as_str(), &record, by);
+
+        if let Subject::Service(service) = subject
+            && let Some(spec) = state.declared_service(service)
+        {
+            let awaited = spec.backed_up_folders().filter(|folder| !record.folders.contains(*folder));
+            line.missing = awaited.cloned().chain(spec.missing_from_backup()).collect();
+        }
+        line
+    }
+
+    /// Whether there is a snapshot, and it lacks some of the service's data.
+    pub fn is_partial(&self) -> bool {
+        self.made_ms.is_some() && !self.missing.is_empty()
+    }
+
     /// `by` is the name of the radiator that made the last snapshot.
     pub fn of(subject: &str, friend: &str, record: &BackupRecord, by: Option<String>) -> Self {
         let state = match record {

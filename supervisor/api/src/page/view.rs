@@ -238,10 +238,8 @@ fn backup_rows(state: &State, now_ms: UnixMs) -> Vec<BackupRow> {
         of_home.flat_map(|(subject, records)| records.keys().map(|friend| (subject.clone(), friend.clone()))),
     );
     let row = |(subject, friend): (Subject, HomeName)| {
-        let record = state.backup_record(&subject, &friend);
-        let by = record.by.map(|node| state.name_of(node));
         let days = state.backup_days.of(&subject, &friend, now_ms);
-        BackupRow { line: BackupLine::of(subject.as_str(), friend.as_str(), &record, by), days }
+        BackupRow { line: BackupLine::in_state(state, &subject, &friend), days }
     };
     pairs.into_iter().map(row).collect()
 }

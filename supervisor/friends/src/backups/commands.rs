@@ -168,17 +168,10 @@ pub async fn list(node: &Node) -> Result<BackupList, CommandError> {
     let mut list = BackupList::default();
     for pair in &pairs {
         let record = state.backup_record(&pair.0, &pair.1);
-        let by = record.by.map(|node| state.name_of(node));
-        let mut line = BackupLine::of(pair.0.as_str(), pair.1.as_str(), &record, by);
+        let mut line = BackupLine::in_state(&state, &pair.0, &pair.1);
         if record.made.is_none() && record.failure.is_none() && !is_wanted(&wishes, pair) {
             line.state =
                 if is_unfinished(&record) { BackupState::BeingDeleted } else { BackupState::Deleted };
-        }
-        if let Subject::Service(service) = &pair.0
-            && let Some(spec) = state.declared_service(service)
-        {
-            let awaited = spec.backed_up_folders().filter(|folder| !record.folders.contains(*folder));
-            line.missing = awaited.cloned().chain(spec.missing_from_backup()).collect();
         }
         if state.is_away_in_turn(&pair.0, &pair.1) {
             (line.state, line.failure, line.failures) = (BackupState::Away, None, 0);

@@ -61,6 +61,7 @@ pub(super) fn summary(scene: &Scene<'_>) -> Markup {
                             span {
                                 b { (friend) }
                                 @if rows.iter().any(|row| row.line.failure.is_some()) { small.bad { b { "Failing" } } }
+                                @else if rows.iter().any(|row| row.line.is_partial()) { small.bad { b { "Partial" } } }
                                 @else { small { "Last complete: " (scene.when(rows.iter().map(|row| row.line.made_ms).min().flatten())) } }
                             }
                             (bars(std::array::from_fn(|day| rows.iter().filter_map(|row| row.days[day]).min())))
@@ -110,6 +111,7 @@ fn subject(scene: &Scene<'_>, rows: &[BackupRow]) -> Markup {
                             span {
                                 b { (row.line.friend) }
                                 small { "Made: " (scene.when(row.line.made_ms)) ". Read back: " (scene.when(row.line.proved_ms)) "." }
+                                @if row.line.is_partial() { small.bad { b { "Partial" } ": it lacks " (row.line.missing.join(" and ")) } }
                                 @if let Some(why) = &row.line.failure { small.bad { b { "Failing" } ": " (why) } }
                             }
                             (bars(row.days))

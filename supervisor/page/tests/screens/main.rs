@@ -124,6 +124,17 @@ fn a_failed_test_restore_says_so_and_one_that_was_not_possible_blames_no_backup(
 }
 
 #[test]
+fn a_backup_that_lacks_a_folder_is_not_called_complete() {
+    let summary = home_screen("failed-tests", Admin);
+    let alpes = between(&summary, "<b>alpes</b>", "</span>").next().unwrap();
+    assert!(alpes.contains("Partial") && !alpes.contains("complete"), "{alpes}");
+
+    let all = pages(Some("failed-tests"), &[Some(Admin)], &[English]);
+    let screen = &all.iter().find(|page| page.path == "/backups").unwrap().html;
+    assert_eq!(screen.matches("<b>Partial</b>: it lacks /mnt/raw").count(), 1);
+}
+
+#[test]
 fn names_and_messages_stay_text() {
     for page in pages(Some("hostile"), &ANYBODY, &Language::ALL) {
         assert!(!page.html.contains("<script>") && !page.html.contains("\"'"), "{page}");

@@ -212,12 +212,13 @@ fn large() -> StoredHome {
     home("large", &Vec::from_iter(names.iter().map(String::as_str)), &yaml, &[], |_| {})
 }
 
-/// The test restore of mail has failed, and that of the photos was not possible.
+/// The test restore of mail has failed, and that of the photos was not possible. Their backup lacks a folder.
 fn failed_tests() -> StoredHome {
     let mut home = lived_in("failed-tests", &[]);
     for row in &mut home.view.backups {
         let test = row.line.drill.as_mut().expect("a test restore");
         test.inconclusive = row.line.subject == "photos";
+        row.line.missing.extend(test.inconclusive.then(|| "/mnt/raw".to_owned()));
         test.failure = Some(if test.inconclusive { "there is no room" } else { "a pack is damaged" }.into());
     }
     home

@@ -108,7 +108,7 @@ fn row(line: &BackupLine) -> [String; 7] {
     let state = match (&line.progress, &line.failure) {
         (Some((done, total)), _) if *total > 0 => format!("running: {} of {}", bytes(*done), bytes(*total)),
         (_, Some(why)) => format!("{}: {why}", line.state),
-        _ if line.made_ms.is_some() && !line.missing.is_empty() => {
+        _ if line.is_partial() => {
             format!("lacks {}", line.missing.join(" and "))
         }
         _ => line.state.to_string(),

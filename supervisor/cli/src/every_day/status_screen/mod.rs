@@ -83,13 +83,16 @@ pub fn screen(home: &HomeStatus, verdict: &Verdict, terminal: Terminal, now: Uni
 }
 
 pub fn headline(home: &HomeStatus, verdict: &Verdict, terminal: Terminal) -> String {
+    let lack = verdict.missing_protection().filter(|_| verdict.level == Level::Good);
     let (mark, colour) = match verdict.level {
+        Level::Good if lack.is_some() => ('!', Colour::Yellow),
         Level::Good => ('✓', Colour::Green),
         Level::Changing => ('…', Colour::Yellow),
         Level::Attention | Level::Other(_) => ('!', Colour::Yellow),
         Level::Down => ('✗', Colour::Red),
     };
     let mut lines = vec![format!("{}: {}", home.home, verdict.text)];
+    lines.extend(lack.map(|lack| with_full_stop(lack.heading())));
     lines.extend(verdict.plugs.iter().map(|plugs| plugs.text()));
     terminal.marked(mark, colour, &lines)
 }

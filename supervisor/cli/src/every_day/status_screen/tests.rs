@@ -181,3 +181,35 @@ fn a_room_that_gets_no_heat_says_why() {
         assert!(notes(&scene.home(), NOW).contains(&format!("bureau does not heat, because {why}.")));
     }
 }
+
+#[test]
+fn the_first_line_is_not_green_while_data_has_no_backup() {
+    let head = |scene: &Scene| {
+        let home = scene.home();
+        let verdict = Verdict::of(&home, Some(&scene.state), NOW);
+        headline(&home, &verdict, Terminal { width: 120, has_colour: false })
+    };
+    let mut scene = Scene::new();
+    scene.state.declared.as_mut().unwrap().spec.silence.clear();
+    let unprotected = head(&scene);
+    assert!(
+        unprotected.starts_with('!') && unprotected.ends_with("Some data has no backup."),
+        "{unprotected}"
+    );
+
+    scene.state.declared.as_mut().unwrap().spec.backup.declined.insert(mail());
+    assert!(head(&scene).starts_with('✓'), "it has `backup: none`");
+}
+
+#[test]
+fn a_backup_that_lacks_a_folder_is_partial_whatever_its_age() {
+    for (missing, cell) in [(json!([]), " ago"), (json!(["/mnt/photos"]), "partial")] {
+        let mut home = Scene::new().home();
+        let backup = json!({
+            "subject": "mail", "age_ms": 3000, "late": false, "untried": false, "missing": missing, "text": "",
+        });
+        home.backups.push(serde_json::from_value(backup).unwrap());
+        let table = services(&home, Terminal { width: 80, has_colour: false });
+        assert!(table.trim_end().ends_with(cell), "{table}");
+    }
+}
