@@ -22,7 +22,7 @@ use thermidor_model::spec::{
 use mounts::{handed_on, hidden_files, mounts};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
-use thermidor_model::backup::{BackupSpec, RETRY_DEFAULT_MS, Subject};
+use thermidor_model::backup::{BackupSpec, RETRY_DEFAULT_MS};
 use thermidor_model::spec::units::{duration_text, size_text, span_text};
 use thermidor_model::{ServiceName, State};
 
@@ -191,7 +191,7 @@ fn placement(old: Option<&HomeSpec>, new: &HomeSpec, out: &mut Difference) {
 fn services(old: Option<&HomeSpec>, new: &HomeSpec, state: &State, out: &mut Difference) {
     let none = BTreeMap::new();
     let before = old.map_or(&none, |o| &o.services);
-    let (renamed, with_backups) = (state.renamed(new), state.renamed_with_backups(new));
+    let renamed = state.renamed(new);
     for (name, service) in new.services.iter().filter(|(_, service)| service.app.is_none()) {
         match before.get(name).filter(|was| was.app.is_none()) {
             None => {
@@ -215,15 +215,7 @@ fn services(old: Option<&HomeSpec>, new: &HomeSpec, state: &State, out: &mut Dif
     for (name, service) in before.iter().filter(|(name, was)| was.app.is_none() && is_gone(name)) {
         let consequence = match renamed.get(name) {
             Some(heir) => {
-                let mut backups = backups_of_renamed(name, heir, with_backups.contains_key(name), state);
-                if new.services[heir].backup.is_none() {
-                    let kept = "are kept under the new name, but no new ones are made";
-                    backups = backups.replace("continue under the new name", kept);
-                    if service.backup.is_some() {
-                        backups =
-                            backups.replace("start again", &format!("end, because {heir} has no `backup:`"));
-                    }
-                }
+                let backups = backups::of_renamed(name, service, heir, new, state);
                 renamed_text(name, heir, is_mail(&new.services[heir]), state) + &backups
             }
             None => left_text(name, service, state) + &handed_on(name, service, new, state),
@@ -267,21 +259,6 @@ fn renamed_text(name: &ServiceName, heir: &ServiceName, heir_is_mail: bool, stat
         Some(accounts) => format!(
             "it stops; {heir} continues with its volumes, but has no use for the accounts made by command ({accounts})"
         ),
-    }
-}
-
-/// What happens to the backups of a service that gets another name.
-fn backups_of_renamed(name: &ServiceName, heir: &ServiceName, follow: bool, state: &State) -> String {
-    let has_earlier = state.backups.contains_key(&Subject::Service(heir.clone()));
-    match (follow, has_earlier) {
-        (true, false) => "; its backups continue under the new name".into(),
-        (true, true) => format!(
-            "; its backups continue under the new name, and those of an earlier {heir} are kept under the name {name}"
-        ),
-        (false, _) if state.is_backed_up(name) => format!(
-            "; its backups start again: `thermidor restore {name} --to DIR` restores from the earlier ones"
-        ),
-        (false, _) => String::new(),
     }
 }
 
@@ -359,7 +336,6 @@ fn common_fields(path: &str, was: &ServiceSpec, now: &ServiceSpec, out: &mut Dif
     out.field(what("internet"), was.internet.to_string(), now.internet.to_string(), audience);
     out.field(what("heat"), value_text::heat(was.heat).into(), value_text::heat(now.heat).into(), "");
     out.field(what("place"), value_text::place(&was.place), value_text::place(&now.place), "it may move");
-    out.field(what("backup"), words_of(&was.backup, backup_text), words_of(&now.backup, backup_text), "");
 }
 
 /// `every 1h to alice, 22:00-06:00, a test restore every 7 days, again after 10m`.

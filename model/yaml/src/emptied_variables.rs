@@ -2,7 +2,7 @@
 //! and passwords that have never had one.
 
 use super::diff::{Change, Difference, Kind};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use thermidor_model::spec::masks::has_login;
 use thermidor_model::spec::used_variables::{MISSING_FILE, OF_HOME, names_a_secret};
 use thermidor_model::spec::{HomeSpec, ServiceSpec, UsedVariable, UsedVariables};
@@ -15,10 +15,29 @@ pub struct FormerDeclaration<'a> {
     pub variables: Option<&'a UsedVariables>,
 }
 
+/// The unset variables that have a refusal already, each with its owner.
+type Refused = BTreeSet<(String, String)>;
+
+/// Adds each such variable to the difference that `new` makes, and returns warnings.
+pub fn guard_variables(
+    former: Option<&FormerDeclaration<'_>>,
+    new: &HomeSpec,
+    now: &UsedVariables,
+    out: &mut Difference,
+) -> Vec<String> {
+    let mut warnings = Vec::new();
+    let mut refused = Refused::new();
+    if let Some(former) = former {
+        warnings.extend(former.emptied_in_files(new, now, out));
+        warnings.extend(former.emptied_in_containers(new, now, &mut refused, out));
+    }
+    refuse_unset_passwords(former, now, &refused, out);
+    warnings
+}
+
 impl FormerDeclaration<'_> {
-    /// Adds each such variable to the difference that `new` makes, and returns warnings. A
-    /// password that is merely missing is refused: the home may have its last copy.
-    pub fn guard_variables(&self, new: &HomeSpec, now: &UsedVariables, out: &mut Difference) -> Vec<String> {
+    /// A password that is merely missing is refused: the home may have its last copy.
+    fn emptied_in_files(&self, new: &HomeSpec, now: &UsedVariables, out: &mut Difference) -> Vec<String> {
         let mut warnings = Vec::new();
         for (owner, variables) in now {
             let (prefix, of_whom) = match owner.as_str() {
@@ -78,7 +97,6 @@ impl FormerDeclaration<'_> {
                 }
             }
         }
-        warnings.extend(self.emptied_in_containers(new, now, out));
         warnings
     }
 
@@ -124,6 +142,7 @@ impl FormerDeclaration<'_> {
         &self,
         new: &HomeSpec,
         used: &UsedVariables,
+        refused: &mut Refused,
         out: &mut Difference,
     ) -> Vec<String> {
         let (mut warnings, none) = (Vec::new(), BTreeMap::new());
@@ -145,6 +164,7 @@ impl FormerDeclaration<'_> {
                 match unset {
                     _ if is_reported => {}
                     Some((unset, _)) if names_a_secret(&place.name) || has_login(had) => {
+                        refused.insert((owner.to_owned(), unset.clone()));
                         out.refusals.push(format!(
                             "{emptied}, and {unset} is not set: {KEPT}. If it is meant to be empty, write `{unset}=` in \
                              the .env"
@@ -160,9 +180,10 @@ impl FormerDeclaration<'_> {
 
 /// Refuses a password that the files name for the first time, and that has no value: a program would start with an
 /// empty one. Those that the home has already got empty stay as they are.
-pub fn refuse_unset_passwords(
+fn refuse_unset_passwords(
     former: Option<&FormerDeclaration<'_>>,
     now: &UsedVariables,
+    refused: &Refused,
     out: &mut Difference,
 ) {
     for (owner, variables) in now {
@@ -181,7 +202,7 @@ pub fn refuse_unset_passwords(
         };
 
         for (name, used) in variables {
-            let is_refused = out.refusals.iter().any(|refusal| refusal.contains(&format!("`{name}=`")));
+            let is_refused = refused.contains(&(owner.clone(), name.clone()));
             if *used == UsedVariable::Unset && names_a_secret(name) && is_new(name) && !is_refused {
                 out.refusals.push(format!(
                     "the variable {name} of {of_whom} is not set, so that password would be empty: set it in {file}. If \

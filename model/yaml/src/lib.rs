@@ -69,7 +69,7 @@ pub use comfort::{tank_notice, target_refusal};
 pub use diagnostics::{Notice, Place, Problem, SpecErrors};
 pub use diff::networks::separate_networks;
 pub use diff::{Change, Difference, Kind, compare_stores, difference};
-pub use emptied_variables::{FormerDeclaration, refuse_unset_passwords};
+pub use emptied_variables::{FormerDeclaration, guard_variables};
 pub use env_file::{Answers, EnvFileError, parse_answers_file, parse_env_file};
 pub use files::{FileError, ReadFile, no_files};
 pub use home::{Destination, parse, parse_for, parse_with_variables};

@@ -1,16 +1,16 @@
-//! Changes of the backups that the whole home declares, and of how long backups are kept.
+//! Changes of the backups that the home and its services declare, and of how long backups are kept.
 
 use super::{Difference, backup_text, words_of};
-use thermidor_model::backup::{BackupSpec, Retention};
-use thermidor_model::spec::HomeSpec;
+use std::collections::BTreeSet;
+use thermidor_model::backup::{BackupSpec, Retention, Subject};
+use thermidor_model::spec::{HomeSpec, ServiceSpec};
+use thermidor_model::{ServiceName, State};
 
-/// Comes after the services, whose lines it leaves out where they only follow the home's.
+/// A service gets no line of its own where it only follows the home.
 pub(super) fn of_home(old: Option<&HomeSpec>, new: &HomeSpec, out: &mut Difference) {
     let was = old.and_then(|old| old.backup.inherited.clone());
     let now = &new.backup.inherited;
-    let (from, to) = (words_of(&was, backup_text), words_of(now, backup_text));
-    out.changes.retain(|it| !(it.what.ends_with(".backup") && it.from == from && it.to == to));
-    out.field("backup".into(), from, to, "");
+    out.field("backup".into(), words_of(&was, backup_text), words_of(now, backup_text), "");
 
     let of_home = (retention(was.as_ref()), retention(now.as_ref()));
     if now.is_some() {
@@ -20,6 +20,11 @@ pub(super) fn of_home(old: Option<&HomeSpec>, new: &HomeSpec, out: &mut Differen
     for (name, service) in &new.services {
         let Some((old, former)) = old.and_then(|old| Some((old, old.services.get(name)?))) else { continue };
         let path = format!("{}.{name}.backup", if service.app.is_some() { "apps" } else { "services" });
+        if !(follows_home(former, old) && follows_home(service, new)) {
+            let text = |service: &ServiceSpec| words_of(&service.backup, backup_text);
+            out.field(path.clone(), text(former), text(service), "");
+        }
+
         let own = (retention(former.backup.as_ref()), retention(service.backup.as_ref()));
         if service.backup.is_some() && (now.is_none() || own != of_home) {
             compare_retention(format!("{path}.keep"), own, out);
@@ -29,6 +34,48 @@ pub(super) fn of_home(old: Option<&HomeSpec>, new: &HomeSpec, out: &mut Differen
             out.field(path, word(old).into(), word(new).into(), "");
         }
     }
+}
+
+/// Retention and `host:` folders have lines of their own, and so don't count.
+fn follows_home(service: &ServiceSpec, home: &HomeSpec) -> bool {
+    let rest = |backup: &BackupSpec| BackupSpec {
+        keep: Retention::default(),
+        folders: BTreeSet::new(),
+        ..backup.clone()
+    };
+    service.backup.as_ref().map(rest) == home.backup.inherited.as_ref().map(rest)
+}
+
+/// What happens to the backups of the service `name` when it is renamed to `heir`.
+pub(super) fn of_renamed(
+    name: &ServiceName,
+    was: &ServiceSpec,
+    heir: &ServiceName,
+    new: &HomeSpec,
+    state: &State,
+) -> String {
+    let goes_on = new.services[heir].backup.is_some();
+    if state.renamed_with_backups(new).contains_key(name) {
+        let mut text = if goes_on {
+            "; its backups continue under the new name".to_owned()
+        } else {
+            "; its backups are kept under the new name, but no new ones are made".to_owned()
+        };
+        if state.backups.contains_key(&Subject::Service(heir.clone())) {
+            text += &format!(", and those of an earlier {heir} are kept under the name {name}");
+        }
+        return text;
+    }
+
+    if !state.is_backed_up(name) {
+        return String::new();
+    }
+    let fate = if was.backup.is_some() && !goes_on {
+        format!("end, because {heir} has no `backup:`")
+    } else {
+        "start again".to_owned()
+    };
+    format!("; its backups {fate}: `thermidor restore {name} --to DIR` restores from the earlier ones")
 }
 
 fn retention(backup: Option<&BackupSpec>) -> Retention {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use thermidor_model::State;
 use thermidor_model::spec::{HomeSpec, UsedVariables};
 use thermidor_yaml::{
-    Difference, FormerDeclaration, difference, no_files, parse_with_variables, refuse_unset_passwords,
+    Difference, FormerDeclaration, difference, guard_variables, no_files, parse_with_variables,
 };
 
 const HOME: &str = "home: maison\nradiators: { salon: { heats: room, power: 250 } }\napps: { wiki: ./wiki }\n\
@@ -47,7 +47,7 @@ fn guarded(changed: &str, knows_variables: bool) -> (Difference, Vec<String>) {
     let ((old, before), (new, now)) = (read(""), read(changed));
     let mut out = difference(Some(&old), &new, &State::default());
     let former = FormerDeclaration { spec: &old, variables: knows_variables.then_some(&before) };
-    let warnings = former.guard_variables(&new, &now, &mut out);
+    let warnings = guard_variables(Some(&former), &new, &now, &mut out);
     (out, warnings)
 }
 
@@ -56,13 +56,17 @@ fn a_password_that_has_never_had_a_value_is_refused_only_where_it_is_new() {
     let (spec, lacking) = read("DB_PASSWORD");
     let refusals = |former: Option<&FormerDeclaration<'_>>, now: &UsedVariables| {
         let mut out = Difference::default();
-        refuse_unset_passwords(former, now, &mut out);
+        guard_variables(former, &spec, now, &mut out);
         out.refusals
     };
 
     let [refusal] = &refusals(None, &lacking)[..] else { panic!("only the password is refused") };
     assert!(refusal.starts_with("the variable DB_PASSWORD of wiki is not set"), "{refusal}");
     assert!(refusals(None, &read("DB_PASSWORD=").1).is_empty(), "it is meant to be empty");
+
+    let mut of_two_apps = lacking.clone();
+    of_two_apps.insert("blog".into(), lacking["wiki"].clone());
+    assert_eq!(refusals(None, &of_two_apps).len(), 2, "each app has a variable of that name");
 
     let none = UsedVariables::new();
     for (variables, count) in [(Some(&lacking), 0), (None, 0), (Some(&none), 1)] {
@@ -149,7 +153,12 @@ fn a_password_is_also_known_by_its_url_and_when_it_was_spelled_out_before() {
         };
         let ((old, _, before), (new, _, now)) = (read(before), read((after, "")));
         let mut out = difference(Some(&old), &new, &State::default());
-        FormerDeclaration { spec: &old, variables: Some(&before) }.guard_variables(&new, &now, &mut out);
+        guard_variables(
+            Some(&FormerDeclaration { spec: &old, variables: Some(&before) }),
+            &new,
+            &now,
+            &mut out,
+        );
         out.refusals.len()
     };
     assert_eq!(refusals(("DB_PASSWORD: hunter2", ""), "DB_PASSWORD: $DB_PASSWORD"), 1);

@@ -275,11 +275,8 @@ impl Proposal {
         difference.changes.extend(backup_sizes::changes(&spec, &state, &home, &folders.arriving_bytes));
         let kept_variables = kept_sources.as_ref().map(|it| &it.variables);
         let former = old.map(|spec| FormerDeclaration { spec, variables: kept_variables });
-        if let Some(former) = &former {
-            let warnings = former.guard_variables(&spec, &variables, &mut difference);
-            warnings.iter().for_each(|words| eprintln!("warning: {words}"));
-        }
-        thermidor_yaml::refuse_unset_passwords(former.as_ref(), &variables, &mut difference);
+        let warnings = thermidor_yaml::guard_variables(former.as_ref(), &spec, &variables, &mut difference);
+        warnings.iter().for_each(|words| eprintln!("warning: {words}"));
         thermidor_yaml::separate_networks(&mut spec, &state, &mut difference);
         // This comes after the networks, because another store is no reason to restart a service.
         let old_text = state.declared.as_ref().map_or("", |it| &it.text);
