@@ -28,6 +28,9 @@ pub struct HomeBackup {
     pub inherited: Option<BackupSpec>,
     /// The services with `backup: none`.
     pub declined: BTreeSet<ServiceName>,
+    /// The services that have taken their settings from another, because the home has no top-level `backup:`.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub followers: BTreeSet<ServiceName>,
 }
 
 /// How a service is backed up: its own `backup:`, with the home's for the keys that it lacks.

@@ -1,6 +1,6 @@
 //! What a service's backup has beside its volumes, what it leaves out, and which data is in no backup.
 
-use crate::backup::BackupSpec;
+use crate::backup::{BackupSpec, Retention};
 use crate::name::{ServiceName, VolumeName};
 use crate::spec::app_paths::{below, clean};
 use crate::spec::{AppSpec, HomeSpec, MountSource, ServiceSpec};
@@ -226,6 +226,30 @@ impl HomeSpec {
     pub fn services_without_backup(&self) -> impl Iterator<Item = &ServiceName> {
         self.services_with_data()
             .filter(|name| self.services[*name].backup.is_none() && !self.backup.declined.contains(*name))
+    }
+
+    /// A home that declares backups only for single services protects its new ones too. They follow the service that
+    /// goes to the most places. What the home has already without a backup stays so, since that could be a large upload.
+    pub fn back_up_new_services(&mut self, old: Option<&Self>) {
+        let Some(old) = old.filter(|_| self.backup.inherited.is_none()) else { return };
+        let is_backed_up =
+            |name: &ServiceName| old.services.get(name).is_some_and(|was| was.backup.is_some());
+        let present = self.services.iter().filter(|(name, _)| is_backed_up(name));
+        let widest = present.filter_map(|(_, it)| it.backup.as_ref()).max_by_key(|it| it.names().count());
+        let Some(widest) = widest else { return };
+        // These keys are about one service's own data.
+        let settings =
+            BackupSpec { exclude: Vec::new(), mode: None, keep: Retention::default(), ..widest.clone() };
+
+        let follows =
+            |name: &&ServiceName| !old.services.contains_key(*name) || old.backup.followers.contains(*name);
+        self.backup.followers = self.services_without_backup().filter(follows).cloned().collect();
+        for (name, service) in &mut self.services {
+            if self.backup.followers.contains(name) {
+                let folders = service.folders_to_back_up(&settings);
+                service.backup = Some(BackupSpec { folders, ..settings.clone() });
+            }
+        }
     }
 
     /// A home whose backups are older than those of `host:` folders starts no upload by applying its file again. Such

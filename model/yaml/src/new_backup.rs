@@ -32,7 +32,7 @@ pub fn with_backup_to(text: &str, service: &str, name: &str, present: Option<&Ba
     let (section, entry) =
         ["services", "apps"].into_iter().find_map(|it| Some((it, get(get(&root, it)?, service)?)))?;
 
-    let copies = present.iter().flat_map(|backup| &backup.to).map(|it| it.as_str());
+    let copies = present.iter().flat_map(|backup| &backup.to).map(|it| it.as_str()).filter(|it| *it != name);
     let shares = Vec::from_iter(present.iter().flat_map(|backup| &backup.spread).map(|it| it.as_str()));
     let mut keys = vec![list_key("to", &Vec::from_iter(copies.chain([name])))];
     if !shares.is_empty() && get(entry, "backup").and_then(|backup| get(backup, "spread")).is_none() {

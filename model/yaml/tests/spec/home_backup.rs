@@ -166,3 +166,26 @@ fn an_upgraded_home_uploads_its_host_folders_once_it_declares_backups_for_all() 
         [NewSource::HostFolder("/mnt/disk/photos".into()), NewSource::Volume("media".parse().unwrap())];
     assert_eq!(sources, expected);
 }
+
+#[test]
+fn without_a_top_level_entry_only_new_services_follow_the_backups_that_the_home_makes() {
+    let own = "backup: { every: 6h, to: [usb], keep: 7d, exclude: [tmp] }";
+    let applied = |mut new: HomeSpec, old: &HomeSpec| {
+        new.back_up_new_services(Some(old));
+        new
+    };
+    let mut stored = home("", own, "");
+    stored.services.remove("album");
+
+    let grown = applied(home("", own, ""), &stored);
+    let album = backup(&grown, "album");
+    assert_eq!((album.every_ms, album.to[0].as_str()), (6 * 3_600_000, "usb"));
+    assert_eq!((album.keep, album.exclude.len()), (Retention::default(), 0));
+    assert_eq!(Vec::from_iter(&album.folders), ["/mnt/disk/photos"]);
+    assert_eq!(grown.services["media"].backup, None, "the home has had it without a backup");
+
+    assert_eq!(applied(home("", own, ""), &grown), grown);
+    let moved = applied(home("", "backup: { to: [nas] }", ""), &grown);
+    assert_eq!(backup(&moved, "album").to[0].as_str(), "nas");
+    assert_eq!(applied(home("", own, "backup: none"), &stored).services["album"].backup, None);
+}

@@ -157,7 +157,7 @@ fn declare(
         let (spec, _) = apply::validate(file, &text)?;
         (text, spec)
     } else {
-        with_whole_home(file, text, name)?
+        with_whole_home(file, text, name, state.spec())?
     };
 
     let proposal = home_file.proposal(paths, &text, consent)?;
@@ -245,11 +245,14 @@ fn with_whole_home(
     file: &Path,
     mut text: String,
     name: &HomeName,
+    declared: Option<&HomeSpec>,
 ) -> Result<(String, HomeSpec), CommandError> {
-    let (old, _) = apply::validate(file, &text)?;
+    let (mut old, _) = apply::validate(file, &text)?;
+    old.back_up_new_services(declared);
     let without_backups = |spec: &HomeSpec| {
         let mut rest = spec.clone();
         rest.backup.inherited = None;
+        rest.backup.followers.clear();
         rest.services.values_mut().for_each(|service| service.backup = None);
         rest
     };
@@ -271,11 +274,10 @@ fn with_whole_home(
     let of_home =
         Vec::from_iter(old.backup.inherited.iter().flat_map(|it| it.names()).filter(|it| *it != name));
     for service in old.services_with_data() {
-        let is_covered = |spec: &HomeSpec| is_backed_up(spec, service, name);
-        if let Some(own) = &old.services[service].backup
-            && of_home.iter().all(|place| own.names().any(|it| it == *place))
-            && !is_covered(&spec)
-        {
+        let Some(own) = &old.services[service].backup else { continue };
+        let is_covered =
+            |spec: &HomeSpec| own.names().chain([name]).all(|it| is_backed_up(spec, service, it));
+        if of_home.iter().all(|place| own.names().any(|it| it == *place)) && !is_covered(&spec) {
             let grown = thermidor_yaml::with_backup_to(&text, service.as_str(), name.as_str(), Some(own));
             (spec, text) = checked(grown, &is_covered, &format!("the `backup:` of {service}"))?;
         }
@@ -301,9 +303,32 @@ backup: { to: [ usb ] }
 ";
         let folder = tempfile::tempdir().unwrap();
         let far = "far".parse().unwrap();
-        let (_, spec) = with_whole_home(&folder.path().join("home.yaml"), text.into(), &far).unwrap();
+        let (_, spec) = with_whole_home(&folder.path().join("home.yaml"), text.into(), &far, None).unwrap();
         let goes_there =
             ["heir", "alike", "apart"].map(|name| is_backed_up(&spec, &name.parse().unwrap(), &far));
         assert_eq!(goes_there, [true, true, false]);
+    }
+
+    #[test]
+    fn a_service_that_has_followed_another_keeps_its_places() {
+        let before = "home: maison
+radiators: { salon: { heats: room, power: 250 } }
+backup_places: { usb: { address: /mnt/usb }, far: { address: /mnt/far } }
+volumes: { a: { size: 1g }, b: { size: 1g } }
+services:
+  first: { image: x, volumes: ['a:/data'], backup: { to: [ usb ] } }
+";
+        let text = format!("{before}  later: {{ image: x, volumes: ['b:/data'] }}\n");
+        let folder = tempfile::tempdir().unwrap();
+        let file = folder.path().join("home.yaml");
+        let mut declared = apply::validate(&file, &text).unwrap().0;
+        declared.back_up_new_services(Some(&apply::validate(&file, before).unwrap().0));
+
+        for (added, places) in [("far", &["usb", "far"][..]), ("usb", &["usb"])] {
+            let (_, spec) =
+                with_whole_home(&file, text.clone(), &added.parse().unwrap(), Some(&declared)).unwrap();
+            let backup = spec.services["later"].backup.as_ref().unwrap();
+            assert_eq!(Vec::from_iter(backup.names().map(HomeName::as_str)), places);
+        }
     }
 }

@@ -124,7 +124,7 @@ impl NewApp {
     ) -> Result<Self, CommandError> {
         let (mut project, name) = (NewProject::of(entry, &choices)?, choices.name);
         let size = size(name.as_str(), state, &client::ask(paths, request::Status)?, SIZE_GIB);
-        if old.backup.inherited.is_none() {
+        if old.backup.inherited.is_none() && old.services.values().all(|service| service.backup.is_none()) {
             project
                 .notes
                 .push("It gets no backup yet: `thermidor add backup` backs up the whole home.".into());

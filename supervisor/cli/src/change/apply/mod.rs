@@ -267,6 +267,7 @@ impl Proposal {
         }
         let old = state.declared.as_ref().map(|d| &d.spec);
         spec.keep_inner_ports(old);
+        spec.back_up_new_services(old);
         spec.keep_folders_unprotected(old);
         let home: HomeStatus = client::ask(paths, request::Status)?;
         let ended_targets = if keep_overrides { Vec::new() } else { state.targets_ended_by(&spec) };
