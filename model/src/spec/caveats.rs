@@ -11,10 +11,15 @@ pub enum Caveat {
     NoMiddlewares,
     /// The app has a copy of a file, folder or volume that it would share with other apps.
     OwnCopies,
+    /// A part can write to an `env_file`, but its variables stay as `apply` has read them.
+    FixedEnvFile,
+    /// A mount from outside the project starts empty, and never shows a disk that is mounted there later.
+    EmptyFolders,
 }
 
 impl Caveat {
-    pub const ALL: [Self; 3] = [Self::NoVpn, Self::NoMiddlewares, Self::OwnCopies];
+    pub const ALL: [Self; 5] =
+        [Self::NoVpn, Self::NoMiddlewares, Self::OwnCopies, Self::FixedEnvFile, Self::EmptyFolders];
 
     /// Its name in `accept:`.
     pub fn word(self) -> &'static str {
@@ -22,6 +27,8 @@ impl Caveat {
             Self::NoVpn => "no-vpn",
             Self::NoMiddlewares => "no-middlewares",
             Self::OwnCopies => "own-copies",
+            Self::FixedEnvFile => "fixed-env-file",
+            Self::EmptyFolders => "empty-folders",
         }
     }
 }

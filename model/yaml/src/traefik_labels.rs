@@ -1,11 +1,13 @@
 //! Translates the labels of Traefik 2 and 3 into a line of `web:`, and finds the logins and filters that a site lacks.
 
 use super::app::caveats::FoundCaveat;
+use super::compose_syntax::named_values;
 use super::diagnostics::Findings;
 use super::service::SpecInputs;
 use super::web_sites::{host_name, site_path, tcp_ports_of_part};
-use super::yaml_tree::Node;
+use super::yaml_tree::{Node, as_text, get};
 use std::collections::{BTreeMap, BTreeSet};
+use thermidor_model::ServiceName;
 use thermidor_model::spec::{AppSpec, Caveat, HomeSpec, PartSpec, ServiceSpec, WebSite};
 
 /// Most names, and most paths, that are taken from one rule.
@@ -44,9 +46,14 @@ pub(super) fn report_dropped_guards(
 ) {
     for (name, service) in &mut spec.services {
         let former = inputs.destination.state.and_then(|state| state.declared_service(name));
+        if service.app.is_none() {
+            report_for_service(name, service, former, root, inputs, findings);
+            continue;
+        }
+
         let mut found = Vec::new();
         for site in &service.web {
-            let guards = Vec::from_iter(dropped_guards(service, site)).join(", ");
+            let guards = dropped_guards(service, site);
             if guards.is_empty() {
                 continue;
             }
@@ -57,10 +64,7 @@ pub(super) fn report_dropped_guards(
             found.push(FoundCaveat {
                 caveat: Caveat::NoMiddlewares,
                 place: root.key_at(&format!("apps.{name}.web")).unwrap_or(root.place),
-                text: format!(
-                    "the site {} lacks {guards} of its Traefik labels, which may be the app's only login",
-                    site.address()
-                ),
+                text: lack_text(site, &guards),
                 remedy: "run Traefik as an app in front of it, in place of `web:`".to_owned(),
                 is_known,
             });
@@ -69,6 +73,46 @@ pub(super) fn report_dropped_guards(
         let Some(app) = service.app.as_deref_mut() else { continue };
         found.into_iter().for_each(|it| it.report(name, app, inputs, findings));
     }
+}
+
+/// The home stores no labels of an entry of `services:`, so only a site that is new to it is refused.
+fn report_for_service(
+    name: &ServiceName,
+    service: &ServiceSpec,
+    former: Option<&ServiceSpec>,
+    root: &Node,
+    inputs: &SpecInputs<'_>,
+    findings: &mut Findings,
+) {
+    let entry = get(root, "services").and_then(|entries| get(entries, name.as_str()));
+    let Some(node) = entry.and_then(|entry| get(entry, "labels")) else { return };
+    // Such labels are ignored, so their form is no error.
+    let given = named_values(node, "labels", &mut Findings::default());
+    let labels = given.iter().filter_map(|(key, value)| Some((key.text.clone(), as_text(value)?.to_owned())));
+    let guards = TraefikLabels::among(&labels.collect()).guards();
+    if guards.is_empty() {
+        return;
+    }
+
+    let help = "run it as an app behind Traefik; or, if it has a login of its own, remove these labels";
+    for site in &service.web {
+        let text = format!("{name}: {}", lack_text(site, &guards));
+        let is_known =
+            former.is_some_and(|former| former.web.iter().any(|was| was.address() == site.address()));
+        if is_known || inputs.destination.state.is_none() {
+            findings.notice(node.place, format!("{text}; {help}"));
+        } else {
+            findings.error(node.place, text).help(help);
+        }
+    }
+}
+
+fn lack_text(site: &WebSite, guards: &BTreeSet<String>) -> String {
+    let guards = Vec::from_iter(guards.iter().map(String::as_str)).join(", ");
+    format!(
+        "the site {} lacks {guards} of its Traefik labels, which may be the app's only login",
+        site.address()
+    )
 }
 
 /// The labels may be those of any part that has the same network as the site's.
@@ -117,9 +161,13 @@ struct TraefikLabels<'a>(BTreeMap<String, &'a str>);
 
 impl<'a> TraefikLabels<'a> {
     fn of(part: &'a PartSpec) -> Self {
-        let labels = part.options.labels.iter();
+        Self::among(&part.options.labels)
+    }
+
+    fn among(labels: &'a BTreeMap<String, String>) -> Self {
         Self(
             labels
+                .iter()
                 .filter_map(|(key, value)| {
                     Some((key.to_lowercase().strip_prefix("traefik.")?.to_owned(), value.trim()))
                 })

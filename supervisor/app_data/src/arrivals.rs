@@ -12,7 +12,8 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use thermidor_model::app_data::{UNNAMED, is_within, needs_import};
 use thermidor_model::apply::CONTEXT_MAX_BYTES;
-use thermidor_model::spec::{AppSpec, Arrival, Content, Origin};
+use thermidor_model::spec::app_paths::is_rooted;
+use thermidor_model::spec::{AppSpec, Arrival, Caveat, Content, Origin};
 use thermidor_services::docker::compose_project::ProjectMount;
 
 /// A file or folder that takes more than this when packed, about 1 MiB of its own, is copied once; bytes.
@@ -22,7 +23,20 @@ const TRAVELS_MAX: usize = 1400 << 10;
 const HEAD_BYTES: usize = 64;
 
 /// The folders in which disks are usually mounted.
-pub const MOUNT_FOLDERS: &[&str] = &["/media", "/mnt", "/run/media"];
+const USUAL_MOUNT_FOLDERS: [&str; 3] = ["/media", "/mnt", "/run/media"];
+
+/// The folders at or below which a machine with this `/etc/fstab` expects another file system.
+pub fn mount_folders(fstab: &str) -> Vec<String> {
+    let mount_point = |line: &str| {
+        let fields = Vec::from_iter(line.split_whitespace());
+        let [source, point, _, options, ..] = fields[..] else { return None };
+        // A bind mount may be on the same device as its parent.
+        let is_bound = options.split(',').any(|option| matches!(option, "bind" | "rbind"));
+        let is_disk = !source.starts_with('#') && point.starts_with('/') && point != "/" && !is_bound;
+        is_disk.then(|| point.replace("\\040", " "))
+    };
+    USUAL_MOUNT_FOLDERS.into_iter().map(str::to_owned).chain(fstab.lines().filter_map(mount_point)).collect()
+}
 
 pub struct AppSurroundings<'a> {
     pub origins: AppOrigins<'a>,
@@ -34,8 +48,8 @@ pub struct AppSurroundings<'a> {
     pub former_archive: &'a FileArchive,
     /// Then `~` is root's folder, and not the user's.
     pub is_under_sudo: bool,
-    /// See [`MOUNT_FOLDERS`].
-    pub mount_folders: &'a [&'a str],
+    /// See [`mount_folders`].
+    pub mount_folders: &'a [String],
 }
 
 #[derive(Debug, Default)]
@@ -76,7 +90,14 @@ pub fn arrange(app: &mut AppSpec, around: &AppSurroundings<'_>) -> anyhow::Resul
             origin: origin.unwrap_or_default(),
             left_out: around.left_out(app, at),
         };
-        found.push(FoundContent { content: content.clone(), source, kind, was });
+        let is_outside = match &content.origin {
+            Origin::Path(path) if app.is_folder => is_rooted(path),
+            Origin::Path(_) => !is_within(at, "folder"),
+            _ => false,
+        };
+        // A shared folder is declared in order to be filled.
+        let may_be_empty = app.is_folder || app.accepted.contains(&Caveat::EmptyFolders);
+        found.push(FoundContent { content: content.clone(), source, kind, was, is_outside, may_be_empty });
     }
     // The room in the archive goes first to those that have nowhere else to go.
     found.sort_by_key(|it| (!it.was.is_some_and(travels), !it.is_required(), it.kind != OriginKind::File));
@@ -230,6 +251,9 @@ struct FoundContent {
     source: DataSource,
     kind: OriginKind,
     was: Option<Arrival>,
+    /// Whether it is a path outside the project.
+    is_outside: bool,
+    may_be_empty: bool,
 }
 
 impl FoundContent {
@@ -242,11 +266,10 @@ impl FoundContent {
     fn is_bare(&self) -> bool {
         let is_empty = self.kind == OriginKind::EmptyFolder
             || (self.kind == OriginKind::Missing && !looks_like_a_file(&self.source.origin));
-        let is_path = matches!(self.content.origin, Origin::Path(_));
-        is_empty && is_path && self.was.is_none() && !is_within(&self.source.at, "folder")
+        is_empty && self.is_outside && self.was.is_none()
     }
 
-    /// Why a bare mount is not the folder that its user means.
+    /// Why a bare mount may not be the folder that its user means.
     fn wrong_folder(&self, around: &AppSurroundings<'_>) -> Option<String> {
         let Origin::Path(path) = &self.content.origin else { return None };
         let (name, origin) = (self.name(), &self.source.origin);
@@ -256,21 +279,21 @@ impl FoundContent {
             ));
         }
 
-        around.mount_folders.iter().any(|folder| lacks_its_disk(origin, Path::new(folder))).then(|| {
-            format!(
+        if around.mount_folders.iter().any(|folder| lacks_its_disk(origin, Path::new(folder))) {
+            return Some(format!(
                 "{name} has no files, and no disk is mounted there: mount it, or use a named volume to start empty. {}",
                 host_advice(origin)
-            )
-        })
-    }
+            ));
+        }
 
-    /// For a bare mount in another place.
-    fn absent_disk_warning(&self) -> Option<String> {
-        (self.content.read_only || self.kind == OriginKind::EmptyFolder).then(|| {
+        // Nothing tells an empty folder from a mount point, and nobody reads a folder that stays empty.
+        let is_doubtful = self.kind == OriginKind::EmptyFolder || self.content.read_only;
+        (is_doubtful && !self.may_be_empty).then(|| {
             format!(
-                "{} has no files: if it is a disk or a NAS, that is not mounted. {}",
-                self.name(),
-                host_advice(&self.source.origin)
+                "{name} has no files: if it is a disk or a NAS, mount it. To start empty, add `accept: [ {} ]` to the \
+                 app's entry. {}",
+                Caveat::EmptyFolders.word(),
+                host_advice(origin)
             )
         })
     }
@@ -310,10 +333,7 @@ impl ArchivePacker<'_> {
     fn first_arrival(&mut self, it: &FoundContent, is_settled: bool) -> anyhow::Result<Arrival> {
         let (name, is_required) = (it.name(), it.is_required());
         if it.is_bare() && !is_settled {
-            match it.wrong_folder(self.around) {
-                Some(why) => self.out.refusals.push(why),
-                None => self.out.warnings.extend(it.absent_disk_warning()),
-            }
+            self.out.refusals.extend(it.wrong_folder(self.around));
         }
         let real = it.source.origin.canonicalize().ok();
         let holds = |path: &Path| {

@@ -1,5 +1,6 @@
 //! Where each mount of an app lies: on the radiator, or at which place in the app's volume.
 
+use super::caveats::FoundCaveat;
 use super::docker_tools::socket_help;
 use super::entry::AppEntry;
 use super::mounts::{DraftSource, MountDraft};
@@ -11,7 +12,7 @@ use crate::diagnostics::Findings;
 use std::collections::BTreeMap;
 use thermidor_model::spec::app_paths::{below, clean, overlap, resolve};
 use thermidor_model::spec::system_paths::{PathKind, has_engine_socket, kind_of};
-use thermidor_model::spec::{AppSpec, Arrival, Content, MountSource, Origin, PartMount, PartName};
+use thermidor_model::spec::{AppSpec, Arrival, Caveat, Content, MountSource, Origin, PartMount, PartName};
 
 /// Sets the mounts of all parts, and returns the contents of the volume.
 pub(super) fn place(
@@ -112,19 +113,25 @@ pub(super) fn inherit_mounts(name: &str, drafts: &mut BTreeMap<PartName, PartDra
     }
 }
 
-/// Must be called before [`place`], which takes the mounts out of the drafts.
-pub(super) fn warn_of_written_env_files(
+/// Must be called before [`place`], which takes the mounts out of the drafts. `former` is the app as the home has it.
+pub(super) fn written_env_files(
     drafts: &BTreeMap<PartName, PartDraft>,
     entry: &AppEntry,
     project: &ComposeProject<'_>,
-    findings: &mut Findings,
-) {
+    former: Option<&AppSpec>,
+) -> Vec<FoundCaveat> {
     let (app, mut env_files) = (&entry.name, project.env_files_of_parts.take());
+    let had_mount = |target: &str| {
+        let mut mounts = former.iter().flat_map(|app| app.parts.values()).flat_map(|part| &part.mounts);
+        mounts.any(|mount| mount.path == target && !mount.read_only)
+    };
     let is_on_host = |path: &MachinePath| {
         let mut kept =
             entry.host.iter().map(|(given, _)| project.whole(&resolve(&project.own.folder, given)));
         kept.any(|outer| below(&outer, &path.whole).is_some())
     };
+
+    let mut found = Vec::new();
     for (part, draft) in drafts {
         for mount in draft.mounts.iter().filter(|mount| !mount.read_only) {
             let Some(path) = path_of(mount).filter(|path| env_files.remove(&path.whole)) else { continue };
@@ -132,15 +139,23 @@ pub(super) fn warn_of_written_env_files(
                 true => "take the file from the app's radiator".to_owned(),
                 false => format!("run `thermidor cp {app}/{part}:{} {}`", mount.target, path.whole),
             };
-            let message = format!(
-                "{app}: the app can write to {}, but `env_file:` reads only your copy, during `apply`, so keys and \
-                 passwords that the app generates there may change at every start. Put them in your file first; or, once \
-                 the app has written them, {fetch} and apply again. If the app only reads the file, mount it with `:ro`",
-                path.origin
-            );
-            findings.notice(mount.place, message);
+            found.push(FoundCaveat {
+                caveat: Caveat::FixedEnvFile,
+                place: mount.place,
+                text: format!(
+                    "the app can write to {}, but `env_file:` reads only your copy, during `apply`, so keys and \
+                     passwords that the app generates there may change at every start",
+                    path.origin
+                ),
+                remedy: format!(
+                    "if the app only reads the file, mount it with `:ro`. Otherwise put the keys into your file \
+                     first; or, once the app has written them, {fetch} and apply again"
+                ),
+                is_known: had_mount(&mount.target),
+            });
         }
     }
+    found
 }
 
 fn path_of(mount: &MountDraft) -> Option<&MachinePath> {

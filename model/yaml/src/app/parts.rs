@@ -14,6 +14,7 @@ use crate::fields::Fields;
 use crate::service::SpecInputs;
 use crate::yaml_tree::{Node, entries, entries_mut, get};
 use std::collections::BTreeMap;
+use thermidor_model::ServiceName;
 use thermidor_model::spec::app_paths::{is_compose_name, resolve};
 use thermidor_model::spec::{AddressSpec, AppPort, AppSpec, PartName, PartNetwork, Restart};
 
@@ -56,7 +57,9 @@ pub(super) fn read(
     }
     build::propose_pull(entry, &built, findings);
     share_builds(&mut drafts);
-    contents::warn_of_written_env_files(&drafts, entry, &project, findings);
+    let app_name = ServiceName::new(entry.name.as_str()).ok()?;
+    let former = inputs.destination.state.and_then(|state| state.declared_app(&app_name));
+    let written_env_files = contents::written_env_files(&drafts, entry, &project, former);
     let contents = contents::place(&mut drafts, entry, &project, folders, findings);
     let order = start_order(&drafts, findings);
     for name in &order {
@@ -84,6 +87,9 @@ pub(super) fn read(
         accepted: entry.accepted.clone(),
         ..AppSpec::default()
     };
+    for caveat in written_env_files {
+        caveat.report(&app_name, &mut spec, inputs, findings);
+    }
     add_link_names(&mut spec, links);
     let scaled: Vec<_> =
         drafts.iter().filter_map(|(name, draft)| Some((name.clone(), draft.instances?))).collect();

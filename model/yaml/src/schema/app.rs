@@ -106,6 +106,8 @@ enum Caveat {
     NoVpn,
     NoMiddlewares,
     OwnCopies,
+    FixedEnvFile,
+    EmptyFolders,
 }
 
 /// A path that stays a folder of the radiator.

@@ -173,14 +173,16 @@ fn a_volume_a_data_file_or_a_folder_around_a_project_is_refused_and_a_configurat
 }
 
 #[test]
-fn a_network_of_the_machine_and_a_dropped_login_are_refused_until_they_are_accepted() {
+fn a_network_of_the_machine_a_dropped_login_and_a_written_env_file_are_refused_until_they_are_accepted() {
     let external = service("") + "networks: { default: { name: vpn, external: true } }";
     let login = service("expose: [ 80 ], labels: [ traefik.http.routers.a.middlewares=login@file ]");
+    let written = service("env_file: .env, volumes: [ './.env:/app/.env' ]");
     for (compose, keys, caveat, words) in [
+        (&written, "size: 1g", Caveat::FixedEnvFile, "may change at every start"),
         (&external, "size: 1g", Caveat::NoVpn, "bypass the VPN"),
         (&login, "web: wiki.lan", Caveat::NoMiddlewares, "lacks the middleware login@file"),
     ] {
-        let files = [("wiki/compose.yaml", compose.as_str())];
+        let files = [("wiki/compose.yaml", compose.as_str()), ("wiki/.env", "")];
         let line = format!("accept: [ {} ]", caveat.word());
         let plain = format!("wiki: {{ compose: ./wiki, {keys} }}");
         let accepting = format!("wiki: {{ compose: ./wiki, {keys}, {line} }}");
@@ -213,4 +215,31 @@ fn only_labels_that_may_keep_a_client_out_need_consent() {
         let read = read_for(&joined(1), "wiki: { compose: ./wiki, web: wiki.lan }", &files);
         assert_eq!(read.is_err(), is_refused, "{labels}");
     }
+}
+
+#[test]
+fn a_new_site_of_a_service_is_refused_while_its_labels_have_a_login() {
+    let read = |state: &State, keys: &str| {
+        let text = format!(
+            "home: maison\nradiators: {{ salon: {{ heats: room, power: 250 }} }}\n\
+             services: {{ wiki: {{ image: x, ports: [ '8080:80' ], {keys} }} }}\n"
+        );
+        let destination = Destination { state: Some(state), is_file: &|_| false };
+        parse_for(destination, &text, "home.yaml", &BTreeMap::new(), &thermidor_yaml::no_files)
+    };
+    let listed = "labels: [ traefik.http.routers.a.middlewares=login@file ]";
+    let mapped = "labels: { traefik.http.routers.a.middlewares: login@file }";
+    for labels in [listed, mapped] {
+        let errors = read(&joined(1), &format!("web: wiki.lan, {labels}")).unwrap_err().to_string();
+        assert!(errors.contains("lacks the middleware login@file"), "{errors}");
+    }
+    assert!(read(&joined(1), listed).is_ok(), "a port has no login under Compose either");
+    assert!(read(&joined(1), "web: wiki.lan, labels: [ traefik.enable=true ]").is_ok());
+
+    let mut state = joined(1);
+    let command = declare(&state, read(&state, "web: wiki.lan").unwrap().0);
+    done(&mut state, command);
+    let (_, notices, _) = read(&state, &format!("web: wiki.lan, {listed}")).unwrap();
+    assert!(notices.iter().any(|notice| notice.message.contains("lacks the middleware")));
+    assert!(read(&state, &format!("web: other.lan, {listed}")).is_err());
 }

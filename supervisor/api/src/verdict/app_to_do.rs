@@ -12,6 +12,8 @@ pub(super) fn unaccepted_caveat(spec: &HomeSpec) -> Option<Problem> {
         Caveat::NoVpn => "bypasses any VPN on its external network",
         Caveat::NoMiddlewares => "has a site without the middlewares of its Traefik labels, such as a login",
         Caveat::OwnCopies => "has its own copy of a file, folder or volume that another app mounts too",
+        Caveat::FixedEnvFile => "can write to its `env_file`, but does not get the variables that it writes",
+        Caveat::EmptyFolders => "has started with an empty folder that may be a mount point",
     };
     let hint = format!(
         "`thermidor apply` says how to change that; to keep it, add `accept: [ {} ]` to its entry with `thermidor edit`",

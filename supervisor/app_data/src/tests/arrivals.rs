@@ -2,7 +2,7 @@
 
 use super::fixture::{TwoEnds, put, text};
 use crate::archive::FileArchive;
-use crate::arrivals::{AppSurroundings, Arrangement, arrange};
+use crate::arrivals::{AppSurroundings, Arrangement, arrange, mount_folders};
 use crate::live::followed::FolderBeginning;
 use crate::origins::AppOrigins;
 use crate::placing::never_copied;
@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::time::SystemTime;
 use thermidor_model::app_data::UNNAMED;
-use thermidor_model::spec::{AppSpec, Arrival, Origin};
+use thermidor_model::spec::{AppSpec, Arrival, Caveat, Origin};
 use thermidor_model::testing::app_with_contents;
 use thermidor_services::docker::compose_project::ComposeProject;
 
@@ -41,7 +41,6 @@ impl AppliedApp {
     }
 
     pub fn apply(&mut self, ends: &TwoEnds, mut app: AppSpec) -> anyhow::Result<Arrangement> {
-        let mount_folder = ends.here.join("mnt");
         let around = AppSurroundings {
             origins: self.origins(ends),
             home_file: &ends.here.join("home.yaml"),
@@ -49,7 +48,7 @@ impl AppliedApp {
             former: self.app.as_ref(),
             former_archive: &self.archive,
             is_under_sudo: true,
-            mount_folders: &[mount_folder.to_str().unwrap()],
+            mount_folders: &[ends.here.join("mnt").display().to_string()],
         };
         let arranged = arrange(&mut app, &around)?;
         self.archive = arranged.archive.as_deref().map(FileArchive::unpack).transpose()?.unwrap_or_default();
@@ -228,11 +227,13 @@ fn a_volume_from_before_a_copy_shows_what_it_lacks() {
 fn a_new_mount_is_refused_if_its_disk_is_absent_or_sudo_has_changed_its_meaning() {
     let ends = TwoEnds::new();
     fs::create_dir_all(ends.here.join("mnt/disk")).unwrap();
+    fs::create_dir_all(ends.here.join("srv/nas")).unwrap();
     put(&ends.here, "mnt/full/film", "1");
     for (path, is_refused) in [
         ("./mnt/disk", true),
         ("./mnt/disk/films", true),
         ("~/thermidor-has-no-such-folder", true),
+        ("./srv/nas", true),
         ("./mnt/full", false),
         ("./srv/new", false),
     ] {
@@ -242,4 +243,35 @@ fn a_new_mount_is_refused_if_its_disk_is_absent_or_sudo_has_changed_its_meaning(
         assert_eq!(!home.apply(&ends, app.clone()).unwrap().refusals.is_empty(), is_refused, "{path}");
         assert!(home.apply(&ends, app).unwrap().refusals.is_empty(), "{path} is declared already");
     }
+}
+
+#[test]
+fn an_empty_folder_may_be_accepted_or_shared_unless_its_disk_is_known_to_be_absent() {
+    let ends = TwoEnds::new();
+    for (folder, is_refused) in [("srv/new", false), ("mnt/disk", true)] {
+        let path = ends.here.join(folder);
+        fs::create_dir_all(&path).unwrap();
+        let with_content = |at: &str| {
+            let mut app = app_with_contents(&[(at, Arrival::Empty)]);
+            app.contents.get_mut(at).unwrap().origin = Origin::Path(path.display().to_string());
+            app
+        };
+        let accepting = AppSpec { accepted: [Caveat::EmptyFolders].into(), ..with_content("outside/data") };
+        let shared = AppSpec { is_folder: true, ..with_content("folder") };
+        for app in [accepting, shared] {
+            let refusals = AppliedApp::default().apply(&ends, app).unwrap().refusals;
+            assert_eq!(!refusals.is_empty(), is_refused, "{folder}: {refusals:?}");
+        }
+    }
+}
+
+#[test]
+fn the_mount_points_of_fstab_count_like_mnt() {
+    let fstab = "# /dev/sdc1 /old ext4 defaults
+UUID=1 / ext4 defaults 0 1
+UUID=2 none swap sw 0 0
+nas:/films /srv/my\\040films nfs nofail 0 0
+/srv/a /srv/b none ro,bind
+";
+    assert_eq!(mount_folders(fstab), ["/media", "/mnt", "/run/media", "/srv/my films"]);
 }

@@ -13,7 +13,7 @@ use std::path::Path;
 use thermidor_api::CommandError;
 use thermidor_api::format::bytes;
 use thermidor_app_data::archive::FileArchive;
-use thermidor_app_data::arrivals::{AppSurroundings, Arrangement, MOUNT_FOLDERS, arrange};
+use thermidor_app_data::arrivals::{AppSurroundings, Arrangement, arrange, mount_folders};
 use thermidor_app_data::context_files::ContextFiles;
 use thermidor_app_data::copy::DataCopy;
 use thermidor_app_data::media::media_advice;
@@ -129,6 +129,10 @@ impl AppFolders {
                 None => FileArchive::default(),
             };
         let origins = AppOrigins { settled, project: &project, base };
+        let fstab = match std::fs::read("/etc/fstab") {
+            Err(e) if e.kind() == std::io::ErrorKind::NotFound => String::new(),
+            read => String::from_utf8_lossy(&read.context("can't read /etc/fstab")?).into_owned(),
+        };
         let around = AppSurroundings {
             origins,
             home_file: &home_file,
@@ -136,7 +140,7 @@ impl AppFolders {
             former,
             former_archive: &former_archive,
             is_under_sudo: std::env::var_os("SUDO_USER").is_some_and(|user| user != "root"),
-            mount_folders: MOUNT_FOLDERS,
+            mount_folders: &mount_folders(&fstab),
         };
         let Arrangement { archive, changed, missing, empty, followed, mut warnings, refusals } =
             arrange(app, &around)?;
