@@ -93,3 +93,30 @@ fn a_new_app_is_refused_without_its_password_or_while_docker_is_down() {
         run(dir, "apply home.yaml --yes", 0);
     });
 }
+
+#[test]
+fn a_takeout_in_an_unknown_language_and_starting_over_need_yes() {
+    in_a_home(|dir| {
+        let mail = "services:
+  mail:
+    recipe: mail
+    settings: { domain: example.org, accounts: { marie: { password: 'secret:marie' } } }
+    volumes: [ 'mail:/srv/mail' ]
+volumes: { mail: { size: 1g } }
+";
+        write_home(dir, "home.yaml", 100, mail);
+        run(dir, "apply home.yaml --yes", 0);
+
+        let message = "From 1@xxx Mon Mar 01 10:00:00 +0000 2021\nX-Gmail-Labels: Arkistoitu,Verot\n\n";
+        fs::write(dir.join("All.mbox"), message).unwrap();
+        let refusal = run(dir, "mail import marie --from ./All.mbox", 1);
+        assert!(refusal.contains("with `--label`, or with `--yes`"), "{refusal}");
+        // Without an engine it gets as far as the server.
+        let failure = run(dir, "mail import marie --from ./All.mbox --yes", 1);
+        assert!(!failure.contains("or with `--yes`"), "{failure}");
+
+        let refusal = run(dir, "init alpes --start-over", 1);
+        assert!(refusal.contains("add `--yes` to answer \"Start over?\""), "{refusal}");
+        assert!(run(dir, "home-yaml", 0).contains("recipe: mail"));
+    });
+}

@@ -2,6 +2,7 @@
 
 use anyhow::{Result, ensure};
 use thermidor_lab::home::Home;
+use thermidor_lab::images::record;
 use thermidor_lab::{Lab, Radiator};
 use thermidor_tests::homes::apps::{APP_PATIENCE_S, eventually, options_with_stand_ins, write_project_file};
 use thermidor_tests::homes::places::{UsbDisk, add_backup, expect, recover, shell, typed, write_words};
@@ -96,7 +97,9 @@ fn restore_by_name(home: &Home) -> Result<()> {
     };
     shell(salon, &format!("cd {DISK}; rm -r films 2026/*; echo hill >2026/hill"))?;
 
+    expect(typed(salon, &["restore", "album"], "y\n")?, false, "nothing was changed")?;
     restore(&[], "/run/media/disk stays as it is")?;
+    expect(typed(salon, &["restore", "album", "--keep"], "y\n")?, false, "add `--yes`")?;
     restore(&["--keep"], "")?;
     ensure!(files(salon)? == "2026/hill");
 
@@ -140,4 +143,31 @@ fn recover_onto_an_empty_disk(home: &mut Home, usb: &UsbDisk, words: &str) -> Re
     home.wait(APP_PATIENCE_S, "the album to run again", |status| status.runs_on("album").is_some())?;
     ensure!(files(home.lab.radiator("neuf")?)? == "2026/hill 2026/sea");
     Ok(())
+}
+
+#[test]
+fn add_waits_for_a_version_that_its_file_changes_too() -> Result<()> {
+    let yaml = "home: maison
+radiators: { salon: { heats: room, power: 250 } }
+services:
+  diary:
+    image: thermidor/record:1
+    command: [ sh, -c, 'test -z $$BROKEN && exec sleep infinity' ]
+    stop_grace_period: 1s
+    volumes: [ 'diary:/data' ]
+volumes: { diary: { size: 64m } }
+";
+    let home = Home::new(thermidor_tests::lab("add-waits", &["salon"], &[record()])?, "salon");
+    home.form()?;
+    home.apply(yaml)?;
+    home.wait(APP_PATIENCE_S, "the diary to run", |status| status.runs_on("diary").is_some())?;
+
+    let salon = home.lab.radiator("salon")?;
+    shell(
+        salon,
+        "docker commit --change 'ENV BROKEN=1' $(docker create thermidor/record:1) thermidor/record:2",
+    )?;
+    std::fs::write(salon.dir().join("home.yaml"), yaml.replace("record:1", "record:2"))?;
+    UsbDisk::formatted(&home, "usb", "ext4")?.plug(salon, USB)?;
+    expect(add_backup(salon, &[USB], "")?, false, "diary went back")
 }

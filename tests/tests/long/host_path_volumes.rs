@@ -4,7 +4,9 @@
 use anyhow::{Context, Result};
 use std::time::Duration;
 use thermidor_lab::client::load::DeliveryReport;
-use thermidor_lab::home::Status;
+use thermidor_lab::home::{Home, Status};
+use thermidor_lab::images::record;
+use thermidor_tests::homes::places::{UsbDisk, add_backup, expect, shell, typed};
 use thermidor_tests::homes::three_radiators::RecordHome;
 
 const SERVICE: &str = "    image: thermidor/record:1\n    ports: [ \"7001:7000\" ]\n    volumes: [ \"notes:/data\" ]\n    \
@@ -126,4 +128,33 @@ fn volumes_that_are_folders_have_what_was_fsynced_after_a_plug_was_pulled() {
     home.audit_at(&to, &delivered.acknowledged).unwrap();
     home.run_commands_away_from(&["ballon"]).unwrap();
     a_folder_on_one_radiator_has_its_data_after_a_plug_was_pulled_and_is_nowhere_else(&home);
+}
+
+#[test]
+fn a_volume_on_a_file_server_inherits_the_backups_of_the_home_and_is_restored() -> Result<()> {
+    let mut home = Home::new(thermidor_tests::lab("shared-backup", &["salon"], &[record()])?, "salon");
+    home.form()?;
+    home.lab.add_witness("store")?;
+    let (salon, store) = (home.lab.radiator("salon")?, home.lab.radiator("store")?);
+    let address = store.address().to_string();
+    store.run("sh", &["-ec", SERVE, "serve", &address, &store.dir().display().to_string()])?;
+    salon.run("sh", &["-ec", MOUNT, "mount", &address])?;
+
+    home.apply(&format!(
+        "home: maison\nradiators: {{ salon: {{ heats: room, power: 250 }} }}\nservices:\n  notes:\n{SERVICE}volumes:\n{VOLUME}"
+    ))?;
+    home.wait(60, "notes to run", |status| status.runs_on("notes").is_some())?;
+    let (file, read) = ("/run/shared/notes/list", || shell(salon, "cat /run/shared/notes/list"));
+    shell(salon, &format!("echo bread >{file}"))?;
+    UsbDisk::formatted(&home, "usb", "ext4")?.plug(salon, "/run/usb")?;
+    expect(add_backup(salon, &["/run/usb"], "")?, true, "notes at disk: done")?;
+
+    shell(salon, &format!("rm {file}"))?;
+    expect(typed(salon, &["restore", "notes", "/data/list"], "")?, true, "1 file is back")?;
+    assert_eq!(read()?, "bread");
+
+    shell(salon, &format!("echo milk >{file}"))?;
+    expect(typed(salon, &["restore", "notes", "--yes"], "")?, true, "--undo")?;
+    assert_eq!(read()?, "bread");
+    Ok(())
 }

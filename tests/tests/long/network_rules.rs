@@ -36,6 +36,19 @@ fn connect(salon: &Radiator, service: &str) -> String {
     said.map_or_else(|e| e.to_string(), |said| said.trim().to_owned())
 }
 
+/// The radiator has mounts of its own, so its nft can be broken. A copy removes the table after that.
+fn break_nft(radiator: &Radiator) -> Result<()> {
+    let own_mounts = std::fs::read_link("/proc/self/ns/mnt")?;
+    assert_ne!(radiator.run("readlink", &["/proc/self/ns/mnt"])?.trim(), own_mounts.to_string_lossy());
+    let copy = radiator.dir().join("nft");
+    let script = format!(
+        "nft=$(command -v nft); cp $nft {0}; mount --bind /bin/false $nft; {0} delete table inet thermidor",
+        copy.display()
+    );
+    radiator.run("sh", &["-ec", &script])?;
+    Ok(())
+}
+
 #[test]
 fn a_confined_service_does_not_run_without_its_rules() -> Result<()> {
     let home = Home::new(thermidor_tests::lab("network-rules", &["salon"], &[record()])?, "salon");
@@ -54,15 +67,7 @@ fn a_confined_service_does_not_run_without_its_rules() -> Result<()> {
         wait("the guard to restore the rules", is_kept_out)?;
     }
 
-    // The radiator has mounts of its own, so its nft can be broken. A copy removes the table after that.
-    let own_mounts = std::fs::read_link("/proc/self/ns/mnt")?;
-    assert_ne!(salon.run("readlink", &["/proc/self/ns/mnt"])?.trim(), own_mounts.to_string_lossy());
-    let copy = salon.dir().join("nft");
-    let script = format!(
-        "nft=$(command -v nft); cp $nft {0}; mount --bind /bin/false $nft; {0} delete table inet thermidor",
-        copy.display()
-    );
-    salon.run("sh", &["-ec", &script])?;
+    break_nft(salon)?;
     wait("the guard to end guest", || !runs(salon, "guest"))?;
     assert!(runs(salon, "hub"));
 
@@ -78,4 +83,21 @@ fn a_confined_service_does_not_run_without_its_rules() -> Result<()> {
 
     salon.run("sh", &["-ec", "umount --lazy $(command -v nft)"])?;
     wait("guest to run with its rules", is_kept_out)
+}
+
+#[test]
+fn a_confined_service_moves_to_a_radiator_that_has_its_rules() -> Result<()> {
+    let home = Home::new(thermidor_tests::lab("rules-move", &["salon", "bureau"], &[record()])?, "salon");
+    home.form()?;
+    home.apply(&YAML.replace("radiators: {", "radiators: { bureau: { heats: room, power: 250 },"))?;
+    let status = home.wait(60, "guest to run", |status| status.runs_on("guest").is_some())?;
+    let [first, second] =
+        if status.runs_on("guest") == Some("salon") { ["salon", "bureau"] } else { ["bureau", "salon"] };
+    let (broken, intact) = (home.lab.radiator(first)?, home.lab.radiator(second)?);
+    let _listener = intact.on_network(|| TcpListener::bind("0.0.0.0:9000"))??;
+
+    break_nft(broken)?;
+    home.wait(120, "guest to move", |status| status.runs_on("guest") == Some(second))?;
+    assert!(!runs(broken, "guest"));
+    wait("guest to be kept out", || connect(intact, "guest").contains("Connection refused"))
 }

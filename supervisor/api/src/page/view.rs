@@ -272,3 +272,25 @@ impl AppFacts {
         Self { kind, url, ports: ports.collect(), is_project, is_backed_up: service.backup.is_some() }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use thermidor_model::backup::{BackupSpec, Subject};
+    use thermidor_model::testing::{mail, serving_home};
+
+    #[test]
+    fn the_row_of_a_backup_names_the_folders_that_its_last_snapshot_lacks() {
+        let (mut state, disk) = (serving_home(1, 1), HomeName::new("disk").unwrap());
+        let folders = ["/mnt/new", "/mnt/old"].map(str::to_owned).into();
+        let service = state.declared.as_mut().unwrap().spec.services.get_mut(&mail()).unwrap();
+        service.backup = Some(BackupSpec { to: vec![disk.clone()], folders, ..BackupSpec::default() });
+        let record = state.backups.entry(Subject::Service(mail())).or_default().entry(disk).or_default();
+        record.made = Some(1);
+        record.folders.insert("/mnt/old".into());
+
+        let rows = backup_rows(&state, 2);
+        assert!(rows[0].line.is_partial());
+        assert_eq!(rows[0].line.missing, ["/mnt/new"]);
+    }
+}

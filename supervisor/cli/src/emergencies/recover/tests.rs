@@ -11,7 +11,7 @@ use thermidor_backup::restic::{Repository, Restic, ResticSettings};
 use thermidor_backup::transport::{Forwarder, OwnCertificate, Pin};
 use thermidor_backup::vault::Folder;
 use thermidor_model::backup::{BackupRecord, Subject};
-use thermidor_model::testing::{RADIATORS, mail, serving_home};
+use thermidor_model::testing::{RADIATORS, box_volume, mail, mail_on, serving_home};
 use thermidor_raft::{Identity, InitOptions};
 use thermidor_testing::{Friend, free_port};
 
@@ -167,6 +167,22 @@ async fn a_home_comes_back_from_words_and_an_address_alone() {
     assert_eq!(opened.as_slice(), b"hunter2");
     // A second attempt is refused.
     blame(recover(&paths, stage.wanted(&[&alice])).await, &["belongs to a home already"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_script_needs_yes_to_recover_mail_that_devices_would_drop() {
+    let stage = RecoverFixture::new();
+    let alice = Friend::new("alice", &stage.kit, 3).await;
+    let with_mail = |home: &mut HomeExport| {
+        home.state.declared.as_mut().unwrap().spec.services.insert(mail(), mail_on(box_volume()));
+    };
+    stage.keep(&alice, with_mail).await;
+    let (paths, data) = stage.bare_machine();
+
+    let unconfirmed = RecoverGoal { is_asked: true, ..stage.wanted(&[&alice]) };
+    blame(recover(&paths, unconfirmed).await, &["nothing was changed", "add `--yes`"]);
+    assert!(!Identity::exists(&data));
+    recover(&paths, stage.wanted(&[&alice])).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
