@@ -98,6 +98,15 @@ impl Process {
         Ok(found)
     }
 
+    /// Checks an image that an earlier process has marked as failed, if it is the last copy. That is done only once, and
+    /// accepts no loss.
+    pub(super) fn check_unasked(self: &Arc<Self>) {
+        let was_checked = self.last_check.lock().is_some();
+        if !was_checked && let Err(why) = self.begin_image_check(CheckOptions::default()) {
+            tracing::debug!("the failed image is not checked: {why}");
+        }
+    }
+
     async fn check_failed_image(self: Arc<Self>, id: ReplicaId, mut found: ImageCheck) {
         let read = self.read_failed_image(id, &mut found).await;
         found.stage = match read {

@@ -175,12 +175,9 @@ impl Process {
     /// Opens the image, or creates it if allowed, and follows the primary.
     pub(super) async fn open(self: &Arc<Self>, id: ReplicaId, create: bool) -> Result<(), Refused> {
         let (name, path) = (self.options.name.clone(), self.places.image());
-        let (size, is_last) = {
-            let state = self.state.lock();
-            let size = state.configured.as_ref().map_or(0, |c| c.record.size_bytes);
-            (size, state.is_last(self.options.node))
-        };
-        let opened = blocking(move || open_image(&path, &name, id, size, create, is_last)).await;
+        let size = self.state.lock().configured.as_ref().map_or(0, |c| c.record.size_bytes);
+        let opened = blocking(move || open_image(&path, &name, id, size, create)).await;
+        let is_marked = matches!(opened, Err(super::image::ImageError::Failed(_)));
         let started = opened.map_err(|e| chain(&e)).and_then(|image| {
             Disk::start(Arc::new(image), self.places.progress())
                 .map_err(|e| format!("can't start the disk threads: {e}"))
@@ -193,6 +190,9 @@ impl Process {
             }
             Err(words) => {
                 self.state.lock().role = Role::Idle(words.clone());
+                if is_marked {
+                    self.check_unasked();
+                }
                 Err(Refused::NoImage(words))
             }
         }

@@ -6,15 +6,13 @@ use crate::snapshot;
 use std::path::{Path, PathBuf};
 use thermidor_model::{ReplicaId, VolumeName};
 
-/// With `create`, no data is expected here yet. With `is_last`, no other replica has the data, so an image that failed
-/// is used again.
+/// With `create`, no data is expected here yet.
 pub(crate) fn open_image(
     path: &Path,
     name: &VolumeName,
     id: ReplicaId,
     size: u64,
     create: bool,
-    is_last: bool,
 ) -> Result<Image, ImageError> {
     let io = |source| ImageError::Io { path: path.into(), source };
     let dir = path.parent().unwrap_or(Path::new("/"));
@@ -39,7 +37,6 @@ pub(crate) fn open_image(
             set_aside(path.with_extension(format!("{id}.damaged.aside")))?;
             create_new()
         }
-        Err(ImageError::Failed(_)) if is_last => Image::open_despite_failure(path, name, id),
         other => other,
     }?;
     // Loaded before anything is written, because snapshots need the data that is overwritten.
@@ -66,10 +63,10 @@ mod tests {
         let (path, name, id) = (dir.path().join("image"), VolumeName::new("mail").unwrap(), ReplicaId(7));
         for rest in [&b"half a header"[..], &[0; 4 << 20]] {
             fs::write(&path, rest).unwrap();
-            assert!(open_image(&path, &name, id, 1 << 20, false, false).is_err(), "data was expected");
+            assert!(open_image(&path, &name, id, 1 << 20, false).is_err(), "data was expected");
             assert_eq!(fs::read(&path).unwrap(), rest);
-            drop(open_image(&path, &name, id, 1 << 20, true, false).unwrap());
-            drop(open_image(&path, &name, id, 1 << 20, false, false).unwrap());
+            drop(open_image(&path, &name, id, 1 << 20, true).unwrap());
+            drop(open_image(&path, &name, id, 1 << 20, false).unwrap());
             let kept = files(dir.path()).into_iter().find(|file| file.contains("damaged")).unwrap();
             assert_eq!(fs::read(dir.path().join(kept)).unwrap(), rest);
             fs::remove_file(&path).unwrap();

@@ -1,7 +1,7 @@
 //! A disk that cannot read one sector, under the last copy of a volume and under others: only one place of one file is
 //! lost. Needs root.
 
-use crate::check::check_failed;
+use crate::check::{check_failed, check_result};
 use crate::home::Home;
 use crate::home::letters::{self, has_all};
 use std::collections::BTreeSet;
@@ -252,7 +252,7 @@ fn a_returning_replica_keeps_data_that_the_last_copy_cannot_read() {
 }
 
 #[test]
-fn a_failed_image_is_used_again_if_no_other_replica_has_the_data() {
+fn a_restart_checks_a_failed_image_and_uses_it_if_no_other_replica_has_the_data() {
     let mut home = Home::new(155, 2, SIZE);
     let mount = home.attach(1).unwrap();
     home.until_in_sync(&[1, 2]);
@@ -271,7 +271,10 @@ fn a_failed_image_is_used_again_if_no_other_replica_has_the_data() {
     assert!(refused.contains("marked as failed"), "radiator 2 has the data: {refused}");
     assert!(matches!(home.drop_from_set(2), Outcome::Set(_)));
     home.kill(1);
-    home.start(1);
+    home.launch(1);
+    assert!(home.configure(1).is_err(), "it was opened unchecked");
+    let found = check_result(&home, 1);
+    assert!(found.stage == CheckStage::Used && found.done > 0, "{found:?}");
     let mount = home.attach(1).unwrap();
     has_all(&mount, 0..5);
     deliver(&mount, 5..8);
@@ -280,7 +283,7 @@ fn a_failed_image_is_used_again_if_no_other_replica_has_the_data() {
 #[test]
 fn the_last_copy_with_lost_parts_is_used_again_only_if_a_person_accepts_the_loss() {
     let ageing = Ageing::new();
-    let home = Home::over(181, 1, SIZE, |_, _, disk| ageing.mount(disk));
+    let mut home = Home::over(181, 1, SIZE, |_, _, disk| ageing.mount(disk));
     let mount = home.attach(1).unwrap();
     home.until_in_sync(&[1]);
     deliver(&mount, 0..5);
@@ -303,6 +306,12 @@ fn the_last_copy_with_lost_parts_is_used_again_only_if_a_person_accepts_the_loss
     assert!(found.lost[0].loss == Loss::Unreadable && !found.is_older, "{found:?}");
     let refused = home.attach(1).unwrap_err().to_string();
     assert!(refused.contains("marked as failed"), "nobody has accepted the loss: {refused}");
+
+    home.kill(1);
+    home.launch(1);
+    assert!(home.configure(1).is_err(), "a restart has accepted the loss");
+    assert_eq!(check_result(&home, 1), found);
+    assert!(home.attach(1).is_err());
 
     let accepted = check_failed(&home, 1, true);
     assert_eq!(accepted.stage, CheckStage::Used, "{accepted:?}\n{}", home.describe());
