@@ -1,17 +1,20 @@
 //! One client's connection: reach the service, park while that is impossible, then copy data.
 
+use super::checkpoint::Checkpoint;
 use super::copy::{SessionEnd, copy_both_ways, read_chunk, splice_both_ways};
 use super::dial::{ConnectError, DIAL_MAX, dial};
 use super::open_clients::{ClientStage, OpenClient};
 use super::rare_event::rare_event;
+use super::reply_hold::ReplyHold;
 use super::routes::{Destination, PortRoute, Route, Routes};
-use super::session_registry::{SessionGuard, SessionLease};
+use super::session_registry::{AddressLease, SessionGuard, SessionLease};
 use super::shared::Shared;
 use super::tunnel::{self, TunnelRequest};
 use super::{proxy_protocol, tcp};
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
+use thermidor_fence::lease_page::ADDRESS;
 use thermidor_host::slowness;
 use thermidor_model::{Backoff, ServiceName};
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
@@ -88,7 +91,7 @@ pub(super) async fn connect_to_container(
     Ok(stream)
 }
 
-/// Serves one client on a published port until it is done, or until the address that it reached leaves this machine:
+/// Serves one client on a published port until it is done, or until this machine loses the address that it reached:
 /// its data would then reach another radiator, and it would wait forever for an answer from here.
 pub async fn serve(
     shared: &Shared,
@@ -102,7 +105,7 @@ pub async fn serve(
     }
     let parked = tokio::select! {
         biased;
-        () = shared.departures.clone().wait_for_absence(server.ip(), ADDRESS_AWAY_MAX) => ParkEnd::AddressLeft,
+        () = wait_for_lost_address(shared, server.ip()) => ParkEnd::AddressLeft,
         end = park(shared, &client, from, server, &entry) => end,
     };
     let Connected { mut upstream, greeting, seat } = match parked {
@@ -123,18 +126,30 @@ pub async fn serve(
     upstream.drop_unsent_on_close(true);
     let passing = async {
         if let Some(container) = upstream.plain() {
-            return splice_both_ways(&mut client, container, &seat, &shared.leases, &shared.pipes).await;
+            return splice_both_ways(&mut client, container, &seat, shared).await;
         }
-        copy_both_ways(&mut client, &mut upstream, &seat, &shared.leases).await
+        copy_both_ways(&mut client, &mut *upstream, &seat, shared).await
     };
+    // Under the address's lease a session outlasts the removal, and is cut when that lease ends.
+    let is_unleased = seat.lease().address.is_none();
     let end = tokio::select! {
         biased;
-        () = rare_event(shared.departures.clone().wait_for_removal(server.ip())) => SessionEnd::Cut,
+        () = rare_event(shared.departures.clone().wait_for_removal(server.ip())), if is_unleased => SessionEnd::Cut,
         end = passing => end,
     };
     match end {
         SessionEnd::Cut => reset(&client),
         SessionEnd::Closed => upstream.drop_unsent_on_close(false),
+    }
+}
+
+/// Returns once an address has been away for a while, and is not only paused.
+async fn wait_for_lost_address(shared: &Shared, ip: IpAddr) {
+    loop {
+        shared.departures.clone().wait_for_absence(ip, ADDRESS_AWAY_MAX).await;
+        if shared.leases.of_address(&shared.routes(), ip).is_none() {
+            return;
+        }
     }
 }
 
@@ -203,7 +218,11 @@ pub(super) async fn park(
         entry.set_stage(ClientStage::Waiting);
         // Between its stop and its start a service has no radiator for a moment.
         park_max = park_max.max(routes.park_max(published));
-        let left = park_max.saturating_sub(parked.elapsed());
+        if matches!(refused, Some(ConnectError::Paused)) {
+            *gate.last_pause.lock() = Some(Instant::now());
+        }
+        let counted_from = gate.last_pause.lock().map_or(parked, |paused| paused.max(parked));
+        let left = park_max.saturating_sub(counted_from.elapsed());
         if let Some(refused) = refused {
             if left.is_zero() {
                 tracing::info!(%from, published, why = %refused, "closed a parked connection: the service did not come back in time");
@@ -269,8 +288,14 @@ async fn reach(
         .by_port(published)
         .filter(|(route, _)| route.admits(published, from.ip()))
         .ok_or(ConnectError::Nowhere("no service publishes this port"))?;
+    let address = shared.leases.of_address(routes, server.ip());
+    let address_epoch = address.map(AddressLease::epoch);
+    if address_epoch.is_some_and(|epoch| shared.leases.is_paused(ADDRESS, epoch)) {
+        return Err(ConnectError::Paused);
+    }
+
     let holds = |name: &ServiceName, epoch| shared.leases.hold(name, epoch);
-    let mut under = SessionLease { service: route.name.clone(), epoch: route.epoch, leased: true };
+    let mut under = SessionLease { service: route.name.clone(), epoch: route.epoch, leased: true, address };
     let upstream: Box<dyn ByteStream> = match routes.destination(shared.link.node, published, attempt, holds)
     {
         Destination::Here(backend) => {
@@ -278,7 +303,8 @@ async fn reach(
         }
         Destination::Through(node, address) => {
             let service = route.name.clone();
-            let opening = TunnelRequest { service, published, epoch: route.epoch, client: from, server };
+            let opening =
+                TunnelRequest { service, published, epoch: route.epoch, client: from, server, address_epoch };
             let _turn =
                 shared.dials.acquire().await.map_err(|_| ConnectError::Nowhere("the ingress is ending"))?;
             // Boxed, or every client's task would have room for a handshake.
@@ -286,9 +312,18 @@ async fn reach(
             (under.epoch, under.leased) = (epoch, false);
             Box::new(tls)
         }
-        Destination::Nowhere(why) => return Err(ConnectError::Nowhere(why)),
+        Destination::Nowhere(why) => return Err(refusal(shared, route, why)),
     };
     Ok(Reached { upstream, under })
+}
+
+/// The error for a route that leads nowhere at the moment.
+pub(super) fn refusal(shared: &Shared, route: &Route, why: &'static str) -> ConnectError {
+    if shared.leases.is_paused(route.name.as_str(), route.epoch) {
+        ConnectError::Paused
+    } else {
+        ConnectError::Nowhere(why)
+    }
 }
 
 /// Waits for the greeting. Until then nothing is read from or sent to the client.
@@ -300,10 +335,27 @@ async fn connect(
     let Reached { mut upstream, under } = reached;
     let seat = shared.cuts.enter(under).map_err(ConnectError::Unwatched)?;
     let greeting = wait_for_greeting(client, &mut upstream, &seat).await?;
+    if !greeting.is_empty() {
+        // Boxed, because most clients speak first.
+        Box::pin(hold_greeting(shared, &seat, &greeting)).await?;
+    }
     if !seat.open(&shared.leases) {
         return Err(ConnectError::Nowhere("the lease ended before the greeting"));
     }
     Ok(Connected { upstream, greeting, seat })
+}
+
+/// A greeting waits like a reply, since it may tell of what other clients have written.
+async fn hold_greeting(shared: &Shared, seat: &SessionGuard, greeting: &[u8]) -> Result<(), ConnectError> {
+    let hold = ReplyHold::of(shared, seat.lease());
+    let [_, replies] = Checkpoint::both_ways(seat, &shared.leases, hold.as_ref());
+    tokio::select! {
+        biased;
+        () = seat.wait_for_cut() => Err(ConnectError::Nowhere("the lease ended before the greeting")),
+        admitted = replies.admit(greeting, None) => {
+            admitted.map_err(|_| ConnectError::Nowhere("the service's volumes could not be written back"))
+        }
+    }
 }
 
 /// Waits for the service's greeting, or until the client sends first (empty result). If the service closes or the lease

@@ -1,13 +1,18 @@
-//! Passes bytes both ways between two streams, half-closed ones included, while the session's lease is held.
+//! Passes bytes both ways between two streams, half-closed ones included, as far as their [`Checkpoint`]s allow.
 
+use super::checkpoint::{CUT, Checkpoint};
+use super::connection::ByteStream;
 use super::rare_event::rare_event;
-use super::session_registry::{Leases, SessionGuard};
+use super::reply_hold::ReplyHold;
+use super::session_registry::SessionGuard;
+use super::shared::Shared;
 use super::splice_pipes::SplicePipes;
 use std::future::poll_fn;
 use std::io;
 use std::mem::MaybeUninit;
 use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::task::Poll;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, ReadBuf};
 use tokio::net::TcpStream;
 use tokio::net::tcp::{ReadHalf, WriteHalf};
@@ -22,44 +27,63 @@ const TLS_CHUNK: usize = 64 << 10;
 pub enum SessionEnd {
     /// Both sides have finished, or one broke off.
     Closed,
-    /// The lease ended, or a newer epoch began.
+    /// The lease ended, a newer epoch began, or a volume failed.
     Cut,
 }
 
-/// Copies until both directions are done or the session is cut.
-pub async fn copy_both_ways<A, B>(a: &mut A, b: &mut B, seat: &SessionGuard, leases: &Leases) -> SessionEnd
-where
-    A: AsyncRead + AsyncWrite + Unpin,
-    B: AsyncRead + AsyncWrite + Unpin,
-{
-    let (mut a_read, mut a_write) = tokio::io::split(a);
-    let (mut b_read, mut b_write) = tokio::io::split(b);
-    let check = || check_open(seat, leases);
-    let forth = flow(&mut a_read, &mut b_write, &check);
-    let back = flow(&mut b_read, &mut a_write, &check);
-    until_cut(seat, forth, back).await
+/// Copies until both directions are done or the session is cut. `upstream` is a container or a tunnel.
+pub async fn copy_both_ways<C: AsyncRead + AsyncWrite + Unpin>(
+    client: &mut C,
+    upstream: &mut dyn ByteStream,
+    seat: &SessionGuard,
+    shared: &Shared,
+) -> SessionEnd {
+    let hold = ReplyHold::of(shared, seat.lease());
+    let [requests, replies] = Checkpoint::both_ways(seat, &shared.leases, hold.as_ref());
+    let (client_read, client_write) = tokio::io::split(client);
+
+    if let Some(container) = upstream.plain() {
+        let (read, write) = container.split();
+        return until_cut(seat, flow(client_read, write, requests), flow(read, client_write, replies)).await;
+    }
+    let (read, write) = tokio::io::split(upstream);
+    until_cut(seat, flow(client_read, write, requests), flow(read, client_write, replies)).await
 }
 
 /// The same between two sockets without TLS, where bulk data is spliced. The caller must close both afterwards: only
 /// that passes on the end of the direction that finishes last.
 pub async fn splice_both_ways(
-    a: &mut TcpStream,
-    b: &mut TcpStream,
+    client: &mut TcpStream,
+    container: &mut TcpStream,
     seat: &SessionGuard,
-    leases: &Leases,
-    pipes: &SplicePipes,
+    shared: &Shared,
 ) -> SessionEnd {
-    let ((a_read, a_write), (b_read, b_write)) = (a.split(), b.split());
-    let check = || check_open(seat, leases);
+    let hold = ReplyHold::of(shared, seat.lease());
+    let [requests, replies] = Checkpoint::both_ways(seat, &shared.leases, hold.as_ref());
+    let (client_read, client_write) = client.split();
+    let (container_read, container_write) = container.split();
+
     let is_half_closed = AtomicBool::new(false);
-    let forth = flow_with_pipes(a_read, b_write, pipes, &is_half_closed, &check);
-    let back = flow_with_pipes(b_read, a_write, pipes, &is_half_closed, &check);
+    let forth = flow_with_pipes(client_read, container_write, &shared.pipes, &is_half_closed, requests);
+    let back = flow_with_pipes(container_read, client_write, &shared.pipes, &is_half_closed, replies);
     until_cut(seat, forth, back).await
 }
 
-fn check_open(seat: &SessionGuard, leases: &Leases) -> io::Result<()> {
-    if seat.open(leases) { Ok(()) } else { Err(io::ErrorKind::PermissionDenied.into()) }
+/// The reading half of a stream.
+trait Source: AsyncRead + Unpin {
+    /// The socket, if bytes come from it unchanged.
+    fn socket(&self) -> Option<&TcpStream> {
+        None
+    }
 }
+
+impl Source for ReadHalf<'_> {
+    fn socket(&self) -> Option<&TcpStream> {
+        Some(self.as_ref())
+    }
+}
+
+impl<T: AsyncRead> Source for tokio::io::ReadHalf<T> {}
 
 async fn until_cut(
     seat: &SessionGuard,
@@ -71,19 +95,21 @@ async fn until_cut(
         biased;
         () = rare_event(seat.wait_for_cut()) => SessionEnd::Cut,
         done = both => match done {
-            Err(e) if e.kind() == io::ErrorKind::PermissionDenied => SessionEnd::Cut,
+            Err(e) if e.kind() == CUT => SessionEnd::Cut,
             Ok(_) | Err(_) => SessionEnd::Closed,
         },
     }
 }
 
-async fn flow<R, W>(from: &mut R, to: &mut W, check: &impl Fn() -> io::Result<()>) -> io::Result<()>
+async fn flow<R, W>(mut from: R, mut to: W, checkpoint: Checkpoint<'_>) -> io::Result<()>
 where
-    R: AsyncRead + Unpin,
+    R: Source,
     W: AsyncWrite + Unpin,
 {
-    while copy_chunk::<TLS_CHUNK, _, _>(from, to, check).await? > 0 {}
-    to.shutdown().await
+    while copy_chunk::<TLS_CHUNK, _, _>(&mut from, &mut to, checkpoint).await? > 0 {}
+    to.shutdown().await?;
+    checkpoint.finish();
+    Ok(())
 }
 
 /// Splices for as long as chunks are large. Small ones are copied, which takes fewer system calls.
@@ -92,17 +118,20 @@ async fn flow_with_pipes(
     mut to: WriteHalf<'_>,
     pipes: &SplicePipes,
     is_half_closed: &AtomicBool,
-    check: &impl Fn() -> io::Result<()>,
+    checkpoint: Checkpoint<'_>,
 ) -> io::Result<()> {
     loop {
-        let mut length = copy_chunk::<CHUNK, _, _>(&mut from, &mut to, check).await?;
+        let mut length = copy_chunk::<CHUNK, _, _>(&mut from, &mut to, checkpoint).await?;
         if length == 0 {
+            checkpoint.finish();
             let is_last = is_half_closed.swap(true, Ordering::Relaxed);
             return if is_last { Ok(()) } else { to.shutdown().await };
         }
         while length >= CHUNK {
             let Some(chunk) = pipes.receive(from.as_ref()).await? else { break };
-            length = pipes.send(chunk, to.as_ref(), check).await?;
+            length = chunk.filled();
+            checkpoint.admit_spliced(length, from.as_ref()).await?;
+            pipes.send(chunk, to.as_ref(), checkpoint).await?;
         }
     }
 }
@@ -111,19 +140,43 @@ async fn flow_with_pipes(
 async fn copy_chunk<const MAX: usize, R, W>(
     from: &mut R,
     to: &mut W,
-    check: &impl Fn() -> io::Result<()>,
+    checkpoint: Checkpoint<'_>,
 ) -> io::Result<usize>
 where
-    R: AsyncRead + Unpin,
+    R: Source,
     W: AsyncWrite + Unpin,
 {
     let chunk = read_chunk::<MAX, R>(from).await?;
-    check()?;
-    if !chunk.is_empty() {
-        to.write_all(&chunk).await?;
-        to.flush().await?;
+    let socket = from.socket();
+    checkpoint.admit(&chunk, socket).await?;
+    if chunk.is_empty() {
+        checkpoint.wait_until_open().await?;
+    } else {
+        write_chunk(to, &chunk, checkpoint).await?;
     }
     Ok(chunk.len())
+}
+
+/// Checks the lease before each attempt to write, because a slow receiver may make room at any time.
+async fn write_chunk<W: AsyncWrite + Unpin>(
+    to: &mut W,
+    mut rest: &[u8],
+    checkpoint: Checkpoint<'_>,
+) -> io::Result<()> {
+    while !rest.is_empty() {
+        let write = poll_fn(|context| match checkpoint.is_open() {
+            Ok(true) => Pin::new(&mut *to).poll_write(context, rest).map_ok(Some),
+            Ok(false) => Poll::Ready(Ok(None)),
+            Err(e) => Poll::Ready(Err(e)),
+        });
+        let written = write.await?;
+        match written {
+            Some(0) => return Err(io::ErrorKind::WriteZero.into()),
+            Some(length) => rest = &rest[length..],
+            None => checkpoint.wait_until_open().await?,
+        }
+    }
+    to.flush().await
 }
 
 /// Reads up to `MAX` bytes; none at the end of the stream.
@@ -141,7 +194,8 @@ pub async fn read_chunk<const MAX: usize, R: AsyncRead + Unpin>(from: &mut R) ->
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::cell::Cell;
+    use crate::session_registry::{Leases, SessionLease, SessionRegistry};
+    use thermidor_fence::lease_page::{LeasePage, PageLease};
     use tokio::io::AsyncReadExt;
     use tokio::net::{TcpListener, TcpSocket};
 
@@ -166,42 +220,59 @@ mod tests {
         (from, sender)
     }
 
-    /// What comes out of a flow whose lease ends after so many checks, and how many checks it made.
-    async fn pass(mut from: TcpStream, pipes: &SplicePipes, allowed: usize) -> (Vec<u8>, usize) {
+    /// A session whose lease ends at that time.
+    fn session(dir: &tempfile::TempDir, until_ns: u64) -> (SessionGuard, Leases) {
+        let path = dir.path().join("leases");
+        LeasePage::create(&path).unwrap().set("mail", PageLease { epoch: 4, until_ns }).unwrap();
+        let under = SessionLease { service: "mail".parse().unwrap(), epoch: 4, leased: true, address: None };
+        (SessionRegistry::new(dir.path()).enter(under).unwrap(), Leases::new(&path))
+    }
+
+    /// What comes out of a flow.
+    async fn pass(mut from: TcpStream, pipes: &SplicePipes) -> Vec<u8> {
+        let dir = tempfile::tempdir().unwrap();
+        let (seat, leases) = session(&dir, u64::MAX);
+        let [checkpoint, _] = Checkpoint::both_ways(&seat, &leases, None);
         let (mut to, mut receiver) = connected().await;
-        let (checks, mut received) = (Cell::new(0), Vec::new());
-        let check = || {
-            checks.set(checks.get() + 1);
-            if checks.get() <= allowed { Ok(()) } else { Err(io::Error::other("the lease has ended")) }
-        };
+
         let flowing = async {
             let is_half_closed = AtomicBool::new(false);
-            let flowed = flow_with_pipes(from.split().0, to.split().1, pipes, &is_half_closed, &check).await;
-            assert_eq!(flowed.is_ok(), checks.get() <= allowed, "{flowed:?}");
+            flow_with_pipes(from.split().0, to.split().1, pipes, &is_half_closed, checkpoint).await.unwrap();
             drop(to);
         };
+        let mut received = Vec::new();
         let ((), read) = tokio::join!(flowing, receiver.read_to_end(&mut received));
         read.unwrap();
-        (received, checks.get())
+        received
     }
 
     #[tokio::test]
-    async fn bulk_data_is_spliced_in_larger_chunks_and_copied_when_no_pipe_is_free() {
+    async fn bulk_data_is_spliced_and_copied_when_no_pipe_is_free() {
         let sent: Vec<u8> = (0..SENT).map(|n| (n % 251) as u8).collect();
-        // The end of the stream is checked too.
-        for (pipes, checks) in [(1, 3), (0, 4)] {
+        for count in [1, 0] {
             let (from, _) = arrived(&sent).await;
-            assert_eq!(pass(from, &SplicePipes::new(pipes), usize::MAX).await, (sent.clone(), checks));
+            let pipes = SplicePipes::new(count);
+            assert_eq!(pass(from, &pipes).await, sent);
+            assert_eq!(pipes.opened_and_empty(), count);
         }
     }
 
     #[tokio::test]
     async fn what_a_cut_session_leaves_in_a_pipe_reaches_nobody() {
+        let dir = tempfile::tempdir().unwrap();
+        let (seat, leases) = session(&dir, 0);
+        let [ended, _] = Checkpoint::both_ways(&seat, &leases, None);
         let pipes = SplicePipes::new(1);
         let (from, _) = arrived(&[1; SENT]).await;
-        assert_eq!(pass(from, &pipes, 1).await, (vec![1; CHUNK], 2));
+        let (to, mut receiver) = connected().await;
+
+        let chunk = pipes.receive(&from).await.unwrap().unwrap();
+        assert_eq!(pipes.send(chunk, &to, ended).await.unwrap_err().kind(), CUT);
+        drop(to);
+        assert_eq!(receiver.read(&mut [0]).await.unwrap(), 0);
+
         let (from, _) = arrived(&[2; SENT]).await;
-        assert_eq!(pass(from, &pipes, usize::MAX).await, (vec![2; SENT], 3), "through a new pipe");
+        assert_eq!(pass(from, &pipes).await, vec![2; SENT], "through a new pipe");
     }
 
     #[tokio::test]
@@ -210,7 +281,7 @@ mod tests {
         socket2::SockRef::from(&sender).send_out_of_band(b"!").unwrap();
         sender.write_all(b"more").await.unwrap();
         sender.shutdown().await.unwrap();
-        let (received, _) = pass(from, &SplicePipes::new(1), usize::MAX).await;
+        let received = pass(from, &SplicePipes::new(1)).await;
         assert_eq!(&received[SENT..], b"more");
     }
 
@@ -222,7 +293,7 @@ mod tests {
             sender.write_all(&sent).await.unwrap();
             sender.shutdown().await.unwrap();
         };
-        let ((), (received, _)) = tokio::join!(sending, pass(from, &pipes, usize::MAX));
+        let ((), received) = tokio::join!(sending, pass(from, &pipes));
         assert!(received == sent, "{} of {} bytes", received.len(), sent.len());
     }
 }

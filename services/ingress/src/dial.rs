@@ -27,6 +27,8 @@ pub enum ConnectError {
     Tunnel { node: NodeId, why: String },
     #[error("member {node} does not serve it at the moment")]
     Peer { node: NodeId },
+    #[error("a lease is paused")]
+    Paused,
     #[error("member {node} did not answer in time")]
     Silent { node: NodeId },
     #[error("another peer ({found:?}) answered at the address of member {wanted}")]

@@ -1,5 +1,5 @@
-//! Cuts sessions when their lease ends, without polling. A lease ends in two ways: the guard writes the page, or its
-//! time comes.
+//! Cuts sessions when their lease ends, and wakes them when it returns, without polling. A lease changes in two ways:
+//! the guard writes the page, or its time comes.
 
 use super::kernel_events::KernelEvents;
 use super::routes::Routes;
@@ -29,7 +29,7 @@ pub async fn run(cuts: SessionRegistry, leases: Leases, table: watch::Receiver<A
     }
 }
 
-/// Sweeps, and waits while no session needs a lease. Returns when the first lease will end, CLOCK_BOOTTIME ns.
+/// Sweeps, and waits while no session needs a lease. Returns when the first lease will pause or end, CLOCK_BOOTTIME ns.
 async fn first_end(cuts: &SessionRegistry, sweep: &impl Fn() -> Option<u64>) -> u64 {
     loop {
         if let Some(until_ns) = sweep() {
@@ -70,10 +70,10 @@ mod tests {
     const A_WHILE: Duration = Duration::from_millis(100);
 
     #[tokio::test]
-    async fn a_silent_session_is_cut_when_its_lease_is_ended_or_runs_out() {
+    async fn a_silent_session_is_cut_when_its_lease_is_ended_and_waits_when_it_runs_out() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("leases");
-        let under = SessionLease { service: "mail".parse().unwrap(), epoch: 4, leased: true };
+        let under = SessionLease { service: "mail".parse().unwrap(), epoch: 4, leased: true, address: None };
         let name = under.service.clone();
         let route = Route {
             name,
@@ -91,15 +91,21 @@ mod tests {
         // The ingress may start before the guard.
         tokio::task::yield_now().await;
         let page = LeasePage::create(&path).unwrap();
-        for is_ended in [true, false] {
-            page.set("mail", PageLease { epoch: 4, until_ns: u64::MAX }).unwrap();
-            let session = cuts.enter(under.clone()).unwrap();
-            assert!(timeout(A_WHILE, session.wait_for_cut()).await.is_err());
-            let until_ns = if is_ended { 0 } else { boottime_ns() + 100_000_000 };
-            page.set("mail", PageLease { epoch: 4, until_ns }).unwrap();
-            timeout(PATIENCE, session.wait_for_cut()).await.unwrap();
-            assert!(boottime_ns() >= until_ns);
-        }
+        let leases = Leases::new(&path);
+        let set = |until_ns| page.set("mail", PageLease { epoch: 4, until_ns }).unwrap();
+        set(u64::MAX);
+        let session = cuts.enter(under).unwrap();
+        assert!(timeout(A_WHILE, session.wait_for_cut()).await.is_err());
+
+        set(boottime_ns());
+        let mut pause = std::pin::pin!(session.wait_while_paused(&leases));
+        assert!(timeout(A_WHILE, &mut pause).await.is_err());
+        set(u64::MAX);
+        timeout(PATIENCE, pause).await.unwrap();
+        assert!(session.open(&leases));
+
+        set(0);
+        timeout(PATIENCE, session.wait_for_cut()).await.unwrap();
     }
 
     #[tokio::test]

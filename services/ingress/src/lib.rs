@@ -1,11 +1,13 @@
 //! The ingress process. Every radiator listens on the services' published ports and forwards connections to the active
-//! radiator. While there is none, connections are parked.
+//! radiator. While there is none, connections are parked, and while its lease is paused they are held. An app's replies
+//! wait until its writes are on the replicas.
 //!
 //! Unsafe code is allowed here in one place: for `IP_PKTINFO`.
 
 #![deny(unsafe_code)]
 
 mod address_drain;
+mod checkpoint;
 mod client_sharing;
 mod client_sources;
 mod connection;
@@ -21,6 +23,8 @@ mod open_clients;
 mod outsiders;
 mod proxy_protocol;
 mod rare_event;
+mod reply_hold;
+mod reply_locks;
 mod retry_gate;
 mod routes;
 mod session_registry;
@@ -31,13 +35,18 @@ mod tcp;
 mod tickle;
 mod tunnel;
 mod udp;
+mod write_back;
+mod write_barrier;
 
 pub use address_drain::DrainStatus;
 pub use gateway::GatewayStatus;
 pub use heartbeat::{LastBeat, SILENT_INGRESS};
+pub use reply_locks::ReplyLock;
 pub use routes::{
-    LeavingAddress, PartRoute, PortRoute, ROUTES_FILE, ROUTES_VERSION, Route, Routes, RoutesError,
+    HeldVolume, LeavingAddress, PartRoute, PortRoute, ROUTES_FILE, ROUTES_VERSION, Route, Routes, RoutesError,
 };
+pub use write_back::WriteBackError;
+pub use write_barrier::WriteBack;
 
 use address_drain::AddressDrain;
 use client_sharing::ClientSharing;
@@ -72,6 +81,7 @@ use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 use udp::UdpRelay;
+use write_barrier::WriteBarriers;
 
 /// The file in the run folder with the ingress's status: where it listens and where it cannot.
 pub const STATUS_FILE: &str = "ingress.json";
@@ -100,6 +110,8 @@ pub struct IngressOptions {
     /// Limit of connected clients, and of tunnels; more wait in the kernel's backlog. Each port and each source address
     /// has a share of the clients.
     pub connections_max: usize,
+    /// What a held reply waits for.
+    pub write_back: WriteBack,
 }
 
 impl IngressOptions {
@@ -112,6 +124,7 @@ impl IngressOptions {
             tunnel,
             listen: vec![Ipv4Addr::UNSPECIFIED.into(), Ipv6Addr::UNSPECIFIED.into()],
             connections_max: 4096,
+            write_back: Arc::new(write_back::write_back),
         }
     }
 }
@@ -179,6 +192,8 @@ pub async fn run(options: IngressOptions, ending: CancellationToken) {
     let clients = Arc::<OpenClients>::default();
     let mut gateway = GatewayLines::new(&options.run_dir);
     let shared = Shared {
+        run_dir: options.run_dir.as_path().into(),
+        barriers: Arc::new(WriteBarriers::new(options.write_back.clone())),
         gateway: gateway.watch(),
         sharing: ClientSharing::new(link.clone(), clients.clone()),
         link,
@@ -236,6 +251,7 @@ pub async fn run(options: IngressOptions, ending: CancellationToken) {
             listeners.follow(&shared, &wanted);
         }
         shared.cuts.sweep(&shared.routes(), &shared.leases);
+        shared.barriers.follow(&shared.routes());
         drain = drain_address(&shared, &mut listeners, drain);
         let status = IngressStatus {
             listening: listeners.listening(false),

@@ -5,6 +5,7 @@ use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use tokio::sync::{Semaphore, SemaphorePermit, watch};
+use tokio::time::Instant;
 
 /// The parked connections of one published port.
 pub(super) struct Gate {
@@ -12,6 +13,8 @@ pub(super) struct Gate {
     pub front: Semaphore,
     /// Counts how often a connection got through; all others then try at once.
     pub opened: watch::Sender<u64>,
+    /// When an attempt has last met a paused lease. The time limit of all parked connections counts from then.
+    pub last_pause: Mutex<Option<Instant>>,
 }
 
 impl Gate {
@@ -32,7 +35,13 @@ impl Gates {
     /// The gate of a published port.
     pub fn at(&self, published: u16) -> Arc<Gate> {
         let mut gates = self.0.lock();
-        let new = || Arc::new(Gate { front: Semaphore::new(1), opened: watch::Sender::new(0) });
+        let new = || {
+            Arc::new(Gate {
+                front: Semaphore::new(1),
+                opened: watch::Sender::new(0),
+                last_pause: Mutex::default(),
+            })
+        };
         gates.entry(published).or_insert_with(new).clone()
     }
 }

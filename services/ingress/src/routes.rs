@@ -8,7 +8,7 @@ use std::net::{IpAddr, SocketAddr, SocketAddrV6};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 use thermidor_host::durable_file::write_volatile;
-use thermidor_model::{NodeId, ServiceName};
+use thermidor_model::{NodeId, ServiceName, VolumeName};
 use thermidor_network::{DNS_PORT, Ipv6Backend};
 
 /// Name of the table's file in the run folder.
@@ -42,6 +42,12 @@ pub struct Routes {
     /// The home's address, whose clients the ingresses share with one another.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub floating_address: Option<IpAddr>,
+    /// Clients that have reached that address in an earlier epoch are cut.
+    #[serde(default)]
+    pub oldest_address_epoch: u64,
+    /// For each service on this radiator whose replies are held, the volumes for which they wait.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub held_volumes: BTreeMap<ServiceName, Vec<HeldVolume>>,
     /// The services that are being stopped for a move. Their new clients wait for the next container.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub stopping: BTreeSet<ServiceName>,
@@ -58,6 +64,15 @@ pub struct LeavingAddress {
     pub ip: IpAddr,
     /// The epoch in which it is held here.
     pub epoch: u64,
+}
+
+/// A volume that is written back before a reply leaves.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct HeldVolume {
+    pub name: VolumeName,
+    pub mountpoint: PathBuf,
+    /// Whether the service itself uses it. Otherwise it is that of a neighbour, which may be stopped.
+    pub is_required: bool,
 }
 
 /// Where one service runs.
@@ -152,6 +167,8 @@ impl Default for Routes {
             web_server: None,
             dns_addresses: BTreeSet::new(),
             floating_address: None,
+            oldest_address_epoch: 0,
+            held_volumes: BTreeMap::new(),
             stopping: BTreeSet::new(),
             moves_with_address: None,
             open_to_internet: BTreeSet::new(),

@@ -1,18 +1,23 @@
-//! Keeps all open sessions by service and epoch, so that they can be cut at once when a lease ends, and checks the
-//! lease and the service's volumes before every chunk of data.
+//! Keeps all open sessions by service and epoch, so that they can be cut at once when a lease ends, or go on when it
+//! returns after a pause. It checks the lease and the service's volumes before every chunk of data.
 
 use super::routes::Routes;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::io;
+use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
-use thermidor_fence::lease_page::LeasePage;
+use thermidor_fence::lease_page::{ADDRESS, LeasePage, Standing};
 use thermidor_fence::volume_locks::ServiceVolumes;
 use thermidor_model::ServiceName;
+use thermidor_model::lease::PAUSE_MAX;
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
+
+/// The standing of what needs no lease of this radiator.
+const LASTING: Standing = Standing::Held { until_ns: u64::MAX };
 
 /// The guard's lease page, opened as soon as it exists.
 #[derive(Clone)]
@@ -33,16 +38,45 @@ impl Leases {
 
     /// Whether this radiator holds that service's lease in that epoch now.
     pub fn hold(&self, service: &ServiceName, epoch: u64) -> bool {
-        self.held_until(service, epoch).is_some()
+        matches!(self.standing(service.as_str(), epoch), Standing::Held { .. })
     }
 
-    fn held_until(&self, service: &ServiceName, epoch: u64) -> Option<u64> {
+    pub fn is_paused(&self, name: &str, epoch: u64) -> bool {
+        matches!(self.standing(name, epoch), Standing::Paused { .. })
+    }
+
+    /// The lease under which clients are at that address, if it is the floating one, and this radiator's in an epoch
+    /// that is held or paused.
+    pub fn of_address(&self, routes: &Routes, ip: IpAddr) -> Option<AddressLease> {
+        if routes.floating_address != Some(ip) {
+            return None;
+        }
+        let epoch = self.page()?.held(ADDRESS, 0)?.epoch;
+        let is_over = epoch < routes.oldest_address_epoch || self.standing(ADDRESS, epoch) == Standing::Ended;
+        (!is_over).then_some(AddressLease::Own { ip, epoch })
+    }
+
+    fn standing(&self, name: &str, epoch: u64) -> Standing {
+        self.page().map_or(Standing::Ended, |page| page.standing(name, epoch))
+    }
+
+    /// The standings of the two leases that a session may need of this radiator.
+    fn of_session(&self, under: &SessionLease) -> [Standing; 2] {
+        let service = if under.leased { self.standing(under.service.as_str(), under.epoch) } else { LASTING };
+        let address = match under.address {
+            Some(AddressLease::Own { epoch, .. }) => self.standing(ADDRESS, epoch),
+            Some(AddressLease::OfCaller { .. }) | None => LASTING,
+        };
+        [service, address]
+    }
+
+    fn page(&self) -> Option<&LeasePage> {
         if self.page.get().is_none()
             && let Ok(page) = LeasePage::open(&self.path)
         {
             self.page.get_or_init(|| page);
         }
-        self.page.get()?.held_until(service.as_str(), epoch)
+        self.page.get()
     }
 }
 
@@ -55,10 +89,66 @@ pub struct SessionLease {
     /// Whether it needs this radiator's lease; otherwise it passes through another radiator's ingress, which checks its
     /// own.
     pub leased: bool,
+    /// Set if its client has connected to the floating address.
+    pub address: Option<AddressLease>,
+}
+
+/// The epoch of the floating address in which a client has connected. The session pauses and ends with it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum AddressLease {
+    Own {
+        ip: IpAddr,
+        epoch: u64,
+    },
+    /// It is that of the radiator at the other end of a tunnel. If that one is cut off and loses the address, its kernel
+    /// still sends old commands later, which could undo what the client has done since.
+    OfCaller {
+        epoch: u64,
+    },
+}
+
+impl AddressLease {
+    pub fn epoch(self) -> u64 {
+        match self {
+            Self::Own { epoch, .. } | Self::OfCaller { epoch } => epoch,
+        }
+    }
+}
+
+impl SessionLease {
+    /// Whether the table shows that the service or the address has gone on without this session.
+    fn is_outdated(&self, routes: &Routes) -> bool {
+        routes.service(&self.service).is_none_or(|route| route.epoch > self.epoch)
+            || self.address.is_some_and(|address| address.epoch() < routes.oldest_address_epoch)
+            || matches!(self.address, Some(AddressLease::Own { ip, .. }) if routes.floating_address != Some(ip))
+    }
+
+    fn needs_page(&self) -> bool {
+        self.leased || matches!(self.address, Some(AddressLease::Own { .. }))
+    }
+}
+
+/// When a standing changes unless the guard writes the page, CLOCK_BOOTTIME ns.
+fn next_change_ns(standing: Standing) -> Option<u64> {
+    match standing {
+        Standing::Held { until_ns } => Some(until_ns),
+        Standing::Paused { since_ns } => Some(since_ns + PAUSE_MAX.as_nanos() as u64),
+        Standing::Ended => None,
+    }
+}
+
+/// The standing that allows less.
+fn stricter(standings: [Standing; 2]) -> Standing {
+    match standings {
+        [Standing::Ended, _] | [_, Standing::Ended] => Standing::Ended,
+        [Standing::Held { .. }, other] | [other, _] => other,
+    }
 }
 
 struct Cut {
     token: CancellationToken,
+    /// Wakes the sessions that have found their lease paused.
+    resumed: Arc<Notify>,
     sessions: usize,
     volumes: Arc<ServiceVolumes>,
 }
@@ -78,6 +168,7 @@ pub struct SessionGuard {
     cuts: SessionRegistry,
     under: SessionLease,
     token: CancellationToken,
+    resumed: Arc<Notify>,
     volumes: Arc<ServiceVolumes>,
 }
 
@@ -114,19 +205,20 @@ impl SessionRegistry {
     /// Fails if the service's volumes can't be watched: nothing would end the session when one of them fails.
     pub fn enter(&self, under: SessionLease) -> io::Result<SessionGuard> {
         let volumes = self.volumes_of(&under)?;
-        let (token, volumes, is_first) = self.with(|cuts| {
+        let (token, resumed, volumes, is_first) = self.with(|cuts| {
             let cut = cuts.entry(under.clone()).or_insert_with(|| Cut {
                 token: CancellationToken::new(),
+                resumed: Arc::default(),
                 sessions: 0,
                 volumes,
             });
             cut.sessions += 1;
-            (cut.token.clone(), cut.volumes.clone(), cut.sessions == 1)
+            (cut.token.clone(), cut.resumed.clone(), cut.volumes.clone(), cut.sessions == 1)
         });
         if is_first {
             self.entered.notify_one();
         }
-        Ok(SessionGuard { cuts: self.clone(), under, token, volumes })
+        Ok(SessionGuard { cuts: self.clone(), under, token, resumed, volumes })
     }
 
     /// Returns once a service and epoch without sessions got one since the last call. For one task only.
@@ -139,33 +231,37 @@ impl SessionRegistry {
         self.with(|cuts| cuts.values().map(|cut| cut.sessions).sum())
     }
 
-    /// Cuts sessions whose lease has ended, and those of an older epoch than the routing table's. Returns when the
-    /// first lease of the others will end, CLOCK_BOOTTIME ns; `None`: they need none.
+    /// Cuts sessions whose lease has ended, and those of an older epoch than the routing table's, and wakes those whose
+    /// pause is over. Returns when the first lease of the others will pause or end, CLOCK_BOOTTIME ns; `None`: they need
+    /// none.
     pub fn sweep(&self, routes: &Routes, leases: &Leases) -> Option<u64> {
-        let mut first_end_ns: Option<u64> = None;
+        let mut first_change_ns: Option<u64> = None;
         self.with(|cuts| {
             cuts.retain(|under, cut| {
-                let older = routes.service(&under.service).is_none_or(|route| route.epoch > under.epoch);
-                let until_ns =
-                    if under.leased { leases.held_until(&under.service, under.epoch) } else { None };
-                let lost = older || (under.leased && until_ns.is_none());
-                let lost = lost || !cut.volumes.are_served();
-                if lost {
+                let standings = leases.of_session(under);
+                let standing = stricter(standings);
+                if standing == Standing::Ended || under.is_outdated(routes) || !cut.volumes.are_served() {
                     tracing::info!(service = %under.service, epoch = under.epoch, sessions = cut.sessions, "cut all sessions: the lease ended, a volume failed, or a newer epoch began");
                     cut.token.cancel();
-                } else {
-                    first_end_ns = until_ns.into_iter().chain(first_end_ns).min();
+                    return false;
                 }
-                !lost
+
+                if matches!(standing, Standing::Held { .. }) {
+                    cut.resumed.notify_waiters();
+                }
+                if under.needs_page() {
+                    first_change_ns = standings.into_iter().filter_map(next_change_ns).chain(first_change_ns).min();
+                }
+                true
             });
         });
-        first_end_ns
+        first_change_ns
     }
 }
 
 impl SessionGuard {
-    pub fn epoch(&self) -> u64 {
-        self.under.epoch
+    pub fn lease(&self) -> &SessionLease {
+        &self.under
     }
 
     /// Returns when the session is to be cut.
@@ -173,11 +269,30 @@ impl SessionGuard {
         self.token.cancelled().await;
     }
 
+    /// Whether data may pass now, later or never.
+    pub fn standing(&self, leases: &Leases) -> Standing {
+        if self.token.is_cancelled() || !self.volumes.are_served() {
+            return Standing::Ended;
+        }
+        stricter(leases.of_session(&self.under))
+    }
+
     /// Whether data may pass now.
     pub fn open(&self, leases: &Leases) -> bool {
-        !self.token.is_cancelled()
-            && self.volumes.are_served()
-            && (!self.under.leased || leases.hold(&self.under.service, self.under.epoch))
+        matches!(self.standing(leases), Standing::Held { .. })
+    }
+
+    pub fn is_paused(&self, leases: &Leases) -> bool {
+        matches!(self.standing(leases), Standing::Paused { .. })
+    }
+
+    /// Returns once the lease is held again, or has ended.
+    pub async fn wait_while_paused(&self, leases: &Leases) {
+        // Before the check, so that no sweep is missed in between.
+        let resumed = self.resumed.notified();
+        if self.is_paused(leases) {
+            self.token.run_until_cancelled(resumed).await;
+        }
     }
 }
 
@@ -222,7 +337,7 @@ mod tests {
         };
         let table = |epoch| Routes { services: vec![route(epoch)], ..Routes::default() };
         let cuts = SessionRegistry::new(dir.path());
-        let under = |epoch, leased| SessionLease { service: mail.clone(), epoch, leased };
+        let under = |epoch, leased| SessionLease { service: mail.clone(), epoch, leased, address: None };
         let (here, through) = (cuts.enter(under(4, true)).unwrap(), cuts.enter(under(4, false)).unwrap());
         drop(cuts.enter(under(4, true)).unwrap());
         assert_eq!(cuts.sweep(&table(4), &leases), Some(u64::MAX));
@@ -237,5 +352,29 @@ mod tests {
         assert!(through.token.is_cancelled() && next.open(&leases));
         drop((through, next));
         assert_eq!(cuts.sessions(), 0);
+    }
+
+    #[test]
+    fn a_session_at_the_floating_address_pauses_and_ends_with_either_of_its_leases() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("leases");
+        let (page, leases) = (LeasePage::create(&path).unwrap(), Leases::new(&path));
+        let address = Some(AddressLease::Own { ip: [10, 0, 0, 50].into(), epoch: 7 });
+        let under = SessionLease { service: "mail".parse().unwrap(), epoch: 4, leased: true, address };
+        let session = SessionRegistry::new(dir.path()).enter(under).unwrap();
+
+        let lapsed_ns = thermidor_host::clock::boottime_ns();
+        let paused = Standing::Paused { since_ns: lapsed_ns };
+        for (mail_until_ns, address_until_ns, wanted) in [
+            (u64::MAX, u64::MAX, LASTING),
+            (lapsed_ns, u64::MAX, paused),
+            (u64::MAX, lapsed_ns, paused),
+            (lapsed_ns, 0, Standing::Ended),
+            (0, lapsed_ns, Standing::Ended),
+        ] {
+            page.set("mail", PageLease { epoch: 4, until_ns: mail_until_ns }).unwrap();
+            page.set(ADDRESS, PageLease { epoch: 7, until_ns: address_until_ns }).unwrap();
+            assert_eq!(session.standing(&leases), wanted);
+        }
     }
 }

@@ -10,6 +10,8 @@ use crate::session_registry::{Leases, SessionRegistry};
 use crate::session_threads::SessionThreads;
 use crate::splice_pipes::SplicePipes;
 use crate::udp::UdpRelay;
+use crate::write_barrier::WriteBarriers;
+use std::path::Path;
 use std::sync::Arc;
 use thermidor_fence::peer_tls::PeerTls;
 use thermidor_network::floating_address::RemovedAddresses;
@@ -19,10 +21,12 @@ use tokio_util::sync::CancellationToken;
 
 #[derive(Clone)]
 pub(crate) struct Shared {
+    pub run_dir: Arc<Path>,
     pub link: PeerTls,
     pub leases: Leases,
     pub cuts: SessionRegistry,
     pub table: watch::Receiver<Arc<Routes>>,
+    pub barriers: Arc<WriteBarriers>,
     pub threads: Arc<SessionThreads>,
     pub gates: Arc<Gates>,
     pub pipes: Arc<SplicePipes>,

@@ -1,6 +1,7 @@
 //! The pipes through which splice(2) moves bulk data from one socket to another without copying it. A session has one
 //! only while a chunk is in it.
 
+use super::checkpoint::Checkpoint;
 use parking_lot::Mutex;
 use rustix::io::Errno;
 use rustix::pipe::{PipeFlags, SpliceFlags, fcntl_setpipe_size, pipe_with, splice};
@@ -29,6 +30,12 @@ pub struct SplicePipe {
     /// Bytes in it.
     filled: usize,
     _place: OwnedSemaphorePermit,
+}
+
+impl SplicePipe {
+    pub fn filled(&self) -> usize {
+        self.filled
+    }
 }
 
 impl SplicePipes {
@@ -73,26 +80,33 @@ impl SplicePipes {
         from.async_io(Interest::READABLE, receive).await
     }
 
-    /// Sends a chunk, each part of it after `check`, and takes its pipe back. Returns the chunk's length.
+    /// Sends a chunk, each part of it after a check of the lease, and takes its pipe back.
     pub async fn send(
         &self,
         mut pipe: SplicePipe,
         to: &TcpStream,
-        check: &impl Fn() -> io::Result<()>,
-    ) -> io::Result<usize> {
-        let length = pipe.filled;
+        checkpoint: Checkpoint<'_>,
+    ) -> io::Result<()> {
         while pipe.filled > 0 {
-            let send = || -> io::Result<usize> {
-                check()?;
-                Ok(splice(&pipe.read_end, None, to, None, pipe.filled, SpliceFlags::NONBLOCK)?)
+            let send = || -> io::Result<Option<usize>> {
+                if !checkpoint.is_open()? {
+                    return Ok(None);
+                }
+                Ok(Some(splice(&pipe.read_end, None, to, None, pipe.filled, SpliceFlags::NONBLOCK)?))
             };
             let sent = to.async_io(Interest::WRITABLE, send).await?;
-            if sent == 0 {
-                return Err(io::ErrorKind::WriteZero.into());
+            match sent {
+                Some(0) => return Err(io::ErrorKind::WriteZero.into()),
+                Some(length) => pipe.filled -= length,
+                None => checkpoint.wait_until_open().await?,
             }
-            pipe.filled -= sent;
         }
         self.empty.lock().push(pipe);
-        Ok(length)
+        Ok(())
+    }
+
+    #[cfg(test)]
+    pub fn opened_and_empty(&self) -> usize {
+        self.empty.lock().len()
     }
 }

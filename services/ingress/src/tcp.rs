@@ -5,15 +5,22 @@ use std::io;
 use std::net::SocketAddr;
 use std::os::fd::AsFd;
 use std::time::Duration;
+use thermidor_model::lease::PAUSE_MAX;
 use tokio::net::TcpStream;
 
-/// Small packets are sent at once, and a vanished peer is detected within half a minute, also on an idle connection. A
+/// After so long without traffic the kernel asks whether the peer is still there, and then again at this interval.
+const KEEPALIVE_IDLE: Duration = Duration::from_secs(15);
+const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
+/// It gives up only after the longest pause. A radiator that merely passes a client on can't tell when there is one.
+const KEEPALIVE_PROBES: u32 = PAUSE_MAX.as_secs().div_ceil(KEEPALIVE_INTERVAL.as_secs()) as u32;
+
+/// Small packets are sent at once, and a vanished peer is detected in the end, also on an idle connection. A
 /// listener passes this on to its connections.
 pub fn set_options(socket: &impl AsFd) -> io::Result<()> {
     let socket = SockRef::from(socket);
     socket.set_tcp_nodelay(true)?;
-    let alive = TcpKeepalive::new().with_time(Duration::from_secs(15)).with_interval(Duration::from_secs(5));
-    socket.set_tcp_keepalive(&alive.with_retries(3))
+    let alive = TcpKeepalive::new().with_time(KEEPALIVE_IDLE).with_interval(KEEPALIVE_INTERVAL);
+    socket.set_tcp_keepalive(&alive.with_retries(KEEPALIVE_PROBES))
 }
 
 /// A client may have connected before its listener had the options.
@@ -55,9 +62,11 @@ mod tests {
 
     fn has_options(stream: &TcpStream) -> bool {
         let socket = SockRef::from(stream);
+        let silence_max = socket.tcp_keepalive_interval().unwrap() * socket.tcp_keepalive_retries().unwrap();
         socket.tcp_nodelay().unwrap()
             && socket.keepalive().unwrap()
-            && socket.tcp_keepalive_time().unwrap() == Duration::from_secs(15)
+            && socket.tcp_keepalive_time().unwrap() == KEEPALIVE_IDLE
+            && silence_max >= PAUSE_MAX
     }
 
     #[tokio::test]

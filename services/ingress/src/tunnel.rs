@@ -2,13 +2,14 @@
 //! sends an opening frame, the receiver accepts or refuses it.
 
 use super::client_sharing::SHARING_OPENING;
-use super::connection::connect_to_container;
+use super::connection::{connect_to_container, refusal};
 use super::copy;
 use super::dial::{ANSWER_MAX, ConnectError, dial_member};
 use super::routes::Destination;
 use super::shared::Shared;
+use super::tcp;
 use super::udp::LINK_OPENING;
-use crate::session_registry::{SessionGuard, SessionLease};
+use crate::session_registry::{AddressLease, SessionGuard, SessionLease};
 use serde::{Deserialize, Serialize};
 use std::io;
 use std::net::SocketAddr;
@@ -27,6 +28,8 @@ const FRAME_MAX: usize = 256;
 /// Length of the answer (verdict and epoch), bytes.
 const ANSWER: usize = 9;
 const ACCEPTED: u8 = 0;
+const REFUSED: u8 = 1;
+const PAUSED: u8 = 2;
 /// Limit for a peer to open its tunnel.
 const OPENING_MAX: Duration = Duration::from_secs(2);
 
@@ -40,6 +43,8 @@ pub struct TunnelRequest {
     pub client: SocketAddr,
     /// The address to which the client connected.
     pub server: SocketAddr,
+    /// If that is the floating address, the epoch in which the caller has it.
+    pub address_epoch: Option<u64>,
 }
 
 impl TunnelRequest {
@@ -95,7 +100,11 @@ pub async fn open(
         let mut answer = [0; ANSWER];
         tls.read_exact(&mut answer).await.map_err(|e| ConnectError::tunnel(node, &e))?;
         let epoch = u64::from_le_bytes(answer[1..].try_into().unwrap_or_default());
-        if answer[0] == ACCEPTED { Ok((tls, epoch)) } else { Err(ConnectError::Peer { node }) }
+        match answer[0] {
+            ACCEPTED => Ok((tls, epoch)),
+            PAUSED => Err(ConnectError::Paused),
+            _ => Err(ConnectError::Peer { node }),
+        }
     };
     tokio::time::timeout(slowness::stretched(ANSWER_MAX), opened)
         .await
@@ -135,10 +144,11 @@ pub async fn accept(shared: &Shared, stream: TcpStream, from: SocketAddr) {
         }
     };
     let (answer, reached) = match serve(shared, &opening).await {
-        Ok((upstream, seat)) => (answer(ACCEPTED, seat.epoch()), Some((upstream, seat))),
+        Ok((upstream, seat)) => (answer(ACCEPTED, seat.lease().epoch), Some((upstream, seat))),
         Err(why) => {
             tracing::debug!(service = %opening.service, %why, "refused a tunnel");
-            (answer(1, 0), None)
+            let verdict = if matches!(why, ConnectError::Paused) { PAUSED } else { REFUSED };
+            (answer(verdict, 0), None)
         }
     };
     let answered = async {
@@ -148,7 +158,7 @@ pub async fn accept(shared: &Shared, stream: TcpStream, from: SocketAddr) {
     if let (Ok(()), Some((mut upstream, seat))) = (answered.await, reached) {
         let shown = tls.get_ref().1.peer_certificates().map(|shown| shown.to_vec());
         let end = tokio::select! {
-            end = copy::copy_both_ways(&mut tls, &mut upstream, &seat, &shared.leases) => end,
+            end = copy::copy_both_ways(&mut tls, &mut upstream, &seat, shared) => end,
             () = shared.link.wait_until_refused(shown.as_deref()) => copy::SessionEnd::Cut,
         };
         if end == copy::SessionEnd::Cut {
@@ -176,7 +186,7 @@ async fn receive(
     stream: TcpStream,
 ) -> io::Result<(server::TlsStream<TcpStream>, NodeId, Opening)> {
     let link = &shared.link;
-    stream.set_nodelay(true)?;
+    tcp::set_options(&stream)?;
     let mut tls = TlsAcceptor::from(link.server.clone()).accept(stream).await?;
     let peer = tls.get_ref().1.peer_certificates().and_then(|c| c.first()).and_then(|c| (link.peer_of)(c));
     let Some(member) = peer.filter(|peer| shared.routes().members.contains_key(peer)) else {
@@ -206,11 +216,13 @@ async fn serve(shared: &Shared, opening: &TunnelRequest) -> Result<(TcpStream, S
         Destination::Here(backend) => {
             let stream =
                 connect_to_container(shared, route, port, backend, opening.client, opening.server).await?;
-            let under = SessionLease { service: route.name.clone(), epoch: route.epoch, leased: true };
+            let address = opening.address_epoch.map(|epoch| AddressLease::OfCaller { epoch });
+            let under =
+                SessionLease { service: route.name.clone(), epoch: route.epoch, leased: true, address };
             Ok((stream, shared.cuts.enter(under).map_err(ConnectError::Unwatched)?))
         }
         Destination::Through(..) => Err(ConnectError::Nowhere("another radiator is active")),
-        Destination::Nowhere(why) => Err(ConnectError::Nowhere(why)),
+        Destination::Nowhere(why) => Err(refusal(shared, route, why)),
     }
 }
 
@@ -233,6 +245,7 @@ mod tests {
             epoch: u64::MAX,
             client: "[2001:db8::1]:65535".parse().unwrap(),
             server: "[2001:db8::2]:25".parse().unwrap(),
+            address_epoch: Some(u64::MAX),
         };
         let bytes = opening.encode().unwrap();
         assert!(bytes.len() <= FRAME_MAX + 6, "{}", bytes.len());

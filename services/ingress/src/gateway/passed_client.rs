@@ -110,7 +110,7 @@ async fn serve(
     entry.set_stage(ClientStage::Served(Instant::now()));
     let mut stream = line.take_client(&greeting).await?;
     upstream.drop_unsent_on_close(true);
-    match copy_both_ways(&mut stream, &mut upstream, &seat, &shared.leases).await {
+    match copy_both_ways(&mut stream, &mut *upstream, &seat, shared).await {
         SessionEnd::Cut => reset(stream.get_ref().0),
         SessionEnd::Closed => upstream.drop_unsent_on_close(false),
     }

@@ -1,5 +1,5 @@
 //! The flows to containers on this radiator: a socket for each client and address that it has asked, for as long as
-//! datagrams pass and the lease is held.
+//! datagrams pass and the lease has not ended. During a pause a flow stays, and drops its datagrams.
 
 use super::byte_queue::{ByteQueue, ByteQueueEnd, byte_queue};
 use super::frames::{DatagramHead, FlowEnds, FrameQueue};
@@ -16,6 +16,7 @@ use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
+use thermidor_fence::lease_page::Standing;
 use thermidor_model::NodeId;
 use tokio::net::UdpSocket;
 use tokio::sync::Semaphore;
@@ -131,8 +132,12 @@ impl Flows {
     ) -> io::Result<FlowEntry> {
         let task = self.tasks.clone().try_acquire_owned().map_err(io::Error::other)?;
         let (service, epoch) = (route.name.clone(), route.epoch);
-        let seat =
-            Arc::new(self.cuts.enter(SessionLease { service: service.clone(), epoch, leased: true })?);
+        let seat = Arc::new(self.cuts.enter(SessionLease {
+            service: service.clone(),
+            epoch,
+            leased: true,
+            address: None,
+        })?);
         let (queue, queued) = byte_queue(self.room.clone());
         let head = DatagramHead { service, epoch, ends: key.0, has_moved: false };
         let flows = self.clone();
@@ -221,6 +226,9 @@ impl OpenFlow<'_> {
                     self.reply(via.as_ref(), &payload)
                 }),
                 () = &mut idle => {
+                    if self.seat.is_paused(&self.flows.leases) {
+                        used = Instant::now();
+                    }
                     let end = used + if datagrams > SHORT_MAX { LASTING_IDLE } else { self.flows.short_idle };
                     if end <= Instant::now() {
                         return Ok(());
@@ -259,12 +267,19 @@ impl OpenFlow<'_> {
         Ok(FlowSocket { socket, as_client })
     }
 
-    fn check_lease(&self) -> io::Result<()> {
-        if self.seat.open(&self.flows.leases) { Ok(()) } else { Err(io::Error::other("its lease has ended")) }
+    /// Whether a datagram may pass. An error ends the flow.
+    fn may_pass(&self) -> io::Result<bool> {
+        match self.seat.standing(&self.flows.leases) {
+            Standing::Held { .. } => Ok(true),
+            Standing::Paused { .. } => Ok(false),
+            Standing::Ended => Err(io::Error::other("its lease has ended")),
+        }
     }
 
     fn send(&self, upstream: &FlowSocket, payload: &[u8]) -> io::Result<()> {
-        self.check_lease()?;
+        if !self.may_pass()? {
+            return Ok(());
+        }
         match socket2::SockRef::from(&upstream.socket).send(payload) {
             // A full buffer loses this datagram only.
             Err(e) if e.kind() == io::ErrorKind::WouldBlock => Ok(()),
@@ -273,7 +288,9 @@ impl OpenFlow<'_> {
     }
 
     fn reply(&self, via: Option<&ViaMember>, payload: &[u8]) -> io::Result<()> {
-        self.check_lease()?;
+        if !self.may_pass()? {
+            return Ok(());
+        }
         match via {
             Some(via) => via.replies.push(&self.head, payload, Some(self.seat.clone())),
             None => self.flows.published.reply(self.head.ends, payload),
@@ -346,6 +363,12 @@ mod tests {
             flows.pass(&route, PartAddress { plain: server, ipv6: None }, false, ends, (vec![7], None));
         }
         assert_eq!(flows.cuts.sessions(), 2);
+        let lapsed_ns = thermidor_host::clock::boottime_ns();
+        page.set("dns", PageLease { epoch: 1, until_ns: lapsed_ns }).unwrap();
+        tokio::time::sleep(4 * flows.short_idle).await;
+        assert_eq!(flows.cuts.sessions(), 2, "none ends during a pause");
+        page.set("dns", PageLease { epoch: 1, until_ns: u64::MAX }).unwrap();
+
         let one_has_ended = async {
             while flows.cuts.sessions() == 2 {
                 tokio::time::sleep(Duration::from_millis(10)).await;

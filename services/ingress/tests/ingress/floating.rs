@@ -1,11 +1,12 @@
 //! A floating address that leaves a radiator, as a client on another machine sees it.
 
-use crate::{Home, PATIENCE, echo, greet_all, port, reads, rest, soon, until};
+use crate::{Home, PATIENCE, echo, greet_all, port, reads, rest, soon, stays_silent, until};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::process::Command;
 use std::sync::mpsc;
 use std::time::Duration;
-use thermidor_fence::lease_page::PageLease;
+use thermidor_fence::lease_page::{ADDRESS, PageLease};
+use thermidor_host::clock::boottime_ns;
 use thermidor_ingress::{DrainStatus, LeavingAddress, PortRoute, Route, Routes};
 use thermidor_network::floating_address::{AddressController, AddressStatus, Floating};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -177,6 +178,103 @@ fn a_waiting_client_outlasts_a_short_absence_of_the_address() {
         becomes(&mut keeper, AddressStatus::There).await;
         slow_to_greet.write_all(b"hello").await.unwrap();
         reads(&mut client, "hello").await;
+    });
+}
+
+/// The floating address of member 1, as its guard holds it in epoch 7.
+struct LeasedAddress {
+    ip: IpAddr,
+    keeper: AddressController,
+}
+
+impl LeasedAddress {
+    async fn begin(home: &mut Home) -> Self {
+        let floating = Floating { ip: "10.99.0.50".parse().unwrap(), prefix: 24, interface: None };
+        home.table.floating_address = Some(floating.ip);
+        home.publish_routes();
+        listen_everywhere(home).await;
+        let mut address =
+            Self { ip: floating.ip, keeper: AddressController::start(Some(floating), None).unwrap() };
+        address.hold(home).await;
+        address
+    }
+
+    async fn hold(&mut self, home: &Home) {
+        home.radiators[0].page.set(ADDRESS, PageLease { epoch: 7, until_ns: u64::MAX }).unwrap();
+        self.keeper.set_epoch(Some(7));
+        becomes(&mut self.keeper, AddressStatus::There).await;
+    }
+
+    async fn pause(&mut self, home: &Home) {
+        home.radiators[0].page.set(ADDRESS, PageLease { epoch: 7, until_ns: boottime_ns() }).unwrap();
+        self.keeper.set_epoch(None);
+        becomes(&mut self.keeper, AddressStatus::Gone).await;
+    }
+}
+
+#[test]
+fn clients_outlast_a_pause_of_the_address_and_are_reset_when_it_is_lost() {
+    on_a_lan(async |neighbour| {
+        let service = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let mut home = Home::new(service.local_addr().unwrap(), false);
+        let mut address = LeasedAddress::begin(&mut home).await;
+        let at = SocketAddr::new(address.ip, home.published);
+        let mut served = neighbour.connect(at);
+        let (mut session, _) = soon("the attempt", service.accept()).await.unwrap();
+        session.write_all(b"hello").await.unwrap();
+        reads(&mut served, "hello").await;
+        let mut waiting = neighbour.connect(at);
+        let (mut slow_to_greet, _) = soon("the attempt", service.accept()).await.unwrap();
+
+        address.pause(&home).await;
+        session.write_all(b"news").await.unwrap();
+        // Longer than a waiting client outlasts an address without a lease.
+        tokio::time::sleep(Duration::from_secs(3)).await;
+        tokio::join!(stays_silent(&mut served), stays_silent(&mut waiting));
+
+        address.hold(&home).await;
+        reads(&mut served, "news").await;
+        slow_to_greet.write_all(b"hello").await.unwrap();
+        reads(&mut waiting, "hello").await;
+        served.write_all(b"thanks").await.unwrap();
+        reads(&mut session, "thanks").await;
+
+        address.pause(&home).await;
+        home.radiators[0].page.set(ADDRESS, PageLease { epoch: 7, until_ns: 0 }).unwrap();
+        assert_eq!(rest(&mut served).await, (vec![], false));
+    });
+}
+
+/// That radiator has not heard of its loss, so its kernel sends the command again when the network returns.
+#[test]
+fn a_command_from_a_paused_address_is_refused_once_another_radiator_has_that_address() {
+    on_a_lan(async |neighbour| {
+        let service = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let mut home = Home::new(service.local_addr().unwrap(), false);
+        home.table.services[0].active = Some(2);
+        home.radiators[1].lease(home.table.services[0].epoch, u64::MAX);
+        let mut address = LeasedAddress::begin(&mut home).await;
+        // All members share this network, so only the holder may be told the address.
+        let mut table = Routes { floating_address: None, ..home.table.clone() };
+        table.save(home.radiators[1].dir.path()).unwrap();
+        home.radiators[1].begin_on(vec![]);
+        let mut client = neighbour.connect(SocketAddr::new(address.ip, home.published));
+        let (mut session, _) = soon("the attempt", service.accept()).await.unwrap();
+        session.write_all(b"hello").await.unwrap();
+        reads(&mut client, "hello").await;
+
+        let tunnel = home.radiators[1].tunnel.port();
+        nft(&format!(
+            "table inet cut {{ chain in {{ type filter hook input priority 0; tcp dport {tunnel} drop; tcp sport {tunnel} drop; }}; }}"
+        ));
+        client.write_all(b"MOVE").await.unwrap();
+        stays_silent(&mut session).await;
+        address.pause(&home).await;
+        table.oldest_address_epoch = 8;
+        table.save(home.radiators[1].dir.path()).unwrap();
+        stays_silent(&mut client).await;
+        nft("delete table inet cut");
+        assert_eq!(rest(&mut session).await.0, b"");
     });
 }
 

@@ -311,3 +311,22 @@ async fn one_source_can_not_take_all_places_of_a_home() {
     assert_eq!(rest(&mut closed.porte.client(CLIENT, 25).await).await.0, b"");
     reads(&mut closed.porte.client([203, 0, 113, 10], 25).await, "hello").await;
 }
+
+#[tokio::test]
+async fn a_passed_client_gets_its_reply_only_after_a_round() {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let mut home = Home::new(listener.local_addr().unwrap(), false);
+    let mut rounds = held_replies::Rounds::hold(&mut home, &[("box", true)]).await;
+    let closed = ClosedHome::new(home).await;
+    closed.dial(1, &closed.access).await.unwrap();
+
+    let mut client = closed.porte.client(CLIENT, 25).await;
+    client.write_all(held_replies::PUT.as_bytes()).await.unwrap();
+    let (mut app, _) = soon("the client", listener.accept()).await.unwrap();
+    reads(&mut app, held_replies::PUT).await;
+    app.write_all(b"stored").await.unwrap();
+    let round = rounds.next().await;
+    stays_silent(&mut client).await;
+    round.succeed();
+    reads(&mut client, "stored").await;
+}

@@ -6,7 +6,9 @@ mod failed_volume;
 mod floating;
 mod gateway;
 mod half_closed;
+mod held_replies;
 mod limits;
+mod paused;
 mod udp;
 
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair};
@@ -20,7 +22,9 @@ use std::time::{Duration, Instant};
 use tempfile::TempDir;
 use thermidor_fence::lease_page::{LeasePage, PageLease};
 use thermidor_fence::peer_tls::PeerTls;
-use thermidor_ingress::{IngressOptions, IngressStatus, PortRoute, ROUTES_FILE, Route, Routes, run};
+use thermidor_ingress::{
+    IngressOptions, IngressStatus, PortRoute, ROUTES_FILE, Route, Routes, WriteBack, run,
+};
 use thermidor_model::NodeId;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
@@ -119,6 +123,8 @@ struct Radiator {
     page: LeasePage,
     link: PeerTls,
     tunnel: SocketAddr,
+    /// In place of the real one.
+    write_back: Option<WriteBack>,
     ending: CancellationToken,
     task: Option<tokio::task::JoinHandle<()>>,
 }
@@ -142,6 +148,7 @@ impl Radiator {
             self.tunnel,
         );
         options.listen = listen;
+        options.write_back = self.write_back.clone().unwrap_or(options.write_back);
         self.task = Some(tokio::spawn(run(options, self.ending.clone())));
     }
 
@@ -194,6 +201,7 @@ impl Home {
                     page,
                     link,
                     tunnel,
+                    write_back: None,
                     ending: CancellationToken::new(),
                     task: None,
                 };
@@ -270,6 +278,12 @@ async fn reads(stream: &mut TcpStream, wanted: &str) {
     let mut bytes = vec![0; wanted.len()];
     soon(wanted, stream.read_exact(&mut bytes)).await.unwrap();
     assert_eq!(String::from_utf8_lossy(&bytes), wanted);
+}
+
+/// Neither a byte nor the end arrives for a while.
+async fn stays_silent(stream: &mut TcpStream) {
+    let read = tokio::time::timeout(Duration::from_millis(200), stream.read_u8()).await;
+    assert!(read.is_err(), "{read:?}");
 }
 
 /// Reads until the connection ends, in any way.

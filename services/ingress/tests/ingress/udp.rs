@@ -46,7 +46,7 @@ pub async fn answer_to(client: &UdpSocket, server: SocketAddr, text: &str) -> (S
     }
 }
 
-async fn ask_once(client: &UdpSocket, server: SocketAddr, text: &str) -> Option<(String, SocketAddr)> {
+pub async fn ask_once(client: &UdpSocket, server: SocketAddr, text: &str) -> Option<(String, SocketAddr)> {
     client.send_to(text.as_bytes(), server).await.unwrap();
     tokio::time::timeout(AGAIN, answer_to(client, server, text)).await.ok()
 }
@@ -63,7 +63,7 @@ pub async fn ask(client: &UdpSocket, server: SocketAddr, text: &str) -> (String,
     .await
 }
 
-fn home_with(part: PartRoute) -> Home {
+pub fn home_with(part: PartRoute) -> Home {
     let mut home = Home::new("127.0.0.1:9".parse().unwrap(), false);
     home.table.services[0].parts = vec![part];
     home.publish_routes();

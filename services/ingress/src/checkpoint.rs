@@ -1,0 +1,89 @@
+//! What each chunk of a session must pass before it is sent: the lease, and for an app's replies the hold.
+
+use super::reply_hold::ReplyHold;
+use super::session_registry::{Leases, SessionGuard};
+use std::io;
+use thermidor_fence::lease_page::Standing;
+use tokio::net::TcpStream;
+
+/// The kind of the errors after which a session is reset.
+pub const CUT: io::ErrorKind = io::ErrorKind::PermissionDenied;
+
+/// The checks of one direction of a session.
+#[derive(Clone, Copy)]
+pub struct Checkpoint<'a> {
+    seat: &'a SessionGuard,
+    leases: &'a Leases,
+    role: Role<'a>,
+}
+
+#[derive(Clone, Copy)]
+enum Role<'a> {
+    Unheld,
+    Requests(&'a ReplyHold<'a>),
+    Replies(&'a ReplyHold<'a>),
+}
+
+impl<'a> Checkpoint<'a> {
+    /// For the bytes of the client, and for those of the service.
+    pub fn both_ways(
+        seat: &'a SessionGuard,
+        leases: &'a Leases,
+        hold: Option<&'a ReplyHold<'a>>,
+    ) -> [Self; 2] {
+        let roles = hold.map_or([Role::Unheld; 2], |hold| [Role::Requests(hold), Role::Replies(hold)]);
+        roles.map(|role| Self { seat, leases, role })
+    }
+
+    /// Returns once a chunk that has just been read from `source` waits for nothing but the lease. An empty one is the
+    /// end of the stream.
+    pub async fn admit(self, chunk: &[u8], source: Option<&TcpStream>) -> io::Result<()> {
+        if let (Role::Requests(hold), false) = (self.role, chunk.is_empty()) {
+            hold.note_request(Some(chunk));
+        }
+        self.hold_reply(chunk.len(), source).await
+    }
+
+    /// The same for a chunk in a pipe.
+    pub async fn admit_spliced(self, length: usize, source: &TcpStream) -> io::Result<()> {
+        if let Role::Requests(hold) = self.role {
+            hold.note_request(None);
+        }
+        self.hold_reply(length, Some(source)).await
+    }
+
+    async fn hold_reply(self, length: usize, source: Option<&TcpStream>) -> io::Result<()> {
+        match self.role {
+            Role::Replies(hold) if hold.holds(length) => {
+                // A round on a paused volume would hang, and keep this process from ending.
+                self.wait_until_open().await?;
+                hold.wait(source).await.map_err(|e| io::Error::new(CUT, e))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Whether bytes may be sent at this moment; `false`: the session is paused.
+    pub fn is_open(self) -> io::Result<bool> {
+        match self.seat.standing(self.leases) {
+            Standing::Held { .. } => Ok(true),
+            Standing::Paused { .. } => Ok(false),
+            Standing::Ended => Err(CUT.into()),
+        }
+    }
+
+    pub async fn wait_until_open(self) -> io::Result<()> {
+        while !self.is_open()? {
+            // Boxed, so that the tasks of all sessions need no room for it.
+            Box::pin(self.seat.wait_while_paused(self.leases)).await;
+        }
+        Ok(())
+    }
+
+    /// This direction has passed its end on.
+    pub fn finish(self) {
+        if let Role::Replies(hold) = self.role {
+            hold.finish();
+        }
+    }
+}
