@@ -1,6 +1,7 @@
 //! Writes the routing table of the ingress whenever it changes, and notices an ingress that is missing.
 
 use super::address_release::EarlyDrain;
+use super::held_replies::held_volumes;
 use super::hung_ingress;
 use super::part_routes::{PartRoutes, RunningPart};
 use crate::guard_client::GuardConnection;
@@ -67,6 +68,12 @@ async fn write_tables(
                 part.is_some_and(|part| found.services.of(service).closed_gates.contains_key(part));
             RunningPart::of(&found, service, part).filter(|_| !is_closed)
         });
+        for route in table.services.iter().filter(|route| route.active == Some(node.id())) {
+            let volumes = held_volumes(&home, node.id(), &paths, &route.name);
+            if !volumes.is_empty() {
+                table.held_volumes.insert(route.name.clone(), volumes);
+            }
+        }
         // Clients that have waited for the web server must arrive with their own addresses.
         if parts.has_new_web_server() && parts.give_ipv6().await {
             continue;
@@ -145,10 +152,16 @@ fn draw(state: &State, node: NodeId, backend: impl Fn(&ServiceName) -> Option<st
         members: state.radiators().map(|(n, m)| (*n, SocketAddr::new(m.address.ip(), TUNNEL_PORT))).collect(),
         services: services.collect(),
         floating_address: spec.and_then(|spec| spec.address).map(|address| address.ip),
+        oldest_address_epoch: oldest_address_epoch(state),
         stopping: stopping.map(|(name, _)| name.clone()).collect(),
         moves_with_address: moves_with_address(state).map(|(name, _)| name.clone()),
         ..Routes::default()
     }
+}
+
+/// While the address has no holder, the last one may still be serving its clients.
+fn oldest_address_epoch(state: &State) -> u64 {
+    state.address.epoch.saturating_sub(u64::from(state.address.holder.is_none()))
 }
 
 /// Since when the ingress has been missed. Its status file can't tell: it stays as the last one wrote it.
@@ -238,6 +251,15 @@ mod tests {
             let service = ServiceSpec { internet, ..plain_service() };
             state.declared.as_mut().unwrap().spec.services.insert(mail(), service);
             assert_eq!(draw(&state, 2, |_| None).open_to_internet.contains(&mail()), internet);
+        }
+    }
+
+    #[test]
+    fn the_clients_of_the_address_are_cut_only_once_it_has_its_next_holder() {
+        let mut state = serving_home(3, 1);
+        for (epoch, holder, wanted) in [(0, None, 0), (7, Some(1), 7), (8, None, 7), (9, Some(2), 9)] {
+            state.address = thermidor_model::state::Address { epoch, holder };
+            assert_eq!(draw(&state, 3, |_| None).oldest_address_epoch, wanted);
         }
     }
 

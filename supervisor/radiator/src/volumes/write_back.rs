@@ -1,15 +1,20 @@
-//! Writes back what programs did not fsync: before each snapshot, wherever that is taken, and twice a second. The
+//! Writes back what programs did not fsync: before each snapshot, wherever that is taken, and on a timer. The
 //! kernel alone would keep it in the active radiator's memory for half a minute.
 
+use crate::ingress::held_replies::covers_all_clients;
 use crate::member_call::{Acknowledged, MemberCall, call};
-use anyhow::anyhow;
+use anyhow::{anyhow, ensure};
 use futures::future::join_all;
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt};
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
 use std::time::Duration;
+use thermidor_fence::lease_page::LeasePage;
+use thermidor_host::clock::boottime_ns;
 use thermidor_host::paths::Paths;
 use thermidor_host::ticks::next_tick;
 use thermidor_model::state::{Phase, Volume};
@@ -23,10 +28,16 @@ use tracing::warn;
 /// How long a snapshot waits for the active radiator.
 const WRITE_BACK_MAX: Duration = Duration::from_secs(20);
 
-/// How often each volume is written back. Whatever is a second old is then safe, as long as a write-back takes no longer
+/// How often a volume is written back. Whatever is a second old is then safe, as long as a write-back takes no longer
 /// than this. Nothing is asked first: ext4 has no counter of overwritten data or of renames, and an idle volume's
 /// write-back writes nothing.
 const EVERY: Duration = Duration::from_millis(500);
+
+/// If the ingress holds all replies of its service, a quiet volume skips so many turns, and so is written back every 5 s.
+/// Each line of a log would otherwise cost the disks two flushes.
+const QUIET_SKIPS: u32 = 9;
+/// A volume is quiet if its last write-back wrote less than this, bytes.
+const QUIET_MAX_BYTES: u64 = 64 << 10;
 
 /// Has the active radiator write a service's volumes back, so that snapshots taken afterwards on any in-sync replica
 /// contain all that it has written. Returns a warning if that failed, for example because that radiator is away:
@@ -34,7 +45,8 @@ const EVERY: Duration = Duration::from_millis(500);
 pub async fn before_snapshot(node: &Node, state: &State, service: &ServiceName) -> Option<String> {
     let asked = attached(state).filter(|(_, volume, _)| volume.service == *service);
     let asked = asked.map(|(name, _, active)| async move {
-        let error = call(node, active, &WriteBack(name.clone()), WRITE_BACK_MAX).await.err()?;
+        let request = WriteBack { service: service.clone(), volume: name.clone() };
+        let error = call(node, active, &request, WRITE_BACK_MAX).await.err()?;
         let active = state.name_of(active);
         Some(format!("the latest files of {name} may be missing unless they were fsynced: {active}: {error}"))
     });
@@ -51,7 +63,10 @@ pub async fn here(paths: &Paths, volume: &VolumeName) -> io::Result<()> {
 }
 
 #[derive(Debug, Serialize, Deserialize)]
-pub struct WriteBack(VolumeName);
+pub struct WriteBack {
+    service: ServiceName,
+    volume: VolumeName,
+}
 
 impl MemberCall for WriteBack {
     const NAME: &'static str = "write-back";
@@ -59,37 +74,89 @@ impl MemberCall for WriteBack {
 }
 
 /// Answers a request of a member.
-pub async fn answer(paths: &Paths, WriteBack(volume): WriteBack) -> anyhow::Result<Acknowledged> {
+pub async fn answer(paths: &Paths, WriteBack { service, volume }: WriteBack) -> anyhow::Result<Acknowledged> {
+    let page = LeasePage::open(&paths.lease_page()).ok();
+    ensure!(!is_paused(page.as_ref(), &service), "{service} is paused");
     here(paths, &volume).await.map(|()| Acknowledged).map_err(|e| anyhow!("can't write the volume back: {e}"))
+}
+
+/// A write-back of a paused volume would hang, and keep the daemon from ending.
+fn is_paused(page: Option<&LeasePage>, service: &ServiceName) -> bool {
+    page.and_then(|page| page.held(service.as_str(), 0)).is_some_and(|lease| lease.until_ns <= boottime_ns())
 }
 
 /// Runs for as long as the daemon lives.
 pub async fn run(node: Node, paths: Paths) {
-    let volumes = || served_by(&node.state().borrow(), node.id()).cloned().collect();
-    let paths = &paths;
-    repeat(EVERY, volumes, |volume| async move { here(paths, &volume).await }).await;
+    let mut page = None;
+    let volumes = || {
+        page = page.take().or_else(|| LeasePage::open(&paths.lease_page()).ok());
+        let state = node.state();
+        let state = state.borrow();
+        let runs = |volume: &&VolumeName| !is_paused(page.as_ref(), &state.volumes[*volume].service);
+        served_by(&state, node.id()).filter(runs).cloned().collect::<Vec<_>>()
+    };
+
+    let (node, paths) = (&node, &paths);
+    let write_back = |volume: VolumeName| async move {
+        let mountpoint = VolumePaths { dir: paths.volume(volume.as_str()) }.mount();
+        let is_covered = is_covered(&node.state().borrow(), &volume);
+        let before = if is_covered { written_bytes(&mountpoint) } else { None };
+        here(paths, &volume).await?;
+        let written = before.and_then(|before| written_bytes(&mountpoint)?.checked_sub(before));
+        Ok::<u32, io::Error>(turns_to_skip(written))
+    };
+    repeat(EVERY, volumes, write_back).await;
+}
+
+fn is_covered(state: &State, volume: &VolumeName) -> bool {
+    let service = state.volumes.get(volume).and_then(|volume| state.declared_service(&volume.service));
+    service.is_some_and(covers_all_clients)
+}
+
+/// Takes how much the last write-back wrote; `None`: that is unknown, or the volume's replies are not all held.
+fn turns_to_skip(written_bytes: Option<u64>) -> u32 {
+    if written_bytes.is_some_and(|bytes| bytes < QUIET_MAX_BYTES) { QUIET_SKIPS } else { 0 }
+}
+
+/// How much has been written to the device that is mounted here, as the kernel counts it. It asks no disk.
+fn written_bytes(mountpoint: &Path) -> Option<u64> {
+    const SECTORS_WRITTEN_FIELD: usize = 6;
+    const SECTOR_BYTES: u64 = 512;
+    let device = mountpoint.metadata().ok()?.dev();
+    let path = format!("/sys/dev/block/{}:{}/stat", rustix::fs::major(device), rustix::fs::minor(device));
+    let counters = std::fs::read_to_string(path).ok()?;
+    Some(counters.split_whitespace().nth(SECTORS_WRITTEN_FIELD)?.parse::<u64>().ok()? * SECTOR_BYTES)
 }
 
 /// Writes each volume back again and again. One that takes long, as behind a slow replica, does not delay the others.
-async fn repeat<F: Future<Output = io::Result<()>>>(
+/// `write_back` returns how many turns that volume skips.
+async fn repeat<F: Future<Output = io::Result<u32>>>(
     every: Duration,
-    volumes: impl Fn() -> Vec<VolumeName>,
+    mut volumes: impl FnMut() -> Vec<VolumeName>,
     write_back: impl Fn(VolumeName) -> F,
 ) {
     let (mut busy, mut failing, mut running) = (BTreeSet::new(), BTreeSet::new(), FuturesUnordered::new());
+    let mut resting = BTreeMap::<VolumeName, u32>::new();
     let mut due = interval_at(next_tick(every), every);
     due.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         tokio::select! {
             _ = due.tick() => {
-                for volume in volumes().into_iter().filter(|volume| busy.insert(volume.clone())) {
-                    running.push(write_back(volume.clone()).map(|done| (volume, done)));
+                for volume in volumes() {
+                    if !resting.contains_key(&volume) && busy.insert(volume.clone()) {
+                        running.push(write_back(volume.clone()).map(|done| (volume, done)));
+                    }
                 }
+                resting.values_mut().for_each(|skips| *skips -= 1);
+                resting.retain(|_, skips| *skips > 0);
             }
             Some((volume, done)) = running.next() => {
                 busy.remove(&volume);
                 match done {
-                    Ok(()) => drop(failing.remove(&volume)),
+                    Ok(skips) => {
+                        failing.remove(&volume);
+                        resting.extend((skips > 0).then_some((volume, skips)));
+                    }
                     Err(e) if failing.insert(volume.clone()) => warn!(%volume, "can't write the volume back: {e}"),
                     Err(_) => {}
                 }
@@ -136,7 +203,7 @@ mod tests {
         let write_back = |volume: VolumeName| {
             let hangs = volume == hanging;
             begun.borrow_mut().push(volume);
-            async move { if hangs { std::future::pending().await } else { Ok(()) } }
+            async move { if hangs { std::future::pending().await } else { Ok(0) } }
         };
         let both = || vec![hanging.clone(), other.clone()];
         let three_rounds = async {
@@ -150,6 +217,47 @@ mod tests {
             () = tokio::time::sleep(Duration::from_secs(30)) => {}
         }
         assert_eq!(*begun.borrow(), [hanging, other.clone(), other.clone(), other]);
+    }
+
+    #[tokio::test]
+    async fn a_quiet_volume_is_written_back_a_tenth_as_often_as_a_busy_one() {
+        let [busy, quiet] = ["busy", "quiet"].map(|name| VolumeName::new(name).unwrap());
+        let begun = std::cell::RefCell::new(Vec::new());
+        let write_back = |volume: VolumeName| {
+            let written = if volume == busy { QUIET_MAX_BYTES } else { QUIET_MAX_BYTES - 1 };
+            begun.borrow_mut().push(volume);
+            async move { Ok(turns_to_skip(Some(written))) }
+        };
+        let turns = std::cell::Cell::new(0);
+        let both = || {
+            turns.set(turns.get() + 1);
+            vec![busy.clone(), quiet.clone()]
+        };
+        let count = |volume: &VolumeName| begun.borrow().iter().filter(|it| *it == volume).count();
+        let twice = async {
+            while count(&quiet) < 2 {
+                tokio::task::yield_now().await;
+            }
+        };
+        tokio::select! {
+            biased;
+            () = repeat(Duration::from_millis(5), both, write_back) => {}
+            () = twice => {}
+        }
+        assert!(turns.get() >= 11 && count(&busy) > 2, "{:?}", begun.borrow());
+        assert_eq!(turns_to_skip(None), 0);
+    }
+
+    #[tokio::test]
+    async fn no_write_back_begins_while_the_lease_is_paused() {
+        let dir = tempfile::tempdir().unwrap();
+        let paths = Paths { data: dir.path().into(), run: dir.path().into() };
+        let page = LeasePage::create(&paths.lease_page()).unwrap();
+        for (until_ns, is_written) in [(u64::MAX, true), (boottime_ns(), false)] {
+            page.set("mail", thermidor_fence::lease_page::PageLease { epoch: 1, until_ns }).unwrap();
+            let answered = answer(&paths, WriteBack { service: mail(), volume: box_volume() }).await;
+            assert_eq!(answered.is_ok(), is_written);
+        }
     }
 
     #[tokio::test(flavor = "multi_thread")]
