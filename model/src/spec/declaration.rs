@@ -266,12 +266,17 @@ pub struct ServiceSpec {
     /// `internet:`; see [`HomeSpec::is_open_to_internet`].
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub internet: bool,
+    /// `hold_replies:`, as written: whether its replies wait until its writes are on the replicas. By default they do,
+    /// except for some recipes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub hold_replies: Option<bool>,
     /// Whether it has a network of its own instead of the engine's default bridge. No key of home.yaml:
     /// `separate_networks` sets it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub own_network: bool,
     /// Set for an entry of `apps:`. Its containers are described here; of the fields above it has only `heat`, `place`,
-    /// `backup`, `lan`, `internet`, its one volume, its TCP ports, and the time that stopping all its parts may take.
+    /// `backup`, `lan`, `internet`, `hold_replies`, its one volume, its TCP ports, and the time that stopping all its
+    /// parts may take.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub app: Option<Box<AppSpec>>,
     /// `web:`
@@ -579,6 +584,7 @@ impl ServiceSpec {
             backup: None,
             lan: None,
             internet: false,
+            hold_replies: None,
             own_network: false,
             app: None,
             web: Vec::new(),

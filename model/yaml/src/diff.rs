@@ -334,6 +334,10 @@ fn common_fields(path: &str, was: &ServiceSpec, now: &ServiceSpec, out: &mut Dif
     let audience =
         if now.internet { "its ports answer all IPv6 clients" } else { "over IPv6 only the LAN reaches it" };
     out.field(what("internet"), was.internet.to_string(), now.internet.to_string(), audience);
+    let held = |service: &ServiceSpec| words_of(&service.hold_replies, bool::to_string);
+    let risk =
+        if now.hold_replies == Some(false) { "a power cut may lose what it has confirmed" } else { "" };
+    out.field(what("hold_replies"), held(was), held(now), risk);
     out.field(what("heat"), value_text::heat(was.heat).into(), value_text::heat(now.heat).into(), "");
     out.field(what("place"), value_text::place(&was.place), value_text::place(&now.place), "it may move");
 }

@@ -102,6 +102,7 @@ pub(super) fn read(
     fields.take("backup");
     let lan = fields.read("lan", super::fields::boolean, findings);
     let internet = internet(&mut fields, recipe.as_ref(), findings);
+    let hold_replies = fields.read("hold_replies", super::fields::boolean, findings);
     // `web::complete` reads it.
     fields.take("web");
     refuse_reserved_name(key, findings);
@@ -128,6 +129,7 @@ pub(super) fn read(
         backup: None,
         lan,
         internet,
+        hold_replies,
         own_network: false,
         app: None,
         web: Vec::new(),

@@ -29,8 +29,8 @@ const SEAL_BYTES: usize = 256;
 /// About how many bytes of a folder's names are in one entry. The radiator reads the whole folder for each such entry.
 const NAMES_BYTES: usize = if cfg!(test) { 24 } else { 1 << 20 };
 
-/// How much is written before it is made durable, bytes.
-const UNSEALED_MAX: usize = 128 << 20;
+/// How much is written before it is made durable, bytes. The replies of a proxy in front of the app wait for that too.
+const UNSEALED_MAX: usize = 32 << 20;
 
 /// A file that was changed so recently may be changed again without a new time, s: through a mapping, the kernel notes
 /// that only once until it has written the page back.

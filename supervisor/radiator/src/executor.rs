@@ -3,6 +3,7 @@
 use super::containers::{Containers, KILL_MAX};
 use super::networks;
 use crate::apps::app_steps;
+use crate::ingress::held_replies;
 use crate::volumes::{VolumeError, Volumes};
 use anyhow::{Context as _, bail};
 use futures::future::join_all;
@@ -109,6 +110,9 @@ pub async fn execute(
         Step::Detach { volumes: unwanted, force } => {
             if !force {
                 end_unlisted(containers, service).await?;
+                for volume in unwanted {
+                    held_replies::wait_until_sent(&containers.paths, volume).await;
+                }
             }
             for volume in unwanted {
                 if !force && let Err(e) = (containers.hooks.before_detach)(&containers.paths, volume).await {

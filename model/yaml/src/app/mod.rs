@@ -72,6 +72,7 @@ const KEYS: &[&str] = &[
     "durability",
     "on_degraded",
     "replication",
+    "hold_replies",
     "sync_writes",
     "heat",
     "place",
@@ -231,6 +232,7 @@ fn read(
     fields.take("backup");
     let lan = fields.read("lan", boolean, findings);
     let internet = fields.read("internet", boolean, findings).unwrap_or(false);
+    let hold_replies = fields.read("hold_replies", boolean, findings);
     // Keys that were not reached after an error are known all the same.
     for known in KEYS {
         fields.take(known);
@@ -258,6 +260,7 @@ fn read(
         place,
         lan: Some(lan.unwrap_or(true)),
         internet,
+        hold_replies,
         own_network: true,
         app: Some(Box::new(app.spec)),
         ..ServiceSpec::bare()

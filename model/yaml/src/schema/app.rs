@@ -76,8 +76,9 @@ pub(super) struct App {
     on_degraded: Option<Degraded>,
     /// `none`: its volume is a plain folder on one radiator.
     replication: Option<Replication>,
-    /// Each write waits until the replicas have it, so a power cut loses no file that the app has not fsynced. It slows
-    /// writing down. Default: false.
+    /// Whether its replies wait until the replicas have what it has written. Default: true.
+    hold_replies: Option<bool>,
+    /// Each write waits until the replicas have it, which is slow. For apps whose replies can't be held. Default: false.
     sync_writes: Option<bool>,
     /// `elastic`: the app may be slowed down or sped up for its heat. Default: `steady`.
     heat: Option<HeatShape>,

@@ -222,6 +222,9 @@ struct Service {
     lan: Option<bool>,
     /// Whether its ports answer IPv6 clients outside the LAN. Default: only those of mail, the vault and public sites.
     internet: Option<bool>,
+    /// Whether its replies wait until the replicas have what it has written. Default: true, except for mail, the vault and
+    /// `web`.
+    hold_replies: Option<bool>,
     /// The radiators on which it may run.
     place: Option<PlaceShape>,
     /// The keys in which its backups differ from the home's, or `none`.

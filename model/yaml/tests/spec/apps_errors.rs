@@ -74,6 +74,7 @@ fn the_entry_in_home_yaml() {
         ("host: [ /mnt ]", "no part mounts /mnt"),
         ("host: [ { path: /mnt, shared: true } ]", "no part mounts /mnt"),
         ("host: [ { shared: true } ]", "needs `path:`"),
+        ("hold_replies: never", "must be true or false"),
         ("sync_writes: always", "must be true or false"),
         ("sync_writes: true, replication: none", "write `replicas: 1`"),
         ("ports: { 81: 82 }", "has no port 81"),

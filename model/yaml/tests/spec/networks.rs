@@ -95,3 +95,18 @@ fn a_search_of_the_intranet_reaches_the_lan_unless_it_is_forbidden() {
     assert!(!reaches_lan("settings: { network: intranet }, lan: false"));
     assert!(!reaches_lan("settings: { network: freeworld }"));
 }
+
+#[test]
+fn hold_replies_is_stored_only_if_it_is_written_and_its_change_restarts_nothing() {
+    let mut state = joined(1);
+    apply(&mut state, HOME);
+    let stored = |state: &State| serde_json::to_value(&state.spec().unwrap().services["notes"]).unwrap();
+    assert_eq!(stored(&state).get("hold_replies"), None);
+
+    let plan = apply(&mut state, &HOME.replace("image: notes", "image: notes, hold_replies: false"));
+    assert_eq!(
+        plan.to_string(),
+        "+ services.notes.hold_replies: false  (a power cut may lose what it has confirmed)\n"
+    );
+    assert_eq!(stored(&state)["hold_replies"], false);
+}

@@ -14,7 +14,7 @@ use rustix::fs::{RawDir, RenameFlags, SeekFrom};
 use rustix::io::Errno;
 use std::ffi::OsStr;
 use std::fs::{self, File};
-use std::io::{self, ErrorKind};
+use std::io::{self, ErrorKind, Read};
 use std::mem::MaybeUninit;
 use std::num::NonZeroU64;
 use std::os::unix::ffi::OsStrExt;
@@ -37,6 +37,9 @@ const ABANDONED: Duration = Duration::from_secs(900);
 
 /// So many files are requested from the disk at once. A large folder is not in the page cache.
 const READ_AHEAD_FILES: usize = 64;
+
+/// So much of a file is written between two flushes, bytes. The app's replies wait for all that is unwritten.
+const UNFLUSHED_MAX: u64 = 32 << 20;
 
 /// `is_stopped`: nothing of the app runs, or will start by itself.
 pub fn answer(
@@ -235,6 +238,19 @@ pub(super) fn folder_like_parent(root: &OpenFolder, path: &Path) -> anyhow::Resu
     Ok(folder)
 }
 
+/// Returns the length. The last part is not flushed.
+fn copy_with_flushes(from: &File, to: &mut File) -> io::Result<u64> {
+    let mut length = 0;
+    loop {
+        let copied = io::copy(&mut from.take(UNFLUSHED_MAX), to)?;
+        length += copied;
+        if copied < UNFLUSHED_MAX {
+            return Ok(length);
+        }
+        to.sync_data()?;
+    }
+}
+
 fn place(root: &OpenFolder, staging: &OpenFolder, it: &Placement) -> anyhow::Result<bool> {
     let path = it.path.as_path();
     let staged = match &it.body {
@@ -285,7 +301,7 @@ fn place(root: &OpenFolder, staging: &OpenFolder, it: &Placement) -> anyhow::Res
         let held = folder.hold(name)?;
         ensure!(held.about.is_file(), "it is not a file there");
         let mut file = File::options().write(true).open(held.path())?;
-        let length = io::copy(&mut staging.file(&staged, false)?, &mut file)?;
+        let length = copy_with_flushes(&staging.file(&staged, false)?, &mut file)?;
         file.set_len(length)?;
         attributes.give_to(&held, attributes.modified)?;
         file.sync_all()?;
@@ -299,5 +315,19 @@ fn place(root: &OpenFolder, staging: &OpenFolder, it: &Placement) -> anyhow::Res
         Ok(()) => Ok(true),
         Err(Errno::EXIST) => Ok(false),
         Err(e) => Err(io::Error::from(e).into()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::os::unix::fs::FileExt;
+
+    #[test]
+    fn a_file_that_needs_a_flush_on_the_way_arrives_whole() {
+        let (from, mut to) = (tempfile::tempfile().unwrap(), tempfile::tempfile().unwrap());
+        from.write_all_at(b"across", UNFLUSHED_MAX - 3).unwrap();
+        assert_eq!(copy_with_flushes(&from, &mut to).unwrap(), UNFLUSHED_MAX + 3);
+        assert_eq!(read_piece(&to, UNFLUSHED_MAX - 3, 100).unwrap(), b"across");
     }
 }

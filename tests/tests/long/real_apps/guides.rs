@@ -51,8 +51,7 @@ const RADICALE: Guide = Guide {
 const DOKUWIKI: Guide = Guide {
     app: "wiki",
     port: 8081,
-    // It never calls fsync.
-    keys: "sync_writes: true",
+    keys: "",
     image: "debian/dokuwiki",
     prepare: &[],
     install: "curl $URL/doku.php",
