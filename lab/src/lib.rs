@@ -43,6 +43,7 @@ use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::Arc;
+use std::time::Duration;
 use switch::{Port, Switch};
 use thermidor_cli::lab::PROGRAM;
 
@@ -323,6 +324,35 @@ impl Lab {
 
     pub fn heal(&self) -> Result<(), LabError> {
         self.switch.heal()
+    }
+
+    /// The switch loses its power: the links of all radiators go down at once.
+    pub fn switch_off(&self) -> Result<(), LabError> {
+        self.switch.set_links(&self.ports_with_power(), false)
+    }
+
+    /// Brings one radiator's link back after [`Self::switch_off`].
+    pub fn reconnect(&self, name: &str) -> Result<(), LabError> {
+        self.switch.set_links(&[self.port(name)?], true)
+    }
+
+    /// Brings all links back.
+    pub fn switch_on(&self) -> Result<(), LabError> {
+        self.switch.set_links(&self.ports_with_power(), true)
+    }
+
+    /// Reboots the switch. After the outage the links return one by one, in this order, and `apart` from one another.
+    pub fn reboot_switch(&self, outage: Duration, order: &[&str], apart: Duration) -> Result<(), LabError> {
+        self.switch_off()?;
+        for (number, name) in order.iter().enumerate() {
+            std::thread::sleep(if number == 0 { outage } else { apart });
+            self.reconnect(name)?;
+        }
+        Ok(())
+    }
+
+    fn ports_with_power(&self) -> Vec<Port> {
+        self.radiators.iter().filter(|radiator| radiator.has_power()).map(Radiator::port).collect()
     }
 
     fn port(&self, name: &str) -> Result<Port, LabError> {

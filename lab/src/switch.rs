@@ -102,6 +102,13 @@ impl Switch {
         self.on_hub(&format!("ip link set p{port} down"))
     }
 
+    /// Takes the links of these ports up or down, all at once.
+    pub fn set_links(&self, ports: &[Port], is_up: bool) -> Result<(), LabError> {
+        let state = if is_up { "up" } else { "down" };
+        let lines: Vec<String> = ports.iter().map(|port| format!("link set p{port} {state}")).collect();
+        self.on_hub(&format!("echo '{}' | ip -batch -", lines.join("\n")))
+    }
+
     /// Cuts one direction: nothing that `from` sends reaches `to`.
     pub fn cut(&self, from: Port, to: Port) -> Result<(), LabError> {
         self.change(|rules| {

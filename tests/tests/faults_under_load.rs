@@ -14,7 +14,7 @@ use thermidor_tests::mail_load::{Plan, run};
 /// The seed of the short form, unless `SEED` is set.
 const SEED: u64 = 1;
 /// Enough for each kind of fault.
-const FAULTS: u64 = 42;
+const FAULTS: u64 = 43;
 const LIMIT: Duration = Duration::from_secs(15 * 60);
 /// All replicas are checked each time after this many faults.
 const CHECK_EVERY: u64 = 20;

@@ -8,6 +8,7 @@ mod job;
 mod kept_home;
 mod older_disk;
 mod page;
+mod rebooting_switch;
 mod relay;
 mod rollback_attack;
 mod steps;

@@ -56,6 +56,7 @@ impl Demo {
         let dead = self.pull_plug()?;
         self.read_without(&dead)?;
         self.come_back(&dead)?;
+        self.reboot_switch()?;
         self.restore_older_disk()?;
         self.summer()?;
         self.friends()

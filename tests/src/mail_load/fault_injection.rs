@@ -21,6 +21,8 @@ const COMMAND_S: u64 = 20;
 const PAUSE: Duration = Duration::from_millis(200);
 /// How many of its packets a bad line loses, %.
 const BAD_LINE_LOSS: u8 = 30;
+/// The time between the return of one link and the next, after the switch has rebooted.
+const LINKS_APART: Duration = Duration::from_secs(1);
 const HOUR_S: i64 = 3_600;
 
 impl MailHome {
@@ -133,6 +135,7 @@ impl MailHome {
                 wait();
                 self.lab().radiators().iter().try_for_each(Radiator::power_on)?;
             }
+            FaultKind::RebootSwitch => self.reboot_switch(name, lasts)?,
             FaultKind::RestartEngine => {
                 radiator.unit(ENGINE, |engine| engine.down())??;
                 wait();
@@ -211,6 +214,21 @@ impl MailHome {
         Ok(())
     }
 
+    /// The link of `last` returns after the others. Mail must go on where it was.
+    fn reboot_switch(&self, last: &str, outage: Duration) -> Result<()> {
+        let epoch = |status: Status| status.service(SERVICE).map(|mail| mail.epoch);
+        let before = epoch(self.wait_until_healed()?);
+
+        let mut order = RADIATORS;
+        order.sort_by_key(|name| *name == last);
+        self.lab().reboot_switch(outage, &order, LINKS_APART)?;
+        self.wait_until_back(last)?;
+
+        let after = epoch(self.wait_until_healed()?);
+        ensure!(after == before, "mail has restarted: its epoch went from {before:?} to {after:?}");
+        Ok(())
+    }
+
     fn summer(&self, first: &Radiator, shuts_down: bool, lasts: Duration) -> Result<()> {
         let switch_off = if shuts_down { Radiator::shut_down } else { Radiator::power_off };
         switch_off(first)?;
@@ -243,7 +261,7 @@ impl MailHome {
         self.wait("the new addresses", |s| s.quorum && radiators.iter().all(|r| is_known(s, r))).map(drop)
     }
 
-    /// Waits until a radiator that has just got its power back is in sync.
+    /// Waits until a radiator that has just got its power or its link back is in sync.
     fn wait_until_back(&self, name: &str) -> Result<()> {
         let began = Instant::now();
         let has_reported = |s: &Status| {

@@ -71,6 +71,8 @@ pub enum FaultKind {
     Unplug,
     /// All radiators lose their power at once.
     Blackout,
+    /// All links go down at once, and return one by one.
+    RebootSwitch,
     /// The container engine is stopped with its containers and started again, as for an upgrade.
     RestartEngine,
     /// The container engine hangs until the home has moved mail away from it.
@@ -110,7 +112,7 @@ pub enum FaultKind {
 }
 
 /// The kinds in one round of the deck.
-const KINDS: [FaultKind; 41] = [
+const KINDS: [FaultKind; 42] = [
     FaultKind::Kill(Process::Daemon),
     FaultKind::Kill(Process::Guard),
     FaultKind::Kill(Process::Ingress),
@@ -133,6 +135,7 @@ const KINDS: [FaultKind; 41] = [
     FaultKind::BadLine,
     FaultKind::Unplug,
     FaultKind::Blackout,
+    FaultKind::RebootSwitch,
     FaultKind::RestartEngine,
     FaultKind::FullDisk,
     FaultKind::NoRoomForFiles,
@@ -171,6 +174,7 @@ impl FaultKind {
             Self::Cut(_) | Self::BadLine | Self::NoRoomForFiles => 500..8_000,
             Self::FullDisk | Self::WrongClock(_) | Self::OpenFile | Self::RestartService => 2_000..10_000,
             Self::ClosedLid | Self::RestartEngine | Self::OtherAddress | Self::OffAndOn => 3_000..20_000,
+            Self::RebootSwitch => 3_000..15_000,
         }
     }
 
@@ -184,7 +188,7 @@ impl FaultKind {
         match self {
             // Nothing happens beside a change of home.yaml, since the other faults know mail by what is declared.
             Self::Blackout | Self::NewRouter | Self::Rename | Self::CommentOut | Self::SecondVolume => 3,
-            Self::SummerByShutdowns | Self::SummerByPlugs => 3,
+            Self::RebootSwitch | Self::SummerByShutdowns | Self::SummerByPlugs => 3,
             Self::Kill(process) | Self::Stop(process) => {
                 usize::from(matches!(process, Process::Daemon | Process::Volume | Process::All))
             }
@@ -236,6 +240,7 @@ impl fmt::Display for FaultKind {
             Self::SecondVolume => "second volume".into(),
             Self::Unplug => "unplug".into(),
             Self::Blackout => "blackout".into(),
+            Self::RebootSwitch => "reboot switch".into(),
             Self::RestartEngine => "restart engine".into(),
             Self::FullDisk => "full disk".into(),
             Self::OtherAddress => "other address".into(),
