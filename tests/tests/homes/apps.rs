@@ -224,13 +224,14 @@ fn the_guard_kills_every_part(home: &Home) -> Result<()> {
     home.lab.cut_all(active.name())?;
     let runs_elsewhere = |name: &str| name != active.name();
     home.wait(APP_PATIENCE_S, "a failover", |s| s.runs_on(GUESTBOOK).is_some_and(runs_elsewhere))?;
+    wait_for_entries(home, GUESTBOOK_PORT, &["first", "second"])?;
+    // They are frozen until the guard learns of the failover.
+    home.lab.heal()?;
     eventually("every part to end", || {
-        ensure!(alive() == 0, "{} run beside those on the other radiator", alive());
+        ensure!(alive() == 0, "{} are left beside those on the other radiator", alive());
         Ok(())
     })?;
-    wait_for_entries(home, GUESTBOOK_PORT, &["first", "second"])?;
     ensure!(active.unit("run", |unit| unit.signal(Signal::CONT))?, "the daemon is gone");
-    home.lab.heal()?;
     wait_until_whole(home, GUESTBOOK)
 }
 

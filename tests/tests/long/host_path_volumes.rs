@@ -4,6 +4,7 @@
 use anyhow::{Context, Result};
 use std::time::Duration;
 use thermidor_lab::client::load::DeliveryReport;
+use thermidor_lab::command::until;
 use thermidor_lab::home::{Home, Status};
 use thermidor_lab::images::record;
 use thermidor_tests::homes::places::{UsbDisk, add_backup, expect, shell, typed};
@@ -58,6 +59,24 @@ fn runs_again(home: &RecordHome, service: &str, epoch: u64) -> Result<()> {
         |s: &Status| s.runs_on(service).is_some() && s.service(service).is_some_and(|s| s.epoch > epoch);
     home.home.wait(60, &format!("{service} to run again"), again)?;
     Ok(())
+}
+
+/// Frozen, it would keep its locks on the server, and block its successor.
+fn a_cut_kills_a_service_on_shared_storage(home: &RecordHome, active: &str) -> Result<()> {
+    let status = home.home.wait(60, "notes to run", |s| s.runs_on("notes") == Some(active))?;
+    let epoch = status.service("notes").context("it is declared")?.epoch;
+    let radiator = home.radiator(active)?;
+    let inspect = ["inspect", "--format", "{{.State.Pid}}", "thermidor.maison.notes"];
+    let pid: u32 = radiator.run("docker", &inspect)?.trim().parse()?;
+    let is_alive = || radiator.pids_where(|_| true).contains(&pid);
+    anyhow::ensure!(is_alive(), "{pid} is no process of {active}");
+
+    for (one, other) in [("salon", "bureau"), ("salon", "ballon"), ("bureau", "ballon")] {
+        home.home.lab.cut(one, other)?;
+    }
+    until(Duration::from_secs(30), "notes to be killed", || Ok((!is_alive()).then_some(())))?;
+    home.home.lab.heal()?;
+    runs_again(home, "notes", epoch)
 }
 
 /// `replication: none`, on the only radiator that has not mounted the shared file system.
@@ -125,6 +144,8 @@ fn volumes_that_are_folders_have_what_was_fsynced_after_a_plug_was_pulled() {
     wait_for_word(&home, &first, "following").unwrap();
     home.home.run_here(&["move", "notes", &first]).unwrap();
     assert_eq!(runs_on(&home, &[&second]).unwrap(), first);
+    home.audit_at(&to, &delivered.acknowledged).unwrap();
+    a_cut_kills_a_service_on_shared_storage(&home, &first).unwrap();
     home.audit_at(&to, &delivered.acknowledged).unwrap();
     home.run_commands_away_from(&["ballon"]).unwrap();
     a_folder_on_one_radiator_has_its_data_after_a_plug_was_pulled_and_is_nowhere_else(&home);

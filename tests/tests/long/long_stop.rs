@@ -85,9 +85,9 @@ fn yacy_is_moved_after_its_long_stop_and_fenced_without_one_and_finds_its_files_
         let standin = |words: &[String]| words.iter().any(|word| word.contains("standin.py"));
         let radiator = home.radiator(second)?;
         let dead = || Ok(radiator.pids_where(standin).is_empty().then_some(()));
-        until(Duration::from_secs(20), "the old instance to be killed", dead)?;
         ensure!(found(home, "found.example")? == 1, "the page is there after the failover");
-        Ok(home.home.lab.heal()?)
+        home.home.lab.heal()?;
+        Ok(until(Duration::from_secs(20), "the old instance to be killed", dead)?)
     };
     home.audit_during(fenced).unwrap();
     let now = home.home.wait(60, "the search engine", up).unwrap();

@@ -295,9 +295,10 @@ fn no_command_is_left_behind(home: &Home) -> Result<()> {
     let (command, active) = (begin(home, &[])?, radiator_of(home, "notes")?);
     ensure!(active.unit("run", |daemon| daemon.signal(rustix::process::Signal::STOP))?);
     home.lab.cut_all(active.name())?;
+    home.wait(120, "a failover", |s| s.runs_on("notes").is_some_and(|on| on != active.name()))?;
+    home.lab.heal()?;
     none("--all=false")?;
     assert!(fails(command)?);
     active.unit("run", |daemon| daemon.kill9())?;
-    home.lab.heal()?;
     none("--all")
 }

@@ -1,0 +1,208 @@
+//! A service whose lease runs out is paused. It goes on where it was, unless another radiator has been given it.
+
+mod shop;
+
+use anyhow::{Context, Result, ensure};
+use shop::{APP, Instance, LISTENER_PORT, Redis, processes, settle, under_uploads};
+use std::io::{ErrorKind, Read};
+use std::net::{Ipv4Addr, TcpListener, TcpStream};
+use std::thread::sleep;
+use std::time::Duration;
+use thermidor_lab::Radiator;
+use thermidor_lab::home::Home;
+use thermidor_lab::promise::ensure_kept;
+use thermidor_tests::homes::apps::{APP_PATIENCE_S, eventually, in_part};
+use thermidor_tests::homes::places::{UsbDisk, add_backup, expect, typed};
+use thermidor_tests::homes::three_radiators::RADIATORS;
+
+const SECOND: Duration = Duration::from_secs(1);
+
+/// Redis must keep its keys and a client's connection through the fault, and the app its processes, epoch and replicas.
+fn goes_on_after(home: &Home, round: &str, fault: impl FnOnce(&Radiator) -> Result<()>) -> Result<()> {
+    let active = settle(home)?;
+    let mut redis = Redis::connect(home, home.lab.floating())?;
+    redis.fill()?;
+    let before = Instance::on(active)?;
+    ensure!(before.processes.len() >= 3, "{before:?}");
+
+    under_uploads(home, round, || fault(active)).with_context(|| round.to_owned())?;
+
+    redis.has_all_keys().with_context(|| round.to_owned())?;
+    settle(home)?;
+    let after = Instance::on(active)?;
+    ensure!(after == before, "{round}: it was {before:?}, and is {after:?}");
+    Ok(())
+}
+
+/// The radiators' names, with the active one at this place.
+fn order_with(active: &Radiator, place: usize) -> Vec<&str> {
+    let mut order: Vec<&str> = RADIATORS.into_iter().filter(|name| *name != active.name()).collect();
+    order.insert(place, active.name());
+    order
+}
+
+/// Waits until the app's processes exist, but get no processor for a second. Redis and the ticker never sleep so long.
+fn wait_until_frozen(radiator: &Radiator) -> Result<()> {
+    let schedule = || -> Result<Vec<String>> {
+        let read = |pid| Ok(std::fs::read_to_string(format!("/proc/{pid}/status"))?);
+        let statuses = processes(radiator).into_iter().map(read).collect::<Result<Vec<String>>>()?;
+        let lines = statuses.iter().flat_map(|status| status.lines());
+        Ok(lines.filter(|line| line.contains("ctxt_switches")).map(str::to_owned).collect())
+    };
+    eventually("the app to be frozen", || {
+        let before = schedule()?;
+        sleep(SECOND);
+        ensure!(!before.is_empty() && schedule()? == before, "it runs, or has ended");
+        Ok(())
+    })
+}
+
+#[test]
+fn an_app_goes_on_after_cuts_of_3_40_and_180_seconds() -> Result<()> {
+    let home = shop::form("cuts", &RADIATORS)?;
+    // The active's link returns last, first and second. With the second link the home has a majority.
+    for (outage_s, place, apart_s) in [(3, 2, 1), (40, 0, 10), (180, 1, 15)] {
+        goes_on_after(&home, &format!("cut-{outage_s}"), |active| {
+            Ok(home.lab.reboot_switch(outage_s * SECOND, &order_with(active, place), apart_s * SECOND)?)
+        })?;
+    }
+    Ok(home.lab.ensure_no_panic()?)
+}
+
+#[test]
+fn an_app_goes_on_after_a_cut_of_ten_minutes() -> Result<()> {
+    let home = shop::form("long-cut", &RADIATORS)?;
+    goes_on_after(&home, "cut-600", |active| {
+        Ok(home.lab.reboot_switch(600 * SECOND, &order_with(active, 0), 5 * SECOND)?)
+    })?;
+    Ok(home.lab.ensure_no_panic()?)
+}
+
+#[test]
+fn an_app_goes_on_after_a_crash_of_the_only_voters_daemon() -> Result<()> {
+    let home = shop::form("only-voter", &RADIATORS[..2])?;
+    goes_on_after(&home, "crash", |active| {
+        let leader = home.wait(APP_PATIENCE_S, "one voter", |s| s.voters() == 1 && s.leader.is_some())?.leader;
+        let voter = home.lab.radiator(&leader.context("a leader")?)?;
+        voter.unit("run", |daemon| daemon.down9())?;
+        wait_until_frozen(active)?;
+        sleep(10 * SECOND);
+        Ok(voter.unit("run", |daemon| daemon.up())?)
+    })?;
+    Ok(home.lab.ensure_no_panic()?)
+}
+
+#[test]
+fn a_cut_during_a_backup_or_a_shutdown_loses_nothing() -> Result<()> {
+    let home = shop::form("cut-backup", &RADIATORS)?;
+    cut_during_a_backup(&home)?;
+    shut_down_during_a_cut(home)
+}
+
+fn cut_during_a_backup(home: &Home) -> Result<()> {
+    let salon = home.lab.radiator("salon")?;
+    settle(home)?;
+    UsbDisk::formatted(home, "usb", "ext4")?.plug(salon, "/run/usb")?;
+    expect(add_backup(salon, &["/run/usb"], "")?, true, "done")?;
+    in_part(home, APP, "php", "head -c 30M /dev/urandom > /uploads/film")?;
+
+    let is_restic = |words: &[String]| words.first().is_some_and(|program| program.ends_with("restic"));
+    let is_backup = |words: &[String]| is_restic(words) && words.iter().any(|word| word == "backup");
+    goes_on_after(home, "backup", |active| {
+        std::thread::scope(|scope| {
+            let backup = scope.spawn(|| typed(salon, &["backup", "run"], ""));
+            eventually("restic to read the volume", || {
+                ensure!(home.lab.radiators().iter().any(|it| !it.pids_where(is_backup).is_empty()));
+                Ok(())
+            })?;
+            home.lab.switch_off()?;
+            sleep(10 * SECOND);
+            wait_until_frozen(active)?;
+            home.lab.switch_on()?;
+            // The interrupted backup may fail, but the next one must not.
+            backup.join().expect("the command ends").map(drop)
+        })
+    })?;
+    eventually("the next backup", || expect(typed(salon, &["backup", "run"], "")?, true, "done"))
+}
+
+/// The shutdown ends the pause, like a power cut. So Redis loses its memory, but no confirmed upload is lost.
+fn shut_down_during_a_cut(mut home: Home) -> Result<()> {
+    let name = settle(&home)?.name().to_owned();
+    home.switch_to(RADIATORS.into_iter().find(|other| *other != name).context("another radiator")?);
+    let active = home.lab.radiator(&name)?;
+
+    under_uploads(&home, "shutdown", || {
+        home.lab.switch_off()?;
+        wait_until_frozen(active)?;
+        active.unit("run", |daemon| daemon.down_by(rustix::process::Signal::POWER, 300 * SECOND))??;
+        eventually("the app to end, which would hold up the machine's shutdown", || {
+            ensure!(processes(active).is_empty(), "it is still there");
+            Ok(())
+        })?;
+        active.power_off()?;
+        home.lab.switch_on()?;
+        home.wait(APP_PATIENCE_S, "a failover", |s| s.runs_on(APP).is_some_and(|on| on != name)).map(drop)
+    })?;
+
+    active.power_on()?;
+    active.unit("run", |daemon| daemon.up())?;
+    settle(&home)?;
+    Ok(home.lab.ensure_no_panic()?)
+}
+
+/// The number of bytes that arrive until the connection ends, or is silent for three seconds.
+fn drain(connection: &mut TcpStream) -> Result<usize> {
+    connection.set_read_timeout(Some(3 * SECOND))?;
+    let mut count = 0;
+    loop {
+        match connection.read(&mut [0; 4096]) {
+            Ok(0) => return Ok(count),
+            Ok(read) => count += read,
+            Err(e) if matches!(e.kind(), ErrorKind::WouldBlock | ErrorKind::ConnectionReset) => return Ok(count),
+            Err(e) => return Err(e.into()),
+        }
+    }
+}
+
+/// The loser is cut off from the other radiators, but not from the client.
+#[test]
+fn an_isolated_loser_sends_and_writes_nothing_and_is_killed_when_it_learns() -> Result<()> {
+    let mut home = shop::form("loser", &RADIATORS)?;
+    let name = settle(&home)?.name().to_owned();
+    let others: Vec<&str> = RADIATORS.into_iter().filter(|other| *other != name).collect();
+    home.switch_to(others[0]);
+    let loser = home.lab.radiator(&name)?;
+    let listener = home.lab.as_client(|| TcpListener::bind((Ipv4Addr::UNSPECIFIED, LISTENER_PORT)))??;
+    listener.set_nonblocking(true)?;
+    let (mut outgoing, _) = eventually("the app's own connection", || Ok(listener.accept()?))?;
+    outgoing.read_exact(&mut [0])?;
+    let mut redis = Redis::connect(&home, loser.address())?;
+    let image = loser.paths()?.volume(APP).join("image");
+    let content = || Ok::<_, anyhow::Error>(blake3::Hasher::new().update_reader(std::fs::File::open(&image)?)?.finalize());
+
+    under_uploads(&home, "failover", || {
+        others.iter().try_for_each(|other| home.lab.cut(&name, other))?;
+        home.wait(APP_PATIENCE_S, "a failover", |s| s.runs_on(APP).is_some_and(|on| on != name)).map(drop)
+    })?;
+    wait_until_frozen(loser)?;
+    drain(&mut outgoing)?;
+    let written = content()?;
+    redis.send("PING")?;
+    sleep(5 * SECOND);
+    let is_unchanged = content()? == written;
+    ensure_kept(is_unchanged, || "two actives: the loser has written to its image".into())?;
+
+    home.lab.heal()?;
+    eventually("the loser to be killed", || {
+        ensure!(processes(loser).is_empty(), "it is still there");
+        Ok(())
+    })?;
+    let (sent, answer) = (drain(&mut outgoing)?, redis.answer());
+    ensure_kept(sent == 0 && answer.is_err(), || {
+        format!("two actives: the loser has sent {sent} bytes, and has answered {answer:?}")
+    })?;
+    ensure!(answer.is_err_and(|e| e.kind() != ErrorKind::WouldBlock), "its client is left waiting");
+    settle(&home)?;
+    Ok(home.lab.ensure_no_panic()?)
+}
