@@ -30,6 +30,7 @@ mod mail_steering;
 mod mail_tls;
 pub mod mail_upkeep;
 mod mixed_engines;
+mod network_outage;
 mod network_rules;
 mod new_image;
 mod one_off_commands;
