@@ -17,6 +17,8 @@ pub struct Actual {
     pub devices: BTreeMap<VolumeName, Device>,
     /// Leases held now, by service, with their epoch.
     pub leases: BTreeMap<ServiceName, u64>,
+    /// Leases that have run out and may still be renewed, with their epoch. Their services are frozen.
+    pub paused: BTreeMap<ServiceName, u64>,
     /// Epochs that the guard has fenced: they can't be served again.
     pub fenced: BTreeMap<ServiceName, u64>,
     /// The guard does not answer.
@@ -146,7 +148,19 @@ fn step(state: &State, node: NodeId, actual: &Actual, name: &ServiceName) -> Ste
         },
         _ => stand_by(state, node, actual, name),
     };
-    folders::after_its_users(actual, name, step)
+    folders::after_its_users(actual, name, after_its_pause(actual, name, step))
+}
+
+/// Holds back a step that would wait for a frozen container or its volumes, or replace that container.
+fn after_its_pause(actual: &Actual, name: &ServiceName, step: Step) -> Step {
+    let may_go_ahead = match step {
+        Step::Kill | Step::Detach { force: true, .. } | Step::GiveBack { .. } | Step::TellStopped { .. } => {
+            true
+        }
+        Step::Prepare => running(actual, name).is_none(),
+        _ => false,
+    };
+    if may_go_ahead || !actual.paused.contains_key(name) { step } else { Step::Rest("is paused") }
 }
 
 /// A shared folder needs no container.
@@ -199,7 +213,9 @@ fn is_fenced(actual: &Actual, name: &ServiceName, epoch: u64) -> bool {
 /// lost its lease while no guard is there to kill it. A program may confirm what it could not store.
 fn must_be_killed(actual: &Actual, name: &ServiceName, epoch: u64, found: &Devices) -> bool {
     let lost = is_fenced(actual, name, epoch) || !found.spent.is_empty() || found.absent;
-    let is_unguarded = actual.lacks_guard && actual.leases.get(name) != Some(&epoch);
+    // The daemon ends a pause if the guard stays away.
+    let has_epoch = actual.leases.get(name).or(actual.paused.get(name)) == Some(&epoch);
+    let is_unguarded = actual.lacks_guard && !has_epoch;
     running(actual, name).is_some_and(|c| lost || c.epoch != epoch || is_unguarded)
 }
 

@@ -133,16 +133,17 @@ the_app_has_one_group() {
   soon app_ticks
 }
 
-# While the daemon hangs nobody renews the lease, and nobody else is there to end the parts.
-the_guard_kills_the_app() {
-  local clock web
+# While the daemon hangs nobody renews the lease, and nobody else is there to freeze the parts.
+the_guard_freezes_the_app() {
+  local clock web group
   clock=$(process_of clock)
   web=$(process_of web)
-  test -e "/proc/$clock" -a -e "/proc/$web"
+  group=$(group_above clock)
   kill -STOP "$(main_process thermidor)"
-  soon test ! -e "/proc/$clock" -a ! -e "/proc/$web"
+  soon grep -x 'frozen 1' "$group/cgroup.events"
   kill -CONT "$(main_process thermidor)"
   soon app_ticks
+  [ "$(process_of clock) $(process_of web)" = "$clock $web" ]
 }
 
 remove_the_app() {
@@ -211,7 +212,7 @@ test_that services_go_on_while_the_daemon_is_killed kill_the_daemon
 test_that filler_follows_its_limit_and_ends_with_the_daemon make_heat
 test_that an_app_of_two_parts_runs run_an_app
 test_that the_parts_of_an_app_are_in_one_group the_app_has_one_group
-test_that the_guard_kills_every_part the_guard_kills_the_app
+test_that the_guard_freezes_every_part the_guard_freezes_the_app
 test_that an_app_is_removed remove_the_app
 test_that a_daemon_that_hangs_is_restarted freeze_the_daemon
 test_that an_ingress_that_hangs_is_replaced freeze_the_ingress

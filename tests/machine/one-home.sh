@@ -1,6 +1,6 @@
 #!/bin/bash
-# What home.sh and restarts.sh share: a home of one machine, with a service that stores lines. tests/packages.sh has made
-# the packages in /media/packages. tests/first_year uses its checks of a purge.
+# What home.sh, pauses.sh and restarts.sh share: a home of one machine, with a service that stores lines. tests/packages.sh
+# has made the packages in /media/packages. tests/first_year uses its checks of a purge.
 # shellcheck disable=SC2016
 set -uo pipefail
 cd "$HOME" || exit 1
@@ -140,6 +140,11 @@ only_data_stay() { # volume
 }
 no_process() { ! pgrep -a '^thermidor'; }
 no_file_stays() { [ -z "$(find /etc /usr /run/thermidor -name '*thermidor*' 2>/dev/null)" ]; }
+
+# But for the unit that runs this script.
+nothing_hung() {
+  ! journalctl --boot -1 --no-pager | grep 'systemd\[1\]:.* timed out' | grep -v 'run-script.service'
+}
 
 start_the_home() {
   test_that the_package_starts_its_units install_it

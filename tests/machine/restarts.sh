@@ -91,11 +91,6 @@ install_without_a_package() {
   only_data_stay notes
 }
 
-# But for the unit that runs this script.
-nothing_hung() {
-  ! journalctl --boot -1 --no-pager | grep 'systemd\[1\]:.* timed out' | grep -v 'run-script.service'
-}
-
 stopped_cleanly() {
   journalctl --boot -1 --no-pager >last-boot
   grep 'this radiator is ready to shut down' last-boot

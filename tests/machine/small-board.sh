@@ -25,7 +25,8 @@ if grep -w memory /sys/fs/cgroup/cgroup.controllers; then false; fi
 # The tests of the guard use the real length of a lease, so nothing else may be starting.
 soon docker info
 /media/fence-tests --test-threads 1
-/media/machine-tests guard:: --test-threads 1
+# The one that is skipped needs Python.
+/media/machine-tests guard:: --test-threads 1 --skip a_process_is_stuck_dying
 
 ufw --force enable
 ip netns add client

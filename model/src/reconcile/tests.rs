@@ -317,3 +317,34 @@ fn with_restart_no_a_container_that_ended_by_itself_stays_ended_in_its_epoch() {
     let earlier = Actual { containers: container(false, 0), ..ended };
     assert_eq!(next(&state, &earlier), Step::Start { epoch: 1 }, "it has not run in this epoch");
 }
+
+#[test]
+fn a_paused_service_is_left_alone_unless_it_has_lost() {
+    let mut state = serving_home(3, ME);
+    let paused = || Actual { leases: [].into(), paused: [(mail(), 1)].into(), ..serving() };
+    let outdated = [(mail(), Container { running: true, epoch: 1, current: false })].into();
+    for actual in [
+        paused(),
+        Actual { containers: outdated, ..paused() },
+        Actual { to_restart: [mail()].into(), ..paused() },
+        Actual { engine_answers: false, ..paused() },
+        Actual { lacks_guard: true, ..paused() },
+    ] {
+        assert_eq!(next(&state, &actual), Step::Rest("is paused"), "{actual:?}");
+    }
+
+    assert_eq!(next(&state, &Actual { containers: [].into(), ..paused() }), Step::Prepare);
+    assert_eq!(
+        next(&state, &Actual { devices: [(box_volume(), Device::Broken(1))].into(), ..paused() }),
+        Step::Kill
+    );
+    assert_eq!(next(&serving_home(3, 2), &paused()), Step::Kill);
+
+    // A frozen program would miss its time to stop, and its volume could not be flushed.
+    state.services.get_mut(&mail()).unwrap().phase = Phase::Stop { next: Some(2) };
+    assert_eq!(next(&state, &paused()), Step::Rest("is paused"));
+    assert_eq!(
+        next(&state, &Actual { containers: container(false, 1), ..paused() }),
+        Step::Rest("is paused")
+    );
+}

@@ -1,6 +1,7 @@
 //! Tends the control group of an app, which is still there when its parts have ended.
 
-use super::{FenceTarget, is_empty, resume};
+use super::freezer::thaw;
+use super::{FenceTarget, is_empty};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 use std::{fs, io};
@@ -25,7 +26,7 @@ fn empty_group(id: String) -> io::Result<Option<PathBuf>> {
 pub async fn reset_app_group(id: String) -> io::Result<()> {
     blocking(move || {
         let Some(group) = empty_group(id)? else { return Ok(()) };
-        resume(&group)?;
+        thaw(&group)?;
         CpuGroup::of_container(&group).release(None)
     })
     .await

@@ -113,6 +113,11 @@ impl LeasePage {
         Ok(Self::of(File::open(path)?))
     }
 
+    /// Opens the page for ending leases in place of a guard that does not run.
+    pub fn open_unguarded(path: &Path) -> io::Result<Self> {
+        Ok(Self::of(OpenOptions::new().read(true).write(true).open(path)?))
+    }
+
     /// Writes a lease; `until_ns` 0 ends it.
     pub fn set(&self, name: &str, held: PageLease) -> io::Result<()> {
         if let Some((slot, _)) = self.in_known_slot(name) {
@@ -133,6 +138,13 @@ impl LeasePage {
     pub fn all_held(&self, now_ns: u64) -> BTreeMap<String, PageLease> {
         let whole = self.used_slots().filter_map(|(_, read)| read.ok());
         whole.filter(|(_, held)| held.until_ns > now_ns).collect()
+    }
+
+    /// All leases that are paused at `now_ns`, by name.
+    pub fn all_paused(&self, now_ns: u64) -> BTreeMap<String, PageLease> {
+        let mut leases = self.all_held(0);
+        leases.retain(|_, lease| matches!(lease.standing(now_ns), Standing::Paused { .. }));
+        leases
     }
 
     /// Whether the lease is held now, in exactly this epoch.

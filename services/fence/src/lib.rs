@@ -1,23 +1,27 @@
 //! The right to serve, which processes read from the [`lease_page`], and what happens to a service that has lost it.
 //!
 //! [`kill`] ends a container through its cgroup, whatever state Docker is in: with `cgroup.kill` where it exists (version 2),
-//! else with SIGKILL to every listed process until none is left (version 1).
+//! else with SIGKILL to every listed process until none is left (version 1). [`FreezerKeeper`] freezes one whose lease may
+//! still be renewed.
 
 #![forbid(unsafe_code)]
 
 mod app_group;
+mod freezer;
+mod freezer_keeper;
 pub mod lease_page;
 mod pause;
-mod pause_marker;
 pub mod peer_tls;
 mod target;
 pub mod volume_locks;
 
 pub use app_group::{remove_app_group, reset_app_group};
-pub use pause::{PausedCgroup, resume};
-pub use pause_marker::PauseMarker;
+pub use freezer::is_frozen;
+pub use freezer_keeper::{FreezerKeeper, Halt, Halts};
+pub use pause::PausedCgroup;
 pub use target::FenceTarget;
 
+use freezer::thaw;
 use procfs::process::Process;
 use rustix::process::{Pid, Signal, kill_process};
 use std::io;
@@ -106,10 +110,13 @@ pub fn kill(cgroup: &Path, within: Duration) -> Result<(), FenceError> {
                     Err(e) => return Err(kernel(e.into())),
                 }
             }
-            // In version 1 a paused process dies only once it is resumed. If that fails, the time limit reports it.
-            let _ = resume(cgroup);
-            for part in &parts {
-                let _ = resume(part);
+            // In version 1 a frozen process dies only once it is thawed. One that was forked meanwhile would run then.
+            if processes(cgroup).map_err(kernel)?.iter().all(|pid| pids.contains(pid)) {
+                // If this fails, the time limit reports it.
+                let _ = thaw(cgroup);
+                for part in &parts {
+                    let _ = thaw(part);
+                }
             }
         }
         // Dying takes processor time, which filler's quota would withhold. If this fails, the time limit reports it.

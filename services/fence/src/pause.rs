@@ -1,102 +1,132 @@
-//! Pauses a container through its cgroup's freezer. A small shell holds the pause, so that it ends with whoever asked
-//! for it, and after a time limit in any case: a daemon that dies must not leave a service paused.
+//! A short pause of a container, for a backup for example. The guard freezes it for as long as a connection to its socket
+//! stays open, and until a time limit at most: a daemon that dies must not leave a service paused.
+//!
+//! The client sends one line with the limit in ms and the cgroup. The guard answers [`DONE`] or an error, and [`DONE`] again
+//! if the client ends its side of the connection in time.
 
-use std::fs::OpenOptions;
-use std::io::{self, Write};
+use super::check_path;
+use super::freezer::stands_still;
+use super::freezer_keeper::SharedReasons;
+use std::io;
 use std::path::{Path, PathBuf};
-use std::process::Stdio;
-use std::time::{Duration, Instant};
-use tokio::process::{Child, Command};
+use std::time::Duration;
+use thermidor_host::slowness::stretched;
+use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
+use tokio::net::{UnixListener, UnixStream};
+use tokio::time::timeout;
+
+/// The socket in the run folder.
+pub(crate) const SOCKET_FILE: &str = "pause.sock";
+
+const DONE: &str = "done\n";
+const LINE_MAX: u64 = 8 << 10;
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// How long the processes may take to stand still: each first finishes what it does in the kernel.
-const STILL_MAX: Duration = Duration::from_secs(5);
-const POLL: Duration = Duration::from_millis(2);
+const STILL_TIMEOUT: Duration = Duration::from_secs(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(2);
+const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 
-/// Writes `$2` to the file `$1`, and `$3` once its input ends, `$4` seconds have passed or a signal comes.
-const HOLD: &str = r#"trap 'echo "$3" > "$1"' EXIT
-trap 'exit 1' HUP INT TERM
-echo "$2" > "$1" && timeout "$4" cat"#;
-
-/// The freezer of a cgroup.
-struct Freezer {
-    control: PathBuf,
-    frozen: &'static str,
-    thawed: &'static str,
-    /// The file that has this line when every process stands still.
-    proof: (PathBuf, &'static str),
-}
-
-impl Freezer {
-    fn of(cgroup: &Path) -> Self {
-        let version_1 = cgroup.join("freezer.state");
-        if version_1.exists() {
-            return Self {
-                control: version_1.clone(),
-                frozen: "FROZEN",
-                thawed: "THAWED",
-                proof: (version_1, "FROZEN"),
-            };
-        }
-        let proof = (cgroup.join("cgroup.events"), "frozen 1");
-        Self { control: cgroup.join("cgroup.freeze"), frozen: "1", thawed: "0", proof }
-    }
-
-    fn is_frozen(&self) -> io::Result<bool> {
-        Ok(std::fs::read_to_string(&self.proof.0)?.lines().any(|line| line == self.proof.1))
-    }
-}
-
-/// A paused container. It goes on when this is dropped.
+/// A paused container. It goes on when this is dropped, unless it has another reason to stand still.
 pub struct PausedCgroup {
-    freezer: Freezer,
-    holder: Child,
+    cgroup: PathBuf,
+    line: BufReader<UnixStream>,
 }
 
 impl PausedCgroup {
     /// Returns once every process in the cgroup stands still. They go on after `limit` at the latest.
-    pub async fn begin(cgroup: &Path, limit: Duration) -> io::Result<Self> {
-        super::check_path(cgroup).map_err(io::Error::other)?;
-        let freezer = Freezer::of(cgroup);
-        let holder = Command::new("sh")
-            .args(["-c", HOLD, "thermidor-pause"])
-            .arg(&freezer.control)
-            .args([freezer.frozen, freezer.thawed, &limit.as_secs().max(1).to_string()])
-            .stdin(Stdio::piped())
-            .stdout(Stdio::null())
-            .spawn()?;
-        let (mut pause, began) = (Self { freezer, holder }, Instant::now());
-        while !pause.freezer.is_frozen()? {
-            if began.elapsed() > STILL_MAX || pause.holder.try_wait()?.is_some() {
-                pause.end().await?;
-                return Err(io::Error::other("its processes could not be paused"));
+    ///
+    /// `guard_dir` is the guard's run folder. It is `None` for containers that no guard watches, which this process then
+    /// freezes itself.
+    pub async fn begin(guard_dir: Option<&Path>, cgroup: &Path, limit: Duration) -> io::Result<Self> {
+        let mut pause = Self { cgroup: cgroup.to_owned(), line: BufReader::new(connect(guard_dir).await?) };
+        let request = format!("{} {}\n", limit.as_millis(), cgroup.display());
+        pause.line.write_all(request.as_bytes()).await?;
+        match read_line(&mut pause.line).await?.as_str() {
+            DONE => {}
+            "" => return Err(io::Error::other("the guard has ended")),
+            why => return Err(io::Error::other(why.trim_end())),
+        }
+
+        let still = async {
+            while !stands_still(cgroup) {
+                if !cgroup.exists() {
+                    return false;
+                }
+                tokio::time::sleep(POLL_INTERVAL).await;
             }
-            tokio::time::sleep(POLL).await;
+            true
+        };
+        if timeout(STILL_TIMEOUT, still).await != Ok(true) {
+            pause.end().await?;
+            return Err(io::Error::other("its processes could not be paused"));
         }
         Ok(pause)
     }
 
     /// Lets the container go on. Returns whether it was paused until now.
     pub async fn end(mut self) -> io::Result<bool> {
-        let was_paused = self.freezer.is_frozen().unwrap_or(false);
-        drop(self.holder.stdin.take());
-        self.holder.wait().await?;
-        // The shell may have been killed.
-        self.freezer.control.parent().map_or(Ok(()), resume)?;
-        Ok(was_paused)
+        // A container that was killed and started again is not frozen.
+        let is_still = stands_still(&self.cgroup);
+        self.line.shutdown().await?;
+        Ok(read_line(&mut self.line).await? == DONE && is_still)
     }
 }
 
-/// A cgroup that is gone is not paused.
-pub(crate) fn is_paused(cgroup: &Path) -> bool {
-    Freezer::of(cgroup).is_frozen().unwrap_or(false)
+async fn connect(guard_dir: Option<&Path>) -> io::Result<UnixStream> {
+    let Some(dir) = guard_dir else {
+        let (client, server) = UnixStream::pair()?;
+        tokio::spawn(serve(server, SharedReasons::default()));
+        return Ok(client);
+    };
+    let connected = UnixStream::connect(dir.join(SOCKET_FILE)).await;
+    connected.map_err(|e| io::Error::other(format!("the guard does not answer: {e}")))
 }
 
-/// Lets the processes of a cgroup go on. A cgroup that is gone, or has no freezer, is no error.
-pub fn resume(cgroup: &Path) -> io::Result<()> {
-    let freezer = Freezer::of(cgroup);
-    let file = OpenOptions::new().write(true).open(&freezer.control);
-    match file.and_then(|mut file| file.write_all(freezer.thawed.as_bytes())) {
-        Err(e) if thermidor_host::cgroup::is_gone(&e) => Ok(()),
-        written => written,
+/// Returns an empty text if the other side has closed the connection.
+async fn read_line(stream: &mut BufReader<UnixStream>) -> io::Result<String> {
+    let mut line = String::new();
+    timeout(stretched(ANSWER_TIMEOUT), stream.take(LINE_MAX).read_line(&mut line)).await??;
+    Ok(line)
+}
+
+/// The guard's side.
+pub(crate) async fn accept(listener: UnixListener, reasons: SharedReasons) {
+    loop {
+        match listener.accept().await {
+            Ok((stream, _)) => drop(tokio::spawn(serve(stream, reasons.clone()))),
+            Err(e) => {
+                tracing::warn!("can't accept a request to pause a container: {e}");
+                tokio::time::sleep(ACCEPT_RETRY_DELAY).await;
+            }
+        }
     }
+}
+
+async fn serve(stream: UnixStream, reasons: SharedReasons) {
+    let mut stream = BufReader::new(stream);
+    let answer = match hold(&mut stream, &reasons).await {
+        Ok(()) => DONE.to_owned(),
+        Err(e) => format!("{e}\n"),
+    };
+    if let Err(e) = stream.write_all(answer.as_bytes()).await {
+        tracing::debug!("nobody waits for the end of a pause: {e}");
+    }
+}
+
+async fn hold(stream: &mut BufReader<UnixStream>, reasons: &SharedReasons) -> io::Result<()> {
+    let request = read_line(stream).await?;
+    let (limit_ms, cgroup) = request.trim_end().split_once(' ').ok_or(io::ErrorKind::InvalidInput)?;
+    let limit = Duration::from_millis(limit_ms.parse().map_err(io::Error::other)?);
+    let cgroup = Path::new(cgroup);
+    check_path(cgroup).map_err(io::Error::other)?;
+
+    reasons.lock().hold(cgroup)?;
+    let until_closed = async {
+        stream.write_all(DONE.as_bytes()).await?;
+        stream.read(&mut [0]).await.map(drop)
+    };
+    let closed = timeout(limit, until_closed).await;
+    reasons.lock().release(cgroup);
+    closed?
 }

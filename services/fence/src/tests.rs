@@ -1,4 +1,4 @@
-//! Killing through control groups of both versions.
+//! Killing and freezing through control groups of both versions.
 
 use super::*;
 use std::os::unix::process::ExitStatusExt;
@@ -30,6 +30,7 @@ impl Drop for Group {
     fn drop(&mut self) {
         for child in &mut self.children {
             let _ = child.kill();
+            let _ = thaw(&self.path);
             let _ = child.wait();
         }
         for below in ["below", "other", "conmon"] {
@@ -150,38 +151,137 @@ fn processes_that_survive_a_kill_are_reported() {
     assert!(matches!(told, Err(FenceError::Alive { left: 1, .. })), "{told:?}");
 }
 
+const LONG: Duration = Duration::from_secs(600);
+
+async fn until(what: &str, holds: impl Fn() -> bool) {
+    let wait = async {
+        while !holds() {
+            tokio::time::sleep(PAUSE).await;
+        }
+    };
+    tokio::time::timeout(Duration::from_secs(30), wait).await.unwrap_or_else(|_| panic!("{what}: never"));
+}
+
+fn kill_its_process(group: &mut Group) {
+    let path = group.path.clone();
+    let killer = std::thread::spawn(move || kill(&path, Duration::from_secs(20)));
+    assert_eq!(group.children[0].wait().unwrap().signal(), Some(9));
+    killer.join().unwrap().unwrap();
+}
+
+fn halts(cgroup: &Path, halt: Halt) -> Halts {
+    [("mail".parse().unwrap(), (FenceTarget::Cgroup(cgroup.to_owned()), halt))].into()
+}
+
+fn keeper(run_dir: &Path, halts: Halts) -> FreezerKeeper {
+    let keeper = FreezerKeeper::start(run_dir).unwrap();
+    keeper.set(halts);
+    keeper
+}
+
 #[tokio::test]
 async fn a_pause_ends_with_its_owner_or_its_limit_and_does_not_keep_a_container_from_being_killed() {
-    for root in roots("/sys/fs/cgroup/freezer") {
+    let dir = tempfile::tempdir().unwrap();
+    let _keeper = keeper(dir.path(), Halts::new());
+    for (root, guard) in
+        roots("/sys/fs/cgroup/freezer").into_iter().flat_map(|it| [(it, Some(dir.path())), (it, None)])
+    {
         let mut group = Group::new(root, "fence-pause");
         group.spawn("");
         let path = group.path.clone();
-        let read = |file| std::fs::read_to_string(path.join(file)).unwrap_or_default();
-        let is_paused =
-            || read("freezer.state").contains("FROZEN") || read("cgroup.events").contains("frozen 1");
-        let goes_on = async || {
-            let wait = async {
-                while is_paused() {
-                    tokio::time::sleep(PAUSE).await;
-                }
-            };
-            tokio::time::timeout(Duration::from_secs(30), wait).await.is_ok()
-        };
-        let long = Duration::from_secs(600);
 
-        let pause = PausedCgroup::begin(&path, long).await.unwrap();
-        assert!(is_paused());
-        assert!(pause.end().await.unwrap() && !is_paused());
-        drop(PausedCgroup::begin(&path, long).await.unwrap());
-        assert!(goes_on().await, "its owner is gone");
-        let pause = PausedCgroup::begin(&path, Duration::from_secs(1)).await.unwrap();
-        assert!(goes_on().await && !pause.end().await.unwrap(), "its time is over");
+        let pause = PausedCgroup::begin(guard, &path, LONG).await.unwrap();
+        assert!(freezer::stands_still(&path));
+        assert!(pause.end().await.unwrap() && !is_frozen(&path));
 
-        let pause = PausedCgroup::begin(&path, long).await.unwrap();
-        let killed = path.clone();
-        let killer = std::thread::spawn(move || kill(&killed, Duration::from_secs(20)));
-        assert_eq!(group.children[0].wait().unwrap().signal(), Some(9));
-        killer.join().unwrap().unwrap();
+        drop(PausedCgroup::begin(guard, &path, LONG).await.unwrap());
+        until("the thaw without an owner", || !is_frozen(&path)).await;
+
+        let pause = PausedCgroup::begin(guard, &path, Duration::from_secs(1)).await.unwrap();
+        until("the thaw at the limit", || !is_frozen(&path)).await;
+        assert!(!pause.end().await.unwrap());
+
+        let pause = PausedCgroup::begin(guard, &path, LONG).await.unwrap();
+        kill_its_process(&mut group);
         pause.end().await.unwrap();
+
+        let refused = PausedCgroup::begin(guard, Path::new("docker/mail"), LONG).await.err().unwrap();
+        assert!(refused.to_string().contains("can't be the cgroup of a container"), "{refused}");
+    }
+}
+
+#[tokio::test]
+async fn a_cgroup_is_thawed_only_when_its_last_reason_has_ended() {
+    for root in roots("/sys/fs/cgroup/freezer") {
+        let (dir, mut group) = (tempfile::tempdir().unwrap(), Group::new(root, "fence-reasons"));
+        let mut other = Group::new(root, "fence-other");
+        group.spawn("below");
+        other.spawn("");
+        let backup = async || PausedCgroup::begin(Some(dir.path()), &group.path, LONG).await.unwrap();
+
+        let keeper = keeper(dir.path(), halts(&group.path, Halt::Paused));
+        until("the freeze", || freezer::stands_still(&group.path.join("below"))).await;
+        assert!(backup().await.end().await.unwrap());
+        assert!(is_frozen(&group.path), "the end of a backup has thawed a paused service");
+
+        let (first, second) = (backup().await, backup().await);
+        keeper.set(halts(&other.path, Halt::Paused));
+        until("the keeper's next round", || is_frozen(&other.path)).await;
+        assert!(first.end().await.unwrap(), "the renewal of a lease has thawed a service in its backup");
+        assert!(second.end().await.unwrap());
+        assert!(!is_frozen(&group.path));
+
+        keeper.set(Halts::new());
+        until("the thaw", || !is_frozen(&other.path)).await;
+    }
+}
+
+#[tokio::test]
+async fn the_next_guard_keeps_a_paused_service_frozen_and_thaws_what_a_backup_held() {
+    for root in roots("/sys/fs/cgroup/freezer") {
+        let dir = tempfile::tempdir().unwrap();
+        let [mut paused, mut held] = ["fence-paused", "fence-held"].map(|name| Group::new(root, name));
+        paused.spawn("");
+        held.spawn("");
+        let first = keeper(dir.path(), halts(&paused.path, Halt::Paused));
+        let backup = PausedCgroup::begin(Some(dir.path()), &held.path, LONG).await.unwrap();
+        drop(first);
+
+        let second = keeper(dir.path(), halts(&paused.path, Halt::Dying));
+        until("the thaw of what the backup held", || !is_frozen(&held.path)).await;
+        assert!(!backup.end().await.unwrap());
+        assert!(is_frozen(&paused.path));
+
+        second.set(Halts::new());
+        until("the thaw", || !is_frozen(&paused.path)).await;
+    }
+}
+
+#[tokio::test]
+async fn a_frozen_container_or_app_is_killed_without_running_again() {
+    let app = format!("thermidor.app.{}", "b".repeat(64));
+    for (root, name) in
+        roots("/sys/fs/cgroup/freezer").into_iter().flat_map(|it| [(it, "fence-loser"), (it, app.as_str())])
+    {
+        let (dir, mut group) = (tempfile::tempdir().unwrap(), Group::new(root, name));
+        let (log, part) = (dir.path().join("log"), group.path.join("below"));
+        let written = || std::fs::metadata(&log).map_or(0, |it| it.len());
+        std::fs::create_dir(&part).unwrap();
+        let script = r#"echo $$ >"$1/cgroup.procs"; while :; do echo >>"$2"; done"#;
+        group
+            .children
+            .push(Command::new("sh").args(["-c", script, "sh"]).arg(&part).arg(&log).spawn().unwrap());
+        until("its first line", || written() > 0).await;
+
+        let keeper = keeper(dir.path(), halts(&group.path, Halt::Paused));
+        until("the freeze", || freezer::stands_still(&part)).await;
+        let before = written();
+        keeper.set(halts(&group.path, Halt::Dying));
+        tokio::time::sleep(Duration::from_millis(200)).await;
+        kill_its_process(&mut group);
+        assert_eq!(written(), before);
+
+        keeper.set(Halts::new());
+        until("the thaw for its next start", || !is_frozen(&group.path)).await;
     }
 }

@@ -7,6 +7,7 @@ use std::os::linux::net::SocketAddrExt as _;
 use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::time::Duration;
+use thermidor_host::threads::blocking;
 use thermidor_raft::Node;
 use tokio::sync::OnceCell;
 
@@ -32,11 +33,16 @@ fn send(socket: &OsStr, lines: &str) -> io::Result<()> {
 
 /// Whether systemd is stopping the whole machine, and not only this process's unit.
 pub async fn is_shutting_down() -> bool {
-    if std::env::var_os("NOTIFY_SOCKET").is_none() {
+    std::env::var_os("NOTIFY_SOCKET").is_some() && blocking(is_stopping).await
+}
+
+/// The same for a unit that does not report to systemd. Blocks.
+pub(crate) fn is_stopping() -> bool {
+    if std::env::var_os("INVOCATION_ID").is_none() && std::env::var_os("NOTIFY_SOCKET").is_none() {
         return false;
     }
-    let mut systemctl = tokio::process::Command::new("systemctl");
-    let said = systemctl.arg("is-system-running").env_remove("NOTIFY_SOCKET").output().await;
+    let mut systemctl = std::process::Command::new("systemctl");
+    let said = systemctl.arg("is-system-running").env_remove("NOTIFY_SOCKET").output();
     said.inspect_err(|e| tracing::warn!("can't ask systemd whether the machine is shutting down: {e}"))
         .is_ok_and(|said| said.stdout.trim_ascii() == b"stopping")
 }

@@ -105,8 +105,14 @@ pub async fn execute(
             app_steps::stop(containers, service, *epoch).await?;
         }
         Step::Stop { epoch } => stop(containers, service, *epoch).await?,
-        Step::Kill if containers.runs_as_app(service) => app_steps::kill(containers, service).await?,
-        Step::Kill => kill(containers, service).await?,
+        Step::Kill => {
+            containers.guard.end_pause(service).await;
+            if containers.runs_as_app(service) {
+                app_steps::kill(containers, service).await?;
+            } else {
+                kill(containers, service).await?;
+            }
+        }
         Step::Detach { volumes: unwanted, force } => {
             if !force {
                 end_unlisted(containers, service).await?;

@@ -1,5 +1,5 @@
 //! The daemon's side of the guard's socket: shows the guard that the daemon is alive, registers what to kill, gives
-//! leases back, and learns what was fenced.
+//! leases back, ends pauses that can't go on, and learns what was fenced.
 
 use super::observed::SharedObserved;
 use crate::ingress::address_release::AddressRelease;
@@ -9,9 +9,13 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use thermidor_fence::lease_page::ADDRESS;
+use thermidor_host::slowness::stretched_less;
 use thermidor_host::ticks::{next_tick, within};
 use thermidor_ingress::IngressStatus;
-use thermidor_machine::guard::{Call, GuardClient, GuardReply, StatusReply, end_unguarded};
+use thermidor_machine::guard::{
+    Call, GuardClient, GuardReply, PauseRules, StatusReply, end_pauses, end_unguarded,
+};
+use thermidor_model::spec::VolumeDriver;
 use thermidor_model::{NodeId, ServiceName, State};
 use thermidor_planner::placement::START_GUARD;
 use thermidor_raft::{Leadership, StateWatch};
@@ -32,6 +36,9 @@ const AGAIN: Duration = Duration::from_millis(100);
 
 /// How long the guard may take to answer for the first time before that is a trouble.
 const FIRST_ANSWER_MAX: Duration = Duration::from_secs(5);
+
+/// How long frozen services stay paused without a guard. One that only restarts is back sooner.
+const GUARD_RETURN_TIMEOUT: Duration = Duration::from_secs(5);
 
 const NO_ANSWER: &str = "the guard does not answer";
 
@@ -130,6 +137,23 @@ impl GuardConnection {
         Ok(())
     }
 
+    /// Ends a service's lease if it is paused: a process that waits for its volume can't die before.
+    pub async fn end_pause(&self, service: &ServiceName) {
+        let Some(lease) = self.shared.lock().services.of(service).paused_lease else { return };
+        if let Err(e) = self.done(&Call::GiveUp { service: service.clone(), epoch: lease.epoch }).await {
+            warn!(%service, "can't end its pause: {e:#}");
+        }
+    }
+
+    /// The reconciler then kills the services.
+    fn end_pauses_without_guard(&self, missing_for: Duration) {
+        match end_pauses(&self.run_dir, missing_for < stretched_less(GUARD_RETURN_TIMEOUT)) {
+            Ok(ended) if ended.is_empty() => {}
+            Ok(_) => self.shared.wake.notify_one(),
+            Err(e) => warn!("can't end the paused leases without the guard: {e}"),
+        }
+    }
+
     /// Sets the home's floating address.
     pub async fn set_floating_address(&self, ip: Option<std::net::IpAddr>, prefix: u8) -> anyhow::Result<()> {
         let call = Call::Address { ip, prefix, interface: None };
@@ -174,12 +198,21 @@ impl GuardConnection {
         let mut release = AddressRelease::default();
         let (mut known, began) = (None, Instant::now());
         let mut hello_at = began;
+        let mut told_rules = None;
+        let mut answered_at = began;
         loop {
             let rights = Rights::of(&state.borrow_and_update(), node);
             let leader = leadership.borrow_and_update().leader;
             let is_new_leader = leader.is_some() && leader != known;
             let hello = if is_new_leader || rights.has_more_than(&asked) { Call::Ask } else { Call::Hello };
+            let is_shutting_down = self.shared.lock().shutdown_began.is_some();
+            let rules = pause_rules(&state.borrow(), is_shutting_down);
             let looked = async {
+                // They are repeated, because a guard may have lost them.
+                if told_rules.as_ref() != Some(&rules) || Instant::now() >= hello_at {
+                    self.done(&Call::PauseRules(rules.clone())).await?;
+                    told_rules = Some(rules);
+                }
                 if hello == Call::Ask || Instant::now() >= hello_at {
                     self.done(&hello).await?;
                     let absent_max_ms = state.borrow().timing.daemon_absent_max_ms;
@@ -189,17 +222,24 @@ impl GuardConnection {
                 known = leader.or(known);
                 let status = self.status().await?;
                 let home = state.borrow();
+                for call in lost_pauses(&home, node, &status.paused) {
+                    self.done(&call).await?;
+                }
                 self.release_address_if_due(&mut release, &home, node, &status).await?;
                 anyhow::Ok(status)
             };
             match looked.await {
-                Ok(status) => note(&self.shared, status),
+                Ok(status) => {
+                    answered_at = Instant::now();
+                    note(&self.shared, status);
+                }
                 // After a boot both start at the same time.
                 Err(_) if known.is_none() && began.elapsed() < FIRST_ANSWER_MAX => {
                     tokio::time::sleep(AGAIN).await;
                     continue;
                 }
                 Err(e) => {
+                    self.end_pauses_without_guard(answered_at.elapsed());
                     let why = format!("{e:#}. Without it nothing runs here: `{START_GUARD}` starts it");
                     if self.shared.lock().note_missing_guard(why) {
                         self.shared.wake.notify_one();
@@ -222,6 +262,26 @@ impl GuardConnection {
             }
         }
     }
+}
+
+fn pause_rules(state: &State, is_shutting_down: bool) -> PauseRules {
+    let shared = state.volumes.values().filter(|volume| matches!(volume.driver, VolumeDriver::Shared { .. }));
+    let unpausable = shared.map(|volume| volume.service.clone()).collect();
+    PauseRules { unpausable, is_shutting_down, daemon_pid: Some(std::process::id()) }
+}
+
+/// The calls that end those paused epochs that are over according to the state. A state that lags behind ends none.
+fn lost_pauses(state: &State, node: NodeId, paused: &BTreeMap<String, u64>) -> Vec<Call> {
+    let lost = |(name, &epoch): (&String, &u64)| {
+        let is_over = |latest: u64, holder| latest > epoch || (latest == epoch && holder != Some(node));
+        if name == ADDRESS {
+            return is_over(state.address.epoch, state.address.holder)
+                .then_some(Call::ReleaseAddress { epoch });
+        }
+        let (service, placed) = state.services.get_key_value(name.as_str())?;
+        is_over(placed.epoch, placed.active).then(|| Call::GiveUp { service: service.clone(), epoch })
+    };
+    paused.iter().filter_map(lost).collect()
 }
 
 /// What the applied state entitles a radiator to: epochs of services and of the address.
@@ -268,6 +328,39 @@ fn note(shared: &SharedObserved, status: StatusReply) {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use thermidor_model::testing::{box_volume, mail, serving_home};
+
+    #[test]
+    fn only_a_service_on_a_shared_file_system_is_never_paused() {
+        let mut state = serving_home(3, 1);
+        let shared = VolumeDriver::Shared { path: "/mnt/nas".into() };
+        for (driver, is_killed) in
+            [(VolumeDriver::Replicated, false), (VolumeDriver::Local, false), (shared, true)]
+        {
+            state.volumes.get_mut(&box_volume()).unwrap().driver = driver;
+            assert_eq!(pause_rules(&state, false).unpausable.contains(&mail()), is_killed);
+        }
+    }
+
+    #[test]
+    fn a_pause_is_given_up_once_the_state_shows_that_its_epoch_is_over() {
+        let paused = BTreeMap::from([("mail".to_owned(), 4), (ADDRESS.to_owned(), 4)]);
+        let both = vec![Call::ReleaseAddress { epoch: 4 }, Call::GiveUp { service: mail(), epoch: 4 }];
+        for (epoch, holder, is_over) in [
+            (4, Some(1), false),
+            (3, Some(2), false),
+            (4, None, true),
+            (5, Some(2), true),
+            (5, Some(1), true),
+        ] {
+            let mut state = serving_home(3, 1);
+            let placed = state.services.get_mut(&mail()).unwrap();
+            (placed.epoch, placed.active) = (epoch, holder);
+            (state.address.epoch, state.address.holder) = (epoch, holder);
+            let expected = if is_over { both.clone() } else { Vec::new() };
+            assert_eq!(lost_pauses(&state, 1, &paused), expected, "{epoch} {holder:?}");
+        }
+    }
 
     #[tokio::test]
     async fn what_has_ended_without_its_guard_is_reported_and_not_given_back() {

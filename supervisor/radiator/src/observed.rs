@@ -2,6 +2,7 @@
 
 mod apps;
 mod lifecycle;
+mod pauses;
 mod report;
 mod service;
 
@@ -180,6 +181,7 @@ impl Observed {
             engine_answers: self.engine_trouble.is_none(),
             devices: self.devices.clone(),
             leases,
+            paused: self.services.select(|it| it.paused_lease.map(|lease| lease.epoch)),
             fenced: self.services.select(|it| it.fenced),
             lacks_guard: self.missing_guard.is_some(),
             resting: self.services.names_where(|it| it.backoff_end(now).is_some()),

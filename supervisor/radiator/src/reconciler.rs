@@ -88,6 +88,7 @@ pub async fn run(containers: Containers, volumes: Volumes) {
         if last_comparison.note(&leases, now) {
             shared.leases_changed.notify_one();
         }
+        containers.note_pauses();
         containers.follow_apps();
         part_tests.begin_wanted(&containers);
         let (mut steps, rests) = next_steps(node.id(), &shared, &home, leases, now);

@@ -2,8 +2,9 @@
 
 use std::time::{Duration, Instant};
 use thermidor_heat::thermostat::ThermostatStop;
-use thermidor_host::slowness::stretched;
+use thermidor_host::slowness::{stretched, stretched_less};
 use thermidor_host::ticks::within;
+use thermidor_machine::guard::LAST_WAIT;
 use thermidor_machine::systemd;
 use thermidor_planner::placement::awaited_at_shutdown;
 use thermidor_radiator::leader::Leader;
@@ -47,9 +48,30 @@ pub async fn hand_over(node: &Node, leader: &Leader, shared: &SharedObserved, th
     // From now on nothing moves here. Nothing leaves yet, because the heater's plug may need one of the services.
     shared.lock().shutdown_began = Some(Instant::now() + HANDOVER_MAX);
     shared.report_now.notify_one();
+    shared.leases_changed.notify_one();
     thermostat.end_heat().await;
-    let (began, limit) = (Instant::now(), stretched(HANDOVER_MAX));
-    systemd::notify(&format!("EXTEND_TIMEOUT_USEC={}", (limit + HANDOVER_MAX).as_micros()));
+    let limit = stretched(HANDOVER_MAX);
+    systemd::notify(&format!("EXTEND_TIMEOUT_USEC={}", (limit + 2 * HANDOVER_MAX).as_micros()));
+
+    // The leader may be back in a moment, and may also be lost during the handover.
+    wait_for_pauses(shared).await;
+    wait_for_handover(node, leader, shared, limit).await;
+    wait_for_pauses(shared).await;
+}
+
+/// Returns once every paused lease is renewed, or the guard has ended it. The engine could not stop a paused service.
+async fn wait_for_pauses(shared: &SharedObserved) {
+    let began = Instant::now();
+    while shared.lock().has_paused_lease() {
+        if began.elapsed() > stretched_less(2 * LAST_WAIT) {
+            return warn!("the shutdown no longer waits for the paused services");
+        }
+        tokio::time::sleep(LOOK_EVERY).await;
+    }
+}
+
+async fn wait_for_handover(node: &Node, leader: &Leader, shared: &SharedObserved, limit: Duration) {
+    let began = Instant::now();
     shared.lock().shutdown_began = Some(began);
     let (mut heard, mut told) = (began, String::new());
     while began.elapsed() < limit {

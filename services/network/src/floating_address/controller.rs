@@ -71,10 +71,10 @@ impl AddressController {
         });
     }
 
-    /// Sets the epoch in which the lease is held; `None`: it is not held.
+    /// Sets the epoch in which the lease is held; `None`: it is not held, which is always followed by a report.
     pub fn set_epoch(&self, epoch: Option<u64>) {
         self.wanted.send_if_modified(|wanted| {
-            let changed = wanted.epoch != epoch;
+            let changed = wanted.epoch != epoch || epoch.is_none();
             wanted.epoch = epoch;
             changed
         });

@@ -1,7 +1,7 @@
 //! What to kill for each service. Stored in the run folder, so that a restarted guard knows it before the daemon
 //! connects.
 
-use super::REGISTRY_FILE;
+use super::{PauseRules, REGISTRY_FILE};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::io;
@@ -26,6 +26,8 @@ pub struct FenceRegistry {
     pub services: BTreeMap<ServiceName, RegisteredService>,
     /// The home's floating address.
     pub address: Option<Floating>,
+    #[serde(default)]
+    pub pause_rules: PauseRules,
 }
 
 impl FenceRegistry {

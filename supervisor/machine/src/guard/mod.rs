@@ -1,8 +1,9 @@
-//! The guard: `thermidor guard` holds this radiator's leases and fences services that have lost theirs. It keeps its
-//! memory locked and touches no disk after its start (the run folder is on a memory file system), so that it keeps its
-//! leases on a busy machine. A thread apart from all that keeps the services' firewall rules.
+//! The guard: `thermidor guard` holds this radiator's leases, pauses services whose leases run out, and fences those that
+//! have lost theirs. It keeps its memory locked and touches no disk after its start (the run folder is on a memory file
+//! system), so that it keeps its leases on a busy machine. A thread apart from all that keeps the services' firewall rules.
 
 mod fence_targets;
+mod pause_rules;
 mod protocol;
 mod realtime;
 mod run;
@@ -13,10 +14,11 @@ mod unconfined;
 mod unguarded;
 
 pub use fence_targets::FenceRegistry;
+pub use pause_rules::{LAST_WAIT, PauseRules};
 pub use protocol::{Call, GuardClient, GuardReply, StatusLease, StatusReply};
 pub use realtime::raise;
 pub use run::{GuardError, run};
-pub use unguarded::end_unguarded;
+pub use unguarded::{end_pauses, end_unguarded};
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;

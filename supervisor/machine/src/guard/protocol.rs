@@ -1,7 +1,8 @@
 //! Messages between daemon and guard on the guard's socket: one JSON object a line.
 
-use super::SOCKET_FILE;
+use super::{PauseRules, SOCKET_FILE};
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 use std::io;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
@@ -22,11 +23,13 @@ const ANSWER_MAX: Duration = Duration::from_secs(2);
 pub enum Call {
     /// The daemon is alive. Sent more often than `daemon_absent_max_ms`.
     Hello,
+    /// Replaces the rules for pauses.
+    PauseRules(PauseRules),
     /// The home has made this radiator active, or holder of the address: request the lease now.
     Ask,
     /// What to kill when the lease of this epoch is lost, while only the engine knows the control group. Sent *before*
-    /// the container starts. Refused if that epoch is not held here: then the container must not be started. Otherwise
-    /// like `Register`.
+    /// the container starts. Refused if that epoch is neither held nor paused here: then the container must not be
+    /// started. Otherwise like `Register`.
     Starting {
         service: ServiceName,
         epoch: u64,
@@ -34,7 +37,7 @@ pub enum Call {
         container: String,
     },
     /// The control group of the running container. Sent again each time the socket was reopened. Refused if that epoch
-    /// is not held here. Everything in the control group of an epoch that is not held is killed until the service is
+    /// is neither held nor paused here. Everything in the control group of such an epoch is killed until the service is
     /// registered again or released.
     Register {
         service: ServiceName,
@@ -47,6 +50,11 @@ pub enum Call {
     /// The daemon has stopped the service in an orderly way: nothing of it runs and its volumes are detached. The lease
     /// is given back.
     Release {
+        service: ServiceName,
+        epoch: u64,
+    },
+    /// This epoch and older ones can't go on here: they end on the page, and the service is killed.
+    GiveUp {
         service: ServiceName,
         epoch: u64,
     },
@@ -82,6 +90,9 @@ pub enum GuardReply {
 pub struct StatusReply {
     /// The leases that it holds, and those that it fences.
     pub leases: Vec<StatusLease>,
+    /// The epochs of the leases that are paused, by service or `@address`.
+    #[serde(default)]
+    pub paused: BTreeMap<String, u64>,
     /// Whether the daemon counts as alive.
     pub daemon_alive: bool,
     /// ms since the leader last answered; `None`: it never has.

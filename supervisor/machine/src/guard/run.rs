@@ -1,20 +1,24 @@
-//! The guard's owner loop: asks for leases, writes the lease page, fences.
+//! The guard's owner loop: asks for leases, writes the lease page, pauses and fences.
 
 use super::fence_targets::{FenceRegistry, RegisteredService};
+use super::pause_rules::{LAST_WAIT, PauseWatch};
 use super::protocol::{Call, GuardReply, StatusLease, StatusReply};
 use super::socket::{self, PendingCall};
 use super::unconfined::kill_confined;
 use super::{GuardOptions, SOCKET_FILE};
 use crate::filler_floors::{FloorsWatch, throttle_left_over};
+use crate::systemd;
 use std::fmt::Display;
 use std::future::Future;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
-use thermidor_fence::lease_page::{ADDRESS, LeasePage, PageLease};
-use thermidor_fence::{FenceError, FenceTarget};
+use thermidor_fence::lease_page::{ADDRESS, LeasePage, PageLease, Standing};
+use thermidor_fence::{FenceError, FenceTarget, FreezerKeeper, Halt, Halts};
 use thermidor_host::clock::{boottime_ns, suspended_ns};
 use thermidor_host::error_chain::chain;
+use thermidor_host::slowness::stretched_less;
+use thermidor_host::threads::blocking;
 use thermidor_model::ServiceName;
 use thermidor_model::lease::{Holder, HolderAction, LeaseScope, LeaseStatus};
 use thermidor_model::telemetry::{LeaseGrant, LeaseRequest};
@@ -53,6 +57,9 @@ pub enum GuardError {
     /// Nothing would add or remove the floating address.
     #[error("can't start the thread that adds and removes the floating address")]
     AddressController(#[source] io::Error),
+    /// Services would run on without their leases.
+    #[error("can't start the thread that freezes services")]
+    FreezerKeeper(#[source] io::Error),
     /// Services would lose their rules while the daemon is down.
     #[error("can't start the thread that keeps the services' firewall rules")]
     RulesKeeper(#[source] io::Error),
@@ -96,7 +103,7 @@ where
     let calm_pause = renew.period() * CALM_EVERY;
     let mut floors = FloorsWatch::default();
     loop {
-        // Before anything else, also after a freeze: what has lost its lease is fenced.
+        // Before anything else, also after a freeze: what has no lease is paused or fenced.
         guard.tick();
         turned_ns = log_delay(turned_ns, if rests { calm_pause } else { renew.period() });
         if floors.is_abandoned(&guard.options.run_dir, Instant::now().into_std()) {
@@ -118,6 +125,7 @@ where
                 Ok((sent_ns, answer)) => guard.answered(sent_ns, answer),
                 Err(e) => tracing::error!(error = %e, "a request to the leader failed"),
             },
+            Some(service) = guard.freezer.next_failure() => guard.end_pause(&LeaseScope::Service(service)),
             Some(kept) = guard.keeper.changed() => guard.kept(kept),
             _ = renew.tick(), if !rests => {
                 guard.renew();
@@ -144,6 +152,11 @@ where
                 }
             });
         }
+    }
+
+    let has_leases = guard.holder.scopes().next().is_some();
+    if has_leases && (guard.registry.pause_rules.is_shutting_down || blocking(systemd::is_stopping).await) {
+        guard.outlast_leases().await;
     }
     Ok(())
 }
@@ -182,6 +195,9 @@ struct Guard {
     kills: JoinSet<Killed>,
     /// Services that a thread is killing now.
     killing: std::collections::BTreeSet<ServiceName>,
+    freezer: FreezerKeeper,
+    /// Set while a lease is paused.
+    pause_watch: Option<PauseWatch>,
     keeper: AddressController,
     ask_now: bool,
     /// Renewals skipped since the last request, while there was nothing to renew.
@@ -207,6 +223,7 @@ impl Guard {
         let registry = FenceRegistry::load(&options.run_dir);
         let now = boottime_ns();
         let mut holder = Holder::new(options.node, options.timing, now);
+        let mut to_fence = Vec::new();
         for (name, held) in left {
             let right = match ServiceName::new(name.clone()) {
                 Ok(service) => LeaseScope::Service(service),
@@ -217,22 +234,28 @@ impl Guard {
                 }
             };
             // An earlier guard may have ended a lease without living long enough to kill the service, so it is fenced
-            // again: a lease that ended in the past is due at once.
+            // again.
             let maybe_alive = match &right {
                 LeaseScope::Service(service) => {
                     registry.services.get(service).is_some_and(|r| r.epoch <= held.epoch)
                 }
                 LeaseScope::Address => true,
             };
-            let until_ns = if maybe_alive { held.until_ns.max(1) } else { held.until_ns };
-            holder.resume(right, held.epoch, until_ns);
+            if maybe_alive && held.until_ns == 0 {
+                holder.resume(right.clone(), held.epoch, 1);
+                to_fence.extend(holder.give_up(&right, held.epoch));
+            } else {
+                holder.resume(right, held.epoch, held.until_ns);
+            }
         }
+
         let resumed = match holder.status(&LeaseScope::Address, now) {
             LeaseStatus::Held { epoch, .. } => Some(epoch),
             _ => None,
         };
         let keeper = AddressController::start(registry.address.clone(), resumed)
             .map_err(GuardError::AddressController)?;
+        let freezer = FreezerKeeper::start(&options.run_dir).map_err(GuardError::FreezerKeeper)?;
         let mut guard = Self {
             options,
             holder,
@@ -240,6 +263,8 @@ impl Guard {
             registry,
             kills: JoinSet::new(),
             killing: Default::default(),
+            freezer,
+            pause_watch: None,
             keeper,
             ask_now: true,
             skipped: 0,
@@ -248,14 +273,104 @@ impl Guard {
             kill_trouble: None,
             address_trouble: None,
         };
-        guard.tick();
+
+        // The sweep comes before the first tick, which would thaw what an earlier guard has frozen and nobody is killing.
+        guard.obey(to_fence);
         guard.sweep();
+        guard.tick();
         Ok(guard)
     }
 
     fn tick(&mut self) {
         let changes = self.holder.tick(boottime_ns(), suspended_ns());
         self.obey(changes);
+        self.end_pauses_if_due();
+        self.freezer.set(self.halts());
+    }
+
+    /// The paused rights with their epochs.
+    fn paused(&self, now: u64) -> Vec<(LeaseScope, u64)> {
+        let paused = |right: &LeaseScope| match self.holder.status(right, now) {
+            LeaseStatus::Paused { epoch } => Some((right.clone(), epoch)),
+            _ => None,
+        };
+        self.holder.scopes().filter_map(paused).collect()
+    }
+
+    fn end_pauses_if_due(&mut self) {
+        let paused = self.paused(boottime_ns());
+        if paused.is_empty() {
+            self.pause_watch = None;
+            return;
+        }
+
+        let watch = self.pause_watch.get_or_insert_default();
+        let are_over = watch.is_over(&self.registry.pause_rules, Instant::now().into_std());
+        for (right, epoch) in paused {
+            // The daemon ends a lease on the page while the guard does not answer.
+            let has_ended = self.page.standing(page_name(&right), epoch) == Standing::Ended;
+            if are_over || has_ended || self.registry.pause_rules.forbid(&right) {
+                self.give_up(&right, epoch);
+            }
+        }
+    }
+
+    /// At a shutdown no guard follows, so a lease that runs out must end, or its volume could not be unmounted. One that is
+    /// still held gets its time for a clean unmount.
+    async fn outlast_leases(&mut self) {
+        let limit = Instant::now() + stretched_less(2 * LAST_WAIT);
+        loop {
+            self.tick();
+            let (now, is_late) = (boottime_ns(), Instant::now() >= limit);
+            let mut holds_one = false;
+            for right in Vec::from_iter(self.holder.scopes().cloned()) {
+                match self.holder.status(&right, now) {
+                    LeaseStatus::Held { .. } if !is_late => holds_one = true,
+                    LeaseStatus::Held { epoch, .. } | LeaseStatus::Paused { epoch } => {
+                        self.give_up(&right, epoch)
+                    }
+                    LeaseStatus::Fencing { .. } | LeaseStatus::None => {}
+                }
+            }
+            if !holds_one {
+                return;
+            }
+            tokio::time::sleep(self.until_due()).await;
+        }
+    }
+
+    fn end_pause(&mut self, right: &LeaseScope) {
+        if let LeaseStatus::Paused { epoch } = self.holder.status(right, boottime_ns()) {
+            self.give_up(right, epoch);
+        }
+    }
+
+    fn give_up(&mut self, right: &LeaseScope, epoch: u64) {
+        let changes = self.holder.give_up(right, epoch);
+        self.obey(changes);
+    }
+
+    /// The registered services that must not run now.
+    fn halts(&self) -> Halts {
+        let now = boottime_ns();
+        let halt = |(service, registered): (&ServiceName, &RegisteredService)| {
+            let halt = match self.holder.status(&LeaseScope::Service(service.clone()), now) {
+                LeaseStatus::Fencing { .. } => Halt::Dying,
+                _ if self.killing.contains(service) => Halt::Dying,
+                LeaseStatus::Paused { .. } => Halt::Paused,
+                LeaseStatus::Held { .. } | LeaseStatus::None => return None,
+            };
+            Some((service.clone(), (registered.place.clone(), halt)))
+        };
+        self.registry.services.iter().filter_map(halt).collect()
+    }
+
+    /// The epoch that is held or paused: what runs in it is not killed.
+    fn live_epoch(&self, right: &LeaseScope, now: u64) -> Option<u64> {
+        match self.holder.status(right, now) {
+            LeaseStatus::Held { epoch, .. } | LeaseStatus::Paused { epoch } => Some(epoch),
+            LeaseStatus::Fencing { .. } | LeaseStatus::None => None,
+        }
     }
 
     fn is_calm(&self) -> bool {
@@ -289,8 +404,17 @@ impl Guard {
                 if ms > self.options.timing.renew_ms * 2 {
                     tracing::debug!(ms, "the leader's answer was slow");
                 }
+
+                // This process may have stood still since its last tick, and not every lease may be renewed after that.
+                self.tick();
+                let paused = self.paused(boottime_ns());
                 let changes = self.holder.granted(sent_ns, boottime_ns(), &grant);
                 self.obey(changes);
+                for (right, epoch) in paused {
+                    if self.holder.holds(&right, epoch, boottime_ns()) {
+                        tracing::info!(%right, epoch, "its lease is renewed, so it goes on");
+                    }
+                }
             }
             Err(why) => {
                 if self.unanswered.is_none() {
@@ -301,19 +425,17 @@ impl Guard {
         }
     }
 
-    /// Every lost lease is ended on the page before the first kill begins.
-    fn obey(&mut self, mut changes: Vec<HolderAction>) {
-        for change in changes.clone() {
-            if let HolderAction::Pause { right, epoch } = change {
-                changes.extend(self.holder.give_up(&right, epoch));
-            }
-        }
+    /// Every lost lease is ended on the page before the first kill begins. Services are frozen and thawed by the next tick.
+    fn obey(&mut self, changes: Vec<HolderAction>) {
         for change in &changes {
             let (right, held) = match change {
                 HolderAction::Serve { right, epoch, until_ns } => {
                     (right, PageLease { epoch: *epoch, until_ns: *until_ns })
                 }
-                HolderAction::Pause { .. } => continue,
+                HolderAction::Pause { right, epoch } => {
+                    tracing::warn!(%right, epoch, "pausing it, because its lease was not renewed");
+                    continue;
+                }
                 HolderAction::Fence { right, epoch, why } => {
                     tracing::warn!(%right, epoch, why, "fencing a lost lease");
                     (right, PageLease { epoch: *epoch, until_ns: 0 })
@@ -326,8 +448,9 @@ impl Guard {
                 HolderAction::Serve { right: LeaseScope::Address, epoch, .. } => {
                     self.keeper.set_epoch(Some(epoch))
                 }
+                HolderAction::Pause { right: LeaseScope::Address, .. }
+                | HolderAction::Fence { right: LeaseScope::Address, .. } => self.keeper.set_epoch(None),
                 HolderAction::Serve { .. } | HolderAction::Pause { .. } => {}
-                HolderAction::Fence { right: LeaseScope::Address, .. } => self.keeper.set_epoch(None),
                 HolderAction::Fence { right: LeaseScope::Service(service), epoch, .. } => {
                     self.fence(service, epoch)
                 }
@@ -380,8 +503,8 @@ impl Guard {
         }
     }
 
-    /// Kills everything in control groups that are registered for an epoch not held here: a container that Docker
-    /// started too late, one that could not be killed at once, one from before this guard. If a newer epoch is held
+    /// Kills everything in control groups that are registered for an epoch neither held nor paused here: a container that
+    /// Docker started too late, one that could not be killed at once, one from before this guard. If a newer epoch is held
     /// here, the group is left alone: a container keeps its control group from start to start, and the newer start
     /// happens there before it can be registered.
     fn sweep(&mut self) {
@@ -390,7 +513,7 @@ impl Guard {
         for (service, registered) in &self.registry.services {
             let right = LeaseScope::Service(service.clone());
             let lease_status = self.holder.status(&right, now);
-            let served = matches!(lease_status, LeaseStatus::Held { epoch, .. } if epoch >= registered.epoch);
+            let served = self.live_epoch(&right, now).is_some_and(|epoch| epoch >= registered.epoch);
             if !self.killing.contains(service) && !served {
                 unserved.push((service, registered, lease_status));
             }
@@ -437,6 +560,11 @@ impl Guard {
         }
         let done = match call {
             Call::Hello => Ok(()),
+            Call::PauseRules(rules) if rules == self.registry.pause_rules => Ok(()),
+            Call::PauseRules(rules) => {
+                self.registry.pause_rules = rules;
+                self.keep()
+            }
             Call::Ask => {
                 self.ask_now = true;
                 Ok(())
@@ -452,9 +580,12 @@ impl Guard {
                 now,
             ),
             Call::Release { service, epoch } => self.release(service, epoch),
+            Call::GiveUp { service, epoch } => {
+                self.give_up(&LeaseScope::Service(service), epoch);
+                Ok(())
+            }
             Call::ReleaseAddress { epoch } => {
-                let changes = self.holder.give_up(&LeaseScope::Address, epoch);
-                self.obey(changes);
+                self.give_up(&LeaseScope::Address, epoch);
                 Ok(())
             }
             Call::Address { ip, prefix, interface } => {
@@ -474,10 +605,11 @@ impl Guard {
         new.place.check().map_err(|e| e.to_string())?;
         let right = LeaseScope::Service(service.clone());
         let refused = Err(format!("{service}: this radiator may not run it now"));
-        let held = self.holder.holds(&right, new.epoch, now);
+        let live_epoch = self.live_epoch(&right, now);
+        let is_live = live_epoch == Some(new.epoch);
         let old = self.registry.services.get(&service).cloned();
         if let Some(old) = old.filter(|old| *old != new) {
-            if !held && (old.epoch > new.epoch || self.holder.holds(&right, old.epoch, now)) {
+            if !is_live && (old.epoch > new.epoch || live_epoch == Some(old.epoch)) {
                 return refused; // what rightly runs is not to be forgotten for a stale word
             }
             if !old.place.is_same(&new.place) && !old.place.is_empty().unwrap_or(false) {
@@ -486,7 +618,7 @@ impl Guard {
         }
         self.registry.services.insert(service, new);
         self.keep()?;
-        if held {
+        if is_live {
             return Ok(());
         }
         self.sweep();
@@ -506,7 +638,7 @@ impl Guard {
         if !self.holder.release(&right, epoch) {
             return Err(format!("{service} is being stopped by force"));
         }
-        if !matches!(self.holder.status(&right, 0), LeaseStatus::Held { .. }) {
+        if self.live_epoch(&right, boottime_ns()).is_none() {
             self.write_page(&right, PageLease { epoch, until_ns: 0 });
         }
         self.registry.services.remove(&service);
@@ -522,8 +654,8 @@ impl Guard {
         let lease = |right: &LeaseScope| {
             let (epoch, left_ms) = match self.holder.status(right, now) {
                 LeaseStatus::Held { epoch, until_ns } => (epoch, until_ns.saturating_sub(now) / MS),
-                LeaseStatus::Paused { epoch } | LeaseStatus::Fencing { epoch } => (epoch, 0),
-                LeaseStatus::None => return None,
+                LeaseStatus::Fencing { epoch } => (epoch, 0),
+                LeaseStatus::Paused { .. } | LeaseStatus::None => return None,
             };
             let registered = match right {
                 LeaseScope::Service(service) => self.registry.services.get(service),
@@ -541,6 +673,11 @@ impl Guard {
         let unanswered = self.unanswered.as_ref().map(|why| format!("no leader answers: {why}"));
         StatusReply {
             leases: self.holder.scopes().filter_map(lease).collect(),
+            paused: self
+                .paused(now)
+                .iter()
+                .map(|(right, epoch)| (page_name(right).to_owned(), *epoch))
+                .collect(),
             daemon_alive: self.holder.daemon_alive(now),
             answered_ago_ms: self.answered_ns.map(|at| now.saturating_sub(at) / MS),
             troubles: troubles.into_iter().flatten().cloned().chain(unanswered).collect(),

@@ -1,14 +1,15 @@
 //! Tests the guard with a scripted leader and real processes in control groups, and as a separate process that is frozen
 //! and killed.
 
-use super::{Call, GuardClient, GuardOptions, GuardReply, StatusReply, run};
+use super::{Call, GuardClient, GuardOptions, GuardReply, PauseRules, StatusReply, end_pauses, run};
 use parking_lot::Mutex;
 use rustix::process::{Pid, Signal, kill_process};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command};
 use std::sync::Arc;
 use std::time::Duration;
-use thermidor_fence::lease_page::LeasePage;
+use thermidor_fence::lease_page::{LeasePage, PageLease, Standing};
+use thermidor_fence::{PausedCgroup, is_frozen};
 use thermidor_model::ServiceName;
 use thermidor_model::telemetry::{LeaseGrant, LeaseRequest};
 use thermidor_model::timing::Timing;
@@ -46,7 +47,19 @@ struct Container {
 
 impl Container {
     fn new(name: &str) -> Self {
-        Self::at(own_cgroup("pids", name))
+        Self::at(own_cgroup("freezer", name))
+    }
+
+    /// One in each version of control groups that this machine has.
+    fn in_each_version(name: &str) -> Vec<Self> {
+        let own = own_cgroup("freezer", name);
+        let unified = own_cgroup("unified", name);
+        let others = Some(unified).filter(|path| path.parent().is_some_and(|root| root.ends_with("unified")));
+        [own].into_iter().chain(others).map(Self::at).collect()
+    }
+
+    fn is_frozen(&self) -> bool {
+        is_frozen(&self.cgroup)
     }
 
     fn at(cgroup: PathBuf) -> Self {
@@ -76,6 +89,8 @@ impl Container {
 impl Drop for Container {
     fn drop(&mut self) {
         let _ = self.child.kill();
+        // In version 1 a frozen process does not die.
+        let _ = std::fs::write(self.cgroup.join("freezer.state"), "THAWED");
         let _ = self.child.wait();
         let _ = std::fs::remove_dir(&self.cgroup);
     }
@@ -86,6 +101,8 @@ impl Drop for Container {
 struct Script {
     /// The epoch that mail gets a lease for; `None`: the leader does not answer.
     epoch: Option<u64>,
+    /// Whether the leader answers that the epoch is over, instead of granting it.
+    is_lost: bool,
     requests: Vec<LeaseRequest>,
     /// A control group that must be empty when mail's lease is given back.
     empty_when_returned: Option<PathBuf>,
@@ -105,7 +122,9 @@ fn ask(script: &Scripted, request: LeaseRequest) -> Result<LeaseGrant, String> {
     script.requests.push(request.clone());
     let epoch = script.epoch.ok_or("the leader is away")?;
     let mut grant = LeaseGrant { lease_ms: Timing::default().lease_ms, ..LeaseGrant::default() };
-    if request.daemon_alive && request.returned.get(&mail()) != Some(&epoch) {
+    if script.is_lost {
+        grant.lost = request.paused;
+    } else if request.daemon_alive && request.returned.get(&mail()) != Some(&epoch) {
         grant.services.insert(mail(), epoch);
     }
     Ok(grant)
@@ -150,7 +169,45 @@ impl Guarded {
     }
 
     fn grants(&self, epoch: Option<u64>) {
-        self.script.lock().epoch = epoch;
+        let mut script = self.script.lock();
+        (script.epoch, script.is_lost) = (epoch, false);
+    }
+
+    fn takes_away(&self, epoch: u64) {
+        let mut script = self.script.lock();
+        (script.epoch, script.is_lost) = (Some(epoch), true);
+    }
+
+    /// A guard that has paused this container in epoch 4.
+    async fn pausing(container: &Container) -> Self {
+        let mut guard = Self::new(Timing::default()).await;
+        guard.grants(Some(4));
+        guard.holds(4).await;
+        guard.ok(container.register(4)).await;
+        guard.grants(None);
+        until("the pause", async || container.is_frozen() && guard.is_paused(4)).await;
+        guard
+    }
+
+    fn is_paused(&self, epoch: u64) -> bool {
+        matches!(self.page.standing("mail", epoch), Standing::Paused { .. })
+    }
+
+    async fn end(&mut self) {
+        self.ending.cancel();
+        (&mut self.task).await.unwrap();
+    }
+
+    async fn begin_again(&mut self) {
+        (self.ending, self.task) = Self::begin(self.dir.path(), &self.script, Timing::default());
+        self.client = connected(self.dir.path()).await;
+    }
+
+    /// Waits until the container is dead and its epoch given back.
+    async fn fences(&self, container: &mut Container, epoch: u64) {
+        until("the container's end", async || !container.runs()).await;
+        assert_eq!(self.page.standing("mail", epoch), Standing::Ended);
+        self.given_back(epoch).await;
     }
 
     async fn holds(&self, epoch: u64) {
@@ -261,18 +318,17 @@ async fn a_lost_lease_ends_on_the_page_then_the_container_dies_then_it_is_given_
     guard.ok(container.register(4)).await;
     assert_eq!(guard.status().await.leases[0].cgroup, Some(container.cgroup.clone()));
     assert!(container.runs());
-    guard.grants(None);
+    guard.takes_away(4);
     until("the container's end", async || {
         let runs = container.runs();
-        assert!(runs || !guard.page.holds("mail", 4), "dead while the page still lets it serve");
+        assert!(runs || guard.page.standing("mail", 4) == Standing::Ended, "dead before its lease has ended");
         !runs
     })
     .await;
     guard.given_back(4).await;
     assert!(!guard.script.lock().returned_too_early);
-    assert!(guard.status().await.troubles.iter().any(|t| t.contains("no leader answers")));
 
-    // The leader is back and grants the same epoch: the lease stays lost, and what starts in that epoch is killed.
+    // The leader grants the same epoch: the lease stays lost, and what starts in that epoch is killed.
     guard.grants(Some(4));
     container.restart();
     until("the late container's end", async || !container.runs()).await;
@@ -334,7 +390,7 @@ async fn a_container_whose_lease_is_lost_before_it_is_registered_is_killed_all_t
     tokio::time::sleep(Duration::from_millis(500)).await;
     assert!(container.runs(), "under its lease it is let be, registered or not");
     // The daemon never registers its control group.
-    guard.grants(None);
+    guard.takes_away(4);
     until("the container's end", async || {
         let runs = container.runs();
         assert!(runs || !guard.page.holds("mail", 4), "dead while the page still lets it serve");
@@ -353,12 +409,12 @@ async fn a_container_whose_lease_is_lost_before_it_is_registered_is_killed_all_t
     guard.holds(5).await;
     guard.ok(engine.starting(5)).await;
     container.restart();
-    guard.task.abort();
-    guard.grants(None);
+    guard.end().await;
+    guard.takes_away(5);
     until("the lease's end", async || !guard.page.holds("mail", 5)).await;
     assert!(container.runs());
-    (guard.ending, guard.task) = Guarded::begin(guard.dir.path(), &guard.script, Timing::default());
-    until("the container's end", async || !container.runs()).await;
+    guard.begin_again().await;
+    guard.fences(&mut container, 5).await;
     assert!(monitor.runs());
 }
 
@@ -426,15 +482,14 @@ async fn nonsense_is_refused_and_nothing_but_a_containers_cgroup_is_taken() {
 }
 
 #[tokio::test]
-async fn without_a_daemon_the_lease_ends_and_with_it_again_the_next_epoch_is_taken() {
+async fn without_a_daemon_the_lease_is_paused_and_with_it_again_it_goes_on() {
     let timing = Timing { daemon_absent_max_ms: 400, ..Timing::default() };
     let mut guard = Guarded::new(timing).await;
     guard.grants(Some(4));
     guard.holds_with_daemon(4).await;
-    guard.given_back(4).await;
+    until("the pause", async || guard.is_paused(4)).await;
     assert!(!guard.status().await.daemon_alive, "asking how things stand is no sign of a daemon");
-    guard.grants(Some(5));
-    guard.holds_with_daemon(5).await;
+    guard.holds_with_daemon(4).await;
 }
 
 #[tokio::test]
@@ -451,14 +506,158 @@ async fn a_guard_that_is_restarted_takes_up_its_leases() {
     let known = guard.status().await.leases;
     assert_eq!((known.len(), known[0].epoch, &known[0].cgroup), (1, 4, &Some(container.cgroup.clone())));
     assert!(guard.page.holds("mail", 4) && container.runs());
-    // The lease ended while no guard was running: the next one kills at once, before any daemon connects.
-    guard.task.abort();
+
+    // The lease runs out while no guard runs: the next one freezes the container before any daemon connects.
+    guard.end().await;
     guard.grants(None);
-    until("the lease's end", async || !guard.page.holds("mail", 4)).await;
+    until("the lease's end", async || guard.is_paused(4)).await;
+    assert!(!container.is_frozen());
+    guard.begin_again().await;
+    until("the freeze", async || container.is_frozen()).await;
+
+    // A restart during the pause neither thaws nor kills it.
+    guard.end().await;
+    guard.begin_again().await;
+    tokio::time::sleep(Duration::from_millis(300)).await;
+    assert!(container.is_frozen() && container.runs());
+    guard.grants(Some(4));
+    until("the thaw", async || !container.is_frozen()).await;
     assert!(container.runs());
-    (guard.ending, guard.task) = Guarded::begin(guard.dir.path(), &guard.script, Timing::default());
-    until("the container's end", async || !container.runs()).await;
-    guard.given_back(4).await;
+}
+
+#[tokio::test]
+async fn a_paused_service_goes_on_in_the_same_epoch_whatever_a_backup_does() {
+    for mut container in Container::in_each_version("pause") {
+        let mut guard = Guarded::pausing(&container).await;
+        let status = guard.status().await;
+        assert_eq!((status.paused, status.leases), ([("mail".to_owned(), 4)].into(), vec![]));
+        assert!(status.troubles.iter().any(|it| it.contains("no leader answers")));
+
+        // A new daemon registers it again, a backup ends, and several sweeps pass.
+        guard.ok(container.register(4)).await;
+        let backup = PausedCgroup::begin(Some(guard.dir.path()), &container.cgroup, PATIENCE).await.unwrap();
+        assert!(backup.end().await.unwrap() && container.is_frozen());
+        tokio::time::sleep(Duration::from_millis(500)).await;
+        assert!(container.is_frozen() && container.runs());
+
+        guard.grants(Some(4));
+        until("the thaw", async || !container.is_frozen()).await;
+        assert!(container.runs());
+        assert!(guard.script.lock().requests.iter().all(|request| request.returned.is_empty()));
+    }
+}
+
+#[tokio::test]
+async fn a_paused_service_is_killed_once_the_leader_or_the_daemon_knows_that_it_has_lost() {
+    for mut container in Container::in_each_version("loser") {
+        let guard = Guarded::pausing(&container).await;
+        guard.takes_away(4);
+        guard.fences(&mut container, 4).await;
+        until("the thaw for its next start", async || !container.is_frozen()).await;
+        drop(guard);
+
+        container.restart();
+        let mut guard = Guarded::pausing(&container).await;
+        guard.ok(Call::GiveUp { service: mail(), epoch: 3 }).await;
+        assert!(guard.is_paused(4), "an older epoch was given up");
+        guard.ok(Call::GiveUp { service: mail(), epoch: 4 }).await;
+        guard.fences(&mut container, 4).await;
+    }
+}
+
+#[tokio::test]
+async fn a_container_that_starts_during_a_pause_is_frozen() {
+    let engine = Engine::new("late");
+    let mut guard = Guarded::new(Timing::default()).await;
+    guard.grants(Some(4));
+    guard.holds(4).await;
+    guard.ok(engine.starting(4)).await;
+    guard.grants(None);
+    until("the pause", async || guard.is_paused(4)).await;
+
+    let (mut container, monitor) = engine.start();
+    until("the freeze", async || container.is_frozen()).await;
+    assert!(!monitor.is_frozen());
+    guard.ok(container.register(4)).await;
+    guard.grants(Some(4));
+    until("the thaw", async || !container.is_frozen()).await;
+    assert!(container.runs());
+}
+
+#[tokio::test]
+async fn a_service_that_must_not_or_cannot_be_frozen_is_killed() {
+    let unpausable = PauseRules { unpausable: [mail()].into(), ..PauseRules::default() };
+    let mut cases = vec![(Container::new("shared"), unpausable)];
+    // Only in version 1 can a group lack the freezer.
+    if Path::new("/sys/fs/cgroup/pids").is_dir() {
+        cases.push((Container::at(own_cgroup("pids", "no-freezer")), PauseRules::default()));
+    }
+    for (mut container, rules) in cases {
+        let mut guard = Guarded::new(Timing::default()).await;
+        guard.ok(Call::PauseRules(rules)).await;
+        guard.grants(Some(4));
+        guard.holds(4).await;
+        guard.ok(container.register(4)).await;
+        guard.grants(None);
+        guard.fences(&mut container, 4).await;
+    }
+}
+
+#[tokio::test]
+async fn a_shutdown_ends_a_pause_that_no_grant_ends() {
+    let mut container = Container::new("shutdown");
+    let mut guard = Guarded::pausing(&container).await;
+    guard.ok(Call::PauseRules(PauseRules { is_shutting_down: true, ..PauseRules::default() })).await;
+    assert!(guard.is_paused(4));
+    guard.fences(&mut container, 4).await;
+}
+
+#[tokio::test]
+async fn a_guard_that_ends_at_a_shutdown_leaves_no_lease_to_pause() {
+    let mut guard = Guarded::new(Timing::default()).await;
+    guard.grants(Some(4));
+    guard.holds(4).await;
+    guard.ok(Call::PauseRules(PauseRules { is_shutting_down: true, ..PauseRules::default() })).await;
+    guard.end().await;
+    assert_eq!(guard.page.standing("mail", 4), Standing::Ended);
+}
+
+#[tokio::test]
+async fn without_a_guard_only_a_frozen_service_is_spared_and_no_guard_revives_an_ended_lease() {
+    let mut container = Container::new("unguarded");
+    let mut guard = Guarded::pausing(&container).await;
+    guard.end().await;
+    assert_eq!(end_pauses(guard.dir.path(), true).unwrap(), []);
+    assert_eq!(end_pauses(guard.dir.path(), false).unwrap(), [(mail(), 4)]);
+    guard.grants(Some(4));
+    guard.begin_again().await;
+    guard.fences(&mut container, 4).await;
+    until("the thaw", async || !container.is_frozen()).await;
+
+    // This time the guard ends before the lease does.
+    guard.grants(Some(5));
+    guard.holds(5).await;
+    container.restart();
+    guard.ok(container.register(5)).await;
+    guard.end().await;
+    until("the lease's end", async || guard.is_paused(5)).await;
+    assert_eq!(end_pauses(guard.dir.path(), true).unwrap(), [(mail(), 5)]);
+    assert_eq!(guard.page.standing("mail", 5), Standing::Ended);
+}
+
+#[tokio::test]
+async fn a_paused_address_that_is_given_up_is_given_back() {
+    let mut guard = Guarded::new(Timing::default()).await;
+    guard.end().await;
+    let page = LeasePage::open_unguarded(&GuardOptions::lease_page(guard.dir.path())).unwrap();
+    page.set("@address", PageLease { epoch: 7, until_ns: thermidor_host::clock::boottime_ns() }).unwrap();
+    guard.begin_again().await;
+    assert_eq!(guard.status().await.paused, [("@address".to_owned(), 7)].into());
+
+    tokio::time::sleep(Duration::from_millis(300)).await;
+    guard.ok(Call::ReleaseAddress { epoch: 7 }).await;
+    let is_returned = |request: &LeaseRequest| request.returned_address == Some(7);
+    until("the address given back", async || guard.script.lock().requests.iter().any(is_returned)).await;
 }
 
 /// Not a test: the guard that [`a_frozen_or_killed_guard`] runs as another process.
@@ -515,11 +714,17 @@ async fn a_frozen_or_killed_guard() {
     assert!(matches!(&status, GuardReply::Status(s) if s.leases.iter().any(|l| l.epoch == 4)), "{status:?}");
     assert!(page.holds("mail", 4) && container.runs());
 
-    // While the guard is frozen the lease on the page ends. When it runs again the container is killed, although the
-    // leader still grants the lease.
+    // While the guard is frozen the lease runs out, and nobody else was given it.
     guard.signal(Signal::STOP);
     until("the page's end", async || !page.holds("mail", 4)).await;
-    assert!(container.runs(), "only its guard could have killed it");
+    guard.signal(Signal::CONT);
+    until("the renewal", async || page.holds("mail", 4) && !container.is_frozen()).await;
+    assert!(container.runs());
+
+    // The daemon ends it meanwhile. The container is then killed, although the leader still grants the lease.
+    guard.signal(Signal::STOP);
+    until("the page's end", async || !page.holds("mail", 4)).await;
+    assert_eq!(end_pauses(dir.path(), false).unwrap(), [(mail(), 4)]);
     guard.signal(Signal::CONT);
     until("the container's end", async || {
         assert!(!page.holds("mail", 4), "served again before it was killed");

@@ -1,4 +1,4 @@
-//! What the daemon does in place of a guard that does not answer: it ends a service that has lost its lease.
+//! What the daemon does in place of a guard that does not answer: it ends a service whose lease has run out.
 
 use super::GuardOptions;
 use super::fence_targets::FenceRegistry;
@@ -6,12 +6,36 @@ use anyhow::{Context as _, ensure};
 use std::io;
 use std::path::Path;
 use std::time::Duration;
-use thermidor_fence::lease_page::LeasePage;
+use thermidor_fence::is_frozen;
+use thermidor_fence::lease_page::{LeasePage, PageLease};
 use thermidor_host::clock::boottime_ns;
 use thermidor_model::ServiceName;
 
 /// Time limit of one attempt to empty a control group; the caller repeats it.
 const KILL_MAX: Duration = Duration::from_secs(1);
+
+/// Ends the paused leases on the page, so that their volumes fail what they hold back and their services can die. A service
+/// that the guard has frozen keeps its lease if `spares_frozen`. Returns the services with their ended epochs.
+pub fn end_pauses(run_dir: &Path, spares_frozen: bool) -> io::Result<Vec<(ServiceName, u64)>> {
+    let page = match LeasePage::open_unguarded(&GuardOptions::lease_page(run_dir)) {
+        Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
+        page => page?,
+    };
+    let registry = FenceRegistry::load(run_dir);
+
+    let mut ended = Vec::new();
+    for (name, lease) in page.all_paused(boottime_ns()) {
+        let service = name.parse::<ServiceName>().ok();
+        // Nothing runs for the floating address or a shared folder.
+        let registered = service.as_ref().and_then(|service| registry.services.get(service));
+        if spares_frozen && registered.is_none_or(|it| it.place.cgroup().is_some_and(is_frozen)) {
+            continue;
+        }
+        page.set(&name, PageLease { epoch: lease.epoch, until_ns: 0 })?;
+        ended.extend(service.map(|service| (service, lease.epoch)));
+    }
+    Ok(ended)
+}
 
 /// Kills what the last guard would have killed for a service. After this, nothing of `epoch` or an older one runs here.
 /// Fails while a lease of the service is held, and if a newer epoch has started. Blocks.
@@ -36,7 +60,6 @@ mod tests {
     use super::super::fence_targets::RegisteredService;
     use super::*;
     use thermidor_fence::FenceTarget;
-    use thermidor_fence::lease_page::PageLease;
 
     #[test]
     fn a_service_is_ended_only_after_its_lease_and_in_no_newer_epoch() {

@@ -1,13 +1,13 @@
 //! What a machine keeps of an earlier membership: identity and log in `DATA/former.N`, and its volumes in
 //! `DATA/volumes/former.N`, because they may be on a disk of their own. Only a person deletes these folders.
 
-use crate::guard::{FenceRegistry, REGISTRY_FILE};
+use crate::guard::{FenceRegistry, REGISTRY_FILE, end_pauses};
 use anyhow::{Context as _, bail};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 use std::{fs, io};
 use thermidor_app_data::context_files;
-use thermidor_fence::volume_locks;
+use thermidor_fence::{FenceError, FenceTarget, volume_locks};
 use thermidor_host::durable_file::{self, names_in};
 use thermidor_host::paths::Paths;
 use thermidor_model::VolumeName;
@@ -71,6 +71,18 @@ fn move_into(from: &Path, dir: &Path) -> anyhow::Result<()> {
     moved().with_context(|| format!("can't move {} to {}", from.display(), dir.display()))
 }
 
+/// A process that waits for its volume can't die while the lease is paused, and that may begin at any moment.
+fn kill_unguarded(run_dir: &Path, place: &FenceTarget) -> anyhow::Result<()> {
+    let began = Instant::now();
+    loop {
+        end_pauses(run_dir, false)?;
+        let killed = place.kill(END_AGAIN);
+        if !matches!(killed, Err(FenceError::Alive { .. })) || began.elapsed() >= END_MAX {
+            return Ok(killed?);
+        }
+    }
+}
+
 impl Former {
     pub(super) fn numbered(paths: &Paths, number: u32) -> Self {
         Self { paths: paths.clone(), number }
@@ -121,11 +133,10 @@ impl Former {
     pub(super) fn set_aside(&self) -> anyhow::Result<()> {
         let Paths { data, run } = &self.paths;
         for (service, registered) in FenceRegistry::load(run).services {
-            registered
-                .place
-                .kill(END_MAX)
+            kill_unguarded(run, &registered.place)
                 .with_context(|| format!("can't end the container of {service}"))?;
         }
+        end_pauses(run, false).context("can't end the paused leases")?;
         // The next guard would refuse the epochs that it finds here, and the ingress would forward to the old members.
         for file in
             [run.join(REGISTRY_FILE), self.paths.lease_page(), self.paths.routes(), self.paths.gateway()]

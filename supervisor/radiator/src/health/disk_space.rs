@@ -107,13 +107,16 @@ pub async fn run(node: Node, paths: Paths, shared: SharedObserved) {
             ]
             .concat()
         };
-        let troubles = match serves {
-            true => tokio::task::spawn_blocking(of_volumes).await,
-            false => Ok(Vec::new()),
-        };
-        match troubles {
-            Ok(troubles) => shared.lock().full_volumes = troubles,
-            Err(e) => tracing::warn!("can't read the free space of the volumes: {e}"),
+        // A look into a paused volume would wait until the pause ends.
+        if !shared.lock().has_paused_lease() {
+            let troubles = match serves {
+                true => tokio::task::spawn_blocking(of_volumes).await,
+                false => Ok(Vec::new()),
+            };
+            match troubles {
+                Ok(troubles) => shared.lock().full_volumes = troubles,
+                Err(e) => tracing::warn!("can't read the free space of the volumes: {e}"),
+            }
         }
         tick(EVERY).await;
     }

@@ -70,6 +70,12 @@ impl Health {
         }
     }
 
+    /// Leaves a pause that has just ended out of the time that the instance has had to start, or has been silent.
+    pub fn skip(&mut self, pause: Duration, now: Instant) {
+        self.started = now.min(self.started + pause);
+        self.silent_since = self.silent_since.map(|since| now.min(since + pause));
+    }
+
     /// Whether a probe is due.
     pub fn is_due(&self, now: Instant) -> bool {
         self.next <= now
@@ -221,6 +227,17 @@ mod tests {
         }
         assert_eq!(health.healthy(), Some(false));
         assert!(health.is_due(at + SICK_LOOK_MAX), "a sick one is asked more often");
+    }
+
+    #[test]
+    fn a_pause_does_not_use_up_the_time_to_start() {
+        let (begun, pause) = (Instant::now(), 2 * RHYTHM.patience);
+        let mut health = Health::new(&found(3), RHYTHM, begun);
+        health.skip(pause, begun + pause);
+        for _ in 0..2 {
+            health.record(said(Some(false)), begun + pause);
+        }
+        assert_eq!(health.healthy(), None);
     }
 
     #[test]

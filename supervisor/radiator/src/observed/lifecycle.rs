@@ -9,7 +9,9 @@ use thermidor_services::docker;
 
 impl Observed {
     /// Stores what the engine lists, and notes which containers have ended without being stopped.
-    pub fn update_containers(&mut self, seen: BTreeMap<ServiceName, ObservedContainer>, now: Instant) {
+    pub fn update_containers(&mut self, mut seen: BTreeMap<ServiceName, ObservedContainer>, now: Instant) {
+        self.excuse_paused(&mut seen, now);
+
         // The ends of parts are counted in their app's run.
         for (service, before) in self.containers.iter().filter(|(_, before)| before.found.parts.is_empty()) {
             let (record, after) = (self.services.edit(service), seen.get(service).map(|a| &a.found));

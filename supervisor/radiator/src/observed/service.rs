@@ -5,6 +5,7 @@ use crate::health::silence::NoAnswer;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
+use thermidor_fence::lease_page::PageLease;
 use thermidor_model::folder_look::FolderLook;
 use thermidor_model::spec::PartName;
 use thermidor_model::telemetry::{CrawlerReport, Readiness};
@@ -121,6 +122,12 @@ pub struct ServiceRecord {
     pub crawler: Option<CrawlerReport>,
 
     pub backup_hold: Option<BackupHold>,
+    /// Its lease has run out and may still be renewed, so the guard keeps it frozen.
+    pub paused_lease: Option<PageLease>,
+    /// The sum of such pauses that are over.
+    pub(super) past_pauses: Duration,
+    /// When it last went on after one.
+    pub(super) resumed_at: Option<Instant>,
     /// The epoch that the guard has fenced.
     pub fenced: Option<u64>,
     /// The service is to be stopped and started again. This holds until its present run ends.
@@ -141,15 +148,16 @@ pub struct ServiceRecord {
 }
 
 impl ServiceRecord {
+    /// Whether it is frozen, for a backup or for its lease.
     pub fn is_paused(&self) -> bool {
-        self.backup_hold == Some(BackupHold::Paused)
+        self.backup_hold == Some(BackupHold::Paused) || self.paused_lease.is_some()
     }
 
     pub fn is_stopped_for_backup(&self) -> bool {
         self.backup_hold == Some(BackupHold::Stopped)
     }
 
-    /// Whether the daemon itself keeps the service from answering.
+    /// Whether this radiator itself keeps the service from answering.
     pub fn is_held(&self) -> bool {
         self.is_stopping || self.is_paused()
     }

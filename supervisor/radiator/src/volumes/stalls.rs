@@ -118,7 +118,7 @@ fn served_volumes(containers: &Containers) -> Vec<ServedVolume> {
     served
 }
 
-/// Watches a volume for one epoch, and ends that epoch if it stalls.
+/// Watches a volume while its lease is held, so not during a pause, and ends the epoch if it stalls.
 async fn watch(containers: Containers, volumes: Volumes, served: ServedVolume) {
     let stall = wait_for_stall(&containers, &volumes, &served).await;
     let ServedVolume { volume, service, epoch } = served;

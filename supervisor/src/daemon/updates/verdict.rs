@@ -2,7 +2,7 @@
 
 use super::Updates;
 use std::time::{Duration, Instant};
-use thermidor_host::clock::unix_ms;
+use thermidor_host::clock::{boottime_ns, unix_ms};
 use thermidor_model::app_start::PartState;
 use thermidor_model::telemetry::CRASHES_MAX;
 use thermidor_model::update::{StageResult, Update, UpdateWish};
@@ -49,7 +49,7 @@ impl Judge {
     fn verdict(&mut self, seen: Wellness, now: Duration) -> Option<StageResult> {
         let before = self.well_since.take();
         let is_late = now >= self.timeout + self.wait;
-        let may_recover = !is_late && self.last_well.is_some_and(|at| now - at < RECOVERY);
+        let may_recover = !is_late && self.last_well.is_some_and(|at| now.saturating_sub(at) < RECOVERY);
         if matches!(seen, Wellness::Well(_)) {
             self.last_well = Some(now);
         }
@@ -62,7 +62,7 @@ impl Judge {
             Wellness::Well(starts) => match before {
                 Some((since, same)) if same == starts => {
                     self.well_since = Some((since, starts));
-                    return (now - since >= self.wait).then_some(StageResult::Done);
+                    return (now.saturating_sub(since) >= self.wait).then_some(StageResult::Done);
                 }
                 _ if now < self.timeout || before.is_none() => {
                     self.well_since = Some((now, starts));
@@ -89,16 +89,26 @@ impl Updates {
     ) -> StageResult {
         let passed = Duration::from_millis(unix_ms().saturating_sub(update.since_ms));
         let (mut judge, began) = (Judge::new(&update.wish, passed), Instant::now());
+        let paused_time = || self.containers.shared.lock().services.of(service).paused_time(boottime_ns());
+        let paused_before = paused_time();
         loop {
             // What was known before is about the old version.
             self.containers.refresh().await;
             tokio::time::sleep(LOOK_EVERY).await;
+            let paused = paused_time();
             let seen = self.wellness(state, service, epoch).await;
+            // A frozen service shows nothing, and its pause counts neither for it nor against it.
+            if paused_time() != paused {
+                continue;
+            }
+
             let seen = seen.unwrap_or_else(|e| match e.is_temporary() {
                 true => Wellness::Unseen(e.to_string()),
                 false => Wellness::Unwell(e.to_string()),
             });
-            if let Some(result) = judge.verdict(seen, began.elapsed()) {
+            if let Some(result) =
+                judge.verdict(seen, began.elapsed().saturating_sub(paused.saturating_sub(paused_before)))
+            {
                 return result;
             }
         }
