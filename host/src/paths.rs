@@ -29,11 +29,6 @@ pub struct Paths {
 }
 
 impl Paths {
-    /// Has a file for each pause, with the path of its cgroup. A daemon that starts resumes them all.
-    pub fn pause_markers(&self) -> PathBuf {
-        self.run.join("paused")
-    }
-
     /// The folders that belong to a data folder. The name of the run folder is derived from it, so that several
     /// radiators can share a machine.
     pub fn of(data: &Path) -> Self {

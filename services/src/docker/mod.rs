@@ -132,8 +132,8 @@ pub struct EngineConfig {
     pub home: String,
     /// The folder, in the daemon's data, that stores the epochs.
     pub epochs: PathBuf,
-    /// The folder in which the next daemon finds the control groups that were left paused.
-    pub pause_markers: Option<PathBuf>,
+    /// The run folder of the guard, which pauses containers; `None`: no guard watches them.
+    pub guard_dir: Option<PathBuf>,
     /// The network for builds (`host` where containers cannot reach the internet); `None`: the engine's default.
     pub build_network: Option<String>,
     /// The parent control group for containers; `None`: the engine's default, and for apps the root.
@@ -152,7 +152,7 @@ impl EngineConfig {
             socket: usual_socket(),
             home: home.into(),
             epochs: data.join("epochs"),
-            pause_markers: None,
+            guard_dir: None,
             build_network: None,
             cgroup_parent: std::env::var("THERMIDOR_CGROUP_PARENT").ok().filter(|parent| !parent.is_empty()),
             docker_settings: registries::settings_folder(),

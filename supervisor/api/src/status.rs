@@ -139,6 +139,9 @@ pub struct ServiceLine {
     /// It is paused or stopped while a backup captures its volumes.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub held_for_backup: bool,
+    /// Without a quorum: it is frozen on the radiator that answers, and goes on if its lease is renewed.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub paused: bool,
     /// A radiator tries again to get its image, after a failure.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub retries_image: bool,
@@ -398,6 +401,7 @@ fn service_line(
                 || (it.healthy.is_none() && probe.is_none() && declared.is_some_and(ServiceSpec::is_probed))
         }),
         held_for_backup: instance.is_some_and(|it| it.serving.held_for_backup),
+        paused: false,
         retries_image: leader
             .is_some_and(|it| it.reports.values().any(|report| missing_image::is_retrying(report, name))),
         just_recovered: service.epoch > 0

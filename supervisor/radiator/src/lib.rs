@@ -21,6 +21,7 @@ pub mod member_call;
 pub mod networks;
 pub mod notify;
 pub mod observed;
+pub mod pauses;
 mod placement_changes;
 pub mod reconciler;
 pub mod reporter;

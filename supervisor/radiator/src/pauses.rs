@@ -45,7 +45,9 @@ fn event_text(resumed: &BTreeMap<ServiceName, Duration>, radiator: &str) -> Stri
     };
     let longest = resumed.values().max().copied().unwrap_or_default();
     let lasted = rounded_duration(longest.max(Duration::from_secs(1)).as_millis() as u64);
-    format!("{subject} paused on {radiator} for {lasted} while no leader answered, and went on without a restart")
+    format!(
+        "{subject} paused on {radiator} for {lasted} while no leader answered, and went on without a restart"
+    )
 }
 
 #[cfg(test)]
@@ -63,6 +65,8 @@ mod tests {
             "mail was paused on salon for 40 s while no leader answered, and went on without a restart"
         );
         assert!(text(&["mail", "wiki"], 200).starts_with("mail and wiki were paused on salon for 1 s "));
-        assert!(text(&["a", "b", "c", "d"], 180_000).starts_with("4 services were paused on salon for 3 min "));
+        assert!(
+            text(&["a", "b", "c", "d"], 180_000).starts_with("4 services were paused on salon for 3 min ")
+        );
     }
 }

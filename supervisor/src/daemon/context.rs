@@ -105,8 +105,8 @@ impl Context {
     pub fn new(options: RunOptions, node: Node) -> anyhow::Result<Self> {
         let (leader, paths) = (Leader::new(node.clone()), options.paths);
         let config = EngineConfig::new(node.identity().own.home.to_string(), &paths.data);
-        let pause_markers = Some(paths.pause_markers());
-        let engine = Engine::new(EngineConfig { socket: options.engine_socket, pause_markers, ..config })?;
+        let guard_dir = Some(paths.run.clone());
+        let engine = Engine::new(EngineConfig { socket: options.engine_socket, guard_dir, ..config })?;
         let shared = SharedObserved::default();
         shared.lock().apps = AppRuns::load(&paths.run);
         let build_contexts = BuildContexts::new(node.clone(), &paths);
@@ -159,6 +159,7 @@ impl Context {
             heat: heat.clone(),
             reports: Default::default(),
             leaderless: Arc::default(),
+            shared: shared.clone(),
             sealed: containers.specs.sealed.clone(),
         };
         Ok(Self {

@@ -25,6 +25,8 @@ use thermidor_radiator::home_keys::open_named;
 use thermidor_radiator::leader::Leader;
 use thermidor_radiator::notify::problem_tracker::{Episodes, ProblemTracker};
 use thermidor_radiator::notify::{notifier, outbox, verdict_sightings};
+use thermidor_radiator::observed::SharedObserved;
+use thermidor_radiator::pauses;
 use thermidor_radiator::sealed_declaration::SealedDeclaration;
 use thermidor_raft::Node;
 use tokio::sync::watch;
@@ -50,6 +52,7 @@ pub struct HomeWatch {
     pub node: Node,
     pub leader: Leader,
     pub heat: SharedHeat,
+    pub shared: SharedObserved,
     pub upgrades: Upgrades,
     pub sealed: SealedDeclaration,
     /// This radiator's last report, whether or not a leader got it.
@@ -70,6 +73,8 @@ pub fn status(parts: &HomeWatch, state: &State, view: Option<&LeaderView>) -> Ho
         if let Some(report) = &*parts.reports.borrow() {
             home.add_own_report(state, report);
         }
+        let paused = parts.shared.lock().services.names_where(|it| it.paused_lease.is_some());
+        home.services.iter_mut().for_each(|line| line.paused = paused.contains(line.name.as_str()));
     }
     let (statuses, warnings) = backups::backup_statuses(state);
     home.backups = statuses;
@@ -199,14 +204,14 @@ async fn be_alone(parts: &HomeWatch, state: &State, alone: &mut Solitude) {
     alone.tell_at = Instant::now() + BEAT_EVERY;
 }
 
-/// The event about a time without a leader that has ended `SETTLED` ago. Services lose their leases without a majority, so
-/// it was an outage if all of them were started anew at its end. Otherwise only this member was away.
+/// The event about a time without a leader that has ended `SETTLED` ago. No lease is renewed without a majority, so
+/// it was an outage if all services were resumed or started anew at its end. Otherwise only this member was away.
 fn after_solitude(state: &State, me: NodeId, alone: &Solitude, ended: Instant) -> Option<Command> {
     let ended_ms = unix_ms().saturating_sub((ended.elapsed() + SETTLED).as_millis() as u64);
     let restarted_ms = state.services.values().filter(|it| it.active.is_some()).map(|it| it.since_ms).min();
     let off = alone.off_since_ms.zip(restarted_ms).and_then(|times| power_cut(state, me, times));
     let away = off.unwrap_or(ended - alone.since);
-    let was_outage = off.is_some() || (away >= OUTAGE_MIN && restarted_ms.is_some_and(|at| at >= ended_ms));
+    let was_outage = off.is_some() || (away >= OUTAGE_MIN && have_all_returned(state, ended_ms));
     let lasted = rounded_duration(away.as_millis() as u64);
     if !was_outage {
         let name = state.name_of(me);
@@ -235,6 +240,15 @@ fn after_solitude(state: &State, me: NodeId, alone: &Solitude, ended: Instant) -
     })
 }
 
+/// Whether there are active services, and each has been started anew or gone on after a pause since then.
+fn have_all_returned(state: &State, since_ms: UnixMs) -> bool {
+    let returned_ms = state.services.values().filter_map(|service| {
+        let pause = state.last_told(&pauses::event_key(&state.name_of(service.active?)));
+        Some(service.since_ms.max(pause.map_or(0, |told| told.at_ms)))
+    });
+    returned_ms.min().is_some_and(|at| at >= since_ms)
+}
+
 /// For how long the whole home was off, from when this member last led it and when the first service was started anew.
 /// `None` if the others went on: they then take services over at once, and soon miss this member.
 fn power_cut(state: &State, me: NodeId, (led_ms, restarted_ms): (UnixMs, UnixMs)) -> Option<Duration> {
@@ -247,6 +261,21 @@ fn power_cut(state: &State, me: NodeId, (led_ms, restarted_ms): (UnixMs, UnixMs)
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn services_that_were_only_paused_were_down_too() {
+        let mut state = thermidor_model::testing::serving_home(3, 1);
+        let ended_ms = unix_ms();
+        for (radiator, was_outage) in [("bureau", false), ("salon", true)] {
+            let command = Command::Tell {
+                weight: Weight::Note,
+                key: pauses::event_key(radiator),
+                text: "paused".into(),
+            };
+            state.apply(&thermidor_model::Proposal { at_ms: ended_ms, command });
+            assert_eq!(have_all_returned(&state, ended_ms), was_outage, "{radiator}");
+        }
+    }
 
     #[test]
     fn a_standstill_that_was_told_keeps_its_all_clear_if_the_leader_is_lost_again() {

@@ -67,6 +67,7 @@ pub async fn run(options: RunOptions) -> anyhow::Result<()> {
     info!(node = node.id(), address = %node.address(), "this radiator is up");
 
     let context = Context::new(options, node.clone())?;
+    context.containers.note_pauses();
     here.get_or_init(|| Arc::new(context.clone()));
     time_zone::take_over(&node.state().borrow(), &context.paths);
     let listener = api_server::listen(&context.paths).context("opening the command socket")?;

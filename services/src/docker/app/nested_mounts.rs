@@ -10,7 +10,7 @@ use crate::docker::{BindMount, Engine, EngineError, LABEL_HOME, LABEL_MOUNTS, cg
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
-use thermidor_fence::{PauseMarker, PausedCgroup};
+use thermidor_fence::PausedCgroup;
 use thermidor_host::cgroup::{children, is_app};
 use thermidor_host::threads::blocking;
 use tokio::sync::OwnedMutexGuard;
@@ -80,7 +80,7 @@ impl Engine {
         let started = self.start_inspected(container, shown).await;
         // Without an answer, the engine may have yet to mount.
         let mut is_safe = pauses.is_empty() || !started.as_ref().is_err_and(EngineError::is_temporary);
-        for (pid, pause, _marker) in pauses {
+        for (pid, pause) in pauses {
             is_safe &= matches!(pause.end().await, Ok(true)) || has_ended(pid);
         }
         if is_safe {
@@ -95,7 +95,7 @@ impl Engine {
         &self,
         plan: &AppPlan,
         binds: &[BindMount],
-    ) -> Result<Vec<(u32, PausedCgroup, Option<PauseMarker>)>, EngineError> {
+    ) -> Result<Vec<(u32, PausedCgroup)>, EngineError> {
         let listed = match self.is_trial {
             true => self.with_labels(self.labels_of(&plan.service)).await?,
             false => self.labelled(LABEL_HOME).await?,
@@ -109,9 +109,11 @@ impl Engine {
             let running = self.inspect_named(&id).await?.filter(|found| found.state.running);
             let Some(pid) = running.and_then(|found| u32::try_from(found.state.pid).ok()) else { continue };
             let paused = async {
-                let (group, markers) = (own_group(pid, &id)?, self.config.pause_markers.as_deref());
-                let marker = markers.map(|folder| PauseMarker::write(folder, &group)).transpose()?;
-                io::Result::Ok((pid, PausedCgroup::begin(&group, 2 * self.config.limits.act).await?, marker))
+                let (guard_dir, group) = (self.config.guard_dir.as_deref(), own_group(pid, &id)?);
+                io::Result::Ok((
+                    pid,
+                    PausedCgroup::begin(guard_dir, &group, 2 * self.config.limits.act).await?,
+                ))
             };
             match paused.await {
                 Ok(pause) => pauses.push(pause),

@@ -22,7 +22,7 @@ pub enum Condition {
     /// It has not answered yet.
     Starting,
     Stopping,
-    /// For its backup.
+    /// For its backup, or until its lease is renewed.
     Paused,
     Running,
     /// A person has stopped it, or it has ended as it should.
@@ -44,6 +44,7 @@ impl Condition {
         match if refuses && line.state == ServiceState::Sick { &ServiceState::Runs } else { &line.state } {
             ServiceState::Down if parts.clone().any(|part| part.state == PartState::Failed) => Self::Down,
             ServiceState::Down if line.down_on_purpose => Self::Stopped,
+            _ if line.paused => Self::Paused,
             _ if !home.quorum && home.others_may_lead => Self::Unknown,
             _ if !home.quorum => Self::Down,
             // Its guard may keep it running while its daemon is away.

@@ -347,6 +347,17 @@ fn no_majority(home: &HomeStatus, now: UnixMs) -> Problem {
 fn without_majority(home: &HomeStatus) -> String {
     let wanted = home.services.iter().filter(|line| !line.down_on_purpose);
     let names: Vec<&str> = wanted.map(|line| line.name.as_str()).collect();
+    let paused = home.services.iter().filter(|line| line.paused);
+    let paused: Vec<&str> = paused.map(|line| line.name.as_str()).collect();
+    if !paused.is_empty() {
+        let subject = if paused.len() == 1 { "It goes" } else { "They go" };
+        return format!(
+            "{} here, because this radiator reaches no leader. {subject} on if one answers within ten minutes, unless \
+             another radiator has taken over",
+            are(&paused, "paused")
+        );
+    }
+
     if let Some(voter) = home.missing_voter.as_ref().filter(|_| !names.is_empty()) {
         return format!(
             "{}, unless {voter} is on and only this machine can't reach it",

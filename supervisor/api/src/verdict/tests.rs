@@ -161,6 +161,21 @@ fn a_restore_that_is_stuck_needs_a_person() {
 }
 
 #[test]
+fn a_radiator_that_is_cut_off_says_that_its_service_is_paused_and_why() {
+    let state = serving_home(3, 1);
+    let mut home = HomeStatus::of(&state, None);
+    home.add_unreachable(&state, 3, &[2, 3].into());
+    home.services[0].paused = true;
+    let verdict = Verdict::of(&home, Some(&state), NOW);
+    assert!(
+        verdict
+            .text
+            .starts_with("mail is paused here, because this radiator reaches no leader. It goes on if")
+    );
+    assert_eq!((Condition::of(&home, &home.services[0]), verdict.level), (Condition::Paused, Level::Down));
+}
+
+#[test]
 fn without_a_majority_nothing_is_said_to_start() {
     let state = serving_home(3, 1);
     let alone = |voters, unreachable: &[u64]| {

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
-use thermidor_fence::{PauseMarker, PausedCgroup};
+use thermidor_fence::PausedCgroup;
 use thermidor_host::paths::Paths;
 use thermidor_model::backup::BackupMode;
 use thermidor_model::state::{Phase, State};
@@ -186,16 +186,18 @@ impl Holds {
         service: &ServiceName,
         mode: BackupMode,
         limit: Duration,
-        pause: &mut Option<(PausedCgroup, PauseMarker)>,
+        pause: &mut Option<PausedCgroup>,
     ) -> anyhow::Result<()> {
         // Most of it is written while the service still runs.
         self.write_out(service).await?;
         match self.first_process(service) {
             Some(pid) if mode == BackupMode::Paused => {
                 let cgroup = cgroup_of(pid)?;
-                let marker = PauseMarker::write(&self.paths.pause_markers(), cgroup.folder())?;
                 self.shared.lock().services.edit(service).backup_hold = Some(BackupHold::Paused);
-                *pause = Some((PausedCgroup::begin(cgroup.folder(), limit + WRITE_OUT_MAX).await?, marker));
+                *pause = Some(
+                    PausedCgroup::begin(Some(&self.paths.run), cgroup.folder(), limit + WRITE_OUT_MAX)
+                        .await?,
+                );
             }
             // One that does not run must not start meanwhile.
             _ => self.stop(service).await?,
@@ -221,9 +223,9 @@ impl Holds {
     }
 
     /// Returns whether the service was held until now.
-    async fn let_go(&self, service: &ServiceName, pause: Option<(PausedCgroup, PauseMarker)>) -> bool {
+    async fn let_go(&self, service: &ServiceName, pause: Option<PausedCgroup>) -> bool {
         let lasted = match pause {
-            Some((pause, _marker)) => pause.end().await,
+            Some(pause) => pause.end().await,
             None => Ok(!self.runs(service)),
         };
         self.shared.lock().services.edit(service).backup_hold = None;
@@ -262,10 +264,5 @@ impl Holds {
             .context("its volumes are too slow")?
             .context("writing its volumes out")?;
         Ok(())
-    }
-
-    /// Resumes services whose pause has outlasted both the last daemon and the shell that held it.
-    pub(super) fn resume_leftovers(&self) {
-        PauseMarker::resume_all(&self.paths.pause_markers());
     }
 }

@@ -63,7 +63,6 @@ const GONE_MS: u64 = 10_000;
 
 /// Runs backups for as long as the daemon lives.
 pub async fn run(backups: Backups) {
-    backups.holds.resume_leftovers();
     if let Err(e) = stage::remove_leftovers(&backups.paths.data) {
         tracing::warn!("can't unmount what an earlier backup has left: {e:#}");
     }

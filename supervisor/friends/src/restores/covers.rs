@@ -147,7 +147,8 @@ impl Restores {
         }
         // The container may hold open what it could see. For the same reason it must not run before the cover is on.
         place.run(restore::discard_restored).await?;
-        let pausing = async { PausedCgroup::begin(cgroup_of(pid)?.folder(), PAUSE_MAX).await };
+        let pausing =
+            async { PausedCgroup::begin(Some(&self.paths.run), cgroup_of(pid)?.folder(), PAUSE_MAX).await };
         let pause = pausing.await.context("pausing its container to hide the restored files from it")?;
         let made = place.run(move |root| folder_cover::cover_in(pid, &restore::new_staging(root)?)).await;
         let has_lasted = pause.end().await.context("letting its container go on")?;

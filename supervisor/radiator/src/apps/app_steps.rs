@@ -120,7 +120,7 @@ async fn start_part(
 
 pub fn is_wanted(containers: &Containers, service: &ServiceName, epoch: u64) -> bool {
     let state = containers.node.state().borrow();
-    containers.has_lease(service, epoch)
+    containers.keeps_epoch(service, epoch)
         && state.services.get(service).is_some_and(|placed| placed.phase == Phase::Run)
         && state.blocked_by_restore(service).or(state.blocked_by_update(service)).is_none()
         && state.awaited_folder_text(service).is_none()

@@ -73,7 +73,8 @@ fn tell_failure(containers: &Containers, app: &ServiceName, part: &str, started_
 /// The part's present start and its epoch, while its health is waited for.
 fn wanted(containers: &Containers, app: &ServiceName, part: &str) -> Option<(String, u64)> {
     let found = containers.shared.lock();
-    let is_wanted = found.apps.decisions().get(app)?.test.contains(part);
+    let is_wanted =
+        found.apps.decisions().get(app)?.test.contains(part) && !found.services.of(app).is_paused();
     let run = found.apps.run(app).filter(|_| is_wanted)?;
     Some((run.running_since(part)?.to_owned(), run.epoch()))
 }

@@ -4,6 +4,7 @@ use super::{Containers, KILL_MAX};
 use crate::observed::ObservedContainer;
 use anyhow::Context as _;
 use std::collections::BTreeMap;
+use thermidor_fence::lease_page::Standing;
 use thermidor_host::clock::boottime_ns;
 use thermidor_host::slowness;
 use thermidor_machine::guard::FenceRegistry;
@@ -20,6 +21,12 @@ impl Containers {
 
     pub fn has_lease(&self, service: &ServiceName, epoch: u64) -> bool {
         self.page.held(service.as_str(), boottime_ns()).is_some_and(|held| held.epoch == epoch)
+    }
+
+    /// Whether the lease of this epoch is held, or only paused.
+    pub fn keeps_epoch(&self, service: &ServiceName, epoch: u64) -> bool {
+        let lease = self.page.held(service.as_str(), 0).filter(|lease| lease.epoch == epoch);
+        lease.is_some_and(|lease| lease.standing(boottime_ns()) != Standing::Ended)
     }
 
     /// Registers the running container's control group with the guard: what to kill when the lease of this epoch ends.

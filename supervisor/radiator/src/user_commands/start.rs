@@ -23,7 +23,11 @@ pub(super) async fn start(containers: &Containers, order: &CommandOrder) -> anyh
     let placed = state.services.get(service);
     let here = placed.filter(|it| it.active == Some(containers.node.id()) && it.phase == Phase::Run);
     let Some(epoch) = here.map(|it| it.epoch).filter(|epoch| containers.has_lease(service, *epoch)) else {
-        return Ok(CommandStart::Waits(format!("{service} is starting")));
+        let is_paused = containers.shared.lock().services.of(service).is_paused();
+        return Ok(CommandStart::Waits(format!(
+            "{service} is {}",
+            if is_paused { "paused" } else { "starting" }
+        )));
     };
     let CommandPlace::OneOff { with_dependencies } = order.place else {
         return exec(containers, order).await;

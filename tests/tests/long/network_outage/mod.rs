@@ -82,7 +82,8 @@ fn an_app_goes_on_after_a_cut_of_ten_minutes() -> Result<()> {
 fn an_app_goes_on_after_a_crash_of_the_only_voters_daemon() -> Result<()> {
     let home = shop::form("only-voter", &RADIATORS[..2])?;
     goes_on_after(&home, "crash", |active| {
-        let leader = home.wait(APP_PATIENCE_S, "one voter", |s| s.voters() == 1 && s.leader.is_some())?.leader;
+        let leader =
+            home.wait(APP_PATIENCE_S, "one voter", |s| s.voters() == 1 && s.leader.is_some())?.leader;
         let voter = home.lab.radiator(&leader.context("a leader")?)?;
         voter.unit("run", |daemon| daemon.down9())?;
         wait_until_frozen(active)?;
@@ -159,7 +160,9 @@ fn drain(connection: &mut TcpStream) -> Result<usize> {
         match connection.read(&mut [0; 4096]) {
             Ok(0) => return Ok(count),
             Ok(read) => count += read,
-            Err(e) if matches!(e.kind(), ErrorKind::WouldBlock | ErrorKind::ConnectionReset) => return Ok(count),
+            Err(e) if matches!(e.kind(), ErrorKind::WouldBlock | ErrorKind::ConnectionReset) => {
+                return Ok(count);
+            }
             Err(e) => return Err(e.into()),
         }
     }
@@ -179,7 +182,9 @@ fn an_isolated_loser_sends_and_writes_nothing_and_is_killed_when_it_learns() -> 
     outgoing.read_exact(&mut [0])?;
     let mut redis = Redis::connect(&home, loser.address())?;
     let image = loser.paths()?.volume(APP).join("image");
-    let content = || Ok::<_, anyhow::Error>(blake3::Hasher::new().update_reader(std::fs::File::open(&image)?)?.finalize());
+    let content = || {
+        Ok::<_, anyhow::Error>(blake3::Hasher::new().update_reader(std::fs::File::open(&image)?)?.finalize())
+    };
 
     under_uploads(&home, "failover", || {
         others.iter().try_for_each(|other| home.lab.cut(&name, other))?;

@@ -46,7 +46,8 @@ pub fn settle(home: &Home) -> Result<&Radiator> {
 
 /// The app's processes on a radiator.
 pub fn processes(radiator: &Radiator) -> BTreeSet<u32> {
-    let is_part = |word: &String| word.contains("redis-server") || word == "/upload.php" || word == "/ticker.py";
+    let is_part =
+        |word: &String| word.contains("redis-server") || word == "/upload.php" || word == "/ticker.py";
     radiator.pids_where(|words| words.iter().any(is_part)).into_iter().collect()
 }
 

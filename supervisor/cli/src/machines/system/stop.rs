@@ -6,6 +6,7 @@ use crate::arguments::{refused, runtime};
 use std::collections::BTreeSet;
 use std::time::Duration;
 use thermidor_api::CommandError;
+use thermidor_machine::guard::end_pauses;
 use thermidor_machine::membership::former::{end_volume, volumes_in};
 use thermidor_network::remove_rules;
 use thermidor_raft::Identity;
@@ -14,6 +15,8 @@ use thermidor_volume::control::{ControlError, VolumeControl};
 
 /// How long a service may take to stop. Its lease lasts a minute without the daemon.
 const GRACE: Duration = Duration::from_secs(30);
+
+const PAUSE_CHECK_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The daemon must have ended: it would start them again. What can't be ended is named in a warning.
 pub(super) fn services(daemon: &Locations) -> Result<(), CommandError> {
@@ -30,6 +33,8 @@ pub(super) fn services(daemon: &Locations) -> Result<(), CommandError> {
     let socket = daemon.engine.clone();
     let volumes = volumes_in(&paths.data.join("volumes")).map_err(refused)?;
     runtime()?.block_on(async {
+        tokio::spawn(prevent_pauses(paths.run.clone()));
+
         // A witness has no engine.
         if socket.exists()
             && let Err(e) =
@@ -51,6 +56,16 @@ pub(super) fn services(daemon: &Locations) -> Result<(), CommandError> {
         }
     }
     Ok(())
+}
+
+/// Ends each lease that runs out. A paused service could not be stopped, nor its volume detached.
+async fn prevent_pauses(run_dir: std::path::PathBuf) {
+    loop {
+        if let Err(e) = end_pauses(&run_dir, false) {
+            return eprintln!("warning: can't end the pauses of services: {e}");
+        }
+        tokio::time::sleep(PAUSE_CHECK_INTERVAL).await;
+    }
 }
 
 async fn remove_containers(config: EngineConfig, run_dir: &std::path::Path) -> Result<(), EngineError> {
