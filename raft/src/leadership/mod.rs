@@ -1,6 +1,7 @@
 //! Which member leads, as this member knows it.
 
 pub(crate) mod awaited_members;
+mod blackouts;
 pub(crate) mod check_quorum;
 pub(crate) mod heartbeats;
 pub(crate) mod last_append;
@@ -11,14 +12,16 @@ pub(crate) mod rolled_back_disk;
 pub(crate) mod split_home;
 
 use crate::leadership::last_append::{LastAppend, LeaderTerm};
-use crate::type_config::{C, Raft};
+use crate::type_config::{C, Raft, elapsed};
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::{RaftMetrics, ServerState};
+use parking_lot::Mutex;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use thermidor_host::clock::boottime_ns;
 use thermidor_model::NodeId;
+use thermidor_model::lease::Blackouts;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
@@ -41,6 +44,13 @@ pub struct Leadership {
     pub voters: BTreeSet<NodeId>,
     /// Why this member's Raft has stopped, if it has (a full or broken disk). It runs again only after a restart.
     pub failed: Option<String>,
+}
+
+impl Leadership {
+    /// Whether this member leads, and no other votes.
+    pub fn is_only_voter(&self) -> bool {
+        self.is_me && self.voters.len() == 1 && self.voters.first() == self.leader.as_ref()
+    }
 }
 
 /// A leadership that begins this soon after another leader asked this member to take over came by transfer, ns.
@@ -69,11 +79,28 @@ fn derive_leadership(metrics: &RaftMetrics<C>, before: &Leadership, handed_ns: u
     Leadership { leader, is_me, since_boottime_ns, by_election, term: metrics.current_term, voters, failed }
 }
 
+/// When this member last worked as leader, as far as the metrics show that; CLOCK_BOOTTIME in ns.
+fn led_at_ns(metrics: &RaftMetrics<C>, before: &Leadership, now: &Leadership) -> Option<u64> {
+    if !now.is_me {
+        return None;
+    }
+    if now.since_boottime_ns != before.since_boottime_ns {
+        return Some(now.since_boottime_ns);
+    }
+    // An only voter acknowledges itself, also without a link.
+    if now.is_only_voter() {
+        return None;
+    }
+    let ago_ns = u64::try_from(elapsed(&metrics.last_quorum_acked?).as_nanos()).unwrap_or(u64::MAX);
+    Some(boottime_ns().saturating_sub(ago_ns))
+}
+
 /// Publishes changes of leadership for as long as the member runs.
 pub(crate) fn follow(
     raft: &Raft,
     handed: Arc<AtomicU64>,
     taken: Arc<LastAppend>,
+    blackouts: Arc<Mutex<Blackouts>>,
     stop: CancellationToken,
 ) -> watch::Receiver<Leadership> {
     let mut metrics = raft.metrics();
@@ -84,6 +111,10 @@ pub(crate) fn follow(
         while metrics.changed().await.is_ok() {
             let before = sender.borrow().clone();
             let now = derive_leadership(&metrics.borrow_watched(), &before, handed.load(Relaxed));
+            let led_ns = led_at_ns(&metrics.borrow_watched(), &before, &now);
+            if let Some(at_ns) = led_ns {
+                blackouts.lock().led(now.since_boottime_ns, at_ns, now.is_only_voter());
+            }
             // This member took part in its own rounds. Recorded before any caller sees that it no longer leads.
             if before.is_me && !(now.is_me && now.term == before.term) {
                 taken.note(LeaderTerm { term: before.term, leader: me }, boottime_ns());

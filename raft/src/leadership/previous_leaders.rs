@@ -5,6 +5,8 @@
 //! the new leader asks contains a member of that round. So the guard's request came before the last message that this
 //! member accepted from an earlier leader. Only answers from members that know the new leader (or a later one) count,
 //! since these accept nothing from earlier leaders.
+//!
+//! The same answers tell the new leader whether a blackout came before it.
 
 use crate::leadership::Leadership;
 use crate::leadership::last_append::{LeaderTerm, PreviousLeaders};
@@ -15,17 +17,27 @@ use bytes::Bytes;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use openraft::async_runtime::watch::WatchReceiver;
+use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::time::Duration;
 use thermidor_host::clock::boottime_ns;
 use thermidor_model::NodeId;
-use thermidor_model::lease::moment_ago;
+use thermidor_model::lease::{Outage, moment_ago};
 use tokio::time::{Instant, sleep};
 
 /// How long one voter has to answer.
 const ASK_MAX: Duration = Duration::from_millis(150);
 /// Pause before a voter that could not answer yet is asked again.
 const ASK_AGAIN: Duration = Duration::from_millis(10);
+
+/// A voter's answer to a new leader. Times are by the voter's clock, ns.
+#[derive(Serialize, Deserialize)]
+struct LastContact {
+    now_ns: u64,
+    /// When it last accepted a message from an earlier leader.
+    accepted_ns: u64,
+    outages: Vec<Outage>,
+}
 
 impl Node {
     /// On the leader: a time, CLOCK_BOOTTIME in ns. Every guard that has a lease from an earlier leader requested it
@@ -42,6 +54,7 @@ impl Node {
         // Messages from an earlier leader are refused, since a member's vote only grows.
         if leader_term >= self.leader_term() {
             self.0.taken.note(leader_term, boottime_ns());
+            self.0.blackouts.lock().followed(boottime_ns());
         }
     }
 
@@ -50,13 +63,15 @@ impl Node {
         LeaderTerm::of(&self.raft().metrics().borrow_watched().vote)
     }
 
-    /// Answers a new leader's request: how long ago, in ns, this member last accepted a message from an earlier leader.
+    /// Answers a new leader's request with a [`LastContact`].
     pub(crate) fn answer_last_contact(&self, body: &[u8]) -> Result<Bytes, RequestError> {
         let asked: LeaderTerm = decode(body)?;
         if self.leader_term() < asked || self.leadership().borrow().is_me {
             return Err(RequestError::Failed("this member does not follow the new leader yet".into()));
         }
-        encode(&boottime_ns().saturating_sub(self.0.taken.last_before(asked)))
+        let now_ns = boottime_ns();
+        let outages = self.0.blackouts.lock().recent_outages(now_ns);
+        encode(&LastContact { now_ns, accepted_ns: self.0.taken.last_before(asked), outages })
     }
 }
 
@@ -82,10 +97,16 @@ async fn ask_voters(node: &Node, leadership: &Leadership) {
     let others = leadership.voters.iter().filter(|id| **id != node.id());
     let mut asking: FuturesUnordered<_> = others.map(|id| ask(node, *id, leader_term)).collect();
     let mut answered = BTreeMap::from([(node.id(), node.0.taken.last_before(leader_term))]);
+    let mut outages: Vec<Vec<Outage>> = Vec::new();
     while !majority(node, &answered) {
-        let Some((id, at_ns)) = asking.next().await else { return };
-        answered.insert(id, at_ns);
+        let Some((id, theirs)) = asking.next().await else { return };
+        let now_ns = boottime_ns();
+        // The latest time, on this member's clock, that the answer can mean.
+        answered.insert(id, moment_ago(now_ns, theirs.now_ns.saturating_sub(theirs.accepted_ns)));
+        outages.push(theirs.outages.iter().map(|it| it.by_own_clock(theirs.now_ns, now_ns)).collect());
     }
+    node.0.blackouts.lock().inherit(leadership.since_boottime_ns, outages);
+
     let quiet_ns = answered.values().copied().max().unwrap_or(leadership.since_boottime_ns);
     let quiet = PreviousLeaders { since_ns: leadership.since_boottime_ns, quiet_ns };
     *node.0.quiet.lock() = quiet;
@@ -103,17 +124,17 @@ fn majority(node: &Node, answered: &BTreeMap<NodeId, u64>) -> bool {
     })
 }
 
-/// Asks a voter until it answers. Returns the latest time, on this member's clock, that the answer can mean.
-async fn ask(node: &Node, id: NodeId, leader_term: LeaderTerm) -> (NodeId, u64) {
+/// Asks a voter until it answers.
+async fn ask(node: &Node, id: NodeId, leader_term: LeaderTerm) -> (NodeId, LastContact) {
     loop {
-        if let Ok(ago_ns) = ask_once(node, id, leader_term).await {
-            return (id, moment_ago(boottime_ns(), ago_ns));
+        if let Ok(answer) = ask_once(node, id, leader_term).await {
+            return (id, answer);
         }
         sleep(ASK_AGAIN).await;
     }
 }
 
-async fn ask_once(node: &Node, id: NodeId, leader_term: LeaderTerm) -> Result<u64, RequestError> {
+async fn ask_once(node: &Node, id: NodeId, leader_term: LeaderTerm) -> Result<LastContact, RequestError> {
     let body = encode(&leader_term)?;
     let until = Instant::now() + ASK_MAX;
     let answer = node.pool().call_hedged(id, Lane::Beat, "raft/quiet", body, until).await?;

@@ -32,6 +32,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::time::Duration;
+use thermidor_model::lease::Blackouts;
 use thermidor_model::{NodeId, State};
 use thread::ConsensusThread;
 use tokio::sync::watch;
@@ -107,6 +108,7 @@ pub(crate) struct Inner {
     pub(crate) handed: Arc<AtomicU64>,
     /// When this member last accepted a message from a leader.
     pub(crate) taken: Arc<LastAppend>,
+    pub(crate) blackouts: Arc<Mutex<Blackouts>>,
     /// Since when no earlier leader was active, once this leader has found out.
     pub(crate) quiet: Mutex<PreviousLeaders>,
     state: watch::Receiver<Arc<State>>,

@@ -31,6 +31,7 @@ use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 use thermidor_host::clock::boottime_ns;
 use thermidor_host::durable_file;
+use thermidor_model::lease::Blackouts;
 use tokio::sync::watch;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -117,14 +118,22 @@ impl Node {
         };
         let handed = Arc::new(AtomicU64::new(0));
         let taken = Arc::new(LastAppend::since(started_ns));
+        let blackouts = Arc::new(Mutex::new(Blackouts::new(timing)));
         let muted = check_quorum::start(raft.clone(), &timing, thread.aside.clone(), stop.clone());
         let beating = heartbeats::send(raft.clone(), timing, muted.clone());
         let node = Self(Arc::new(Inner {
             votes_from: Instant::now() + Duration::from_millis(timing.election_max_ms),
             state: state.clone(),
-            leadership: leadership::follow(&raft, handed.clone(), taken.clone(), stop.clone()),
+            leadership: leadership::follow(
+                &raft,
+                handed.clone(),
+                taken.clone(),
+                blackouts.clone(),
+                stop.clone(),
+            ),
             handed,
             taken,
+            blackouts,
             quiet: Mutex::default(),
             member_status: watch::Sender::new(belongs),
             reverted: watch::Sender::new(has_split.then(|| split_home::WARNING.into())),

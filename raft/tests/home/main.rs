@@ -1,5 +1,6 @@
 //! Homes of real members on loopback.
 
+mod blackouts;
 mod cluster;
 mod harness;
 mod idle;
