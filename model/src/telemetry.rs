@@ -279,23 +279,28 @@ pub enum ReplicaState {
     Failed(String),
 }
 
+/// An answer that ends a blackout counts from when its request was sent, which may be so much earlier, ms.
+const ANSWER_AGE_MAX_MS: u64 = 2_000;
+
 /// Everything that the planner uses in addition to the state.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Observed {
     pub leader: NodeId,
     /// Last reports of members that answered within two seconds.
     pub reports: BTreeMap<NodeId, Report>,
-    /// Time since each member last answered in any way, ms; missing: not since this leader began.
+    /// Time since each member last answered in any way, ms; missing: not within `leading_ms`.
     pub silent_ms: BTreeMap<NodeId, u64>,
     pub leases: BTreeMap<ServiceName, LeaseState>,
     /// The floating address's lease.
     pub address_lease: LeaseState,
-    /// The floating address was released in its current epoch, so no radiator can hold it in that epoch again.
+    /// The floating address was released or barred in its current epoch, so no radiator can hold it in that epoch again.
     pub address_given_back: bool,
     /// Current voters of the Raft group.
     pub voters: std::collections::BTreeSet<NodeId>,
-    /// How long this member has been leader, ms.
+    /// How long this member has been leader without a blackout, ms.
     pub leading_ms: u64,
+    /// A blackout has just ended, or still lasts: silent members lose nothing.
+    pub is_in_grace: bool,
     /// How long it has known what the state says now.
     pub known: KnownSince,
     /// Members that were away for long, and have not answered steadily since.
@@ -303,6 +308,13 @@ pub struct Observed {
 }
 
 impl Observed {
+    /// Forgets the silences from before a blackout that ended so long ago: they were not the members' doing. A new leader
+    /// knows as little, so every wait for a silent member begins again.
+    pub fn count_from_blackout(&mut self, ended_ms: u64) {
+        self.leading_ms = ended_ms;
+        self.silent_ms.retain(|_, silent_ms| *silent_ms <= ended_ms + ANSWER_AGE_MAX_MS);
+    }
+
     /// How long a radiator has been shutting down, ms.
     pub fn shutdown_ms(&self, node: NodeId) -> Option<u64> {
         self.reports.get(&node)?.shutdown_ms
@@ -315,7 +327,9 @@ pub enum LeaseState {
     /// It may: it was granted too recently, or by an earlier leader that this one can't know about yet.
     #[default]
     MayBeHeld,
-    /// No radiator can hold it.
+    /// It has run out, but its holder is given time to renew it.
+    Paused,
+    /// No radiator can hold it, and none is waited for.
     Ended,
 }
 

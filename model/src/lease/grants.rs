@@ -5,12 +5,16 @@ use super::{LeaseScope, MS};
 use crate::command::Command;
 use crate::name::{NodeId, ServiceName, UnixMs};
 use crate::state::{Role, State};
-use crate::telemetry::{LeaseGrant, LeaseRequest, LeaseState};
+use crate::telemetry::{LeaseGrant, LeaseRequest, LeaseState, Observed};
 use crate::timing::Timing;
 use std::collections::BTreeMap;
 
 /// How long a leader goes on granting the floating address to the radiator from which it was taken, ms.
 pub const ADDRESS_DRAIN_MAX_MS: u64 = 40_000;
+
+/// How long a radiator that answers may take to ask for a lease that has run out, ms. On slow machines it has as long as
+/// a lease lasts.
+const RENEWAL_WAIT_MS: u64 = 2_000;
 
 /// Whether the holder of the floating address in that epoch may keep it until its waiting clients are served: the
 /// address is on its way to another radiator, which gets it only after that lease has ended.
@@ -41,7 +45,10 @@ pub struct GrantedLeases {
     granted: BTreeMap<LeaseScope, Granted>,
     returned: BTreeMap<LeaseScope, u64>,
     /// Epochs that are about to be raised, and therefore no longer granted.
-    barred: BTreeMap<LeaseScope, u64>,
+    barred: BTreeMap<LeaseScope, Bar>,
+    /// Since when each radiator that could ask for its leases has been answering, ns.
+    answering: BTreeMap<NodeId, u64>,
+    is_in_grace: bool,
     /// The epoch of the floating address that is being drained, and since when, ns.
     draining: Option<(u64, u64)>,
     extension: Option<OpenExtension>,
@@ -53,6 +60,13 @@ pub struct GrantedLeases {
 struct Granted {
     epoch: u64,
     until_ns: u64,
+}
+
+#[derive(Debug, Clone, Copy)]
+struct Bar {
+    epoch: u64,
+    /// How many proposals that raise the epoch may be in the log.
+    proposals: u64,
 }
 
 impl GrantedLeases {
@@ -69,6 +83,8 @@ impl GrantedLeases {
             granted: BTreeMap::new(),
             returned: BTreeMap::new(),
             barred: BTreeMap::new(),
+            answering: BTreeMap::new(),
+            is_in_grace: false,
             draining: None,
             extension: None,
             own_extension: None,
@@ -90,6 +106,18 @@ impl GrantedLeases {
         if found.as_ref().map(|it| it.notice) != self.extension.as_ref().map(|it| it.notice) {
             self.extension = found;
         }
+    }
+
+    /// Takes note of which radiators may be about to renew a lease that has run out. Call it for each plan.
+    pub fn observe_members(&mut self, observed: &Observed, now_ns: u64) {
+        self.is_in_grace = observed.is_in_grace;
+
+        let lacks_guard =
+            |node: &NodeId| observed.reports.get(node).is_some_and(|it| it.missing_guard.is_some());
+        let heard = observed.silent_ms.iter().filter(|(_, ms)| **ms <= self.timing.lease_ms / 2);
+        let able = heard.map(|(node, _)| *node).filter(|node| !lacks_guard(node));
+        self.answering =
+            able.map(|node| (node, self.answering.get(&node).copied().unwrap_or(now_ns))).collect();
     }
 
     /// Once the returned command is applied, this leader grants long leases for the rest of its term.
@@ -202,9 +230,15 @@ impl GrantedLeases {
             && (state.address.holder != Some(node) || known(LeaseScope::Address, state.address.epoch))
     }
 
+    /// Whether this leader no longer grants that epoch.
+    fn is_over(&self, right: &LeaseScope, epoch: u64) -> bool {
+        let is_returned = self.returned.get(right).is_some_and(|returned| *returned >= epoch);
+        let is_barred = self.barred.get(right).is_some_and(|bar| bar.epoch >= epoch);
+        is_returned || is_barred
+    }
+
     fn record_grant(&mut self, right: LeaseScope, epoch: u64, received_ns: u64) -> bool {
-        let gone = |ends: &BTreeMap<LeaseScope, u64>| ends.get(&right).is_some_and(|ended| *ended >= epoch);
-        if gone(&self.returned) || gone(&self.barred) {
+        if self.is_over(&right, epoch) {
             return false;
         }
         let until_ns = received_ns.saturating_add((self.timing.lease_ms + self.timing.margin_ms) * MS);
@@ -213,7 +247,8 @@ impl GrantedLeases {
         true
     }
 
-    /// Whether a right may still be held in `epoch` or an older one. Epoch 0 means that it never was.
+    /// Whether a right may still be held in `epoch` or an older one. Epoch 0 means that it never was. A paused lease
+    /// has ended in this sense: it is safe to bar.
     pub fn lease(&self, right: &LeaseScope, epoch: u64, now_ns: u64) -> LeaseState {
         if epoch == 0 || self.returned.get(right).is_some_and(|returned| *returned >= epoch) {
             return LeaseState::Ended;
@@ -234,18 +269,43 @@ impl GrantedLeases {
 
     /// The lease of a service, for the planner.
     pub fn lease_of(&self, state: &State, service: &ServiceName, now_ns: u64) -> LeaseState {
-        let epoch = state.services.get(service).map_or(0, |s| s.epoch);
-        self.lease(&LeaseScope::Service(service.clone()), epoch, now_ns)
+        let (epoch, active) = state.services.get(service).map_or((0, None), |s| (s.epoch, s.active));
+        self.lease_with_pause(&LeaseScope::Service(service.clone()), epoch, active, now_ns)
     }
 
     /// The lease of the floating address, for the planner. In epoch 0 it has ended.
     pub fn lease_of_address(&self, state: &State, now_ns: u64) -> LeaseState {
-        self.lease(&LeaseScope::Address, state.address.epoch, now_ns)
+        self.lease_with_pause(&LeaseScope::Address, state.address.epoch, state.address.holder, now_ns)
     }
 
-    /// Whether the address was released in its current epoch.
+    fn lease_with_pause(
+        &self,
+        right: &LeaseScope,
+        epoch: u64,
+        holder: Option<NodeId>,
+        now_ns: u64,
+    ) -> LeaseState {
+        let lease = self.lease(right, epoch, now_ns);
+        let has_run_out = lease == LeaseState::Ended && !self.is_over(right, epoch);
+        if has_run_out
+            && holder.is_some_and(|holder| self.is_in_grace || self.may_be_asking(right, holder, now_ns))
+        {
+            LeaseState::Paused
+        } else {
+            lease
+        }
+    }
+
+    /// Whether the guard's request may be on its way: a heartbeat's answer can overtake it when a link returns.
+    fn may_be_asking(&self, right: &LeaseScope, holder: NodeId, now_ns: u64) -> bool {
+        let Some(answering_ns) = self.answering.get(&holder) else { return false };
+        let run_out_ns = self.granted.get(right).map_or(self.fresh_until_ns, |granted| granted.until_ns);
+        now_ns < run_out_ns.max(*answering_ns) + RENEWAL_WAIT_MS.max(self.timing.lease_ms) * MS
+    }
+
+    /// Whether the address can no longer be held in its current epoch, because that was released or barred.
     pub fn address_given_back(&self, state: &State) -> bool {
-        self.returned.get(&LeaseScope::Address).is_some_and(|returned| *returned >= state.address.epoch)
+        self.is_over(&LeaseScope::Address, state.address.epoch)
     }
 
     /// Call this immediately before proposing a command that raises this epoch because of [`LeaseState::Ended`]: from then
@@ -255,12 +315,22 @@ impl GrantedLeases {
     pub fn stop_granting(&mut self, right: LeaseScope, epoch: u64, now_ns: u64) -> bool {
         let ended = self.lease(&right, epoch, now_ns) == LeaseState::Ended;
         if ended {
-            self.barred.insert(right, epoch);
+            let earlier =
+                self.barred.get(&right).filter(|bar| bar.epoch == epoch).map_or(0, |bar| bar.proposals);
+            self.barred.insert(right, Bar { epoch, proposals: earlier + 1 });
         }
         ended
     }
 
-    /// The proposal was certainly refused: the epoch may be granted again.
+    /// The proposal has certainly not reached the log. The epoch is granted again, unless an earlier one may be there.
+    pub fn withdraw_proposal(&mut self, right: &LeaseScope) {
+        match self.barred.get_mut(right) {
+            Some(bar) if bar.proposals > 1 => bar.proposals -= 1,
+            _ => self.resume_granting(right),
+        }
+    }
+
+    /// The proposal was applied and refused, after any earlier one: the epoch may be granted again.
     pub fn resume_granting(&mut self, right: &LeaseScope) {
         self.barred.remove(right);
     }

@@ -10,9 +10,13 @@
 //! A lease that runs out is only paused. The leader grants the same epoch again unless it has begun to raise it.
 
 mod blackout;
+#[cfg(test)]
+mod blackout_simulation;
 mod extension;
 mod grants;
 mod holder;
+#[cfg(test)]
+mod pause_tests;
 #[cfg(test)]
 mod tests;
 

@@ -15,11 +15,11 @@ use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use std::collections::BTreeMap;
 
-fn right() -> LeaseScope {
+pub(super) fn right() -> LeaseScope {
     LeaseScope::Service(mail())
 }
 
-fn home(epoch: u64, active: Option<NodeId>) -> State {
+pub(super) fn home(epoch: u64, active: Option<NodeId>) -> State {
     let mut state = joined(3);
     let service = Service {
         epoch,
@@ -36,29 +36,30 @@ fn home(epoch: u64, active: Option<NodeId>) -> State {
     state
 }
 
-fn ask(node: NodeId) -> LeaseRequest {
+pub(super) fn ask(node: NodeId) -> LeaseRequest {
     LeaseRequest { node, daemon_alive: true, ..LeaseRequest::default() }
 }
 
-fn grant(epoch: u64) -> LeaseGrant {
+pub(super) fn grant(epoch: u64) -> LeaseGrant {
     LeaseGrant { services: BTreeMap::from([(mail(), epoch)]), lease_ms: 900, ..LeaseGrant::default() }
 }
 
-fn fences(changes: &[HolderAction]) -> Vec<u64> {
+pub(super) fn fences(changes: &[HolderAction]) -> Vec<u64> {
     let epoch =
         |c: &HolderAction| if let HolderAction::Fence { epoch, .. } = c { Some(*epoch) } else { None };
     changes.iter().filter_map(epoch).collect()
 }
 
 #[test]
-fn a_lease_starts_when_its_request_was_sent_and_fencing_begins_before_its_end() {
+fn a_lease_starts_when_its_request_was_sent_and_its_pause_begins_before_its_end() {
     let mut holder = Holder::new(1, Timing::default(), 0);
     let changes = holder.granted(1000 * MS, 1500 * MS, &grant(3));
     assert_eq!(changes, [HolderAction::Serve { right: right(), epoch: 3, until_ns: 1850 * MS }]);
     assert_eq!(holder.due_ns(), Some(1800 * MS));
     assert!(holder.tick(1799 * MS, 0).is_empty());
-    assert_eq!(fences(&holder.tick(1800 * MS, 0)), [3]);
+    assert_eq!(holder.tick(1800 * MS, 0), [HolderAction::Pause { right: right(), epoch: 3 }]);
     assert!(holder.tick(1801 * MS, 0).is_empty(), "told once");
+    assert_eq!(fences(&holder.give_up(&right(), 3)), [3]);
     assert_eq!(holder.status(&right(), 1801 * MS), LeaseStatus::Fencing { epoch: 3 });
     assert!(holder.request(1802 * MS).returned.is_empty(), "not given back while something may run");
     holder.fenced(&right(), 3);
@@ -137,8 +138,8 @@ fn a_stored_lease_is_resumed_and_an_ended_one_is_returned() {
     assert_eq!(holder.granted(100 * MS, 101 * MS, &grant(3)).len(), 1);
     let mut late = Holder::new(1, Timing::default(), 0);
     late.resume(right(), 3, 500 * MS);
-    assert!(late.granted(600 * MS, 601 * MS, &grant(3)).is_empty(), "what ran out is not revived");
-    assert_eq!(fences(&late.tick(602 * MS, 0)), [3]);
+    assert_eq!(late.tick(600 * MS, 0), [HolderAction::Pause { right: right(), epoch: 3 }]);
+    assert_eq!(late.granted(600 * MS, 601 * MS, &grant(3)).len(), 1);
     let mut fenced = Holder::new(1, Timing::default(), 0);
     fenced.resume(right(), 3, 0);
     assert!(fenced.has_ended(&right(), 3) && fenced.request(0).returned.contains_key(&mail()));
@@ -336,6 +337,8 @@ struct World {
     true_ns: u64,
     clocks: BTreeMap<NodeId, Clock>,
     holders: BTreeMap<NodeId, Holder>,
+    /// The epoch and the deadline on each lease page.
+    pages: BTreeMap<NodeId, (u64, u64)>,
     frozen_until_ns: BTreeMap<NodeId, u64>,
     cut_until_ns: u64,
     cut: NodeId,
@@ -344,6 +347,8 @@ struct World {
     leader: NodeId,
     term: u64,
     ledger: GrantedLeases,
+    /// When the command for the next epoch will be committed.
+    commit_ns: Option<u64>,
     /// When a majority last confirmed the present leader: until some time later the voters refuse others.
     confirmed_ns: u64,
     served: u64,
@@ -370,6 +375,7 @@ impl World {
             true_ns: 0,
             clocks,
             holders,
+            pages: BTreeMap::new(),
             frozen_until_ns: BTreeMap::new(),
             cut_until_ns: 0,
             cut: 1,
@@ -378,6 +384,7 @@ impl World {
             leader: 1,
             term: 1,
             ledger,
+            commit_ns: None,
             confirmed_ns: 0,
             served: 0,
             activations: 0,
@@ -413,10 +420,8 @@ impl World {
             let now = self.clocks[&node].at(self.true_ns);
             let old = &self.holders[&node];
             let mut new = Holder::new(node, self.timing, now);
-            match old.status(&right(), now) {
-                LeaseStatus::Held { epoch, until_ns } => new.resume(right(), epoch, until_ns),
-                LeaseStatus::Fencing { epoch } => new.resume(right(), epoch, 0),
-                LeaseStatus::Paused { .. } | LeaseStatus::None => {}
+            if let Some(&(epoch, until_ns)) = self.pages.get(&node) {
+                new.resume(right(), epoch, until_ns);
             }
             for (name, epoch) in old.request(now).returned {
                 new.fenced(&LeaseScope::Service(name), epoch);
@@ -436,6 +441,10 @@ impl World {
         let refuse_ns = self.timing.election_max_ms * MS * 1000 / 1050;
         let next = (1..=3).find(|n| *n != self.leader && !self.frozen(*n) && reachable(self, *n));
         if let Some(next) = next.filter(|_| self.true_ns >= self.confirmed_ns + refuse_ns) {
+            // The new leader commits that command before it grants anything, or has never seen it.
+            if self.commit_ns.take().is_some() && self.rng.random_bool(0.5) {
+                self.activate();
+            }
             self.leader = next;
             self.term += 1;
             let now = self.clocks[&next].at(self.true_ns);
@@ -516,25 +525,41 @@ impl World {
 
     fn obey(&mut self, node: NodeId, changes: &[HolderAction]) {
         for change in changes {
-            if let HolderAction::Fence { right, epoch, .. } = change {
-                self.holders.get_mut(&node).unwrap().fenced(right, *epoch);
+            match change {
+                HolderAction::Serve { epoch, until_ns, .. } => {
+                    assert!(*until_ns > self.clocks[&node].at(self.true_ns), "thawed by an expired answer");
+                    self.pages.insert(node, (*epoch, *until_ns));
+                }
+                HolderAction::Pause { .. } => {}
+                HolderAction::Fence { right, epoch, .. } => {
+                    self.pages.insert(node, (*epoch, 0));
+                    self.holders.get_mut(&node).unwrap().fenced(right, *epoch);
+                }
             }
         }
     }
 
     fn plan(&mut self) {
-        if self.frozen(self.leader) || !self.quorum() || !self.rng.random_bool(0.02) {
+        if self.frozen(self.leader) || !self.quorum() {
             return;
         }
         let now = self.clocks[&self.leader].at(self.true_ns);
         let epoch = self.state.services["mail"].epoch;
-        if self.ledger.stop_granting(right(), epoch, now) {
-            let to = self.rng.random_range(1..=3);
-            let service = self.state.services.get_mut("mail").unwrap();
-            service.epoch += 1;
-            service.active = Some(to);
-            self.activations += 1;
+        if self.commit_ns.take_if(|at_ns| *at_ns <= self.true_ns).is_some() {
+            self.activate();
+        } else if self.commit_ns.is_none()
+            && self.rng.random_bool(0.02)
+            && self.ledger.stop_granting(right(), epoch, now)
+        {
+            self.commit_ns = Some(self.true_ns + self.rng.random_range(0..30) * MS);
         }
+    }
+
+    fn activate(&mut self) {
+        let service = self.state.services.get_mut("mail").unwrap();
+        service.epoch += 1;
+        service.active = Some(self.rng.random_range(1..=3));
+        self.activations += 1;
     }
 
     /// `Err`: two radiators serve, or one that is not the active.
@@ -556,7 +581,7 @@ impl World {
         let serving: Vec<NodeId> = (1..=3)
             .filter(|node| {
                 let now = self.clocks[node].at(self.true_ns);
-                matches!(self.holders[node].status(&right(), now), LeaseStatus::Held { .. })
+                self.pages.get(node).is_some_and(|(_, until_ns)| *until_ns > now)
             })
             .collect();
         let active = self.state.services["mail"].active;

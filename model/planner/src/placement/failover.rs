@@ -3,11 +3,23 @@
 
 use super::feasible::feasible;
 use super::service::{ServiceCase, ServiceDecision};
-use super::view::within;
+use super::view::{silence_ms, within};
 use super::{FIRST_START_WAIT_MS, REPEATED_LOSS_MS, START_GUARD, UNREACHABLE_MAX_MS};
 use thermidor_model::command::ActivationReason;
+use thermidor_model::lease::PAUSE_MAX;
 use thermidor_model::state::Phase;
-use thermidor_model::{Command, NodeId};
+use thermidor_model::telemetry::Observed;
+use thermidor_model::{Command, NodeId, State, VolumeName};
+
+/// The lease has run out, and the active is given time to ask for it.
+pub(super) fn await_renewal(case: &ServiceCase<'_>, active: NodeId) -> ServiceDecision {
+    let (view, name, here) = (case.view, case.name, case.view.name(active));
+    let is_starting = within(view.now, case.service.since_ms, view.start_grace_ms());
+    if is_starting || (view.answered_just_now(active) && is_getting_ready(case, active)) {
+        return (vec![], format!("{name} is starting on {here}"));
+    }
+    (vec![], format!("{name} is paused on {here}, and goes on if its lease is renewed"))
+}
 
 /// Decides for a service whose active has surely lost its lease. An empty sentence: the service is down.
 pub(super) fn decide(case: &ServiceCase<'_>, active: NodeId) -> ServiceDecision {
@@ -79,9 +91,9 @@ fn best_other(case: &ServiceCase<'_>, active: NodeId) -> Option<NodeId> {
     lively.or_else(|| case.others(active).next()).map(|r| r.node)
 }
 
-/// No other radiator can run the service. Once the active has been unreachable for long, or its replica is unusable, it
-/// is recorded as stopped. The service then starts when a radiator with the data returns, or when a person promotes an
-/// older replica.
+/// No other radiator can run the service. Once it can no longer be paused on its unreachable active, or its replica is
+/// unusable, it is recorded as stopped. The service then starts when a radiator with the data returns, or when a person
+/// promotes an older replica.
 fn record_stop_when_lost(case: &ServiceCase<'_>, active: NodeId) -> ServiceDecision {
     let (view, name) = (case.view, case.name);
     let broken = broken_replica(case, active);
@@ -90,7 +102,11 @@ fn record_stop_when_lost(case: &ServiceCase<'_>, active: NodeId) -> ServiceDecis
         Some(_) => view.now.unix_ms.checked_sub(case.service.since_ms).unwrap_or(u64::MAX),
         None => view.silence_ms(active),
     };
-    if down_ms.min(view.observed.leading_ms) < UNREACHABLE_MAX_MS {
+    // A person switches a dead radiator off before it leaves the home.
+    let is_off = view.state.members.get(&active).is_none_or(|member| member.off.is_some());
+    let may_go_on = broken.is_none() && case.service.phase == Phase::Run && !is_off;
+    let wait_ms = if may_go_on { PAUSE_MAX.as_secs() * 1000 } else { UNREACHABLE_MAX_MS };
+    if down_ms.min(view.observed.leading_ms) < wait_ms {
         return ServiceDecision::default();
     }
     let (service, epoch_was) = (name.clone(), case.service.epoch);
@@ -105,6 +121,27 @@ fn record_stop_when_lost(case: &ServiceCase<'_>, active: NodeId) -> ServiceDecis
         Phase::Stop { .. } => Command::Stopped { service, epoch_was, node: active },
     };
     (vec![command], String::new())
+}
+
+/// A person who promotes an older replica does not wait for the end of a pause: the stop of the volume's service, if its
+/// active is unreachable. The leader then records that it has stopped.
+pub fn stop_for_promotion(
+    state: &State,
+    observed: &Observed,
+    volume: &VolumeName,
+    to: NodeId,
+) -> Option<Command> {
+    let volume =
+        state.volumes.get(volume).filter(|it| !it.driver.is_folder() && !it.in_sync.contains(&to))?;
+    let service = state.services.get(&volume.service).filter(|it| it.phase == Phase::Run)?;
+    let active = volume.active?;
+    if silence_ms(observed, active).min(observed.leading_ms) < UNREACHABLE_MAX_MS {
+        return None;
+    }
+
+    let (name, here) = (&volume.service, state.name_of(active));
+    let reason = format!("{name} is down: {here} is unreachable, and a person has chosen an older replica");
+    Some(Command::Stop { service: name.clone(), epoch_was: service.epoch, next: None, reason })
 }
 
 /// What is broken on an active that is reachable. Shared folders are left out: their radiator tries again, and they

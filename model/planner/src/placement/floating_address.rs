@@ -31,6 +31,9 @@ pub(super) fn reconcile(view: &View<'_>, actions: &mut Vec<Action>) {
         }
         return;
     }
+    if view.observed.address_lease == LeaseState::Paused {
+        return;
+    }
     let ended = view.observed.address_lease == LeaseState::Ended;
     let destination = moves_with_address(view.state).map(|(_, to)| to);
     let wanted = wanted_holder(view, next_active(view, actions).or(destination));

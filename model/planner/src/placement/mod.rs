@@ -22,6 +22,7 @@ mod together;
 mod view;
 mod volume_change;
 
+pub use failover::stop_for_promotion;
 pub use feasible::START_GUARD;
 pub use floating_address::moves_with_address;
 pub(crate) use only_voter::{can_use_vote, main_radiator};

@@ -133,12 +133,16 @@ pub(super) fn reconcile(view: &View<'_>, plan: &mut Plan) {
 pub(super) fn decide_alone(case: &ServiceCase<'_>, moving: bool) -> ServiceDecision {
     match (case.service.active, case.view.observed.leases.get(case.name).copied().unwrap_or_default()) {
         (None, _) => decide_start(case),
+        (Some(active), LeaseState::Paused) => failover::await_renewal(case, active),
         (Some(active), LeaseState::Ended) => failover::decide(case, active),
         (Some(active), LeaseState::MayBeHeld) => decide_running(case, active, moving),
     }
 }
 
 fn release_abandoned(view: &View<'_>, plan: &mut Plan) {
+    if view.observed.is_in_grace {
+        return;
+    }
     for (id, hold) in &view.state.overrides.holds {
         if silence_ms(view.observed, hold.holder).min(view.observed.leading_ms) >= HOLDER_SILENT_MAX_MS {
             plan.actions.push(Action::Propose(Command::ReleaseApp { id: *id }));

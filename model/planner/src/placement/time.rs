@@ -9,7 +9,8 @@ pub const FIRST_START_WAIT_MS: u64 = 3_000;
 /// How long a new active may take to ask for its lease, ms.
 pub const START_GRACE_MS: u64 = 2_000;
 
-/// After so long an unreachable active is recorded as stopped if no other radiator can run the service, ms.
+/// After so long a service that is to stop, or whose replica is unusable, is recorded as stopped if no other radiator can
+/// run it, ms.
 pub const UNREACHABLE_MAX_MS: u64 = 10_000;
 
 /// An active that loses its lease again within this time is replaced by another radiator, ms. It is long enough for a

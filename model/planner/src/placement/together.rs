@@ -131,7 +131,7 @@ pub(super) fn decide(case: &ServiceCase<'_>, site: &Site) -> ServiceDecision {
     // It can do without the others' network, but not without its folder.
     let stray_folder = folders_of(view, name).find(|folder| !can_stay(view, folder, site.node));
     let to = stray_folder.and_then(|folder| location(view.state.services.get(folder)?)).unwrap_or(site.node);
-    let has_lease = view.observed.leases.get(name) != Some(&LeaseState::Ended);
+    let has_lease = view.observed.leases.get(name).is_none_or(|lease| *lease == LeaseState::MayBeHeld);
     let running = case
         .service
         .active

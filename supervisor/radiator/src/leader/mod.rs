@@ -2,6 +2,7 @@
 //! nothing, and the planner takes that into account.
 
 mod moves;
+mod own_link;
 mod requests;
 
 pub use requests::{LeaderError, RemoveMember, ShowView};
@@ -17,12 +18,12 @@ use thermidor_api::leader_view::LeaderView;
 use thermidor_host::clock::{boottime_ns, unix_ms};
 use thermidor_host::slowness;
 use thermidor_host::ticks::within;
-use thermidor_model::lease::{GrantedLeases, LeaseScope, TermStart};
+use thermidor_model::lease::{Connectivity, GrantedLeases, LeaseScope, TermStart};
 use thermidor_model::telemetry::{LeaseGrant, LeaseRequest, LeaseState, Observed, Report};
 use thermidor_model::{Command, KnownSince, NodeId, Outcome, Proposal, ServiceName, State};
 use thermidor_planner::placement::{Action, Now, Reason, UNREACHABLE_MAX_MS, plan, small_disks};
 use thermidor_planner::voters;
-use thermidor_raft::{Leadership, Node};
+use thermidor_raft::{Leadership, Node, ProposeError};
 use tokio::sync::Notify;
 use tracing::{debug, info, warn};
 
@@ -70,6 +71,8 @@ const REPORT_MAX_NS: u64 = 2_000_000_000;
 struct LeaderMemory {
     /// Start of the leadership that this belongs to.
     since_ns: u64,
+    /// The end of the last blackout, or else `since_ns`.
+    resumed_ns: u64,
     ledger: GrantedLeases,
     reports: BTreeMap<NodeId, (Report, u64)>,
     known: KnownSince,
@@ -92,6 +95,7 @@ impl LeaderMemory {
         let ledger = GrantedLeases::begin(node.state().borrow().timing, since_ns, beginning);
         Self {
             since_ns,
+            resumed_ns: since_ns,
             ledger,
             reports: BTreeMap::new(),
             known: KnownSince::default(),
@@ -223,7 +227,8 @@ impl Leader {
         if let Outcome::Refused(refusal) = after.apply(&leave) {
             return Err(LeaderError::Refused(refusal));
         }
-        let voters = voters::voters(&after, &self.observe(&leadership)?, &after.timing);
+        let (observed, _) = self.observe(&leadership)?;
+        let voters = voters::voters(&after, &observed, &after.timing);
         self.node.leave(node, voters, within(VOTERS_MAX)).await.map_err(LeaderError::Membership)
     }
 
@@ -235,7 +240,7 @@ impl Leader {
         if silent_ms.is_some_and(|ms| ms > QUORUM_SILENT_MAX_MS) {
             return Err(LeaderError::CutOff);
         }
-        let observed = self.observe(&leadership)?;
+        let (observed, _) = self.observe(&leadership)?;
         if !voters::has_quorum(&observed) {
             return Err(LeaderError::VotersSilent);
         }
@@ -256,7 +261,7 @@ impl Leader {
         })
     }
 
-    fn observe(&self, leadership: &Leadership) -> Result<Observed, LeaderError> {
+    fn observe(&self, leadership: &Leadership) -> Result<(Observed, Connectivity), LeaderError> {
         let now = boottime_ns();
         let state = self.node.state().borrow();
         let mut silent_ms = self.node.silent_ms();
@@ -268,27 +273,47 @@ impl Leader {
         }
         silent_ms.insert(self.node.id(), 0);
         let fresh = book.reports.iter().filter(|(_, (_, at))| now.saturating_sub(*at) < REPORT_MAX_NS);
-        let observed = Observed {
+        // After the silences are read, so that it knows of any blackout that explains them.
+        let connectivity = self.node.connectivity(leadership);
+        let mut observed = Observed {
             leader: self.node.id(),
             reports: fresh.map(|(n, (r, _))| (*n, r.clone())).collect(),
             silent_ms,
-            leases: state
-                .services
-                .keys()
-                .map(|s| (s.clone(), book.ledger.lease_of(&state, s, now)))
-                .collect(),
-            address_lease: book.ledger.lease_of_address(&state, now),
-            address_given_back: book.ledger.address_given_back(&state),
             voters: leadership.voters.clone(),
             leading_ms: now.saturating_sub(leadership.since_boottime_ns) / 1_000_000,
+            is_in_grace: connectivity == Connectivity::Grace,
             known: book.known.clone(),
-            on_probation: Default::default(),
+            ..Observed::default()
         };
-        Ok(Observed { on_probation: book.probation.observe(&state, &observed), ..observed })
+
+        let resumed_ns = self.node.resumed_ns(leadership);
+        if resumed_ns > leadership.since_boottime_ns {
+            observed.count_from_blackout(now.saturating_sub(resumed_ns) / 1_000_000);
+        }
+        if resumed_ns > book.resumed_ns {
+            book.resumed_ns = resumed_ns;
+            book.probation = voters::Probation::default();
+        }
+        observed.on_probation = book.probation.observe(&state, &observed);
+
+        book.ledger.observe_members(&observed, now);
+        let ledger = &book.ledger;
+        observed.leases =
+            state.services.keys().map(|s| (s.clone(), ledger.lease_of(&state, s, now))).collect();
+        observed.address_lease = ledger.lease_of_address(&state, now);
+        observed.address_given_back = ledger.address_given_back(&state);
+        Ok((observed, connectivity))
     }
 
     /// Observes, plans and proposes for as long as the daemon lives.
     pub async fn run(self) {
+        tokio::select! {
+            () = self.plan_in_rounds() => {}
+            () = self.watch_own_link() => {}
+        }
+    }
+
+    async fn plan_in_rounds(&self) {
         let mut state = self.node.state();
         let mut leadership = self.node.leadership();
         let mut seen = Arc::new(State::default());
@@ -325,7 +350,12 @@ impl Leader {
             self.book(leadership)?.has_caught_up = true;
         }
         let state: Arc<State> = self.node.state().borrow();
-        let observed = self.observe(leadership)?;
+        let (observed, connectivity) = self.observe(leadership)?;
+        if !connectivity.may_plan() {
+            self.book(leadership)?.at_rest = false;
+            return Err(LeaderError::CutOff);
+        }
+
         let mut plan = plan(&state, &observed, now());
         let failed = {
             let mut book = self.book(leadership)?;
@@ -401,13 +431,12 @@ impl Leader {
         };
         let failed = match &action {
             Action::Propose(command) => {
-                match self.node.propose_as_leader(command.clone(), within(PROPOSE_MAX)).await {
-                    Ok(Outcome::Refused(refusal)) => {
-                        if let (Some(right), Ok(mut book)) = (&barred, self.book(leadership)) {
-                            book.ledger.resume_granting(right);
-                        }
-                        Some(refusal.to_string())
-                    }
+                let result = self.node.propose_as_leader(command.clone(), within(PROPOSE_MAX)).await;
+                if let (Some(right), Ok(mut book)) = (&barred, self.book(leadership)) {
+                    lift_bar_if_failed(&mut book.ledger, right, &result);
+                }
+                match result {
+                    Ok(Outcome::Refused(refusal)) => Some(refusal.to_string()),
                     Ok(_) => None,
                     Err(e) => Some(e.to_string()),
                 }
@@ -438,6 +467,21 @@ impl Leader {
             book.warned = Some(Instant::now());
         }
         is_due
+    }
+}
+
+/// A paused service can go on if the command that was to end its epoch will certainly not do so.
+fn lift_bar_if_failed(
+    ledger: &mut GrantedLeases,
+    right: &LeaseScope,
+    result: &Result<Outcome, ProposeError>,
+) {
+    match result {
+        Ok(Outcome::Refused(_)) => ledger.resume_granting(right),
+        Err(ProposeError::NoLeader(_) | ProposeError::Refused(_) | ProposeError::Stopped) => {
+            ledger.withdraw_proposal(right);
+        }
+        Ok(_) | Err(ProposeError::Unknown(_)) => {}
     }
 }
 

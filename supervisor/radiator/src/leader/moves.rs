@@ -8,8 +8,8 @@ use thermidor_api::{CommandError, Done, Warned};
 use thermidor_host::clock::unix_ms;
 use thermidor_model::state::Off;
 use thermidor_model::telemetry::Observed;
-use thermidor_model::{Command, NodeId, RadiatorName, ServiceName};
-use thermidor_planner::placement::{MoveObstacle, move_obstacle, off_warnings};
+use thermidor_model::{Command, NodeId, RadiatorName, ServiceName, State, VolumeName};
+use thermidor_planner::placement::{MoveObstacle, move_obstacle, off_warnings, stop_for_promotion};
 use thermidor_raft::PeerCheck;
 
 /// How long a move waits for an obstacle to pass: a new leader, or a radiator that has just started, needs a moment.
@@ -57,6 +57,21 @@ impl Leader {
         }
         let done = propose_command(&self.node, Command::Off { node, off }).await?;
         Ok(Warned { answer: done, warnings: off_warnings(&state, now(), node, off.power_off) })
+    }
+
+    /// Ends the pause of a service on an unreachable radiator, so that an older replica of its volume can be promoted.
+    pub async fn prepare_promotion(&self, volume: &VolumeName, to: NodeId) -> Result<(), CommandError> {
+        let observed = self.ask_observed().await;
+        let mut states = self.node.state();
+        let stop = observed.and_then(|seen| stop_for_promotion(&states.borrow(), &seen, volume, to));
+        let Some(stop) = stop else { return Ok(()) };
+        propose_command(&self.node, stop).await?;
+
+        let is_free = |state: &State| state.volumes.get(volume).is_none_or(|it| it.active.is_none());
+        if tokio::time::timeout(PASSING_MAX, states.wait_for(|state| is_free(state))).await.is_err() {
+            tracing::info!(%volume, "its service is not recorded as stopped yet, so the promotion will be refused");
+        }
+        Ok(())
     }
 
     /// As much of what the planner sees as every member can ask for. `None`: no leader answers.

@@ -29,3 +29,24 @@ async fn no_end_is_reported_while_a_lease_may_be_held_nor_by_an_old_leadership()
     assert!(matches!(leader.stop_granting(&present, &stopped), Err(LeaderError::LeaseHeld(_))));
     assert!(matches!(leader.stop_granting(&since(20), &stopped), Err(LeaderError::LeadershipOver)));
 }
+
+#[test]
+fn a_bar_is_lifted_only_if_no_proposal_can_take_effect_any_more() {
+    let (state, right) = (serving_home(3, 2), LeaseScope::Service(mail()));
+    let is_granted_after = |results: Vec<Result<Outcome, ProposeError>>| {
+        let mut ledger = GrantedLeases::begin(state.timing, 0, TermStart::Elected);
+        for result in &results {
+            assert!(ledger.stop_granting(right.clone(), state.services[&mail()].epoch, u64::MAX / 2));
+            lift_bar_if_failed(&mut ledger, &right, result);
+        }
+        ledger.grant(&state, &ask(2), u64::MAX / 2, 0).services.contains_key(&mail())
+    };
+    let unknown = || Err(ProposeError::Unknown(String::new()));
+    let never_appended = || Err(ProposeError::NoLeader(String::new()));
+    let refused = || Ok(Outcome::Refused(thermidor_model::Refusal::Stale(String::new())));
+
+    assert!(is_granted_after(vec![never_appended()]));
+    assert!(is_granted_after(vec![unknown(), refused()]));
+    assert!(!is_granted_after(vec![unknown()]));
+    assert!(!is_granted_after(vec![unknown(), never_appended()]), "the first may still be committed");
+}

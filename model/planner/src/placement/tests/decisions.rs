@@ -1,7 +1,7 @@
 //! One situation each, with the complete list of actions and the explanation.
 
 use super::fixture::*;
-use crate::placement::{AVOID_MS, FIRST_START_WAIT_MS, UNREACHABLE_MAX_MS};
+use crate::placement::{AVOID_MS, FIRST_START_WAIT_MS, UNREACHABLE_MAX_MS, stop_for_promotion};
 use std::collections::BTreeSet;
 use thermidor_model::command::ActivationReason;
 use thermidor_model::restore::{Restore, RestoreOptions, RestoreStage};
@@ -218,10 +218,11 @@ fn a_stop_is_recorded_when_the_last_in_sync_radiator_stays_silent_so_that_an_old
     home.state.volumes.get_mut(&volume).unwrap().in_sync = [SALON].into();
     home.observed.silent_ms.insert(SALON, UNREACHABLE_MAX_MS - 1);
     home.observed.leading_ms = 60_000;
-    assert_eq!(home.commands(), vec![], "it may come back at any moment");
+    let stop = |home: &Home| stop_for_promotion(&home.state, &home.observed, &volume, BUREAU);
+    assert_eq!(stop(&home), None, "it may come back at any moment");
     home.observed.silent_ms.insert(SALON, UNREACHABLE_MAX_MS);
     home.observed.leading_ms = 5_000;
-    assert_eq!(home.commands(), vec![], "a fresh leader has not heard for long who is there");
+    assert_eq!(stop(&home), None, "a fresh leader has not heard for long who is there");
     home.observed.leading_ms = 60_000;
     let promote = |home: &Home| {
         let v = &home.state.volumes[&volume];
@@ -235,11 +236,10 @@ fn a_stop_is_recorded_when_the_last_in_sync_radiator_stays_silent_so_that_an_old
     };
     let early = promote(&home);
     assert!(matches!(apply(&mut home, early), Outcome::Refused(_)), "the home still names it");
-    for _ in 0..2 {
-        for command in home.commands() {
-            let outcome = apply(&mut home, command);
-            assert!(!matches!(outcome, Outcome::Refused(_)), "{outcome:?}");
-        }
+    assert_eq!(stop_for_promotion(&home.state, &home.observed, &volume, SALON), None, "it is not older");
+    home.apply(stop(&home).unwrap());
+    for command in home.commands() {
+        home.apply(command);
     }
     assert_eq!(home.state.services[&mail()].active, None);
     assert_eq!(home.state.services[&mail()].moving, None, "other services may move");

@@ -13,6 +13,7 @@ mod missing_guard;
 mod naive;
 mod no_restart;
 mod outlook;
+mod paused;
 mod place;
 mod removed_volume;
 mod replicas_and_voters;

@@ -1,0 +1,77 @@
+//! A home's only voter can't tell a blackout by its lost majority. It goes by whether it has run, and by its carrier.
+
+use super::Leader;
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use thermidor_host::clock::boottime_ns;
+use thermidor_model::lease::PAUSE_MAX;
+use thermidor_model::timing::Timing;
+use thermidor_model::{NodeId, State};
+use thermidor_network::floating_address::Netlink;
+use thermidor_raft::Leadership;
+use tracing::debug;
+
+/// How often the only voter checks within the length of a lease.
+const CHECKS_PER_LEASE: u64 = 4;
+
+impl Leader {
+    /// Runs for as long as the daemon lives. It only waits while this member is not the only voter.
+    pub(super) async fn watch_own_link(&self) {
+        let mut changes = self.node.leadership();
+        loop {
+            let leadership = changes.borrow_and_update().clone();
+            if !leadership.is_only_voter() {
+                if changes.changed().await.is_err() {
+                    return;
+                }
+                continue;
+            }
+
+            if !self.is_link_down(&leadership).await {
+                self.node.note_only_voter_connected(&leadership);
+            }
+            let lease_ms = self.node.state().borrow().timing.lease_ms;
+            tokio::time::sleep(Timing::ms(lease_ms / CHECKS_PER_LEASE)).await;
+        }
+    }
+
+    async fn is_link_down(&self, leadership: &Leadership) -> bool {
+        let leading_ms = boottime_ns().saturating_sub(leadership.since_boottime_ns) / 1_000_000;
+        let state = self.node.state().borrow();
+        if !misses_a_member(&state, self.node.id(), &self.node.silent_ms(), leading_ms) {
+            return false;
+        }
+        match has_carrier(self.node.address().ip()).await {
+            Ok(has_carrier) => !has_carrier,
+            Err(e) => {
+                debug!("can't find out whether this machine's link is up: {e:#}");
+                false
+            }
+        }
+    }
+}
+
+async fn has_carrier(ip: IpAddr) -> anyhow::Result<bool> {
+    Ok(ip.is_loopback() || Netlink::open()?.has_carrier(ip).await?)
+}
+
+/// Whether another member is silent, and its services may still be paused. Only then does the link matter.
+fn misses_a_member(state: &State, me: NodeId, silent_ms: &BTreeMap<NodeId, u64>, leading_ms: u64) -> bool {
+    let missed = Timing::ms(state.timing.lease_ms / CHECKS_PER_LEASE)..PAUSE_MAX;
+    let mut others = state.members.keys().filter(|node| **node != me);
+    others.any(|node| missed.contains(&Timing::ms(silent_ms.get(node).copied().unwrap_or(leading_ms))))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use thermidor_model::testing::joined;
+
+    #[test]
+    fn a_lost_link_counts_only_while_another_member_may_be_paused() {
+        let misses = |silent_ms: u64| misses_a_member(&joined(2), 1, &[(2, silent_ms)].into(), 3_600_000);
+        assert_eq!([50, 300, 600_000, 660_000].map(misses), [false, true, true, false]);
+        assert!(misses_a_member(&joined(2), 1, &BTreeMap::new(), 5_000), "it has not answered this leader");
+        assert!(!misses_a_member(&joined(1), 1, &BTreeMap::new(), 5_000), "there is no other");
+    }
+}
