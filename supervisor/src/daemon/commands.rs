@@ -178,7 +178,9 @@ async fn execute(context: &Context, request: Request) -> Result<EncodedAnswer, C
             let mut command = promote(&state, volume, &radiator, leader.ask_view().await.as_ref())?;
             if let Command::Promote { volume, node: holder, positions, .. } = &mut command {
                 *positions = restores::positions_for_promotion(node, &state, volume, *holder).await?;
+                leader.prepare_promotion(volume, *holder).await?;
             }
+            let state = node.state().borrow();
             if let Some(keep) = state.keeping_before(&command) {
                 propose(keep).await?;
             }

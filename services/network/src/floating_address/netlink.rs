@@ -146,6 +146,17 @@ impl Netlink {
         Ok(found)
     }
 
+    /// Whether the interface with this address has its carrier. DHCP clients remove the address of one that has lost it.
+    pub async fn has_carrier(&self, ip: IpAddr) -> Result<bool, AddressError> {
+        let addresses = self.addresses().await?;
+        let found = addresses.iter().find(|(_, assigned)| assigned.iter().any(|it| it.ip == ip));
+        let Some((index, _)) = found else { return Ok(false) };
+
+        let mut links = self.handle.link().get().match_index(*index).execute();
+        let link = links.try_next().await.map_err(kernel("read the interface"))?;
+        Ok(link.is_some_and(|link| link.header.flags.contains(LinkFlags::LowerUp)))
+    }
+
     /// Lists the interfaces again only if an address has changed, which costs far less to find out.
     pub async fn refresh(&self, known: Vec<Interface>) -> Result<Vec<Interface>, AddressError> {
         let mut addresses = self.addresses().await?;

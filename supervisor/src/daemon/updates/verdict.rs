@@ -28,6 +28,8 @@ enum Wellness {
     Failed(String),
     /// Clients may be writing, and nothing speaks for or against the new version.
     Unseen(String),
+    /// It is frozen, so this time does not count.
+    Paused,
 }
 
 /// What was seen so far. Pure: times come in as arguments, counted from when this radiator began to look.
@@ -36,6 +38,8 @@ struct Judge {
     timeout: Duration,
     well_since: Option<(Duration, Vec<Option<String>>)>,
     last_well: Option<Duration>,
+    last_look: Duration,
+    paused: Duration,
 }
 
 impl Judge {
@@ -43,10 +47,21 @@ impl Judge {
     fn new(wish: &UpdateWish, passed: Duration) -> Self {
         let timeout = Duration::from_secs(wish.timeout_s);
         let timeout = timeout.saturating_sub(passed).max(TAKE_OVER.min(timeout));
-        Self { wait: Duration::from_secs(wish.wait_s), timeout, well_since: None, last_well: None }
+        let wait = Duration::from_secs(wish.wait_s);
+        Self {
+            wait,
+            timeout,
+            well_since: None,
+            last_well: None,
+            last_look: Duration::ZERO,
+            paused: Duration::ZERO,
+        }
     }
 
     fn verdict(&mut self, seen: Wellness, now: Duration) -> Option<StageResult> {
+        let since_last_look = now - std::mem::replace(&mut self.last_look, now);
+        let now = now - self.paused;
+
         let before = self.well_since.take();
         let is_late = now >= self.timeout + self.wait;
         let may_recover = !is_late && self.last_well.is_some_and(|at| now.saturating_sub(at) < RECOVERY);
@@ -54,6 +69,11 @@ impl Judge {
             self.last_well = Some(now);
         }
         let why = match seen {
+            Wellness::Paused => {
+                self.well_since = before;
+                self.paused += since_last_look;
+                return None;
+            }
             Wellness::Unseen(why) => {
                 self.well_since = before;
                 return is_late.then(|| StageResult::Unjudged(format!("it could not be watched ({why})")));
@@ -147,6 +167,9 @@ impl Updates {
         epoch: u64,
     ) -> Result<ContainerStatus, Wellness> {
         let observed = self.containers.shared.lock();
+        if observed.services.of(service).is_paused() {
+            return Err(Wellness::Paused);
+        }
         if let Some(why) = &observed.engine_trouble {
             return Err(Wellness::Unseen(why.clone()));
         }
@@ -226,6 +249,19 @@ mod tests {
         assert_eq!(verdict(0, lapse(615_u64)), (675, true));
         assert_eq!(verdict(0, lapse(1000)), (660, false));
         assert_eq!(verdict(0, |s| if s % 10 == 5 { unwell() } else { well("a") }), (665, false));
+    }
+
+    #[test]
+    fn a_pause_counts_neither_for_nor_against_it() {
+        let pause = 10..310;
+        assert_eq!(
+            verdict(0, |s| if pause.contains(&s) { Wellness::Paused } else { well("a") }),
+            (360, true)
+        );
+        assert_eq!(
+            verdict(0, |s| if pause.contains(&s) { Wellness::Paused } else { unwell() }),
+            (900, false)
+        );
     }
 
     #[test]
