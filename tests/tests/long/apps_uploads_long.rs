@@ -1,72 +1,79 @@
-//! Uploads that PHP has not fsynced through twenty power cuts, and what `sync_writes` costs. Both print their figures.
+//! What an app has confirmed without fsync, through power cuts and an error of its file system.
 
-use anyhow::{Context, Result};
+use anyhow::{Result, ensure};
 use std::net::SocketAddr;
-use std::time::{Duration, Instant};
-use thermidor_tests::homes::apps::{APP_PATIENCE_S, eventually, in_part};
+use std::os::unix::fs::MetadataExt;
+use thermidor_lab::promise::ensure_kept;
+use thermidor_tests::homes::apps::{declare_apps, eventually, radiator_of, request_page, wait_until_whole};
 use thermidor_tests::homes::uploads::{
-    CutOutcome, PLAIN_APP, SYNC_APP, cut_power_under_uploads, declare_upload_apps, form_for_uploads,
-    gather_upload_apps,
+    CutOutcome, PLAIN_APP, PROXY_PORT, SITE, UNHELD_APP, Uploader, Way, cut_power_under_uploads,
+    form_for_uploads, gather_upload_apps,
 };
 
-const CUTS: usize = 20;
-const SAMPLES: usize = 21;
+const WAYS: [Way; 4] = [Way::Direct, Way::Tunnel, Way::WebServer, Way::OtherAppsProxy];
 
+/// One way at a time, because the round for one client would also save what another has been told.
 #[test]
-fn with_sync_writes_twenty_power_cuts_lose_no_acknowledged_upload() -> Result<()> {
+fn power_cuts_lose_nothing_that_was_confirmed_on_any_way_also_without_a_daemon() -> Result<()> {
     let mut home = form_for_uploads("apps-uploads-cuts")?;
-    declare_upload_apps(&home, "size: 1g", true)?;
-    let (apps, mut totals) = ([PLAIN_APP, SYNC_APP], [CutOutcome::default(), CutOutcome::default()]);
-    for round in 0..CUTS {
+    let proxy = format!("proxy: {{ compose: ./apps/proxy, ports: {{ 8000: {PROXY_PORT} }}, size: 64m }}");
+    let plain = PLAIN_APP.entry("joined", &format!("size: 256m, web: {SITE}"));
+    let unheld = UNHELD_APP.entry("uploads", "size: 256m, hold_replies: false");
+    declare_apps(&home, &[&plain, &unheld, &proxy, "album: { folder: ./apps/album, size: 128m }"])?;
+
+    let mut totals = [CutOutcome::default(), CutOutcome::default()];
+    for (round, way) in WAYS.into_iter().chain(WAYS).enumerate() {
+        for name in ["proxy", "album"] {
+            wait_until_whole(&home, name)?;
+        }
         let active = gather_upload_apps(&home)?;
-        let outcomes = cut_power_under_uploads(&mut home, &active, apps, round)?;
+        if round >= WAYS.len() {
+            home.lab.radiator(&active)?.unit("run", |daemon| daemon.down9())?;
+        }
+
+        let uploaders = [
+            Uploader { app: PLAIN_APP, way, stores: &["files", "mapped", "rows", "album"] },
+            Uploader { app: UNHELD_APP, way: Way::Direct, stores: &["files", "mapped", "rows"] },
+        ];
+        let outcomes = cut_power_under_uploads(&mut home, &active, uploaders, round)?;
         for (total, outcome) in totals.iter_mut().zip(outcomes) {
-            total.acknowledged += outcome.acknowledged;
+            total.confirmed += outcome.confirmed;
             total.lost.extend(outcome.lost);
         }
-        assert!(totals[1].lost.is_empty(), "cut {round}, of {active}: {:?}", totals[1]);
-        home.lab.radiator(&active)?.power_on()?;
+        ensure_kept(totals[0].lost.is_empty(), || format!("cut {round}, {way:?}: {:?}", totals[0]))?;
+
+        let radiator = home.lab.radiator(&active)?;
+        radiator.power_on()?;
+        radiator.unit("run", |daemon| daemon.up())?;
     }
-    for (app, CutOutcome { acknowledged, lost }) in apps.iter().zip(&totals) {
-        let oldest = lost.iter().max().copied().unwrap_or_default();
-        println!("{}: {} of {acknowledged} uploads lost, the oldest {oldest:.2?} old", app.name, lost.len());
+
+    for (app, CutOutcome { confirmed, lost }) in [PLAIN_APP, UNHELD_APP].iter().zip(&totals) {
+        println!("{}: {} paths are wrong after {confirmed} confirmed changes", app.name, lost.len());
     }
-    assert!(!totals[0].lost.is_empty(), "these cuts lose nothing even by default, so they prove nothing");
+    assert!(
+        !totals[1].lost.is_empty(),
+        "these cuts lose nothing even without the hold, so they prove nothing"
+    );
     Ok(())
 }
 
 #[test]
-fn the_cost_of_sync_writes_is_measured() -> Result<()> {
-    let home = form_for_uploads("apps-uploads-cost")?;
-    declare_upload_apps(&home, "size: 2g, profiles: database", true)?;
-    let active = home.lab.radiator(&gather_upload_apps(&home)?)?.address();
-    let apps = [PLAIN_APP, SYNC_APP];
-    for (bytes, piece) in [(32 << 10, 32 << 10), (4 << 20, 4 << 20), (4 << 20, 8 << 10)] {
-        let (body, mut times) = ("x".repeat(bytes), [Vec::new(), Vec::new()]);
-        // In turn, so that both meet the same load of the machine.
-        for sample in 0..SAMPLES {
-            for (app, times) in apps.iter().zip(&mut times) {
-                let (to, path) = (SocketAddr::from((active, app.port)), format!("{bytes}-{piece}-{sample}"));
-                times.push(home.lab.as_client(|| {
-                    let (began, limit) = (Instant::now(), Duration::from_secs(APP_PATIENCE_S));
-                    app.upload(to, &format!("{path}?piece={piece}"), &body, limit).map(|()| began.elapsed())
-                })??);
-            }
-        }
-        let [plain, sync] = times.map(|mut times| *times.select_nth_unstable(SAMPLES / 2).1);
-        println!("an upload of {bytes} bytes in writes of {piece}: {plain:.1?}, with sync_writes {sync:.1?}");
-    }
-    for app in apps {
-        eventually("PostgreSQL", || in_part(&home, app.name, "db", "pg_isready"))?;
-        in_part(&home, app.name, "db", "pgbench --initialize --quiet")?;
-    }
-    for app in apps.iter().cycle().take(6) {
-        let said = in_part(&home, app.name, "db", "pgbench --client 4 --time 10")?;
-        println!(
-            "{}: {}",
-            app.name,
-            said.lines().find(|line| line.starts_with("tps")).context(said.clone())?
-        );
-    }
+fn no_success_leaves_after_an_error_of_the_file_system() -> Result<()> {
+    let home = form_for_uploads("apps-uploads-error")?;
+    declare_apps(&home, &[&PLAIN_APP.entry("uploads", "size: 128m")])?;
+    wait_until_whole(&home, PLAIN_APP.name)?;
+    let active = radiator_of(&home, PLAIN_APP.name)?;
+    let to = SocketAddr::from((active.address(), PLAIN_APP.port));
+    // It writes nothing, so the app itself notices no error.
+    let post = || home.lab.as_client(|| request_page(to, "/", Some("")));
+    eventually("the app", || post()?)?;
+
+    let device = active.paths()?.volume(PLAIN_APP.name).join("mnt").metadata()?.dev();
+    let numbers = format!("{}:{}", rustix::fs::major(device), rustix::fs::minor(device));
+    let inject =
+        format!("echo test > /sys/fs/ext4/$(basename $(readlink /sys/dev/block/{numbers}))/trigger_fs_error");
+    active.run("sh", &["-ec", &inject])?;
+    let answer = post()?;
+    ensure!(answer.is_err(), "{answer:?}");
     Ok(())
 }

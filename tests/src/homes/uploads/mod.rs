@@ -1,24 +1,30 @@
-//! A home with a PHP app that keeps uploads without fsync, once by default and once with `sync_writes`.
+//! A home with an app that keeps files and rows without fsync, and clients that remember what it has confirmed.
 
 use super::apps::{
-    APP_PATIENCE_S, declare_apps, eventually, form_with_examples, move_app, radiator_of, request_page,
-    wait_until_whole, write_project_file,
+    APP_PATIENCE_S, eventually, form_with_examples, move_app, radiator_of, request_page, wait_until_whole,
+    write_project_file,
 };
 use super::three_radiators::RADIATORS;
 use anyhow::{Context, Result, ensure};
-use std::io::{Read, Write};
-use std::net::{SocketAddr, TcpStream};
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
+use thermidor_lab::command::output;
 use thermidor_lab::home::Home;
 
-/// An upload that takes longer counts as not acknowledged.
-const UPLOAD_MAX: Duration = Duration::from_secs(3);
-const UPLOAD_BYTES: usize = 32 << 10;
-/// So that the volume does not fill up.
-const UPLOAD_EVERY: Duration = Duration::from_millis(10);
-/// So many uploads to each app are acknowledged before a power cut.
-const BEFORE_CUT: usize = 40;
+/// A request that takes longer counts as not confirmed, s.
+const REQUEST_MAX_S: &str = "3";
+const UPLOAD_BYTES: usize = 20_000;
+/// So many requests to each app are confirmed before a power cut.
+const BEFORE_CUT: usize = 24;
+/// The pause after a request has failed.
+const RETRY_DELAY: Duration = Duration::from_millis(100);
+
+/// The site of [`PLAIN_APP`].
+pub const SITE: &str = "plain.lan";
+/// The port of the app `proxy`, which leads to [`PLAIN_APP`].
+pub const PROXY_PORT: u16 = 8003;
 
 #[derive(Debug, Clone, Copy)]
 pub struct UploadApp {
@@ -26,124 +32,219 @@ pub struct UploadApp {
     pub port: u16,
 }
 
+/// It has the defaults.
 pub const PLAIN_APP: UploadApp = UploadApp { name: "plain", port: 8001 };
-pub const SYNC_APP: UploadApp = UploadApp { name: "careful", port: 8002 };
+/// It is declared with `hold_replies: false`.
+pub const UNHELD_APP: UploadApp = UploadApp { name: "unheld", port: 8002 };
 
-/// What a power cut has done to an app's uploads.
-#[derive(Debug, Default)]
-pub struct CutOutcome {
-    pub acknowledged: usize,
-    /// For each acknowledged upload that is missing or damaged: how long before the cut it was acknowledged.
-    pub lost: Vec<Duration>,
+/// How a client reaches its app.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Way {
+    Direct,
+    Tunnel,
+    WebServer,
+    OtherAppsProxy,
 }
 
-/// Forms the home; [`declare_upload_apps`] starts the apps.
+/// What a power cut has done to an app's data.
+#[derive(Debug, Default)]
+pub struct CutOutcome {
+    pub confirmed: usize,
+    /// The paths that are not as they were confirmed.
+    pub lost: Vec<String>,
+}
+
+/// Forms a home with the projects of [`write_upload_projects`].
 pub fn form_for_uploads(test: &str) -> Result<Home> {
     let home = form_with_examples(test, &RADIATORS)?;
-    write_project_file(&home, "uploads/compose.yaml", include_str!("compose.yaml"))?;
-    write_project_file(&home, "uploads/upload.php", include_str!("upload.php"))?;
+    write_upload_projects(&home)?;
     Ok(home)
 }
 
-/// `keys` are further keys of both apps; `sync_writes` is that of [`SYNC_APP`].
-pub fn declare_upload_apps(home: &Home, keys: &str, sync_writes: bool) -> Result<()> {
-    let entry = |UploadApp { name, port }, sync_writes| {
-        format!(
-            "{name}: {{ compose: ./apps/uploads, ports: {{ 8000: {port} }}, sync_writes: {sync_writes}, {keys} }}"
-        )
-    };
-    declare_apps(home, &[&entry(PLAIN_APP, false), &entry(SYNC_APP, sync_writes)])
+/// Writes the project `uploads`. `joined` is the same with the shared folder `album`, and behind the project `proxy`.
+pub fn write_upload_projects(home: &Home) -> Result<()> {
+    let alone = include_str!("compose.yaml");
+    let joined = alone.replace("\"data:/data\"", "\"data:/data\", \"../album:/data/album\"")
+        + "networks: { default: { name: proxy, external: true } }\n";
+    let proxy = "services:
+  proxy:
+    image: python:3.11-slim
+    init: true
+    command: python3 /proxy.py
+    ports: [ '8000:8000' ]
+    volumes: [ './proxy.py:/proxy.py:ro' ]
+networks: { default: { name: proxy } }
+";
+    for (path, text) in [
+        ("uploads/compose.yaml", alone),
+        ("uploads/server.py", include_str!("server.py")),
+        ("joined/compose.yaml", joined.as_str()),
+        ("joined/server.py", include_str!("server.py")),
+        ("proxy/compose.yaml", proxy),
+        ("proxy/proxy.py", include_str!("proxy.py")),
+        ("album/first", "photo"),
+    ] {
+        write_project_file(home, path, text)?;
+    }
+    Ok(())
 }
 
 /// Waits until both apps answer on one radiator and are in sync everywhere; returns its name.
 pub fn gather_upload_apps(home: &Home) -> Result<String> {
-    wait_until_whole(home, SYNC_APP.name)?;
-    let active = radiator_of(home, SYNC_APP.name)?.name().to_owned();
-    move_app(home, PLAIN_APP.name, &active)?;
-    for app in [PLAIN_APP, SYNC_APP] {
+    wait_until_whole(home, PLAIN_APP.name)?;
+    let active = radiator_of(home, PLAIN_APP.name)?.name().to_owned();
+    move_app(home, UNHELD_APP.name, &active)?;
+    for app in [PLAIN_APP, UNHELD_APP] {
         wait_until_whole(home, app.name)?;
-        app.download(home, "nothing")?;
+        app.download(home, "files/nothing")?;
     }
     Ok(active)
 }
 
 impl UploadApp {
-    /// Succeeds if the app has acknowledged the upload. To be called on the client's network.
-    pub fn upload(self, to: SocketAddr, path: &str, body: &str, limit: Duration) -> Result<()> {
-        let mut stream = TcpStream::connect_timeout(&to, limit)?;
-        stream.set_read_timeout(Some(limit))?;
-        stream.set_write_timeout(Some(limit))?;
-        let request = format!("POST /{path} HTTP/1.0\r\nContent-Length: {}\r\n\r\n{body}", body.len());
-        stream.write_all(request.as_bytes())?;
-        let mut answer = String::new();
-        stream.read_to_string(&mut answer)?;
-        let is_stored = answer.split(' ').nth(1) == Some("200") && answer.ends_with("stored");
-        ensure!(is_stored, "{} answers {answer:?}", self.name);
-        Ok(())
+    /// Its entry of `apps:`, from that project and with further keys.
+    pub fn entry(self, project: &str, keys: &str) -> String {
+        format!("{}: {{ compose: ./apps/{project}, ports: {{ 8000: {} }}, {keys} }}", self.name, self.port)
     }
 
-    /// Empty if the app does not have the file.
-    pub fn download(self, home: &Home, name: &str) -> Result<String> {
-        let (to, path) = (SocketAddr::from((home.lab.floating(), self.port)), format!("/{name}"));
+    /// Empty if the app does not have it.
+    pub fn download(self, home: &Home, path: &str) -> Result<String> {
+        let (to, path) = (SocketAddr::from((home.lab.floating(), self.port)), format!("/{path}"));
         eventually(&format!("{} to answer", self.name), || {
             home.lab.as_client(|| request_page(to, &path, None))?
         })
     }
 }
 
-fn content_of(name: &str) -> String {
-    name.chars().cycle().take(UPLOAD_BYTES).collect()
+/// A client that keeps changing an app's data.
+#[derive(Debug, Clone, Copy)]
+pub struct Uploader {
+    pub app: UploadApp,
+    pub way: Way,
+    /// Those of `server.py` that it uploads to, beside renaming and deleting files.
+    pub stores: &'static [&'static str],
 }
 
-/// Pulls the plug of a radiator while a client uploads to each of these apps there, and checks after the failover what
-/// they have acknowledged. The radiator stays off. `round` makes the files' names unique.
+/// One request, and what these paths have once it is confirmed.
+struct Change {
+    method: &'static str,
+    path: String,
+    body: String,
+    result: Vec<(String, String)>,
+}
+
+impl Uploader {
+    /// One request of each kind. `name` makes their paths unique.
+    fn changes(self, name: &str) -> Vec<Change> {
+        let content: String = name.chars().cycle().take(UPLOAD_BYTES).collect();
+        let put = |path: String| {
+            let result = vec![(path.clone(), content.clone())];
+            Change { method: "PUT", path, body: content.clone(), result }
+        };
+        let remove = |method, path: String, others: Vec<(String, String)>| {
+            let result = [vec![(path.clone(), String::new())], others].concat();
+            Change { method, path, body: String::new(), result }
+        };
+
+        let renamed = format!("files/{name}-renamed");
+        let deleted = format!("files/{name}-deleted");
+        let mut changes = vec![put(renamed.clone()), put(deleted.clone())];
+        changes.extend(self.stores.iter().map(|store| put(format!("{store}/{name}"))));
+        changes.push(remove("MOVE", renamed.clone(), vec![(format!("{renamed}.moved"), content.clone())]));
+        changes.push(remove("DELETE", deleted, Vec::new()));
+        changes
+    }
+
+    /// Succeeds if the app has confirmed the change.
+    fn send(self, home: &Home, active: &str, change: &Change) -> Result<()> {
+        let there = home.lab.radiator(active)?.address();
+        let elsewhere = home.lab.radiator(another(active)?)?.address();
+        let origin = match self.way {
+            Way::Direct => format!("http://{there}:{}", self.app.port),
+            Way::Tunnel => format!("http://{elsewhere}:{}", self.app.port),
+            Way::WebServer => format!("https://{SITE}"),
+            Way::OtherAppsProxy => format!("http://{there}:{PROXY_PORT}"),
+        };
+
+        let mut curl = home.lab.client("curl");
+        curl.args(["--silent", "--show-error", "--fail", "--insecure", "--noproxy", "*"]);
+        curl.args(["--max-time", REQUEST_MAX_S, "--resolve", &format!("{SITE}:443:{elsewhere}")]);
+        curl.args(["--request", change.method, "--data-raw", &change.body]);
+        let answer = output(curl.arg(format!("{origin}/{}", change.path)))?;
+        ensure!(answer == "done", "{} answers {answer:?}", self.app.name);
+        Ok(())
+    }
+
+    /// Sends changes until `is_over`, and returns what each path must have then.
+    fn run(
+        self,
+        home: &Home,
+        active: &str,
+        round: usize,
+        confirmed: &AtomicUsize,
+        is_over: &AtomicBool,
+    ) -> BTreeMap<String, String> {
+        let mut expected = BTreeMap::new();
+        for number in (0_u64..).take_while(|_| !is_over.load(Ordering::Relaxed)) {
+            for change in self.changes(&format!("{round}-{number}")) {
+                if is_over.load(Ordering::Relaxed) {
+                    break;
+                }
+                if self.send(home, active, &change).is_err() {
+                    // Without an answer both outcomes are right.
+                    expected.remove(&change.path);
+                    std::thread::sleep(RETRY_DELAY);
+                    break;
+                }
+                expected.extend(change.result);
+                confirmed.fetch_add(1, Ordering::Relaxed);
+            }
+        }
+        expected
+    }
+}
+
+fn another(active: &str) -> Result<&'static str> {
+    RADIATORS.into_iter().find(|name| *name != active).context("there is no other radiator")
+}
+
+/// Pulls the plug of a radiator while these clients change the data of apps there, and checks after the failover what
+/// was confirmed to them. The radiator stays off. `round` makes the paths unique.
 pub fn cut_power_under_uploads<const N: usize>(
     home: &mut Home,
     active: &str,
-    apps: [UploadApp; N],
+    uploaders: [Uploader; N],
     round: usize,
 ) -> Result<Vec<CutOutcome>> {
-    home.switch_to(RADIATORS.into_iter().find(|name| *name != active).context("there is no other radiator")?);
-    let (home, is_over, counts) = (&*home, AtomicBool::new(false), apps.map(|_| AtomicUsize::new(0)));
-    let radiator = home.lab.radiator(active)?;
-    let keep_uploading = |app: UploadApp, count: &AtomicUsize| {
-        // Not at the floating address: what is acknowledged must come from this radiator.
-        let (to, mut acknowledged) = (SocketAddr::from((radiator.address(), app.port)), Vec::new());
-        for number in (0_u64..).take_while(|_| !is_over.load(Ordering::Relaxed)) {
-            let name = format!("{round}-{number}.jpg");
-            if app.upload(to, &name, &content_of(&name), UPLOAD_MAX).is_ok() {
-                acknowledged.push((name, Instant::now()));
-                count.fetch_add(1, Ordering::Relaxed);
-            }
-            std::thread::sleep(UPLOAD_EVERY);
-        }
-        acknowledged
-    };
-    let (cut, uploads) = std::thread::scope(|scope| {
-        let keep_uploading = &keep_uploading;
-        let clients: Vec<_> = (apps.iter().zip(&counts))
-            .map(|(app, count)| scope.spawn(move || home.lab.as_client(|| keep_uploading(*app, count))))
+    home.switch_to(another(active)?);
+    let home = &*home;
+    let is_over = AtomicBool::new(false);
+    let counts = uploaders.map(|_| AtomicUsize::new(0));
+
+    let (cut, results) = std::thread::scope(|scope| {
+        let is_over = &is_over;
+        let clients: Vec<_> = (uploaders.iter().zip(&counts))
+            .map(|(uploader, count)| scope.spawn(move || uploader.run(home, active, round, count, is_over)))
             .collect();
+        // Each round is cut after another kind of request.
+        let wanted = BEFORE_CUT + round;
         let cut = eventually("uploads", || {
-            ensure!(counts.iter().all(|count| count.load(Ordering::Relaxed) >= BEFORE_CUT), "{counts:?}");
+            ensure!(counts.iter().all(|count| count.load(Ordering::Relaxed) >= wanted), "{counts:?}");
             Ok(())
         })
-        .and_then(|()| {
-            let at = Instant::now();
-            radiator.power_off()?;
-            Ok(at)
-        });
+        .and_then(|()| Ok(home.lab.radiator(active)?.power_off()?));
         is_over.store(true, Ordering::Relaxed);
         (cut, clients.into_iter().map(|client| client.join()).collect::<Vec<_>>())
     });
-    let (cut, mut outcomes) = (cut?, Vec::new());
-    for (app, acknowledged) in apps.into_iter().zip(uploads) {
-        let acknowledged = acknowledged.ok().context("a client has panicked")??;
+    cut?;
+
+    let mut outcomes = Vec::new();
+    for ((Uploader { app, .. }, expected), count) in uploaders.into_iter().zip(results).zip(counts) {
         home.wait(APP_PATIENCE_S, "the failover", |s| s.runs_on(app.name).is_some_and(|on| on != active))?;
-        let mut outcome = CutOutcome { acknowledged: acknowledged.len(), lost: Vec::new() };
-        for (name, at) in acknowledged {
-            if app.download(home, &name)? != content_of(&name) {
-                outcome.lost.push(cut.saturating_duration_since(at));
+        let mut outcome = CutOutcome { confirmed: count.into_inner(), lost: Vec::new() };
+        for (path, content) in expected.ok().context("a client has panicked")? {
+            if app.download(home, &path)? != content {
+                outcome.lost.push(path);
             }
         }
         outcomes.push(outcome);
