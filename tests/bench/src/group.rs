@@ -53,17 +53,26 @@ pub struct BenchEnvironment {
 }
 
 impl BenchEnvironment {
+    /// The same with the earlier release's program, if `THERMIDOR_RELEASED` names it.
+    ///
+    /// # Errors
+    /// If that program does not exist.
+    pub fn released(&self) -> Result<Option<Self>> {
+        let released = std::env::var_os("THERMIDOR_RELEASED").map(std::fs::canonicalize).transpose();
+        let released = released.context("find the program that THERMIDOR_RELEASED names")?;
+        Ok(released.map(|thermidor| Self { thermidor, ..self.clone() }))
+    }
+
     /// Measures this program, and then the earlier release's if `THERMIDOR_RELEASED` names it.
     ///
     /// # Errors
     /// If that program does not exist, or a measurement fails.
     pub fn beside_release<T>(&self, measure: impl Fn(&Self) -> Result<T>) -> Result<(T, Option<T>)> {
-        let released = std::env::var_os("THERMIDOR_RELEASED").map(std::fs::canonicalize).transpose();
-        let released = released.context("find the program that THERMIDOR_RELEASED names")?;
+        let released = self.released()?;
         let own = measure(self)?;
-        let Some(thermidor) = released else { return Ok((own, None)) };
+        let Some(released) = released else { return Ok((own, None)) };
         self.log("the earlier release:");
-        let earlier = measure(&Self { thermidor, ..self.clone() }).context("the earlier release")?;
+        let earlier = measure(&released).context("the earlier release")?;
         Ok((own, Some(earlier)))
     }
 

@@ -16,6 +16,7 @@ pub mod friends;
 pub mod gateway;
 mod group;
 pub mod heat;
+pub mod held_replies;
 pub mod ingress;
 pub mod install;
 pub mod jobs;
@@ -58,6 +59,7 @@ pub const GROUPS: &[Group] = &[
     scale::GROUP,
     starts::GROUP,
     ingress::GROUP,
+    held_replies::GROUP,
     gateway::GROUP,
     page::GROUP,
     heat::GROUP,

@@ -13,7 +13,7 @@ use anyhow::Result;
 const BUSY: usize = 2;
 
 pub fn measure(ground: &BenchEnvironment) -> Result<Vec<Figure>> {
-    let mut home = PowerCutHome::form("bench-mail", &[MAIL])?;
+    let mut home = PowerCutHome::form(ground, "bench-mail", &[MAIL])?;
     let mut figures = Vec::new();
     for (busy, pause, wait) in
         [(0, "mail_move_pause", "mail_move_wait"), (BUSY, "mail_move_pause_busy", "mail_move_wait_busy")]

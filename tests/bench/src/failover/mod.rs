@@ -52,17 +52,20 @@ fn measure(ground: &BenchEnvironment) -> Result<Vec<Figure>> {
     let runs = setting("THERMIDOR_BENCH_RUNS", RUNS)?;
     ensure!(runs >= KINDS.len(), "THERMIDOR_BENCH_RUNS must be at least {}", KINDS.len());
     let mut figures = Vec::new();
-    if wants("takeover") || wants("standby") {
-        let mut home = PowerCutHome::form("bench-takeover", &SERVICES)?;
-        if wants("takeover") {
-            figures.extend(takeovers(ground, &mut home, runs)?);
-        }
-        if wants("standby") {
-            figures.push(standby_losses(ground, &mut home, runs.min(FEW_RUNS))?);
-        }
+    if wants("takeover") {
+        let (own, earlier) = ground.beside_release(|ground| takeovers(ground, runs))?;
+        let mut earlier = earlier.into_iter().flatten();
+        figures.extend(own.into_iter().map(|figure| match earlier.next() {
+            Some(peer) => figure.with_baseline("the earlier release", peer.value, peer.samples),
+            None => figure,
+        }));
+    }
+    if wants("standby") {
+        let mut home = PowerCutHome::form(ground, "bench-standby", &SERVICES)?;
+        figures.push(standby_losses(ground, &mut home, runs.min(FEW_RUNS))?);
     }
     if wants("beyond") || wants("move") {
-        let mut home = PowerCutHome::form("bench-alone", &[GREETER])?;
+        let mut home = PowerCutHome::form(ground, "bench-alone", &[GREETER])?;
         if wants("beyond") {
             figures.push(beyond_lease(ground, &mut home)?);
         }
@@ -85,8 +88,9 @@ fn most(name: &'static str, samples: &[f64]) -> Figure {
     Figure::new(name, "s", quantile(samples, 1.0), samples.to_vec())
 }
 
-fn takeovers(ground: &BenchEnvironment, home: &mut PowerCutHome, runs: usize) -> Result<Vec<Figure>> {
-    let cuts = cut_power(ground, home, &SERVICES, runs)?;
+fn takeovers(ground: &BenchEnvironment, runs: usize) -> Result<Vec<Figure>> {
+    let mut home = PowerCutHome::form(ground, "bench-takeover", &SERVICES)?;
+    let cuts = cut_power(ground, &mut home, &SERVICES, runs)?;
     let mut figures = Vec::new();
     let names = [("takeover_p50", "takeover_max"), ("takeover_leader_p50", "takeover_leader_max")];
     for (kind, (p50, max)) in KINDS.into_iter().zip(names) {

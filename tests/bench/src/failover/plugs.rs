@@ -1,13 +1,14 @@
 //! A home of three in which radiators lose their power and services move, and clients that measure the interruptions.
 
 use super::greetings::{Gap, GreetedClient};
+use crate::BenchEnvironment;
 use anyhow::{Context, Result, ensure};
 use rand::Rng;
 use std::time::{Duration, Instant};
 use thermidor_api::states::RadiatorState;
 use thermidor_lab::client::load::DeliveryReport;
 use thermidor_lab::home::{Home, Status};
-use thermidor_lab::{ClientProcess, Lab, Radiator, home_images};
+use thermidor_lab::{ClientProcess, Lab, Options, Radiator, home_images};
 use thermidor_model::timing::Timing;
 use thermidor_tests::homes::network_holders::wait_for_holders;
 use thermidor_tests::homes::timeline::{Line, logged};
@@ -109,15 +110,22 @@ fn yaml(address: &str, services: &[Probed], room: &str) -> String {
 
 impl PowerCutHome {
     /// Forms the home and waits until all services run.
-    pub fn form(name: &str, services: &[Probed]) -> Result<Self> {
-        Self::form_with(name, services, "{ heats: room, power: 250 }", "")
+    pub fn form(ground: &BenchEnvironment, name: &str, services: &[Probed]) -> Result<Self> {
+        Self::form_with(ground, name, services, "{ heats: room, power: 250 }", "")
     }
 
     /// The same with this declaration of each radiator, and more lines for home.yaml.
-    pub fn form_with(name: &str, services: &[Probed], room: &str, more: &str) -> Result<Self> {
+    pub fn form_with(
+        ground: &BenchEnvironment,
+        name: &str,
+        services: &[Probed],
+        room: &str,
+        more: &str,
+    ) -> Result<Self> {
         let name = format!("{name}-{}", std::process::id());
         let mail = services.iter().any(|s| s.name == MAIL.name);
-        let home = Home::new(Lab::new(&name, &RADIATORS, options(&home_images())?)?, RADIATORS[0]);
+        let options = Options { binary: ground.thermidor.clone(), ..options(&home_images())? };
+        let home = Home::new(Lab::new(&name, &RADIATORS, options)?, RADIATORS[0]);
         home.form()?;
         if mail {
             home.set_secret("mail/marie", "lavande-et-thym-7")?;

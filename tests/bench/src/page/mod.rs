@@ -55,7 +55,7 @@ fn measure(ground: &BenchEnvironment) -> Result<Vec<Figure>> {
     let wants = |names: &[&str]| names.iter().any(|name| wanted.contains(name));
     let runs = setting("THERMIDOR_BENCH_RUNS", RUNS)?;
     ensure!(runs >= 2, "THERMIDOR_BENCH_RUNS must be at least 2");
-    let mut plugs = PowerCutHome::form_with("bench-page", &[GREETER, RECORD], ROOM, MORE_YAML)?;
+    let mut plugs = PowerCutHome::form_with(ground, "bench-page", &[GREETER, RECORD], ROOM, MORE_YAML)?;
     // The radiator that serves the pages then has to ask the leader.
     let serving = plugs.gather(Victim::Active)?;
     let home = &plugs.home;
