@@ -9,7 +9,7 @@ use super::held_mounts::HeldMounts;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
-use thermidor_host::cgroup::{Hierarchy, processes};
+use thermidor_host::cgroup::{Hierarchy, Membership, processes};
 
 /// The folder of all labs, below the root of a hierarchy.
 const LABS: &str = "thermidor-lab";
@@ -73,8 +73,14 @@ impl Cgroup {
         }
         let held = HeldMounts::of(&self.pids());
         fs::write(&kill, "1").map_err(at("write", &kill))?;
+        let freezer = hierarchies()?.into_iter().find(|hierarchy| hierarchy.has("freezer"));
+        let has_ended = || {
+            // A container that the guard has frozen in version 1 dies only once it is thawed.
+            freezer.iter().for_each(|hierarchy| thaw_tree(&hierarchy.root.join(&self.below_root[1..])));
+            self.event("populated 0")
+        };
         let what = format!("the processes of {} to end", self.below_root);
-        let wait = || until(SETTLE, &what, || Ok(self.event("populated 0")?.then_some(())));
+        let wait = || until(SETTLE, &what, || Ok(has_ended()?.then_some(())));
         let ended = wait().or_else(|_| held.abort_connections().and_then(|()| wait()));
         held.release()?;
         ended
@@ -98,6 +104,34 @@ impl Cgroup {
             fs::remove_dir(labs).ok();
         }
         Ok(())
+    }
+}
+
+/// Whether the kernel's freezer holds a process. One that has ended is not frozen.
+pub fn is_frozen(pid: u32) -> Result<bool, LabError> {
+    let listed = fs::read_to_string(format!("/proc/{pid}/cgroup")).unwrap_or_default();
+    let groups = Membership::parse_all(&listed).map_err(at("read the groups in", Path::new("/proc")))?;
+    for hierarchy in hierarchies()? {
+        let (group, file, line) = if hierarchy.is_version_2 {
+            (groups.iter().find(|it| it.is_version_2()), "cgroup.events", "frozen 1")
+        } else {
+            (groups.iter().find(|it| it.has("freezer")), "freezer.state", "FROZEN")
+        };
+        let state = group.and_then(|it| fs::read_to_string(hierarchy.root.join(&it.path).join(file)).ok());
+        if state.is_some_and(|state| state.lines().any(|it| it == line)) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+/// Thaws a tree of groups of version 1. Whoever waits for its processes notices a failure.
+fn thaw_tree(dir: &Path) {
+    fs::write(dir.join("freezer.state"), "THAWED").ok();
+    for entry in fs::read_dir(dir).into_iter().flatten().flatten() {
+        if entry.file_type().is_ok_and(|kind| kind.is_dir()) {
+            thaw_tree(&entry.path());
+        }
     }
 }
 

@@ -342,6 +342,16 @@ impl Radiator {
         self.parts.plan.group.pids().into_iter().filter(|pid| is_it(&words(pid))).collect()
     }
 
+    /// Whether any of those processes exists and is not frozen by the guard.
+    pub fn runs_any(&self, is_it: impl Fn(&[String]) -> bool) -> Result<bool, LabError> {
+        for pid in self.pids_where(is_it) {
+            if !super::cgroup::is_frozen(pid)? {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
     /// Cuts its power: kills (-9) all its processes and takes its network link down. A separate disk loses unwritten
     /// data.
     pub fn power_off(&self) -> Result<(), LabError> {

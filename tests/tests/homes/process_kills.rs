@@ -31,8 +31,12 @@ fn kill_unit(radiator: &Radiator, unit: &str) -> Result<()> {
     Ok(())
 }
 
+fn is_record(words: &[String]) -> bool {
+    words.iter().any(|word| word == "/usr/local/bin/record")
+}
+
 fn container(radiator: &Radiator) -> Vec<u32> {
-    radiator.pids_where(|words| words.iter().any(|word| word == "/usr/local/bin/record"))
+    radiator.pids_where(is_record)
 }
 
 /// The daemon may be down for a while: the service keeps running, and no connection ends.
@@ -174,9 +178,9 @@ fn leader_and_standbys_killed_stall_the_service_at_most() {
 }
 
 /// The engine starts the container but its answer is withheld, so the daemon can't register the container. Then the
-/// daemon is frozen and the lease ends: only the guard can end the container.
+/// daemon is frozen and the lease runs out: only the guard can freeze the container.
 #[test]
-fn a_lease_lost_between_start_and_registration_ends_the_container() {
+fn a_lease_lost_between_start_and_registration_freezes_the_container() {
     RecordHome::test(|home| {
         let active = home.active().unwrap();
         home.run_commands_away_from(&[&active]).unwrap();
@@ -196,17 +200,17 @@ fn a_lease_lost_between_start_and_registration_ends_the_container() {
             ensure!(radiator.unit("run", |u| u.signal(Signal::STOP))?, "the daemon did not run");
             home.home.lab.cut_all(&active)?;
             let cut = Instant::now();
-            let over = || Ok(container(radiator).is_empty().then_some(()));
-            let killed = until(Duration::from_secs(5), "the guard to end the container", over);
+            let is_frozen = || Ok((!radiator.runs_any(is_record)?).then_some(()));
+            let frozen = until(Duration::from_secs(5), "the guard to freeze the container", is_frozen);
             println!(
-                "ended {} ms after the cut, {} starts unanswered",
+                "frozen {} ms after the cut, {} starts unanswered",
                 cut.elapsed().as_millis(),
                 proxy.start_requests()
             );
             ensure!(radiator.unit("run", |u| u.signal(Signal::CONT))?, "the daemon is gone");
             drop(proxy);
             home.home.lab.heal()?;
-            killed.context("its lease is lost")
+            frozen.context("its lease has run out")
         };
         home.audit_during(fault).unwrap();
     });

@@ -156,7 +156,8 @@ fn each_failure_is_in_the_verdict_and_is_sent_once_when_it_begins_and_when_it_en
     home.lab.radiator("bureau").unwrap().power_off().unwrap();
     agrees(&record, Level::Down, 3);
     let beats = count("/beat", "");
-    soon("salon to speak by itself", || count("/topic", "salon reports: record is stopped") > 0);
+    // It is paused if it ran on salon, and else stopped.
+    soon("salon to speak by itself", || count("/topic", "salon reports: record is ") > 0);
     assert_eq!(count("/beat", ""), beats, "the monitor must notice that the service is down");
 
     for name in ["bureau", "ballon"] {

@@ -10,15 +10,15 @@ use thermidor_tests::homes::thief::{TAKEN_AFTER, copied, taken_at};
 /// How long the thief waits for a refusal before the next attempt. One that comes later is only seen later.
 const ATTEMPT_MAX: Duration = Duration::from_millis(100);
 
-/// Timed from the loss of the second voter until the service's process has ended on the radiator that remains.
+/// Timed from the loss of the second voter until the service's process stands still on the radiator that remains.
 pub fn majority_lost(home: &EventHome) -> Result<f64> {
     let (active, lab) = (home.active()?, &home.record.home.lab);
     let is_record = |words: &[String]| words.iter().any(|word| word == "/usr/local/bin/record");
     lab.cut_all(home.standby()?.name())?;
-    ensure!(!active.pids_where(is_record).is_empty(), "the service ended although a majority remained");
+    ensure!(active.runs_any(is_record)?, "the service stopped although a majority remained");
     let began = Instant::now();
     lab.cut_all(home.third()?.name())?;
-    let seconds = seconds_until(began, "the service to end", || Ok(active.pids_where(is_record).is_empty()))?;
+    let seconds = seconds_until(began, "the service to stand still", || Ok(!active.runs_any(is_record)?))?;
     lab.heal()?;
     Ok(seconds)
 }

@@ -9,10 +9,11 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 use thermidor_api::states::{RadiatorState, ReplicaCondition, ServiceState};
 use thermidor_api::{client, request};
-use thermidor_lab::command::until;
+use thermidor_lab::command::{LabError, until};
 use thermidor_lab::home::{Home, Replica, Status};
 use thermidor_lab::supervised_process::Unit;
 use thermidor_lab::{Lab, Options, Radiator, home_images};
+use thermidor_machine::guard::end_pauses;
 use thermidor_model::state::Weight;
 use thermidor_model::{Command, Outcome};
 use thermidor_raft::HomeClient;
@@ -140,14 +141,20 @@ impl SizedHome {
         self.time_command(&["apply", &path.to_string_lossy(), "--yes"], "Applied")
     }
 
-    /// Kills all daemons, and waits until the guards have ended all containers: otherwise it would be chance whether
-    /// the leases last. The time is from the start of the daemons until the home is healthy.
+    /// Kills all daemons, ends the pauses that follow, and waits until the guards have ended all containers.
+    /// The time is from the start of the daemons until the home is healthy.
     pub fn time_start(&self) -> Result<f64> {
         let before = self.wait_until_healthy()?;
         self.with_daemons(Unit::down9)?;
         for radiator in self.radiators() {
+            let run_dir = radiator.paths()?.run;
             until(Duration::from_secs(WAIT_S), "all containers to end", || {
                 std::thread::sleep(Duration::from_millis(100));
+                end_pauses(&run_dir, false).map_err(|source| LabError::File {
+                    what: "end the pauses in",
+                    path: run_dir.clone(),
+                    source,
+                })?;
                 Ok(radiator
                     .run("docker", &["ps", "-q", "--filter", "label=thermidor.home"])?
                     .trim()
