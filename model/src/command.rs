@@ -160,6 +160,19 @@ pub enum Command {
         part: crate::spec::PartName,
         stopped: bool,
     },
+    /// `thermidor restart` has these jobs of an app run at their next start, although they have completed. Their radiator
+    /// takes that back once it has deleted their records.
+    RepeatJobs {
+        app: ServiceName,
+        jobs: std::collections::BTreeSet<crate::spec::PartName>,
+        due: bool,
+    },
+    /// A radiator has started a container of a service in this epoch.
+    NoteRun {
+        service: ServiceName,
+        node: NodeId,
+        epoch: u64,
+    },
     HoldApp {
         id: u64,
         hold: crate::app_hold::AppHold,

@@ -36,6 +36,7 @@ pub mod invariants;
 pub mod kept_backups;
 mod known_since;
 pub mod lan;
+pub mod layer;
 pub mod lease;
 mod lease_extension;
 pub mod mail;

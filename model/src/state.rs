@@ -82,6 +82,12 @@ pub struct State {
     /// CLI changes to fields that home.yaml also sets.
     pub overrides: Overrides,
     pub services: BTreeMap<ServiceName, Service>,
+    /// Where each service has last run, unless it is a recipe.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub last_runs: BTreeMap<ServiceName, crate::layer::LastRun>,
+    /// The jobs of each app that run at their next start, although they have completed. No set is empty.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub repeated_jobs: BTreeMap<ServiceName, BTreeSet<PartName>>,
     /// The last epoch of services that left home.yaml. One that comes back continues from there, because a guard never
     /// serves an epoch twice.
     #[serde(default)]
@@ -222,6 +228,8 @@ impl Default for State {
             has_told_of_assistant: false,
             overrides: Overrides::default(),
             services: BTreeMap::new(),
+            last_runs: BTreeMap::new(),
+            repeated_jobs: BTreeMap::new(),
             retired_epochs: BTreeMap::new(),
             retired_versions: BTreeMap::new(),
             part_versions: BTreeMap::new(),

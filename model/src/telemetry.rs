@@ -63,6 +63,9 @@ pub struct Report {
     /// What it finds in those folders of apps that the home does not know yet; `None`: the path is missing.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub host_folders: BTreeMap<ServiceName, BTreeMap<String, Option<FolderLook>>>,
+    /// The services that its containers keep from leaving it for heat.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub layer_ties: BTreeMap<ServiceName, crate::layer::LayerTie>,
     /// Its containers, by service.
     pub instances: BTreeMap<ServiceName, Instance>,
     /// Its replicas. One whose process does not answer, or that has no image yet, is left out.

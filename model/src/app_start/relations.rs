@@ -45,10 +45,7 @@ impl AppSpec {
 
     /// Whether the Compose file or `once:` shows that a part is meant to end.
     pub fn is_job(&self, name: &str) -> bool {
-        let mut dependencies = self.parts.values().filter_map(|part| part.depends_on.get(name));
-        self.parts.get(name).is_some_and(|part| part.restart == Restart::No)
-            || self.once.contains(name)
-            || dependencies.any(|dependency| dependency.condition == Condition::Completed)
+        self.parts.get(name).is_some_and(|part| part.restart == Restart::No) || self.is_awaited_job(name)
     }
 
     /// Whether a part runs a command of its own in another part's image, whose `EXPOSE` then says nothing about it.

@@ -30,6 +30,7 @@ mod page;
 mod placement;
 mod replicas;
 mod restore;
+mod runs;
 mod spread;
 mod stopped_parts;
 mod superseded;
@@ -129,6 +130,8 @@ impl State {
             Command::TellOfHomeAssistant => self.tell_of_assistant(at),
             Command::SetStopped { service, stopped } => self.set_stopped(at, service, *stopped),
             Command::SetPartStopped { app, part, stopped } => self.set_part_stopped(at, app, part, *stopped),
+            Command::RepeatJobs { app, jobs, due } => self.repeat_jobs(app, jobs, *due),
+            Command::NoteRun { service, node, epoch } => self.note_run(service, *node, *epoch),
             Command::HoldApp { id, hold } => self.hold_app(*id, hold),
             Command::ReleaseApp { id } => self.release_app(*id),
             Command::AgreeImageVersion { service, epoch, image } => {

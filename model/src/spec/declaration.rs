@@ -270,12 +270,15 @@ pub struct ServiceSpec {
     /// except for some recipes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub hold_replies: Option<bool>,
+    /// `disposable:`: paths in its containers whose files are in no volume, and may be lost.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub disposable: Vec<String>,
     /// Whether it has a network of its own instead of the engine's default bridge. No key of home.yaml:
     /// `separate_networks` sets it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub own_network: bool,
     /// Set for an entry of `apps:`. Its containers are described here; of the fields above it has only `heat`, `place`,
-    /// `backup`, `lan`, `internet`, `hold_replies`, its one volume, its TCP ports, and the time that stopping all its
+    /// `backup`, `lan`, `internet`, `disposable`, `hold_replies`, its one volume, its TCP ports, and the time that stopping all its
     /// parts may take.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub app: Option<Box<AppSpec>>,
@@ -584,6 +587,7 @@ impl ServiceSpec {
             backup: None,
             lan: None,
             internet: false,
+            disposable: Vec::new(),
             hold_replies: None,
             own_network: false,
             app: None,

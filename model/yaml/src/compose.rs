@@ -35,6 +35,7 @@ pub(super) const READ_KEYS: &[&str] = &[
     "backup",
     "lan",
     "internet",
+    "disposable",
     "hold_replies",
     "web",
 ];

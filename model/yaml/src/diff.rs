@@ -338,6 +338,7 @@ fn common_fields(path: &str, was: &ServiceSpec, now: &ServiceSpec, out: &mut Dif
     let risk =
         if now.hold_replies == Some(false) { "a power cut may lose what it has confirmed" } else { "" };
     out.field(what("hold_replies"), held(was), held(now), risk);
+    out.field(what("disposable"), was.disposable.join(", "), now.disposable.join(", "), "");
     out.field(what("heat"), value_text::heat(was.heat).into(), value_text::heat(now.heat).into(), "");
     out.field(what("place"), value_text::place(&was.place), value_text::place(&now.place), "it may move");
 }

@@ -103,6 +103,7 @@ pub(super) fn read(
     let lan = fields.read("lan", super::fields::boolean, findings);
     let internet = internet(&mut fields, recipe.as_ref(), findings);
     let hold_replies = fields.read("hold_replies", super::fields::boolean, findings);
+    let disposable = disposable(&mut fields, findings);
     // `web::complete` reads it.
     fields.take("web");
     refuse_reserved_name(key, findings);
@@ -129,6 +130,7 @@ pub(super) fn read(
         backup: None,
         lan,
         internet,
+        disposable,
         hold_replies,
         own_network: false,
         app: None,
@@ -149,6 +151,21 @@ fn internet(fields: &mut Fields<'_>, recipe: Option<&RecipeSpec>, findings: &mut
             .help("leave it out: mail and the vault always answer the internet, and `web` does if it has a public site");
     }
     given == Some(true)
+}
+
+pub(super) fn disposable(fields: &mut Fields<'_>, findings: &mut Findings) -> Vec<String> {
+    let path = fields.at("disposable");
+    let mut paths = Vec::new();
+    for item in fields.take_items("disposable", findings) {
+        let Some(given) = absolute(item, &path, findings) else { continue };
+        if given.contains(['*', '?']) {
+            findings
+                .error(item.place, format!("`{path}` takes no patterns, such as `{given}`"))
+                .help("name the file, or a folder above it");
+        }
+        paths.push(given);
+    }
+    paths
 }
 
 pub(super) fn refuse_reserved_name(key: &Key, findings: &mut Findings) {

@@ -29,6 +29,10 @@ pub(super) struct Inspected {
     pub name: String,
     pub image: String,
     pub config: Config,
+    /// RFC 3339
+    pub created: Option<String>,
+    /// Where its layer is, if the engine says so.
+    pub graph_driver: serde_json::Value,
     pub state: ContainerState,
     pub network_settings: Networks,
     pub mounts: Option<Vec<ContainerMount>>,
@@ -46,6 +50,7 @@ pub(super) struct Requested {
     pub binds: Option<Vec<String>>,
     /// Billionths of a core; 0: no limit.
     pub nano_cpus: Option<i64>,
+    pub readonly_rootfs: Option<bool>,
 }
 
 impl Requested {
@@ -296,9 +301,17 @@ impl Engine {
     }
 
     pub(super) async fn get<T: DeserializeOwned>(&self, what: &str, path: &str) -> Result<T, EngineError> {
+        self.get_within(what, path, self.config.limits.ask).await
+    }
+
+    pub(super) async fn get_within<T: DeserializeOwned>(
+        &self,
+        what: &str,
+        path: &str,
+        limit: Duration,
+    ) -> Result<T, EngineError> {
         let version = self.client().await?.client_version();
         let path = format!("/v{}.{}{path}", version.major_version, version.minor_version);
-        let limit = self.config.limits.ask;
         let request = || self.request(what, limit, Request::get(&path), Bytes::new());
         retry_while(EngineError::is_podmans_ended_process, limit, request).await
     }

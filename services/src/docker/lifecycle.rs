@@ -115,7 +115,13 @@ impl Engine {
                 wanted: epoch,
             });
         }
+        if self.has_outdated_layer(&found) {
+            return Err(not_prepared(service));
+        }
+
         let name = self.container(service);
+        let is_new = found.started_at.is_none() && inspected.host_config.readonly_rootfs != Some(true);
+        let carries = if is_new { self.begin_carrying(service, &[&inspected]).await? } else { Vec::new() };
         let mut binds = planned_mounts(&inspected)?;
         // A volume's root is filled only while it is empty, so before there are folders in it.
         binds.sort_by_key(|bind| bind.subpath.is_some());
@@ -126,6 +132,10 @@ impl Engine {
                 self.seed(&name, HashMap::new(), &inspected, &bind).await?;
             }
         }
+        for carry in carries {
+            carry.finish().await?;
+        }
+
         let (epochs, owner, id) = (self.epochs.clone(), service.clone(), found.id.clone());
         blocking(move || epochs.write(&owner, &id, epoch)).await?;
         let _holder = self.claim_holder(&inspected).await?;
@@ -254,7 +264,9 @@ impl Engine {
 
     async fn remove_with(&self, service: &ServiceName, own_volumes: bool) -> Result<(), EngineError> {
         if let Some(found) = self.inspect_alone(&self.container(service)).await? {
+            self.set_layer_aside(service, &found, self.epochs.read(service, &found.id)).await?;
             self.remove_with_holder(&found, service.as_str(), own_volumes).await?;
+            self.forget_layer(service, &found)?;
         }
         self.remove_app(service).await?;
         self.epochs.forget(service)
@@ -315,7 +327,12 @@ impl Engine {
         &self,
         service: &ServiceName,
     ) -> Result<Option<ContainerStatus>, EngineError> {
-        Ok(self.inspect(service).await?.map(|inspected| self.container_status(service.clone(), &inspected)))
+        let Some(inspected) = self.inspect(service).await? else { return Ok(None) };
+        let mut found = self.container_status(service.clone(), &inspected);
+        if self.has_outdated_layer(&found) {
+            found.plan_hash.clear();
+        }
+        Ok(Some(found))
     }
 
     pub(super) fn container_status(&self, service: ServiceName, inspected: &Inspected) -> ContainerStatus {

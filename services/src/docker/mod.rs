@@ -26,6 +26,7 @@ mod image_supply;
 mod image_transfer;
 mod image_version;
 mod inspect;
+mod layer;
 mod lifecycle;
 mod logs_and_events;
 mod network;
@@ -38,6 +39,7 @@ pub mod sandbox;
 mod subpath;
 mod test_restore;
 
+pub use app::job_inputs::JobInputs;
 pub use app::plan::{AppPlan, PartPlan};
 pub use app::{attached, trust};
 pub use build_context::pack_context;
@@ -48,6 +50,7 @@ pub use engine_socket::{has_engine, podman_socket, usual_socket};
 pub use error::{EngineError, ExecError};
 pub use image_supply::{Fetching, ImageSupply, ImageVariant, OfferedImage, RegistryLogin, WantedImage};
 pub use inspect::ignores_sigterm;
+pub use layer::{LayerFindings, LooseData, SetAside};
 pub use lifecycle::ContainerStatus;
 pub use logs_and_events::{ContainerEvent, LogLine};
 pub use own_volume::{OwnVolume, SET_ASIDE};
@@ -132,6 +135,8 @@ pub struct EngineConfig {
     pub home: String,
     /// The folder, in the daemon's data, that stores the epochs.
     pub epochs: PathBuf,
+    /// The folder, in the daemon's data, with the records of containers' layers and the files that were set aside.
+    pub layers: PathBuf,
     /// The run folder of the guard, which pauses containers; `None`: no guard watches them.
     pub guard_dir: Option<PathBuf>,
     /// The network for builds (`host` where containers cannot reach the internet); `None`: the engine's default.
@@ -152,6 +157,7 @@ impl EngineConfig {
             socket: usual_socket(),
             home: home.into(),
             epochs: data.join("epochs"),
+            layers: data.join("layers"),
             guard_dir: None,
             build_network: None,
             cgroup_parent: std::env::var("THERMIDOR_CGROUP_PARENT").ok().filter(|parent| !parent.is_empty()),
@@ -186,6 +192,7 @@ pub struct Engine {
     /// Whether its apps are those of restore tests.
     is_trial: bool,
     mask: Arc<dyn Fn() -> Arc<ValueMask> + Send + Sync>,
+    layer_rules: layer::RulesOf,
 }
 
 impl Engine {
@@ -208,6 +215,7 @@ impl Engine {
             apps: Arc::default(),
             is_trial: false,
             mask: Arc::new(Arc::default),
+            layer_rules: Arc::new(|_| Default::default()),
         })
     }
 

@@ -128,6 +128,10 @@ requests! {
         /// Sets the mode of the whole home.
         SetMode { mode: thermidor_model::heat::ModeOverride } -> Done,
         Move { service: ServiceName, radiator: RadiatorName } -> Done,
+        /// A sentence for each service whose data outside its volumes that move would leave behind.
+        LeftByMove { service: ServiceName, radiator: RadiatorName } -> Vec<String>,
+        /// Has these jobs of an app run at their next start, although they have completed.
+        RepeatJobs { app: ServiceName, jobs: Vec<String> } -> Done,
         /// Stops a service until a person starts it again, or starts it.
         SetStopped { service: ServiceName, stopped: bool } -> Done,
         /// The same for one part.

@@ -1,6 +1,7 @@
 //! This radiator's containers, and the loop that watches them.
 
 mod fallback;
+mod layers;
 mod listing;
 mod network_holders;
 mod planned;
@@ -118,6 +119,8 @@ pub async fn run(containers: Containers) {
     tokio::spawn(follow_events(containers.clone()));
     tokio::spawn(fallback::run(containers.clone()));
     tokio::spawn(network_holders::run(containers.clone()));
+    tokio::spawn(layers::note_runs(containers.clone()));
+    tokio::spawn(layers::watch(containers.clone()));
     let mut state = containers.node.state();
     let mut watches_jobs = false;
     loop {

@@ -77,6 +77,8 @@ pub struct Observed {
     /// Whether services are starting, so that other work for the engine should wait.
     pub is_busy_with_starts: bool,
     pub apps: AppRuns,
+    /// The data that former containers had outside their volumes.
+    pub set_aside: Vec<docker::SetAside>,
     /// What the features have found wrong here.
     feature_problems: BTreeMap<ProblemCode, Vec<Problem>>,
     /// Since when the engine does not answer.

@@ -2,7 +2,7 @@
 
 use super::observed::{Observed, SharedObserved};
 use super::thermostat_dial::{Measurements, ThermostatDial};
-use crate::health::own_volumes;
+use crate::health::{loose_data, own_volumes};
 use crate::images::image_age;
 use crate::ingress::blocked_ports::BlockedPorts;
 use crate::leader::Leader;
@@ -88,6 +88,7 @@ fn draw(node: NodeId, found: &Observed, state: &State, climate: Measurements) ->
     problems.extend(
         own_volumes::warnings(found, state).into_iter().map(|text| own(ProblemCode::FilesKept, text)),
     );
+    problems.extend(loose_data::problems(found, state, node));
     problems.extend(climate.troubles.into_iter().map(|text| own(ProblemCode::Heat, text)));
     let in_progress = |text| Problem { severity: Severity::Notice, ..own(ProblemCode::Heat, text) };
     problems.extend(climate.awaited.into_iter().map(in_progress));
@@ -122,6 +123,7 @@ fn draw(node: NodeId, found: &Observed, state: &State, climate: Measurements) ->
             .names_where(|it| it.failed_preparation.as_ref().is_some_and(|it| it.is_retrying)),
         image_age_days: image_age::days(found, unix_ms()),
         host_folders: found.services.select(|it| it.host_folders.clone()),
+        layer_ties: loose_data::ties(found, state, node),
         instances: declared().filter_map(|s| Some((s.clone(), instance(s)?))).collect(),
         replicas: found.replicas.clone(),
         probes: found.services.select(|it| it.probe.as_ref()?.report(at)),

@@ -115,6 +115,8 @@ impl Context {
         let specs = ContainerSpecs::new(node.clone(), paths.clone(), build_contexts.clone(), write_files);
         let sealed = specs.sealed.clone();
         let engine = engine.with_mask(move || sealed.mask());
+        let (home, own_id) = (node.state(), node.id());
+        let engine = engine.with_layer_rules(move |service| home.borrow().layer_rules(service, own_id));
         let volumes = Volumes::new(node.id(), paths.clone(), shared.clone(), node.state());
         let containers = Containers {
             node: node.clone(),

@@ -19,6 +19,7 @@ mod host_path_volumes;
 mod hostile_input;
 mod jobs;
 mod kept_backups;
+mod layers;
 mod lent_jobs;
 mod long_stop;
 mod mail_accounts;

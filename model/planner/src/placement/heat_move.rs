@@ -110,6 +110,9 @@ pub(super) fn is_due(view: &View<'_>) -> bool {
         if view.spec.services.get(name).and_then(|spec| tie(spec.app.as_deref()?)).is_some() {
             return false;
         }
+        if super::layer_ties::tie_to(view, name, active).is_some() {
+            return false;
+        }
         if let Some(voter) = super::only_voter::place_of(view, name) {
             return voter != active;
         }

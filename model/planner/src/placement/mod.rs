@@ -10,6 +10,7 @@ mod feasible;
 mod floating_address;
 mod heat_move;
 mod host_folders;
+mod layer_ties;
 mod only_voter;
 mod rank;
 mod replicas;

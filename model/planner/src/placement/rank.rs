@@ -2,7 +2,7 @@
 
 use super::feasible::feasible;
 use super::view::{View, is_avoided};
-use super::{RankedRadiator, explanation, only_voter};
+use super::{RankedRadiator, explanation, layer_ties, only_voter};
 use serde::{Deserialize, Serialize};
 use std::cmp::Reverse;
 use thermidor_model::spec::{Heats, ServiceSpec};
@@ -20,6 +20,9 @@ pub struct Rank {
     /// One of the service's ports is not open there.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub port_blocked: bool,
+    /// The service runs nowhere, and has data outside its volumes on another radiator.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub leaves_data: bool,
     /// Another radiator has the only vote, so the service would depend on both.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub lacks_vote: bool,
@@ -100,6 +103,7 @@ pub(super) fn rank(view: &View<'_>, service: &ServiceName, spec: &ServiceSpec, n
             || view.forbidden(spec, member).is_some()
             || view.broken_volume(service, node).is_some(),
         port_blocked: view.blocked_port(service, node).is_some(),
+        leaves_data: layer_ties::restart_place(view, service).is_some_and(|place| place != node),
         lacks_vote: only_voter::place_of(view, service).is_some_and(|voter| voter != node),
         covered_w: Reverse(rounded_watts(worth.unwrap_or(0.0).max(0.0))),
         wanted_w: Reverse(rounded_watts(left.max(0.0))),

@@ -5,8 +5,8 @@ use super::heat_move::{REST_DAYS, Restraint, restraint};
 use super::rank::{rank, ranks, worth_on};
 use super::view::{View, silence_ms, within};
 use super::{
-    AVOID_MS, Action, PORT_BLOCKED_MAX_MS, Plan, RankedRadiator, Reason, explanation, failover, only_voter,
-    requests, shutdown, together, volume_change,
+    AVOID_MS, Action, PORT_BLOCKED_MAX_MS, Plan, RankedRadiator, Reason, explanation, failover, layer_ties,
+    only_voter, requests, shutdown, together, volume_change,
 };
 use thermidor_model::command::ActivationReason;
 use thermidor_model::host_needs::tie;
@@ -230,7 +230,8 @@ fn decide_start(case: &ServiceCase<'_>) -> ServiceDecision {
         }
     }
     let stopped_on = case.service.moving.and_then(|m| m.to.filter(|to| *to == m.from));
-    if let Some(node) = stopped_on.filter(|node| failover::is_getting_ready(case, *node)) {
+    let tied_to = layer_ties::restart_place(case.view, name).filter(|_| case.service.moving.is_none());
+    if let Some(node) = stopped_on.or(tied_to).filter(|node| failover::is_getting_ready(case, *node)) {
         return (forgotten, format!("{name} is starting on {}", case.view.name(node)));
     }
     let going =
@@ -493,6 +494,9 @@ pub(super) fn move_for_heat(
         let at =
             member.map(|member| format!(" and is reached at {}", member.address.ip())).unwrap_or_default();
         return (None, format!("it {tie}{at}, so it moves only after a failure or by command"));
+    }
+    if let Some(tie) = layer_ties::tie_to(view, name, active) {
+        return (None, format!("it {tie}, so heat does not move it"));
     }
     if let Some(voter) = only_voter::place_of(view, name) {
         return follow_the_vote(case, active, voter, moving);

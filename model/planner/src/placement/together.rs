@@ -89,7 +89,8 @@ fn restraint(view: &View<'_>, app: &ServiceName, here: NodeId) -> Option<String>
     } else if instance.is_some_and(|it| it.stays_ended(&view.spec.services[app], service.epoch)) {
         "has ended, and would run again"
     } else {
-        return tie(state.declared_app(app)?);
+        let of_layer = super::layer_ties::tie_to(view, app, here).map(ToString::to_string);
+        return of_layer.or_else(|| tie(state.declared_app(app)?));
     };
     Some(why.into())
 }

@@ -188,9 +188,20 @@ impl State {
         let (Some(former), Some(declared)) = (former.filter(|_| returns), &mut self.declared) else { return };
         let Some(now) = declared.spec.services.remove(name) else { return };
         let FormerService { spec, versions } = *former;
-        let ServiceSpec { heat, place, backup, lan, internet, hold_replies, own_network, app, .. } = now;
+        let ServiceSpec {
+            heat,
+            place,
+            backup,
+            lan,
+            internet,
+            hold_replies,
+            own_network,
+            disposable,
+            app,
+            ..
+        } = now;
         let mut service =
-            ServiceSpec { heat, place, backup, lan, internet, hold_replies, own_network, ..spec };
+            ServiceSpec { heat, place, backup, lan, internet, hold_replies, own_network, disposable, ..spec };
         if let Some((app, applied)) = service.app.as_mut().zip(app) {
             app.sync_writes = applied.sync_writes;
         }

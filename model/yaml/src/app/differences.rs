@@ -120,14 +120,11 @@ enum Deviation {
     #[display("in an inactive profile: use `thermidor run APP/PART`, or set the app's `profiles:`")]
     OnDemand,
     #[display(
-        "runs again after each move and failover. If that would overwrite your changes, as an import of sample \
-         data does, list it under the app's `once:`"
+        "runs again after each move and failover, because it may be a server, or uses its machine or a tmpfs. If \
+         that would overwrite your changes, list it under the app's `once:`"
     )]
     Job,
-    #[display(
-        "restarts after a failure. If it has completed, it runs again after each move and failover, unless the \
-         app's `once:` lists it"
-    )]
+    #[display("restarts after a failure")]
     RestartPolicy,
 }
 
@@ -154,6 +151,7 @@ pub fn differences_from_compose(app: &AppSpec, service: &ServiceSpec) -> Vec<Str
     let inactive = app.on_demand.keys().map(|name| (Deviation::OnDemand, name.clone()));
     // The apps that mount a shared folder report it.
     let contents = of_contents(app).filter(|_| !app.is_folder);
+    let recorded_jobs = app.recorded_jobs(&service.web);
     for (kind, subject) in contents
         .chain(networks)
         .chain(inactive)
@@ -162,7 +160,7 @@ pub fn differences_from_compose(app: &AppSpec, service: &ServiceSpec) -> Vec<Str
         .chain(app.loopback_ports.iter().map(|(part, _)| (Deviation::Loopback, part.clone())))
         .chain(app.parts.iter().flat_map(|(name, part)| of_part(name, part)))
     {
-        if !(matches!(kind, Deviation::Job | Deviation::RestartPolicy) && app.once.contains(&subject)) {
+        if !(kind == Deviation::Job && recorded_jobs.contains(&subject)) {
             all.entry(kind).or_default().insert(subject);
         }
     }

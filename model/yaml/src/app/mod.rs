@@ -79,6 +79,7 @@ const KEYS: &[&str] = &[
     "backup",
     "lan",
     "internet",
+    "disposable",
     "accept",
 ];
 
@@ -233,6 +234,7 @@ fn read(
     let lan = fields.read("lan", boolean, findings);
     let internet = fields.read("internet", boolean, findings).unwrap_or(false);
     let hold_replies = fields.read("hold_replies", boolean, findings);
+    let disposable = if is_folder { Vec::new() } else { super::service::disposable(&mut fields, findings) };
     // Keys that were not reached after an error are known all the same.
     for known in KEYS {
         fields.take(known);
@@ -260,6 +262,7 @@ fn read(
         place,
         lan: Some(lan.unwrap_or(true)),
         internet,
+        disposable,
         hold_replies,
         own_network: true,
         app: Some(Box::new(app.spec)),

@@ -90,6 +90,8 @@ pub(super) struct App {
     lan: Option<bool>,
     /// Whether its ports answer IPv6 clients outside the LAN. Default: false.
     internet: Option<bool>,
+    /// Paths in its containers whose files are in no volume and may be lost, so that they keep it from no move for heat.
+    disposable: Option<TextOr<Vec<String>>>,
     /// Differences from Compose that are otherwise refused.
     accept: Option<Accepted>,
 }

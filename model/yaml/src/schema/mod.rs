@@ -222,6 +222,8 @@ struct Service {
     lan: Option<bool>,
     /// Whether its ports answer IPv6 clients outside the LAN. Default: only those of mail, the vault and public sites.
     internet: Option<bool>,
+    /// Paths in its container whose files are in no volume and may be lost, so that they keep it from no move for heat.
+    disposable: Option<TextOr<Vec<String>>>,
     /// Whether its replies wait until the replicas have what it has written. Default: true, except for mail, the vault and
     /// `web`.
     hold_replies: Option<bool>,

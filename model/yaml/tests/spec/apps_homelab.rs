@@ -230,10 +230,25 @@ fn heat_does_not_move_an_app_whose_only_storage_is_memory() {
 }
 
 #[test]
+fn disposable_takes_absolute_paths_without_patterns() {
+    let compose = service("restart: always");
+    let files = [("wiki/compose.yaml", compose.as_str())];
+    for entry in ["apps: { wiki: { compose: ./wiki,", "services: { wiki: { image: x,"] {
+        let with = |paths: &str| read(&format!("{entry} disposable: {paths} }} }}"), &files);
+        assert!(with("[ /app/thumbs, /etc/app.conf ]").is_ok());
+        assert!(with("thumbs").unwrap_err().to_string().contains("must be an absolute path"));
+        assert!(with("/app/*.tmp").unwrap_err().to_string().contains("takes no patterns"));
+    }
+}
+
+#[test]
 fn once_takes_only_jobs() {
     let compose = service("restart: always") + "  seed: { image: x, restart: 'no' }";
     let files = [("wiki/compose.yaml", compose.as_str())];
-    assert!(differences_from_compose(&app(&compose).0, &ServiceSpec::bare()).join("\n").contains("`once:`"));
+    let advises_once = |compose: &str| {
+        differences_from_compose(&app(compose).0, &ServiceSpec::bare()).join("\n").contains("`once:`")
+    };
+    assert!(!advises_once(&compose) && advises_once(&compose.replace("'no'", "'no', tmpfs: /work")));
     assert!(app_with("once: seed", &files).0.once.contains("seed"));
     for name in ["a", "unknown"] {
         let refused = read(&format!("apps: {{ wiki: {{ compose: ./wiki, once: {name} }} }}"), &files);

@@ -35,6 +35,8 @@ pub(super) struct PartLabel {
     /// The [`device_number`] of its devices and of the files that it mounts only where they exist. Podman keeps the numbers
     /// that devices had when the container was created.
     pub paths: BTreeMap<String, Option<u64>>,
+    /// Whether it is of a version that records the completion of every job.
+    pub records_completion: bool,
 }
 
 /// 0 for what is no device; `None` if nothing is there.

@@ -44,14 +44,14 @@ impl Engine {
         let wirings = wire(plan, &networks, facts.is_podman)?;
         let ids = parts.iter().map(|part| (part.name.clone(), part.inspected.id.clone())).collect();
         let (new, image) = self.new_part(plan, name, &plan.parts[name], &wirings[name], &ids).await?;
-        self.remove_with_holder(&old.inspected, service.as_str(), true).await?;
+        self.remove_part(service, old).await?;
         self.create_part(&new, &image, name, |_| {}).await?;
         self.found_parts(service).await
     }
 }
 
 /// Whether it has changed, and in nothing that concerns another part.
-fn is_replaceable(plan: &AppPlan, found: &FoundPart, status: &ContainerStatus) -> bool {
+pub(super) fn is_replaceable(plan: &AppPlan, found: &FoundPart, status: &ContainerStatus) -> bool {
     let Some(part) = plan.parts.get(&found.name) else { return false };
     let is_shared = plan.parts.values().any(|other| other.owners().any(|owner| owner == found.name));
     let has_changed = !status.plan_hash.is_empty() && status.plan_hash != plan.part_hash(part);

@@ -87,6 +87,7 @@ impl NewPart<'_> {
             is_on_host: spec.network == PartNetwork::Host,
             wiring: short_hash(self.wiring),
             surroundings: self.plan.surroundings_hash(self.part),
+            records_completion: true,
             paths: devices.chain(optional).map(|path| (path.clone(), device_number(path))).collect(),
         }
     }

@@ -27,7 +27,7 @@ const MARKS: &str = "from-images";
 const UNPACKED: &str = "from-image.new";
 
 /// How many pieces of an archive may wait to be unpacked.
-const PIECES_MAX: usize = 16;
+pub(in crate::docker) const PIECES_MAX: usize = 16;
 /// How many links in an image are followed to a folder.
 const LINKS_MAX: usize = 8;
 
@@ -102,9 +102,15 @@ impl Seeding {
 }
 
 /// The pieces of a download, for a thread that blocks.
-struct ArchivePieces {
+pub(in crate::docker) struct ArchivePieces {
     coming: mpsc::Receiver<Bytes>,
     present: Bytes,
+}
+
+impl ArchivePieces {
+    pub(in crate::docker) fn new(coming: mpsc::Receiver<Bytes>) -> Self {
+        Self { coming, present: Bytes::new() }
+    }
 }
 
 impl Read for ArchivePieces {
@@ -152,7 +158,7 @@ impl Engine {
         let mut path = Path::new("/").join(plain(&seeding.bind.path));
         for _ in 0..LINKS_MAX {
             let (pieces, coming) = mpsc::channel(PIECES_MAX);
-            let (archive, unpacking) = (ArchivePieces { coming, present: Bytes::new() }, seeding.clone());
+            let (archive, unpacking) = (ArchivePieces::new(coming), seeding.clone());
             let (downloaded, unpacked) = tokio::join!(
                 self.download(container, what, &path, pieces),
                 blocking(move || unpacking.unpack(archive))

@@ -141,10 +141,19 @@ impl Engine {
         let service = &plan.service;
         demand_mounted(service, plan.mountpoint.as_deref())?;
         if !app.running {
+            if app.parts.values().any(|part| self.has_outdated_layer(part)) {
+                return Err(not_prepared(service));
+            }
             if let Err(e) = reset_app_group(app.id.clone()).await {
                 tracing::warn!(%service, "can't reset its control group: {e}");
             }
+
+            let containers: Vec<_> = parts.iter().map(|part| &part.inspected).collect();
+            let carries = self.begin_carrying(service, &containers).await?;
             self.seed_app(plan, parts).await?;
+            for carry in carries {
+                carry.finish().await?;
+            }
         } else if plan.any_part(name).is_some_and(|planned| planned.container.cpus_max.is_some()) {
             // Version 1 of control groups would refuse its limit while filler's quota for the app is lower.
             for other in parts {

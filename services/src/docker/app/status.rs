@@ -106,6 +106,8 @@ impl Engine {
         }
         let epochs = AppEpochs::read(&self.epochs, service);
         let (mut parts, mut one_offs) = (BTreeMap::new(), Vec::new());
+        // No part that has stopped makes a running app start again.
+        let app_runs = found.iter().any(|part| part.inspected.state.running);
         for part in found {
             let mut status = self.container_status(service.clone(), &part.inspected);
             if let Some(epoch) = part.one_off_epoch() {
@@ -118,7 +120,8 @@ impl Engine {
             // Its only volumes are those of other machines.
             status.unkept.clear();
             status.folders.clone_from(&part.label.folders);
-            if !is_intact(part, found) || self.has_wrong_log_driver(service, part, found) {
+            let is_outdated = !app_runs && self.has_outdated_layer(&status);
+            if is_outdated || !is_intact(part, found) || self.has_wrong_log_driver(service, part, found) {
                 status.plan_hash.clear();
             }
             parts.insert(part.name.clone(), status);

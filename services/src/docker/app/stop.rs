@@ -1,5 +1,6 @@
 //! Stops, kills and removes the parts of an app, each before those that it depends on.
 
+use super::epochs::AppEpochs;
 use super::label::FoundPart;
 use crate::docker::epoch_file::files;
 use crate::docker::inspect::Inspected;
@@ -121,11 +122,27 @@ impl Engine {
         }) {
             gone.push(parts.swap_remove(at));
         }
-        let removals = gone
-            .iter()
-            .map(|part| (part, self.remove_with_holder(&part.inspected, service.as_str(), true).boxed()));
+        let removals = gone.iter().map(|part| (part, self.remove_part(service, part).boxed()));
         let removals: Vec<_> = removals.collect();
         dependents_first(removals).await
+    }
+
+    /// Removes a part's container, once its layer is set aside. That of a one-off command is meant to go.
+    pub(super) async fn remove_part(
+        &self,
+        service: &ServiceName,
+        part: &FoundPart,
+    ) -> Result<(), EngineError> {
+        let container = &part.inspected;
+        if part.one_off_epoch().is_some() {
+            return self.remove_with_holder(container, service.as_str(), true).await;
+        }
+
+        let epoch =
+            AppEpochs::read(&self.epochs, service).of(&self.container_status(service.clone(), container));
+        self.set_layer_aside(service, container, epoch).await?;
+        self.remove_with_holder(container, service.as_str(), true).await?;
+        self.forget_layer(service, container)
     }
 
     /// Records that a restore test is about to create networks.

@@ -3,6 +3,7 @@
 
 mod apps;
 mod filler;
+mod layers;
 mod networks;
 mod own_volumes;
 mod races;

@@ -80,12 +80,24 @@ pub struct MoveArgs {
     service: ServiceName,
     /// Name of the radiator to move it to.
     radiator: RadiatorName,
+    /// Move it even if that leaves data behind which is in no volume.
+    #[arg(long, short)]
+    yes: bool,
     #[command(flatten)]
     wait: Wait,
 }
 
 pub fn move_service(paths: &Paths, args: MoveArgs) -> Result<(), CommandError> {
-    let MoveArgs { service, radiator, wait } = args;
+    let MoveArgs { service, radiator, yes, wait } = args;
+    let left: Vec<String> =
+        client::ask(paths, request::LeftByMove { service: service.clone(), radiator: radiator.clone() })?;
+    left.iter().for_each(|sentence| eprintln!("warning: {sentence}"));
+    if !left.is_empty() && !yes {
+        let hint =
+            "`thermidor status` says how to bring that data into a volume; to move without it, add `--yes`";
+        ensure_confirmed(&format!("Move {service} anyway?"), Some(hint))?;
+    }
+
     client::ask(paths, request::Move { service: service.clone(), radiator: radiator.clone() })?;
     let moving = format!("{service} is moving to {radiator}; `thermidor status` shows when it runs there.");
     wait.only_if_watched()
@@ -186,7 +198,21 @@ async fn restart(paths: &Paths, service: &ServiceOrPart) -> Result<(), CommandEr
         _ = terminate.recv() => Err(CommandError::new("the restart was interrupted")),
     };
     let hint = format!("{service} is stopped: `thermidor service start {service}` starts it");
-    waited.and_then(|()| set_stopped(paths, service, false)).map_err(|e| e.with_hint(hint))
+    let started =
+        waited.and_then(|()| repeat_jobs(paths, service)).and_then(|()| set_stopped(paths, service, false));
+    started.map_err(|e| e.with_hint(hint))
+}
+
+/// A stop and a start alone skip the jobs that have completed.
+fn repeat_jobs(paths: &Paths, name: &ServiceOrPart) -> Result<(), CommandError> {
+    let state: State = client::ask(paths, request::State)?;
+    let recorded = state.declared_service(&name.service).into_iter().flat_map(|spec| spec.recorded_jobs());
+    let jobs: Vec<String> =
+        recorded.filter(|job| name.part.as_ref().is_none_or(|part| part == job)).collect();
+    if jobs.is_empty() {
+        return Ok(());
+    }
+    client::ask(paths, request::RepeatJobs { app: name.service.clone(), jobs }).map(drop)
 }
 
 /// Also ends if somebody else starts the service meanwhile.

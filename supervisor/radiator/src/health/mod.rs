@@ -3,6 +3,7 @@
 pub mod disk_space;
 pub(crate) mod fill_rate;
 pub mod firewall_watch;
+pub mod loose_data;
 pub(crate) mod own_volumes;
 pub(crate) mod port_watches;
 pub mod probe_health;

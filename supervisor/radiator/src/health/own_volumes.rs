@@ -2,6 +2,7 @@
 //! only the service's container on this radiator leads to it.
 
 use crate::observed::Observed;
+use thermidor_model::app_data::is_within;
 use thermidor_model::{ServiceName, State};
 use thermidor_services::docker::{ContainerStatus, LABEL_SERVICE, SET_ASIDE};
 
@@ -26,7 +27,7 @@ pub(crate) fn warnings(observed: &Observed, state: &State) -> Vec<String> {
         if is_stray(found, state) {
             lines.extend(left_behind(found));
         } else {
-            lines.extend(unreplicated(found));
+            lines.extend(unreplicated(found, state));
             lines.extend(set_aside(found));
         }
     }
@@ -54,11 +55,14 @@ fn delete_command(found: &ContainerStatus) -> String {
 }
 
 /// The warning about data of a running service that nothing replicates.
-fn unreplicated(found: &ContainerStatus) -> Option<String> {
-    let own = found.unkept.iter().find(|own| found.running && !own.is_set_aside())?;
+fn unreplicated(found: &ContainerStatus, state: &State) -> Option<String> {
+    let disposable = state.declared_service(&found.service).into_iter().flat_map(|spec| &spec.disposable);
+    let is_disposable = |folder: &str| disposable.clone().any(|path| is_within(folder, path));
+    let mut in_use = found.unkept.iter().filter(|own| found.running && !own.is_set_aside());
+    let own = in_use.find(|own| !is_disposable(own.folder()))?;
     let (service, folder) = (&found.service, own.folder());
     Some(format!(
-        "{service} keeps data in {folder}, where it has no volume: that data stays behind when {service} moves. A new \
+        "{service} keeps data in {folder}, where it has no volume: heat does not move it, and a failover leaves that data behind. A new \
          volume starts empty, so declare one in home.yaml, give {service} `volumes: [ \"NAME:{folder}\" ]` together with \
          `{IDLE}`, apply, wait until it runs again, run `{}` on this radiator, then take the entrypoint out",
         copy_command(service, folder)
@@ -119,7 +123,7 @@ mod tests {
     #[test]
     fn data_without_a_volume_is_named_where_its_service_runs() {
         let state = serving_home(3, 1);
-        let words = "mail keeps data in /db, where it has no volume: that data stays behind when mail moves. A new \
+        let words = "mail keeps data in /db, where it has no volume: heat does not move it, and a failover leaves that data behind. A new \
                      volume starts empty, so declare one in home.yaml, give mail `volumes: [ \"NAME:/db\" ]` together with \
                      `entrypoint: sh -c \"sleep infinity\"`, apply, wait until it runs again, run `docker exec -u 0 $(docker ps -qf \
                      label=thermidor.service=mail) cp -a /.thermidor-old/db/. /db` on this radiator, then take the \

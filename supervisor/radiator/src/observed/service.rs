@@ -106,6 +106,8 @@ pub struct ServiceRecord {
     pub parts_to_replace: Option<BTreeSet<PartName>>,
     /// The revision of home.yaml that the containers matched in the last list.
     pub matched_revision: Option<u64>,
+    /// What its containers have outside their volumes; `None`: unknown.
+    pub layers: Option<thermidor_services::docker::LayerFindings>,
 
     pub start: StartState,
     /// When the engine's answer to a start was last stored.

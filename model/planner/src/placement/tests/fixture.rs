@@ -101,6 +101,8 @@ pub struct Home {
     pub awaited_images: BTreeSet<ServiceName>,
     /// What radiators find in the folders that mail has under `host:`.
     pub host_folders: BTreeMap<NodeId, BTreeMap<String, Option<FolderLook>>>,
+    /// What keeps services on radiators.
+    pub layer_ties: BTreeMap<(NodeId, ServiceName), thermidor_model::layer::LayerTie>,
     /// Radiators on which a service crashes at once, and how often it did.
     pub deadly: BTreeMap<NodeId, u32>,
     pub broken: BTreeSet<NodeId>,
@@ -140,6 +142,7 @@ impl Home {
             images_of: BTreeMap::new(),
             awaited_images: BTreeSet::new(),
             host_folders: BTreeMap::new(),
+            layer_ties: BTreeMap::new(),
             deadly: BTreeMap::new(),
             broken: BTreeSet::new(),
             ended: BTreeSet::new(),
@@ -271,6 +274,9 @@ impl Home {
         for service in &self.awaited_images {
             healthy.images.insert(service.clone(), Readiness::Preparing("it is being built".into()));
             healthy.awaited_images.insert(service.clone());
+        }
+        for ((_, service), tie) in self.layer_ties.iter().filter(|((at, _), _)| *at == node) {
+            healthy.layer_ties.insert(service.clone(), tie.clone());
         }
         let ended_count = self.deadly.get(&node).copied().unwrap_or(0);
         for instance in healthy.instances.values_mut() {

@@ -8,6 +8,7 @@ mod edited_home;
 mod engine_away;
 mod fixture;
 mod host_folders;
+mod layer_ties;
 mod many_services;
 mod missing_guard;
 mod naive;

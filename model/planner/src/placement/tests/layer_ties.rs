@@ -1,0 +1,64 @@
+//! Services whose containers have data outside their volumes.
+
+use super::fixture::*;
+use thermidor_model::Command;
+use thermidor_model::layer::{LastRun, LayerTie};
+
+fn data() -> LayerTie {
+    LayerTie::Data("/app/db".into())
+}
+
+/// Mail is tied to the salon, although only bureau wants heat.
+fn tied(tie: LayerTie) -> Home {
+    let mut home = Home::running_in(SALON);
+    home.state.last_runs.insert(mail(), LastRun { radiator: SALON, since_epoch: 1, former_epoch: 0 });
+    home.layer_ties.insert((SALON, mail()), tie);
+    home.demand_w = [(SALON, 0.0), (BUREAU, 250.0), (CAVE, 0.0)].into();
+    home.run(5_000);
+    home
+}
+
+#[test]
+fn heat_moves_a_service_only_once_it_is_known_to_leave_nothing_behind() {
+    for (tie, words) in [
+        (data(), "keeps data in /app/db, which is in no volume"),
+        (LayerTie::SlowStart, "takes more than a minute to start in a new container"),
+        (LayerTie::Unchecked, "has not been checked for data outside its volumes yet"),
+    ] {
+        let mut home = tied(tie);
+        assert_eq!(home.sentence(), format!("mail stays on salon: it {words}, so heat does not move it"));
+
+        home.layer_ties.clear();
+        home.run(5_000);
+        assert_eq!(home.active(), Some(BUREAU));
+    }
+}
+
+#[test]
+fn a_command_and_a_failure_still_move_it() {
+    let mut home = tied(data());
+    home.apply(Command::Wish { service: mail(), to: CAVE });
+    home.run(5_000);
+    assert_ne!(home.active(), Some(SALON));
+
+    let mut home = tied(data());
+    home.alive.remove(&SALON);
+    home.observed.leader = CAVE;
+    home.run(15_000);
+    assert_eq!(home.active(), Some(BUREAU));
+}
+
+#[test]
+fn after_a_stop_it_starts_where_its_latest_data_is() {
+    for (tied_to, expected) in [(SALON, SALON), (CAVE, BUREAU)] {
+        let mut home = tied(data());
+        home.apply(Command::SetStopped { service: mail(), stopped: true });
+        home.run(5_000);
+        assert_eq!(home.active(), None);
+
+        home.layer_ties = [((tied_to, mail()), data())].into();
+        home.apply(Command::SetStopped { service: mail(), stopped: false });
+        home.run(5_000);
+        assert_eq!(home.active(), Some(expected));
+    }
+}

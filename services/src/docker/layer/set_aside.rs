@@ -1,0 +1,275 @@
+//! Saves the layer of a container that is about to be removed, as plain files on its radiator.
+
+use super::record::LayerRecord;
+use super::tree::{LayerEntry, Transfer, entries_below, inside, place, unix_ms_of};
+use crate::docker::epoch_file::files;
+use crate::docker::inspect::Inspected;
+use crate::docker::{Engine, EngineError};
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs::File;
+use std::io;
+use std::path::{Path, PathBuf};
+use thermidor_host::clock::unix_ms;
+use thermidor_host::durable_file::{
+    entries_in, make_dir, read_if_there, remove_dir_if_there, remove_if_there, write_atomic,
+};
+use thermidor_host::threads::blocking;
+use thermidor_model::ServiceName;
+use thermidor_model::layer::{LayerRules, SET_ASIDE_MS, expired_copies};
+use thermidor_model::name::UnixMs;
+use thermidor_model::spec::PartName;
+use tokio::sync::OwnedMutexGuard;
+
+/// In the folder of a [`SetAside`]: the container's files, and the record that is written last.
+const FILES: &str = "files";
+const ABOUT: &str = "about.json";
+
+/// The files of a container that has been removed.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SetAside {
+    /// Deleting it dismisses them.
+    #[serde(skip)]
+    pub folder: PathBuf,
+    pub service: ServiceName,
+    pub part: Option<PartName>,
+    /// The epoch in which the container was last started.
+    pub epoch: u64,
+    pub at_ms: UnixMs,
+    /// Examples of the data among them. While there are any, only a person deletes the files.
+    pub data: BTreeSet<String>,
+    /// The service has not started here since, so a new volume may still get the data.
+    pub awaits_start: bool,
+    /// The paths in the container whose new volumes are being filled from it.
+    #[serde(default)]
+    pub(super) carried: BTreeSet<String>,
+}
+
+impl SetAside {
+    /// One with no data, of a service's container. It has not been written.
+    pub fn new(folder: PathBuf, service: ServiceName, epoch: u64) -> Self {
+        let (data, carried) = Default::default();
+        Self { folder, service, part: None, epoch, at_ms: unix_ms(), data, awaits_start: false, carried }
+    }
+
+    /// Where it has what the container had at this path.
+    pub fn path_of(&self, path: &str) -> PathBuf {
+        inside(&self.folder.join(FILES), Path::new(path))
+    }
+
+    /// `None`: it is not complete.
+    fn read(folder: &Path) -> io::Result<Option<Self>> {
+        let Some(bytes) = read_if_there(&folder.join(ABOUT))? else { return Ok(None) };
+        Ok(Some(Self { folder: folder.to_owned(), ..serde_json::from_slice::<Self>(&bytes)? }))
+    }
+
+    pub(super) fn write(&self) -> io::Result<()> {
+        write_atomic(&self.folder.join(ABOUT), &serde_json::to_vec(self)?)
+    }
+
+    /// All that are in the folder of one service.
+    pub(super) fn all_in(folder: &Path) -> io::Result<Vec<Self>> {
+        folders_in(folder)?.iter().filter_map(|own| Self::read(own).transpose()).collect()
+    }
+}
+
+fn folders_in(folder: &Path) -> io::Result<Vec<PathBuf>> {
+    Ok(entries_in(folder)?.iter().map(|entry| entry.path()).filter(|path| path.is_dir()).collect())
+}
+
+impl Engine {
+    pub(super) fn set_aside_folder(&self) -> PathBuf {
+        self.config.layers.join("set-aside")
+    }
+
+    /// Held while a container's layer is read.
+    pub(super) async fn lock_layer(&self, id: &str) -> OwnedMutexGuard<()> {
+        self.apps.lock(format!("layer.{id}")).await
+    }
+
+    /// Saves what a stopped container has outside its volumes. Fails only if that may be data, and the container must then
+    /// stay: a full disk should not keep every service from being prepared.
+    pub(in crate::docker) async fn set_layer_aside(
+        &self,
+        service: &ServiceName,
+        container: &Inspected,
+        epoch: u64,
+    ) -> Result<(), EngineError> {
+        let rules = (self.layer_rules)(service);
+        if self.is_trial
+            || container.state.running
+            || !container.has_used_layer()
+            || !rules.keeps(Path::new("/"))
+        {
+            return Ok(());
+        }
+
+        let name =
+            format!("{}-{epoch}-{:.12}", container.part().unwrap_or(service.to_string()), container.id);
+        let folder = self.set_aside_folder().join(service.as_str()).join(name);
+        let aside =
+            SetAside { part: container.part(), ..SetAside::new(folder.clone(), service.clone(), epoch) };
+        let (file, container) = (self.layer_record(service, container), container.clone());
+        let saved = self.save_layer(aside, file.clone(), container.clone(), rules).await;
+
+        let service = service.clone();
+        blocking(move || {
+            if let Err(e) = saved {
+                let record = LayerRecord::read(&file, &container).map_err(|e| files("read", &file, e))?;
+                if e.is_temporary() || record.is_none_or(|record| !record.data.is_empty()) {
+                    return Err(e);
+                }
+                let why = thermidor_host::error_chain::chain(&e);
+                tracing::warn!(%service, "what its container has written at its starts is not set aside: {why}");
+                remove_dir_if_there(&folder).map_err(|e| files("remove", &folder, e))?;
+            }
+            Ok(())
+        })
+        .await
+    }
+
+    async fn save_layer(
+        &self,
+        mut aside: SetAside,
+        file: PathBuf,
+        container: Inspected,
+        rules: LayerRules,
+    ) -> Result<(), EngineError> {
+        let (alone, folder) = (self.lock_layer(&container.id).await, aside.folder.clone());
+        let failed = |e: io::Error| files("set files aside in", &folder, e);
+        let (id, own_folder, own_file) = (container.id.clone(), folder.clone(), file.clone());
+        let record = blocking(move || -> io::Result<Option<LayerRecord>> {
+            // An earlier attempt may have got as far as the removal.
+            if SetAside::read(&own_folder)?.is_some() {
+                return Ok(None);
+            }
+            LayerRecord::updated(LayerRecord::read(&own_file, &container)?, &container, unix_ms()).map(Some)
+        });
+        let Some(mut record) = record.await.map_err(failed)? else { return Ok(()) };
+        if record.upper.is_none() {
+            self.export_changes(&id, &rules, &folder.join(FILES)).await?;
+        }
+
+        // The lock goes with the work, which goes on if the caller gives up.
+        let saving = blocking(move || {
+            let _alone = alone;
+            save(&mut aside, &mut record, &file, &rules)
+        });
+        saving.await.map_err(failed)
+    }
+
+    /// Forgets the layer of a container that has been removed.
+    pub(in crate::docker) fn forget_layer(
+        &self,
+        service: &ServiceName,
+        container: &Inspected,
+    ) -> Result<(), EngineError> {
+        if self.is_trial {
+            return Ok(());
+        }
+        let file = self.layer_record(service, container);
+        remove_if_there(&file).map(drop).map_err(|e| files("remove", &file, e))
+    }
+
+    /// Deletes what has been set aside for long enough, and returns that which has data.
+    pub async fn tend_set_aside(&self) -> Result<Vec<SetAside>, EngineError> {
+        let folder = self.set_aside_folder();
+        blocking(move || tend(&folder, unix_ms()).map_err(|e| files("clean up", &folder, e))).await
+    }
+}
+
+/// Without an upper folder, the files have been exported to their place already.
+fn save(aside: &mut SetAside, record: &mut LayerRecord, file: &Path, rules: &LayerRules) -> io::Result<()> {
+    let copy = aside.folder.join(FILES);
+    let upper = record.upper.clone();
+    let entries = entries_below(upper.as_ref().unwrap_or(&copy), Path::new("/"), &|path| rules.keeps(path))?;
+    if !aside.part.as_ref().is_some_and(|part| rules.jobs.contains(part)) {
+        let time_of: fn(&LayerEntry) -> UnixMs =
+            if upper.is_some() { LayerEntry::changed_ms } else { LayerEntry::modified_ms };
+        record.judge(&entries, time_of);
+    }
+    if !entries.iter().any(LayerEntry::has_content) {
+        return remove_dir_if_there(&aside.folder).map(drop);
+    }
+    record.write(file)?;
+
+    if let Some(upper) = upper {
+        make_dir(&copy)?;
+        for entry in &entries {
+            let below = inside(Path::new(""), &entry.path);
+            place(&upper.join(&below), &entry.about, &copy, &below, Transfer::Link)?;
+        }
+    }
+    if !record.data.is_empty() {
+        rustix::fs::syncfs(File::open(&copy)?)?;
+    }
+    aside.data.clone_from(&record.data);
+    aside.awaits_start = !aside.data.is_empty();
+    aside.write()
+}
+
+fn tend(all: &Path, now: UnixMs) -> io::Result<Vec<SetAside>> {
+    let mut with_data = Vec::new();
+    for of_service in folders_in(all)? {
+        let mut by_part: BTreeMap<Option<PartName>, Vec<SetAside>> = BTreeMap::new();
+        for folder in folders_in(&of_service)? {
+            match SetAside::read(&folder)? {
+                Some(aside) if aside.data.is_empty() => {
+                    by_part.entry(aside.part.clone()).or_default().push(aside)
+                }
+                Some(aside) => with_data.push(aside),
+                // Its container stayed, and was removed by other means.
+                None if now.saturating_sub(unix_ms_of(folder.metadata()?.modified()?)) > SET_ASIDE_MS => {
+                    remove_dir_if_there(&folder)?;
+                }
+                None => {}
+            }
+        }
+        for copies in by_part.values() {
+            let expired = expired_copies(&copies.iter().map(|aside| aside.at_ms).collect(), now);
+            for aside in copies.iter().filter(|aside| expired.contains(&aside.at_ms)) {
+                remove_dir_if_there(&aside.folder)?;
+            }
+        }
+    }
+    with_data.sort_by_key(|aside| aside.at_ms);
+    Ok(with_data)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::fs;
+
+    #[test]
+    fn data_stays_until_a_person_deletes_it_and_other_files_for_a_week() {
+        let dir = tempfile::tempdir().unwrap();
+        let (upper, all) = (dir.path().join("upper"), dir.path().join("set-aside"));
+        for path in ["app/db", "tmp/upload"] {
+            fs::create_dir_all(upper.join(path).parent().unwrap()).unwrap();
+            fs::write(upper.join(path), "rows").unwrap();
+        }
+        // No start is on record, so the file is data unless a job has written it.
+        let rules = LayerRules { jobs: ["seed".to_owned()].into(), ..LayerRules::default() };
+        let [web, seed] = ["web", "seed"].map(|part| {
+            let mut record = LayerRecord::default();
+            record.upper = Some(upper.clone());
+            let mut aside = SetAside::new(all.join("wiki").join(part), "wiki".parse().unwrap(), 3);
+            aside.part = Some(part.into());
+            save(&mut aside, &mut record, &dir.path().join("record"), &rules).unwrap();
+            aside
+        });
+        fs::remove_dir_all(&upper).unwrap();
+        assert_eq!(Vec::from_iter(&web.data), ["/app/db"]);
+        assert!(!web.path_of("/tmp").exists());
+
+        assert_eq!(tend(&all, unix_ms()).unwrap(), std::slice::from_ref(&web));
+        assert_eq!(fs::read_to_string(seed.path_of("/app/db")).unwrap(), "rows");
+        assert_eq!(tend(&all, unix_ms() + SET_ASIDE_MS).unwrap(), std::slice::from_ref(&web));
+        assert!(!seed.folder.exists());
+        assert_eq!(fs::read_to_string(web.path_of("/app/db")).unwrap(), "rows");
+
+        fs::remove_dir_all(&web.folder).unwrap();
+        assert!(tend(&all, unix_ms()).unwrap().is_empty());
+    }
+}

@@ -1,0 +1,149 @@
+//! Lists and copies the files of a layer. No link is followed, because a container has made them.
+
+use crate::docker::subpath::create_below;
+use rustix::fs::lgetxattr;
+use std::fs::{self, File, Metadata};
+use std::io;
+use std::os::fd::AsRawFd;
+use std::os::unix::fs::{MetadataExt, fchown, lchown, symlink};
+use std::path::{Path, PathBuf};
+use std::time::{SystemTime, UNIX_EPOCH};
+use thermidor_model::name::UnixMs;
+
+/// overlayfs marks a file with this if only its owner or mode has changed. Its contents are still in the image.
+const METADATA_ONLY: &str = "trusted.overlay.metacopy";
+
+/// A file, folder or link of a container.
+#[derive(Debug)]
+pub(super) struct LayerEntry {
+    /// Its absolute path in the container.
+    pub path: PathBuf,
+    pub about: Metadata,
+}
+
+impl LayerEntry {
+    pub(super) fn has_content(&self) -> bool {
+        self.about.is_file() && self.about.len() > 0
+    }
+
+    pub(super) fn modified_ms(&self) -> UnixMs {
+        self.about.modified().map_or(0, unix_ms_of)
+    }
+
+    /// When it was last written or put in its place. A program can't set this time, as `cp -p` does with the other one.
+    pub(super) fn changed_ms(&self) -> UnixMs {
+        // An interrupted attempt to set it aside has linked it, which counts as a change.
+        if self.about.is_file() && self.about.nlink() > 1 {
+            return self.modified_ms();
+        }
+        u64::try_from(self.about.ctime() * 1000 + self.about.ctime_nsec() / 1_000_000).unwrap_or(0)
+    }
+}
+
+pub(super) fn unix_ms_of(time: SystemTime) -> UnixMs {
+    time.duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as u64)
+}
+
+/// Where a container's path is in a folder that stands for its root.
+pub(super) fn inside(root: &Path, path: &Path) -> PathBuf {
+    root.join(path.strip_prefix("/").unwrap_or(path))
+}
+
+/// `None` if the container has just deleted or replaced it.
+fn unless_gone<T>(found: io::Result<T>) -> io::Result<Option<T>> {
+    match found {
+        Err(e) if matches!(e.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory) => Ok(None),
+        found => found.map(Some),
+    }
+}
+
+/// What is directly in a folder and is wanted, sorted.
+pub(super) fn children(
+    root: &Path,
+    folder: &Path,
+    is_wanted: &impl Fn(&Path) -> bool,
+) -> io::Result<Vec<LayerEntry>> {
+    let mut entries = Vec::new();
+    for found in unless_gone(fs::read_dir(inside(root, folder)))?.into_iter().flatten() {
+        let found = found?;
+        let path = folder.join(found.file_name());
+        if !is_wanted(&path) {
+            continue;
+        }
+        let Some(about) = unless_gone(found.metadata())? else { continue };
+        let is_own_file = about.is_file() && lgetxattr(found.path(), METADATA_ONLY, &mut [0u8; 128]).is_err();
+        if is_own_file || about.is_dir() || about.is_symlink() {
+            entries.push(LayerEntry { path, about });
+        }
+    }
+    entries.sort_by(|a, b| a.path.cmp(&b.path));
+    Ok(entries)
+}
+
+/// All that is wanted below a folder, each folder before its contents.
+pub(super) fn entries_below(
+    root: &Path,
+    folder: &Path,
+    is_wanted: &impl Fn(&Path) -> bool,
+) -> io::Result<Vec<LayerEntry>> {
+    let mut entries = children(root, folder, is_wanted)?;
+    let mut next = 0;
+    while let Some(entry) = entries.get(next) {
+        if entry.about.is_dir() {
+            let below = children(root, &entry.path, is_wanted)?;
+            entries.extend(below);
+        }
+        next += 1;
+    }
+    // Otherwise a container that has ended meanwhile would seem to have nothing.
+    fs::metadata(root)?;
+    Ok(entries)
+}
+
+/// How the contents of a file get to its new place.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Transfer {
+    /// The original is about to be deleted, so a hard link will do where the file system allows one.
+    Link,
+    Copy,
+}
+
+/// Gives `to_root` an entry at `below`, with its owner and mode. Only a folder is merged with what is there.
+pub(super) fn place(
+    from: &Path,
+    about: &Metadata,
+    to_root: &Path,
+    below: &Path,
+    transfer: Transfer,
+) -> io::Result<()> {
+    let adopt = |file: &File| {
+        fchown(file, Some(about.uid()), Some(about.gid()))?;
+        file.set_permissions(about.permissions())
+    };
+    let Some((above, name)) = below.parent().zip(below.file_name()) else {
+        return adopt(&File::from(create_below(to_root, below)?));
+    };
+
+    let folder = create_below(to_root, above)?;
+    let to = Path::new("/proc/self/fd").join(folder.as_raw_fd().to_string()).join(name);
+    match unless_gone(fs::symlink_metadata(&to))? {
+        Some(there) if there.is_dir() && !about.is_dir() => fs::remove_dir_all(&to)?,
+        Some(there) if !there.is_dir() => fs::remove_file(&to)?,
+        _ => {}
+    }
+
+    if about.is_dir() {
+        return adopt(&File::from(create_below(to_root, below)?));
+    }
+    if about.is_symlink() {
+        symlink(fs::read_link(from)?, &to)?;
+        return lchown(&to, Some(about.uid()), Some(about.gid()));
+    }
+    if transfer == Transfer::Link && fs::hard_link(from, &to).is_ok() {
+        return Ok(());
+    }
+    let mut copy = File::create_new(&to)?;
+    io::copy(&mut File::open(from)?, &mut copy)?;
+    adopt(&copy)?;
+    copy.set_modified(about.modified()?)
+}

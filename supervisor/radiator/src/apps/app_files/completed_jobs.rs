@@ -1,0 +1,207 @@
+//! Skips the jobs of an app that have completed. That is recorded in its volume, so the record moves, is restored and is lost
+//! together with the data that they have written.
+
+use super::mounted_volume::in_volume;
+use crate::command_support::propose_command;
+use crate::containers::Containers;
+use anyhow::{Context as _, ensure};
+use std::collections::BTreeSet;
+use std::time::{Duration, Instant};
+use thermidor_app_data::volume_files::{completion_record, read_record, sync_volume, write_record};
+use thermidor_backup::restore::OpenFolder;
+use thermidor_model::app_start::AppRun;
+use thermidor_model::spec::{PartName, ServiceSpec};
+use thermidor_model::{Command, ServiceName, State};
+use thermidor_services::docker::{AppPlan, JobInputs};
+use tracing::warn;
+
+/// How often a running job is checked for its end: at first, and when it has run for so long that it may be a worker.
+const CHECK_INTERVAL_MIN: Duration = Duration::from_millis(100);
+const CHECK_INTERVAL_MAX: Duration = Duration::from_secs(2);
+
+/// The name of the record with the inputs with which a job has completed.
+fn inputs_record(job: &str) -> String {
+    format!("job-inputs-1-{job}.json")
+}
+
+fn recorded_among(state: &State, app: &ServiceName, parts: &BTreeSet<PartName>) -> BTreeSet<PartName> {
+    &state.declared_service(app).map(ServiceSpec::recorded_jobs).unwrap_or_default() & parts
+}
+
+fn runs_once(state: &State, app: &ServiceName, job: &str) -> bool {
+    state.declared_app(app).is_some_and(|declared| declared.once.contains(job))
+}
+
+/// A server exits with code 0 when somebody stops it through the engine.
+async fn is_server(
+    containers: &Containers,
+    state: &State,
+    app: &ServiceName,
+    part: &str,
+) -> anyhow::Result<bool> {
+    let may_be = state.declared_app(app).is_some_and(|declared| declared.is_server_if_exposed(part));
+    Ok(may_be && !containers.engine.exposed_ports(app, part).await?.is_empty())
+}
+
+/// Takes the jobs that have completed before out of the parts that are `due` to start.
+pub async fn skip_completed_jobs(
+    containers: &Containers,
+    plan: &AppPlan,
+    epoch: u64,
+    due: &mut BTreeSet<PartName>,
+) -> anyhow::Result<()> {
+    let (app, state) = (&plan.service, containers.node.state().borrow());
+    let repeated = state.repeated_jobs.get(app).map(|jobs| jobs & &*due).unwrap_or_default();
+    for job in recorded_among(&state, app, due) {
+        let has_completed = if runs_once(&state, app, &job) {
+            let name = completion_record(&job);
+            in_volume(&containers.paths, app, move |root: &OpenFolder| read_record::<bool>(root, &name))
+                .await?
+        } else {
+            is_still_complete(containers, &state, plan, &job, repeated.contains(&job)).await?
+        };
+        if !has_completed {
+            continue;
+        }
+
+        // A part with an outdated container would be due again at once.
+        containers.engine.renew_part(plan, &job).await?;
+        containers.refresh().await;
+        containers.shared.lock().apps.note(app, |run| {
+            if run.epoch() == epoch {
+                run.note_skipped(&job);
+            }
+        });
+        due.remove(&job);
+    }
+
+    if !repeated.is_empty() {
+        let done = Command::RepeatJobs { app: app.clone(), jobs: repeated, due: false };
+        propose_command(&containers.node, done).await.context("recording that its jobs run again")?;
+    }
+    Ok(())
+}
+
+/// Whether a job has completed with the inputs that it has now. If not, it counts as incomplete from now on.
+async fn is_still_complete(
+    containers: &Containers,
+    state: &State,
+    plan: &AppPlan,
+    job: &str,
+    is_repeated: bool,
+) -> anyhow::Result<bool> {
+    let (app, engine, name) = (&plan.service, &containers.engine, inputs_record(job));
+    let read = move |root: &OpenFolder| read_record::<Option<JobRecord>>(root, &name);
+    match in_volume(&containers.paths, app, read).await? {
+        Some(JobRecord { inputs: None }) => Ok(false),
+        Some(JobRecord { inputs: Some(before) }) => {
+            if !is_repeated && engine.job_inputs(plan, job).await?.is_some_and(|now| now.is_same_as(&before))
+            {
+                return Ok(true);
+            }
+            write_inputs(containers, app, job, None).await?;
+            Ok(false)
+        }
+        // After an upgrade only the job's container shows that it has completed.
+        None => {
+            if !has_exited_well(containers, app, job)
+                || !engine.has_completed_unrecorded(plan, job).await?
+                || is_server(containers, state, app, job).await?
+            {
+                return Ok(false);
+            }
+            let inputs = if is_repeated { None } else { engine.job_inputs(plan, job).await? };
+            let has_completed = inputs.is_some();
+            write_inputs(containers, app, job, inputs).await?;
+            Ok(has_completed)
+        }
+    }
+}
+
+/// What the volume says of a job that is not under `once:`.
+#[derive(serde::Serialize, serde::Deserialize)]
+struct JobRecord {
+    /// Those with which it has completed; `None`: it has to run again.
+    inputs: Option<JobInputs>,
+}
+
+async fn write_inputs(
+    containers: &Containers,
+    app: &ServiceName,
+    job: &str,
+    inputs: Option<JobInputs>,
+) -> anyhow::Result<()> {
+    let (name, record) = (inputs_record(job), JobRecord { inputs });
+    in_volume(&containers.paths, app, move |root: &OpenFolder| write_record(root, &name, &record)).await
+}
+
+/// Whether the last run of a part's container here has ended with code 0.
+fn has_exited_well(containers: &Containers, app: &ServiceName, part: &str) -> bool {
+    let found = containers.shared.lock();
+    found.containers.get(app).and_then(|seen| seen.found.parts.get(part)?.exit_code) == Some(0)
+}
+
+/// Watches the jobs among the parts that have just `started`, and records those that complete.
+pub fn watch_jobs(containers: &Containers, app: &ServiceName, started: &BTreeSet<PartName>) {
+    for job in recorded_among(&containers.node.state().borrow(), app, started) {
+        let (containers, app) = (containers.clone(), app.clone());
+        tokio::spawn(async move {
+            if let Err(e) = record_completion(&containers, &app, &job).await {
+                warn!(service = %app, "can't record that {job} has completed, so it will run again: {e:#}");
+            }
+        });
+    }
+}
+
+/// Watches the jobs that the previous daemon has started, since it may not have seen their end.
+pub fn watch_adopted_jobs(containers: &Containers, state: &State) {
+    for app in state.services.keys() {
+        let mut jobs = state.declared_service(app).map(ServiceSpec::recorded_jobs).unwrap_or_default();
+        jobs.retain(|job| {
+            run_is(containers, app, |run| run.running_since(job).is_some() || run.has_succeeded(job))
+        });
+        watch_jobs(containers, app, &jobs);
+    }
+}
+
+fn run_is(containers: &Containers, app: &ServiceName, test: impl FnOnce(&AppRun) -> bool) -> bool {
+    containers.shared.lock().apps.run(app).is_some_and(test)
+}
+
+async fn record_completion(containers: &Containers, app: &ServiceName, job: &str) -> anyhow::Result<()> {
+    let state = containers.node.state().borrow();
+    let is_once = runs_once(&state, app, job);
+    if is_server(containers, &state, app, job).await? {
+        return Ok(());
+    }
+    drop(state);
+
+    let began = Instant::now();
+    while run_is(containers, app, |run| run.is_under_way(job)) {
+        tokio::time::sleep((began.elapsed() / 100).clamp(CHECK_INTERVAL_MIN, CHECK_INTERVAL_MAX)).await;
+    }
+    if !run_is(containers, app, |run| run.has_succeeded(job)) {
+        return Ok(());
+    }
+
+    let plans = containers.specs.app_plans();
+    let inputs = match plans.get(app) {
+        Some(Ok(plan)) if !is_once => containers.engine.job_inputs(plan, job).await?,
+        _ => None,
+    };
+    ensure!(is_once || inputs.is_some(), "the app has been changed");
+
+    // This may take long, and a restore may replace the data meanwhile.
+    in_volume(&containers.paths, app, sync_volume).await?;
+    let state = containers.node.state().borrow();
+    ensure!(
+        state.blocked_by_restore(app).or(state.blocked_by_update(app)).is_none()
+            && run_is(containers, app, |run| run.has_succeeded(job)),
+        "the app is being stopped"
+    );
+    if !is_once {
+        return write_inputs(containers, app, job, inputs).await;
+    }
+    let name = completion_record(job);
+    in_volume(&containers.paths, app, move |root: &OpenFolder| write_record(root, &name, &true)).await
+}

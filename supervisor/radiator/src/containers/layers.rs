@@ -1,0 +1,144 @@
+//! Tells the home where services have run, and keeps track of what their containers have outside their volumes.
+
+use super::Containers;
+use crate::command_support::propose_command;
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+use thermidor_host::error_chain::chain;
+use thermidor_host::ticks::tick;
+use thermidor_model::{Command, ServiceName, State};
+use thermidor_services::docker::ContainerStatus;
+use tracing::{debug, warn};
+
+/// How often the layers of running containers are checked. Data that is younger may be left behind by a move for heat, and
+/// is then set aside.
+const CHECK_INTERVAL: Duration = Duration::from_secs(30);
+
+/// A large layer is checked less often, so that this takes a hundredth of the time, but at least once in this time.
+const CHECK_INTERVAL_MAX: Duration = Duration::from_secs(3600);
+const CHECK_TIME_RATIO: u32 = 100;
+
+/// How long a check waits after containers have changed: more starts may follow, for which clients wait.
+const CHANGE_DELAY: Duration = Duration::from_secs(1);
+
+const NOTE_RETRY_DELAY: Duration = Duration::from_secs(1);
+
+/// A service's container, or those of an app, if they have ever started.
+fn started(found: &ContainerStatus) -> Vec<&ContainerStatus> {
+    let all = if found.parts.is_empty() { vec![found] } else { found.parts.values().collect() };
+    all.into_iter().filter(|container| container.started_at.is_some()).collect()
+}
+
+fn listed(containers: &Containers) -> Vec<ContainerStatus> {
+    containers.shared.lock().containers.values().map(|seen| seen.found.clone()).collect()
+}
+
+/// Notes each run that outdates the layers on other radiators. No start waits for that. Runs for as long as the daemon lives.
+pub(super) async fn note_runs(containers: Containers) {
+    let mut changes = containers.shared.containers_changed.subscribe();
+    loop {
+        changes.mark_unchanged();
+        let (state, node) = (containers.node.state().borrow(), containers.node.id());
+        // A daemon that has just started may not know its home yet.
+        let mut is_done = state.spec().is_some();
+        for found in listed(&containers) {
+            let epoch = started(&found).iter().map(|container| container.epoch).max().unwrap_or(0);
+            if !state.is_new_run(&found.service, node, epoch) {
+                continue;
+            }
+            let note = Command::NoteRun { service: found.service.clone(), node, epoch };
+            if let Err(e) = propose_command(&containers.node, note).await {
+                debug!(service = %found.service, "can't tell the home that it has run here: {e}");
+                is_done = false;
+                break;
+            }
+        }
+        drop(state);
+
+        tokio::select! {
+            () = tick(if is_done { CHECK_INTERVAL } else { NOTE_RETRY_DELAY }) => {}
+            changed = changes.changed() => if changed.is_err() { return },
+        }
+    }
+}
+
+/// What a service's last check was about, and when the next one is due even if that stays the same.
+struct LastCheck {
+    subject: CheckSubject,
+    next: Option<Instant>,
+    has_failed: bool,
+}
+
+#[derive(PartialEq)]
+struct CheckSubject {
+    /// Each container's id, its last start, and whether it runs.
+    runs: Vec<(String, Option<String>, bool)>,
+    disposable: Vec<String>,
+}
+
+/// Checks the layers, and what was set aside. Runs for as long as the daemon lives.
+pub(super) async fn watch(containers: Containers) {
+    let mut changes = containers.shared.containers_changed.subscribe();
+    let mut checks = BTreeMap::new();
+    let mut last_trouble = None;
+    loop {
+        changes.mark_unchanged();
+        let state = containers.node.state().borrow();
+        let all = listed(&containers);
+        checks.retain(|service, _| all.iter().any(|found| found.service == *service));
+        for found in &all {
+            check_if_due(&containers, &state, found, &mut checks).await;
+        }
+        drop(state);
+
+        let trouble = match containers.engine.tend_set_aside().await {
+            Ok(with_data) => {
+                containers.shared.lock().set_aside = with_data;
+                None
+            }
+            Err(e) => Some(chain(&e)),
+        };
+        if let Some(why) = trouble.as_ref().filter(|_| trouble != last_trouble) {
+            warn!("{why}");
+        }
+        last_trouble = trouble;
+
+        tokio::select! {
+            () = tick(CHECK_INTERVAL) => {}
+            changed = changes.changed() => match changed {
+                Ok(()) => tokio::time::sleep(CHANGE_DELAY).await,
+                Err(_) => return,
+            },
+        }
+    }
+}
+
+async fn check_if_due(
+    containers: &Containers,
+    state: &State,
+    found: &ContainerStatus,
+    checks: &mut BTreeMap<ServiceName, LastCheck>,
+) {
+    let service = &found.service;
+    let Some(spec) = state.declared_service(service).filter(|spec| spec.recipe.is_none()) else { return };
+    let runs = started(found).into_iter().map(|it| (it.id.clone(), it.started_at.clone(), it.running));
+    let subject = CheckSubject { runs: runs.collect(), disposable: spec.disposable.clone() };
+    let (began, last) = (Instant::now(), checks.get(service));
+    if last.is_some_and(|last| last.subject == subject && last.next.is_none_or(|next| began < next)) {
+        return;
+    }
+
+    let checked = containers.engine.check_layers(found).await;
+    let has_failed = checked.is_err();
+    if let Err(e) = &checked
+        && !e.is_temporary()
+        && !last.is_some_and(|last| last.has_failed)
+    {
+        warn!(%service, "it does not move for heat, because its container's files can't be checked: {}", chain(e));
+    }
+    containers.shared.lock().services.edit(service).layers = checked.ok();
+
+    let pause = if has_failed { Duration::ZERO } else { began.elapsed() * CHECK_TIME_RATIO };
+    let next = (found.running || has_failed).then(|| began + pause.min(CHECK_INTERVAL_MAX));
+    checks.insert(service.clone(), LastCheck { subject, next, has_failed });
+}

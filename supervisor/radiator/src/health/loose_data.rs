@@ -1,0 +1,249 @@
+//! Data that containers keep outside their volumes: what ties services to this radiator, and what `status` says about it.
+
+use crate::leader::Leader;
+use crate::observed::{Observed, ObservedContainer};
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+use thermidor_model::layer::LayerTie;
+use thermidor_model::spec::suggest::shell_word;
+use thermidor_model::{NodeId, Problem, ProblemCode, RadiatorName, ServiceName, State};
+use thermidor_services::docker::{ContainerStatus, LooseData, SetAside};
+
+/// The services that must not leave this radiator for heat.
+pub(crate) fn ties(observed: &Observed, state: &State, node: NodeId) -> BTreeMap<ServiceName, LayerTie> {
+    let tied = |(name, seen): (&ServiceName, &ObservedContainer)| {
+        Some((name.clone(), tie(observed, state, node, &seen.found)?))
+    };
+    observed.containers.iter().filter_map(tied).collect()
+}
+
+fn tie(observed: &Observed, state: &State, node: NodeId, found: &ContainerStatus) -> Option<LayerTie> {
+    let service = &found.service;
+    state.declared_service(service).filter(|spec| spec.recipe.is_none())?;
+    let rules = state.layer_rules(service, node);
+
+    let mut own_volumes = found.unkept.iter().filter(|own| !own.is_set_aside());
+    if let Some(own) = own_volumes.find(|own| !rules.is_disposable(Path::new(own.folder()))) {
+        return Some(LayerTie::Data(own.folder().to_owned()));
+    }
+
+    // Its new container may have a volume that is to get this data.
+    let mut waiting = observed.set_aside.iter().filter(|aside| {
+        aside.service == *service
+            && aside.awaits_start
+            && aside.epoch >= rules.outdated_before
+            && !found.running
+    });
+    if let Some(file) = waiting.find_map(|aside| aside.data.first()) {
+        return Some(LayerTie::Data(file.clone()));
+    }
+
+    match &observed.services.of(service).layers {
+        Some(findings) => findings.tie(),
+        None => found.started_at.is_some().then_some(LayerTie::Unchecked),
+    }
+}
+
+/// A sentence for the data that a move would leave behind of a service, and of each app that moves with it.
+pub async fn left_by_move(
+    leader: &Leader,
+    state: &State,
+    service: &ServiceName,
+    to: &RadiatorName,
+) -> Vec<String> {
+    // Without a leader the move itself fails.
+    let Some(observed) = leader.ask_observed().await else { return Vec::new() };
+    let mut moving: BTreeSet<&ServiceName> =
+        state.spec().map(|home| home.group_of(service)).unwrap_or_default();
+    moving.insert(service);
+
+    let left = |name: &ServiceName| {
+        let from = state.active_radiator(name).or_else(|| Some(state.last_runs.get(name)?.radiator))?;
+        let tie = observed.reports.get(&from)?.layer_ties.get(name)?;
+        (matches!(tie, LayerTie::Data(_)) && state.node(to) != Some(from)).then(|| {
+            format!("{name} {tie}: that stays on {}, and {name} starts without it", state.name_of(from))
+        })
+    };
+    moving.into_iter().filter_map(left).collect()
+}
+
+/// The warnings about data in the containers that run here, and about data that was set aside here.
+pub(crate) fn problems(observed: &Observed, state: &State, node: NodeId) -> Vec<Problem> {
+    let mut all = Vec::new();
+    for service in observed.containers.keys().filter(|it| observed.is_running(it)) {
+        let findings = observed.services.of(service).layers.as_ref();
+        let data = findings.map(|findings| findings.data.as_slice()).unwrap_or_default();
+        all.extend(data.iter().map(|one| in_layer(service, &state.name_of(node), one, data.len() > 1)));
+    }
+    // Whether a new volume takes the data is decided within moments, when the service starts.
+    let is_decided = |aside: &&SetAside| !aside.awaits_start || !state.is_active_on(&aside.service, node);
+    let set_aside = observed.set_aside.iter().filter(is_decided);
+    all.extend(set_aside.filter_map(|aside| left_behind(aside, &state.name_of(node))));
+    all
+}
+
+fn in_layer(service: &ServiceName, radiator: &str, data: &LooseData, has_others: bool) -> Problem {
+    let (file, of_part) =
+        (&data.file, data.part.as_ref().map(|part| format!(" of {part}")).unwrap_or_default());
+    let text = format!("{service} stays on {radiator}: {file}{of_part} is in no volume and no backup");
+    // An apply replaces the container, with the data of all the other places.
+    let apply = if has_others { "apply, together with the lines for its other data" } else { "apply" };
+
+    let keep = match (&data.folder, &data.part) {
+        (Some(folder), Some(part)) => {
+            format!(
+                "add `- {folder}` to the `volumes:` of {part} in its Compose file and {apply}; the files are copied"
+            )
+        }
+        (Some(folder), None) => format!(
+            "declare a volume in home.yaml, add `- NAME:{folder}` to the `volumes:` of {service} and {apply}; the files \
+             are copied"
+        ),
+        (None, Some(part)) => {
+            let name = Path::new(file).file_name().unwrap_or_default().to_string_lossy();
+            format!(
+                "have the app write it to a volume. For a settings file, run `thermidor exec {service}/{part} -- cat {} > \
+                 {}` beside the Compose file, add `- ./{name}:{file}` to the `volumes:` of {part} and {apply}",
+                shell_word(file),
+                shell_word(&name)
+            )
+        }
+        (None, None) => format!("have {service} write it to a volume"),
+    };
+    let path = data.folder.as_ref().unwrap_or(file);
+    let hint = format!(
+        "to keep it, {keep}. If it may be lost, give {service} `disposable: [ \"{path}\" ]` in home.yaml"
+    );
+    Problem::new(ProblemCode::FilesKept, text).about(service).advise(". ", hint).without_command()
+}
+
+fn left_behind(aside: &SetAside, radiator: &str) -> Option<Problem> {
+    let (service, file) = (&aside.service, aside.data.first()?);
+    let more = if aside.data.len() > 1 { " and other files" } else { "" };
+    let text = format!(
+        "{service} no longer has {file}{more}, which a former container kept in no volume: see {} on {radiator}",
+        aside.path_of(file).display()
+    );
+    let copy = match &aside.part {
+        Some(part) => format!("`thermidor cp --archive FILE {service}/{part}:PATH`"),
+        None => format!("`thermidor exec {service}`"),
+    };
+    let hint = format!(
+        "give {service} a volume for what it needs, and copy that with {copy}. Then run `rm -r {}` on {radiator}",
+        shell_word(&aside.folder.to_string_lossy())
+    );
+    Some(Problem::new(ProblemCode::FilesKept, text).about(service).advise(". ", hint).without_command())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use thermidor_model::layer::LastRun;
+    use thermidor_model::spec::ServiceSpec;
+    use thermidor_model::testing::{mail, serving_home};
+    use thermidor_services::docker::{LayerFindings, OwnVolume};
+
+    /// `mail` has no recipe, and its container has run on radiator 1.
+    fn home() -> (Observed, State) {
+        let mut state = serving_home(3, 1);
+        spec(&mut state).recipe = None;
+        let found =
+            ContainerStatus { started_at: Some("08:00".into()), ..ContainerStatus::new(mail(), "1".into()) };
+        let mut observed = Observed::default();
+        observed.containers.insert(mail(), ObservedContainer { found, current: true, awaits_image: false });
+        observed.services.edit(&mail()).layers = Some(LayerFindings::default());
+        (observed, state)
+    }
+
+    fn spec(state: &mut State) -> &mut ServiceSpec {
+        state.declared.as_mut().unwrap().spec.services.get_mut(&mail()).unwrap()
+    }
+
+    fn own_volume(observed: &mut Observed, path: &str) {
+        let own = OwnVolume { name: "f00d".into(), path: path.into() };
+        observed.containers.get_mut(&mail()).unwrap().found.unkept.push(own);
+    }
+
+    fn loose(part: Option<&str>, file: &str, folder: Option<&str>) -> LooseData {
+        LooseData { part: part.map(String::from), file: file.into(), folder: folder.map(String::from) }
+    }
+
+    fn set_aside() -> SetAside {
+        let mut aside = SetAside::new("/data/set-aside/mail/web-1".into(), mail(), 1);
+        (aside.part, aside.data, aside.awaits_start) = (Some("web".into()), ["/db".to_owned()].into(), true);
+        aside
+    }
+
+    #[test]
+    fn data_outside_the_volumes_ties_a_service_and_so_does_not_knowing() {
+        let data = || Some(LayerTie::Data("/db".into()));
+        type Case = (&'static str, fn(&mut Observed, &mut State), Option<LayerTie>);
+        let cases: [Case; 9] = [
+            ("nothing", |_, _| {}, None),
+            ("no check yet", |it, _| it.services.edit(&mail()).layers = None, Some(LayerTie::Unchecked)),
+            (
+                "a recipe",
+                |it, state| (it.services.edit(&mail()).layers, *state) = (None, serving_home(3, 1)),
+                None,
+            ),
+            ("an unmounted VOLUME", |it, _| own_volume(it, "/db"), data()),
+            ("a VOLUME that a volume has replaced", |it, _| own_volume(it, "/.thermidor-old/db"), None),
+            (
+                "a disposable VOLUME",
+                |it, state| {
+                    own_volume(it, "/db");
+                    spec(state).disposable.push("/db".into());
+                },
+                None,
+            ),
+            (
+                "a late file",
+                |it, _| {
+                    it.services.edit(&mail()).layers.as_mut().unwrap().data.push(loose(None, "/db", None))
+                },
+                data(),
+            ),
+            ("data that waits for a new volume", |it, _| it.set_aside.push(set_aside()), data()),
+            (
+                "outdated data that was set aside",
+                |it, state| {
+                    it.set_aside.push(set_aside());
+                    state.last_runs.insert(mail(), LastRun { radiator: 2, since_epoch: 2, former_epoch: 1 });
+                },
+                None,
+            ),
+        ];
+        for (what, change, expected) in cases {
+            let (mut observed, mut state) = home();
+            change(&mut observed, &mut state);
+            assert_eq!(ties(&observed, &state, 1).remove(&mail()), expected, "{what}");
+        }
+    }
+
+    #[test]
+    fn the_warning_names_the_path_and_the_line_to_add() {
+        for (data, line) in [
+            (loose(Some("web"), "/app/data/db", Some("/app/data")), "`- /app/data` to the `volumes:` of web"),
+            (loose(None, "/app/data/db", Some("/app/data")), "`- NAME:/app/data` to the `volumes:` of mail"),
+            (
+                loose(Some("web"), "/etc/app.conf", None),
+                "`- ./app.conf:/etc/app.conf` to the `volumes:` of web",
+            ),
+        ] {
+            let problem = in_layer(&mail(), "salon", &data, false);
+            assert!(problem.text.starts_with(&format!("mail stays on salon: {}", data.file)), "{problem:?}");
+            assert!(problem.hint.as_ref().unwrap().contains(line), "{problem:?}");
+        }
+    }
+
+    #[test]
+    fn data_that_was_set_aside_is_named_unless_a_new_volume_is_about_to_get_it() {
+        let (mut observed, state) = home();
+        observed.set_aside.push(set_aside());
+        assert!(problems(&observed, &state, 1).is_empty());
+
+        let problem = problems(&observed, &serving_home(3, 2), 1).remove(0);
+        assert!(problem.text.contains("/data/set-aside/mail/web-1/files/db on "), "{problem:?}");
+        assert!(problem.hint.unwrap().contains("`rm -r /data/set-aside/mail/web-1`"));
+    }
+}
