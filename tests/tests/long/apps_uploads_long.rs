@@ -68,6 +68,8 @@ fn no_success_leaves_after_an_error_of_the_file_system() -> Result<()> {
     let post = || home.lab.as_client(|| request_page(to, "/", Some("")));
     eventually("the app", || post()?)?;
 
+    // It would stop the app and repair the volume, after which a success is right.
+    active.unit("run", |daemon| daemon.down9())?;
     let device = active.paths()?.volume(PLAIN_APP.name).join("mnt").metadata()?.dev();
     let numbers = format!("{}:{}", rustix::fs::major(device), rustix::fs::minor(device));
     let inject =
