@@ -7,7 +7,8 @@ use super::apps::{
 use super::three_radiators::RADIATORS;
 use anyhow::{Context, Result, ensure};
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
+use std::io::{Read, Write};
+use std::net::{SocketAddr, TcpStream};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 use thermidor_lab::command::output;
@@ -105,6 +106,24 @@ impl UploadApp {
     /// Its entry of `apps:`, from that project and with further keys.
     pub fn entry(self, project: &str, keys: &str) -> String {
         format!("{}: {{ compose: ./apps/{project}, ports: {{ 8000: {} }}, {keys} }}", self.name, self.port)
+    }
+
+    /// Succeeds if the app has confirmed the upload. To be called on the client's network.
+    pub fn upload(self, to: SocketAddr, path: &str, body: &str, limit: Duration) -> Result<()> {
+        let mut stream = TcpStream::connect_timeout(&to, limit)?;
+        stream.set_read_timeout(Some(limit))?;
+        stream.set_write_timeout(Some(limit))?;
+        let request = format!("PUT /{path} HTTP/1.0\r\nContent-Length: {}\r\n\r\n{body}", body.len());
+        stream.write_all(request.as_bytes())?;
+
+        let mut answer = String::new();
+        stream.read_to_string(&mut answer)?;
+        ensure!(
+            answer.starts_with("HTTP/1.0 200") && answer.ends_with("done"),
+            "{} answers {answer:?}",
+            self.name
+        );
+        Ok(())
     }
 
     /// Empty if the app does not have it.

@@ -4,14 +4,12 @@ services:
     ports: [ "6379:6379" ]
     volumes: [ "redis:/data" ]
 
-  php:
-    image: serversideup/php:8.2-fpm
-    user: root
+  uploads:
+    image: python:3.11-slim
     init: true
-    stop_signal: SIGTERM
-    command: php -q -S 0.0.0.0:8000 /upload.php
+    command: python3 /server.py
     ports: [ "8000:8000" ]
-    volumes: [ "./upload.php:/upload.php:ro", "uploads:/uploads" ]
+    volumes: [ "./server.py:/server.py:ro", "uploads:/data" ]
 
   ticker:
     image: python:3.11-slim

@@ -31,7 +31,7 @@ pub fn form(test: &str, radiators: &[&str]) -> Result<Home> {
     let compose = include_str!("compose.yaml").replace("@LISTENER@", &listener);
     write_project_file(&home, "shop/compose.yaml", &compose)?;
     write_project_file(&home, "shop/ticker.py", include_str!("ticker.py"))?;
-    write_project_file(&home, "shop/upload.php", include_str!("../../../src/homes/uploads/upload.php"))?;
+    write_project_file(&home, "shop/server.py", include_str!("../../../src/homes/uploads/server.py"))?;
     declare_apps(&home, &["shop: { compose: ./apps/shop, size: 256m }"])?;
     Ok(home)
 }
@@ -47,7 +47,7 @@ pub fn settle(home: &Home) -> Result<&Radiator> {
 /// The app's processes on a radiator.
 pub fn processes(radiator: &Radiator) -> BTreeSet<u32> {
     let is_part =
-        |word: &String| word.contains("redis-server") || word == "/upload.php" || word == "/ticker.py";
+        |word: &String| word.contains("redis-server") || word == "/server.py" || word == "/ticker.py";
     radiator.pids_where(|words| words.iter().any(is_part)).into_iter().collect()
 }
 
@@ -118,7 +118,7 @@ impl Redis {
 /// Causes a fault while a client uploads. Afterwards the app must accept uploads, and have all that it has confirmed.
 pub fn under_uploads(home: &Home, round: &str, fault: impl FnOnce() -> Result<()>) -> Result<()> {
     let to = SocketAddr::from((home.lab.floating(), UPLOADS.port));
-    let upload = |name: &str| UPLOADS.upload(to, name, &name.repeat(100), UPLOAD_MAX);
+    let upload = |name: &str| UPLOADS.upload(to, &format!("files/{name}"), &name.repeat(100), UPLOAD_MAX);
     let is_over = AtomicBool::new(false);
     let keep_uploading = || {
         let numbers = (0..).take_while(|_| !is_over.load(Ordering::Relaxed));
@@ -129,7 +129,7 @@ pub fn under_uploads(home: &Home, round: &str, fault: impl FnOnce() -> Result<()
 
     let confirmed = std::thread::scope(|scope| {
         let client = scope.spawn(|| home.lab.as_client(keep_uploading));
-        let first = format!("{round}-5");
+        let first = format!("files/{round}-5");
         let outcome = eventually("some uploads", || {
             ensure!(!UPLOADS.download(home, &first)?.is_empty(), "{first} is missing");
             Ok(())
@@ -143,7 +143,10 @@ pub fn under_uploads(home: &Home, round: &str, fault: impl FnOnce() -> Result<()
 
     println!("{round}: {} uploads were confirmed", confirmed.len());
     for name in confirmed {
-        ensure!(UPLOADS.download(home, &name)? == name.repeat(100), "the confirmed upload {name} is lost");
+        ensure!(
+            UPLOADS.download(home, &format!("files/{name}"))? == name.repeat(100),
+            "the confirmed upload {name} is lost"
+        );
     }
     Ok(())
 }
