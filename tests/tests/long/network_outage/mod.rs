@@ -1,5 +1,6 @@
 //! A service whose lease runs out is paused. It goes on where it was, unless another radiator has been given it.
 
+mod only_voter;
 mod shop;
 
 use anyhow::{Context, Result, ensure};
