@@ -1,6 +1,8 @@
 //! A home is upgraded from a released version in the ways that its manual names, while mail arrives.
 //! `make test TIER=upgrade` builds the released program.
 
+mod layers;
+
 use crate::released::EARLY_RELEASES;
 use anyhow::{Context, Result, ensure};
 use std::fs;

@@ -128,12 +128,15 @@ fn an_image_whose_base_was_unpacked_before_runs_and_is_updated(home: &Home) -> R
     let docker_exec =
         |script: &str| shell(home, "bureau", &format!("docker exec thermidor.maison.notes.web {script}"));
     move_app(home, "notes", "bureau")?;
-    docker_exec("sh -c 'echo kept >/notes/first; sync /notes/first /notes'")?;
+    docker_exec("sh -c 'echo kept >/notes/first; sync /notes/first /notes; echo own >/etc/own'")?;
 
     publish(2)?;
     let updated =
         home.lab.radiator("salon")?.thermidor(&["update", "notes", "--yes", "--wait", "5s"], 600)?;
     ensure!(updated.status.success(), "{updated:?}");
+    let data = home.lab.radiator("bureau")?.paths()?.data;
+    let set_aside = format!("cat {}/layers/set-aside/notes/*/files/etc/own", data.display());
+    assert_eq!(shell(home, "bureau", &set_aside)?.trim(), "own", "the update has replaced its container");
     move_app(home, "notes", "salon")?;
     assert_eq!(
         in_part(home, "notes", "web", "cat /edition /notes/first")?,
