@@ -106,7 +106,7 @@ fn cut_during_a_backup(home: &Home) -> Result<()> {
     settle(home)?;
     UsbDisk::formatted(home, "usb", "ext4")?.plug(salon, "/run/usb")?;
     expect(add_backup(salon, &["/run/usb"], "")?, true, "done")?;
-    in_part(home, APP, "php", "head -c 30M /dev/urandom > /uploads/film")?;
+    in_part(home, APP, "uploads", "head -c 30M /dev/urandom > /data/film")?;
 
     let is_restic = |words: &[String]| words.first().is_some_and(|program| program.ends_with("restic"));
     let is_backup = |words: &[String]| is_restic(words) && words.iter().any(|word| word == "backup");
