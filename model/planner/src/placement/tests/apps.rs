@@ -72,7 +72,8 @@ fn an_app_follows_its_stick_and_is_replicated_to_the_radiators_without_it() {
     home.alive.remove(&BUREAU);
     home.observed.leader = SALON;
     home.run(15_000);
-    assert_eq!(home.active(), None);
+    assert_eq!(home.active(), Some(BUREAU), "it may only be paused there");
+    assert!(home.sentence().starts_with("mail is down"), "{}", home.sentence());
     plug_into(&mut home, Some(SALON));
     home.run(5_000);
     assert_eq!(home.active(), Some(SALON));

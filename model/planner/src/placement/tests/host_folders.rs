@@ -64,7 +64,7 @@ fn the_first_start_waits_for_the_radiator_with_the_disk_however_cold_the_others_
 
     home.alive.remove(&CAVE);
     home.run(15_000);
-    assert_eq!(home.active(), None);
+    assert_eq!(home.active(), Some(CAVE), "it may only be paused there");
     assert!(home.sentence().contains("no file system mounted at /mnt/usb"), "{}", home.sentence());
     assert!(home.remedy().unwrap().contains("`thermidor service accept-folders mail`"));
 }

@@ -6,7 +6,7 @@ use thermidor_model::Command;
 use thermidor_model::app_hold::AppHold;
 use thermidor_model::lease::PAUSE_MAX;
 use thermidor_model::state::Off;
-use thermidor_model::telemetry::LeaseState;
+use thermidor_model::telemetry::{LeaseState, Readiness};
 
 /// The salon alone has the data, and has been silent for so long.
 fn without_successor(silent_ms: u64) -> Home {
@@ -58,6 +58,11 @@ fn a_service_that_can_run_nowhere_else_is_recorded_as_stopped_only_when_its_paus
 #[test]
 fn a_person_who_switches_the_silent_radiator_off_need_not_wait_for_the_end_of_the_pause() {
     let mut home = without_successor(UNREACHABLE_MAX_MS);
+    home.state.volumes.get_mut(&maildir()).unwrap().in_sync.insert(CAVE);
+    let cave = home.observed.reports.get_mut(&CAVE).unwrap();
+    cave.images.insert(mail(), Readiness::Failed("no such image".into()));
+    assert!(!stops(&home));
+
     home.apply(Command::Off { node: SALON, off: Off { until_ms: None, power_off: false } });
     assert!(stops(&home));
 }

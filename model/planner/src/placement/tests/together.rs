@@ -182,7 +182,7 @@ fn one_app_holds_back_a_move_by_choice_but_no_failover() {
                 hub_lacks_its_stick(h, &[BUREAU, CAVE]);
                 unplug(h);
             },
-            "c-cc",
+            "cscc",
             3,
         ),
         (
