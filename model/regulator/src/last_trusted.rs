@@ -30,6 +30,8 @@ pub struct LastTrusted {
     pub(super) age_s: f64,
     /// The mean of the heat that the room has wanted and got until then, W.
     pub(super) heat_w: f64,
+    /// That mean when the reading last changed, W. A stuck sensor has held the heat back since then.
+    pub(super) heat_at_change_w: Option<f64>,
     /// The weight of that mean, s.
     observed_s: f64,
 }
@@ -50,6 +52,9 @@ impl LastTrusted {
         self.observed_s = self.observed_s * RECENT_S / (RECENT_S + inputs.seconds) + inputs.seconds;
         if self.observed_s > 0.0 {
             self.heat_w += (heat_w - self.heat_w) * inputs.seconds / self.observed_s;
+        }
+        if self.reading.is_some_and(|last| last.room_c != room_c) {
+            self.heat_at_change_w = Some(self.heat_w);
         }
 
         let needs_heat = room_c < COLD_ROOM_C || target_c.is_some_and(|target_c| room_c < target_c + 1.0);

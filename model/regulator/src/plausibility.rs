@@ -105,6 +105,10 @@ impl Plausibility {
             || self.probe.loose_s.is_some_and(|loose_s| loose_s < SLOW_S)
     }
 
+    pub fn is_stuck(&self) -> bool {
+        self.stuck
+    }
+
     pub fn step_k(&self) -> f64 {
         self.step_k
     }

@@ -247,7 +247,9 @@ impl Regulator {
     }
 
     fn was_unheated(&self) -> bool {
-        self.last_trusted.heat_w < UNHEATED_SHARE * self.controller.power_w()
+        let last = &self.last_trusted;
+        let heat_w = if self.plausibility.is_stuck() { last.heat_at_change_w } else { Some(last.heat_w) };
+        heat_w.is_some_and(|heat_w| heat_w < UNHEATED_SHARE * self.controller.power_w())
     }
 
     fn floor_w(&self) -> f64 {

@@ -309,3 +309,20 @@ fn the_test_of_a_stuck_sensor_does_not_let_a_room_freeze() {
     let (lowest_c, _) = rig.hours_with(96, stuck);
     assert!(lowest_c >= 6.0, "{lowest_c}");
 }
+
+#[test]
+fn a_sensor_that_sticks_above_the_target_rules_frost_out_only_in_a_room_that_needed_no_heat() {
+    fn stuck_at(reading_c: f64) -> impl Fn(&mut Inputs<'_>) {
+        move |told| (told.temperature_c, told.outdoor_c) = (Some(reading_c), None)
+    }
+
+    let mut heated = mini_pc(19.0);
+    heated.hours_with(48, without_outdoors);
+    let (lowest_c, _) = heated.hours_with(240, stuck_at(21.0));
+    assert!(lowest_c >= 6.5, "{lowest_c}");
+
+    let mut unheated = mini_pc(24.0);
+    unheated.around_c = 26.0;
+    unheated.hours_with(48, without_outdoors);
+    assert_eq!(mean_w(&mut unheated, 240, stuck_at(25.0)), 0.0);
+}
