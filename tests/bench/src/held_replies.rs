@@ -3,18 +3,14 @@
 use super::figures::{Bound, Figure, quantile};
 use super::volumes::rounds::{compared, in_turn, rounds};
 use super::{BenchEnvironment, Group};
-use anyhow::{Context, Result, anyhow, ensure};
+use anyhow::{Result, anyhow, ensure};
 use std::io::{self, Read, Write};
 use std::net::{SocketAddr, TcpStream};
-use std::os::unix::fs::MetadataExt;
 use std::time::{Duration, Instant};
 use thermidor_lab::home::Home;
-use thermidor_lab::{Lab, Options};
-use thermidor_tests::homes::apps::{
-    APP_PATIENCE_S, declare_apps, eventually, move_app, options_with_stand_ins, wait_until_whole,
-};
+use thermidor_tests::homes::apps::{APP_PATIENCE_S, declare_apps, eventually, move_app, wait_until_whole};
 use thermidor_tests::homes::three_radiators::RADIATORS;
-use thermidor_tests::homes::uploads::{PLAIN_APP, UNHELD_APP, UploadApp, write_upload_projects};
+use thermidor_tests::homes::uploads::{PLAIN_APP, UNHELD_APP, UploadApp, disk_flushes, form_with_disks};
 
 pub const GROUP: Group = Group {
     name: "replies",
@@ -35,7 +31,6 @@ pub const GROUP: Group = Group {
 
 const ACTIVE: &str = RADIATORS[0];
 const STANDBY: &str = RADIATORS[1];
-const DISK_MIB: u64 = 4096;
 const FOLDER_APP: UploadApp = UploadApp { name: "local", port: 8004 };
 
 const TURN: Duration = Duration::from_secs(1);
@@ -116,8 +111,11 @@ fn measure(ground: &BenchEnvironment) -> Result<Vec<Figure>> {
     let unheld = UNHELD_APP.entry("uploads", "size: 512m, hold_replies: false");
     let folder = FOLDER_APP.entry("uploads", &format!("replication: none, place: {{ only: [ {ACTIVE} ] }}"));
 
-    let home = form(ground, "own")?;
-    let earlier = ground.released()?.map(|released| form(&released, "earlier")).transpose()?;
+    let home = form_with_disks("bench-replies", &ground.thermidor)?;
+    let earlier = ground
+        .released()?
+        .map(|released| form_with_disks("bench-earlier", &released.thermidor))
+        .transpose()?;
     let (peer_name, peer) = match &earlier {
         Some(earlier) => {
             declare_apps(&home, &[&plain, &folder])?;
@@ -150,16 +148,6 @@ fn measure(ground: &BenchEnvironment) -> Result<Vec<Figure>> {
     Ok(figures)
 }
 
-fn form(ground: &BenchEnvironment, which: &str) -> Result<Home> {
-    let name = format!("bench-{which}-{}", std::process::id());
-    let options =
-        Options { binary: ground.thermidor.clone(), disk_mib: Some(DISK_MIB), ..options_with_stand_ins()? };
-    let home = Home::new(Lab::new(&name, &RADIATORS, options)?, ACTIVE);
-    home.form()?;
-    write_upload_projects(&home)?;
-    Ok(home)
-}
-
 impl Workload {
     fn figures(&self, sides: [Side<'_>; 3], peer_name: &str) -> Result<Vec<Figure>> {
         let mut samples: [Samples; 3] = Default::default();
@@ -181,7 +169,8 @@ impl Workload {
 
     fn take_turn(&self, side: Side<'_>, samples: &mut Samples) -> Result<()> {
         let to = side.address()?;
-        let flushes_before = side.flushes()?;
+        let standby = side.home.lab.radiator(STANDBY)?;
+        let flushes_before = disk_flushes(standby)?;
         let began = Instant::now();
         let requests = std::thread::scope(|scope| -> Result<usize> {
             let start =
@@ -200,7 +189,7 @@ impl Workload {
         }
         let each = if matches!(self.request, Request::Download) { DOWNLOAD_BYTES as f64 / 1e6 } else { 1.0 };
         samples.rates.push(requests * each / seconds);
-        samples.flushes_each.push((side.flushes()? - flushes_before) as f64 / requests);
+        samples.flushes_each.push((disk_flushes(standby)? - flushes_before) as f64 / requests);
         Ok(())
     }
 
@@ -233,15 +222,6 @@ impl Workload {
 impl Side<'_> {
     fn address(self) -> Result<SocketAddr> {
         Ok(SocketAddr::from((self.home.lab.radiator(ACTIVE)?.address(), self.app.port)))
-    }
-
-    /// How many flushes a standby's disk has completed.
-    fn flushes(self) -> Result<u64> {
-        const FLUSHES_FIELD: usize = 15;
-        let disk = self.home.lab.radiator(STANDBY)?.paths()?.data.metadata()?.dev();
-        let path = format!("/sys/dev/block/{}:{}/stat", rustix::fs::major(disk), rustix::fs::minor(disk));
-        let counters = std::fs::read_to_string(&path).with_context(|| format!("read {path}"))?;
-        Ok(counters.split_whitespace().nth(FLUSHES_FIELD).context("the kernel counts no flushes")?.parse()?)
     }
 }
 

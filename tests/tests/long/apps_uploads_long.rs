@@ -1,13 +1,18 @@
-//! What an app has confirmed without fsync, through power cuts and an error of its file system.
+//! What an app has confirmed without fsync, through power cuts and an error of its file system, and how many
+//! flushes that takes.
 
 use anyhow::{Result, ensure};
 use std::net::SocketAddr;
 use std::os::unix::fs::MetadataExt;
+use std::time::Duration;
 use thermidor_lab::promise::ensure_kept;
-use thermidor_tests::homes::apps::{declare_apps, eventually, radiator_of, request_page, wait_until_whole};
+use thermidor_tests::homes::apps::{
+    APP_PATIENCE_S, declare_apps, eventually, move_app, radiator_of, request_page, wait_until_whole,
+};
+use thermidor_tests::homes::three_radiators::RADIATORS;
 use thermidor_tests::homes::uploads::{
-    CutOutcome, PLAIN_APP, PROXY_PORT, SITE, UNHELD_APP, Uploader, Way, cut_power_under_uploads,
-    form_for_uploads, gather_upload_apps,
+    CutOutcome, PLAIN_APP, PROXY_PORT, SITE, UNHELD_APP, UploadApp, Uploader, Way, cut_power_under_uploads,
+    disk_flushes, form_for_uploads, form_with_disks, gather_upload_apps,
 };
 
 const WAYS: [Way; 4] = [Way::Direct, Way::Tunnel, Way::WebServer, Way::OtherAppsProxy];
@@ -77,5 +82,56 @@ fn no_success_leaves_after_an_error_of_the_file_system() -> Result<()> {
     active.run("sh", &["-ec", &inject])?;
     let answer = post()?;
     ensure!(answer.is_err(), "{answer:?}");
+    Ok(())
+}
+
+#[test]
+fn clients_share_flushes_and_a_large_upload_a_logged_download_or_a_plain_folder_needs_few() -> Result<()> {
+    const REQUESTS: usize = 320;
+    let [active, standby, _] = RADIATORS;
+    let home = form_with_disks("apps-uploads-flushes", &thermidor_tests::program("thermidor")?)?;
+    let local = UploadApp { name: "local", port: 8004 };
+    let in_folder = local.entry("uploads", &format!("replication: none, place: {{ only: [ {active} ] }}"));
+    declare_apps(&home, &[&PLAIN_APP.entry("uploads", "size: 512m"), &in_folder])?;
+    move_app(&home, PLAIN_APP.name, active)?;
+    wait_until_whole(&home, PLAIN_APP.name)?;
+
+    let ip = home.lab.radiator(active)?.address();
+    let upload = |app: UploadApp, name: usize, bytes: usize| {
+        let limit = Duration::from_secs(APP_PATIENCE_S);
+        app.upload((ip, app.port).into(), &format!("files/{name}"), &"x".repeat(bytes), limit)
+    };
+    for app in [PLAIN_APP, local] {
+        eventually("the app", || home.lab.as_client(|| upload(app, 0, 1))?)?;
+    }
+
+    // The standby's flushes while so many clients share so many numbered requests.
+    let flushes = |clients: usize, requests: usize, request: &(dyn Fn(usize) -> Result<()> + Sync)| {
+        let before = disk_flushes(home.lab.radiator(standby)?)?;
+        std::thread::scope(|scope| {
+            let lab = &home.lab;
+            let start = |first: usize| {
+                scope
+                    .spawn(move || lab.as_client(|| (first..requests).step_by(clients).try_for_each(request)))
+            };
+            let running: Vec<_> = (0..clients).map(start).collect();
+            running.into_iter().try_for_each(|client| client.join().expect("the client ends")?)
+        })?;
+        anyhow::Ok(disk_flushes(home.lab.radiator(standby)?)? - before)
+    };
+    let download = |_: usize| request_page((ip, PLAIN_APP.port).into(), "/logged/65536", None).map(drop);
+    let logged = flushes(1, REQUESTS, &download)?;
+    let folder = flushes(1, REQUESTS, &|name| upload(local, name, 20_000))?;
+    let alone = flushes(1, REQUESTS, &|name| upload(PLAIN_APP, name, 20_000))?;
+    let together = flushes(16, REQUESTS, &|name| upload(PLAIN_APP, REQUESTS + name, 20_000))?;
+    let large = flushes(1, 1, &|_| upload(PLAIN_APP, 2 * REQUESTS, 50_000_000))?;
+
+    println!(
+        "flushes for {REQUESTS} uploads: {alone} from one client, {together} from 16, {folder} to a folder"
+    );
+    println!("flushes for {REQUESTS} logged downloads: {logged}; for 50 MB: {large}");
+    assert!(alone >= REQUESTS as u64, "each upload is flushed");
+    assert!(together < alone / 2);
+    assert!(logged < 100 && folder < 100 && large < 100);
     Ok(())
 }

@@ -1,21 +1,25 @@
 //! A home with an app that keeps files and rows without fsync, and clients that remember what it has confirmed.
 
 use super::apps::{
-    APP_PATIENCE_S, eventually, form_with_examples, move_app, radiator_of, request_page, wait_until_whole,
-    write_project_file,
+    APP_PATIENCE_S, eventually, form_with_examples, move_app, options_with_stand_ins, radiator_of,
+    request_page, wait_until_whole, write_project_file,
 };
 use super::three_radiators::RADIATORS;
 use anyhow::{Context, Result, ensure};
 use std::collections::BTreeMap;
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 use thermidor_lab::command::output;
 use thermidor_lab::home::Home;
+use thermidor_lab::{Lab, Options, Radiator};
 
 /// A request that takes longer counts as not confirmed, s.
 const REQUEST_MAX_S: &str = "3";
+const DISK_MIB: u64 = 4096;
 const UPLOAD_BYTES: usize = 20_000;
 /// So many requests to each app are confirmed before a power cut.
 const BEFORE_CUT: usize = 24;
@@ -55,15 +59,34 @@ pub struct CutOutcome {
     pub lost: Vec<String>,
 }
 
-/// Forms a home with the projects of [`write_upload_projects`].
+/// Forms a home with the projects `uploads`, `joined` and `proxy`.
 pub fn form_for_uploads(test: &str) -> Result<Home> {
     let home = form_with_examples(test, &RADIATORS)?;
     write_upload_projects(&home)?;
     Ok(home)
 }
 
-/// Writes the project `uploads`. `joined` is the same with the shared folder `album`, and behind the project `proxy`.
-pub fn write_upload_projects(home: &Home) -> Result<()> {
+/// The same with that program, and with a disk for each radiator.
+pub fn form_with_disks(test: &str, program: &Path) -> Result<Home> {
+    let name = format!("{test}-{}", std::process::id());
+    let options = Options { binary: program.into(), disk_mib: Some(DISK_MIB), ..options_with_stand_ins()? };
+    let home = Home::new(Lab::new(&name, &RADIATORS, options)?, RADIATORS[0]);
+    home.form()?;
+    write_upload_projects(&home)?;
+    Ok(home)
+}
+
+/// How many flushes a radiator's own disk has completed.
+pub fn disk_flushes(radiator: &Radiator) -> Result<u64> {
+    const FLUSHES_FIELD: usize = 15;
+    let disk = radiator.paths()?.data.metadata()?.dev();
+    let path = format!("/sys/dev/block/{}:{}/stat", rustix::fs::major(disk), rustix::fs::minor(disk));
+    let counters = std::fs::read_to_string(&path).with_context(|| format!("read {path}"))?;
+    Ok(counters.split_whitespace().nth(FLUSHES_FIELD).context("the kernel counts no flushes")?.parse()?)
+}
+
+/// `joined` is `uploads` with the shared folder `album`, and behind the project `proxy`.
+fn write_upload_projects(home: &Home) -> Result<()> {
     let alone = include_str!("compose.yaml");
     let joined = alone.replace("\"data:/data\"", "\"data:/data\", \"../album:/data/album\"")
         + "networks: { default: { name: proxy, external: true } }\n";
