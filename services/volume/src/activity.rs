@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 /// Whether a volume's device gets on with its requests.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Activity {
-    /// How long the oldest unanswered request has waited; zero if there is none.
+    /// How long the oldest unanswered request has waited since the last pause; zero if there is none.
     pub longest_wait: Duration,
     /// The number of writes that were answered since the process started. Flushes do not count, because a frozen file
     /// system still sends them.

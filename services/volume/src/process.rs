@@ -230,7 +230,7 @@ impl Process {
     async fn answer(self: &Arc<Self>, request: Request) -> Result<Reply, Refused> {
         match request {
             Request::Status => Ok(Reply::Status(self.status())),
-            Request::Activity => Ok(Reply::Activity(self.requests.activity())),
+            Request::Activity => Ok(Reply::Activity(self.activity())),
             Request::Await(seen) => Ok(Reply::Status(self.changed(&seen, AWAIT_MAX).await)),
             Request::Configure(configuration) => {
                 // A running attach may depend on a decision of the home that is in this record, so this does not wait

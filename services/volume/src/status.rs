@@ -1,5 +1,6 @@
 //! Builds the status of a volume process.
 
+use super::activity::Activity;
 use super::control::{ReplicaView, Status};
 use super::health::Health;
 use super::io_threads::FULL;
@@ -13,6 +14,15 @@ const OUTDATED: &str =
     "the disk was reset to an older state: missing data is copied from the other replicas first";
 
 impl Process {
+    /// A request that has waited through a pause is no sign of a stall.
+    pub(super) fn activity(&self) -> Activity {
+        let mut activity = self.requests.activity();
+        if let Role::Primary { primary, .. } = &self.state.lock().role {
+            activity.longest_wait = primary.since_last_pause(activity.longest_wait);
+        }
+        activity
+    }
+
     pub(super) fn status(&self) -> Status {
         let state = self.state.lock();
         let image = state.disk.as_ref().map(|(_, disk)| disk.image());

@@ -1,6 +1,7 @@
 //! One scenario per rule for a primary whose lease has run out.
 
 use crate::primary_fixture::{EPOCH, PrimaryFixture, config, image};
+use thermidor_model::NodeId;
 use thermidor_model::command::Command;
 use thermidor_replication::{Frame, Image, Limits, PrimaryEvent, SessionRefusal};
 
@@ -18,6 +19,15 @@ fn cut_off_for(ms: u64) -> (PrimaryFixture, u64) {
     let flush = bench.flush();
     (0..ms / 100).for_each(|_| bench.wait(100));
     (bench, flush)
+}
+
+/// A member returns with all that it has acknowledged.
+fn reconnect(bench: &mut PrimaryFixture, node: NodeId) {
+    let seq = bench.active.progress()[&node].durable_seq;
+    let mut image = image(node, &[]);
+    (image.header.promised, image.header.epoch) = (EPOCH, EPOCH);
+    (image.header.durable_seq, image.header.past.asked_seq) = (seq, seq);
+    bench.connect(node, image);
 }
 
 /// Lets time pass in which the lease is renewed, and member 2 answers.
@@ -65,11 +75,11 @@ fn held_requests_fail_when_the_epoch_is_over() {
 #[test]
 fn a_member_whose_link_returns_within_the_grace_keeps_its_place() {
     let (mut bench, flush) = cut_off_for(600_000);
-    bench.connect(2, image(2, &[]));
+    reconnect(&mut bench, 2);
     wait_with_member_2(&mut bench, 30_000);
     assert_eq!(bench.replies(flush), NOT_YET);
 
-    bench.connect(3, image(3, &[]));
+    reconnect(&mut bench, 3);
     bench.acknowledge(3);
     assert_eq!(bench.replies(flush), [true]);
     assert!(bench.proposed().is_empty(), "{:?}", bench.proposed());
@@ -79,7 +89,7 @@ fn a_member_whose_link_returns_within_the_grace_keeps_its_place() {
 fn a_member_that_stays_away_is_dropped_after_a_grace_that_grows_with_the_outage() {
     for (outage_ms, grace_ms) in [(1_000, 1_000), (3_000, 7_000), (20_000, 22_000), (180_000, 32_000)] {
         let (mut bench, _) = cut_off_for(outage_ms);
-        bench.connect(2, image(2, &[]));
+        reconnect(&mut bench, 2);
         wait_with_member_2(&mut bench, grace_ms);
         assert!(bench.proposed().is_empty(), "after {outage_ms} ms");
 
@@ -93,8 +103,8 @@ fn a_member_that_stays_away_is_dropped_after_a_grace_that_grows_with_the_outage(
 fn a_member_that_has_returned_and_dies_gets_no_long_grace() {
     let (mut bench, _) = cut_off_for(180_000);
     renew(&mut bench);
-    bench.connect(2, image(2, &[]));
-    bench.connect(3, image(3, &[]));
+    reconnect(&mut bench, 2);
+    reconnect(&mut bench, 3);
     bench.acknowledge(3);
     wait_with_member_2(&mut bench, 2_600);
     assert!(matches!(bench.proposed()[..], [Command::DropFromSet { node: 3, .. }]));

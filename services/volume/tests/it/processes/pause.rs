@@ -29,6 +29,8 @@ fn hold_requests(home: &Home, mount: &Path) -> [JoinHandle<io::Result<()>>; 2] {
     assert_eq!(requests.each_ref().map(JoinHandle::is_finished), [false, false], "{}", home.describe());
     let status = home.status(1);
     assert_eq!((status.state, status.fenced), (ReplicaState::Active, None));
+    let activity = home.wait(home.radiators[&1].control.activity()).unwrap();
+    assert!(activity.longest_wait < PAUSE / 2, "the pause looks like a stall: {activity:?}");
     requests
 }
 
