@@ -36,11 +36,25 @@ impl State {
         })
     }
 
+    fn awaited_folder_hint(&self, app: &ServiceName) -> String {
+        let mut folders = self.declared_app(app).into_iter().flat_map(|it| it.shared_folders());
+        match folders.find(|folder| self.overrides.stopped.contains(*folder)) {
+            Some(folder) => format!("run `thermidor start {folder}`"),
+            None => format!(
+                "`thermidor explain {app}` says why; if the folder has a problem of its own, fix that first"
+            ),
+        }
+    }
+
     /// The apps that wait for a shared folder, and the networks and folders whose apps are on different radiators.
     pub fn sharing_problems(&self) -> Vec<Problem> {
         let waiting = self.services.keys().filter_map(|app| {
             let text = format!("{app} {}", self.awaited_folder_text(app)?);
-            Some(Problem::new(ProblemCode::FolderAwaited, text).about(app))
+            Some(
+                Problem::new(ProblemCode::FolderAwaited, text)
+                    .about(app)
+                    .with_hint(self.awaited_folder_hint(app)),
+            )
         });
         let apart = self.spec().into_iter().flat_map(|spec| spec.bonds()).filter_map(|(bond, apps)| {
             let mut places = BTreeMap::<NodeId, Vec<&str>>::new();

@@ -81,9 +81,29 @@ impl State {
     }
 
     /// Volumes whose only in-sync replica a member holds: their data would be lost with it.
-    fn volumes_only_on(&self, node: NodeId) -> Vec<String> {
-        let alone = self.volumes.iter().filter(|(_, v)| v.is_only_on(node) && !self.is_empty_on(v, node));
-        alone.map(|(name, _)| name.to_string()).collect()
+    fn volumes_only_on(&self, node: NodeId) -> impl Iterator<Item = (&VolumeName, &Volume)> {
+        self.volumes.iter().filter(move |(_, v)| v.is_only_on(node) && !self.is_empty_on(v, node))
+    }
+
+    /// The names of volumes that only one member has, and what ends that for the first. `None`: there are none.
+    fn sole_copies(&self, alone: &[(&VolumeName, &Volume)]) -> Option<(String, String)> {
+        let (name, volume) = alone.first()?;
+        let is_declared = self.spec().is_some_and(|spec| spec.volumes.contains_key(*name));
+        let hint = if !is_declared {
+            format!("declare {name} again, or delete it with `thermidor volume rm {name}`")
+        } else if volume.driver.is_folder() {
+            format!(
+                "{name} is not replicated, so save its data with `thermidor export`, remove it from home.yaml, and run \
+                 `thermidor volume rm {name}`"
+            )
+        } else if volume.replicas_wanted < 2 {
+            format!(
+                "give {name} `replicas: 2`, and wait until another radiator is in sync (`thermidor volume ls`)"
+            )
+        } else {
+            "wait until another radiator is in sync (`thermidor volume ls`)".to_owned()
+        };
+        Some((Vec::from_iter(alone.iter().map(|(name, _)| name.as_str())).join(", "), hint))
     }
 
     /// Whether a member is known to have no data of a volume. One that a rescue has left powered off may have used the
@@ -128,14 +148,12 @@ impl State {
         if let Some(problem) = self.last_member_problem() {
             return refuse(problem);
         }
-        let alone = self.volumes_only_on(node);
-        if !alone.is_empty() {
+        if let Some((volumes, hint)) = self.sole_copies(&Vec::from_iter(self.volumes_only_on(node))) {
             return advise(
-                format!("{name} alone has the latest data of {}", alone.join(", ")),
+                format!("{name} alone has the latest data of {volumes}"),
                 ": ",
                 format!(
-                    "wait until another radiator is in sync (`thermidor volume ls`). If {name} is gone for good, continue \
-                     with an older copy first (`thermidor volume promote`)"
+                    "{hint}. If {name} is gone for good, continue with an older copy first (`thermidor volume promote`)"
                 ),
             );
         }
@@ -268,13 +286,10 @@ impl State {
                 "run `thermidor on` for another first",
             );
         }
-        let alone = self.volumes_only_on(node);
-        if !alone.is_empty() {
-            return advise(
-                format!("{name} alone has the latest data of {}", alone.join(", ")),
-                ": ",
-                "wait until another radiator is in sync (`thermidor volume ls`)",
-            );
+        // No second copy of a folder will come. It stays on its radiator, and its service waits for that.
+        let alone = Vec::from_iter(self.volumes_only_on(node).filter(|(_, it)| !it.driver.is_folder()));
+        if let Some((volumes, hint)) = self.sole_copies(&alone) {
+            return advise(format!("{name} alone has the latest data of {volumes}"), ": ", hint);
         }
         self.release_empty_volumes(node);
         if let Some(member) = self.members.get_mut(&node) {

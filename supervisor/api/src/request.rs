@@ -102,6 +102,8 @@ requests! {
             /// Gives up the vote, because the power will be cut.
             power_off: bool,
         } -> Done,
+        /// The services that would not leave a radiator after `Off`.
+        Staying { radiator: RadiatorName, power_off: bool } -> Vec<ServiceName>,
         On { radiator: RadiatorName } -> Done,
         /// Overrides a radiator's target temperature.
         Target {

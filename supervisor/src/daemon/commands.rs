@@ -220,6 +220,9 @@ async fn execute(context: &Context, request: Request) -> Result<EncodedAnswer, C
         Request::Off { radiator, until_ms, power_off, reply } => {
             reply.with_warnings(leader.request_off(&radiator, Off { until_ms, power_off }).await?)
         }
+        Request::Staying { radiator, power_off, reply } => {
+            reply.with(leader.staying_after_off(&radiator, power_off).await?)
+        }
         Request::On { radiator, reply } => reply.with(turn_on(node, radiator).await?),
         Request::Target { radiator, celsius, reply } => {
             reply.with_warnings(set_target(node, radiator, celsius).await?)

@@ -29,7 +29,7 @@ pub use floating_address::moves_with_address;
 pub(crate) use only_voter::{can_use_vote, main_radiator};
 pub use rank::{Rank, worth_w};
 pub use replicas::replica_id;
-pub use requests::{MoveObstacle, move_obstacle, off_warnings};
+pub use requests::{MoveObstacle, move_obstacle, off_warnings, staying_services};
 pub use shutdown::awaited_at_shutdown;
 pub use time::{
     AVOID_MS, FIRST_START_WAIT_MS, Now, PORT_BLOCKED_MAX_MS, REPEATED_LOSS_MS, REPLICA_RETRY_MAX_MS,

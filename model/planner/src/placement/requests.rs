@@ -2,9 +2,9 @@
 
 use super::Now;
 use super::feasible::{Remedy, feasible_on_request};
-use super::site::obstacle_of_group;
+use super::site::{folders_of, obstacle_of_group};
 use super::view::{View, is_avoided};
-use thermidor_model::spec::ServiceSpec;
+use thermidor_model::spec::VolumeDriver;
 use thermidor_model::telemetry::{Observed, Readiness};
 use thermidor_model::{NodeId, ServiceName, State};
 
@@ -74,30 +74,82 @@ pub fn move_obstacle(
     })
 }
 
-/// Whether home.yaml allows a service no radiator of the home but this one.
-pub(super) fn is_confined(view: &View<'_>, spec: &ServiceSpec, node: NodeId) -> bool {
-    view.radiators().all(|(id, member)| id == node || view.forbidden(spec, member).is_some())
+/// Why waiting will not take a service from this radiator to another.
+pub(super) fn why_confined(view: &View<'_>, service: &ServiceName, node: NodeId) -> Option<String> {
+    why_confined_itself(view, service, node).or_else(|| {
+        let folder = folders_of(view, service).find(|it| why_confined_itself(view, it, node).is_some())?;
+        Some(format!("its folder {folder} can't leave"))
+    })
+}
+
+fn why_confined_itself(view: &View<'_>, service: &ServiceName, node: NodeId) -> Option<String> {
+    let spec = view.spec.services.get(service)?;
+    let allowed =
+        Vec::from_iter(view.radiators().filter(|(id, it)| *id != node && view.forbidden(spec, it).is_none()));
+    if allowed.is_empty() {
+        return Some("home.yaml allows it no other radiator".into());
+    }
+
+    let mut volumes = view.state.volumes_of(service);
+    if let Some((name, _)) =
+        volumes.find(|(_, it)| it.driver == VolumeDriver::Local && it.in_sync.contains(&node))
+    {
+        return Some(format!("its volume {name} has `replication: none`"));
+    }
+
+    let powered = Vec::from_iter(allowed.iter().filter(|(_, it)| !it.is_powered_off()).map(|(id, _)| *id));
+    if powered.is_empty() {
+        return Some("every other radiator that may run it is powered off".into());
+    }
+
+    // Nothing says that a silent radiator has what the others lack.
+    let lack =
+        powered.iter().find_map(|id| Some(format!("{}: {}", view.name(*id), view.lack(service, *id)?)))?;
+    let is_unable = |id: &NodeId| view.lack(service, *id).is_some() || !view.is_reachable(*id);
+    powered.iter().all(is_unable).then(|| format!("no other radiator has what it needs ({lack})"))
+}
+
+/// The services that will not leave a radiator after `off`, each with the reason. With `power_off` they stop, and their
+/// groups go on without them. Otherwise they run on, and their groups stay too.
+pub fn staying_services(
+    state: &State,
+    observed: &Observed,
+    now: Now,
+    node: NodeId,
+    power_off: bool,
+) -> Vec<(ServiceName, String)> {
+    let Some(spec) = state.spec() else { return Vec::new() };
+    let view = View::new(state, observed, now, spec);
+    let why_staying = |name: &ServiceName| {
+        why_confined(&view, name, node).or_else(|| {
+            let holds_it = |other: &ServiceName| {
+                !power_off && state.is_active_on(other, node) && why_confined(&view, other, node).is_some()
+            };
+            let other = view.group_of(name).iter().copied().find(|other| holds_it(other))?;
+            Some(format!("it stays with {other}"))
+        })
+    };
+    let here = spec.services.keys().filter(|name| state.is_active_on(name, node));
+    here.filter_map(|name| Some((name.clone(), why_staying(name)?))).collect()
 }
 
 /// What `off` warns of: services that have no other radiator to go to, and a heater that nothing will switch.
-pub fn off_warnings(state: &State, now: Now, node: NodeId, power_off: bool) -> Vec<String> {
+pub fn off_warnings(
+    state: &State,
+    observed: &Observed,
+    now: Now,
+    node: NodeId,
+    power_off: bool,
+) -> Vec<String> {
     let Some(spec) = state.spec() else { return Vec::new() };
-    let observed = Observed::default();
-    let view = View::new(state, &observed, now, spec);
-    let here = view.name(node);
-    let is_here = |name: &ServiceName| state.is_active_on(name, node);
-    let confined =
-        spec.services.iter().filter(|(name, service)| is_here(name) && is_confined(&view, service, node));
-    let words = |(name, _): (&ServiceName, _)| match power_off {
-        true => format!("{name} stops until {here} is on again: home.yaml allows it no other radiator"),
-        false => format!(
-            "{name} goes on running on {here}: home.yaml allows it no other radiator. Change its `place:`, or run \
-             `thermidor service stop {name}`"
-        ),
+    let here = state.name_of(node);
+    let words = |(name, why): (ServiceName, String)| match power_off {
+        true => format!("{name} stops until {here} is on again: {why}"),
+        false => format!("{name} goes on running on {here}: {why}. `thermidor service stop {name}` stops it"),
     };
     let declared = state.members.get(&node).and_then(|member| spec.radiators.get(&member.name));
     let heater = (power_off && declared.is_some_and(|it| it.heating.element.is_some())).then(|| {
         format!("nothing switches the heater of {here} on while it has no power, not even against frost")
     });
-    confined.map(words).chain(heater).collect()
+    staying_services(state, observed, now, node, power_off).into_iter().map(words).chain(heater).collect()
 }

@@ -326,15 +326,12 @@ fn decide_running(case: &ServiceCase<'_>, active: NodeId, moving: bool) -> Servi
     }
     if case.must_leave(active) {
         let now = format!("{here} {}", explanation::rank_text(case.view, name, active));
-        return match case.better_than(active) {
-            Some(to) => case.leave(active, to, format!("{here} {}", why_must_leave(case, active))),
-            None if must_end_before_power_off(case, active) => {
-                let reason = format!(
-                    "{name} stops: {here} is being powered off, and home.yaml allows it no other radiator"
-                );
-                case.stop(None, reason)
+        return match (case.better_than(active), why_ending_for_power_off(case, active)) {
+            (Some(to), _) => case.leave(active, to, format!("{here} {}", why_must_leave(case, active))),
+            (None, Some(why)) => {
+                case.stop(None, format!("{name} stops: {here} is being powered off, and {why}"))
             }
-            None => case.stay(
+            (None, None) => case.stay(
                 active,
                 format!(
                     "{now}, but no other radiator is suitable ({})",
@@ -375,9 +372,9 @@ fn leave_blocked_port(case: &ServiceCase<'_>, active: NodeId) -> Option<ServiceD
     Some(case.leave(active, to.node, why))
 }
 
-/// Whether a person waits to pull the plug of the only radiator on which the service may run.
-fn must_end_before_power_off(case: &ServiceCase<'_>, active: NodeId) -> bool {
-    case.view.state.is_powered_off(active) && requests::is_confined(case.view, case.spec, active)
+/// Why the service can run nowhere else, if a person waits to pull its radiator's plug.
+fn why_ending_for_power_off(case: &ServiceCase<'_>, active: NodeId) -> Option<String> {
+    requests::why_confined(case.view, case.name, active).filter(|_| case.view.state.is_powered_off(active))
 }
 
 fn why_must_leave(case: &ServiceCase<'_>, node: NodeId) -> String {

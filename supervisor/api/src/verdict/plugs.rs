@@ -73,10 +73,12 @@ pub fn failover_warning(home: &HomeStatus, radiator: &str) -> Option<String> {
         .then(|| format!("there is no failover while {radiator} has no power. {advice}"))
 }
 
-/// What a radiator still waits for after `off`.
-pub fn not_off_yet(home: &HomeStatus, radiator: &str, power_off: bool) -> Option<String> {
+/// What a radiator still waits for after `off`. The `staying` services can't leave it, and stop only for a power-off.
+pub fn not_off_yet(home: &HomeStatus, radiator: &str, power_off: bool, staying: &[String]) -> Option<String> {
     let votes = power_off && home.radiators.iter().any(|line| line.name == radiator && line.votes);
-    match home.services.iter().find(|line| line.active.as_deref() == Some(radiator)) {
+    let mut here = home.services.iter().filter(|line| line.active.as_deref() == Some(radiator));
+    match here.find(|line| power_off || !staying.contains(&line.name)) {
+        Some(line) if staying.contains(&line.name) => Some(format!("{} is stopping", line.name)),
         Some(line) => Some(format!("{} is leaving {radiator}", line.name)),
         None if !home.quorum => Some("the home has no leader".to_owned()),
         None if power_off && is_address_leaving(home, radiator) => {
@@ -120,4 +122,19 @@ pub(super) fn still_off(home: &HomeStatus) -> impl Iterator<Item = Problem> {
         let radiator = ProblemSubject::Radiator { name: name.clone() };
         with_usual_remedy(Problem::new(ProblemCode::RadiatorStillOff, text).about(radiator))
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_service_that_cannot_leave_is_awaited_only_if_it_has_to_stop() {
+        let state = thermidor_model::testing::serving_home(3, 1);
+        let home = HomeStatus { quorum: true, ..HomeStatus::of(&state, None) };
+        let staying = ["mail".to_owned()];
+        assert_eq!(not_off_yet(&home, "salon", false, &[]).unwrap(), "mail is leaving salon");
+        assert_eq!(not_off_yet(&home, "salon", false, &staying), None);
+        assert_eq!(not_off_yet(&home, "salon", true, &staying).unwrap(), "mail is stopping");
+    }
 }

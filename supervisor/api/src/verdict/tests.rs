@@ -237,13 +237,13 @@ fn a_radiator_stays_plugged_in_until_another_has_the_floating_address() {
     for (holder, waits) in [(Some("salon"), false), (None, true), (Some("cave"), true)] {
         let (address, holder) = ("192.0.2.9/24".to_owned(), holder.map(str::to_owned));
         home.address = Some(crate::status::AddressLine { address, holder, trouble: None });
-        assert_eq!(not_off_yet(&home, "cave", true).is_some(), waits);
-        assert_eq!(not_off_yet(&home, "cave", false), None);
+        assert_eq!(not_off_yet(&home, "cave", true, &[]).is_some(), waits);
+        assert_eq!(not_off_yet(&home, "cave", false, &[]), None);
     }
     for line in &mut home.radiators {
         line.state = crate::states::RadiatorState::PoweredOff;
     }
-    assert_eq!(not_off_yet(&home, "cave", true), None);
+    assert_eq!(not_off_yet(&home, "cave", true, &[]), None);
 }
 
 #[test]

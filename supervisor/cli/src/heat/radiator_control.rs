@@ -7,6 +7,7 @@ use crate::console::question::ensure_confirmed;
 use crate::every_day::show;
 use clap::Args;
 use std::net::SocketAddr;
+use thermidor_api::format::listed;
 use thermidor_api::states::RadiatorUse;
 use thermidor_api::status::{HomeStatus, RadiatorLine, VolumeLine};
 use thermidor_api::verdict::{failover_warning, is_unreachable, not_off_yet, unplugging_caveat};
@@ -41,7 +42,7 @@ pub struct OffArgs {
     /// Also give up its vote, because its power will be cut.
     #[arg(long)]
     power_off: bool,
-    /// Do not ask if that leaves the home without failover.
+    /// Do not ask if that stops a service, or leaves the home without failover.
     #[arg(long, short)]
     yes: bool,
     #[command(flatten)]
@@ -52,15 +53,15 @@ pub fn off(paths: &Paths, args: OffArgs) -> Result<(), CommandError> {
     let OffArgs { radiator, until, power_off, yes, wait } = args;
     let until_ms = until.as_deref().map(moment_ms).transpose()?;
     let home = show::home(paths)?;
-    if power_off && let Some(warning) = failover_warning(&home, radiator.as_str()) {
-        eprintln!("warning: {warning}");
-        if !yes {
-            ensure_confirmed(
-                &format!("Switch {radiator} off anyway?"),
-                Some("`--yes` switches it off anyway"),
-            )?;
-        }
+    let staying = client::ask(paths, request::Staying { radiator: radiator.clone(), power_off })?;
+    let staying = Vec::from_iter(staying.iter().map(ToString::to_string));
+    let warnings =
+        if power_off { power_off_warnings(&home, radiator.as_str(), &staying) } else { Vec::new() };
+    warnings.iter().for_each(|warning| eprintln!("warning: {warning}"));
+    if !warnings.is_empty() && !yes {
+        ensure_confirmed(&format!("Switch {radiator} off anyway?"), Some("`--yes` switches it off anyway"))?;
     }
+
     client::ask(paths, request::Off { radiator: radiator.clone(), until_ms, power_off })?;
     let (going, gone) = match power_off {
         true => (
@@ -70,12 +71,13 @@ pub fn off(paths: &Paths, args: OffArgs) -> Result<(), CommandError> {
         ),
         false => (": its services move away, and its computer keeps running", "it heats only against frost"),
     };
-    let moving = movable_services(&home, radiator.as_str());
+    let mut moving = movable_services(&home, radiator.as_str());
+    moving.retain(|name| !staying.contains(name));
     // The next step after `--power-off` is to cut the power.
     let wait = if power_off { wait } else { wait.only_if_watched() };
     wait.until(paths, &format!("{radiator} is going off{going}."), |home| {
         let caveat = if power_off { unplugging_caveat(home, radiator.as_str()) } else { String::new() };
-        match (not_off_yet(home, radiator.as_str(), power_off), outcome::all_run(home, &moving)) {
+        match (not_off_yet(home, radiator.as_str(), power_off, &staying), outcome::all_run(home, &moving)) {
             (Some(why), _) => Progress::Waiting(why),
             (_, Progress::Done(moved)) if moved.is_empty() => {
                 Progress::Done(format!("{radiator} is off: {gone}{caveat}"))
@@ -90,6 +92,13 @@ pub fn off(paths: &Paths, args: OffArgs) -> Result<(), CommandError> {
         eprintln!("It counts as on again from {}.", local_time(until_ms));
     }
     Ok(())
+}
+
+/// What a person must agree to before a radiator loses its power.
+fn power_off_warnings(home: &HomeStatus, radiator: &str, staying: &[String]) -> Vec<String> {
+    let stopping =
+        (!staying.is_empty()).then(|| format!("{} can't leave {radiator}, and will stop", listed(staying)));
+    stopping.into_iter().chain(failover_warning(home, radiator)).collect()
 }
 
 /// The services on a radiator that another one is ready to run. Nobody need wait for the others to start.
@@ -271,5 +280,14 @@ mod tests {
             [Change(2.0), Change(-0.5), Celsius(21.5), Celsius(21.0), Celsius(21.0), Celsius(21.0), Schedule]
         );
         assert!(["warm", "NaN", "", "70F"].iter().all(|text| target_wish(text).is_err()));
+    }
+
+    #[test]
+    fn a_power_off_names_what_will_stop() {
+        let home = HomeStatus::of(&thermidor_model::testing::serving_home(3, 1), None);
+        assert_eq!(
+            power_off_warnings(&home, "salon", &["mail".into()])[0],
+            "mail can't leave salon, and will stop"
+        );
     }
 }

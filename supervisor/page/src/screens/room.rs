@@ -171,7 +171,7 @@ fn radiator(scene: &Scene<'_>, name: &RadiatorName, line: &RadiatorLine) -> Mark
 
 fn switch_off_progress(scene: &Scene<'_>, line: &RadiatorLine) -> String {
     let needed = scene.verdict.plugs.as_ref().filter(|plugs| plugs.keep_on.contains(&line.name));
-    match (not_off_yet(scene.home, &line.name, true), needed) {
+    match (not_off_yet(scene.home, &line.name, true, &[]), needed) {
         (Some(why), _) => format!("Leave it plugged in for now: {why}."),
         (None, Some(plugs)) => plugs.text(),
         (None, None) => format!(

@@ -9,7 +9,9 @@ use thermidor_host::clock::unix_ms;
 use thermidor_model::state::Off;
 use thermidor_model::telemetry::Observed;
 use thermidor_model::{Command, NodeId, RadiatorName, ServiceName, State, VolumeName};
-use thermidor_planner::placement::{MoveObstacle, move_obstacle, off_warnings, stop_for_promotion};
+use thermidor_planner::placement::{
+    MoveObstacle, move_obstacle, off_warnings, staying_services, stop_for_promotion,
+};
 use thermidor_raft::PeerCheck;
 
 /// How long a move waits for an obstacle to pass: a new leader, or a radiator that has just started, needs a moment.
@@ -55,8 +57,21 @@ impl Leader {
         if off.until_ms.is_some() {
             ensure_clock_agrees(&self.node, "--until").await?;
         }
+        let observed = self.ask_observed().await.unwrap_or_default();
         let done = propose_command(&self.node, Command::Off { node, off }).await?;
-        Ok(Warned { answer: done, warnings: off_warnings(&state, now(), node, off.power_off) })
+        Ok(Warned { answer: done, warnings: off_warnings(&state, &observed, now(), node, off.power_off) })
+    }
+
+    /// The services that would not leave a radiator if it were switched off.
+    pub async fn staying_after_off(
+        &self,
+        radiator: &RadiatorName,
+        power_off: bool,
+    ) -> Result<Vec<ServiceName>, CommandError> {
+        let observed = self.ask_observed().await.unwrap_or_default();
+        let state = self.node.state().borrow();
+        let staying = staying_services(&state, &observed, now(), member(&state, radiator)?, power_off);
+        Ok(staying.into_iter().map(|(name, _)| name).collect())
     }
 
     /// Ends the pause of a service on an unreachable radiator, so that an older replica of its volume can be promoted.

@@ -86,7 +86,8 @@ fn the_full_disk_of_the_only_allowed_radiator_stays_in_sync() {
 fn a_service_that_may_run_nowhere_else_stops_only_for_a_power_off() {
     let mut home = running(placed(&[], &[], 3));
     home.declare(placed(&["salon"], &[], 3));
-    let warnings = |home: &Home, node, power_off| off_warnings(&home.state, home.now(), node, power_off);
+    let warnings =
+        |home: &Home, node, power_off| off_warnings(&home.state, &home.observed, home.now(), node, power_off);
     assert!(warnings(&home, SALON, false)[0].starts_with("mail goes on running on salon"));
     assert!(warnings(&home, SALON, true)[0].starts_with("mail stops until salon is on again"));
     assert!(warnings(&home, BUREAU, false).is_empty());
@@ -111,7 +112,7 @@ fn a_power_off_warns_of_the_heater_that_then_stays_cold() {
     spec.radiators.get_mut(&radiator("bureau")).unwrap().heating.element =
         Some(ElementSpec { power_w: 1000.0, switch, lacks_timer: false, reports: None });
     let home = running(spec);
-    let warnings = |node, power_off| off_warnings(&home.state, home.now(), node, power_off);
+    let warnings = |node, power_off| off_warnings(&home.state, &home.observed, home.now(), node, power_off);
     assert!(warnings(BUREAU, true)[0].starts_with("nothing switches the heater of bureau on"));
     assert!(warnings(BUREAU, false).is_empty() && warnings(CAVE, true).is_empty());
 }
@@ -162,4 +163,26 @@ fn a_radiator_without_a_replica_is_not_said_to_be_out_of_sync() {
     let to = [BUREAU, CAVE].into_iter().find(|node| !replicas.contains_key(node)).unwrap();
     assert_eq!(home.words_for(to), "no replica of maildir");
     assert_eq!(move_obstacle(&home.state, &home.observed, home.now(), &mail(), to), None);
+}
+
+#[test]
+fn a_service_with_an_unreplicated_volume_stops_for_a_power_off_and_finds_its_data_again() {
+    let mut spec = home_spec();
+    let volume = spec.volumes.get_mut(&maildir()).unwrap();
+    *volume = thermidor_model::testing::volume_spec(volume.size_bytes, 1);
+    volume.driver = thermidor_model::spec::VolumeDriver::Local;
+    let mut home = running(spec);
+    let node = home.active().unwrap();
+    let replicas = home.state.volumes[&maildir()].replicas.clone();
+    let warnings = off_warnings(&home.state, &home.observed, home.now(), node, true);
+    assert!(warnings[0].ends_with("has `replication: none`"), "{warnings:?}");
+
+    for (power_off, active) in [(false, Some(node)), (true, None)] {
+        home.apply(Command::Off { node, off: Off { until_ms: None, power_off } });
+        home.run(40_000);
+        assert_eq!((home.active(), &home.state.volumes[&maildir()].replicas), (active, &replicas));
+    }
+    home.apply(Command::On { node });
+    home.run(5_000);
+    assert_eq!(home.active(), Some(node));
 }

@@ -1,7 +1,7 @@
 //! Apps that share networks and folders.
 
 use super::fixture::*;
-use crate::placement::{MoveObstacle, move_obstacle};
+use crate::placement::{MoveObstacle, move_obstacle, staying_services};
 use thermidor_model::app_hold::AppHold;
 use thermidor_model::host_needs::lack_words;
 use thermidor_model::spec::{AppNetwork, AppSpec, HomeSpec, MountSource, PartMount, PartSpec, ServiceSpec};
@@ -296,4 +296,30 @@ fn thirty_apps_fail_over_together() {
         home.run(5_000);
         assert_eq!((places(&home), starts(&home)), ("c".repeat(count), 2 * count as u64));
     }
+}
+
+#[test]
+fn an_app_that_lacks_something_everywhere_else_is_named_and_stops_only_for_a_power_off() {
+    for (power_off, named, wanted) in [(true, &["hub"][..], "c-cc"), (false, &APPS[..], "ssss")] {
+        let mut home = settled(3);
+        hub_lacks_its_stick(&mut home, &[BUREAU, CAVE]);
+        home.run(2_000);
+        let staying = staying_services(&home.state, &home.observed, home.now(), SALON, power_off);
+        assert_eq!(Vec::from_iter(staying.iter().map(|(name, _)| name.as_str())), named);
+        assert!(staying.iter().any(|(_, why)| why.contains("/dev/ttyUSB0")), "{staying:?}");
+
+        home.apply(Command::Off { node: SALON, off: Off { until_ms: None, power_off } });
+        home.run(40_000);
+        assert_eq!(places(&home), wanted);
+    }
+}
+
+#[test]
+fn only_a_folder_that_is_stopped_is_to_be_started() {
+    let mut home = settled(3);
+    home.state.services.get_mut("media").unwrap().active = Some(CAVE);
+    let hint = |home: &Home| home.state.sharing_problems().remove(0).hint.unwrap();
+    assert!(hint(&home).starts_with("`thermidor explain films`"));
+    home.state.overrides.stopped.insert(service("media"));
+    assert_eq!(hint(&home), "run `thermidor start media`");
 }
