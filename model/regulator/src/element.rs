@@ -35,6 +35,11 @@ impl ElementCycle {
         Self { last, ..Self::default() }
     }
 
+    /// The same cycle, free to follow a new declaration at once.
+    pub fn continued(&self) -> Self {
+        Self { stay_s: 0.0, ..self.clone() }
+    }
+
     pub fn last_switch(&self) -> LastSwitch {
         self.last
     }
@@ -63,7 +68,10 @@ impl ElementCycle {
         if self.stay_s > 0.0 {
             self.on
         } else if share <= 0.0 || share >= 1.0 {
-            self.owed_s = 0.0;
+            // Switching the heat off only interrupts the cycle.
+            if !inputs.off {
+                self.owed_s = 0.0;
+            }
             share >= 1.0
         } else {
             self.owed_s > if self.on { -SLACK_S } else { SLACK_S }

@@ -326,3 +326,61 @@ fn a_sensor_that_sticks_above_the_target_rules_frost_out_only_in_a_room_that_nee
     unheated.hours_with(48, without_outdoors);
     assert_eq!(mean_w(&mut unheated, 240, stuck_at(25.0)), 0.0);
 }
+
+/// A computer of 250 W with a heater of 1,000 W, whose sensor has said 9 °C once. The cap is 625 W.
+fn after_one_cold_reading() -> Rig<'static> {
+    let mut rig = Rig::new(with_element(RadiatorSpec { power_w: 250.0, ..salon() }, 1000.0), 9.0);
+    set_target(&mut rig, 20.0);
+    for _ in 0..3 {
+        rig.minute(without_outdoors);
+    }
+    assert!(rig.minute(without_any_sensor).element_on);
+    rig
+}
+
+/// As `apply` does it.
+fn set_target(rig: &mut Rig<'_>, target_c: f64) {
+    rig.spec.comfort = Some(ComfortSpec { target_c, schedule: Vec::new() });
+    let memory = Memory { element: LastSwitch::Unknown, ..rig.regulator.memory() };
+    let before = std::mem::replace(&mut rig.regulator, Regulator::new(&rig.spec, memory));
+    rig.regulator.continue_cycle_of(&before);
+}
+
+#[test]
+fn an_edit_does_not_cut_the_kept_heat_short() {
+    let mut rig = after_one_cold_reading();
+    assert_about(mean_w(&mut rig, 6, without_any_sensor), 625.0);
+    rig.minutes_until(without_any_sensor, |rig| !rig.decision.element_on);
+    let rest = rig.minutes_until(without_any_sensor, |rig| rig.decision.element_on);
+    assert!((12..=16).contains(&rest), "{rest} minutes");
+
+    set_target(&mut rig, 21.0);
+    assert!(rig.minute(without_any_sensor).element_on);
+
+    let each_minute = (0..360).map(|minute| {
+        if minute % 5 == 0 {
+            set_target(&mut rig, 21.0 + f64::from(minute % 2));
+        }
+        rig.minute(without_any_sensor);
+        rig.heat_w()
+    });
+    assert_about(each_minute.sum::<f64>() / 360.0, 625.0);
+}
+
+#[test]
+fn the_kept_heat_goes_on_where_off_has_interrupted_it() {
+    for off_minutes in [1, 9] {
+        let mut rig = after_one_cold_reading();
+        let mut given_w = Vec::new();
+        for minute in 0..900 {
+            rig.inputs.off = minute % (off_minutes + 6) < off_minutes;
+            rig.minute(without_any_sensor);
+            if rig.inputs.off {
+                assert_eq!(rig.heat_w(), 0.0);
+            } else {
+                given_w.push(rig.heat_w());
+            }
+        }
+        assert_about(given_w.iter().sum::<f64>() / given_w.len() as f64, 625.0);
+    }
+}

@@ -42,7 +42,7 @@ impl HeatedRoom {
         stored: Memory,
         data: &Path,
     ) -> Self {
-        let is_edit = before.is_some();
+        let former = before.as_ref().map(|room| room.regulator.clone());
         let same = before.filter(|room| room.spec.sensor == spec.sensor && room.spec.heats == spec.heats);
         let kept = same.and_then(|room| Some((room.simulated?, room.regulator.memory())));
         let begun = || Some((SimulatedRoom::of(spec.sensor.as_ref()?, data)?, Memory::default()));
@@ -50,13 +50,18 @@ impl HeatedRoom {
 
         // An edit does not end the daemon, so an element that is on has no rest to begin.
         let mut memory = memory.unwrap_or(stored);
-        if is_edit {
+        if former.is_some() {
             memory.element = LastSwitch::Unknown;
         }
+        let mut regulator = Regulator::new(spec, memory);
+        if let Some(former) = &former {
+            regulator.continue_cycle_of(former);
+        }
+
         Self {
             name: name.clone(),
             spec: spec.clone(),
-            regulator: Regulator::new(spec, memory),
+            regulator,
             simulated,
             surplus_w: 0.0,
             heat_off: false,
