@@ -21,6 +21,9 @@ pub struct SourceFiles {
     /// The variables of the shell without which the files would mean something else.
     pub shell: BTreeMap<String, String>,
     pub variables: UsedVariables,
+    /// Hashes of the versions that these files and home.yaml have replaced, the latest first.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub replaced: Vec<String>,
 }
 
 /// Shows no content.

@@ -15,6 +15,7 @@ mod tests;
 use super::certificates;
 use crate::change::home_yaml::borrowed_files::BorrowedFiles;
 use crate::change::home_yaml::local_files::{LocalFiles, missing_projects, whole};
+use crate::change::home_yaml::replaced_versions::note_replaced;
 use crate::change::home_yaml::{HomeCopy, note_revision};
 use crate::console::outcome::{self, Wait};
 use crate::console::question::{can_ask, ensure_confirmed};
@@ -242,7 +243,7 @@ impl Proposal {
             .map_or(Ok(BorrowedFiles::default()), |it| borrow_projects(paths, it, file, &text))?;
         let reader = HomeReader::new(file)?.for_home(state.as_ref().ok());
         let parsed = reader.parse(&text).map_err(|e| with_hint_of_sources(paths, &reader, e))?;
-        let sources = reader.sources(&text, &parsed);
+        let mut sources = reader.sources(&text, &parsed);
         let ParsedHome { mut spec, notices, variables } = parsed;
         notices.iter().for_each(|notice| eprintln!("warning: {}:{notice}", notice.file));
         let mut contexts = pack_contexts(file, &mut spec)?;
@@ -257,6 +258,9 @@ impl Proposal {
         contexts.retain(|hash, _| !is_here(hash.as_str()));
         let keys = certificates::read_keys(file, &text, &spec)?;
         let kept_sources = if is_witness(paths) { None } else { client::ask(paths, request::Sources)? };
+        if let Some((kept, declared)) = kept_sources.as_ref().zip(state.declared.as_ref()) {
+            note_replaced(&mut sources, &text, kept, &declared.text);
+        }
         let hides_values =
             state.declared.as_mut().is_some_and(|declared| declared.spec.assume_values_of(&spec));
         if hides_values {

@@ -84,7 +84,7 @@ pub fn offer_update(
     }
     if consent.yes || !confirmed("Do that first?")? {
         let hint = format!(
-            "run `thermidor home-yaml --update {}`, and this again. To take a change back, edit the files after that update",
+            "run `thermidor home-yaml --update {}`, and this again. To take a change back, edit the files or check them out again after that update",
             file.display()
         );
         return Err(CommandError::new("these files are outdated; nothing was changed").with_hint(hint));
@@ -100,13 +100,13 @@ pub fn offer_update(
     }
 }
 
-/// Says so if home.yaml lacks a change of the home. A file that was never seen before is judged by its date.
+/// Says so if home.yaml lacks a change of the home. A file that was never seen before is judged by its content and date.
 fn of_text(files: &LocalFiles<'_>, state: &State, file: &Path, text: &str) -> Option<String> {
     let lacking = lacking_lines(text, &state.declared.as_ref()?.text);
     let is_older = if files.is_tracked() {
         files.clashes_with(text) || files.merged(text)? != text
     } else {
-        lacking > 0 && predates_last_apply(state, file)?
+        files.is_replaced_text(text) || (lacking > 0 && predates_last_apply(state, file)?)
     };
     let lines = if lacking > 0 { format!(", and lacks {lacking} of its lines") } else { String::new() };
     is_older.then(|| format!("{} is older than the home's own home.yaml{lines}", file.display()))

@@ -162,7 +162,7 @@ impl<'a> HomeReader<'a> {
         let name =
             name.filter(|name| name.ends_with(".yaml") || name.ends_with(".yml")).unwrap_or("home.yaml");
         let (name, folder, variables) = (name.to_owned(), self.whole.clone(), parsed.variables.clone());
-        within_limit(SourceFiles { name, folder, files, shell, variables })
+        within_limit(SourceFiles { name, folder, files, shell, variables, replaced: Vec::new() })
     }
 
     /// Finds the variables of the shell that matter by reading the same files without each. The shell's other variables,

@@ -3,7 +3,8 @@
 use super::HomeCopy;
 use super::borrowed_files::{BorrowedFiles, is_missing};
 use super::common_versions::{CommonVersions, hash, line_hashes};
-use super::source_tree::{TreeEntry, cleaned};
+use super::replaced_versions::{HOME_FILE, version_hash};
+use super::source_tree::{SourceTree, TreeEntry, cleaned};
 use crate::arguments::refused;
 use crate::change::add::draft::Draft;
 use crate::change::apply;
@@ -44,6 +45,7 @@ pub struct LocalFiles<'a> {
     file: PathBuf,
     /// What the home keeps beside home.yaml, by its place on this machine.
     entries: BTreeMap<PathBuf, &'a TreeEntry>,
+    tree: Option<&'a SourceTree>,
     /// The folder that gets the copies of files that are replaced.
     pub(super) aside_in: PathBuf,
     known: CommonVersions,
@@ -104,7 +106,7 @@ impl<'a> LocalFiles<'a> {
         }
         let aside_in = file.with_file_name("");
         let known = CommonVersions::load(paths, state);
-        Ok(Self { paths, state, file, entries, aside_in, known })
+        Ok(Self { paths, state, file, entries, tree: copy.tree.as_ref(), aside_in, known })
     }
 
     /// Whether this home.yaml was ever applied or updated.
@@ -116,6 +118,21 @@ impl<'a> LocalFiles<'a> {
     pub fn merged(&self, text: &str) -> Option<String> {
         let declared = self.state.declared.as_ref().filter(|_| !is_witness(self.paths))?;
         self.known.merged(&self.file, text, &declared.text)
+    }
+
+    /// Whether the home has had this text of home.yaml, and has another now.
+    pub fn is_replaced_text(&self, text: &str) -> bool {
+        self.state.declared.as_ref().is_some_and(|declared| declared.text != text)
+            && self.tree.is_some_and(|tree| tree.replaced.contains(&version_hash(Path::new(HOME_FILE), text)))
+    }
+
+    /// Whether one of the other files is a version that the home has replaced.
+    fn is_replaced(&self, path: &Path) -> bool {
+        let Some(tree) = self.tree.filter(|tree| !tree.replaced.is_empty()) else { return false };
+        let kept_as = tree.entries.keys().find(|kept| cleaned(&self.file.with_file_name(kept)) == path);
+        kept_as.is_some_and(|kept| {
+            apply::read(path).is_ok_and(|own| tree.replaced.contains(&version_hash(kept, &own)))
+        })
     }
 
     fn is_outside(&self, path: &Path) -> bool {
@@ -145,6 +162,7 @@ impl<'a> LocalFiles<'a> {
             _ if !path.is_file() || path.is_symlink() => Standing::Edited,
             // It may belong to the machine, as a certificate in /etc does.
             (None, _) if self.is_outside(path) => Standing::Edited,
+            (None, _) if self.is_replaced(path) => Standing::Behind,
             (None, _) if self.is_edit_after_upgrade(path) => Standing::Edited,
             (None, _) => Standing::Unknown,
             (Some(known), EntryBody::File(bytes)) if *known == hash(&bytes[..]) => Standing::Edited,
@@ -426,5 +444,41 @@ mod tests {
         let files = LocalFiles::of(&copy, &dir.path().join("home/home.yaml")).unwrap();
         let advises_deletion = |name: &str| files.why_it_differs(&dir.path().join(name)).contains("delete");
         assert_eq!(["home/.env", "etc/cert.pem"].map(advises_deletion), [true, false]);
+    }
+
+    #[test]
+    fn a_fresh_copy_of_a_replaced_version_is_outdated_and_can_be_brought_back_after_an_update() {
+        use crate::change::home_yaml::replaced_versions::note_replaced;
+        let dir = tempfile::tempdir().unwrap();
+        let (paths, mut state) = (Paths::of(dir.path()), thermidor_model::testing::home_of(1));
+        state.declared.as_mut().unwrap().text = "a: 3\n".into();
+        let version = |tag: u32| SourceFiles {
+            name: "home.yaml".into(),
+            files: [("./compose.yaml".to_owned(), format!("image: x:{tag}"))].into(),
+            ..SourceFiles::default()
+        };
+        let (mut second, mut third, mut again) = (version(2), version(3), version(3));
+        note_replaced(&mut second, "a: 2\n", &version(1), "a: 1\n");
+        note_replaced(&mut third, "a: 3\n", &second, "a: 2\n");
+        note_replaced(&mut again, "a: 3\n", &third, "a: 3\n");
+        assert_eq!(again, third, "the same files are no news");
+
+        let tree = Some(crate::change::home_yaml::tree(&paths, &state, &third).unwrap());
+        let copy = HomeCopy { paths: &paths, state: &state, tree };
+        let (file, compose) = (dir.path().join("home.yaml"), dir.path().join("compose.yaml"));
+        let files = || LocalFiles::of(&copy, &file).unwrap();
+        let is_outdated = |tag: u32| {
+            fs::write(&compose, format!("image: x:{tag}")).unwrap();
+            !files().outdated().is_empty()
+        };
+        assert_eq!([4, 3, 2, 1].map(is_outdated), [false, false, true, true]);
+        assert_eq!(
+            ["a: 1\n", "a: 3\n", "a: 4\n"].map(|it| files().is_replaced_text(it)),
+            [true, false, false]
+        );
+
+        fs::write(&file, "a: 3\n").unwrap();
+        assert!(files().update(true).unwrap());
+        assert!(!is_outdated(1), "now it is an edit of the present version");
     }
 }

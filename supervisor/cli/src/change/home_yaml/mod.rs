@@ -3,6 +3,7 @@
 pub(crate) mod borrowed_files;
 mod common_versions;
 pub(crate) mod local_files;
+pub mod replaced_versions;
 pub(crate) mod source_tree;
 
 use super::apply::{self, Proposal};

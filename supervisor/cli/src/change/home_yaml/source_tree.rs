@@ -35,6 +35,8 @@ pub struct SourceTree {
     pub(super) folder: String,
     /// By the path from the folder of home.yaml, or by an absolute one.
     pub(super) entries: BTreeMap<PathBuf, TreeEntry>,
+    /// See [`SourceFiles::replaced`].
+    pub(super) replaced: Vec<String>,
 }
 
 /// Without `.`, and with `..` only at the beginning of a relative path.
@@ -61,8 +63,12 @@ impl SourceTree {
         sources: &SourceFiles,
         packed: &dyn Fn(&str) -> Option<Vec<u8>>,
     ) -> anyhow::Result<Self> {
-        let mut tree =
-            Self { name: sources.name.clone(), folder: sources.folder.clone(), entries: BTreeMap::new() };
+        let mut tree = Self {
+            name: sources.name.clone(),
+            folder: sources.folder.clone(),
+            entries: BTreeMap::new(),
+            replaced: sources.replaced.clone(),
+        };
         for (name, service) in &declared.spec.services {
             let packed = |hash: &str, what: &str| {
                 let bytes = packed(hash);
