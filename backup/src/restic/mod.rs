@@ -196,10 +196,10 @@ impl Restic {
         } else if let Some(parent) = &source.parent {
             arguments.push(format!("--parent={parent}").into());
         }
-        arguments.extend(
-            source_files::exclusions(&source.dir, &source.exclude)
-                .map_err(|e| ResticError::Io(source.dir.clone(), e))?,
-        );
+        let (dir, patterns) = (source.dir.clone(), source.exclude.clone());
+        let exclusions = tokio::task::spawn_blocking(move || source_files::exclusions(&dir, &patterns)).await;
+        let exclusions = exclusions.unwrap_or_else(|e| Err(std::io::Error::other(e)));
+        arguments.extend(exclusions.map_err(|e| ResticError::Io(source.dir.clone(), e))?);
         arguments.extend(source.order.map(output::order_argument).map(OsString::from));
         arguments.extend(source.positions.iter().map(positions::argument).map(OsString::from));
         arguments.push(".".into());

@@ -1,7 +1,7 @@
 //! Files of a backup's source that are not missed in its snapshot: what a restore has put beside a volume's data, the
 //! cache, and what vanished while restic ran.
 
-use crate::restore::RESTORE_ENTRIES;
+use crate::restore::{RESTORE_ENTRIES, parts_of_kept_databases};
 use std::ffi::OsString;
 use std::io;
 use std::os::unix::ffi::{OsStrExt, OsStringExt};
@@ -12,20 +12,32 @@ const CACHE: &str = ".thermidor-cache";
 
 /// The arguments that leave out the cache and a restore's entries at the root of each volume, and nowhere else: a
 /// person may have a folder of the same name. `patterns` are for `VOLUME/PATH`, with `*` and `?` as wildcards.
+/// They cut no part out of a database, so this searches the files for those, and blocks.
 pub(super) fn exclusions(dir: &Path, patterns: &[String]) -> io::Result<Vec<OsString>> {
     // restic compares patterns with the real, absolute path.
-    let mut root = b"--exclude=".to_vec();
-    for byte in dir.canonicalize()?.as_os_str().as_bytes() {
-        if b"*?[\\".contains(byte) {
-            root.push(b'\\');
-        }
-        root.push(*byte);
-    }
+    let volumes = dir.canonicalize()?.join("volumes");
+    let root = escaped(&volumes);
     let own = RESTORE_ENTRIES.iter().chain(&[CACHE]).map(|name| format!("*/{name}"));
     let declared = patterns.iter().map(|pattern| pattern.replace('\\', "\\\\").replace('[', "\\["));
-    let argument =
-        |pattern: String| OsString::from_vec([&root[..], b"/volumes/", pattern.as_bytes()].concat());
-    Ok(own.chain(declared).map(argument).collect())
+    let excluded =
+        own.chain(declared).map(|pattern| [&b"--exclude="[..], &root[..], b"/", pattern.as_bytes()].concat());
+
+    // A later pattern with `!` takes back what earlier ones have matched.
+    let parts = parts_of_kept_databases(&volumes, patterns)?;
+    let kept = parts.iter().map(|part| [&b"--exclude=!"[..], &escaped(&volumes.join(part))[..]].concat());
+    Ok(excluded.chain(kept).map(OsString::from_vec).collect())
+}
+
+/// The pattern that matches only this path.
+fn escaped(path: &Path) -> Vec<u8> {
+    let mut pattern = Vec::new();
+    for byte in path.as_os_str().as_bytes() {
+        if b"*?[\\".contains(byte) {
+            pattern.push(b'\\');
+        }
+        pattern.push(*byte);
+    }
+    pattern
 }
 
 /// Whether a line of `backup --json` reports a file that was deleted after restic had listed its folder. Before version
@@ -81,5 +93,21 @@ mod tests {
         assert!(vanished(r#"{"message":"lstat x: no such file or directory"}"#, "gone"));
         assert!(!vanished(r#"{"message":"open x: permission denied"}"#, "there"));
         assert!(vanished("{}", "gone") && !vanished("{}", "there") && !vanished("{}", r"caf\ufffd"));
+    }
+
+    #[test]
+    fn the_log_of_a_database_is_taken_back_from_the_exclusions() {
+        let dir = tempfile::tempdir().unwrap();
+        let folder = dir.path().join("volumes/box/db[1]");
+        std::fs::create_dir_all(&folder).unwrap();
+        for name in ["CURRENT", "MANIFEST-000002", "000003.log"] {
+            std::fs::write(folder.join(name), "").unwrap();
+        }
+        let last = exclusions(dir.path(), &["*/**/*.log".to_owned()]).unwrap().pop().unwrap();
+        let root = dir.path().canonicalize().unwrap();
+        assert_eq!(
+            last.to_str().unwrap(),
+            format!(r"--exclude=!{}/volumes/box/db\[1]/000003.log", root.display())
+        );
     }
 }

@@ -1,7 +1,7 @@
 //! What `exclude:` leaves out is in no backup, so after an exchange it moves from the files that are set aside to those in
 //! use. Each step is a rename that replaces nothing, and all can be repeated after an interruption.
 
-use super::databases::{CopySide, Database, TreeEntry, databases_among};
+use super::databases::{CopySide, Database, TreeEntry, TreeListing, databases_among};
 use super::open_folder::OpenFolder;
 use super::swap::{copy_owner, set_aside_folder};
 use std::collections::BTreeSet;
@@ -36,6 +36,56 @@ pub fn put_back_excluded(root: &Path, volume: &str, patterns: &[String]) -> io::
     Ok(walk.left)
 }
 
+/// The files and folders below `volumes` that a backup takes although `patterns` may match them or their content: a
+/// database is left out whole, or not at all.
+pub(crate) fn parts_of_kept_databases(volumes: &Path, patterns: &[String]) -> io::Result<Vec<PathBuf>> {
+    let patterns = Patterns(patterns.iter().map(String::as_str).collect());
+    if !patterns.may_match() {
+        return Ok(Vec::new());
+    }
+
+    let root = OpenFolder::open(volumes)?;
+    let (mut pending, mut parts) = (vec![(PathBuf::new(), patterns)], Vec::new());
+    while let Some((folder, patterns)) = pending.pop() {
+        let mut tree = &root;
+        let is_volume = folder.iter().count() == 1;
+        let found = CopySide::read(&mut tree, &folder).and_then(|side| {
+            let entries = patterns.concerned(&side.entries, is_volume);
+            Ok((databases_among(&mut [side], entries.keys().map(OsString::as_os_str))?, entries))
+        });
+        let (mut databases, entries) = match found {
+            Ok(found) => found,
+            // restic reports what it can't read, and saves the rest.
+            Err(e) => {
+                tracing::warn!("can't look for databases in {}: {e}", volumes.join(&folder).display());
+                continue;
+            }
+        };
+
+        databases.retain(|database| is_backed_up_whole(database, &patterns));
+        for name in entries.into_keys() {
+            let below = patterns.below(&name);
+            if databases.iter().any(|database| database.has(&name)) {
+                parts.push(folder.join(name));
+            } else if !below.has_matched() {
+                pending.push((folder.join(name), below));
+            }
+        }
+    }
+    parts.sort();
+    Ok(parts)
+}
+
+/// Whether the patterns spare the main file of a database on its first side, or any part if it has no main file.
+fn is_backed_up_whole(database: &Database, patterns: &Patterns<'_>) -> bool {
+    let (files, is_spared) = (&database.sides[0], |name: &OsString| !patterns.below(name).has_matched());
+    match &files.anchor {
+        Some(main) if database.is_file() => is_spared(main),
+        Some(_) => files.members.iter().any(is_spared),
+        None => false,
+    }
+}
+
 /// What remains of each pattern at some path. An empty one has matched that path, or a folder above it.
 struct Patterns<'a>(BTreeSet<&'a str>);
 
@@ -56,6 +106,17 @@ impl Patterns<'_> {
             }
         }
         Self(remaining)
+    }
+
+    /// The entries that match, and the folders in which something may.
+    fn concerned(&self, entries: &TreeListing, is_volume_root: bool) -> TreeListing {
+        let mut entries = entries.clone();
+        entries.retain(|name, entry| {
+            let (below, is_own) =
+                (self.below(name), is_volume_root && name.to_string_lossy().starts_with(OWN_PREFIX));
+            !is_own && (below.has_matched() || (*entry == TreeEntry::Folder && below.may_match()))
+        });
+        entries
     }
 
     fn has_matched(&self) -> bool {
@@ -97,14 +158,11 @@ impl<'a> ExcludedSearch<'a> {
         let Visit { folder, patterns, is_in_database } = visit;
         let (mut aside, mut in_use) = (&self.aside, &self.in_use);
         let mut sides = [CopySide::read(&mut aside, folder)?, CopySide::read(&mut in_use, folder)?];
-        let is_own =
-            |name: &OsStr| folder.as_os_str().is_empty() && name.to_string_lossy().starts_with(OWN_PREFIX);
-        let mut entries = sides[0].entries.clone();
-        entries.retain(|name, entry| {
-            let below = patterns.below(name);
-            !is_own(name) && (below.has_matched() || (*entry == TreeEntry::Folder && below.may_match()))
-        });
+        let mut entries = patterns.concerned(&sides[0].entries, folder.as_os_str().is_empty());
         let databases = databases_among(&mut sides, entries.keys().map(OsString::as_os_str))?;
+        for database in databases.iter().filter(|it| is_backed_up_whole(it, patterns)) {
+            entries.retain(|name, _| !database.has(name));
+        }
         let staying = Vec::from_iter(databases.iter().filter(|it| !can_move_whole(it, patterns)));
 
         let mut moving = Vec::new();
@@ -225,23 +283,42 @@ mod tests {
         let postgres = "pg/PG_VERSION pg/global/pg_control pg/base/1/2 pg/pg_wal/1";
         for (present, restored, patterns, expected, left) in [
             ("a.db a.db-wal", "other", "box/a.db*", "now now", ""),
-            ("a.db a.db-wal", "a.db", "*/**/*-wal", "then -", "a.db-wal"),
+            ("a.db a.db-wal", "a.db", "*/**/*-wal", "then -", ""),
             ("a.db a.db-wal", "a.db-wal", "box/a.db", "- then", "a.db"),
             ("a.db a.db-wal", "a.db", "box/a.db*", "then -", "a.db a.db-wal"),
             (postgres, "other", "box/pg/*", "now now now now", ""),
-            (
-                postgres,
-                "pg/PG_VERSION pg/global/pg_control",
-                "box/pg/pg_wal/*",
-                "then then - -",
-                "pg/pg_wal/1",
-            ),
+            (postgres, "pg/PG_VERSION pg/global/pg_control", "box/pg/pg_wal/*", "then then - -", ""),
         ] {
             let dir = volume(present, restored);
             exchange(dir.path(), 1, 0, Path::new("")).unwrap();
             let left = Vec::from_iter(left.split_whitespace().map(PathBuf::from));
             assert_eq!(put_back(dir.path(), patterns), left, "{patterns}");
             assert_eq!(times(dir.path(), present), expected, "{patterns}");
+        }
+    }
+
+    #[test]
+    fn a_backup_leaves_a_database_out_whole_or_not_at_all() {
+        let dir = tempfile::tempdir().unwrap();
+        let files = "app.log a.db a.db-wal level/CURRENT level/MANIFEST-000002 level/000003.log level/debug.log \
+                     my/ibdata1 my/ib_logfile0 pg/PG_VERSION pg/base/1/2 pg/pg_wal/1";
+        write(&dir.path().join("box"), files, "now");
+        for (pattern, kept) in [
+            ("*/**/*.log", "level/000003.log pg/base pg/pg_wal"),
+            ("box/*-wal", "a.db-wal"),
+            ("box/my/*log*", "my/ib_logfile0"),
+            ("box/level/C*", "level/CURRENT"),
+            ("box/pg/pg_wal/*", "pg/pg_wal"),
+            ("box/a.db*", ""),
+            ("box/level/*", ""),
+            ("*/pg", ""),
+        ] {
+            let kept = Vec::from_iter(kept.split_whitespace().map(|path| Path::new("box").join(path)));
+            assert_eq!(
+                parts_of_kept_databases(dir.path(), &[pattern.to_owned()]).unwrap(),
+                kept,
+                "{pattern}"
+            );
         }
     }
 }

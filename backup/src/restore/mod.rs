@@ -29,6 +29,7 @@ pub use backed_up_databases::{DatabaseAtPath, NamedDatabase, database_owning, le
 pub use claim::FolderClaim;
 pub use contents::{Contents, ListedSize, NeededSpace};
 pub use damage::{Damage, DamagedFiles};
+pub(crate) use excluded::parts_of_kept_databases;
 pub use excluded::put_back_excluded;
 pub use free_space::{NotEnoughSpace, check_space, free_for_restore, free_for_test_restore};
 pub use mail_uids::{PresentMail, prepare_mailboxes, renew_mailboxes};
