@@ -87,6 +87,8 @@ crate::open_enum! {
         IngressLimited = "ingress-limited",
         Network = "network",
         Heat = "heat",
+        /// The price of power can't be read, or is in doubt.
+        Price = "price",
         HomeAssistant = "home-assistant",
         PortBlocked = "port-blocked",
         /// With `router: forward`, the router does not forward a port, or that can't help.
@@ -153,6 +155,11 @@ crate::open_enum! {
 }
 
 impl ProblemCode {
+    /// The code for a thermostat's trouble, by its words or its name.
+    pub fn of_thermostat(trouble: &str) -> Self {
+        if trouble.contains(crate::spec::units::PRICE_KEY) { Self::Price } else { Self::Heat }
+    }
+
     pub fn severity(&self) -> Severity {
         use ProblemCode::*;
         match self {
@@ -194,5 +201,17 @@ impl ProblemCode {
             | RadiatorStillOff => Severity::Notice,
             _ => Severity::Warning,
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_trouble_with_the_price_is_none_with_the_heat() {
+        let codes =
+            ["`energy.price`: its list has no price", "`outdoor`: no answer"].map(ProblemCode::of_thermostat);
+        assert_eq!(codes, [ProblemCode::Price, ProblemCode::Heat]);
     }
 }

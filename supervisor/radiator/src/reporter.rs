@@ -89,8 +89,9 @@ fn draw(node: NodeId, found: &Observed, state: &State, climate: Measurements) ->
         own_volumes::warnings(found, state).into_iter().map(|text| own(ProblemCode::FilesKept, text)),
     );
     problems.extend(loose_data::problems(found, state, node));
-    problems.extend(climate.troubles.into_iter().map(|text| own(ProblemCode::Heat, text)));
-    let in_progress = |text| Problem { severity: Severity::Notice, ..own(ProblemCode::Heat, text) };
+    let of_thermostat = |text: String| own(ProblemCode::of_thermostat(&text), text);
+    problems.extend(climate.troubles.into_iter().map(of_thermostat));
+    let in_progress = |text| Problem { severity: Severity::Notice, ..of_thermostat(text) };
     problems.extend(climate.awaited.into_iter().map(in_progress));
     let unagreed_images: BTreeMap<ServiceName, String> =
         declared().filter_map(|s| Some((s.clone(), unagreed_image(found, state, s)?))).collect();

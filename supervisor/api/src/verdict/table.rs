@@ -132,6 +132,9 @@ table! {
     Heat: "{} may not be heated properly", "Chauffage à vérifier : {}", "{} wird vielleicht falsch geheizt",
         "The temperature there may not follow its target.",
         "fix what the details name. For a sensor or a plug, check the battery and the connection, then run `thermidor sensor test {}`";
+    Price: "{} lacks a reliable price of power", "Prix de l’électricité à vérifier : {}", "{} fehlt ein verlässlicher Strompreis",
+        "It still heats, but may miss the cheap hours, and costs may be wrong.",
+        "fix what the details name, then run `thermidor sensor test {}`";
     HeaterUnwatched: "A heater is not under control", "Un chauffage n’est plus contrôlé", "Eine Heizung wird nicht mehr geregelt",
         "Its radiator does not answer, so the room may get too warm or too cold.",
         "check the heater in that room, and switch its radiator on";

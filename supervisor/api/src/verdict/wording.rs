@@ -49,6 +49,7 @@ pub(super) fn complete(problem: &mut Problem) {
             | FloatingAddressMissing
             | FolderAwaited
             | Heat
+            | Price
             | Jobs
             | Page
             | Unclassified

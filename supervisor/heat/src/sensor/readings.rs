@@ -110,7 +110,7 @@ impl SensorRole {
             Self::Surplus => "`energy.surplus`",
             Self::Plug => "`element.reports`",
             Self::Meter => "`meter`",
-            Self::Price => "`energy.price`",
+            Self::Price => thermidor_model::spec::units::PRICE_KEY,
         }
     }
 

@@ -122,7 +122,9 @@ fn remedy(problem: &Problem) -> Option<(&'static str, Deed)> {
             ("It’s off on purpose", Deed::Off { radiator: name.parse().ok()?, power_off: true })
         }
         ProblemCode::RadiatorStillOff => ("Switch it on", Deed::On { radiator: name.parse().ok()? }),
-        ProblemCode::Heat => ("Test its sensors", Deed::TestSensors { radiator: name.parse().ok()? }),
+        ProblemCode::Heat | ProblemCode::Price => {
+            ("Test its sensors", Deed::TestSensors { radiator: name.parse().ok()? })
+        }
         ProblemCode::ServiceSilent => ("Restart it", Deed::Restart { service: name.parse().ok()? }),
         ProblemCode::BackupAtRisk => {
             ("Back up now", Deed::BackUp { service: problem.service().and_then(|it| it.parse().ok()) })

@@ -30,6 +30,7 @@ fn has_own_events(code: &ProblemCode) -> bool {
             | ServiceSick
             | PartUnwell
             | Heat
+            | Price
             | HeaterUnwatched
             | BackupAtRisk
             | VolumeDegraded

@@ -29,6 +29,9 @@ pub(super) use units::{of_key as unit_of_key, stated_in as unit_stated_in};
 /// The longest that a price without an end lasts.
 const HOUR_MS: u64 = 3_600_000;
 
+/// A list with a lower mean is more likely that of an exchange than that of a household, euros a kWh.
+const RETAIL_MEAN_MIN: f64 = 0.15;
+
 /// More lists than this are not joined.
 const LISTS_MAX: usize = 16;
 
@@ -86,12 +89,23 @@ pub(super) fn slots(
         if doubts.tax.is_none() && is_wholesale(&fields.price, unit.as_deref()) {
             doubts.tax = Some(format!("these are wholesale prices: {SURCHARGE_HINT}"));
         }
+        if doubts.tax.is_none() && is_too_cheap(&slots) {
+            doubts.tax = Some(format!(
+                "these prices are so low that they seem to lack fees and tax: {SURCHARGE_HINT}"
+            ));
+        }
     }
     match (lists.is_empty(), slots.is_empty()) {
         (true, _) => Ok(None),
         (_, true) => Err(Flaw::Absent("its list has no price".into())),
         _ => Ok(Some(SaidValue { value: SensorValue::Slots(slots), age: None, place, doubts })),
     }
+}
+
+/// A single price says nothing: it may be that of a cheap hour.
+fn is_too_cheap(slots: &[PriceSlot]) -> bool {
+    let sum: f64 = slots.iter().map(|slot| slot.price).sum();
+    slots.len() > 1 && sum < RETAIL_MEAN_MIN * slots.len() as f64
 }
 
 /// Only exchanges count in MWh.

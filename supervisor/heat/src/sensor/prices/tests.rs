@@ -116,3 +116,32 @@ fn the_columns_of_a_message_are_copied_up_to_a_limit() {
     let message = serde_json::json!({ "a": table, "b": table });
     assert_eq!(super::shapes::lists(&[&message], &[]).len(), 1);
 }
+
+#[test]
+fn a_list_that_is_too_cheap_for_a_household_needs_add() {
+    let reader = PayloadReader {
+        quantity: Quantity::Price,
+        path: String::new(),
+        topic: String::new(),
+        conversions: Vec::new(),
+    };
+    for shape in [
+        r#"{"attributes":{"unit_of_measurement":"EUR/kWh","raw_today":[LIST]}}"#,
+        r#"{"result":{"rates":[LIST]}}"#,
+    ] {
+        for (prices, is_doubted) in [([0.08, 0.149], true), ([0.08, 0.3], false)] {
+            let entries = [(12, prices[0]), (13, prices[1])].map(|(hour, price)| {
+                let end = hour + 1;
+                format!(r#"{{"start":"2027-01-01T{hour}:00:00Z","end":"2027-01-01T{end}:00:00Z","value":{price}}}"#)
+            });
+            let text = shape.replace("LIST", &entries.join(","));
+            let doubts = reader.read(text.as_bytes(), 0).unwrap().doubts;
+            assert_eq!(
+                doubts.clone().words(false).is_some_and(|it| it.contains("`add: 0`")),
+                is_doubted,
+                "{text}"
+            );
+            assert_eq!(doubts.words(true), None);
+        }
+    }
+}
