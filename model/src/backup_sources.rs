@@ -125,6 +125,19 @@ impl ServiceSpec {
         as_excluded_path(entry).is_none() || !self.excluded_by(entry).is_empty()
     }
 
+    /// The shared folder in which a path of `exclude:` lies, and that path as the folder's own entry gives it.
+    pub fn excluded_in_shared_folder(&self, entry: &str) -> Option<(&ServiceName, String)> {
+        let (part, path) = as_excluded_path(entry)?;
+        let parts =
+            self.app.as_deref()?.parts.iter().filter(|(name, _)| part.is_none_or(|it| it == name.as_str()));
+        parts.flat_map(|(_, part)| &part.mounts).find_map(|mount| {
+            let MountSource::Shared { folder, at } = &mount.source else { return None };
+            let (inner, rest) =
+                (below(crate::spec::sharing::FOLDER_CONTENT, at)?, below(&clean(&mount.path), &path)?);
+            Some((folder, clean(&format!("/{inner}/{rest}"))))
+        })
+    }
+
     fn wholly_excluded(&self, backup: &BackupSpec) -> Vec<Storage> {
         let all = backup.exclude.iter().flat_map(|entry| self.excluded_by(entry));
         all.filter(|(_, rest)| rest.is_empty()).map(|(storage, _)| storage).collect()
@@ -291,5 +304,26 @@ impl HomeSpec {
             }
         }
         sources
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_path_in_a_shared_folder_is_given_as_the_folder_has_it() {
+        use crate::spec::{PartMount, PartSpec};
+        let folder = ServiceName::new("share").unwrap();
+        let at = format!("{}/sub", crate::spec::sharing::FOLDER_CONTENT);
+        let source = MountSource::Shared { folder: folder.clone(), at };
+        let mounts = vec![PartMount { source, path: "/share".into(), read_only: false }];
+        let mut app = AppSpec::default();
+        app.parts.insert("main".into(), PartSpec { mounts, ..PartSpec::default() });
+        let service =
+            ServiceSpec { app: Some(app.into()), ..crate::testing::mail_on(crate::testing::box_volume()) };
+
+        assert_eq!(service.excluded_in_shared_folder("/share/f"), Some((&folder, "/sub/f".to_owned())));
+        assert_eq!(service.excluded_in_shared_folder("/shared/f"), None);
     }
 }

@@ -288,8 +288,9 @@ impl Update {
                 ),
                 UpdateEnd::StaysNew if self.keeps_data => format!("{service} stays on the new image: {why}"),
                 UpdateEnd::WentBack => format!(
-                    "{service} went back to the version and the data from before its update: {why}. What was \
-                     written while the new version ran is set aside: `thermidor status` says where{again}"
+                    "{service} went back to the version and the data from before its update: {why}. If files were \
+                     written while the new version ran, they are in `.thermidor-before` in its volume, and a warning of \
+                     its own has the full path{again}"
                 ),
                 UpdateEnd::StaysNew if self.awaits_undo() => {
                     format!("{service} stays on the new version: {why}. For up to a day, {undo}")

@@ -142,9 +142,22 @@ fn check_own(service: &ServiceSpec, backup: &BackupSpec, own: &Node, path: &str,
 
     let Some(exclude) = get(own, "exclude") else { return };
     if let Some(entry) = backup.exclude.iter().find(|entry| !service.can_exclude(entry)) {
-        findings
-            .error(exclude.place, format!("`{path}.exclude`: {entry} is in nothing that this entry mounts"))
-            .help("give the path as the container sees it, or only a name, which is left out wherever it is");
+        let (place, hint) = match service.excluded_in_shared_folder(entry) {
+            Some((folder, inner)) if inner == "/" => (
+                format!("the shared folder {folder}"),
+                format!("give the entry of {folder} `backup: none` instead"),
+            ),
+            Some((folder, inner)) => (
+                format!("in the shared folder {folder}, which has its own backup"),
+                format!("give the entry of {folder} `backup: {{ exclude: [ \"{inner}\" ] }}` instead"),
+            ),
+            None => (
+                "in nothing that this entry mounts".to_owned(),
+                "give the path as the container sees it, or only a name, which is left out wherever it is"
+                    .to_owned(),
+            ),
+        };
+        findings.error(exclude.place, format!("`{path}.exclude`: {entry} is {place}")).help(hint);
     } else if service.excludes_everything(backup) {
         findings
             .error(exclude.place, format!("`{path}.exclude` leaves nothing to back up"))

@@ -228,9 +228,13 @@ fn own_factor(node: &Node, path: &str, source: &str, of: SensorUse, findings: &m
     let path = format!("{path}.factor");
     let factor = number(node, &path, "", -1e6..=1e6, findings)?;
     if factor == 0.0 {
-        findings
-            .error(node.place, format!("`{path}` is 0, which makes every reading 0"))
-            .help("leave it out");
+        findings.error(node.place, format!("`{path}` is 0, which makes every reading 0")).help(
+            if of == SensorUse::Power {
+                "write `factor: -1` if the meter is positive while the house buys, else `factor: 1`"
+            } else {
+                "leave it out"
+            },
+        );
         return None;
     }
     if source == "simulated" || of == SensorUse::YesOrNo {

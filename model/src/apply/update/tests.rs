@@ -112,8 +112,8 @@ fn going_back_is_mailed_with_what_it_has_cost() {
     assert_eq!(told.weight, Weight::Mail);
     assert_eq!(
         told.text,
-        "mail went back to the version and the data from before its update: it ends. What was written while the new \
-         version ran is set aside: `thermidor status` says where"
+        "mail went back to the version and the data from before its update: it ends. If files were written while the new \
+         version ran, they are in `.thermidor-before` in its volume, and a warning of its own has the full path"
     );
     assert!(state.has_swapped_since(&agreed("db"), &mail()) && !state.has_swapped_since(&state, &mail()));
 }

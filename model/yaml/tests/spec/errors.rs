@@ -485,3 +485,8 @@ fn the_login_of_a_sensor_is_a_secret() {
     one(&sensor("headers: { a b: c }"), "8:20", &["not a valid name of a header"]);
     one(&sensor("token: secret:a\n        headers: { Authorization: secret:b }"), "9:20", &["has both"]);
 }
+
+#[test]
+fn a_meter_with_a_factor_of_zero_is_told_its_signs() {
+    one(&home("energy: { surplus: { command: [x], factor: 0 } }\n"), "1:44", &["`factor: -1`"]);
+}

@@ -283,6 +283,17 @@ pub(super) fn ensure_lends(state: &State, friend: &HomeName) -> Result<(), Comma
     refusal.map_or(Ok(()), |(why, hint)| Err(CommandError::advised(why, ": ", hint)))
 }
 
+/// What gives a backup to a service that has none.
+fn way_to_a_backup(state: &State, service: &thermidor_model::ServiceName) -> &'static str {
+    match state.spec() {
+        Some(spec) if spec.backup.declined.contains(service) => {
+            "remove its `backup: none` with `thermidor edit`"
+        }
+        Some(spec) if spec.services_with_data().all(|it| it != service) => "it has no data that needs one",
+        _ => "run `thermidor add backup`",
+    }
+}
+
 /// The pairs that a request means, or why there are none.
 fn wanted(
     state: &State,
@@ -300,7 +311,7 @@ fn wanted(
             return Err(CommandError::advised(
                 format!("home.yaml declares no backup of {service}"),
                 ": ",
-                "run `thermidor add backup`",
+                way_to_a_backup(state, service),
             ));
         }
         if state.awaits_first_data(service) {
@@ -360,5 +371,17 @@ mod tests {
 
         let line = list(&home.node).await.unwrap().items.remove(0);
         assert_eq!(line.drilled_ms, Some(line.ended.unwrap().0));
+    }
+
+    #[test]
+    fn a_service_that_has_declined_backups_is_not_sent_to_add_backup() {
+        let (mut state, mail) =
+            (thermidor_model::testing::serving_home(1, 1), thermidor_model::testing::mail());
+        let hint = |state: &State| {
+            wanted(state, Some(&Subject::Service(mail.clone())), None).unwrap_err().hint.unwrap()
+        };
+        assert!(hint(&state).contains("add backup"));
+        state.declared.as_mut().unwrap().spec.backup.declined.insert(mail.clone());
+        assert!(hint(&state).contains("`backup: none`"));
     }
 }
