@@ -14,6 +14,30 @@ use std::net::IpAddr;
 pub const APP_PASSWORDS_MAX: usize = 20;
 /// The shortest password that a person may choose for an account, characters.
 pub const PASSWORD_MIN: usize = 10;
+
+/// Why a password that [`is_guessable`] is refused.
+pub const GUESSABLE_PASSWORD: &str = "the password is among the first that attackers try";
+
+/// Whether a password is a usual word between digits or signs, a run of keys, or made of very few characters.
+pub fn is_guessable(password: &str) -> bool {
+    const WORDS: &str = "password passw0rd p@ssword p@ssw0rd passwort motdepasse qwerty qwertz azerty qwertyuiop \
+                         qwertzuiop azertyuiop admin administrator welcome letmein iloveyou changeme secret test abc \
+                         abcd thermidor";
+    const RUNS: [&str; 5] = [
+        "012345678901234567890",
+        "098765432109876543210",
+        "abcdefghijklmnopqrstuvwxyz",
+        "1q2w3e4r5t6y7u8i9o0p",
+        "1qaz2wsx3edc4rfv",
+    ];
+    const DISTINCT_MIN: usize = 4;
+
+    let lower = password.to_lowercase();
+    let stem = lower.trim_matches(|c: char| !c.is_alphabetic());
+    WORDS.split_ascii_whitespace().any(|word| stem == word || stem == word.repeat(2))
+        || RUNS.iter().any(|run| run.contains(&lower))
+        || std::collections::BTreeSet::from_iter(lower.chars()).len() < DISTINCT_MIN
+}
 /// Length of an app password's label, characters.
 const LABEL_MAX: usize = 40;
 /// A smaller quota is a number without its unit.

@@ -3,7 +3,7 @@
 use super::config_in_force::await_changes;
 use super::daemon_parts::MailParts;
 use thermidor_api::CommandError;
-use thermidor_model::mail::people::PASSWORD_MIN;
+use thermidor_model::mail::people::{GUESSABLE_PASSWORD, PASSWORD_MIN, is_guessable};
 use thermidor_model::mail::removed_accounts::ChangedLogin;
 use thermidor_model::spec::HomeSpec;
 use thermidor_model::{ServiceName, State};
@@ -16,7 +16,7 @@ pub async fn check_declared_logins(
 ) -> Result<(), CommandError> {
     for login in state.changed_mail_logins(new) {
         if let Some(password) = parts.configs.secret(state, login.secret) {
-            ensure_long_enough(&login, &password)?;
+            ensure_strong_enough(&login, &password)?;
         }
         if login.reopens {
             check_reopening(parts, state, &login.service, login.account).await?;
@@ -62,16 +62,17 @@ fn ensure_followed(
     Err(CommandError::new(text).with_hint(hint))
 }
 
-fn ensure_long_enough(login: &ChangedLogin<'_>, password: &str) -> Result<(), CommandError> {
-    if password.chars().count() >= PASSWORD_MIN {
-        return Ok(());
-    }
+fn ensure_strong_enough(login: &ChangedLogin<'_>, password: &str) -> Result<(), CommandError> {
     let (path, secret) = (&login.path, &login.secret.0);
-    Err(CommandError::new(format!(
-        "`{path}`: a password must have at least {PASSWORD_MIN} characters, and the secret {secret} has fewer; nothing \
-         was changed"
-    ))
-    .with_hint(format!("run `thermidor secret set {secret}`, and try again")))
+    let why = if password.chars().count() < PASSWORD_MIN {
+        format!("a password must have at least {PASSWORD_MIN} characters, and the secret {secret} has fewer")
+    } else if is_guessable(password) {
+        GUESSABLE_PASSWORD.to_owned()
+    } else {
+        return Ok(());
+    };
+    Err(CommandError::new(format!("`{path}`: {why}; nothing was changed"))
+        .with_hint(format!("run `thermidor secret set {secret}`, and try again")))
 }
 
 #[cfg(test)]
@@ -96,9 +97,10 @@ mod tests {
         let mut state = joined(1);
         let first = with_marie("mail", "mail/marie");
         let logins = state.changed_mail_logins(&first);
-        let refusal = ensure_long_enough(&logins[0], "sesame").unwrap_err();
+        let refusal = ensure_strong_enough(&logins[0], "sesame").unwrap_err();
         assert!(refusal.text.contains("accounts.marie") && !format!("{refusal:?}").contains("sesame"));
-        ensure_long_enough(&logins[0], &"x".repeat(PASSWORD_MIN)).unwrap();
+        ensure_strong_enough(&logins[0], "password123").unwrap_err();
+        ensure_strong_enough(&logins[0], "thym-sauge").unwrap();
 
         let command = declare(&state, first);
         done(&mut state, command);

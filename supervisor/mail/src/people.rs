@@ -9,7 +9,7 @@ use std::net::IpAddr;
 use thermidor_api::mail::people::{AliasLine, AppPasswordLine, PeopleRequest};
 use thermidor_api::{CommandError, Done, EncodedAnswer};
 use thermidor_model::mail::MailChange;
-use thermidor_model::mail::people::{PASSWORD_MIN, PeopleChange};
+use thermidor_model::mail::people::{GUESSABLE_PASSWORD, PASSWORD_MIN, PeopleChange, is_guessable};
 use thermidor_model::spec::HomeSpec;
 use thermidor_model::state::{MailAccount, Weight};
 use thermidor_model::{Command, ServiceName, State};
@@ -89,6 +89,9 @@ pub(super) async fn change_own_password(
         let why =
             format!("the new password must have {PASSWORD_MIN} to {PASSWORD_MAX} characters, in one line");
         return Err(PasswordRefusal::Unfit(why));
+    }
+    if is_guessable(new) {
+        return Err(PasswordRefusal::Unfit(GUESSABLE_PASSWORD.to_owned()));
     }
     if new == old {
         return Err(PasswordRefusal::Unfit("the new password must differ from the present one".to_owned()));

@@ -49,7 +49,7 @@ fn short_password(home: &ProviderHome) -> Result<()> {
     ensure!(typed.is_err_and(|e| e.to_string().contains("fewer than 10 characters")), "a person may type it");
     ensure!(!home.run(&["mail", "account", "ls"], "")?.contains("lea@"), "the account was added");
 
-    for (command, long_enough) in [(&add[..], "1234567890"), (&["secret", "set", "mail/marie"], PASSWORD)] {
+    for (command, long_enough) in [(&add[..], "thym-sauge"), (&["secret", "set", "mail/marie"], PASSWORD)] {
         let piped = home.run(command, "123456789");
         ensure!(piped.is_err_and(|e| e.to_string().contains("fewer than 10")), "a script may set it");
         home.run(command, long_enough)?;

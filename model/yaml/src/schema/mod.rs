@@ -566,6 +566,8 @@ enum Reminder {
     Heating,
     Failover,
     Apps,
+    Certificate,
+    Dns,
 }
 
 #[derive(JsonSchema)]
@@ -599,4 +601,16 @@ struct Smtp {
     /// `secret:NAME`.
     #[schemars(regex(pattern = "^secret:"))]
     password: Option<String>,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_reminder_can_be_silenced() {
+        let schema = schemars::schema_for!(Reminder);
+        let words = thermidor_model::spec::Reminder::ALL.map(|it| it.word());
+        assert_eq!(schema.get("enum"), Some(&serde_json::json!(words)));
+    }
 }

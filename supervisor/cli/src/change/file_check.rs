@@ -10,6 +10,7 @@ use thermidor_api::CommandError;
 use thermidor_app_data::origins::resolve;
 use thermidor_app_store::quoted;
 use thermidor_model::ServiceName;
+use thermidor_model::heat::omissions::Omission;
 use thermidor_model::spec::app_paths::below;
 use thermidor_model::spec::{AppSpec, Arrival, HomeSpec, Origin, exact_size_text};
 use thermidor_yaml::{
@@ -75,6 +76,15 @@ fn check_home(file: &Path, text: &str) -> Result<(), CommandError> {
         spec.services.iter().filter_map(|(name, service)| Some((name, service.app.as_deref()?)))
     {
         print_differences(name, &differences_of(&spec, name.as_str(), app));
+    }
+
+    let omissions = Omission::all_in(&spec, &Default::default());
+    let mut refusals = Vec::from_iter(omissions.iter().map(|it| format!("{}: {}", it.text(), it.hint())));
+    refusals.extend(crate::heat::time_zone::refusal(None, &spec));
+    if !refusals.is_empty() {
+        refusals.iter().for_each(|words| eprintln!("! {words}"));
+        let name = file.display();
+        return Err(CommandError::new(format!("a home refuses {name}, unless it has these entries already")));
     }
     print_step(&format!("{} has no errors", file.display()));
     Ok(())
@@ -226,5 +236,24 @@ fn ensure_configs_exist(folder: &Path, app: &AppSpec) -> Result<(), CommandError
 fn print_differences(name: &impl std::fmt::Display, differences: &[String]) {
     if !differences.is_empty() {
         print_line(&format!("{name}, compared with Docker Compose:\n  - {}", differences.join("\n  - ")));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn what_apply_refuses_in_any_home_is_an_error() {
+        let dir = tempfile::tempdir().unwrap();
+        for (line, is_valid) in [
+            ("energy: { surplus: { command: [x], factor: 1 } }", true),
+            ("energy: { surplus: { command: [x] } }", false),
+            ("time_zone: CEST", false),
+        ] {
+            let text =
+                format!("home: maison\nradiators: {{ salon: {{ heats: room, power: 250 }} }}\n{line}\n");
+            assert_eq!(check_home(&dir.path().join(HOME_FILE), &text).is_ok(), is_valid, "{line}");
+        }
     }
 }

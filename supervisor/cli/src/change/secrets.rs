@@ -1,7 +1,7 @@
 //! `thermidor secret set` and `secret rm`, with what home.yaml says of that secret.
 
 use crate::console::question::ensure_confirmed;
-use crate::console::secret_input::{ensure_long_enough, read_value};
+use crate::console::secret_input::{ensure_strong_enough, read_value};
 use thermidor_api::{CommandError, client, request};
 use thermidor_host::paths::Paths;
 use thermidor_model::{ServiceName, State};
@@ -10,7 +10,7 @@ pub fn set(paths: &Paths, name: String) -> Result<(), CommandError> {
     let value = read_value(&format!("value of {name}: "))?;
     let state: State = client::ask(paths, request::State)?;
     if state.mail_services().flat_map(|(_, mail)| mail.accounts.values()).any(|own| own.password.0 == name) {
-        ensure_long_enough(&value)?;
+        ensure_strong_enough(&value)?;
     }
     client::ask(paths, request::SetSecret { name: name.clone(), value: Some(value) })?;
     for (service, settings) in state.mail_services() {

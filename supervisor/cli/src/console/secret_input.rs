@@ -4,7 +4,7 @@ use super::question::{can_ask, typed_line};
 use rustix::termios::{LocalModes, OptionalActions, tcgetattr, tcsetattr};
 use std::io::{self, Read};
 use thermidor_api::CommandError;
-use thermidor_model::mail::people::PASSWORD_MIN;
+use thermidor_model::mail::people::{GUESSABLE_PASSWORD, PASSWORD_MIN, is_guessable};
 
 /// Longest value of a secret, bytes: the largest PEM keys fit.
 const SECRET_MAX: u64 = 64 << 10;
@@ -36,20 +36,23 @@ pub fn read_secret(prompt: &str) -> Result<String, CommandError> {
 /// The same for a password that is being chosen: a terminal asks twice.
 pub fn read_new_password(prompt: &str) -> Result<String, CommandError> {
     let password = read_secret(prompt)?;
-    ensure_long_enough(&password)?;
+    ensure_strong_enough(&password)?;
     if can_ask() {
         ensure_typed_again(&password)?;
     }
     Ok(password)
 }
 
-pub fn ensure_long_enough(password: &str) -> Result<(), CommandError> {
-    if password.chars().count() >= PASSWORD_MIN {
+pub fn ensure_strong_enough(password: &str) -> Result<(), CommandError> {
+    let why = if password.chars().count() < PASSWORD_MIN {
+        format!("the password has fewer than {PASSWORD_MIN} characters, so it is easy to guess")
+    } else if is_guessable(password) {
+        GUESSABLE_PASSWORD.to_owned()
+    } else {
         return Ok(());
-    }
-    let why = format!("the password has fewer than {PASSWORD_MIN} characters, so it is easy to guess");
+    };
     Err(CommandError::new(format!("{why}; nothing was changed"))
-        .with_hint("run the command again with a longer one"))
+        .with_hint("run the command again with a better one, such as four unrelated words"))
 }
 
 pub fn ensure_typed_again(password: &str) -> Result<(), CommandError> {
@@ -81,4 +84,19 @@ fn line_without_echo(prompt: &str) -> io::Result<String> {
     tcsetattr(io::stdin(), OptionalActions::Drain, &usual)?;
     eprintln!();
     line
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_password_that_attackers_try_first_is_refused() {
+        for weak in ["short", "password123", "Passw0rd2027!", "1234567890", "azertyuiop", "abababababab"] {
+            ensure_strong_enough(weak).unwrap_err();
+        }
+        for good in ["lavande-et-thym-7", "my password is a heron", "8305917246"] {
+            ensure_strong_enough(good).unwrap();
+        }
+    }
 }

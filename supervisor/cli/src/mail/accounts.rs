@@ -13,7 +13,7 @@ use thermidor_api::status::AccountLine;
 use thermidor_api::{CommandError, client, format, request};
 use thermidor_host::paths::Paths;
 use thermidor_model::mail::addresses::MailAlias;
-use thermidor_model::mail::people::PASSWORD_MIN;
+use thermidor_model::mail::people::{GUESSABLE_PASSWORD, PASSWORD_MIN, is_guessable};
 use thermidor_model::spec::size_bytes;
 use thermidor_model::{ServiceName, State};
 
@@ -239,6 +239,9 @@ pub fn add_from_page(
     }
     if password.chars().count() < PASSWORD_MIN {
         return Err(CommandError::new(format!("the password must have at least {PASSWORD_MIN} characters")));
+    }
+    if is_guessable(&password) {
+        return Err(CommandError::new(GUESSABLE_PASSWORD));
     }
 
     let done = format!("the account {account} was added");

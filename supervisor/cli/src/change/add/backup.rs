@@ -239,8 +239,8 @@ fn tested_text(name: &HomeName, tested: &PreparedPlace) -> String {
     text
 }
 
-/// The text in which the home's `backup:` has `name`, and what it declares. A service's own entry gets the name too,
-/// unless it is an exception: one that leaves out a place of the home's.
+/// The text in which the home's `backup:` has `name`, and what it declares. Beside places of the home, a service's own
+/// `to:` is an exception, and stays. Without them it was the only way to have a backup, and gets the name too.
 fn with_whole_home(
     file: &Path,
     mut text: String,
@@ -271,13 +271,14 @@ fn with_whole_home(
         (spec, text) = checked(grown, &is_inherited, "the top-level `backup:`")?;
     }
 
-    let of_home =
-        Vec::from_iter(old.backup.inherited.iter().flat_map(|it| it.names()).filter(|it| *it != name));
+    if old.backup.inherited.iter().flat_map(|it| it.names()).next().is_some() {
+        return Ok((text, spec));
+    }
     for service in old.services_with_data() {
         let Some(own) = &old.services[service].backup else { continue };
         let is_covered =
             |spec: &HomeSpec| own.names().chain([name]).all(|it| is_backed_up(spec, service, it));
-        if of_home.iter().all(|place| own.names().any(|it| it == *place)) && !is_covered(&spec) {
+        if !is_covered(&spec) {
             let grown = thermidor_yaml::with_backup_to(&text, service.as_str(), name.as_str(), Some(own));
             (spec, text) = checked(grown, &is_covered, &format!("the `backup:` of {service}"))?;
         }
@@ -306,7 +307,7 @@ backup: { to: [ usb ] }
         let (_, spec) = with_whole_home(&folder.path().join("home.yaml"), text.into(), &far, None).unwrap();
         let goes_there =
             ["heir", "alike", "apart"].map(|name| is_backed_up(&spec, &name.parse().unwrap(), &far));
-        assert_eq!(goes_there, [true, true, false]);
+        assert_eq!(goes_there, [true, false, false]);
     }
 
     #[test]

@@ -4,7 +4,7 @@ use super::new_service::FirstLogin;
 use crate::console::question::can_ask;
 use crate::console::secret_input::{ensure_typed_again, read_hidden};
 use thermidor_api::CommandError;
-use thermidor_model::mail::people::PASSWORD_MIN;
+use thermidor_model::mail::people::{PASSWORD_MIN, is_guessable};
 use thermidor_model::state::State;
 
 /// Length of a drawn password, and its letters: none that look alike.
@@ -30,6 +30,7 @@ impl Password {
             match typed.chars().count() {
                 0 => break,
                 1..PASSWORD_MIN => eprintln!("It must have at least {PASSWORD_MIN} characters."),
+                _ if is_guessable(&typed) => eprintln!("It is among the first that attackers try."),
                 _ => return ensure_typed_again(&typed).map(|()| Self::Typed(typed)),
             }
         }

@@ -38,6 +38,7 @@ use thermidor_app_data::context_files::ContextFiles;
 use thermidor_host::paths::Paths;
 use thermidor_model::app_data::needs_import;
 use thermidor_model::base64_bytes::SharedBytes;
+use thermidor_model::place_address::PlaceKind;
 use thermidor_model::spec::{HomeSpec, VolumeSpec};
 use thermidor_model::state::{Role, State};
 use thermidor_model::{RadiatorName, ServiceName, VolumeName};
@@ -114,6 +115,7 @@ pub fn carry_out(
     confirmed: impl FnOnce() -> Result<(), CommandError>,
     applied: impl FnOnce() -> Result<(), CommandError>,
 ) -> Result<(), CommandError> {
+    proposal.difference.refusals.extend(missing_places(proposal.state.spec(), &proposal.spec));
     proposal.show(&[]);
     proposal.warn_of_firewall(paths);
     let updates = proposal.changed_images(images)?;
@@ -588,6 +590,23 @@ fn compared(
     difference.refusals.extend(new.backup_refusals(state));
     difference.refusals.extend(new.unknown_place_refusals(state));
     difference
+}
+
+/// Refuses new addresses of folders that do not exist. `add backup` creates its folder, and so does not ask here.
+fn missing_places(old: Option<&HomeSpec>, new: &HomeSpec) -> Vec<String> {
+    let missing = new.backup_places.iter().filter(|(name, place)| {
+        let known = old.and_then(|old| old.backup_places.get(*name));
+        known.is_none_or(|known| known.address != place.address)
+            && matches!(place.address.kind(), PlaceKind::Folder(path) if !Path::new(path).is_dir())
+    });
+    let refusals = missing.map(|(name, place)| {
+        format!(
+            "`backup_places.{name}`: this machine has no folder {}. Correct the address, mount the disk, or apply this \
+             on the radiator that has it",
+            place.address
+        )
+    });
+    refusals.collect()
 }
 
 /// Volumes that are new or to grow, and would be larger than the disk of every radiator.

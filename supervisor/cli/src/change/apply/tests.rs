@@ -105,3 +105,20 @@ fn a_change_of_stores_is_in_the_plan() {
     thermidor_yaml::compare_stores("stores: [ a, b ]", "home: maison", &mut plan);
     assert_eq!(plan.to_string(), "~ stores: a, b -> the default store\n");
 }
+
+#[test]
+fn a_place_that_does_not_exist_is_refused_unless_its_address_is_unchanged() {
+    let dir = tempfile::tempdir().unwrap();
+    let with_place = |folder: &str| {
+        let text = format!(
+            "home: maison\nradiators: {{ salon: {{ heats: room, power: 250 }} }}\n\
+             backup_places: {{ usb: {{ address: {}{folder} }} }}\n",
+            dir.path().display()
+        );
+        super::validate(&dir.path().join("home.yaml"), &text).unwrap().0
+    };
+    let (there, gone) = (with_place(""), with_place("/nope"));
+    let refusals = [(None, &there), (None, &gone), (Some(&there), &gone), (Some(&gone), &gone)]
+        .map(|(old, new)| super::missing_places(old, new).len());
+    assert_eq!(refusals, [0, 1, 1, 0]);
+}
