@@ -120,6 +120,7 @@ fn home_assistant_finds_and_steers_a_home_whose_broker_and_radiator_fail() {
     prints(&home, &["mode"], "holiday until ");
     home.apply(&yaml(&["salon"], false)).unwrap();
     shows(&broker, SUMMER, "");
+    shows(&broker, &topic("salon/availability"), "");
 }
 
 #[test]

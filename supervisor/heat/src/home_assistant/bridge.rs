@@ -138,8 +138,8 @@ impl AssistantBridge {
                     changed?;
                     let state = states.borrow();
                     if AssistantSettings::of(&state, self.node.id()).as_ref() != Some(&self.settings) {
-                        if is_withdrawn(&state) && self.speaks_for_home() == Some(true) {
-                            publish(&self.broker, &mut RetainedPayloads::new(), self.inventory.withdraw());
+                        if is_withdrawn(&state) {
+                            self.withdraw();
                         }
                         return Ok(());
                     }
@@ -179,6 +179,17 @@ impl AssistantBridge {
         let leader = self.node.leadership().borrow().leader?;
         let role = self.node.state().borrow().members.get(&leader).map(|member| member.role);
         Some(leader == self.node.id() || role == Some(Role::Witness))
+    }
+
+    /// Deletes what the broker retains. Each radiator does so for itself too: it may have spoken after the leader.
+    fn withdraw(&self) {
+        let own = states::OF_RADIATOR.map(|what| (self.own.state(what), String::new()));
+        let mut deletions = RetainedPayloads::from_iter(own);
+        if self.speaks_for_home() == Some(true) {
+            deletions.extend(self.inventory.withdraw());
+        }
+        publish(&self.broker, &mut RetainedPayloads::new(), deletions);
+        self.broker.revoke_will();
     }
 
     fn forget_sent(&mut self) {

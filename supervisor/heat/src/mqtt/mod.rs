@@ -11,6 +11,8 @@ use rumqttc::{Publish, QoS};
 use serde::{Deserialize, Serialize};
 use session::{ANSWER_WITHIN, Outgoing, Session, Subscriber};
 use std::fmt;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use thermidor_model::spec::{MqttSpec, SecretName};
 use tokio::sync::{mpsc, oneshot, watch};
 
@@ -37,6 +39,7 @@ pub struct Broker {
     subscribers: mpsc::UnboundedSender<Subscriber>,
     outgoing: mpsc::Sender<Outgoing>,
     link: watch::Receiver<Link>,
+    is_will_revoked: Arc<AtomicBool>,
 }
 
 impl Broker {
@@ -47,8 +50,16 @@ impl Broker {
         let (outgoing, queue) = mpsc::channel(QUEUE_MAX);
         let (tell, link) = watch::channel(Link::Connecting);
         let id = format!("{name}-{:08x}", rand::random::<u32>());
-        tokio::spawn(Session::new(new_subscribers, queue, tell).run(login, id, will));
-        Self { subscribers, outgoing, link }
+        let is_will_revoked = Arc::new(AtomicBool::new(false));
+        tokio::spawn(
+            Session::new(new_subscribers, queue, tell, is_will_revoked.clone()).run(login, id, will),
+        );
+        Self { subscribers, outgoing, link, is_will_revoked }
+    }
+
+    /// The broker will not publish the will when the last clone is dropped.
+    pub fn revoke_will(&self) {
+        self.is_will_revoked.store(true, Ordering::SeqCst);
     }
 
     /// The messages of a topic, which may have wildcards, over all connections. Each connection brings the retained ones

@@ -6,6 +6,8 @@ use super::wire::{Incoming, KEEP_ALIVE, LinkError, Wire};
 use rumqttc::{Packet, Publish, QoS, Subscribe, SubscribeReasonCode, Unsubscribe};
 use std::collections::BTreeMap;
 use std::io;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use thermidor_host::ticks::within;
 use thermidor_model::Backoff;
@@ -34,6 +36,7 @@ pub(super) struct Session {
     new_subscribers: mpsc::UnboundedReceiver<Subscriber>,
     queue: mpsc::Receiver<Outgoing>,
     link: watch::Sender<Link>,
+    is_will_revoked: Arc<AtomicBool>,
     subscribers: Vec<Subscriber>,
     connection: u64,
     packet_id: u16,
@@ -44,8 +47,17 @@ impl Session {
         new_subscribers: mpsc::UnboundedReceiver<Subscriber>,
         queue: mpsc::Receiver<Outgoing>,
         link: watch::Sender<Link>,
+        is_will_revoked: Arc<AtomicBool>,
     ) -> Self {
-        Self { new_subscribers, queue, link, subscribers: Vec::new(), connection: 0, packet_id: 0 }
+        Self {
+            new_subscribers,
+            queue,
+            link,
+            is_will_revoked,
+            subscribers: Vec::new(),
+            connection: 0,
+            packet_id: 0,
+        }
     }
 
     /// Runs until the last handle is dropped.
@@ -157,6 +169,9 @@ impl Session {
                 ping_at = within(KEEP_ALIVE);
                 answer_by = answer_by.or(Some(within(ANSWER_WITHIN)));
             }
+        }
+        if self.is_will_revoked.load(Ordering::SeqCst) {
+            in_time(wire.send(Packet::Disconnect)).await?;
         }
         if !matches!(timeout(ANSWER_WITHIN, wire.close()).await, Ok(Ok(()))) {
             tracing::debug!("the MQTT broker may not have got the last messages");

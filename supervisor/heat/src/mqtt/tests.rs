@@ -147,3 +147,24 @@ async fn talk(login: Login) {
     assert_eq!(next(&mut messages).await.payload.len(), long.len());
     assert_eq!(next(&mut messages).await.payload, "gone");
 }
+
+#[tokio::test]
+async fn mosquitto_publishes_no_will_that_was_revoked() {
+    let server = Mosquitto::on_loopback(Some(("ada", "right"))).unwrap();
+    let watcher = Broker::connect(Login::at(&server), "test", None);
+    let mut messages = watcher.subscribe("state");
+    watcher.deliver("ready", "", false).await.unwrap();
+    let will = Will { topic: "state".into(), payload: "gone".into(), retain: true };
+    let speaker = Broker::connect(Login::at(&server), "test", Some(will));
+    speaker.deliver("state", "here", false).await.unwrap();
+
+    let mut link = speaker.link();
+    speaker.revoke_will();
+    drop(speaker);
+    // The session ends once the broker has closed the connection.
+    while link.changed().await.is_ok() {}
+    watcher.deliver("state", "later", false).await.unwrap();
+    for expected in ["here", "later"] {
+        assert_eq!(next(&mut messages).await.payload, expected);
+    }
+}
