@@ -10,7 +10,7 @@ use thermidor_api::CommandError;
 use thermidor_app_data::origins::resolve;
 use thermidor_app_store::quoted;
 use thermidor_model::ServiceName;
-use thermidor_model::heat::omissions::Omission;
+use thermidor_model::heat::Omission;
 use thermidor_model::spec::app_paths::below;
 use thermidor_model::spec::{AppSpec, Arrival, HomeSpec, Origin, exact_size_text};
 use thermidor_yaml::{
