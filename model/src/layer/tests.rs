@@ -2,12 +2,11 @@
 
 use super::*;
 use crate::Command;
-use crate::testing::{done, mail, serving_home};
+use crate::testing::{box_volume, done, mail, mail_on, serving_home};
 
 /// `mail` is a service without a recipe, in epoch 9.
 fn home() -> State {
     let mut state = serving_home(3, 1);
-    state.declared.as_mut().unwrap().spec.services.get_mut(&mail()).unwrap().recipe = None;
     state.services.get_mut(&mail()).unwrap().epoch = 9;
     state
 }
@@ -41,9 +40,11 @@ fn a_layer_is_outdated_once_its_service_has_run_elsewhere() {
 
 #[test]
 fn a_recipe_has_no_layer_to_look_after() {
-    let state = serving_home(3, 1);
-    assert!(state.declared_service(&mail()).unwrap().recipe.is_some());
-    assert!(!state.is_new_run(&mail(), 1, 1));
+    let mut state = home();
+    state.declared.as_mut().unwrap().spec.services.insert(mail(), mail_on(box_volume()));
+    state.last_runs.insert(mail(), LastRun { radiator: 2, since_epoch: 1, former_epoch: 0 });
+    assert_eq!(state.layer_rules(&mail(), 1).outdated_before, 0);
+    assert!(!state.is_new_run(&mail(), 1, 2));
     assert!(!state.layer_rules(&mail(), 2).keeps(Path::new("/etc/passwd")));
 }
 

@@ -79,8 +79,10 @@ impl Carry {
         let aside = &mut self.aside;
         let carried = std::mem::take(&mut aside.carried);
         for bind in &self.binds {
-            // Whoever mounts the very file has provided it.
-            aside.data.remove(&bind.path);
+            // Whoever mounts a file in its place has provided it. A source that is missing becomes a folder.
+            if aside.data.contains(&bind.path) && bind.source().is_file() {
+                aside.data.remove(&bind.path);
+            }
             if !carried.contains(&bind.path) {
                 continue;
             }
@@ -118,16 +120,21 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let (volume, outside) = (dir.path().join("volume"), dir.path().join("outside"));
         let mut aside = SetAside::new(dir.path().join("wiki/web"), "wiki".parse().unwrap(), 3);
-        aside.data = ["/app/data/2027/db", "/app/own/notes", "/etc/app.conf"].map(String::from).into();
+        aside.data = ["/app/data/2027/db", "/app/own/notes", "/etc/app.conf", "/etc/other.conf"]
+            .map(String::from)
+            .into();
         aside.awaits_start = true;
         aside.data.iter().for_each(|file| write(&aside.path_of(file), "old"));
         fs::set_permissions(aside.path_of("/app/data"), fs::Permissions::from_mode(0o750)).unwrap();
         write(&volume.join("own/notes"), "given");
         write(&volume.join("conf"), "given");
-        let binds =
-            [("/app/data", "data"), ("/app/own", "own"), ("/etc/app.conf", "conf")].map(|(path, at)| {
-                BindMount { subpath: Some(at.into()), ..BindMount::plain(&volume, path, false) }
-            });
+        let binds = [
+            ("/app/data", "data"),
+            ("/app/own", "own"),
+            ("/etc/app.conf", "conf"),
+            ("/etc/other.conf", "own"),
+        ]
+        .map(|(path, at)| BindMount { subpath: Some(at.into()), ..BindMount::plain(&volume, path, false) });
         let stored = || SetAside::all_in(&dir.path().join("wiki")).unwrap().remove(0);
 
         // The image fills the folder, with a link where the data belongs, and the daemon ends.
@@ -146,7 +153,7 @@ mod tests {
         assert_eq!(fs::read_dir(&outside).unwrap().count(), 0);
         assert_eq!(
             (stored().awaits_start, Vec::from_iter(stored().data)),
-            (false, vec!["/app/own/notes".into()])
+            (false, vec!["/app/own/notes".into(), "/etc/other.conf".into()])
         );
     }
 }

@@ -30,7 +30,7 @@ pub struct LooseData {
     pub part: Option<PartName>,
     /// One of its files.
     pub file: String,
-    /// Where a volume would keep it; `None`: it lies among files of the image, or the container does not run.
+    /// Where a volume would keep it; `None`: it lies among files of the image.
     pub folder: Option<String>,
 }
 
@@ -114,21 +114,37 @@ fn check(
         record.judge(&entries, LayerEntry::changed_ms);
         record.judge_start(&entries, container, now);
     }
-    record.write(file)?;
 
+    let data = loose_data(&record, container.part(), rules, view.as_ref());
+    record.folders = data.iter().map(|one| (one.file.clone(), one.folder.clone())).collect();
+    record.write(file)?;
+    Ok(Some(LayerFindings { data, has_started_slowly: record.has_started_slowly, is_unknown: false }))
+}
+
+/// One example for each place that needs a volume.
+fn loose_data(
+    record: &LayerRecord,
+    part: Option<PartName>,
+    rules: &LayerRules,
+    view: Option<&ContainerView>,
+) -> Vec<LooseData> {
     let mut data: Vec<LooseData> = Vec::new();
     for file in record.data.iter().filter(|file| rules.keeps(Path::new(file))) {
-        let is_covered =
-            data.iter().filter_map(|it| it.folder.as_ref()).any(|it| Path::new(file).starts_with(it));
+        let path = Path::new(file);
+        let is_covered = data.iter().filter_map(|it| it.folder.as_ref()).any(|it| path.starts_with(it));
         if is_covered || data.len() == EXAMPLES_MAX {
             continue;
         }
-        let folder =
-            view.as_ref().and_then(|view| folder_to_mount(Path::new(file), |it| view.has_image_files(it)));
-        let folder = folder.map(|folder| folder.to_string_lossy().into_owned());
-        data.push(LooseData { part: container.part(), file: file.clone(), folder });
+
+        let text = |folder: &Path| folder.to_string_lossy().into_owned();
+        let folder = match (view, record.folders.get(file)) {
+            (Some(view), _) => folder_to_mount(path, |it| view.has_image_files(it)).map(text),
+            (None, Some(known)) => known.clone(),
+            (None, None) => folder_to_mount(path, |it| Some(it) != path.parent()).map(text),
+        };
+        data.push(LooseData { part: part.clone(), file: file.clone(), folder });
     }
-    Ok(Some(LayerFindings { data, has_started_slowly: record.has_started_slowly, is_unknown: false }))
+    data
 }
 
 /// The files of a running container as it sees them, without its mounts.
@@ -188,6 +204,18 @@ mod tests {
     use super::*;
     use std::fs::{self, File};
     use std::time::UNIX_EPOCH;
+
+    #[test]
+    fn a_stopped_container_gets_the_advice_that_it_got_while_it_ran() {
+        let mut record = LayerRecord::default();
+        record.data =
+            ["/app/data/2027/photo", "/app/data/db", "/app/settings", "/srv/new/db"].map(String::from).into();
+        record.folders.insert("/app/data/2027/photo".into(), Some("/app/data".into()));
+        record.folders.insert("/app/settings".into(), None);
+        let data = loose_data(&record, None, &LayerRules::default(), None);
+        let folders = Vec::from_iter(data.iter().map(|one| one.folder.as_deref()));
+        assert_eq!(folders, [Some("/app/data"), None, Some("/srv/new")]);
+    }
 
     #[test]
     fn a_view_leaves_out_mounts_and_knows_the_files_of_the_image() {

@@ -5,7 +5,7 @@ use crate::docker::Engine;
 use crate::docker::inspect::Inspected;
 use procfs::process::MountInfo;
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -47,6 +47,8 @@ pub(super) struct LayerRecord {
     starts: StartWindows,
     /// Examples of its data. A file stays here for as long as it exists, also if a later start writes to it.
     pub data: BTreeSet<String>,
+    /// Where a volume would keep each of the first examples. Only a running container shows that.
+    pub folders: BTreeMap<String, Option<String>>,
     pub has_started_slowly: bool,
 }
 

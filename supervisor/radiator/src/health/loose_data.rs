@@ -140,13 +140,12 @@ mod tests {
     use super::*;
     use thermidor_model::layer::LastRun;
     use thermidor_model::spec::ServiceSpec;
-    use thermidor_model::testing::{mail, serving_home};
+    use thermidor_model::testing::{box_volume, mail, mail_on, serving_home};
     use thermidor_services::docker::{LayerFindings, OwnVolume};
 
     /// `mail` has no recipe, and its container has run on radiator 1.
     fn home() -> (Observed, State) {
-        let mut state = serving_home(3, 1);
-        spec(&mut state).recipe = None;
+        let state = serving_home(3, 1);
         let found =
             ContainerStatus { started_at: Some("08:00".into()), ..ContainerStatus::new(mail(), "1".into()) };
         let mut observed = Observed::default();
@@ -183,7 +182,10 @@ mod tests {
             ("no check yet", |it, _| it.services.edit(&mail()).layers = None, Some(LayerTie::Unchecked)),
             (
                 "a recipe",
-                |it, state| (it.services.edit(&mail()).layers, *state) = (None, serving_home(3, 1)),
+                |it, state| {
+                    it.services.edit(&mail()).layers = None;
+                    *spec(state) = mail_on(box_volume());
+                },
                 None,
             ),
             ("an unmounted VOLUME", |it, _| own_volume(it, "/db"), data()),
