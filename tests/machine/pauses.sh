@@ -59,7 +59,7 @@ ping_it() {
 
 # This kernel's syncfs goes on succeeding after such an error.
 no_reply_after_an_error() {
-  docker exec "$(container)" sh -c 'printf "#!/bin/sh\nread -r line && echo pong\n" >/bin/save'
+  docker exec "$(container)" sh -c 'busybox printf "#!/bin/sh\nread -r line && echo pong\n" >/bin/save'
   soon ping_it
   echo test >"/sys/fs/ext4/$(basename "$(findmnt -no SOURCE $mount | head -1)")/trigger_fs_error"
   ! ping_it || return 1
