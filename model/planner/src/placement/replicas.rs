@@ -8,7 +8,7 @@ use super::{Action, DAY_MS, REPLICA_RETRY_MAX_MS, REPLICA_RETRY_MS};
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use thermidor_model::host_needs::has_needs;
-use thermidor_model::spec::ServiceSpec;
+use thermidor_model::spec::{ServiceSpec, VolumeDriver};
 use thermidor_model::state::Volume;
 use thermidor_model::telemetry::{Readiness, ReplicaState};
 use thermidor_model::{Command, NodeId, ReplicaId, ServiceName, State, VolumeName};
@@ -202,6 +202,10 @@ impl DeclaredVolume<'_> {
 
     /// Whether a replica can count towards `replicas_wanted`.
     fn is_counted(&self, node: NodeId) -> bool {
+        // A folder on another radiator would be empty, and would count as in sync.
+        if self.volume.driver == VolumeDriver::Local && self.volume.epoch > 0 {
+            return true;
+        }
         // Its image stays, because it may have later writes. But it can't become a replica that counts.
         let stays = self.volume.passed_over.get(&node);
         if stays.is_some_and(|other| other.is_later || self.failed_on(node)) {

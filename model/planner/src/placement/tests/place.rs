@@ -1,7 +1,7 @@
 //! `place:` in home.yaml, and what comes of `move` and `off`.
 
 use super::fixture::*;
-use crate::placement::{MoveObstacle, move_obstacle, off_warnings};
+use crate::placement::{Action, MoveObstacle, move_obstacle, off_warnings};
 use thermidor_model::spec::{ElementSpec, HomeSpec, SwitchSpec};
 use thermidor_model::state::Off;
 use thermidor_model::telemetry::{Readiness, ReplicaState};
@@ -182,6 +182,15 @@ fn a_service_with_an_unreplicated_volume_stops_for_a_power_off_and_finds_its_dat
         home.run(40_000);
         assert_eq!((home.active(), &home.state.volumes[&maildir()].replicas), (active, &replicas));
     }
+
+    let mut unplugged = home.observed.clone();
+    unplugged.leader = if node == SALON { BUREAU } else { SALON };
+    unplugged.reports.remove(&node);
+    unplugged.silent_ms.insert(node, 2 * home.state.timing.forget_after_ms);
+    let actions = crate::placement::plan(&home.state, &unplugged, home.now()).actions;
+    let adds_replica = |it: &Action| matches!(it, Action::Propose(Command::AddReplica { .. }));
+    assert!(!actions.iter().any(adds_replica), "an empty folder takes the place of the data: {actions:?}");
+
     home.apply(Command::On { node });
     home.run(5_000);
     assert_eq!(home.active(), Some(node));
