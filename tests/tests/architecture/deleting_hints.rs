@@ -7,7 +7,8 @@ use std::collections::BTreeSet;
 const DELETING: [&str; 5] = ["volume rm", "rm -r`", "--delete-data", "down --volumes", "system prune"];
 
 /// The files that may name them, and why.
-const ALLOWED: [(&str, &str); 12] = [
+const ALLOWED: [(&str, &str); 13] = [
+    ("model/src/apply/members.rs", "it says first how to keep the data"),
     ("supervisor/api/src/status/behind.rs", "it says first how to keep the data of a removed service"),
     ("supervisor/api/src/verdict/table.rs", "it has the usual words of those problems"),
     ("model/src/problem/mod.rs", "it lists the commands that a problem never names"),

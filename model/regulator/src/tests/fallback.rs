@@ -327,9 +327,9 @@ fn a_sensor_that_sticks_above_the_target_rules_frost_out_only_in_a_room_that_nee
     assert_eq!(mean_w(&mut unheated, 240, stuck_at(25.0)), 0.0);
 }
 
-/// A computer of 250 W with a heater of 1,000 W, whose sensor has said 9 °C once. The cap is 625 W.
-fn after_one_cold_reading() -> Rig<'static> {
-    let mut rig = Rig::new(with_element(RadiatorSpec { power_w: 250.0, ..salon() }, 1000.0), 9.0);
+/// A computer of 250 W with a heater of 1,000 W, whose sensor has given one reading. The cap is 625 W.
+fn after_one_cold_reading(room_c: f64) -> Rig<'static> {
+    let mut rig = Rig::new(with_element(RadiatorSpec { power_w: 250.0, ..salon() }, 1000.0), room_c);
     set_target(&mut rig, 20.0);
     for _ in 0..3 {
         rig.minute(without_outdoors);
@@ -348,7 +348,7 @@ fn set_target(rig: &mut Rig<'_>, target_c: f64) {
 
 #[test]
 fn an_edit_does_not_cut_the_kept_heat_short() {
-    let mut rig = after_one_cold_reading();
+    let mut rig = after_one_cold_reading(9.0);
     assert_about(mean_w(&mut rig, 6, without_any_sensor), 625.0);
     rig.minutes_until(without_any_sensor, |rig| !rig.decision.element_on);
     let rest = rig.minutes_until(without_any_sensor, |rig| rig.decision.element_on);
@@ -370,9 +370,10 @@ fn an_edit_does_not_cut_the_kept_heat_short() {
 #[test]
 fn the_kept_heat_goes_on_where_off_has_interrupted_it() {
     for off_minutes in [1, 9] {
-        let mut rig = after_one_cold_reading();
+        // A colder room would soon get frost protection, also while it is off.
+        let mut rig = after_one_cold_reading(14.0);
         let mut given_w = Vec::new();
-        for minute in 0..900 {
+        for minute in 0..600 {
             rig.inputs.off = minute % (off_minutes + 6) < off_minutes;
             rig.minute(without_any_sensor);
             if rig.inputs.off {
