@@ -22,7 +22,7 @@ pub fn set(paths: &Paths, name: String) -> Result<(), CommandError> {
     if let Some(words) = state.spec().and_then(|spec| spec.unused_secret(&name)) {
         eprintln!("{name} is set, but {words}");
     }
-    crate::mail::accounts::await_declared_changes(paths, &state)
+    crate::mail::accounts::await_secret(paths, &state, &name)
 }
 
 /// Names the app passwords that a new password takes with it, by the state before that was set.
@@ -51,8 +51,8 @@ pub fn remove(paths: &Paths, name: String, yes: bool) -> Result<(), CommandError
         eprintln!("{name} is a DKIM key. The home will make another, which needs new DNS records.");
         ensure_confirmed("Delete it?", Some(&format!("`thermidor secret rm {name} --yes` deletes it")))?;
     }
-    client::ask(paths, request::SetSecret { name, value: None })?;
-    crate::mail::accounts::await_declared_changes(paths, &state)
+    client::ask(paths, request::SetSecret { name: name.clone(), value: None })?;
+    crate::mail::accounts::await_secret(paths, &state, &name)
 }
 
 /// What happens without a secret. `users` are the keys of home.yaml that refer to it.

@@ -106,7 +106,18 @@ fn await_changes(paths: &Paths, service: &ServiceName) -> Result<(), CommandErro
     Ok(())
 }
 
-/// The same after a change of home.yaml or of a secret, for the services whose people it has changed.
+/// The same after a secret was set or removed, for the services that have it as a password. It goes by the state from
+/// `before`, since this member may not have applied the change yet.
+pub fn await_secret(paths: &Paths, before: &State, secret: &str) -> Result<(), CommandError> {
+    for (service, settings) in before.mail_services() {
+        if settings.accounts.values().any(|account| account.password.0 == secret) {
+            client::ask(paths, request::Mail { service: service.clone(), ask: AwaitChanges })?;
+        }
+    }
+    Ok(())
+}
+
+/// The same after a change of home.yaml, for the services whose people it has changed.
 pub fn await_declared_changes(paths: &Paths, before: &State) -> Result<(), CommandError> {
     if before.mail_services().next().is_none() {
         return Ok(());
