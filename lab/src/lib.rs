@@ -72,6 +72,9 @@ pub struct Options {
     pub own_clocks: bool,
     /// Whether the client's machine is the router and the name server of all machines.
     pub routed: bool,
+    /// Whether radiators see only control groups of version 2, also on a computer that uses version 1. They then lack the
+    /// controllers that version 1 has taken, but have the freezer.
+    pub only_cgroup_2: bool,
     /// The program `thermidor-lab`, which the lab starts for its reaper and its clients.
     pub helper: PathBuf,
 }
@@ -94,6 +97,7 @@ impl Options {
             disk_mib: None,
             own_clocks: false,
             routed: false,
+            only_cgroup_2: false,
         }
     }
 
@@ -258,6 +262,7 @@ impl Lab {
             disk_mib: self.options.disk_mib,
             clock: self.clock.clone(),
             routed: self.options.routed,
+            only_cgroup_2: self.options.only_cgroup_2,
         };
         self.radiators.push(Radiator::new(plan, self.switch.clone())?);
         Ok(&self.radiators[self.radiators.len() - 1])

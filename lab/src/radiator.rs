@@ -32,6 +32,11 @@ const RUN: &str = "/run/thermidor";
 const SYSTEM_PATH: &str = "/usr/sbin:/usr/bin:/sbin:/bin";
 /// How long an engine may take to start.
 const ENGINE_START: Duration = Duration::from_secs(60);
+/// Leaves a machine only the hierarchy of version 2, at its usual place.
+const ONLY_CGROUP_2: &str = r#"mkdir /run/cgroup
+mount --bind "$(findmnt -n -t cgroup2 -o TARGET | head -1)" /run/cgroup
+umount -R /sys/fs/cgroup
+mount --move /run/cgroup /sys/fs/cgroup"#;
 
 /// A radiator's fixed properties.
 #[derive(Debug)]
@@ -53,6 +58,7 @@ pub(super) struct RadiatorSettings {
     /// The library that gives it its own wall clock.
     pub clock: Option<PathBuf>,
     pub routed: bool,
+    pub only_cgroup_2: bool,
 }
 
 #[derive(Debug)]
@@ -419,6 +425,9 @@ impl Radiator {
              mount --bind {outside}/docker {inside}/docker\n\
              echo '{{}}' >{inside}/daemon.json"
         ))?;
+        if plan.only_cgroup_2 {
+            machine.script(ONLY_CGROUP_2)?;
+        }
         self.parts.switch.plug(plan.port, &machine)?;
         if plan.routed {
             machine.script(&gateway::radiator_script(address(crate::CLIENT)))?;

@@ -28,17 +28,22 @@ pub fn options_with_stand_ins() -> Result<Options> {
 
 /// Forms a home whose first radiator has the examples in `apps/`, beside its home.yaml.
 pub fn form_with_examples(test: &str, radiators: &[&str]) -> Result<Home> {
-    form_with(test, radiators, &[])
+    form_with(test, radiators, &[], options_with_stand_ins()?)
 }
 
 /// The same with long leases, for a test that starts so many containers that it stalls the lab's processors.
 pub fn form_patient_with_examples(test: &str, radiators: &[&str]) -> Result<Home> {
-    form_with(test, radiators, &["--slow=3"])
+    form_with(test, radiators, &["--slow=3"], options_with_stand_ins()?)
 }
 
-fn form_with(test: &str, radiators: &[&str], init: &[&str]) -> Result<Home> {
+/// The same with usual leases, and with control groups of version 2 whatever this computer uses.
+pub fn form_with_cgroup_2(test: &str, radiators: &[&str]) -> Result<Home> {
+    form_with(test, radiators, &[], Options { only_cgroup_2: true, ..options_with_stand_ins()? })
+}
+
+fn form_with(test: &str, radiators: &[&str], init: &[&str], options: Options) -> Result<Home> {
     let name = format!("{test}-{}", std::process::id());
-    let home = Home::new(Lab::new(&name, radiators, options_with_stand_ins()?)?, radiators[0]);
+    let home = Home::new(Lab::new(&name, radiators, options)?, radiators[0]);
     home.form_with(init)?;
     let examples = concat!(env!("CARGO_MANIFEST_DIR"), "/../examples/apps");
     output(Command::new("cp").args(["-r", examples]).arg(in_projects(&home, "")?))?;

@@ -1,5 +1,6 @@
 //! A service whose lease runs out is paused. It goes on where it was, unless another radiator has been given it.
 
+mod cgroup_2;
 mod only_voter;
 mod shop;
 
@@ -60,10 +61,13 @@ fn wait_until_frozen(radiator: &Radiator) -> Result<()> {
 
 #[test]
 fn an_app_goes_on_after_cuts_of_3_40_and_180_seconds() -> Result<()> {
-    let home = shop::form("cuts", &RADIATORS)?;
+    cut_for_3_40_and_180_seconds(&shop::form("cuts", &RADIATORS)?)
+}
+
+fn cut_for_3_40_and_180_seconds(home: &Home) -> Result<()> {
     // The active's link returns last, first and second. With the second link the home has a majority.
     for (outage_s, place, apart_s) in [(3, 2, 1), (40, 0, 10), (180, 1, 15)] {
-        goes_on_after(&home, &format!("cut-{outage_s}"), |active| {
+        goes_on_after(home, &format!("cut-{outage_s}"), |active| {
             Ok(home.lab.reboot_switch(outage_s * SECOND, &order_with(active, place), apart_s * SECOND)?)
         })?;
     }

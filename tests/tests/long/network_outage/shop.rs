@@ -27,13 +27,18 @@ const KEYS: usize = 150;
 
 pub fn form(test: &str, radiators: &[&str]) -> Result<Home> {
     let home = form_with_examples(test, radiators)?;
+    declare(&home)?;
+    Ok(home)
+}
+
+pub fn declare(home: &Home) -> Result<()> {
     let listener = format!("{} {LISTENER_PORT}", switch::address(CLIENT));
     let compose = include_str!("compose.yaml").replace("@LISTENER@", &listener);
-    write_project_file(&home, "shop/compose.yaml", &compose)?;
-    write_project_file(&home, "shop/ticker.py", include_str!("ticker.py"))?;
-    write_project_file(&home, "shop/server.py", include_str!("../../../src/homes/uploads/server.py"))?;
-    declare_apps(&home, &["shop: { compose: ./apps/shop, size: 256m }"])?;
-    Ok(home)
+    write_project_file(home, "shop/compose.yaml", &compose)?;
+    write_project_file(home, "shop/ticker.py", include_str!("ticker.py"))?;
+    write_project_file(home, "shop/server.py", include_str!("../../../src/homes/uploads/server.py"))?;
+    declare_apps(home, &["shop: { compose: ./apps/shop, size: 256m }"])?;
+    Ok(())
 }
 
 /// Waits until the app answers and is in sync everywhere, and returns its radiator.
