@@ -8,6 +8,7 @@ use rtnetlink::packet_route::link::{LinkAttribute, LinkFlags};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::IpAddr;
+use thermidor_host::ip_routes::IpRoute;
 
 /// How long the kernel keeps the address unless its lifetime is renewed, s.
 pub const LIFETIME_S: u32 = 2;
@@ -146,15 +147,26 @@ impl Netlink {
         Ok(found)
     }
 
-    /// Whether the interface with this address has its carrier. DHCP clients remove the address of one that has lost it.
+    /// Whether the interface with this address has its carrier, or that of a default route. The address may be on a cable
+    /// that leads only to one other machine, and loses its carrier when that dies. DHCP clients remove the address of an
+    /// interface that has lost its carrier.
     pub async fn has_carrier(&self, ip: IpAddr) -> Result<bool, AddressError> {
         let addresses = self.addresses().await?;
-        let found = addresses.iter().find(|(_, assigned)| assigned.iter().any(|it| it.ip == ip));
-        let Some((index, _)) = found else { return Ok(false) };
+        let own = addresses.iter().find(|(_, assigned)| assigned.iter().any(|it| it.ip == ip));
+        let mut default_routes = IpRoute::all()
+            .map_err(|e| AddressError::Kernel { what: "read the routes", why: e.to_string() })?;
+        default_routes.retain(|route| route.prefix() == 0);
+        let has_default_route = |attribute: &LinkAttribute| matches!(attribute, LinkAttribute::IfName(name) if default_routes.iter().any(|it| it.interface == *name));
 
-        let mut links = self.handle.link().get().match_index(*index).execute();
-        let link = links.try_next().await.map_err(kernel("read the interface"))?;
-        Ok(link.is_some_and(|link| link.header.flags.contains(LinkFlags::LowerUp)))
+        let mut links = self.handle.link().get().execute();
+        while let Some(link) = links.try_next().await.map_err(kernel("list the interfaces"))? {
+            let is_own = own.is_some_and(|(index, _)| *index == link.header.index);
+            let counts = is_own || link.attributes.iter().any(has_default_route);
+            if counts && link.header.flags.contains(LinkFlags::LowerUp) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     /// Lists the interfaces again only if an address has changed, which costs far less to find out.

@@ -3,7 +3,7 @@
 use super::SECOND;
 use super::shop::{self, APP, Instance, Redis};
 use anyhow::{Result, ensure};
-use thermidor_lab::home::Status;
+use thermidor_lab::home::{Home, Status};
 use thermidor_tests::homes::apps::{
     APP_PATIENCE_S, declare_apps, eventually, wait_for_address_at, wait_until_whole, write_project_file,
 };
@@ -17,6 +17,12 @@ services:
     command: python3 -m http.server 8001
     ports: [ \"8001:8001\" ]
 ";
+
+fn salon_gets_a_second_link(home: &Home) -> Result<()> {
+    let script = "ip link add lan0 type veth peer name router0; ip link set lan0 up; ip link set router0 up
+                  ip addr add 192.0.2.2/24 dev lan0; ip route add default via 192.0.2.1";
+    Ok(home.lab.radiator("salon")?.run("sh", &["-ec", script]).map(drop)?)
+}
 
 #[test]
 fn an_only_voter_that_loses_its_carrier_takes_nothing_from_the_other_radiator() -> Result<()> {
@@ -44,5 +50,11 @@ fn an_only_voter_that_loses_its_carrier_takes_nothing_from_the_other_radiator() 
     redis.has_all_keys()?;
     let after = Instance::on(bureau)?;
     ensure!(after == before, "it was {before:?}, and is {after:?}");
+
+    // The link may also be a cable between the two, beside the voter's link to the house.
+    salon_gets_a_second_link(&home)?;
+    bureau.power_off()?;
+    home.lab.switch_off()?;
+    home.wait(APP_PATIENCE_S, "a failover", |s| s.runs_on(APP) == Some("salon"))?;
     Ok(home.lab.ensure_no_panic()?)
 }
