@@ -195,7 +195,12 @@ async fn execute(context: &Context, request: Request) -> Result<EncodedAnswer, C
             let view = leader.ask_view().await;
             let not_grown = view.map(|leader| leader.undersized_volumes(&state)).unwrap_or_default();
             let declare = Command::Declare { revision_was, text, spec, keep_overrides, not_grown, sealed };
-            reply.with(propose(declare).await?)
+            let done = propose(declare).await?;
+            // The command goes on by this member's state, in which a follower may not have the change yet.
+            if let Err(e) = command_support::current_state(node).await {
+                tracing::warn!("the declaration is accepted, but has not arrived here yet: {}", e.text);
+            }
+            reply.with(done)
         }
         Request::Mail { service, ask } => thermidor_mail::answer(&context.mail(), service, ask).await,
         Request::Update { ask } => context.updates.answer(&state, ask).await,
