@@ -101,7 +101,7 @@ struct Side<'a> {
 
 /// One value for each round.
 #[derive(Default)]
-struct Samples {
+struct TurnResults {
     rates: Vec<f64>,
     flushes_each: Vec<f64>,
 }
@@ -150,7 +150,7 @@ fn measure(ground: &BenchEnvironment) -> Result<Vec<Figure>> {
 
 impl Workload {
     fn figures(&self, sides: [Side<'_>; 3], peer_name: &str) -> Result<Vec<Figure>> {
-        let mut samples: [Samples; 3] = Default::default();
+        let mut samples: [TurnResults; 3] = Default::default();
         for index in rounds()?.flat_map(|round| in_turn(round, [0, 1, 2])) {
             self.take_turn(sides[index], &mut samples[index])?;
         }
@@ -167,7 +167,7 @@ impl Workload {
         Ok(figures)
     }
 
-    fn take_turn(&self, side: Side<'_>, samples: &mut Samples) -> Result<()> {
+    fn take_turn(&self, side: Side<'_>, samples: &mut TurnResults) -> Result<()> {
         let to = side.address()?;
         let standby = side.home.lab.radiator(STANDBY)?;
         let flushes_before = disk_flushes(standby)?;
