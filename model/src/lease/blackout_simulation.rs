@@ -72,7 +72,7 @@ impl Machine {
     }
 }
 
-struct World {
+struct BlackoutWorld {
     cut: Cut,
     now_ms: u64,
     machines: BTreeMap<NodeId, Machine>,
@@ -85,7 +85,7 @@ struct World {
     proposed: Option<NodeId>,
 }
 
-impl World {
+impl BlackoutWorld {
     fn new(cut: Cut) -> Self {
         let timing = Timing::default();
         let machine = |node| Machine {
@@ -211,8 +211,8 @@ impl World {
 }
 
 /// The home a few seconds after the last link has returned.
-fn after(cut: Cut) -> World {
-    let mut world = World::new(cut);
+fn after(cut: Cut) -> BlackoutWorld {
+    let mut world = BlackoutWorld::new(cut);
     while world.now_ms < cut.majority_ms() + cut.last_link_ms + 4_000 {
         world.step();
     }
