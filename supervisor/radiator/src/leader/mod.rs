@@ -73,6 +73,8 @@ struct LeaderMemory {
     since_ns: u64,
     /// The end of the last blackout, or else `since_ns`.
     resumed_ns: u64,
+    /// This is the only voter, and the last round found it without its carrier.
+    is_link_down: bool,
     ledger: GrantedLeases,
     reports: BTreeMap<NodeId, (Report, u64)>,
     known: KnownSince,
@@ -96,6 +98,7 @@ impl LeaderMemory {
         Self {
             since_ns,
             resumed_ns: since_ns,
+            is_link_down: false,
             ledger,
             reports: BTreeMap::new(),
             known: KnownSince::default(),
@@ -281,7 +284,7 @@ impl Leader {
             silent_ms,
             voters: leadership.voters.clone(),
             leading_ms: now.saturating_sub(leadership.since_boottime_ns) / 1_000_000,
-            is_in_grace: connectivity == Connectivity::Grace,
+            is_in_grace: connectivity == Connectivity::Grace || book.is_link_down,
             known: book.known.clone(),
             ..Observed::default()
         };
@@ -349,6 +352,10 @@ impl Leader {
             self.node.read_index().await.map_err(LeaderError::Unproven)?;
             self.book(leadership)?.has_caught_up = true;
         }
+        // In each round, because the kernel may report a lost carrier only just before a lease ends.
+        let is_link_down = leadership.is_only_voter() && self.is_link_down(leadership).await;
+        self.book(leadership)?.is_link_down = is_link_down;
+
         let state: Arc<State> = self.node.state().borrow();
         let (observed, connectivity) = self.observe(leadership)?;
         if !connectivity.may_plan() {

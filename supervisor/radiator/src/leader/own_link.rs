@@ -35,7 +35,7 @@ impl Leader {
         }
     }
 
-    async fn is_link_down(&self, leadership: &Leadership) -> bool {
+    pub(super) async fn is_link_down(&self, leadership: &Leadership) -> bool {
         let leading_ms = boottime_ns().saturating_sub(leadership.since_boottime_ns) / 1_000_000;
         let state = self.node.state().borrow();
         if !misses_a_member(&state, self.node.id(), &self.node.silent_ms(), leading_ms) {
@@ -64,8 +64,31 @@ fn misses_a_member(state: &State, me: NodeId, silent_ms: &BTreeMap<NodeId, u64>,
 
 #[cfg(test)]
 mod tests {
+    use super::super::late_answer_tests::test_leader;
     use super::*;
+    use std::time::Duration;
+    use thermidor_model::lease::Connectivity;
     use thermidor_model::testing::joined;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn the_grace_begins_with_the_round_that_finds_the_link_down_however_recent_the_last_contact() {
+        let dir = tempfile::tempdir().unwrap();
+        let leader = test_leader(dir.path()).await;
+        let leadership = leader.node.leadership().wait_for(Leadership::is_only_voter).await.unwrap().clone();
+        let is_in_grace_when_steady = async || loop {
+            leader.node.note_only_voter_connected(&leadership);
+            if let (observed, Connectivity::Steady) = leader.observe(&leadership).unwrap() {
+                break observed.is_in_grace;
+            }
+            tokio::time::sleep(Duration::from_millis(50)).await;
+        };
+        assert!(!is_in_grace_when_steady().await);
+
+        leader.book(&leadership).unwrap().is_link_down = true;
+        assert!(is_in_grace_when_steady().await);
+        leader.look(&leadership).await.unwrap();
+        assert!(!is_in_grace_when_steady().await, "each round looks at the link again");
+    }
 
     #[test]
     fn a_lost_link_counts_only_while_another_member_may_be_paused() {
