@@ -2,11 +2,12 @@
 //! from the creation on.
 
 use super::{FenceError, check_path, is_empty, kill};
+use rustix::process::Pid;
 use serde::{Deserialize, Serialize};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 use std::{fmt, io};
-use thermidor_host::cgroup::{is_gone, is_monitor};
+use thermidor_host::cgroup::{is_gone, is_monitor, processes};
 
 const ROOT: &str = "/sys/fs/cgroup";
 
@@ -43,6 +44,14 @@ impl FenceTarget {
     /// Whether no process runs there. A missing cgroup is empty.
     pub fn is_empty(&self) -> Result<bool, FenceError> {
         all_empty(&self.cgroups()?)
+    }
+
+    pub fn processes(&self) -> Result<Vec<Pid>, FenceError> {
+        let mut pids = Vec::new();
+        for path in self.cgroups()? {
+            pids.extend(processes(&path).map_err(|source| FenceError::Kernel { path, source })?);
+        }
+        Ok(pids)
     }
 
     /// For each target, whether a process may run there. One walk finds all containers.

@@ -1,6 +1,7 @@
 //! Passes bytes both ways between two streams, half-closed ones included, as far as their [`Checkpoint`]s allow.
 
 use super::checkpoint::{CUT, Checkpoint};
+use super::client_mute::ClientMute;
 use super::connection::ByteStream;
 use super::rare_event::rare_event;
 use super::reply_hold::ReplyHold;
@@ -10,7 +11,7 @@ use super::splice_pipes::SplicePipes;
 use std::future::poll_fn;
 use std::io;
 use std::mem::MaybeUninit;
-use std::pin::Pin;
+use std::pin::{Pin, pin};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::Poll;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, ReadBuf};
@@ -31,8 +32,31 @@ pub enum SessionEnd {
     Cut,
 }
 
+/// The connection to a client, or to the radiator or gateway that has passed it on.
+pub trait ClientStream: AsyncRead + AsyncWrite + Unpin {
+    fn tcp(&self) -> &TcpStream;
+}
+
+impl ClientStream for TcpStream {
+    fn tcp(&self) -> &TcpStream {
+        self
+    }
+}
+
+impl ClientStream for tokio_rustls::server::TlsStream<TcpStream> {
+    fn tcp(&self) -> &TcpStream {
+        self.get_ref().0
+    }
+}
+
+impl ClientStream for tokio_rustls::client::TlsStream<TcpStream> {
+    fn tcp(&self) -> &TcpStream {
+        self.get_ref().0
+    }
+}
+
 /// Copies until both directions are done or the session is cut. `upstream` is a container or a tunnel.
-pub async fn copy_both_ways<C: AsyncRead + AsyncWrite + Unpin>(
+pub async fn copy_both_ways<C: ClientStream>(
     client: &mut C,
     upstream: &mut dyn ByteStream,
     seat: &SessionGuard,
@@ -40,14 +64,19 @@ pub async fn copy_both_ways<C: AsyncRead + AsyncWrite + Unpin>(
 ) -> SessionEnd {
     let hold = ReplyHold::of(shared, seat.lease());
     let [requests, replies] = Checkpoint::both_ways(seat, &shared.leases, hold.as_ref());
+    let mute = ClientMute::of(client.tcp());
     let (client_read, client_write) = tokio::io::split(client);
 
     if let Some(container) = upstream.plain() {
         let (read, write) = container.split();
-        return until_cut(seat, flow(client_read, write, requests), flow(read, client_write, replies)).await;
+        let passing =
+            pin!(until_cut(seat, flow(client_read, write, requests), flow(read, client_write, replies)));
+        return mute.during(seat, &shared.leases, passing).await;
     }
     let (read, write) = tokio::io::split(upstream);
-    until_cut(seat, flow(client_read, write, requests), flow(read, client_write, replies)).await
+    let passing =
+        pin!(until_cut(seat, flow(client_read, write, requests), flow(read, client_write, replies)));
+    mute.during(seat, &shared.leases, passing).await
 }
 
 /// The same between two sockets without TLS, where bulk data is spliced. The caller must close both afterwards: only
@@ -60,13 +89,15 @@ pub async fn splice_both_ways(
 ) -> SessionEnd {
     let hold = ReplyHold::of(shared, seat.lease());
     let [requests, replies] = Checkpoint::both_ways(seat, &shared.leases, hold.as_ref());
+    let mute = ClientMute::of(client);
     let (client_read, client_write) = client.split();
     let (container_read, container_write) = container.split();
 
     let is_half_closed = AtomicBool::new(false);
     let forth = flow_with_pipes(client_read, container_write, &shared.pipes, &is_half_closed, requests);
     let back = flow_with_pipes(container_read, client_write, &shared.pipes, &is_half_closed, replies);
-    until_cut(seat, forth, back).await
+    let passing = pin!(until_cut(seat, forth, back));
+    mute.during(seat, &shared.leases, passing).await
 }
 
 /// The reading half of a stream.

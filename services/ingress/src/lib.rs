@@ -2,12 +2,13 @@
 //! radiator. While there is none, connections are parked, and while its lease is paused they are held. An app's replies
 //! wait until its writes are on the replicas.
 //!
-//! Unsafe code is allowed here in one place: for `IP_PKTINFO`.
+//! Unsafe code is allowed here in two places: for `IP_PKTINFO`, and to mark a socket that TLS has borrowed.
 
 #![deny(unsafe_code)]
 
 mod address_drain;
 mod checkpoint;
+mod client_mute;
 mod client_sharing;
 mod client_sources;
 mod connection;

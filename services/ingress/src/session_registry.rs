@@ -13,7 +13,7 @@ use thermidor_fence::lease_page::{ADDRESS, LeasePage, Standing};
 use thermidor_fence::volume_locks::ServiceVolumes;
 use thermidor_model::ServiceName;
 use thermidor_model::lease::PAUSE_MAX;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, watch};
 use tokio_util::sync::CancellationToken;
 
 /// The standing of what needs no lease of this radiator.
@@ -149,6 +149,8 @@ struct Cut {
     token: CancellationToken,
     /// Wakes the sessions that have found their lease paused.
     resumed: Arc<Notify>,
+    /// As of the last sweep.
+    is_paused: watch::Sender<bool>,
     sessions: usize,
     volumes: Arc<ServiceVolumes>,
 }
@@ -169,6 +171,7 @@ pub struct SessionGuard {
     under: SessionLease,
     token: CancellationToken,
     resumed: Arc<Notify>,
+    is_paused: watch::Receiver<bool>,
     volumes: Arc<ServiceVolumes>,
 }
 
@@ -205,20 +208,27 @@ impl SessionRegistry {
     /// Fails if the service's volumes can't be watched: nothing would end the session when one of them fails.
     pub fn enter(&self, under: SessionLease) -> io::Result<SessionGuard> {
         let volumes = self.volumes_of(&under)?;
-        let (token, resumed, volumes, is_first) = self.with(|cuts| {
+        let (token, resumed, is_paused, volumes, is_first) = self.with(|cuts| {
             let cut = cuts.entry(under.clone()).or_insert_with(|| Cut {
                 token: CancellationToken::new(),
                 resumed: Arc::default(),
+                is_paused: watch::Sender::new(false),
                 sessions: 0,
                 volumes,
             });
             cut.sessions += 1;
-            (cut.token.clone(), cut.resumed.clone(), cut.volumes.clone(), cut.sessions == 1)
+            (
+                cut.token.clone(),
+                cut.resumed.clone(),
+                cut.is_paused.subscribe(),
+                cut.volumes.clone(),
+                cut.sessions == 1,
+            )
         });
         if is_first {
             self.entered.notify_one();
         }
-        Ok(SessionGuard { cuts: self.clone(), under, token, resumed, volumes })
+        Ok(SessionGuard { cuts: self.clone(), under, token, resumed, is_paused, volumes })
     }
 
     /// Returns once a service and epoch without sessions got one since the last call. For one task only.
@@ -246,7 +256,9 @@ impl SessionRegistry {
                     return false;
                 }
 
-                if matches!(standing, Standing::Held { .. }) {
+                let is_paused = matches!(standing, Standing::Paused { .. });
+                cut.is_paused.send_if_modified(|known| std::mem::replace(known, is_paused) != is_paused);
+                if !is_paused {
                     cut.resumed.notify_waiters();
                 }
                 if under.needs_page() {
@@ -284,6 +296,11 @@ impl SessionGuard {
 
     pub fn is_paused(&self, leases: &Leases) -> bool {
         matches!(self.standing(leases), Standing::Paused { .. })
+    }
+
+    /// Follows whether the session is paused.
+    pub fn pauses(&self) -> watch::Receiver<bool> {
+        self.is_paused.clone()
     }
 
     /// Returns once the lease is held again, or has ended.

@@ -193,7 +193,7 @@ fn parse_listing(listing: &[u8]) -> serde_json::Result<(Vec<Value>, Vec<RefusedT
     Ok((table, refused))
 }
 
-async fn nft(arguments: &[&str], input: &str) -> Result<Vec<u8>, FirewallError> {
+pub(super) async fn nft(arguments: &[&str], input: &str) -> Result<Vec<u8>, FirewallError> {
     let failed = |e: io::Error| match e.kind() {
         io::ErrorKind::NotFound => FirewallError::Missing,
         _ => FirewallError::Failed(e.to_string()),

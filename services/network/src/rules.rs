@@ -1,5 +1,6 @@
 //! The firewall's rules as a text for nft: `rules.nft` with the sets of this home.
 
+use super::mute::{MUTE_MARK, muting_rules};
 use super::port_ranges::port_range_texts;
 use super::return_route::CLIENT_MARK;
 use super::subnet::{KernelRoute, Subnet};
@@ -104,6 +105,8 @@ impl FirewallRules {
             .replace("@OUTGOING@", &outgoing.to_string())
             .replace("@APP_RULES@", &self.apps.as_ref().map(AppRules::text).unwrap_or_default())
             .replace("@BRIDGES@", BRIDGES)
+            .replace("@MUTE_MARK@", &format!("{MUTE_MARK:#x}"))
+            .replace("@MUTING@", &muting_rules())
             .replace("@LAN@", &elements(self.lan.iter().map(|bridge| format!("\"{bridge}\""))))
             .replace("@HOME@", &elements(&self.home))
             .replace("@PUBLISHED@", &elements(&self.published))
@@ -157,7 +160,7 @@ mod tests {
     #[test]
     fn only_a_home_with_apps_has_their_rules() {
         let without = FirewallRules::default().text();
-        assert!(!without.contains("app_") && !without.contains("mark"), "{without}");
+        assert!(!without.contains("app_") && !without.contains("ct mark"), "{without}");
         let apps = AppRules {
             bridges: ["br-thm1".to_owned()].into(),
             published_udp: [53, 5000, 5001, 5002].into(),

@@ -2,6 +2,7 @@
 
 use super::*;
 use thermidor_host::clock::boottime_ns;
+use thermidor_network::{Firewall, FirewallRules};
 
 /// Sessions at the active radiator and through a tunnel, whose lease has then been paused.
 async fn paused_sessions() -> (Home, Vec<(TcpStream, TcpStream)>) {
@@ -86,5 +87,51 @@ async fn a_flow_drops_its_datagrams_during_a_pause_and_is_the_same_afterwards() 
         assert_eq!(udp::ask_once(&client, server, "meanwhile").await, None);
         home.radiators[0].lease(4, u64::MAX);
         assert_eq!(udp::ask(&client, server, "after").await, before);
+    }
+}
+
+/// Counts the bytes that arrive until there is a second of silence.
+async fn drain(client: &mut TcpStream) -> usize {
+    let (mut count, mut buffer) = (0, vec![0; 1 << 16]);
+    while let Ok(read) = tokio::time::timeout(Duration::from_secs(1), client.read(&mut buffer)).await {
+        let length = read.unwrap();
+        assert!(length > 0, "the session has ended");
+        count += length;
+    }
+    count
+}
+
+#[tokio::test]
+async fn the_backlog_of_a_slow_client_stays_in_the_kernel_during_a_pause() {
+    floating::leave_the_network();
+    let run_dir = tempfile::tempdir().unwrap();
+    let mut firewall = Firewall::new(run_dir.path());
+    firewall.update(&FirewallRules::default()).await;
+    assert_eq!(firewall.failure(), None);
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let home = Home::new(listener.local_addr().unwrap(), false);
+
+    for is_lost in [false, true] {
+        let mut client = home.connect(1).await;
+        let (mut service, _) = soon("the client", listener.accept()).await.unwrap();
+        let mut sent = 0;
+        while let Ok(written) = tokio::time::timeout(Duration::from_secs(1), service.write(&[7; 4096])).await
+        {
+            sent += written.unwrap();
+        }
+
+        home.radiators[0].lease(4, boottime_ns());
+        tokio::time::sleep(Duration::from_millis(500)).await;
+        let arrived = client.peek(&mut vec![0; sent]).await.unwrap();
+        assert!(arrived < sent);
+        assert_eq!(drain(&mut client).await, arrived);
+
+        if is_lost {
+            home.radiators[0].lease(4, 0);
+            assert_eq!(rest(&mut client).await, (vec![], false));
+        } else {
+            home.radiators[0].lease(4, u64::MAX);
+            soon("the backlog", client.read_exact(&mut vec![0; sent - arrived])).await.unwrap();
+        }
     }
 }

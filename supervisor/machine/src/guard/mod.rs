@@ -3,6 +3,7 @@
 //! system), so that it keeps its leases on a busy machine. A thread apart from all that keeps the services' firewall rules.
 
 mod fence_targets;
+mod mute_keeper;
 mod pause_rules;
 mod protocol;
 mod realtime;

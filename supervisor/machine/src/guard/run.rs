@@ -1,6 +1,7 @@
 //! The guard's owner loop: asks for leases, writes the lease page, pauses and fences.
 
 use super::fence_targets::{FenceRegistry, RegisteredService};
+use super::mute_keeper::{LiveServices, MuteKeeper};
 use super::pause_rules::{LAST_WAIT, PauseWatch};
 use super::protocol::{Call, GuardReply, StatusLease, StatusReply};
 use super::socket::{self, PendingCall};
@@ -126,6 +127,7 @@ where
                 Err(e) => tracing::error!(error = %e, "a request to the leader failed"),
             },
             Some(service) = guard.freezer.next_failure() => guard.end_pause(&LeaseScope::Service(service)),
+            Some(service) = guard.mutes.next_failure() => guard.end_pause(&LeaseScope::Service(service)),
             Some(kept) = guard.keeper.changed() => guard.kept(kept),
             _ = renew.tick(), if !rests => {
                 guard.renew();
@@ -196,6 +198,7 @@ struct Guard {
     /// Services that a thread is killing now.
     killing: std::collections::BTreeSet<ServiceName>,
     freezer: FreezerKeeper,
+    mutes: MuteKeeper,
     /// Set while a lease is paused.
     pause_watch: Option<PauseWatch>,
     keeper: AddressController,
@@ -256,6 +259,7 @@ impl Guard {
         let keeper = AddressController::start(registry.address.clone(), resumed)
             .map_err(GuardError::AddressController)?;
         let freezer = FreezerKeeper::start(&options.run_dir).map_err(GuardError::FreezerKeeper)?;
+        let mutes = MuteKeeper::start(registry.services.keys().cloned());
         let mut guard = Self {
             options,
             holder,
@@ -264,6 +268,7 @@ impl Guard {
             kills: JoinSet::new(),
             killing: Default::default(),
             freezer,
+            mutes,
             pause_watch: None,
             keeper,
             ask_now: true,
@@ -286,6 +291,7 @@ impl Guard {
         self.obey(changes);
         self.end_pauses_if_due();
         self.freezer.set(self.halts());
+        self.mutes.set(self.live_services());
     }
 
     /// The paused rights with their epochs.
@@ -363,6 +369,19 @@ impl Guard {
             Some((service.clone(), (registered.place.clone(), halt)))
         };
         self.registry.services.iter().filter_map(halt).collect()
+    }
+
+    fn live_services(&self) -> LiveServices {
+        let now = boottime_ns();
+        let live = |(service, registered): (&ServiceName, &RegisteredService)| {
+            let is_paused = match self.holder.status(&LeaseScope::Service(service.clone()), now) {
+                LeaseStatus::Held { .. } if !self.killing.contains(service) => false,
+                LeaseStatus::Paused { .. } => true,
+                LeaseStatus::Held { .. } | LeaseStatus::Fencing { .. } | LeaseStatus::None => return None,
+            };
+            Some((service.clone(), (registered.place.clone(), is_paused)))
+        };
+        self.registry.services.iter().filter_map(live).collect()
     }
 
     /// The epoch that is held or paused: what runs in it is not killed.

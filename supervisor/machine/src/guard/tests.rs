@@ -73,6 +73,25 @@ impl Container {
         child
     }
 
+    /// One with a network of its own.
+    async fn with_network(name: &str) -> Self {
+        let cgroup = own_cgroup("freezer", name);
+        std::fs::create_dir(&cgroup).unwrap();
+        let child = Command::new("unshare").args(["--net", "sleep", "600"]).spawn().unwrap();
+        let program = format!("/proc/{}/comm", child.id());
+        let container = Self { cgroup, child };
+        until("its network", async || std::fs::read_to_string(&program).unwrap() == "sleep\n").await;
+        std::fs::write(container.cgroup.join("cgroup.procs"), container.child.id().to_string()).unwrap();
+        container
+    }
+
+    fn is_muted(&self) -> bool {
+        let network = format!("--net=/proc/{}/ns/net", self.child.id());
+        let listed = Command::new("nsenter").args([&network, "nft", "list tables"]).output().unwrap();
+        assert!(listed.status.success(), "{listed:?}");
+        !listed.stdout.is_empty()
+    }
+
     fn restart(&mut self) {
         self.child = Self::start(&self.cgroup);
     }
@@ -545,6 +564,23 @@ async fn a_paused_service_goes_on_in_the_same_epoch_whatever_a_backup_does() {
         assert!(container.runs());
         assert!(guard.script.lock().requests.iter().all(|request| request.returned.is_empty()));
     }
+}
+
+#[tokio::test]
+async fn a_container_is_muted_for_as_long_as_its_pause_lasts_also_across_a_restart_of_the_guard() {
+    let container = Container::with_network("mute").await;
+    let mut guard = Guarded::pausing(&container).await;
+    until("the muting", async || container.is_muted()).await;
+    guard.grants(Some(4));
+    until("its end", async || !container.is_muted()).await;
+
+    guard.grants(None);
+    until("the second muting", async || container.is_muted()).await;
+    guard.end().await;
+    assert!(container.is_muted());
+    guard.grants(Some(4));
+    guard.begin_again().await;
+    until("its end under the next guard", async || !container.is_muted()).await;
 }
 
 #[tokio::test]

@@ -6,7 +6,7 @@ mod shop;
 
 use anyhow::{Context, Result, ensure};
 use shop::{APP, Instance, LISTENER_PORT, Redis, processes, settle, under_uploads};
-use std::io::{ErrorKind, Read};
+use std::io::{ErrorKind, Read, Write};
 use std::net::{Ipv4Addr, TcpListener, TcpStream};
 use std::thread::sleep;
 use std::time::Duration;
@@ -173,7 +173,22 @@ fn drain(connection: &mut TcpStream) -> Result<usize> {
     }
 }
 
-/// The loser is cut off from the other radiators, but not from the client.
+/// The number of bytes that have arrived and are not read yet.
+fn unread(connection: &TcpStream) -> Result<usize> {
+    Ok(rustix::io::ioctl_fionread(connection)?.try_into()?)
+}
+
+/// Waits until the connection's window is full, so that the rest stays in its sender's kernel.
+fn wait_for_backlog(connection: &TcpStream) -> Result<()> {
+    eventually("a backlog", || {
+        let before = unread(connection)?;
+        sleep(SECOND);
+        ensure!(before > 0 && unread(connection)? == before, "its window is not full");
+        Ok(())
+    })
+}
+
+/// The loser is cut off from the other radiators, but not from the client, who reads nothing until after the failover.
 #[test]
 fn an_isolated_loser_sends_and_writes_nothing_and_is_killed_when_it_learns() -> Result<()> {
     let mut home = shop::form("loser", &RADIATORS)?;
@@ -186,6 +201,10 @@ fn an_isolated_loser_sends_and_writes_nothing_and_is_killed_when_it_learns() -> 
     let (mut outgoing, _) = eventually("the app's own connection", || Ok(listener.accept()?))?;
     outgoing.read_exact(&mut [0])?;
     let mut redis = Redis::connect(&home, loser.address())?;
+    let mut download = home.lab.as_client(|| TcpStream::connect((loser.address(), 6379)))??;
+    download.write_all(b"SETRANGE film 20000000 .\r\nGET film\r\n")?;
+    wait_for_backlog(&outgoing)?;
+    wait_for_backlog(&download)?;
     let image = loser.paths()?.volume(APP).join("image");
     let content = || {
         Ok::<_, anyhow::Error>(blake3::Hasher::new().update_reader(std::fs::File::open(&image)?)?.finalize())
@@ -196,7 +215,11 @@ fn an_isolated_loser_sends_and_writes_nothing_and_is_killed_when_it_learns() -> 
         home.wait(APP_PATIENCE_S, "a failover", |s| s.runs_on(APP).is_some_and(|on| on != name)).map(drop)
     })?;
     wait_until_frozen(loser)?;
-    drain(&mut outgoing)?;
+    for (name, connection) in [("the app", &mut outgoing), ("the ingress", &mut download)] {
+        let arrived = unread(connection)?;
+        let late = drain(connection)? - arrived;
+        ensure_kept(late == 0, || format!("two actives: {name} of the loser has sent {late} queued bytes"))?;
+    }
     let written = content()?;
     redis.send("PING")?;
     sleep(5 * SECOND);
@@ -208,7 +231,7 @@ fn an_isolated_loser_sends_and_writes_nothing_and_is_killed_when_it_learns() -> 
         ensure!(processes(loser).is_empty(), "it is still there");
         Ok(())
     })?;
-    let (sent, answer) = (drain(&mut outgoing)?, redis.answer());
+    let (sent, answer) = (drain(&mut outgoing)? + drain(&mut download)?, redis.answer());
     ensure_kept(sent == 0 && answer.is_err(), || {
         format!("two actives: the loser has sent {sent} bytes, and has answered {answer:?}")
     })?;

@@ -1,4 +1,4 @@
-"""Is nearly always in an fsync, and ends at its first error. Meanwhile it sends bytes to HOST PORT, if that listens."""
+"""Is nearly always in an fsync, and ends at its first error. Meanwhile it floods HOST PORT, if that listens."""
 
 import os
 import socket
@@ -13,8 +13,8 @@ def keep_sending(host: str, port: int) -> None:
             with socket.create_connection((host, port), timeout=1) as connection:
                 connection.settimeout(None)
                 while True:
-                    connection.sendall(b".")
-                    time.sleep(0.05)
+                    connection.sendall(b"." * 65536)
+                    time.sleep(0.01)
         except OSError:
             time.sleep(1)
 
