@@ -37,7 +37,8 @@ const SCRATCH_NAMES: [&str; 9] = [
     "__pycache__",
 ];
 
-const SCRATCH_EXTENSIONS: [&str; 4] = ["lock", "log", "pid", "pyc"];
+/// Such files are no sign of data, but may belong to it.
+const INCIDENTAL_EXTENSIONS: [&str; 4] = ["lock", "log", "pid", "pyc"];
 
 /// A volume at one of these folders would hide what later images have there.
 const SYSTEM_FOLDERS: [&str; 13] = [
@@ -66,7 +67,14 @@ const WINDOWS_MAX: usize = 64;
 pub fn is_scratch(path: &Path) -> bool {
     SCRATCH_FOLDERS.iter().any(|folder| path.starts_with(folder))
         || path.iter().any(|name| SCRATCH_NAMES.iter().any(|known| name == *known))
-        || path.extension().is_some_and(|ending| SCRATCH_EXTENSIONS.iter().any(|known| ending == *known))
+}
+
+/// Whether a file's name shows that its changes are no sign of data. LevelDB and RocksDB have their newest data in a file
+/// such as `000003.log`.
+pub fn is_incidental(file: &Path) -> bool {
+    let (Some(stem), Some(ending)) = (file.file_stem(), file.extension()) else { return false };
+    let is_database_log = ending == "log" && stem.as_encoded_bytes().iter().all(u8::is_ascii_digit);
+    !is_database_log && INCIDENTAL_EXTENSIONS.iter().any(|known| ending == *known)
 }
 
 fn is_system_folder(path: &Path) -> bool {

@@ -5,7 +5,7 @@ mod files;
 #[cfg(test)]
 mod tests;
 
-pub use files::{StartWindows, examples_of, folder_to_mount, is_scratch};
+pub use files::{StartWindows, examples_of, folder_to_mount, is_incidental, is_scratch};
 
 use crate::name::{NodeId, ServiceName, UnixMs};
 use crate::spec::PartName;

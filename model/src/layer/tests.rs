@@ -65,8 +65,9 @@ fn temporary_and_disposable_files_are_not_kept() {
         ("/usr/lib/python3/json/__pycache__/tool.cpython-311.pyc", false),
         ("/root/.cache/pip/wheel", false),
         ("/root/.bash_history", false),
-        ("/app/server.pid", false),
-        ("/app/logs/today.log", false),
+        ("/var/log/app.log", false),
+        ("/app/data/000003.log", true),
+        ("/app/data/hsqldb.log", true),
     ] {
         assert_eq!(rules.keeps(Path::new(path)), is_kept, "{path}");
     }

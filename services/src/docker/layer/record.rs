@@ -120,14 +120,14 @@ impl LayerRecord {
 
     /// Takes what is in the layer now. `time_of` says when an entry has changed.
     pub(super) fn judge(&mut self, entries: &[LayerEntry], time_of: fn(&LayerEntry) -> UnixMs) {
-        let files = || entries.iter().filter(|entry| entry.has_content());
+        let files = || entries.iter().filter(|entry| entry.may_be_data());
         let known = files().filter(|file| self.data.contains(&*file.path.to_string_lossy()));
         let late = files().filter(|file| !self.starts.contains(time_of(file)));
         self.data = examples_of(known.chain(late).map(|file| file.path.as_path()));
     }
 
     pub(super) fn judge_start(&mut self, entries: &[LayerEntry], container: &Inspected, now: UnixMs) {
-        let bytes: u64 = entries.iter().filter(|it| it.has_content()).map(|it| it.about.len()).sum();
+        let bytes: u64 = entries.iter().filter(|it| it.may_be_data()).map(|it| it.about.len()).sum();
         let is_slow = starting_for_ms(container, now) > stretched_ms(SLOW_START);
         self.has_started_slowly = (self.has_started_slowly || is_slow) && bytes > INSTALLED_MIN_BYTES;
     }
@@ -231,5 +231,14 @@ mod tests {
             assert!(layer.check(0, "healthy", 60).is_empty());
             assert_eq!(layer.record.unwrap().has_started_slowly, is_slow);
         }
+    }
+
+    #[test]
+    fn the_log_of_a_database_is_data_and_other_logs_are_not() {
+        let mut layer = TestLayer::new();
+        for path in ["/app/server.pid", "/app/logs/2027-01-05.log", "/app/run/1.lock", "/app/db/000003.log"] {
+            layer.write(path, 30, 1);
+        }
+        assert_eq!(layer.check(0, "healthy", 40), ["/app/db/000003.log"]);
     }
 }

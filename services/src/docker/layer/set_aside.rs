@@ -245,7 +245,7 @@ mod tests {
     fn data_stays_until_a_person_deletes_it_and_other_files_for_a_week() {
         let dir = tempfile::tempdir().unwrap();
         let (upper, all) = (dir.path().join("upper"), dir.path().join("set-aside"));
-        for path in ["app/db", "tmp/upload"] {
+        for path in ["app/db", "app/db.log", "tmp/upload"] {
             fs::create_dir_all(upper.join(path).parent().unwrap()).unwrap();
             fs::write(upper.join(path), "rows").unwrap();
         }
@@ -261,6 +261,7 @@ mod tests {
         });
         fs::remove_dir_all(&upper).unwrap();
         assert_eq!(Vec::from_iter(&web.data), ["/app/db"]);
+        assert_eq!(fs::read_to_string(web.path_of("/app/db.log")).unwrap(), "rows");
         assert!(!web.path_of("/tmp").exists());
 
         assert_eq!(tend(&all, unix_ms()).unwrap(), std::slice::from_ref(&web));

@@ -8,6 +8,7 @@ use std::os::fd::AsRawFd;
 use std::os::unix::fs::{MetadataExt, fchown, lchown, symlink};
 use std::path::{Path, PathBuf};
 use std::time::{SystemTime, UNIX_EPOCH};
+use thermidor_model::layer::is_incidental;
 use thermidor_model::name::UnixMs;
 
 /// overlayfs marks a file with this if only its owner or mode has changed. Its contents are still in the image.
@@ -24,6 +25,10 @@ pub(super) struct LayerEntry {
 impl LayerEntry {
     pub(super) fn has_content(&self) -> bool {
         self.about.is_file() && self.about.len() > 0
+    }
+
+    pub(super) fn may_be_data(&self) -> bool {
+        self.has_content() && !is_incidental(&self.path)
     }
 
     pub(super) fn modified_ms(&self) -> UnixMs {
