@@ -1,6 +1,7 @@
 //! Gets the files of a stopped container from the engine, if its upper folder is not known. The engine copies single paths
 //! only while the container's volumes are there, so the whole container is exported, and read as far as necessary.
 
+use super::tree::ensure_room;
 use crate::docker::app::seed::{ArchivePieces, PIECES_MAX};
 use crate::docker::epoch_file::files;
 use crate::docker::{Engine, EngineError};
@@ -80,6 +81,7 @@ fn unpack(archive: impl Read, mut wanted: BTreeSet<PathBuf>, folder: &Path) -> i
         let kind = entry.header().entry_type();
         let has_target = entry.link_name()?.is_some_and(|target| folder.join(target).exists());
         if kind.is_file() || kind.is_dir() || kind.is_symlink() || (kind.is_hard_link() && has_target) {
+            ensure_room(folder, [entry.size()])?;
             entry.unpack_in(folder)?;
         }
     }
@@ -109,5 +111,19 @@ mod tests {
         unpack(&bytes[..], [PathBuf::from("/app/data/db")].into(), &folder).unwrap();
         assert_eq!(std::fs::read_to_string(folder.join("app/data/db")).unwrap(), "rows");
         assert!(!folder.join("app/main.py").exists());
+    }
+
+    #[test]
+    fn a_file_that_does_not_fit_is_not_begun() {
+        let mut header = tar::Header::new_gnu();
+        header.set_path("film").unwrap();
+        header.set_size(1 << 60);
+        header.set_cksum();
+
+        let dir = tempfile::tempdir().unwrap();
+        let folder = dir.path().join("files");
+        let refused = unpack(&header.as_bytes()[..], [PathBuf::from("/film")].into(), &folder).unwrap_err();
+        assert_eq!(refused.kind(), io::ErrorKind::StorageFull);
+        assert!(!folder.join("film").exists());
     }
 }

@@ -1,7 +1,7 @@
 //! Saves the layer of a container that is about to be removed, as plain files on its radiator.
 
 use super::record::LayerRecord;
-use super::tree::{LayerEntry, Transfer, entries_below, inside, place, unix_ms_of};
+use super::tree::{LayerEntry, Transfer, can_link, ensure_room, entries_below, inside, place, unix_ms_of};
 use crate::docker::epoch_file::files;
 use crate::docker::inspect::Inspected;
 use crate::docker::{Engine, EngineError};
@@ -107,8 +107,7 @@ impl Engine {
         let name =
             format!("{}-{epoch}-{:.12}", container.part().unwrap_or(service.to_string()), container.id);
         let folder = self.set_aside_folder().join(service.as_str()).join(name);
-        let aside =
-            SetAside { part: container.part(), ..SetAside::new(folder.clone(), service.clone(), epoch) };
+        let aside = SetAside { part: container.part(), ..SetAside::new(folder, service.clone(), epoch) };
         let (file, container) = (self.layer_record(service, container), container.clone());
         let saved = self.save_layer(aside, file.clone(), container.clone(), rules).await;
 
@@ -121,7 +120,6 @@ impl Engine {
                 }
                 let why = thermidor_host::error_chain::chain(&e);
                 tracing::warn!(%service, "what its container has written at its starts is not set aside: {why}");
-                remove_dir_if_there(&folder).map_err(|e| files("remove", &folder, e))?;
             }
             Ok(())
         })
@@ -146,8 +144,16 @@ impl Engine {
             LayerRecord::updated(LayerRecord::read(&own_file, &container)?, &container, unix_ms()).map(Some)
         });
         let Some(mut record) = record.await.map_err(failed)? else { return Ok(()) };
-        if record.upper.is_none() {
-            self.export_changes(&id, &rules, &folder.join(FILES)).await?;
+        if record.upper.is_none()
+            && let Err(e) = self.export_changes(&id, &rules, &folder.join(FILES)).await
+        {
+            let partial = folder.clone();
+            blocking(move || {
+                let _alone = alone;
+                discard(&partial);
+            })
+            .await;
+            return Err(e);
         }
 
         // The lock goes with the work, which goes on if the caller gives up.
@@ -178,8 +184,19 @@ impl Engine {
     }
 }
 
-/// Without an upper folder, the files have been exported to their place already.
+/// Removes a copy that has failed, so that it takes no space. The container still has all of it.
+fn discard(folder: &Path) {
+    if let Err(e) = remove_dir_if_there(folder) {
+        tracing::warn!("can't remove the incomplete copy {}: {e}", folder.display());
+    }
+}
+
 fn save(aside: &mut SetAside, record: &mut LayerRecord, file: &Path, rules: &LayerRules) -> io::Result<()> {
+    fill(aside, record, file, rules).inspect_err(|_| discard(&aside.folder))
+}
+
+/// Without an upper folder, the files have been exported to their place already.
+fn fill(aside: &mut SetAside, record: &mut LayerRecord, file: &Path, rules: &LayerRules) -> io::Result<()> {
     let copy = aside.folder.join(FILES);
     let upper = record.upper.clone();
     let entries = entries_below(upper.as_ref().unwrap_or(&copy), Path::new("/"), &|path| rules.keeps(path))?;
@@ -188,13 +205,18 @@ fn save(aside: &mut SetAside, record: &mut LayerRecord, file: &Path, rules: &Lay
             if upper.is_some() { LayerEntry::changed_ms } else { LayerEntry::modified_ms };
         record.judge(&entries, time_of);
     }
-    if !entries.iter().any(LayerEntry::has_content) {
+    let Some(first) = entries.iter().find(|entry| entry.has_content()) else {
         return remove_dir_if_there(&aside.folder).map(drop);
-    }
+    };
     record.write(file)?;
 
     if let Some(upper) = upper {
+        // An interrupted attempt may have left a part.
+        remove_dir_if_there(&copy)?;
         make_dir(&copy)?;
+        if !can_link(&inside(&upper, &first.path), &copy)? {
+            ensure_room(&copy, entries.iter().map(|entry| entry.about.len()))?;
+        }
         for entry in &entries {
             let below = inside(Path::new(""), &entry.path);
             place(&upper.join(&below), &entry.about, &copy, &below, Transfer::Link)?;
@@ -272,5 +294,24 @@ mod tests {
 
         fs::remove_dir_all(&web.folder).unwrap();
         assert!(tend(&all, unix_ms()).unwrap().is_empty());
+    }
+
+    #[test]
+    fn a_layer_that_does_not_fit_is_not_copied_and_leaves_nothing() {
+        let (store, data) = (tempfile::tempdir().unwrap(), tempfile::tempdir_in("/dev/shm").unwrap());
+        let free = thermidor_host::disk_space::DiskSpace::of(data.path()).unwrap().free;
+        let save_from = |upper: &Path| {
+            fs::create_dir(upper).unwrap();
+            File::create(upper.join("film")).unwrap().set_len(free + (1 << 30)).unwrap();
+            let mut record = LayerRecord::default();
+            record.upper = Some(upper.to_owned());
+            let mut aside = SetAside::new(data.path().join("web"), "wiki".parse().unwrap(), 3);
+            save(&mut aside, &mut record, &store.path().join("record"), &LayerRules::default())
+        };
+
+        let refused = save_from(&store.path().join("upper")).unwrap_err();
+        assert!(refused.to_string().contains("MiB more of free space"), "{refused}");
+        assert!(!data.path().join("web").exists());
+        save_from(&data.path().join("upper")).expect("a link takes no room");
     }
 }

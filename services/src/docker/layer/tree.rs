@@ -8,11 +8,16 @@ use std::os::fd::AsRawFd;
 use std::os::unix::fs::{MetadataExt, fchown, lchown, symlink};
 use std::path::{Path, PathBuf};
 use std::time::{SystemTime, UNIX_EPOCH};
+use thermidor_host::disk_space::DiskSpace;
 use thermidor_model::layer::is_incidental;
 use thermidor_model::name::UnixMs;
 
 /// overlayfs marks a file with this if only its owner or mode has changed. Its contents are still in the image.
 const METADATA_ONLY: &str = "trusted.overlay.metacopy";
+
+/// A copy leaves so much of its disk free, for the home's log and the volumes.
+const RESERVE_BYTES: u64 = 128 << 20;
+const BLOCK_BYTES: u64 = 4096;
 
 /// A file, folder or link of a container.
 #[derive(Debug)]
@@ -103,6 +108,30 @@ pub(super) fn entries_below(
     // Otherwise a container that has ended meanwhile would seem to have nothing.
     fs::metadata(root)?;
     Ok(entries)
+}
+
+/// Fails unless files of these sizes fit into a folder.
+pub(super) fn ensure_room(folder: &Path, sizes: impl IntoIterator<Item = u64>) -> io::Result<()> {
+    let blocks = sizes.into_iter().map(|size| size.div_ceil(BLOCK_BYTES)).fold(0, u64::saturating_add);
+    let needed = blocks.saturating_mul(BLOCK_BYTES).saturating_add(RESERVE_BYTES);
+    let free = DiskSpace::of(folder)?.free;
+    if needed <= free {
+        return Ok(());
+    }
+    let missing = (needed - free).div_ceil(1 << 20);
+    Err(io::Error::new(
+        io::ErrorKind::StorageFull,
+        format!("its disk needs {missing} MiB more of free space"),
+    ))
+}
+
+/// Whether a file can be linked into an empty folder. Two mounts of one file system don't allow that either.
+pub(super) fn can_link(file: &Path, folder: &Path) -> io::Result<bool> {
+    let link = folder.join("link");
+    if fs::hard_link(file, &link).is_err() {
+        return Ok(false);
+    }
+    fs::remove_file(link).map(|()| true)
 }
 
 /// How the contents of a file get to its new place.
