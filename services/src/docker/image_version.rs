@@ -70,6 +70,22 @@ impl Engine {
         Ok(found.repo_digests.unwrap_or_default().into_iter().chain(handed_on).collect())
     }
 
+    /// The names of an image that mean the same version on a radiator with another processor, also before the home has agreed
+    /// on one. The image is given by its id.
+    pub(super) async fn version_names(
+        &self,
+        id: &str,
+        source: &ImageSource,
+    ) -> Result<Vec<String>, EngineError> {
+        let name = source.reference();
+        if matches!(source, ImageSource::Build { .. }) || name.contains('@') {
+            return Ok(vec![name]);
+        }
+        // A tag alone may mean another image tomorrow.
+        let digests = digests_in(&self.names_with_digests(id).await?, &name);
+        Ok(digests.iter().map(|digest| with_digest(&name, digest)).collect())
+    }
+
     /// The digest under which an image was pulled, here or by the radiator that handed it on. `None`: it was not, or only
     /// its registry can tell. The image is given by its id.
     pub async fn pulled_digest(&self, id: &str, source: &ImageSource) -> Result<Option<String>, EngineError> {
@@ -467,5 +483,16 @@ mod tests {
             _ => (404, "{}"),
         });
         assert_eq!(engine.packages_installed_ms("sha256:1").await.unwrap(), Some(20_000));
+    }
+
+    #[tokio::test]
+    async fn a_pulled_image_has_the_name_of_its_version_before_that_is_agreed() {
+        const PULLED: (u16, &str) = (200, r#"{"RepoDigests":["docker.io/library/notes@sha256:a"]}"#);
+        let dir = tempfile::tempdir().unwrap();
+        let (engine, _) = stand_in(dir.path(), |all| if asks(all, "/version") { API } else { PULLED });
+        for version in [None, Some("sha256:a".to_owned())] {
+            let notes = ImageSource::pull("notes:1").at_version(version);
+            assert_eq!(engine.version_names("sha256:1", &notes).await.unwrap(), ["notes@sha256:a"]);
+        }
     }
 }

@@ -3,7 +3,7 @@
 use super::label::FoundPart;
 use super::plan::{AppPlan, PartPlan, short_hash};
 use super::replace::is_replaceable;
-use crate::docker::{ContainerStatus, Engine, EngineError, ImageSource};
+use crate::docker::{ContainerStatus, Engine, EngineError};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use thermidor_model::spec::PartName;
@@ -50,13 +50,9 @@ impl Engine {
                 return Ok(None);
             }
 
-            let image = &planned.container.image;
-            let contents = self.image_identity(&as_service.image).await?.unwrap_or(as_service.image);
-            let mut names = BTreeSet::from([contents]);
-            // A tag alone may mean another image tomorrow.
-            if matches!(image, ImageSource::Build { .. }) || image.reference().contains('@') {
-                names.insert(image.reference());
-            }
+            let id = as_service.image;
+            let mut names = BTreeSet::from_iter(self.version_names(&id, &planned.container.image).await?);
+            names.insert(self.image_identity(&id).await?.unwrap_or(id));
             images.insert(name.clone(), names);
         }
         Ok(plan.parts.get(job).map(|job| JobInputs { declaration: declaration_hash(plan, job), images }))
