@@ -46,6 +46,16 @@ impl AppSpec {
         jobs.map(|(name, _)| name.clone()).collect()
     }
 
+    /// The servers for which a job may wait by itself, because Compose waits only for their start. If the job is skipped,
+    /// those that wait for its completion must wait for these instead.
+    pub fn servers_awaited_through(&self, job: &str) -> BTreeSet<PartName> {
+        let mut waits = self.parts.values().filter_map(|part| part.depends_on.get(job));
+        let is_awaited = waits.any(|dependency| dependency.condition == Condition::Completed);
+        let needed = self.parts.get(job).filter(|_| is_awaited).into_iter().flat_map(|part| &part.depends_on);
+        let started = needed.filter(|(_, it)| it.condition == Condition::Started).map(|(name, _)| name);
+        started.filter(|name| self.parts.contains_key(*name)).cloned().collect()
+    }
+
     /// Whether a job's work is lost with a move or a reboot.
     fn has_passing_effect(&self, name: &str, job: &PartSpec) -> bool {
         let options = &job.options;
@@ -63,8 +73,14 @@ impl AppSpec {
             !in_memory.chain(other.options.tmpfs.keys()).all(is_temporary)
         });
 
+        // Or the memory or the layer of a server without a volume. A cache beside a database is no reason to repeat a seed.
+        let servers = needed.iter().filter(|other| !self.is_awaited_job(other));
+        let servers: Vec<&PartSpec> = servers.filter_map(|other| self.parts.get(other)).collect();
+        let fills_layer = !servers.is_empty() && !servers.iter().flat_map(|it| &it.mounts).any(keeps_writes);
+
         touches_machine
             || fills_memory
+            || fills_layer
             || !options.tmpfs.is_empty()
             || job.mounts.iter().any(|mount| is_tmpfs(mount) || self.is_of_machine(mount))
     }
@@ -84,6 +100,17 @@ impl AppSpec {
 fn is_tmpfs(mount: &PartMount) -> bool {
     let MountSource::Remote { options, .. } = &mount.source else { return false };
     options.get("type").is_some_and(|kind| kind == "tmpfs")
+}
+
+fn keeps_writes(mount: &PartMount) -> bool {
+    let is_storage = match &mount.source {
+        MountSource::Volume { .. } | MountSource::Shared { .. } | MountSource::Remote { .. } => {
+            !is_tmpfs(mount)
+        }
+        MountSource::Host { path, .. } => kind_of(path) != PathKind::System,
+        MountSource::HostIfThere(_) | MountSource::EngineSocket => false,
+    };
+    is_storage && !mount.read_only
 }
 
 impl ServiceSpec {
@@ -115,9 +142,15 @@ mod tests {
         app.parts.get_mut(part).unwrap().depends_on.insert(on.into(), dependency);
     }
 
+    fn db_with_volume(app: &mut AppSpec, read_only: bool) {
+        let source = MountSource::Volume { at: "volumes/db".into(), seed: true };
+        app.parts.get_mut("db").unwrap().mounts.push(PartMount { source, path: "/db".into(), read_only });
+        depend(app, "job", "db", Condition::Started);
+    }
+
     fn db_with_tmpfs(app: &mut AppSpec, path: &str) {
         app.parts.get_mut("db").unwrap().options.tmpfs.insert(path.into(), String::new());
-        depend(app, "job", "db", Condition::Started);
+        db_with_volume(app, false);
     }
 
     fn app() -> AppSpec {
@@ -129,7 +162,7 @@ mod tests {
     fn a_job_is_recorded_unless_it_may_serve_or_its_work_stays_behind() {
         const PORT: AppPort = AppPort { published: 80, target: 80, udp: false };
         type Case = (&'static str, fn(&mut AppSpec), bool);
-        let cases: [Case; 18] = [
+        let cases: [Case; 21] = [
             ("no `restart:`", |_| {}, true),
             ("restart: no", |app| job(app).restart = Restart::No, true),
             ("restart: always", |app| job(app).restart = Restart::Always, false),
@@ -178,6 +211,17 @@ mod tests {
                 false,
             ),
             ("its database is in memory", |app| db_with_tmpfs(app, "/var/lib/mysql"), false),
+            ("its server has no volume", |app| depend(app, "job", "db", Condition::Started), false),
+            ("its server only reads a volume", |app| db_with_volume(app, true), false),
+            (
+                "it needs a cache beside its database",
+                |app| {
+                    db_with_volume(app, false);
+                    app.parts.insert("cache".into(), PartSpec::default());
+                    depend(app, "job", "cache", Condition::Started);
+                },
+                true,
+            ),
             ("its database is hardened", |app| db_with_tmpfs(app, "/tmp"), true),
             (
                 "`once:` decides",

@@ -135,6 +135,12 @@ impl<'a> PartDecider<'a> {
         if record.stage == PartStage::Running {
             return self.decide_running(name, part, record);
         }
+        if record.is_held(self.now_ms) {
+            self.held.insert(name, PartProspect::OnItsWay);
+            self.decide_again_at(record.held_until_ms);
+            let servers = Vec::from_iter(self.app.servers_awaited_through(name)).join(", ");
+            return PartReport::new(PartState::Waits, &format!("for {servers} to be ready"));
+        }
         if record.is_over(part.restart) {
             return match record.stage {
                 PartStage::Succeeded => PartReport::new(PartState::Completed, ""),
@@ -153,13 +159,17 @@ impl<'a> PartDecider<'a> {
         if due_ms <= self.now_ms {
             self.made.start.insert(name.clone());
         } else {
-            self.made.next_ms = Some(self.made.next_ms.map_or(due_ms, |next| next.min(due_ms)));
+            self.decide_again_at(due_ms);
         }
         match record.crashes {
             0 => PartReport::new(PartState::Starts, ""),
             _ if record.keeps_crashing(self.now_ms) => PartReport::new(PartState::Crashing, &record.last_end),
             _ => PartReport::new(PartState::Restarts, &record.last_end),
         }
+    }
+
+    fn decide_again_at(&mut self, due_ms: u64) {
+        self.made.next_ms = Some(self.made.next_ms.map_or(due_ms, |next| next.min(due_ms)));
     }
 
     fn decide_running(&mut self, name: &PartName, part: &PartSpec, record: &PartRecord) -> PartReport {
@@ -201,7 +211,7 @@ impl<'a> PartDecider<'a> {
         let (is_met, goal) = match dependency.condition {
             Condition::Started => (runs || has_run, "start"),
             Condition::Healthy => (runs && record.has_passed, "be healthy"),
-            Condition::Completed => (record.has_completed, "complete"),
+            Condition::Completed => (record.has_completed && !record.is_held(self.now_ms), "complete"),
         };
         if is_met {
             return None;

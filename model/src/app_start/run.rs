@@ -61,6 +61,8 @@ pub(super) struct PartRecord {
     /// "ended with code 3"
     pub last_end: String,
     pub has_completed: bool,
+    /// It was skipped, and counts as completed only from this time on, unless its servers are ready earlier.
+    pub held_until_ms: u64,
     pub is_being_stopped: bool,
     pub verdict: Option<bool>,
     /// Its health test has passed since its start, and since the engine last called it unhealthy.
@@ -81,6 +83,10 @@ impl PartRecord {
             (PartStage::Failed, Restart::OnFailure) => false,
             (PartStage::Failed, Restart::OnFailureUpTo(retries)) => self.failures > retries,
         }
+    }
+
+    pub fn is_held(&self, now_ms: u64) -> bool {
+        self.stage == PartStage::Succeeded && now_ms < self.held_until_ms
     }
 
     /// When its pause ends.
@@ -105,6 +111,7 @@ impl PartRecord {
         self.started_at.clone_from(&seen.started_at);
         (self.stage, self.since_ms, self.start_number) = (PartStage::Running, now_ms, start_number);
         (self.is_being_stopped, self.has_passed, self.verdict) = (false, false, None);
+        self.held_until_ms = 0;
         self.test_failure.clear();
     }
 
@@ -209,12 +216,25 @@ impl AppRun {
         }
     }
 
-    /// A job counts as completed without a start, because it has completed in an earlier run.
-    pub fn note_skipped(&mut self, part: &str) {
+    /// A job counts as completed without a start, because it has completed in an earlier run. It may have been waiting
+    /// for a server, so it is held until [`Self::note_servers_ready`], or at most until that time.
+    pub fn note_skipped(&mut self, part: &str, held_until_ms: u64) {
         self.starts += 1;
         let record = self.parts.entry(part.to_owned()).or_default();
         (record.stage, record.start_number, record.has_completed) = (PartStage::Succeeded, self.starts, true);
+        record.held_until_ms = held_until_ms;
         record.last_end = "has completed earlier".into();
+    }
+
+    /// Whether a skipped job still keeps others from starting.
+    pub fn is_held(&self, part: &str, now_ms: u64) -> bool {
+        !self.is_stopping && self.record(part).is_held(now_ms)
+    }
+
+    pub fn note_servers_ready(&mut self, job: &str) {
+        if let Some(record) = self.parts.get_mut(job) {
+            record.held_until_ms = 0;
+        }
     }
 
     /// Whether a part has exited with code 0, and not because the app is being stopped.

@@ -429,7 +429,8 @@ fn a_skipped_job_lets_the_others_start() {
     let mut tried = TriedApp::usual(Restart::No);
     tried.obey();
     tried.answer("db", HealthAnswer::Passed);
-    tried.run.note_skipped("migrate");
+    tried.run.note_skipped("migrate", 0);
+    assert!(tried.app.servers_awaited_through("migrate").is_empty(), "its database is healthy already");
     assert_eq!(tried.obey(), ["web"]);
     assert_eq!(tried.decide().healthy(), Some(true));
 }
@@ -483,4 +484,29 @@ fn what_needs_a_stopped_part_waits_and_moves_nothing() {
         tried.crash("cache");
     }
     assert_eq!(tried.decide().crashes, 0);
+}
+
+#[test]
+fn a_skipped_job_holds_the_others_until_its_server_is_ready_but_not_for_ever() {
+    for is_ready in [true, false] {
+        let mut tried = TriedApp::of([
+            ("db", part(Restart::Always, &[])),
+            ("wait-db", part(Restart::No, &[("db", on(Started))])),
+            ("web", part(Restart::Always, &[("wait-db", on(Completed))])),
+        ]);
+        assert_eq!(tried.obey(), ["db"]);
+        let until_ms = tried.now_ms + 5000;
+        tried.run.note_skipped("wait-db", until_ms);
+        tried.restart_daemon();
+        let held = tried.decide();
+        assert_eq!((held.start.len(), held.healthy(), held.next_ms), (0, None, Some(until_ms)));
+        assert!(held.detail().contains("for db to be ready"), "{}", held.detail());
+
+        if is_ready {
+            tried.run.note_servers_ready("wait-db");
+        } else {
+            tried.now_ms = until_ms;
+        }
+        assert_eq!(tried.obey(), ["web"]);
+    }
 }

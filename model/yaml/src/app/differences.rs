@@ -120,8 +120,8 @@ enum Deviation {
     #[display("in an inactive profile: use `thermidor run APP/PART`, or set the app's `profiles:`")]
     OnDemand,
     #[display(
-        "runs again after each move and failover, because it may be a server, or uses its machine or a tmpfs. If \
-         that would overwrite your changes, list it under the app's `once:`"
+        "runs again after each move and failover, because it may be a server, uses its machine or a tmpfs, or \
+         needs only parts without a volume. If that would overwrite your changes, list it under the app's `once:`"
     )]
     Job,
     #[display("restarts after a failure")]

@@ -75,6 +75,20 @@ impl Engine {
         }
     }
 
+    /// Whether a part has a PostgreSQL that turns clients away. It listens already while it recovers.
+    pub async fn is_postgres_starting(&self, service: &ServiceName, part: &str) -> Result<bool, EngineError> {
+        const REJECTING: i64 = 1;
+        const LIMIT: Duration = Duration::from_secs(10);
+        let Some(found) = self.container_of_part(service, part).await? else { return Ok(false) };
+        let command = ["pg_isready", "--quiet", "--host=127.0.0.1"].map(String::from).into();
+        let (hook, what) =
+            (Hook { command, ..Hook::default() }, format!("ask PostgreSQL in {service}/{part}"));
+        Ok(matches!(
+            self.run_in(&found.id, &hook, &what, LIMIT, READ_MAX).await?,
+            ExecEnd::Code(REJECTING, _)
+        ))
+    }
+
     /// Runs a command in a service's container. Returns its output, or why it has failed.
     pub async fn run_tool(
         &self,

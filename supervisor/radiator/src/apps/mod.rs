@@ -9,3 +9,4 @@ pub mod host_folders;
 pub(crate) mod host_mounts;
 pub(crate) mod part_gates;
 pub(crate) mod part_health;
+mod skipped_waits;

@@ -95,7 +95,7 @@ fn is_starting(containers: &Containers, name: &ServiceName, app: &AppSpec) -> bo
 }
 
 /// The parts that may serve this one, or else another app, each with the ports of which it is expected to open one.
-async fn awaited_ports(
+pub(super) async fn awaited_ports(
     containers: &Containers,
     service: &ServiceName,
     app: &AppSpec,
@@ -119,7 +119,7 @@ async fn awaited_ports(
     all
 }
 
-fn is_coming_up(
+pub(super) fn is_coming_up(
     containers: &Containers,
     service: &ServiceName,
     app: &AppSpec,

@@ -2,6 +2,7 @@
 //! together with the data that they have written.
 
 use super::mounted_volume::in_volume;
+use crate::apps::skipped_waits::{held_until_ms, release_when_ready};
 use crate::command_support::propose_command;
 use crate::containers::Containers;
 use anyhow::{Context as _, ensure};
@@ -52,6 +53,7 @@ pub async fn skip_completed_jobs(
 ) -> anyhow::Result<()> {
     let (app, state) = (&plan.service, containers.node.state().borrow());
     let repeated = state.repeated_jobs.get(app).map(|jobs| jobs & &*due).unwrap_or_default();
+    let Some(declared) = state.declared_app(app) else { return Ok(()) };
     for job in recorded_among(&state, app, due) {
         let has_completed = if runs_once(&state, app, &job) {
             let name = completion_record(&job);
@@ -69,9 +71,10 @@ pub async fn skip_completed_jobs(
         containers.refresh().await;
         containers.shared.lock().apps.note(app, |run| {
             if run.epoch() == epoch {
-                run.note_skipped(&job);
+                run.note_skipped(&job, held_until_ms(declared, &job));
             }
         });
+        release_when_ready(containers, app, declared, &job);
         due.remove(&job);
     }
 
@@ -161,6 +164,9 @@ pub fn watch_adopted_jobs(containers: &Containers, state: &State) {
             run_is(containers, app, |run| run.running_since(job).is_some() || run.has_succeeded(job))
         });
         watch_jobs(containers, app, &jobs);
+        if let Some(declared) = state.declared_app(app) {
+            jobs.iter().for_each(|job| release_when_ready(containers, app, declared, job));
+        }
     }
 }
 
