@@ -18,7 +18,7 @@ use thermidor_model::restore::{Restore, RestoreOptions, RestoreOrder, RestoreSta
 use thermidor_model::restore_part::MAILDIR;
 use thermidor_model::state::Weight;
 use thermidor_model::{ServiceName, State, VolumeName};
-use thermidor_radiator::apps::app_files::tell_restored;
+use thermidor_radiator::apps::app_files::{jobs_with_inputs, repeat_restored_jobs, tell_restored};
 use thermidor_radiator::command_support::tell;
 
 /// How long a service must have been stopped before its files are exchanged.
@@ -82,6 +82,22 @@ impl Restores {
         attached && !(stage.holds() && runs)
     }
 
+    async fn repeat_jobs(
+        &self,
+        state: &State,
+        service: &ServiceName,
+        restore: &Restore,
+    ) -> anyhow::Result<()> {
+        let (jobs, restore) = (jobs_with_inputs(state, service), restore.clone());
+        // An app has one volume.
+        let Some(place) = places(&self.paths, state, service).pop().filter(|_| !jobs.is_empty()) else {
+            return Ok(());
+        };
+        place
+            .run(move |root| repeat_restored_jobs(root, &jobs, &restore).map_err(std::io::Error::other))
+            .await
+    }
+
     /// Does a stage, or finishes it if it was interrupted. Returns the order that records its result.
     pub(super) async fn do_stage(
         &self,
@@ -103,6 +119,7 @@ impl Restores {
             RestoreStage::Swapping | RestoreStage::Undoing => {
                 let _no_start = self.until_stopped(state, service, stage).await?;
                 let has_earlier = self.swap(state, service, restore).await?;
+                self.repeat_jobs(state, service, restore).await?;
                 tell_restored(&self.node, &self.paths, state, service).await?;
                 has_earlier
             }

@@ -10,7 +10,9 @@ use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 use thermidor_app_data::volume_files::{completion_record, read_record, sync_volume, write_record};
 use thermidor_backup::restore::OpenFolder;
+use thermidor_host::clock::unix_ms;
 use thermidor_model::app_start::AppRun;
+use thermidor_model::name::UnixMs;
 use thermidor_model::spec::{PartName, ServiceSpec};
 use thermidor_model::{Command, ServiceName, State};
 use thermidor_services::docker::{AppPlan, JobInputs};
@@ -21,7 +23,7 @@ const CHECK_INTERVAL_MIN: Duration = Duration::from_millis(100);
 const CHECK_INTERVAL_MAX: Duration = Duration::from_secs(2);
 
 /// The name of the record with the inputs with which a job has completed.
-fn inputs_record(job: &str) -> String {
+pub(super) fn inputs_record(job: &str) -> String {
     format!("job-inputs-1-{job}.json")
 }
 
@@ -96,8 +98,8 @@ async fn is_still_complete(
     let (app, engine, name) = (&plan.service, &containers.engine, inputs_record(job));
     let read = move |root: &OpenFolder| read_record::<Option<JobRecord>>(root, &name);
     match in_volume(&containers.paths, app, read).await? {
-        Some(JobRecord { inputs: None }) => Ok(false),
-        Some(JobRecord { inputs: Some(before) }) => {
+        Some(JobRecord { inputs: None, .. }) => Ok(false),
+        Some(JobRecord { inputs: Some(before), .. }) => {
             if !is_repeated && engine.job_inputs(plan, job).await?.is_some_and(|now| now.is_same_as(&before))
             {
                 return Ok(true);
@@ -122,10 +124,12 @@ async fn is_still_complete(
 }
 
 /// What the volume says of a job that is not under `once:`.
-#[derive(serde::Serialize, serde::Deserialize)]
-struct JobRecord {
+#[derive(Default, serde::Serialize, serde::Deserialize)]
+pub(super) struct JobRecord {
     /// Those with which it has completed; `None`: it has to run again.
-    inputs: Option<JobInputs>,
+    pub inputs: Option<JobInputs>,
+    /// Since when the app's data has had the job's work.
+    pub since_ms: UnixMs,
 }
 
 async fn write_inputs(
@@ -134,8 +138,16 @@ async fn write_inputs(
     job: &str,
     inputs: Option<JobInputs>,
 ) -> anyhow::Result<()> {
-    let (name, record) = (inputs_record(job), JobRecord { inputs });
-    in_volume(&containers.paths, app, move |root: &OpenFolder| write_record(root, &name, &record)).await
+    let name = inputs_record(job);
+    let write = move |root: &OpenFolder| {
+        // A new daemon records a completed job again.
+        let before: JobRecord = read_record(root, &name)?;
+        let is_same =
+            inputs.as_ref().zip(before.inputs.as_ref()).is_some_and(|(now, then)| now.is_same_as(then));
+        let since_ms = if is_same { before.since_ms } else { unix_ms() };
+        write_record(root, &name, &JobRecord { inputs, since_ms })
+    };
+    in_volume(&containers.paths, app, write).await
 }
 
 /// Whether the last run of a part's container here has ended with code 0.

@@ -5,8 +5,10 @@ mod deliver;
 mod mounted_volume;
 mod receive;
 mod relay;
+mod restored_jobs;
 
 pub use completed_jobs::{skip_completed_jobs, watch_adopted_jobs, watch_jobs};
 pub use deliver::{apps_here, deliver, kept_warnings};
 pub use receive::{EncodedCopyRequest, answer, tell_restored};
 pub use relay::relay;
+pub use restored_jobs::{jobs_with_inputs, repeat_restored_jobs};
