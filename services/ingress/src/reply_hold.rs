@@ -9,6 +9,7 @@ use super::write_barrier::RoundEnd;
 use parking_lot::Mutex;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use std::io;
+use std::time::Instant;
 use tokio::net::TcpStream;
 
 /// What a client has sent so far.
@@ -33,6 +34,7 @@ struct HoldState {
 pub struct ReplyHold<'a> {
     shared: &'a Shared,
     under: &'a SessionLease,
+    began: Instant,
     state: Mutex<HoldState>,
 }
 
@@ -40,7 +42,7 @@ impl<'a> ReplyHold<'a> {
     /// `None`: this radiator holds no replies of that session.
     pub fn of(shared: &'a Shared, under: &'a SessionLease) -> Option<Self> {
         let is_held = under.leased && shared.table.borrow().held_volumes.contains_key(&under.service);
-        is_held.then(|| Self { shared, under, state: Mutex::default() })
+        is_held.then(|| Self { shared, under, began: Instant::now(), state: Mutex::default() })
     }
 
     /// Takes note of a client's chunk before the app gets it. `None`: it is spliced, and so can't be read.
@@ -87,12 +89,15 @@ impl<'a> ReplyHold<'a> {
         // The rounds of all volumes run side by side.
         let mut rounds = Vec::with_capacity(volumes.len());
         for volume in volumes {
-            rounds.push((volume.is_required, self.shared.barriers.join_next_round(&volume.mountpoint)?));
+            rounds.push((volume, self.shared.barriers.join_next_round(&volume.mountpoint)?));
         }
-        for (is_required, round) in rounds {
+        for (HeldVolume { mountpoint, is_required, .. }, round) in rounds {
             match round.await {
                 Ok(RoundEnd::Written) => {}
                 Ok(RoundEnd::NotMounted) if !is_required => {}
+                // A neighbour that had failed already takes no writes, so this session has lost none there.
+                Ok(RoundEnd::Failed)
+                    if !is_required && self.shared.barriers.has_failed_before(mountpoint, self.began) => {}
                 _ => return Err(io::Error::other("a volume could not be written back")),
             }
         }

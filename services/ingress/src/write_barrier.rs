@@ -31,6 +31,8 @@ struct Barrier {
     waiters: mpsc::Sender<Waiter>,
     /// When the present round began; `None`: there is none, or it has been reported.
     began: Arc<Mutex<Option<Instant>>>,
+    /// Since when all rounds have failed.
+    failing_since: Arc<Mutex<Option<Instant>>>,
 }
 
 /// The barriers by mountpoint. Each has a thread from its first use on, so a volume that hangs delays no other.
@@ -58,14 +60,20 @@ impl WriteBarriers {
         Ok(end)
     }
 
+    /// Whether the volume's rounds have been failing since before that time.
+    pub fn has_failed_before(&self, mountpoint: &Path, time: Instant) -> bool {
+        let since = self.barriers.lock().get(mountpoint).and_then(|barrier| *barrier.failing_since.lock());
+        since.is_some_and(|since| since < time)
+    }
+
     fn start(&self, mountpoint: &Path) -> io::Result<Barrier> {
         let (waiters, queue) = mpsc::channel();
-        let barrier = Barrier { waiters, began: Arc::default() };
+        let barrier = Barrier { waiters, began: Arc::default(), failing_since: Arc::default() };
 
-        let began = barrier.began.clone();
+        let (began, failing_since) = (barrier.began.clone(), barrier.failing_since.clone());
         let write_back = self.write_back.clone();
         let mountpoint = mountpoint.to_path_buf();
-        let run = move || run_rounds(&mountpoint, &write_back, &queue, &began);
+        let run = move || run_rounds(&mountpoint, &write_back, &queue, &began, &failing_since);
         std::thread::Builder::new().name("write-back".into()).spawn(run)?;
         Ok(barrier)
     }
@@ -86,8 +94,8 @@ fn run_rounds(
     write_back: &WriteBack,
     queue: &mpsc::Receiver<Waiter>,
     began: &Mutex<Option<Instant>>,
+    failing_since: &Mutex<Option<Instant>>,
 ) {
-    let mut last_end = RoundEnd::Written;
     while let Ok(first) = queue.recv() {
         // Whoever comes later may have been answered after the round has passed its file.
         let mut waiters: Vec<Waiter> = std::iter::once(first).chain(queue.try_iter()).collect();
@@ -101,14 +109,15 @@ fn run_rounds(
             Err(WriteBackError::NotMounted) => RoundEnd::NotMounted,
             Err(WriteBackError::Failed(_)) => RoundEnd::Failed,
         };
+        let failed_before = *failing_since.lock();
+        *failing_since.lock() = (end == RoundEnd::Failed).then(|| failed_before.unwrap_or_else(Instant::now));
         if end == RoundEnd::Failed {
             // The next round might not find the failure: the kernel reports it once, and the volume may be gone by then.
             waiters.extend(queue.try_iter());
-            if let (Err(e), false) = (&written, last_end == RoundEnd::Failed) {
+            if let (Err(e), None) = (&written, failed_before) {
                 tracing::warn!(volume = %mountpoint.display(), "can't write the volume back, so its replies are withheld: {e}");
             }
         }
-        last_end = end;
 
         for waiter in waiters {
             let _its_session_may_have_ended = waiter.send(end);

@@ -178,14 +178,17 @@ async fn a_greeting_waits_too() {
 }
 
 #[tokio::test]
-async fn a_reply_needs_all_its_volumes_except_that_of_a_neighbour_which_is_stopped() {
+async fn a_reply_needs_all_its_volumes_except_that_of_a_neighbour_which_is_stopped_or_had_failed_before() {
     let mut it = App::new(&[("own", true), ("neighbour", false)]).await;
     let failed = || WriteBackError::Failed(std::io::Error::other("ext4 has stopped"));
     for (volume, error, wanted) in [
         ("own", failed(), None),
+        ("own", failed(), None),
         ("own", WriteBackError::NotMounted, None),
         ("neighbour", failed(), None),
+        ("neighbour", failed(), Some("stored")),
         ("neighbour", WriteBackError::NotMounted, Some("stored")),
+        ("neighbour", failed(), None),
     ] {
         let (mut client, mut app) = it.request(1, PUT).await;
         app.write_all(b"stored").await.unwrap();

@@ -31,7 +31,10 @@ pub fn covers_all_clients(spec: &ServiceSpec) -> bool {
     let writes_to_host =
         |mount: &PartMount| matches!(mount.source, MountSource::Host { .. }) && !mount.read_only;
     let has_other_ways = spec.app.as_deref().is_some_and(|app| {
-        app.uses_host_network() || app.parts.values().flat_map(|part| &part.mounts).any(writes_to_host)
+        // An app on a shared network may write for a client whose proxy is on another one.
+        app.uses_host_network()
+            || app.shared_networks().next().is_some()
+            || app.parts.values().flat_map(|part| &part.mounts).any(writes_to_host)
     });
     holds_replies(spec)
         && !ports.is_empty()
@@ -187,6 +190,11 @@ mod tests {
             (
                 "host networking",
                 served(PartSpec { network: PartNetwork::Host, ..PartSpec::default() }),
+                false,
+            ),
+            (
+                "a shared network",
+                app(PartSpec { ports: vec![port(false)], ..PartSpec::default() }, Some("backend")),
                 false,
             ),
             ("UDP", app(with_udp, None), false),
