@@ -61,15 +61,16 @@ fn first_processes(radiator: &Radiator) -> Result<Vec<u32>> {
     LASTING_PARTS.iter().map(|part| Ok(inspect(radiator, part, "{{.State.Pid}}")?.parse()?)).collect()
 }
 
-fn check_order_of_starts(radiator: &Radiator) -> Result<()> {
+fn check_order_of_starts(radiator: &Radiator, has_job_run: bool) -> Result<()> {
     let time = |part: &str, field: &str| -> Result<jiff::Timestamp> {
         Ok(inspect(radiator, part, &format!("{{{{.State.{field}}}}}"))?.parse()?)
     };
     // It fails unless the database is ready.
-    assert_eq!(inspect(radiator, "migrate", "{{.State.Status}} {{.State.ExitCode}}")?, "exited 0");
+    let job = inspect(radiator, "migrate", "{{.State.Status}} {{.State.ExitCode}}")?;
+    assert_eq!(job, if has_job_run { "exited 0" } else { "created 0" });
     let order = [
         time("db", "StartedAt")?,
-        time("migrate", "FinishedAt")?,
+        if has_job_run { time("migrate", "FinishedAt")? } else { time("db", "StartedAt")? },
         time("php", "StartedAt")?,
         time("web", "StartedAt")?,
     ];
@@ -108,7 +109,7 @@ fn it_starts_in_order_with_its_folder(home: &Home) -> Result<()> {
     declare_apps(home, &[APP])?;
     wait_for_entries(home, GUESTBOOK_PORT, &[])?;
     sign(home, GUESTBOOK_PORT, "first")?;
-    check_order_of_starts(radiator_of(home, GUESTBOOK)?)?;
+    check_order_of_starts(radiator_of(home, GUESTBOOK)?, true)?;
     in_part(home, GUESTBOOK, "php", "echo from the app >>/uploads/note; sync /uploads/note")?;
     check_uploads(home)?;
     wait_for_holders(&home.lab, &RADIATORS, radiator_of(home, GUESTBOOK)?.name())
@@ -120,7 +121,7 @@ fn it_moves_with_all_its_data(home: &Home) -> Result<()> {
     move_app(home, GUESTBOOK, if from.name() == "bureau" { "ballon" } else { "bureau" })?;
     wait_for_entries(home, GUESTBOOK_PORT, &["first"])?;
     assert_eq!(from.run("docker", &["ps", "--quiet", "--filter", "label=thermidor.home"])?, "");
-    check_order_of_starts(radiator_of(home, GUESTBOOK)?)?;
+    check_order_of_starts(radiator_of(home, GUESTBOOK)?, false)?;
     check_links_volumes_and_limits(home)?;
     check_uploads(home)
 }
@@ -147,7 +148,7 @@ fn a_restart_runs_every_part_anew(home: &Home) -> Result<()> {
     home.run_here(&["service", "restart", GUESTBOOK])?;
     wait_for_entries(home, GUESTBOOK_PORT, &["first"])?;
     assert_ne!(job_started()?, before);
-    check_order_of_starts(radiator_of(home, GUESTBOOK)?)
+    check_order_of_starts(radiator_of(home, GUESTBOOK)?, true)
 }
 
 /// Runs pgbench on the visitor's machine; returns all that it printed.
