@@ -247,3 +247,40 @@ fn a_failover_sets_the_files_aside(home: &Home) -> Result<()> {
     salon.run("sh", &["-c", quoted(&problem, "rm -r")?])?;
     wait_for_no_problem_with(home, "diary no longer has")
 }
+
+/// Like PostgreSQL, `db` listens while it recovers, and its `pg_isready` says so.
+const WAITING: &str = "services:
+  db:
+    image: python:3.11-slim
+    init: true
+    command: sh -c 'rm -f /data/ready; echo test -e /data/ready > /tmp/test; sed \"1i#!/bin/sh\" /tmp/test > /bin/pg_isready;
+      chmod +x /bin/pg_isready; python3 -m http.server 5432 & sleep 8; touch /data/ready; wait'
+    ports: [ '5432:5432' ]
+    volumes: [ 'data:/data' ]
+  wait-db:
+    image: python:3.11-slim
+    command: sh -c 'until test -e /data/ready; do sleep 1; done; echo waited >> /data/log'
+    depends_on: [ db ]
+    volumes: [ 'data:/data' ]
+  web:
+    image: python:3.11-slim
+    init: true
+    command: sh -c 'sleep 1; (cd /data; ls ready || echo early) >> /data/log; touch /tmp/started; exec sleep infinity'
+    depends_on: { wait-db: { condition: service_completed_successfully } }
+    volumes: [ 'data:/data' ]
+volumes: { data: }
+";
+
+#[test]
+fn a_skipped_job_still_keeps_a_web_server_waiting_for_its_database() -> Result<()> {
+    let home = form_patient_with_examples("layers-waits", &RADIATORS)?;
+    write_project_file(&home, "notes/compose.yaml", WAITING)?;
+    declare(&home, &[("notes", "")], "")?;
+    let log = || in_web(&home, "notes", "test -e /tmp/started && echo $(cat /data/log)");
+    assert_eq!(log()?, "waited ready");
+
+    let first = radiator_of(&home, "notes")?.name();
+    move_app(&home, "notes", if first == "bureau" { "cave" } else { "bureau" })?;
+    assert_eq!(log()?, "waited ready ready");
+    Ok(())
+}
