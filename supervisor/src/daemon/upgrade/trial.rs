@@ -4,6 +4,7 @@
 use super::{Upgrades, forward};
 use anyhow::{Context as _, Result};
 use futures::future::join_all;
+use std::path::Path;
 use std::time::Duration;
 use thermidor_api::format::listed;
 use thermidor_api::status::HomeStatus;
@@ -11,12 +12,14 @@ use thermidor_api::verdict::Verdict;
 use thermidor_api::{CommandError, EncodedAnswer, Request};
 use thermidor_host::clock::unix_ms;
 use thermidor_host::paths::Paths;
+use thermidor_host::threads::blocking;
 use thermidor_host::ticks::within;
+use thermidor_machine::guard::{end_pauses, end_unguarded};
 use thermidor_machine::membership::former::{end_volume, volumes_in};
 use thermidor_machine::replaced_program::runs_replaced_program;
 use thermidor_machine::upgrade::programs;
 use thermidor_model::state::Role;
-use thermidor_model::{Problem, ProblemCode};
+use thermidor_model::{Problem, ProblemCode, ServiceName};
 use thermidor_raft::Node;
 use thermidor_services::docker::{Engine, EngineError};
 use thermidor_volume::control::{ControlError, VolumeControl};
@@ -25,6 +28,9 @@ use tracing::{info, warn};
 
 /// How long a service may take to stop that no switcher has stopped.
 const STOP_GRACE: Duration = Duration::from_secs(30);
+
+/// How often leases that have run out are ended while the services stop.
+const PAUSE_CHECK_INTERVAL: Duration = Duration::from_millis(200);
 
 /// How long `status` waits for the other members.
 const STANDING_MAX: Duration = Duration::from_secs(1);
@@ -62,6 +68,34 @@ async fn has_outdated_process(paths: &Paths) -> Result<bool> {
 
 /// After a switcher only idle volume processes are left. After a replacement by hand, services may still run.
 async fn end_old_processes(node: &Node, paths: &Paths, engine: &Engine) -> Result<()> {
+    end_paused_services(&paths.run).await;
+    let keep_ending_pauses = async {
+        loop {
+            tokio::time::sleep(PAUSE_CHECK_INTERVAL).await;
+            end_paused_services(&paths.run).await;
+        }
+    };
+    tokio::select! {
+        ended = stop_services_and_processes(node, paths, engine) => ended,
+        never = keep_ending_pauses => never,
+    }
+}
+
+/// This daemon grants no lease yet, so a pause would only make each stop and each detach wait for its time limit.
+async fn end_paused_services(run_dir: &Path) {
+    let run_dir = run_dir.to_owned();
+    let end = move || -> Result<()> {
+        // The guard would leave them frozen.
+        let kill = |(service, epoch): (ServiceName, u64)| end_unguarded(&run_dir, &service, epoch);
+        let killed: Vec<_> = end_pauses(&run_dir, false)?.into_iter().map(kill).collect();
+        killed.into_iter().collect()
+    };
+    if let Err(e) = blocking(end).await {
+        warn!("can't end the paused services: {e:#}");
+    }
+}
+
+async fn stop_services_and_processes(node: &Node, paths: &Paths, engine: &Engine) -> Result<()> {
     if node.identity().own.role == Role::Radiator
         && let Err(e) = stop_containers(engine).await
     {
@@ -127,4 +161,40 @@ async fn waiting(node: &Node) -> Problem {
     }
     Problem::new(ProblemCode::OlderMember, format!("{text}: it does not run on {}", listed(&missing)))
         .advise("; ", "wait a minute, and if nothing changes, install it there")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use thermidor_fence::lease_page::{LeasePage, PageLease, Standing};
+    use thermidor_host::clock::boottime_ns;
+    use thermidor_services::docker::EngineConfig;
+    use thermidor_testing::small_home::SmallHome;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn pauses_are_ended_before_and_while_the_services_stop() {
+        let (home, dir) = (SmallHome::new().await, tempfile::tempdir().unwrap());
+        let paths = Paths { data: dir.path().into(), run: dir.path().into() };
+        let page = LeasePage::create(&paths.lease_page()).unwrap();
+        let pause = |name| page.set(name, PageLease { epoch: 1, until_ns: boottime_ns() }).unwrap();
+
+        // This engine never answers, so the stop goes on for as long as the test needs.
+        let socket = dir.path().join("engine");
+        let listener = tokio::net::UnixListener::bind(&socket).unwrap();
+        let engine = Engine::new(EngineConfig { socket, ..EngineConfig::new("home", &paths.data) }).unwrap();
+
+        pause("mail");
+        let check = async {
+            let _question = listener.accept().await.unwrap();
+            assert_eq!(page.standing("mail", 1), Standing::Ended);
+            pause("shop");
+            while page.standing("shop", 1) != Standing::Ended {
+                tokio::time::sleep(PAUSE_CHECK_INTERVAL).await;
+            }
+        };
+        tokio::select! {
+            () = check => {}
+            ended = end_old_processes(&home.node, &paths, &engine) => panic!("a pause is left: {ended:?}"),
+        }
+    }
 }
