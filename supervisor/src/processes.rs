@@ -25,6 +25,7 @@ use thermidor_machine::{guard, membership, systemd, upgrade};
 use thermidor_model::scrub::Pace;
 use thermidor_model::telemetry::LeaseRequest;
 use thermidor_radiator::member_call::{Body, MemberCall};
+use thermidor_radiator::volumes::write_back_process;
 use thermidor_raft::{ClientError, HomeClient, Identity, listening_ip};
 use thermidor_volume::process::VolumeOptions;
 use thermidor_volume::{process as volume_process, watchdog};
@@ -57,6 +58,7 @@ pub fn run(paths: &Paths, process: ProcessCommand) -> Result<(), CommandError> {
         ProcessCommand::VolumeProcess(args) => volume(paths, args),
         ProcessCommand::VaultProcess => vault(),
         ProcessCommand::PageProcess => page(paths),
+        ProcessCommand::WriteBackProcess => write_back_process::run().map_err(refused),
         ProcessCommand::VolumeWatchdog { arguments } => volume_watchdog(&arguments),
         ProcessCommand::Filler { load } => filler::process::run(load).map_err(refused),
     }

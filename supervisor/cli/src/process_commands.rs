@@ -37,6 +37,9 @@ pub enum ProcessCommand {
     /// Serve the web page; the daemon starts it.
     #[command(hide = true)]
     PageProcess,
+    /// Write the volumes back; the daemon starts it.
+    #[command(hide = true)]
+    WriteBackProcess,
     /// Abort a volume process that hangs; the volume process starts it.
     #[command(hide = true)]
     VolumeWatchdog {

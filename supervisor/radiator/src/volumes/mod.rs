@@ -11,6 +11,7 @@ pub mod snapshots;
 pub mod stalls;
 pub mod trim;
 pub mod write_back;
+pub mod write_back_process;
 
 use crate::observed::SharedObserved;
 use parking_lot::Mutex;

@@ -1,11 +1,11 @@
 //! Ends the epoch of a service whose volume makes no progress, whatever the cause. The home then starts the service
 //! again, here or on another radiator. A lease does not show such a stall, because the guard goes on renewing it.
 
+use super::write_back_process::{self, Task};
 use crate::command_support::tell;
 use crate::containers::Containers;
 use crate::volumes::Volumes;
 use std::collections::BTreeMap;
-use std::io;
 use std::time::{Duration, Instant};
 use thermidor_host::slowness;
 use thermidor_host::ticks::tick;
@@ -13,7 +13,6 @@ use thermidor_model::state::{Phase, Weight};
 use thermidor_model::{ServiceName, VolumeName};
 use thermidor_volume::activity::Activity;
 use thermidor_volume::control::ControlError;
-use thermidor_volume::file_system::FileSystem;
 use thermidor_volume::loop_device::VolumePaths;
 use tokio::task::JoinHandle;
 use tracing::{debug, warn};
@@ -155,9 +154,9 @@ async fn wait_for_stall(containers: &Containers, volumes: &Volumes, served: &Ser
         let is_writable = write_test.as_ref().is_none_or(JoinHandle::is_finished);
         if is_writable && is_running(containers, &served.service) {
             let paths = paths.clone();
-            write_test = Some(tokio::task::spawn_blocking(move || {
+            write_test = Some(tokio::spawn(async move {
                 // An error is an answer too, and the volume's process deals with its cause.
-                if let Err(e) = test_writing(&paths) {
+                if let Err(e) = write_back_process::ask(paths.clone(), Task::TestWriting).await {
                     debug!(dir = %paths.dir.display(), "can't write to the volume: {e}");
                 }
             }));
@@ -179,13 +178,6 @@ async fn wait_for_stall(containers: &Containers, volumes: &Volumes, served: &Ser
 
 fn is_running(containers: &Containers, service: &ServiceName) -> bool {
     containers.node.state().borrow().services.get(service).is_some_and(|service| service.phase == Phase::Run)
-}
-
-/// Blocks for as long as a program's write and fsync would, but changes nothing.
-fn test_writing(paths: &VolumePaths) -> io::Result<()> {
-    let Some(file_system) = FileSystem::open(paths)? else { return Ok(()) };
-    file_system.wait_until_writable()?;
-    file_system.write_back()
 }
 
 #[cfg(test)]

@@ -1,6 +1,7 @@
 //! Writes back what programs did not fsync: before each snapshot, wherever that is taken, and on a timer. The
 //! kernel alone would keep it in the active radiator's memory for half a minute.
 
+use super::write_back_process::{self, Task};
 use crate::ingress::held_replies::covers_all_clients;
 use crate::member_call::{Acknowledged, MemberCall, call};
 use anyhow::{anyhow, ensure};
@@ -20,7 +21,6 @@ use thermidor_host::ticks::next_tick;
 use thermidor_model::state::{Phase, Volume};
 use thermidor_model::{NodeId, ServiceName, State, VolumeName};
 use thermidor_raft::Node;
-use thermidor_volume::file_system::FileSystem;
 use thermidor_volume::loop_device::VolumePaths;
 use tokio::time::{MissedTickBehavior, interval_at};
 use tracing::warn;
@@ -57,9 +57,7 @@ pub async fn before_snapshot(node: &Node, state: &State, service: &ServiceName) 
 
 /// Writes back a volume that is attached on this radiator. If it is not mounted, nothing of it is in memory.
 pub async fn here(paths: &Paths, volume: &VolumeName) -> io::Result<()> {
-    let places = VolumePaths { dir: paths.volume(volume.as_str()) };
-    let write_back = move || FileSystem::open(&places)?.as_ref().map_or(Ok(()), FileSystem::write_back);
-    tokio::task::spawn_blocking(write_back).await?
+    write_back_process::ask(VolumePaths { dir: paths.volume(volume.as_str()) }, Task::WriteBack).await
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -80,7 +78,7 @@ pub async fn answer(paths: &Paths, WriteBack { service, volume }: WriteBack) -> 
     here(paths, &volume).await.map(|()| Acknowledged).map_err(|e| anyhow!("can't write the volume back: {e}"))
 }
 
-/// A write-back of a paused volume would hang, and keep the daemon from ending.
+/// A write-back of a paused volume would wait until the pause ends.
 fn is_paused(page: Option<&LeasePage>, service: &ServiceName) -> bool {
     page.and_then(|page| page.held(service.as_str(), 0)).is_some_and(|lease| lease.until_ns <= boottime_ns())
 }

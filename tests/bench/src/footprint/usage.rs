@@ -11,8 +11,16 @@ use thermidor_lab::Radiator;
 /// The commands of daemon, guard and ingress.
 pub const UNITS: [&str; 3] = ["run", "guard", "ingress"];
 /// All that may run on a radiator at rest.
-pub const ALL: [&str; 7] =
-    ["run", "guard", "ingress", "volume-process", "volume-watchdog", "filler", "page-process"];
+pub const ALL: [&str; 8] = [
+    "run",
+    "guard",
+    "ingress",
+    "volume-process",
+    "volume-watchdog",
+    "write-back-process",
+    "filler",
+    "page-process",
+];
 
 /// Clock ticks per second in `/proc`; the same on every Linux machine.
 pub const TICKS: f64 = 100.0;
