@@ -31,6 +31,9 @@ const TRIES: u32 = 11;
 /// The pauses between them take 20 ms in all: the guard may have lost its processor in the middle of a write.
 const TORN_BACKOFF: Backoff = Backoff { first: Duration::from_micros(20), max: Duration::MAX };
 
+/// The page's name in the guard's run folder.
+pub const FILE: &str = "leases";
+
 /// The name of the floating address's slot.
 pub const ADDRESS: &str = "@address";
 

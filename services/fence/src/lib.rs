@@ -12,6 +12,7 @@ mod freezer_keeper;
 pub mod lease_page;
 mod pause;
 pub mod peer_tls;
+mod service_clock;
 mod target;
 pub mod volume_locks;
 
@@ -19,6 +20,7 @@ pub use app_group::{remove_app_group, reset_app_group};
 pub use freezer::is_frozen;
 pub use freezer_keeper::{FreezerKeeper, Halt, Halts};
 pub use pause::PausedCgroup;
+pub use service_clock::ServiceClock;
 pub use target::FenceTarget;
 
 use freezer::thaw;
@@ -128,9 +130,13 @@ pub fn kill(cgroup: &Path, within: Duration) -> Result<(), FenceError> {
     }
 }
 
-/// Stops a container as its engine would: SIGTERM to its first process, in an app to that of each part, and after the
-/// grace period SIGKILL to all that is left. Returns once the cgroup is empty.
-pub async fn stop(cgroup: &Path, first_process: u32, grace: Duration) -> Result<(), FenceError> {
+/// Stops a container as its engine would: SIGTERM to its first process, in an app to that of each part, and when
+/// `grace` ends SIGKILL to all that is left. Returns once the cgroup is empty.
+pub async fn stop(
+    cgroup: &Path,
+    first_process: u32,
+    grace: impl Future<Output = ()>,
+) -> Result<(), FenceError> {
     check_path(cgroup)?;
     if let Err(e) = CpuGroup::of_container(cgroup).release(None) {
         tracing::warn!("can't lift the quota of a container that stops: {e}");
@@ -146,10 +152,8 @@ pub async fn stop(cgroup: &Path, first_process: u32, grace: Duration) -> Result<
     // An error means that it has just ended.
     first.retain(|pid| kill_process(*pid, Signal::TERM).is_ok());
     if !first.is_empty() {
-        let began = Instant::now();
-        while began.elapsed() < grace && !is_empty(cgroup)? {
-            tokio::time::sleep(GRACE_PAUSE).await;
-        }
+        let mut grace = std::pin::pin!(grace);
+        while !is_empty(cgroup)? && tokio::time::timeout(GRACE_PAUSE, grace.as_mut()).await.is_err() {}
     }
     let cgroup = cgroup.to_path_buf();
     blocking(move || kill(&cgroup, KILL_MAX)).await

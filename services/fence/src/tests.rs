@@ -106,12 +106,12 @@ async fn the_first_process_gets_sigterm_and_all_others_are_killed_after_the_grac
         children.iter_mut().map(|child| child.wait().unwrap().signal()).collect::<Vec<_>>()
     });
     let (grace, began) = (Duration::from_millis(300), Instant::now());
-    stop(&group.path, first, grace).await.unwrap();
+    stop(&group.path, first, tokio::time::sleep(grace)).await.unwrap();
     assert!(began.elapsed() >= grace);
     assert_eq!(reaper.join().unwrap(), [Some(15), Some(9)]);
     assert!(is_empty(&group.path).unwrap());
     let began = Instant::now();
-    stop(&group.path, first, Duration::from_secs(600)).await.unwrap();
+    stop(&group.path, first, tokio::time::sleep(Duration::from_secs(600))).await.unwrap();
     assert!(began.elapsed() < Duration::from_secs(60), "nothing is left to wait for");
 }
 
@@ -129,7 +129,7 @@ async fn every_part_of_an_app_is_stopped_or_killed_but_not_podmans_monitor() {
                 parts.iter_mut().map(|part| part.wait().unwrap().signal()).collect::<Vec<_>>()
             });
             match signal {
-                15 => stop(&group.path, first, Duration::from_secs(60)).await.unwrap(),
+                15 => stop(&group.path, first, tokio::time::sleep(Duration::from_secs(60))).await.unwrap(),
                 _ => kill(&group.path, Duration::from_secs(20)).unwrap(),
             }
             assert_eq!(reaper.join().unwrap(), [Some(signal); 2]);

@@ -177,10 +177,17 @@ impl Inspected {
         }
     }
 
+    /// The name or number of the signal that asks it to stop.
+    pub(super) fn stop_signal(&self) -> String {
+        match self.config.stop_signal.to_string().trim_matches('"') {
+            "null" | "" | "0" => "SIGTERM".to_owned(),
+            signal => signal.to_owned(),
+        }
+    }
+
     /// Whether it runs and ignores the signal to stop.
     pub(super) fn ignores_sigterm(&self) -> bool {
-        let signal = self.config.stop_signal.to_string();
-        let usual = ["null", "", "SIGTERM", "TERM", "15"].contains(&signal.trim_matches('"'));
+        let usual = ["SIGTERM", "TERM", "15"].contains(&self.stop_signal().as_str());
         self.state.running && usual && ignores_sigterm(self.state.pid)
     }
 }

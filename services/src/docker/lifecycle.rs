@@ -2,17 +2,17 @@
 
 use super::inspect::Inspected;
 use super::{
-    BindMount, Engine, EngineError, LABEL_IMAGE_VERSION, LABEL_MOUNTS, LABEL_PART, LABEL_PLAN, OwnVolume,
-    populate_volume, subpath,
+    BindMount, Engine, EngineError, LABEL_IMAGE_VERSION, LABEL_MOUNTS, LABEL_PART, LABEL_PLAN, LABEL_SERVICE,
+    OwnVolume, populate_volume, subpath,
 };
 use bollard::query_parameters::{
     KillContainerOptionsBuilder, RemoveContainerOptionsBuilder, StartContainerOptions,
-    StopContainerOptionsBuilder,
 };
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::net::IpAddr;
 use std::path::Path;
 use std::time::Duration;
+use thermidor_fence::ServiceClock;
 use thermidor_host::mountinfo;
 use thermidor_host::threads::blocking;
 use thermidor_model::ServiceName;
@@ -20,6 +20,9 @@ use thermidor_model::spec::PartName;
 
 /// How often the engine is asked for a sign of life while it stops a container.
 const SILENCE_EVERY: Duration = Duration::from_secs(1);
+
+/// How often a stop checks whether the container's first process has ended.
+const ENDED_EVERY: Duration = Duration::from_millis(10);
 
 /// A container of this home, running or not, or an app as a whole. An app has the id of its control group, runs while any
 /// part does, and has the pid of the part that has run longest.
@@ -166,7 +169,7 @@ impl Engine {
         self.call(&format!("start {shown}"), self.config.limits.act, started).await
     }
 
-    /// Stops the container; Docker kills what is left after the grace period. Succeeds if there is none, or if it has
+    /// Stops the container, and kills what is left after the grace period. Succeeds if there is none, or if it has
     /// ended. A container that ignores the signal is killed at once. Fails once the engine leaves a question unanswered
     /// for [`Limits::ask`](super::Limits::ask), however long the grace period is.
     ///
@@ -185,6 +188,9 @@ impl Engine {
     }
 
     /// Stops the container of that name. An error calls it `shown`.
+    ///
+    /// The engine's own stop is not used. Its timer would run on during a pause, and Podman lists a container that it
+    /// stops as not running, which would mislead the next daemon if this one died meanwhile.
     pub(super) async fn stop_named(
         &self,
         name: &str,
@@ -192,21 +198,55 @@ impl Engine {
         inspected: Option<&Inspected>,
         grace: Duration,
     ) -> Result<(), EngineError> {
-        if let Some(found) = inspected {
-            found.lift_quota();
-            if found.ignores_sigterm() {
-                return self.kill_named(name, shown).await.map(drop);
+        let found = match inspected {
+            Some(found) => Some(found.clone()),
+            None => self.inspect_alone(name).await?,
+        };
+        let Some(found) = found.filter(|found| found.state.running) else { return Ok(()) };
+        let clock = self.clock_of(&found);
+        clock.wait_while_paused().await;
+        found.lift_quota();
+
+        let (what, limit) = (format!("stop {shown}"), self.config.limits.act);
+        let signal_then_kill = async {
+            if !found.ignores_sigterm() {
+                self.signal_named(name, &found.stop_signal(), &what).await?;
+                clock.sleep(grace).await;
             }
-        }
-        let client = self.client().await?;
-        let seconds = i32::try_from(grace.as_secs_f64().ceil() as i64).unwrap_or(i32::MAX);
-        let options = StopContainerOptionsBuilder::default().t(seconds).build();
-        let stopped = client.stop_container(name, Some(options));
-        let limit = grace.saturating_add(self.config.limits.act);
-        let what = format!("stop {shown}");
+            self.kill_named(name, shown).await?;
+            clock.sleep(limit).await;
+            Err::<(), _>(EngineError::Slow { what: what.clone(), limit })
+        };
         tokio::select! {
-            stopped = self.call(&what, limit, stopped) => ignore_statuses(stopped, &[304, 404]),
+            ended = self.wait_until_ended(&found) => ended,
+            failed = signal_then_kill => failed,
             silence = self.wait_until_silent() => Err(silence),
+        }
+    }
+
+    /// The clock that stands still while this container's service is paused.
+    pub(super) fn clock_of(&self, container: &Inspected) -> ServiceClock {
+        let guarded = self.config.guard_dir.as_deref().zip(container.label(LABEL_SERVICE));
+        guarded.map(|(guard_dir, service)| ServiceClock::new(guard_dir, service)).unwrap_or_default()
+    }
+
+    /// Returns once the engine says that this run of the container is over.
+    async fn wait_until_ended(&self, container: &Inspected) -> Result<(), EngineError> {
+        let process = format!("/proc/{}", container.state.pid);
+        loop {
+            let ask_at = tokio::time::Instant::now() + SILENCE_EVERY;
+            tokio::time::sleep(ENDED_EVERY).await;
+            while Path::new(&process).exists() && tokio::time::Instant::now() < ask_at {
+                tokio::time::sleep(ENDED_EVERY).await;
+            }
+
+            match self.inspect_alone(&container.id).await {
+                Ok(Some(now)) if now.state.running && now.state.pid == container.state.pid => {}
+                Ok(_) => return Ok(()),
+                // The engine locks a container while it cleans up after it.
+                Err(EngineError::Slow { .. }) => {}
+                Err(e) => return Err(e),
+            }
         }
     }
 
@@ -232,10 +272,15 @@ impl Engine {
 
     /// Returns whether there is a container of that name. An error calls it `shown`.
     pub(super) async fn kill_named(&self, name: &str, shown: &str) -> Result<bool, EngineError> {
+        self.signal_named(name, "SIGKILL", &format!("kill {shown}")).await
+    }
+
+    /// Signals the container's first process, unless it has ended. Returns whether there is a container of that name.
+    async fn signal_named(&self, name: &str, signal: &str, what: &str) -> Result<bool, EngineError> {
         let client = self.client().await?;
-        let options = KillContainerOptionsBuilder::default().signal("SIGKILL").build();
-        let killed = client.kill_container(name, Some(options));
-        match self.call(&format!("kill {shown}"), self.config.limits.act, killed).await {
+        let options = KillContainerOptionsBuilder::default().signal(signal).build();
+        let signalled = client.kill_container(name, Some(options));
+        match self.call(what, self.config.limits.act, signalled).await {
             Err(e) if e.is_status(404) => Ok(false),
             Err(e) if !e.is_podmans_not_running() && !e.is_status(409) => Err(e),
             _ => Ok(true),

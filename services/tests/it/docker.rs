@@ -144,7 +144,7 @@ async fn a_docker_that_never_answers_causes_a_timeout_error() {
     accepting.abort();
 }
 
-/// An engine that agrees on a version, knows no container, and answers nothing else.
+/// An engine that agrees on a version, describes a running container, and answers nothing else.
 async fn answer_questions_only(listener: UnixListener) {
     let mut kept = vec![];
     while let Ok((mut stream, _)) = listener.accept().await {
@@ -155,7 +155,7 @@ async fn answer_questions_only(listener: UnixListener) {
         let (status, body) = if request.contains("/version") {
             ("200 OK", r#"{"ApiVersion":"1.41"}"#)
         } else if request.contains("/json") {
-            ("404 Not Found", r#"{"message":"no such container"}"#)
+            ("200 OK", r#"{"Id":"1","State":{"Running":true}}"#)
         } else {
             kept.push(stream);
             continue;

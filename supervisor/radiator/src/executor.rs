@@ -9,6 +9,7 @@ use anyhow::{Context as _, bail};
 use futures::future::join_all;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
+use thermidor_fence::ServiceClock;
 use thermidor_host::slowness;
 use thermidor_host::ticks::within;
 use thermidor_model::reconcile::Step;
@@ -243,7 +244,10 @@ async fn stop(containers: &Containers, service: &ServiceName, epoch: u64) -> any
     let stopped = match pid {
         Some(pid) => {
             tracing::warn!(%service, epoch, "stopping it without the engine: {why}");
-            stop_without_engine(pid, grace_alone).await.context("stopping the container without the engine")
+            let clock = ServiceClock::new(&containers.paths.run, service.as_str());
+            stop_without_engine(pid, clock.sleep(grace_alone))
+                .await
+                .context("stopping the container without the engine")
         }
         None => Err(anyhow::anyhow!("stopping the container: {why}")),
     };
@@ -269,7 +273,7 @@ async fn until_ended(pid: Option<u32>) -> Option<()> {
 }
 
 /// Returns once nothing runs in the container's control group.
-async fn stop_without_engine(pid: u32, grace: Duration) -> anyhow::Result<()> {
+async fn stop_without_engine(pid: u32, grace: impl Future<Output = ()>) -> anyhow::Result<()> {
     let cgroup = cgroup_of(pid).with_context(|| format!("control group of process {pid}"))?;
     Ok(thermidor_fence::stop(cgroup.folder(), pid, grace).await?)
 }

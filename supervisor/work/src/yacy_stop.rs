@@ -1,7 +1,9 @@
 //! Stops YaCy by its own request: after a signal it gives itself only 30 s, and may lose its queue.
 
 use std::path::Path;
+use std::pin::pin;
 use std::time::Duration;
+use thermidor_fence::ServiceClock;
 use thermidor_model::spec::{RecipeSpec, ServiceSpec};
 use thermidor_model::state::Weight;
 use thermidor_model::{Command, ServiceName};
@@ -9,13 +11,15 @@ use thermidor_radiator::command_support::propose_command;
 use thermidor_radiator::containers::Containers;
 use thermidor_services::recipe::{self, yacy};
 use thermidor_services::yacy_admin::YacyAdmin;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, timeout};
 use tracing::warn;
 
 /// A YaCy that hangs, or is still starting, gets the signal after this.
 const ASK_MAX: Duration = Duration::from_secs(10);
 /// The end of the grace period, which is left for the signal.
 const LAST_GRACE: Duration = Duration::from_secs(5);
+/// How often the wait checks whether YaCy has ended.
+const ENDED_EVERY: Duration = Duration::from_millis(100);
 
 /// Returns what is left of the grace period; `None` if it is no YaCy, or has not taken the request.
 pub async fn ask_first(
@@ -30,7 +34,7 @@ pub async fn ask_first(
         .backend(service)
         .filter(|_| matches!(spec.recipe, Some(RecipeSpec::Yacy(_))))?;
     let grace_s = recipe::stop_grace_s(spec);
-    let until = Instant::now() + Duration::from_secs(grace_s) - LAST_GRACE;
+    let began = Instant::now();
     let asked = async {
         YacyAdmin::of(&containers.engine, service, (ip, yacy::http_port(spec)).into())
             .await?
@@ -43,8 +47,12 @@ pub async fn ask_first(
             |why| warn!(%service, "it has not taken the request to shut down, so it gets a signal: {why}"),
         )
         .ok()?;
+
+    let clock = ServiceClock::new(&containers.paths.run, service.as_str());
+    let mut grace =
+        pin!(clock.sleep(Duration::from_secs(grace_s).saturating_sub(LAST_GRACE + began.elapsed())));
     while Path::new(&format!("/proc/{pid}/ns/pid")).exists() {
-        if Instant::now() >= until {
+        if timeout(ENDED_EVERY, grace.as_mut()).await.is_ok() {
             let text = format!(
                 "{service} has not finished saving its index and queue in {grace_s} s: raise its `stop_grace_period`"
             );
@@ -59,7 +67,6 @@ pub async fn ask_first(
             });
             break;
         }
-        sleep(Duration::from_millis(100)).await;
     }
     Some(LAST_GRACE)
 }

@@ -1,12 +1,13 @@
 //! Runs commands in a container: a part's hooks and its health test, and the tools of a recipe.
 
-use crate::docker::inspect::Config;
+use crate::docker::inspect::{Config, Inspected};
 use crate::docker::{Engine, EngineError, ExecError};
 use bollard::exec::StartExecResults;
 use bollard::models::ExecConfig;
 use futures::StreamExt;
 use rustix::process::{Pid, Signal, kill_process};
 use std::time::Duration;
+use thermidor_fence::ServiceClock;
 use thermidor_model::ServiceName;
 use thermidor_model::spec::Hook;
 
@@ -67,7 +68,7 @@ impl Engine {
         }
         let (hook, what) =
             (Hook { command, ..Hook::default() }, format!("test the health of {service}/{part}"));
-        match self.run_in(&found.id, &hook, &what, limit, READ_MAX).await {
+        match self.run_in(&found.id, &hook, &what, ServiceClock::default().sleep(limit), READ_MAX).await {
             Ok(end) => Ok(Some(self.to_show(end).outcome(limit))),
             // It has just ended, or is paused.
             Err(e) if e.is_status(409) => Ok(not_running()),
@@ -100,7 +101,7 @@ impl Engine {
         let found = found.filter(|found| found.state.running);
         let found = found.ok_or_else(|| ExecError::NotRunning(service.clone()))?;
         let (hook, what) = (Hook { command, ..Hook::default() }, format!("run a command in {service}"));
-        match self.run_in(&found.id, &hook, &what, limit, ANSWER_MAX).await? {
+        match self.run_in(&found.id, &hook, &what, ServiceClock::default().sleep(limit), ANSWER_MAX).await? {
             ExecEnd::Code(0, output) => Ok(output),
             ExecEnd::Code(_, output) if !output.is_empty() => Err(ExecError::ToolSaid(output)),
             end => end.outcome(limit).map(|()| String::new()),
@@ -112,15 +113,16 @@ impl Engine {
         &self,
         key: &'static str,
         hooks: &[Hook],
-        container: &str,
+        container: &Inspected,
         part: &str,
         limit: Duration,
     ) -> Result<(), EngineError> {
-        let began = std::time::Instant::now();
+        let clock = self.clock_of(container);
+        let mut time_limit = std::pin::pin!(clock.sleep(limit));
         for hook in hooks {
             let what = format!("run `{key}` of {part}");
-            let left = limit.saturating_sub(began.elapsed());
-            let why = match self.run_in(container, hook, &what, left, READ_MAX).await {
+            clock.wait_while_paused().await;
+            let why = match self.run_in(&container.id, hook, &what, time_limit.as_mut(), READ_MAX).await {
                 Ok(end) => match self.to_show(end).outcome(limit) {
                     Ok(()) => continue,
                     Err(why) => why.to_string(),
@@ -141,13 +143,13 @@ impl Engine {
         ExecEnd::Code(code, String::from_utf8_lossy(last).trim().to_owned())
     }
 
-    /// A command that does not end in time is killed.
+    /// A command that does not end before `time_limit` is killed.
     async fn run_in(
         &self,
         container: &str,
         hook: &Hook,
         what: &str,
-        limit: Duration,
+        time_limit: impl Future<Output = ()>,
         output_max: usize,
     ) -> Result<ExecEnd, EngineError> {
         let (client, limits) = (self.client().await?, self.config.limits);
@@ -163,9 +165,10 @@ impl Engine {
         };
         let id = self.call(what, limits.act, client.create_exec(container, config)).await?.id;
         let started = self.call(what, limits.act, client.start_exec(&id, None)).await?;
-        if let Ok(ended) = tokio::time::timeout(limit, self.follow_exec(&id, what, started, output_max)).await
-        {
-            return ended;
+        tokio::select! {
+            biased;
+            ended = self.follow_exec(&id, what, started, output_max) => return ended,
+            () = time_limit => {}
         }
         self.signal_exec(&id, container, Signal::KILL).await?;
         Ok(ExecEnd::Late)

@@ -57,7 +57,7 @@ impl Engine {
             let _turns = started?;
             if let Some(planned) = plan.parts.get(part) {
                 let hooks = &planned.spec.post_start;
-                self.run_hooks("post_start", hooks, &found.inspected.id, &shown, POST_START_MAX).await?;
+                self.run_hooks("post_start", hooks, &found.inspected, &shown, POST_START_MAX).await?;
             }
         }
         self.find_app(&plan.service).await?.ok_or_else(|| not_prepared(&shown))

@@ -77,7 +77,7 @@ impl Engine {
         let (shown, grace) = (format!("{service}/{}", part.name), own_grace(inspected).min(grace_max));
         if let Some(declared) = app.and_then(|app| app.parts.get(&part.name)) {
             inspected.lift_quota();
-            match self.run_hooks("pre_stop", &declared.pre_stop, &inspected.id, &shown, grace).await {
+            match self.run_hooks("pre_stop", &declared.pre_stop, inspected, &shown, grace).await {
                 Err(e) if e.is_temporary() => return Err(e),
                 Err(e) => tracing::warn!(%service, "{e}"),
                 Ok(()) => {}

@@ -29,7 +29,7 @@ use thermidor_model::timing::Timing;
 /// The guard's socket in the run folder.
 pub const SOCKET_FILE: &str = "guard.sock";
 /// The lease page in the run folder.
-pub const PAGE_FILE: &str = "leases";
+pub const PAGE_FILE: &str = thermidor_fence::lease_page::FILE;
 /// The registrations of the daemon, stored in the run folder for the next guard.
 pub const REGISTRY_FILE: &str = "guard.json";
 

@@ -8,6 +8,7 @@ use anyhow::{Context as _, bail};
 use futures::future::join_all;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
+use thermidor_fence::ServiceClock;
 use thermidor_machine::guard::FenceRegistry;
 use thermidor_model::ServiceName;
 use thermidor_model::app_start::{AppDecision, AppRun};
@@ -210,8 +211,9 @@ async fn stop_without_engine(
 ) -> anyhow::Result<()> {
     let registry = FenceRegistry::read(&containers.paths.run)?;
     let registered = registry.services.get(service);
+    let clock = ServiceClock::new(&containers.paths.run, service.as_str());
     match registered.and_then(|registered| registered.place.cgroup().zip(registered.pid)) {
-        Some((group, pid)) => Ok(thermidor_fence::stop(group, pid, grace).await?),
+        Some((group, pid)) => Ok(thermidor_fence::stop(group, pid, clock.sleep(grace)).await?),
         None => containers.kill_registered(service).await,
     }
 }

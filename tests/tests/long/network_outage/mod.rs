@@ -13,7 +13,10 @@ use std::time::Duration;
 use thermidor_lab::Radiator;
 use thermidor_lab::home::Home;
 use thermidor_lab::promise::ensure_kept;
-use thermidor_tests::homes::apps::{APP_PATIENCE_S, eventually, in_part};
+use thermidor_tests::homes::apps::{
+    APP_PATIENCE_S, declare_apps, eventually, form_with_examples, in_part, radiator_of, wait_until_whole,
+    write_project_file,
+};
 use thermidor_tests::homes::places::{UsbDisk, add_backup, expect, typed};
 use thermidor_tests::homes::three_radiators::RADIATORS;
 
@@ -87,14 +90,53 @@ fn an_app_goes_on_after_a_cut_of_ten_minutes() -> Result<()> {
 fn an_app_goes_on_after_a_crash_of_the_only_voters_daemon() -> Result<()> {
     let home = shop::form("only-voter", &RADIATORS[..2])?;
     goes_on_after(&home, "crash", |active| {
-        let leader =
-            home.wait(APP_PATIENCE_S, "one voter", |s| s.voters() == 1 && s.leader.is_some())?.leader;
-        let voter = home.lab.radiator(&leader.context("a leader")?)?;
-        voter.unit("run", |daemon| daemon.down9())?;
+        home.wait(APP_PATIENCE_S, "the app's radiator to be the only voter", |s| {
+            s.voters() == 1 && s.leader.as_deref() == Some(active.name())
+        })?;
+
+        // With this writer a write-back is always under way, and lasts into the pause.
+        let write = "dd if=/dev/urandom of=/data/heavy bs=1M count=128 conv=notrunc";
+        let keep_writing =
+            format!("{write}; (while [ ! -e /tmp/enough ]; do {write}; done) >/dev/null 2>&1 &");
+        in_part(&home, APP, "uploads", &keep_writing)?;
+        active.unit("run", |daemon| daemon.down9())?;
         wait_until_frozen(active)?;
         sleep(10 * SECOND);
-        Ok(voter.unit("run", |daemon| daemon.up())?)
+        active.unit("run", |daemon| daemon.up())?;
+        eventually("the writer to be told to end", || {
+            in_part(&home, APP, "uploads", "touch /tmp/enough").map(drop)
+        })
     })?;
+    Ok(home.lab.ensure_no_panic()?)
+}
+
+#[test]
+fn a_stop_that_is_under_way_gets_its_grace_period_after_a_cut() -> Result<()> {
+    let home = form_with_examples("cut-stop", &RADIATORS)?;
+    write_project_file(&home, "saver/compose.yaml", include_str!("saver.yaml"))?;
+    declare_apps(&home, &["saver: { compose: ./apps/saver, size: 64m }"])?;
+    wait_until_whole(&home, "saver")?;
+    let active = radiator_of(&home, "saver")?;
+    let is_saving = |words: &[String]| words == ["sleep", "0.25"];
+
+    std::thread::scope(|scope| {
+        let stop = scope.spawn(|| typed(active, &["stop", "saver"], ""));
+        eventually("the app to begin saving", || {
+            ensure!(!active.pids_where(is_saving).is_empty(), "it has not got the signal");
+            Ok(())
+        })?;
+        home.lab.reboot_switch(40 * SECOND, &order_with(active, 0), SECOND)?;
+        // The command may give up during the cut, but the stop goes on.
+        stop.join().expect("the command ends").map(drop)
+    })?;
+    eventually("the app to end", || {
+        ensure!(active.pids_where(|words| words.iter().any(|word| word.contains("/data/saved"))).is_empty());
+        Ok(())
+    })?;
+
+    eventually("the start", || expect(typed(active, &["start", "saver"], "")?, true, ""))?;
+    wait_until_whole(&home, "saver")?;
+    ensure!(in_part(&home, "saver", "web", "ls /data")?.contains("saved"), "it was killed while it saved");
     Ok(home.lab.ensure_no_panic()?)
 }
 
