@@ -85,7 +85,7 @@ impl Engine {
         let (hook, what) =
             (Hook { command, ..Hook::default() }, format!("ask PostgreSQL in {service}/{part}"));
         Ok(matches!(
-            self.run_in(&found.id, &hook, &what, LIMIT, READ_MAX).await?,
+            self.run_in(&found.id, &hook, &what, ServiceClock::default().sleep(LIMIT), READ_MAX).await?,
             ExecEnd::Code(REJECTING, _)
         ))
     }
