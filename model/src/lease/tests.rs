@@ -311,7 +311,7 @@ impl Clock {
 }
 
 /// The state of a request.
-enum ServiceStage {
+enum RequestStage {
     ToLeader,
     /// The leader has it, and waits for the quorum round.
     Confirming {
@@ -326,7 +326,7 @@ struct Message {
     node: NodeId,
     sent_ns: u64,
     request: LeaseRequest,
-    stage: ServiceStage,
+    stage: RequestStage,
 }
 
 /// Simulates a home for 20 s of true time in steps of 1 ms. After every step at most one radiator may serve, according
@@ -477,7 +477,7 @@ impl World {
                 node,
                 sent_ns: now,
                 request,
-                stage: ServiceStage::ToLeader,
+                stage: RequestStage::ToLeader,
             });
         }
     }
@@ -488,7 +488,7 @@ impl World {
         self.wire = later;
         for mut message in due {
             let node = message.node;
-            let receiver = if matches!(message.stage, ServiceStage::ToGuard(_)) { node } else { self.leader };
+            let receiver = if matches!(message.stage, RequestStage::ToGuard(_)) { node } else { self.leader };
             if self.apart(node, self.leader) || self.rng.random_bool(0.05) {
                 continue;
             }
@@ -499,25 +499,25 @@ impl World {
             }
             let now = self.clocks[&receiver].at(self.true_ns);
             match message.stage {
-                ServiceStage::ToLeader => {
+                RequestStage::ToLeader => {
                     self.ledger.record_releases(&self.state, &message.request);
                     if self.quorum() {
                         // Voters receive the round at this time at the earliest.
                         self.confirmed_ns = self.true_ns;
                         message.arrives_ns = self.true_ns + self.rng.random_range(0..60) * MS;
-                        message.stage = ServiceStage::Confirming { term: self.term, received_ns: now };
+                        message.stage = RequestStage::Confirming { term: self.term, received_ns: now };
                         self.wire.push(message);
                     }
                 }
-                ServiceStage::Confirming { term, received_ns } if term == self.term => {
+                RequestStage::Confirming { term, received_ns } if term == self.term => {
                     let mut grant = self.ledger.grant(&self.state, &message.request, received_ns, 0);
                     grant.lease_ms = self.timing.lease_ms;
                     message.arrives_ns = self.true_ns + self.rng.random_range(0..60) * MS;
-                    message.stage = ServiceStage::ToGuard(grant);
+                    message.stage = RequestStage::ToGuard(grant);
                     self.wire.push(message);
                 }
-                ServiceStage::Confirming { .. } => {}
-                ServiceStage::ToGuard(grant) => {
+                RequestStage::Confirming { .. } => {}
+                RequestStage::ToGuard(grant) => {
                     let changes = self.holders.get_mut(&node).unwrap().granted(message.sent_ns, now, &grant);
                     self.obey(node, &changes);
                 }
