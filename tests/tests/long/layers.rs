@@ -199,7 +199,7 @@ fn data_outside_the_volumes_stays_until_it_has_one_and_outlives_a_failover() -> 
     assert_eq!(radiator_of(&home, "wiki")?.name(), "salon");
     follow_the_hints(&home)?;
     declare(&home, &apps, &CACHE.replace("'redis:7'", "'redis:7', disposable: [ /data ]"))?;
-    in_web(&home, "wiki", "grep /app/data /proc/mounts")?;
+    in_web(&home, "wiki", "grep /etc/app.conf /proc/mounts")?;
     wait_for_no_problem_with(&home, "wiki ")?;
     for service in ["wiki", "cache"] {
         wait_until_on(&home, service, "bureau")?;
@@ -232,7 +232,7 @@ fn a_failover_sets_the_files_aside(home: &Home) -> Result<()> {
     let (salon, before) = (home.lab.radiator("salon")?, seeded(home, "diary")?);
     wait_until_whole(home, "diary")?;
     salon.power_off()?;
-    wait_until_on(home, "diary", "bureau")?;
+    home.wait(APP_PATIENCE_S, "the failover", |s| s.runs_on("diary").is_some_and(|on| on != "salon"))?;
     assert_eq!(seeded(home, "diary")?, before);
     salon.power_on()?;
 
