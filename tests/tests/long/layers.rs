@@ -253,8 +253,9 @@ const WAITING: &str = "services:
   db:
     image: python:3.11-slim
     init: true
-    command: sh -c 'rm -f /data/ready; echo test -e /data/ready > /tmp/test; sed \"1i#!/bin/sh\" /tmp/test > /bin/pg_isready;
-      chmod +x /bin/pg_isready; python3 -m http.server 5432 & sleep 8; touch /data/ready; wait'
+    command: sh -c 'rm -f /data/ready; echo test -e /data/ready > /tmp/test; sed \"1i#!/bin/sh\" /tmp/test > /tmp/pg_isready;
+      chmod +x /tmp/pg_isready; python3 -m http.server 5432 & sleep 8; touch /data/ready; wait'
+    environment: { PATH: '/tmp:/usr/local/bin:/usr/bin:/bin' }
     ports: [ '5432:5432' ]
     volumes: [ 'data:/data' ]
   wait-db:
