@@ -117,7 +117,7 @@ fn a_stop_that_is_under_way_gets_its_grace_period_after_a_cut() -> Result<()> {
     declare_apps(&home, &["saver: { compose: ./apps/saver, size: 64m }"])?;
     wait_until_whole(&home, "saver")?;
     let active = radiator_of(&home, "saver")?;
-    let is_saving = |words: &[String]| words == ["sleep", "0.25"];
+    let is_saving = |words: &[String]| words.get(1).is_some_and(|seconds| seconds == "0.25");
 
     std::thread::scope(|scope| {
         let stop = scope.spawn(|| typed(active, &["stop", "saver"], ""));
