@@ -15,7 +15,7 @@ const OWN_PREFIX: &str = ".thermidor-";
 /// Puts back what the last exchange has set aside although it matches `patterns`, which are for `VOLUME/PATH`. Returns
 /// the paths that stay aside, such as the log of a database that was exchanged. Nothing else may use the volume meanwhile.
 pub fn put_back_excluded(root: &Path, volume: &str, patterns: &[String]) -> io::Result<Vec<PathBuf>> {
-    let patterns = Patterns(patterns.iter().map(String::as_str).collect()).below(volume.as_ref());
+    let patterns = Patterns::of_volume(volume, patterns);
     let Some(aside) = set_aside_folder(root)?.filter(|_| patterns.may_match()) else { return Ok(Vec::new()) };
     let (aside, in_use) = (OpenFolder::open(&aside)?, OpenFolder::open(root)?);
     let top = Visit { folder: PathBuf::new(), patterns, is_in_database: false };
@@ -87,10 +87,15 @@ fn is_backed_up_whole(database: &Database, patterns: &Patterns<'_>) -> bool {
 }
 
 /// What remains of each pattern at some path. An empty one has matched that path, or a folder above it.
-struct Patterns<'a>(BTreeSet<&'a str>);
+pub(super) struct Patterns<'a>(BTreeSet<&'a str>);
 
-impl Patterns<'_> {
-    fn below(&self, name: &OsStr) -> Self {
+impl<'a> Patterns<'a> {
+    /// At the root of a volume. The patterns are for `VOLUME/PATH`.
+    pub fn of_volume(volume: &str, patterns: &'a [String]) -> Self {
+        Self(patterns.iter().map(String::as_str).collect()).below(volume.as_ref())
+    }
+
+    pub fn below(&self, name: &OsStr) -> Self {
         let name = Vec::from_iter(name.to_string_lossy().chars());
         let (mut pending, mut remaining) = (Vec::from_iter(self.0.iter().copied()), BTreeSet::new());
         while let Some(pattern) = pending.pop() {
@@ -112,10 +117,17 @@ impl Patterns<'_> {
     fn concerned(&self, entries: &TreeListing, is_volume_root: bool) -> TreeListing {
         let mut entries = entries.clone();
         entries.retain(|name, entry| {
-            let (below, is_own) =
-                (self.below(name), is_volume_root && name.to_string_lossy().starts_with(OWN_PREFIX));
-            !is_own && (below.has_matched() || (*entry == TreeEntry::Folder && below.may_match()))
+            let below = self.below(name);
+            !is_own(name, is_volume_root)
+                && (below.has_matched() || (*entry == TreeEntry::Folder && below.may_match()))
         });
+        entries
+    }
+
+    /// The entries that a backup takes.
+    pub fn spared(&self, entries: &TreeListing, is_volume_root: bool) -> TreeListing {
+        let mut entries = entries.clone();
+        entries.retain(|name, _| !is_own(name, is_volume_root) && !self.below(name).has_matched());
         entries
     }
 
@@ -126,6 +138,10 @@ impl Patterns<'_> {
     fn may_match(&self) -> bool {
         !self.0.is_empty()
     }
+}
+
+fn is_own(name: &OsStr, is_volume_root: bool) -> bool {
+    is_volume_root && name.to_string_lossy().starts_with(OWN_PREFIX)
 }
 
 fn name_matches(pattern: &[char], name: &[char]) -> bool {

@@ -1,5 +1,5 @@
-//! What a home.yaml promises about backups and can't keep: space that is lent but not there, and backups that are not of
-//! one moment. These are warnings, since earlier versions have accepted such files.
+//! What a home.yaml promises about backups and can't keep: space that is lent but not there, and a name that restic
+//! needs. These are warnings, since earlier versions have accepted such files.
 
 use super::units::size_text;
 use super::{HomeSpec, RecipeSpec, ServiceSpec, VaultSpec};
@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 
 impl HomeSpec {
     /// What a service does while its volumes are captured. Snapshots of several volumes are of one moment only if it
-    /// writes nothing in between. A copy of a folder may take long, so that has to be asked for.
+    /// writes nothing in between. A copy of a whole folder may take long, so that has to be asked for.
     pub fn backup_mode(&self, name: &ServiceName) -> BackupMode {
         let Some(service) = self.services.get(name) else { return BackupMode::Running };
         let is_brief = volumes_of(service).len() > 1 && self.first_folder(service).is_none();
@@ -28,18 +28,10 @@ impl HomeSpec {
     pub fn backup_warnings(&self) -> Vec<String> {
         let mut warnings = Vec::new();
         for (name, service) in &self.services {
-            let Some(backup) = &service.backup else { continue };
-            if NOT_FOLDERS.contains(&name.as_str()) {
+            if service.backup.is_some() && NOT_FOLDERS.contains(&name.as_str()) {
                 warnings.push(format!(
                     "`services.{name}.backup`: a service called {name} can't be backed up, since restic uses that name \
                      in a vault: rename the service"
-                ));
-            }
-            if let (None, Some(folder)) = (backup.mode, self.first_folder(service)) {
-                warnings.push(format!(
-                    "`services.{name}.backup`: the volume {folder} is a folder, and is read while {name} writes to it, so \
-                     a database in the backup may not open. Add `while: paused` or `while: stopped` to back up a copy of \
-                     one moment, or `while: running` to accept that"
                 ));
             }
         }

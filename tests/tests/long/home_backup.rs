@@ -46,6 +46,7 @@ fn a_later_app_is_backed_up_with_its_host_folder_and_recovered() -> Result<()> {
     let words = protect_the_home(&home, &usb)?;
     add_the_album(&home, &disk)?;
     restore_by_name(&home)?;
+    a_database_is_backed_up_at_one_moment(&home)?;
     no_backup_without_the_disk(&home)?;
     recover_onto_an_empty_disk(&mut home, &usb, &words)
 }
@@ -113,6 +114,36 @@ fn restore_by_name(home: &Home) -> Result<()> {
     ensure!(files(salon)? == "2026/hill 2026/sea");
     ensure!(shell(salon, &format!("ls -A {DISK} | xargs"))? == "2026 lost+found");
     Ok(())
+}
+
+/// The app writes the same count to a database and to its log, one after the other. restic reads a large file between them.
+fn a_database_is_backed_up_at_one_moment(home: &Home) -> Result<()> {
+    let salon = home.lab.radiator("salon")?;
+    let writer = r#"import itertools, os
+os.makedirs("/photos/db"); os.chdir("/photos/db")
+open("a.db-data", "wb").write(os.urandom(8 << 20))
+files = [os.open(name, os.O_CREAT | os.O_WRONLY) for name in ("a.db", "a.db-wal")]
+for count in itertools.count():
+    for file in files:
+        os.pwrite(file, b"SQLite format 3\0%4080d" % count, 0)"#;
+    salon.run("docker", &["exec", "-d", "thermidor.maison.album.web", "python3", "-c", writer])?;
+    eventually("the database", || shell(salon, &format!("test -s {DISK}/db/a.db-wal")))?;
+    expect(typed(salon, &["backup", "run", "album"], "")?, true, "album at disk: done")?;
+
+    let copy = salon.dir().join("moment").display().to_string();
+    expect(typed(salon, &["restore", "album", DISK, "--to", &copy], "")?, true, "")?;
+    let count = |file: &str| -> Result<u64> {
+        Ok(shell(salon, &format!("tail -c 30 {copy}/*/db/{file}"))?.trim().parse()?)
+    };
+    let (main, log) = (count("a.db")?, count("a.db-wal")?);
+    ensure!(main == log || main == log + 1, "the database is at {main}, and its log at {log}");
+    eventually("the copy to be removed", || {
+        shell(salon, r#"test -z "$(ls "$THERMIDOR_DATA"/backup/copies; grep backup/stage /proc/mounts)""#)
+    })?;
+
+    expect(typed(salon, &["restart", "album"], "")?, true, "")?;
+    shell(salon, &format!("rm -r {DISK}/db"))?;
+    expect(typed(salon, &["backup", "run", "album"], "")?, true, "album at disk: done")
 }
 
 fn no_backup_without_the_disk(home: &Home) -> Result<()> {

@@ -33,10 +33,7 @@ fn a_service_is_paused_unasked_only_for_snapshots_of_several_volumes() {
 }
 
 #[test]
-fn a_folder_that_is_read_while_it_changes_is_a_warning_until_a_person_has_chosen() {
-    let warnings = wiki("'a:/a', 'plain:/b'", "").backup_warnings();
-    assert!(warnings.len() == 1 && warnings[0].contains("the volume plain is a folder"), "{warnings:?}");
-    assert_eq!(wiki("'plain:/b'", ", while: running").backup_warnings(), [""; 0]);
+fn a_name_that_restic_needs_is_a_warning() {
     assert_eq!(wiki("'a:/a'", "").backup_warnings(), [""; 0]);
     let index = spec("index: { image: x, volumes: ['a:/a'], backup: { every: 1h, to: [alpes] } }", "a: {}");
     assert!(index.backup_warnings()[0].contains("rename the service"));

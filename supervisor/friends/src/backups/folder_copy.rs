@@ -8,6 +8,7 @@ use thermidor_backup::restore::free_for_test_restore;
 use thermidor_host::durable_file::{make_dir, remove_dir_if_there};
 use thermidor_model::VolumeName;
 use thermidor_volume::host_path::copy_folder;
+use tokio::time::Instant;
 
 /// How long the copies of a service may take together.
 pub(super) const COPY_MAX: Duration = Duration::from_secs(600);
@@ -22,23 +23,39 @@ pub(super) fn place(data: &Path) -> PathBuf {
 
 /// Copies each folder into `to`, and replaces its path with that of the copy.
 pub(super) async fn copy_all(folders: &mut [(VolumeName, PathBuf)], to: &Path) -> anyhow::Result<()> {
-    make_dir(to).with_context(|| to.display().to_string())?;
-    let deadline = tokio::time::Instant::now() + COPY_MAX;
+    let deadline = deadline();
     for (name, folder) in folders {
-        let copy = to.join(name.as_str());
-        tokio::select! {
-            copied = copy_folder(folder, &copy) => copied.with_context(|| format!("copying {name}"))?,
-            short = wait_until_short(to) => {
-                short?;
-                bail!("this radiator's disk has no room for a copy of {name}. {OTHERWISE}");
-            }
-            () = tokio::time::sleep_until(deadline) => {
-                bail!("copying {name} takes more than {} minutes. {OTHERWISE}", COPY_MAX.as_secs() / 60);
-            }
-        }
-        *folder = copy;
+        copy_one(name.as_str(), folder, to, name.as_str(), deadline).await?;
+        *folder = to.join(name.as_str());
     }
     Ok(())
+}
+
+/// When copies that begin now must be complete.
+pub(super) fn deadline() -> Instant {
+    Instant::now() + COPY_MAX
+}
+
+/// Copies a folder to the entry `name` of `dir`. Errors call it `shown`.
+pub(super) async fn copy_one(
+    shown: &str,
+    from: &Path,
+    dir: &Path,
+    name: &str,
+    deadline: Instant,
+) -> anyhow::Result<()> {
+    make_dir(dir).with_context(|| dir.display().to_string())?;
+    let copy = dir.join(name);
+    tokio::select! {
+        copied = copy_folder(from, &copy) => copied.with_context(|| format!("copying {shown}")),
+        short = wait_until_short(dir) => {
+            short?;
+            bail!("this radiator's disk has no room for a copy of {shown}. {OTHERWISE}");
+        }
+        () = tokio::time::sleep_until(deadline) => {
+            bail!("copying {shown} takes more than {} minutes. {OTHERWISE}", COPY_MAX.as_secs() / 60);
+        }
+    }
 }
 
 /// Returns once only the reserve for volumes and the home's log is free.

@@ -4,6 +4,7 @@
 mod changes;
 mod cleanup;
 mod commands;
+mod database_copies;
 mod due;
 mod folder_copy;
 mod holds;

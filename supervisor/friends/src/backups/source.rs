@@ -1,6 +1,7 @@
 //! The source of a backup: all volumes of a service at one moment, as snapshots or as copies of folders. Backups that
 //! begin together share one; a slow one keeps it while later ones take their own.
 
+use super::database_copies::{DatabaseCopies, LiveFolder};
 use super::holds::HoldClaim;
 use super::queue::BackupQueue;
 use super::{Backups, folder_copy, host_folders};
@@ -11,7 +12,9 @@ use std::path::PathBuf;
 use std::time::Duration;
 use thermidor_host::clock::unix_ms;
 use thermidor_host::paths::Paths;
+use thermidor_host::threads::blocking;
 use thermidor_model::backup::{BackupMode, Subject};
+use thermidor_model::backup_sources::folder_name;
 use thermidor_model::state::State;
 use thermidor_model::volume_history::VolumePosition;
 use thermidor_model::{ServiceName, SnapshotName, VolumeName};
@@ -37,6 +40,8 @@ pub struct BackupSource {
     pub folders: BTreeSet<String>,
     /// Patterns for `VOLUME/PATH` that are left out.
     pub exclude: Vec<String>,
+    /// Of the folders that are read in place.
+    pub(super) databases: DatabaseCopies,
     /// Of its snapshots, and of the folder with its copies.
     name: SnapshotName,
     snapshots: Vec<(VolumeName, VolumeControl)>,
@@ -81,6 +86,7 @@ impl BackupSource {
             positions: Vec::new(),
             folders: BTreeSet::new(),
             exclude: Vec::new(),
+            databases: DatabaseCopies::default(),
             name,
             snapshots: Vec::new(),
             copies: None,
@@ -120,18 +126,26 @@ impl BackupSource {
         let has_volumes = !self.volumes.is_empty() || !self.snapshots.is_empty();
         anyhow::ensure!(has_volumes, "{service} has no volume: there is nothing to back up");
 
-        let mode = spec.backup_mode(service);
+        let mut mode = spec.backup_mode(service);
         if mode != BackupMode::Running && !self.volumes.is_empty() {
             self.copies = Some(folder_copy::place(&paths.data).join(self.name.as_str()));
         }
-        let limit = if self.copies.is_some() { folder_copy::COPY_MAX + SNAPSHOTS_MAX } else { SNAPSHOTS_MAX };
+        let declared_mode = spec.services.get(service).and_then(|s| s.backup.as_ref()?.mode);
+        if declared_mode != Some(BackupMode::Running) {
+            self.databases = self.find_databases(paths).await;
+        }
+        if mode == BackupMode::Running && !self.databases.is_empty() {
+            mode = BackupMode::Paused;
+        }
+
+        let makes_copies = self.copies.is_some() || !self.databases.is_empty();
+        let limit = if makes_copies { folder_copy::COPY_MAX + SNAPSHOTS_MAX } else { SNAPSHOTS_MAX };
         // Unless a person has asked for it, volumes that are a moment apart are better than no backup.
-        let is_declared = spec.services.get(service).and_then(|s| s.backup.as_ref()?.mode).is_some();
         let tolerate = |error: anyhow::Error| {
-            if is_declared {
+            if declared_mode.is_some() {
                 return Err(error);
             }
-            tracing::warn!(%service, "the snapshots of its volumes may be a moment apart: {error:#}");
+            tracing::warn!(%service, "its backup may not be of one moment: {error:#}");
             Ok(())
         };
         // A hold does that itself. After a failure, which is logged, the snapshots have what was fsynced.
@@ -145,6 +159,7 @@ impl BackupSource {
         // Read first, so that a backup never claims a write that it lacks.
         let positions = self.read_positions(paths, state).await;
         let frozen = self.freeze().await;
+        let copied = self.databases.make().await;
         let released = match hold {
             Some(hold) => hold.release(&backups.node).await,
             None => Ok(()),
@@ -154,6 +169,10 @@ impl BackupSource {
         let is_torn = backups.node.state().borrow().has_swapped_since(state, service);
         anyhow::ensure!(!is_torn, "a restore has exchanged the files of {service} meanwhile");
         released.or_else(tolerate)?;
+        if let Err(e) = copied {
+            tolerate(e)?;
+            self.databases.remove().await;
+        }
 
         for (name, control) in &self.snapshots {
             let at = control.mount_snapshot(self.name.clone()).await;
@@ -161,6 +180,18 @@ impl BackupSource {
                 .push((name.clone(), at.with_context(|| format!("mounting the snapshot of {name}"))?));
         }
         Ok(())
+    }
+
+    /// Searches the folders that are not copied whole. Call it before snapshots are added to the volumes.
+    async fn find_databases(&self, paths: &Paths) -> DatabaseCopies {
+        let uncopied = self.volumes.iter().filter(|_| self.copies.is_none());
+        let volumes = uncopied.map(|(name, path)| LiveFolder { name: name.to_string(), path: path.clone() });
+        let on_host =
+            self.folders.iter().map(|path| LiveFolder { name: folder_name(path), path: path.into() });
+        let (folders, exclude) = (Vec::from_iter(volumes.chain(on_host)), self.exclude.clone());
+
+        let dir = folder_copy::place(&paths.data).join(format!("{}-databases", self.name));
+        blocking(move || DatabaseCopies::plan(&folders, &exclude, dir)).await
     }
 
     async fn read_positions(&self, paths: &Paths, state: &State) -> anyhow::Result<Vec<VolumePosition>> {
@@ -229,7 +260,8 @@ impl BackupSource {
     }
 
     /// Removes snapshots and copies. A snapshot that cannot be removed now is removed by the next backup.
-    pub async fn release(self) {
+    pub async fn release(mut self) {
+        self.databases.remove().await;
         for (_, control) in &self.snapshots {
             remove(control, self.name.clone()).await;
         }

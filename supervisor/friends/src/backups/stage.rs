@@ -54,12 +54,15 @@ impl BackupStage {
         for (name, from) in &source.volumes {
             let to = stage.dir.join("volumes").join(name.as_str());
             durable_file::make_dir(&to)?;
-            mount_bind(from, &to).with_context(|| format!("mounting {}", to.display()))?;
+            let mounted = mount_bind(from, &to).and_then(|()| make_private_mount(&to));
+            mounted.with_context(|| format!("mounting {}", to.display()))?;
         }
         for folder in &source.folders {
             let to = stage.dir.join("volumes").join(folder_name(folder));
             mount_host_folder(folder.as_ref(), &to).with_context(|| format!("mounting {folder}"))?;
         }
+        source.databases.mount_in(&stage.dir.join("volumes"))?;
+
         // A disk may have been unmounted since the source was taken. From here on the stage holds it.
         if let Subject::Service(service) = subject {
             host_folders::ensure_present(backups, state, service).await?;
@@ -83,7 +86,7 @@ fn mount_host_folder(from: &Path, to: &Path) -> io::Result<()> {
     Ok(make_private_mount(to)?)
 }
 
-/// Otherwise unmounting it would also unmount the disks inside the original folder.
+/// Otherwise what is mounted or unmounted inside it would be so in the original folder too.
 fn make_private_mount(point: &Path) -> rustix::io::Result<()> {
     mount_change(point, MountPropagationFlags::PRIVATE | MountPropagationFlags::REC)
 }
@@ -107,12 +110,16 @@ pub fn remove_leftovers(data: &Path) -> anyhow::Result<()> {
 /// Deletes nothing recursively: a volume that is still mounted must not be touched.
 fn clear(stage: &Path) -> io::Result<()> {
     for volume in entries(&stage.join("volumes"))? {
-        match make_private_mount(&volume).and_then(|()| unmount(&volume, UnmountFlags::DETACH)) {
-            // With that error nothing is mounted there.
-            Err(Errno::INVAL) | Ok(()) if volume.is_dir() => std::fs::remove_dir(&volume)?,
-            Err(Errno::INVAL) | Ok(()) => std::fs::remove_file(&volume)?,
-            Err(e) => return Err(e.into()),
+        // The copy of a database may lie on top of the volume.
+        loop {
+            match make_private_mount(&volume).and_then(|()| unmount(&volume, UnmountFlags::DETACH)) {
+                Ok(()) => {}
+                // With that error nothing is mounted there.
+                Err(Errno::INVAL) => break,
+                Err(e) => return Err(e.into()),
+            }
         }
+        if volume.is_dir() { std::fs::remove_dir(&volume)? } else { std::fs::remove_file(&volume)? }
     }
     entries(stage)?.iter().filter(|path| path.is_file()).try_for_each(std::fs::remove_file)
 }
