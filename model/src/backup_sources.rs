@@ -245,14 +245,9 @@ impl HomeSpec {
     /// goes to the most places. What the home has already without a backup stays so, since that could be a large upload.
     pub fn back_up_new_services(&mut self, old: Option<&Self>) {
         let Some(old) = old.filter(|_| self.backup.inherited.is_none()) else { return };
-        let is_backed_up =
-            |name: &ServiceName| old.services.get(name).is_some_and(|was| was.backup.is_some());
-        let present = self.services.iter().filter(|(name, _)| is_backed_up(name));
-        let widest = present.filter_map(|(_, it)| it.backup.as_ref()).max_by_key(|it| it.names().count());
-        let Some(widest) = widest else { return };
+        let Some(model) = self.backup_to_follow(old) else { return };
         // These keys are about one service's own data.
-        let settings =
-            BackupSpec { exclude: Vec::new(), mode: None, keep: Retention::default(), ..widest.clone() };
+        let settings = BackupSpec { exclude: Vec::new(), mode: None, keep: Retention::default(), ..model };
 
         let follows =
             |name: &&ServiceName| !old.services.contains_key(*name) || old.backup.followers.contains(*name);
@@ -263,6 +258,24 @@ impl HomeSpec {
                 service.backup = Some(BackupSpec { folders, ..settings.clone() });
             }
         }
+    }
+
+    /// Of the backups that go to the most places, the one that is followed already. If no service has a backup of its own
+    /// any more, the followers keep theirs at the places that remain.
+    fn backup_to_follow(&self, old: &Self) -> Option<BackupSpec> {
+        let backup_of = |name: &ServiceName| old.services.get(name)?.backup.as_ref();
+        let followed = old.backup.followers.iter().find_map(backup_of);
+        let present = self.services.iter().filter(|(name, _)| backup_of(name).is_some());
+        let widest = present.filter_map(|(_, it)| it.backup.as_ref()).max_by_key(|it| {
+            (it.names().count(), followed.is_some_and(|followed| followed.names().eq(it.names())))
+        });
+        if let Some(widest) = widest {
+            return Some(widest.clone());
+        }
+
+        let mut kept = followed?.clone();
+        kept.to.retain(|name| self.backup_places.contains_key(name) || !old.backup_places.contains_key(name));
+        (kept.names().count() > 0).then_some(kept)
     }
 
     /// A home whose backups are older than those of `host:` folders starts no upload by applying its file again. Such

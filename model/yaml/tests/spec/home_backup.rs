@@ -187,5 +187,8 @@ fn without_a_top_level_entry_only_new_services_follow_the_backups_that_the_home_
     assert_eq!(applied(home("", own, ""), &grown), grown);
     let moved = applied(home("", "backup: { to: [nas] }", ""), &grown);
     assert_eq!(backup(&moved, "album").to[0].as_str(), "nas");
+    let left_alone = applied(home("", "backup: none", ""), &grown);
+    assert_eq!(backup(&left_alone, "album"), album, "the service that it has followed has none any more");
+    assert_eq!(applied(home("", "backup: none", ""), &left_alone), left_alone);
     assert_eq!(applied(home("", own, "backup: none"), &stored).services["album"].backup, None);
 }
