@@ -8,6 +8,7 @@ use super::{Action, DAY_MS, REPLICA_RETRY_MAX_MS, REPLICA_RETRY_MS};
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use thermidor_model::host_needs::has_needs;
+use thermidor_model::restore::RestoreStage;
 use thermidor_model::spec::{ServiceSpec, VolumeDriver};
 use thermidor_model::state::Volume;
 use thermidor_model::telemetry::{Readiness, ReplicaState};
@@ -200,10 +201,17 @@ impl DeclaredVolume<'_> {
         member.is_some_and(|m| self.view.forbidden(self.spec, m).is_none())
     }
 
+    /// Whether a person has asked for all of its data to be replaced by a backup.
+    fn awaits_whole_restore(&self) -> bool {
+        let restore = self.view.state.restores.get(&self.volume.service);
+        restore.is_some_and(|it| it.wish.path.is_none() && matches!(it.stage, RestoreStage::Filling { .. }))
+    }
+
     /// Whether a replica can count towards `replicas_wanted`.
     fn is_counted(&self, node: NodeId) -> bool {
         // A folder on another radiator would be empty, and would count as in sync.
-        if self.volume.driver == VolumeDriver::Local && self.volume.epoch > 0 {
+        if self.volume.driver == VolumeDriver::Local && self.volume.epoch > 0 && !self.awaits_whole_restore()
+        {
             return true;
         }
         // Its image stays, because it may have later writes. But it can't become a replica that counts.

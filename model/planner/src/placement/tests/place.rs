@@ -2,6 +2,7 @@
 
 use super::fixture::*;
 use crate::placement::{Action, MoveObstacle, move_obstacle, off_warnings};
+use thermidor_model::restore::Restore;
 use thermidor_model::spec::{ElementSpec, HomeSpec, SwitchSpec};
 use thermidor_model::state::Off;
 use thermidor_model::telemetry::{Readiness, ReplicaState};
@@ -190,6 +191,11 @@ fn a_service_with_an_unreplicated_volume_stops_for_a_power_off_and_finds_its_dat
     let actions = crate::placement::plan(&home.state, &unplugged, home.now()).actions;
     let adds_replica = |it: &Action| matches!(it, Action::Propose(Command::AddReplica { .. }));
     assert!(!actions.iter().any(adds_replica), "an empty folder takes the place of the data: {actions:?}");
+
+    let mut restoring = home.state.clone();
+    restoring.restores.insert(mail(), Restore::new(1, Default::default(), false, 0));
+    let actions = crate::placement::plan(&restoring, &unplugged, home.now()).actions;
+    assert!(actions.iter().any(adds_replica), "a backup has no folder to be restored into: {actions:?}");
 
     home.apply(Command::On { node });
     home.run(5_000);
