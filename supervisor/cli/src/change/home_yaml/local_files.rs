@@ -269,7 +269,12 @@ impl<'a> LocalFiles<'a> {
 
     /// Follows the changes that only the home has made. Files that it has deleted are set aside.
     pub fn catch_up(&self) -> Result<(), CommandError> {
-        self.those(&[Standing::Behind]).into_iter().try_for_each(|path| self.replace(path))?;
+        let behind = self.those(&[Standing::Behind]);
+        // Somebody may have brought an old version here on purpose, and the home has only its hash.
+        let brought = behind.iter().copied().filter(|path| !self.known.files.contains_key(*path));
+        self.set_aside(&Vec::from_iter(brought), "is a version that the home has replaced")?;
+        behind.into_iter().try_for_each(|path| self.replace(path))?;
+
         let (added, deleted) = (self.added_elsewhere(), self.deleted_elsewhere());
         self.add(|path| added.iter().any(|it| it.starts_with(path)))?;
         self.set_aside(&deleted, "is no longer in the home's copy")?;
