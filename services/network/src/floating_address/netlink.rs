@@ -156,7 +156,10 @@ impl Netlink {
         let mut default_routes = IpRoute::all()
             .map_err(|e| AddressError::Kernel { what: "read the routes", why: e.to_string() })?;
         default_routes.retain(|route| route.prefix() == 0);
-        let has_default_route = |attribute: &LinkAttribute| matches!(attribute, LinkAttribute::IfName(name) if default_routes.iter().any(|it| it.interface == *name));
+        let has_default_route = |attribute: &LinkAttribute| match attribute {
+            LinkAttribute::IfName(name) => default_routes.iter().any(|it| it.interface == *name),
+            _ => false,
+        };
 
         let mut links = self.handle.link().get().execute();
         while let Some(link) = links.try_next().await.map_err(kernel("list the interfaces"))? {
