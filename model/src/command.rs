@@ -173,6 +173,11 @@ pub enum Command {
         node: NodeId,
         epoch: u64,
     },
+    /// From the active: a service that is a job has exited with code 0, and its writes are on the replicas.
+    NoteCompletion {
+        service: ServiceName,
+        run: crate::completion::JobRun,
+    },
     HoldApp {
         id: u64,
         hold: crate::app_hold::AppHold,

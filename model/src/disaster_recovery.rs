@@ -66,6 +66,7 @@ impl State {
         state.former_replicas.clear();
         state.rewound.clear();
         state.backup_checks.clear();
+        state.completed_services.clear();
         for volume in self.volumes.keys() {
             state.begin_branch(volume, Branch { id: at, from: Position::default(), is_restored: true });
         }

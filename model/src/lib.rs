@@ -19,6 +19,7 @@ pub mod backup_sources;
 pub mod base64_bytes;
 mod build_contexts;
 pub mod command;
+pub mod completion;
 pub mod disaster_recovery;
 pub mod disks_in_turn;
 pub mod energy;

@@ -219,11 +219,12 @@ fn must_be_killed(actual: &Actual, name: &ServiceName, epoch: u64, found: &Devic
     running(actual, name).is_some_and(|c| lost || c.epoch != epoch || is_unguarded)
 }
 
-/// Whether `restart: no` keeps a service from starting again in this epoch.
+/// Whether `restart: no` keeps a service from starting: it has ended in this epoch, or completed in any.
 fn stays_ended(state: &State, actual: &Actual, name: &ServiceName, epoch: u64) -> bool {
-    actual.ended_by_itself.contains(name)
+    let has_ended = actual.ended_by_itself.contains(name)
         && actual.containers.get(name).is_some_and(|c| c.epoch == epoch)
-        && state.declared_service(name).is_some_and(|spec| !spec.restart)
+        && state.declared_service(name).is_some_and(|spec| !spec.restart);
+    has_ended || state.completed_services.contains(name)
 }
 
 fn run(state: &State, node: NodeId, actual: &Actual, name: &ServiceName, service: &Service) -> Step {

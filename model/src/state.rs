@@ -88,6 +88,9 @@ pub struct State {
     /// The jobs of each app that run at their next start, although they have completed. No set is empty.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub repeated_jobs: BTreeMap<ServiceName, BTreeSet<PartName>>,
+    /// The services that have completed as jobs, and are not started: see [`crate::completion`].
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub completed_services: BTreeSet<ServiceName>,
     /// The last epoch of services that left home.yaml. One that comes back continues from there, because a guard never
     /// serves an epoch twice.
     #[serde(default)]
@@ -230,6 +233,7 @@ impl Default for State {
             services: BTreeMap::new(),
             last_runs: BTreeMap::new(),
             repeated_jobs: BTreeMap::new(),
+            completed_services: BTreeSet::new(),
             retired_epochs: BTreeMap::new(),
             retired_versions: BTreeMap::new(),
             part_versions: BTreeMap::new(),

@@ -258,6 +258,20 @@ pub fn serving_home(radiators: usize, active: NodeId) -> State {
     state
 }
 
+/// [`serving_home`] with three radiators, whose service has `restart: no` and is active on the first.
+pub fn home_with_job() -> State {
+    let mut state = serving_home(3, 1);
+    let job = ServiceSpec { restart: false, ..service_on(box_volume()) };
+    state.declared.as_mut().expect("a declaration").spec.services.insert(mail(), job);
+    state
+}
+
+/// Records that the service of [`home_with_job`] has completed.
+pub fn complete(state: &mut State) {
+    let run = state.open_job_run(&mail()).expect("a job that is active");
+    done(state, Command::NoteCompletion { service: mail(), run });
+}
+
 /// Records so many events that the list keeps none from before.
 pub fn flood(state: &mut State) {
     for number in 0..crate::state::EVENTS_MAX {

@@ -71,6 +71,7 @@ impl State {
         self.forget_removed_places(at, spec);
         self.rename_stopped(spec);
         self.declare_stopped_parts(spec);
+        self.repeat_changed_jobs(spec);
         self.declare_services(at, spec);
         self.declare_volumes(spec);
         self.settle_declared_contents(spec);
@@ -157,6 +158,14 @@ impl State {
             _ => None,
         };
         heirs.into_iter().filter_map(only).collect()
+    }
+
+    fn repeat_changed_jobs(&mut self, spec: &HomeSpec) {
+        let Some(before) = &self.declared else { return };
+        self.completed_services.retain(|name| {
+            let both = before.spec.services.get(name).zip(spec.services.get(name));
+            both.is_some_and(|(was, now)| was.is_same_job_as(now))
+        });
     }
 
     /// A service that a person has stopped does not start because it is renamed.
@@ -309,6 +318,7 @@ impl State {
         }
         if stopped {
             self.overrides.holds.retain(|_, hold| hold.app != *service);
+            self.completed_services.remove(service);
         }
         self.overrides.stopped_parts.remove(service);
         let changed = match stopped {

@@ -77,6 +77,7 @@ impl State {
             if before.as_ref() == Some(image) {
                 continue;
             }
+            self.completed_services.remove(name);
             let text = format!("{name} gets the newest version of {}", image.image);
             let text = match before {
                 // With this, home.yaml can name the version before.

@@ -132,6 +132,7 @@ impl State {
             Command::SetPartStopped { app, part, stopped } => self.set_part_stopped(at, app, part, *stopped),
             Command::RepeatJobs { app, jobs, due } => self.repeat_jobs(app, jobs, *due),
             Command::NoteRun { service, node, epoch } => self.note_run(service, *node, *epoch),
+            Command::NoteCompletion { service, run } => self.note_completion(service, run),
             Command::HoldApp { id, hold } => self.hold_app(*id, hold),
             Command::ReleaseApp { id } => self.release_app(*id),
             Command::AgreeImageVersion { service, epoch, image } => {

@@ -205,6 +205,9 @@ impl State {
             self.record_event(at, Weight::Mail, &key, text);
             return Ok(Outcome::Done);
         }
+        if stage == RestoreStage::Swapping && restore.wish.path.is_none() {
+            self.completed_services.remove(service);
+        }
         let merges = restore.wish.merges();
         let remarks = restore.source.iter().flat_map(|source| &source.remarks);
         let remarks = remarks.fold(String::new(), |all, remark| all + ". " + remark);

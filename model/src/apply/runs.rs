@@ -1,7 +1,8 @@
-//! Where services have run, and which jobs a person wants to run again.
+//! Where services have run, which have completed, and which jobs a person wants to run again.
 
-use super::{Applied, invalid};
+use super::{Applied, invalid, stale};
 use crate::command::Outcome;
+use crate::completion::JobRun;
 use crate::layer::LastRun;
 use crate::name::{NodeId, ServiceName};
 use crate::spec::PartName;
@@ -17,6 +18,14 @@ impl State {
                 .insert(service.clone(), LastRun { radiator: node, since_epoch: epoch, former_epoch });
             self.last_runs.retain(|name, _| self.services.contains_key(name));
         }
+        Ok(Outcome::Done)
+    }
+
+    pub(super) fn note_completion(&mut self, service: &ServiceName, run: &JobRun) -> Applied {
+        if self.open_job_run(service).as_ref() != Some(run) {
+            return stale(format!("{service} has been changed or moved meanwhile"));
+        }
+        self.completed_services.insert(service.clone());
         Ok(Outcome::Done)
     }
 

@@ -54,6 +54,7 @@ impl State {
         let before = self.updates.insert(service.clone(), Update { since_ms: at, ..next.clone() });
         if before.as_ref().is_some_and(|before| has_new_versions(before) != has_new_versions(&next)) {
             self.set_versions(service, &next);
+            self.completed_services.remove(service);
         }
         self.follow_applied_update(service);
         if let UpdateStage::Cleaning(end) = next.stage {

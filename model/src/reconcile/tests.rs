@@ -3,7 +3,7 @@
 use super::*;
 use crate::command::Command;
 use crate::spec::OnDegraded;
-use crate::testing::{box_volume, done, mail, serving_home};
+use crate::testing::{box_volume, complete, done, home_with_job, mail, serving_home};
 
 const ME: NodeId = 1;
 
@@ -316,6 +316,17 @@ fn with_restart_no_a_container_that_ended_by_itself_stays_ended_in_its_epoch() {
     assert_eq!(next(&state, &stopped), Step::Start { epoch: 1 }, "it was stopped for a backup");
     let earlier = Actual { containers: container(false, 0), ..ended };
     assert_eq!(next(&state, &earlier), Step::Start { epoch: 1 }, "it has not run in this epoch");
+}
+
+#[test]
+fn a_completed_job_gets_its_volume_but_does_not_start_where_it_has_never_run() {
+    let mut state = home_with_job();
+    let unstarted = Actual { containers: container(false, 0), ..serving() };
+    assert_eq!(next(&state, &unstarted), Step::Start { epoch: 1 });
+    complete(&mut state);
+    assert_eq!(next(&state, &unstarted), Step::Rest("has ended (restart: no)"));
+    let detached = Actual { devices: [(box_volume(), Device::Detached(0))].into(), ..unstarted };
+    assert!(matches!(next(&state, &detached), Step::Attach { .. }));
 }
 
 #[test]

@@ -1,5 +1,6 @@
 //! This radiator's containers, and the loop that watches them.
 
+mod completions;
 mod fallback;
 mod layers;
 mod listing;
@@ -119,6 +120,7 @@ pub async fn run(containers: Containers) {
     tokio::spawn(follow_events(containers.clone()));
     tokio::spawn(fallback::run(containers.clone()));
     tokio::spawn(network_holders::run(containers.clone()));
+    tokio::spawn(completions::run(containers.clone()));
     tokio::spawn(layers::note_runs(containers.clone()));
     tokio::spawn(layers::watch(containers.clone()));
     let mut state = containers.node.state();

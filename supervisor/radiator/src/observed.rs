@@ -1,6 +1,7 @@
 //! The observed state of this radiator: several tasks write it, the reconciler reads it.
 
 mod apps;
+mod completion;
 mod lifecycle;
 mod pauses;
 mod report;

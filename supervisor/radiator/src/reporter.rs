@@ -80,7 +80,12 @@ fn draw(node: NodeId, found: &Observed, state: &State, climate: Measurements) ->
     let at = Instant::now();
     let declared = || state.services.keys();
     let readiness = |s| if state.is_shared_folder(s) { Readiness::Ready } else { found.readiness(s, at) };
-    let instance = |s| found.folder_instance(state, node, s).or_else(|| found.instance(s, at));
+    let instance = |s| {
+        let without_container = found.folder_instance(state, node, s);
+        without_container
+            .or_else(|| found.completed_instance(state, node, s, at))
+            .or_else(|| found.instance(s, at))
+    };
     let images: BTreeMap<ServiceName, Readiness> = declared().map(|s| (s.clone(), readiness(s))).collect();
     let radiator = ProblemSubject::Radiator { name: state.name_of(node) };
     let mut problems = found.problems(&radiator);

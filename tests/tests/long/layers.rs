@@ -2,6 +2,7 @@
 
 use anyhow::{Context as _, Result, ensure};
 use std::time::Duration;
+use thermidor_api::states::ServiceState;
 use thermidor_lab::home::{Home, Member, Status};
 use thermidor_tests::homes::apps::{
     APP_PATIENCE_S, eventually, form_patient_with_examples, in_part, in_projects, move_app, radiator_of,
@@ -157,7 +158,50 @@ fn a_move_repeats_no_job_and_brings_no_old_file_back() -> Result<()> {
     write_project_file(&home, "notes/compose.yaml", &updated)?;
     declare(&home, &[("notes", "")], "")?;
     assert_eq!(seeded(&home, "notes")?, "first first second second");
-    Ok(())
+
+    a_service_that_has_completed_moves_without_running_again(&home)
+}
+
+fn a_service_that_has_completed_moves_without_running_again(home: &Home) -> Result<()> {
+    const TASK: &str = "services:
+  task:
+    image: python:3.11-slim
+    restart: 'no'
+    command: [ sh, -c, 'echo run >> /data/runs' ]
+    volumes: [ 'tally:/data' ]
+volumes: { tally: { size: 64m } }
+";
+    let ended_on = |status: &Status| {
+        status
+            .service("task")
+            .filter(|task| task.state == ServiceState::Down)
+            .and_then(|task| task.active.clone())
+    };
+    let has_run = |times: usize| {
+        eventually("the task's runs", || {
+            let status = home.wait(APP_PATIENCE_S, "the task to end", |s| ended_on(s).is_some())?;
+            let active = home.lab.radiator(&ended_on(&status).context("it has ended")?)?;
+            let volume = active.paths()?.data.join("volumes/tally/mnt");
+            let runs =
+                active.run("sh", &["-c", &format!("find {} -name runs | xargs -r cat", volume.display())])?;
+            ensure!(runs.lines().count() == times, "{runs}");
+            Ok(active.name().to_owned())
+        })
+    };
+    declare(home, &[("notes", "")], TASK)?;
+    let first = has_run(1)?;
+
+    let second = RADIATORS.into_iter().find(|name| *name != first).context("there are three")?;
+    eventually("the task to move", || {
+        home.run_here(&["move", "task", second])?;
+        home.wait(20, "the task to have moved", |s| ended_on(s).as_deref() == Some(second))
+    })?;
+    // Long enough for a start that must not come.
+    std::thread::sleep(Duration::from_secs(5));
+    assert_eq!(has_run(1)?, second);
+
+    home.run_here(&["restart", "task"])?;
+    has_run(2).map(drop)
 }
 
 #[test]

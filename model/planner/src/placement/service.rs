@@ -289,7 +289,7 @@ fn decide_running(case: &ServiceCase<'_>, active: NodeId, moving: bool) -> Servi
         return case.leave(active, to, format!("it can't run on {here} ({lack})"));
     }
     let instance = report.instances.get(name).filter(|i| i.epoch == case.service.epoch);
-    // Any move would run it again, so it makes only those that it has to.
+    // It makes no heat, and a move runs it again unless it has completed. So it makes only the moves that it has to.
     if instance.is_some_and(|i| i.stays_ended(case.spec, case.service.epoch)) && !case.must_leave(active) {
         return requested_move(case, active).unwrap_or_else(|| {
             let why = match case.spec.app {

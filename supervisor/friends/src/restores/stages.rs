@@ -88,6 +88,10 @@ impl Restores {
         service: &ServiceName,
         restore: &Restore,
     ) -> anyhow::Result<()> {
+        if restore.stage == RestoreStage::Swapping && restore.wish.path.is_none() {
+            self.shared.lock().services.edit(service).forget_end();
+        }
+
         let (jobs, restore) = (jobs_with_inputs(state, service), restore.clone());
         // An app has one volume.
         let Some(place) = places(&self.paths, state, service).pop().filter(|_| !jobs.is_empty()) else {

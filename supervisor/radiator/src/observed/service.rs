@@ -212,6 +212,11 @@ impl ServiceRecord {
         self.crashes.take_if(|it| it.epoch != epoch);
     }
 
+    /// Lets a service with `restart: no` start again in this epoch.
+    pub fn forget_end(&mut self) {
+        self.ended_by_itself = false;
+    }
+
     pub fn forget_crashes(&mut self) {
         self.crashes = None;
     }

@@ -179,6 +179,12 @@ impl Updates {
             ));
         }
         let seen = observed.containers.get(service).filter(|seen| seen.current && !seen.awaits_image);
+        // The new version may have completed before a move.
+        if let Some(seen) = seen
+            && state.completed_services.contains(service)
+        {
+            return Ok(seen.found.clone());
+        }
         let instance = observed.instance(service, Instant::now()).filter(|instance| instance.epoch == epoch);
         let (Some(seen), Some(instance)) = (seen, instance) else {
             let why = observed.services.of(service).step_error.as_ref();

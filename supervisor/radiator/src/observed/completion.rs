@@ -1,0 +1,110 @@
+//! How a service that is a job is seen to complete, and how it is reported from then on.
+
+use super::Observed;
+use std::time::Instant;
+use thermidor_model::reconcile::Device;
+use thermidor_model::telemetry::Instance;
+use thermidor_model::{NodeId, ServiceName, State};
+
+impl Observed {
+    /// Whether a service has run as declared, and has exited with code 0 by itself, on volumes that are still attached.
+    pub fn has_completed(&self, state: &State, service: &ServiceName, epoch: u64) -> bool {
+        let Some(seen) = self.containers.get(service) else { return false };
+        let is_as_declared = self.engine_trouble.is_none() && seen.current && !seen.awaits_image;
+        let has_succeeded = self.services.of(service).ended_by_itself && seen.found.exit_code == Some(0);
+        let is_attached = state
+            .volumes_of(service)
+            .all(|(name, volume)| self.devices.get(name) == Some(&Device::Attached(volume.epoch)));
+        is_as_declared && has_succeeded && seen.found.epoch == epoch && is_attached
+    }
+
+    /// The active reports a completed job as if it had ended there, in the present epoch.
+    pub fn completed_instance(
+        &self,
+        state: &State,
+        node: NodeId,
+        service: &ServiceName,
+        now: Instant,
+    ) -> Option<Instance> {
+        let placed = state.services.get(service)?;
+        if placed.active != Some(node) || !state.completed_services.contains(service) {
+            return None;
+        }
+
+        let mut instance = self.instance(service, now).filter(|it| !it.running)?;
+        instance.serving.has_succeeded = true;
+        Some(Instance {
+            epoch: placed.epoch,
+            ended_count: 1,
+            ended_by_itself: true,
+            detail: "ended with code 0".into(),
+            ..instance
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::ObservedContainer;
+    use super::*;
+    use std::collections::BTreeMap;
+    use thermidor_model::testing::{box_volume, complete, home_with_job, mail};
+    use thermidor_services::docker::ContainerStatus;
+
+    fn listed(found: ContainerStatus) -> BTreeMap<ServiceName, ObservedContainer> {
+        [(mail(), ObservedContainer { found, current: true, awaits_image: false })].into()
+    }
+
+    fn created() -> ContainerStatus {
+        ContainerStatus::new(mail(), "1".into())
+    }
+
+    /// A radiator on which the job has not run.
+    fn prepared(state: &State) -> Observed {
+        let mut found = Observed::default();
+        found.devices.insert(box_volume(), Device::Attached(state.volumes[&box_volume()].epoch));
+        found.update_containers(listed(created()), Instant::now());
+        found
+    }
+
+    fn end(found: &mut Observed, code: i64) {
+        let ended = ContainerStatus {
+            epoch: 1,
+            exit_code: Some(code),
+            started_at: Some("08:00".into()),
+            ..created()
+        };
+        found.update_containers(listed(ended), Instant::now());
+    }
+
+    #[test]
+    fn only_a_success_of_the_declared_container_on_its_volume_is_a_completion() {
+        let state = home_with_job();
+        type Case = (&'static str, i64, fn(&mut Observed), bool);
+        let cases: [Case; 5] = [
+            ("a success", 0, |_| {}, true),
+            ("a failure", 3, |_| {}, false),
+            ("its data is restored", 0, |found| found.services.edit(&mail()).forget_end(), false),
+            ("it is outdated", 0, |found| found.containers.get_mut(&mail()).unwrap().current = false, false),
+            ("its volume is lost", 0, |found| found.devices.clear(), false),
+        ];
+        for (what, code, change, has_completed) in cases {
+            let mut found = prepared(&state);
+            end(&mut found, code);
+            change(&mut found);
+            assert_eq!(found.has_completed(&state, &mail(), 1), has_completed, "{what}");
+            assert!(!found.has_completed(&state, &mail(), 2), "{what}");
+        }
+    }
+
+    #[test]
+    fn a_completed_job_is_reported_after_a_move_as_it_was_before() {
+        let (mut state, now) = (home_with_job(), Instant::now());
+        let (mut before, after) = (prepared(&state), prepared(&state));
+        end(&mut before, 0);
+        assert_eq!(after.completed_instance(&state, 1, &mail(), now), None);
+        complete(&mut state);
+        assert_eq!(after.completed_instance(&state, 1, &mail(), now), before.instance(&mail(), now));
+        assert_eq!(after.completed_instance(&state, 2, &mail(), now), None, "a standby");
+    }
+}
