@@ -11,11 +11,14 @@ pub(crate) fn main_radiator(state: &State) -> Option<NodeId> {
     service.active.or(location(service))
 }
 
-/// Whether the only vote would be of use on this radiator: it has a service, or the principal service's data.
+/// Whether this radiator may get the only vote: it has the principal service's data. Any may if none has that, or if a
+/// person has powered off all radiators with replicas, because there is nothing to wait for then.
 pub(crate) fn can_use_vote(state: &State, node: NodeId) -> bool {
-    let has_data = |name| state.volumes_of(name).all(|(_, volume)| volume.in_sync.contains(&node));
-    state.services.values().any(|service| location(service) == Some(node))
-        || state.spec().and_then(principal).is_none_or(has_data)
+    let Some(name) = state.spec().and_then(principal) else { return true };
+    let holders = state.members_with_data(name);
+    let has_replicas = |id: &NodeId| state.volumes_of(name).all(|(_, it)| it.replicas.contains_key(id));
+    let is_awaited = state.radiators().any(|(id, member)| !member.is_powered_off() && has_replicas(id));
+    holders.contains(&node) || holders.is_empty() || !is_awaited
 }
 
 /// The radiator on which a service belongs for that reason. Services that exist for their heat belong anywhere.

@@ -4,7 +4,7 @@
 use super::feasible::feasible;
 use super::only_voter::can_use_vote;
 use super::service::{ServiceCase, ServiceDecision};
-use super::view::{has_shutdown_lasted, is_handing_over};
+use super::view::{has_shutdown_lasted, is_handing_over, location};
 use crate::voters::is_reachable;
 use thermidor_model::state::Phase;
 use thermidor_model::telemetry::Observed;
@@ -58,9 +58,16 @@ pub fn awaited_at_shutdown(state: &State, observed: &Observed, node: NodeId) -> 
     if let Some((name, _)) = state.services.iter().find(|(_, it)| it.active.is_some_and(is_leaving)) {
         return Some(format!("{name} to stop"));
     }
-    staying(state, observed).find(|other| *other != node && can_use_vote(state, *other))?;
-    if observed.leader == node || observed.voters.contains(&node) {
+    let others = || staying(state, observed).filter(move |other| *other != node);
+    let has_heir = others().any(|other| can_use_vote(state, other));
+    if has_heir && (observed.leader == node || observed.voters.contains(&node)) {
         return Some("another radiator to take its vote".into());
+    }
+    // Other voters keep the other services running, and those need the address.
+    let has_service = |other: NodeId| state.services.values().any(|it| location(it) == Some(other));
+    let goes_on = observed.voters.iter().any(|voter| *voter != node) && others().any(has_service);
+    if !has_heir && !goes_on {
+        return None;
     }
     let has_address =
         state.spec().is_some_and(|spec| spec.address.is_some()) && state.superseded_by().is_none();

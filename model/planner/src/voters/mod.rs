@@ -39,12 +39,12 @@ pub fn voters(state: &State, observed: &Observed, timing: &Timing) -> BTreeSet<N
         // The one that runs the services votes, so that losing the other costs nothing.
         _ => {
             let active = main_radiator(state);
-            // A voter that may only be rebooting must not come to depend on a radiator that can run nothing.
-            let is_shutdown = present.iter().any(|n| observed.shutdown_ms(*n).is_some());
+            // A voter that leaves the home for good needs an heir, even one without the data.
+            let needs_heir = present.iter().any(|n| !state.members.contains_key(n));
             let radiators = able.iter().copied().filter(|n| radiator(n) && stays(n));
             radiators
-                .filter(|n| !is_shutdown || can_use_vote(state, *n))
-                .min_by_key(|n| Some(*n) != active)
+                .filter(|n| needs_heir || can_use_vote(state, *n))
+                .min_by_key(|n| (!can_use_vote(state, *n), Some(*n) != active))
                 .into_iter()
                 .collect()
         }

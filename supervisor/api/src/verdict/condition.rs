@@ -6,7 +6,7 @@ use thermidor_model::ProblemCode;
 use thermidor_model::app_start::PartState;
 
 /// A member that is silent for less is only slow, ms.
-const SILENT_MIN_MS: u64 = 3_000;
+pub(super) const SILENT_MIN_MS: u64 = 3_000;
 
 /// The most serious first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

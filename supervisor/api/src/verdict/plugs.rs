@@ -1,5 +1,6 @@
 //! Which plug may be pulled, and when.
 
+use super::condition::SILENT_MIN_MS;
 use super::{Plugs, is_unreachable, with_usual_remedy};
 use crate::format::listed;
 use crate::states::{RadiatorState, RadiatorUse};
@@ -11,6 +12,11 @@ use thermidor_model::{Problem, ProblemCode, ProblemSubject, State};
 pub(super) fn only_voter(home: &HomeStatus) -> Option<&str> {
     let mut voters = home.radiators.iter().filter(|line| line.votes);
     voters.next().filter(|_| voters.next().is_none()).map(|line| line.name.as_str())
+}
+
+/// Whether it does not answer, be it expected to or not.
+fn is_off(line: &RadiatorLine) -> bool {
+    is_unreachable(line) || line.unheard_ms.is_some_and(|ms| ms >= SILENT_MIN_MS)
 }
 
 /// The services that stop without this member, whoever votes.
@@ -84,7 +90,14 @@ pub fn not_off_yet(home: &HomeStatus, radiator: &str, power_off: bool, staying: 
         None if power_off && is_address_leaving(home, radiator) => {
             Some("the floating address has not reached another radiator".to_owned())
         }
-        None => votes.then(|| format!("{radiator} is giving up its vote")),
+        None => votes.then(|| match only_copies_on(home, radiator)[..] {
+            [] => format!("{radiator} is giving up its vote"),
+            ref volumes => format!(
+                "{radiator} still votes, and no other radiator that is on has an up-to-date copy of {}. Copies catch up \
+                 only while their service runs",
+                listed(volumes)
+            ),
+        }),
     }
 }
 
@@ -101,12 +114,20 @@ fn is_address_leaving(home: &HomeStatus, radiator: &str) -> bool {
         && home.radiators.iter().any(can_take_it)
 }
 
+/// The volumes of which this radiator has an up-to-date copy, and no other one that is on.
+fn only_copies_on<'a>(home: &'a HomeStatus, radiator: &str) -> Vec<&'a str> {
+    let counts =
+        |name: &&str| *name == radiator || home.radiators.iter().any(|it| it.name == *name && !is_off(it));
+    let only_here = home.volumes.iter().filter(|volume| {
+        let current = volume.replicas.iter().filter(|it| it.in_sync).map(|it| it.radiator.as_str());
+        current.filter(counts).eq([radiator])
+    });
+    only_here.map(|volume| volume.name.as_str()).collect()
+}
+
 /// Continues "you can unplug it" if the radiator has data that no other one has. Otherwise it is empty.
 pub fn unplugging_caveat(home: &HomeStatus, radiator: &str) -> String {
-    let only_here = home.volumes.iter().filter(|volume| {
-        volume.replicas.iter().filter(|it| it.in_sync).map(|it| it.radiator.as_str()).eq([radiator])
-    });
-    let names: Vec<String> = only_here.map(|volume| volume.name.clone()).collect();
+    let names = only_copies_on(home, radiator);
     match names.is_empty() {
         true => String::new(),
         false => format!(", but the home then has no up-to-date copy of {}", listed(&names)),

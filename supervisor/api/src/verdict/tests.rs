@@ -247,6 +247,18 @@ fn a_radiator_stays_plugged_in_until_another_has_the_floating_address() {
 }
 
 #[test]
+fn a_power_off_that_waits_for_the_vote_names_the_data_that_the_others_lack() {
+    let (mut state, view) = healthy();
+    let waits = |state: &State| {
+        let home = HomeStatus { address: None, ..HomeStatus::of(state, Some(&view)) };
+        not_off_yet(&home, "cave", true, &[]).unwrap()
+    };
+    assert_eq!(waits(&state), "cave is giving up its vote");
+    state.volumes.get_mut("box").unwrap().in_sync = [3].into();
+    assert!(waits(&state).contains("no other radiator that is on has an up-to-date copy of box"));
+}
+
+#[test]
 fn the_last_copy_is_named_before_its_radiator_is_unplugged() {
     let (mut state, view) = healthy();
     let caveat = |state: &State, name| unplugging_caveat(&HomeStatus::of(state, Some(&view)), name);

@@ -3,7 +3,7 @@
 use super::fixture::*;
 use crate::placement::awaited_at_shutdown;
 use thermidor_model::NodeId;
-use thermidor_model::spec::HeatClass;
+use thermidor_model::spec::{HeatClass, ServiceSpec};
 use thermidor_model::state::{Off, Weight};
 
 /// Each radiator loses its power as soon as it may. Returns how long the last one has waited, ms.
@@ -90,12 +90,64 @@ fn a_service_waits_a_while_for_a_standby_and_then_stops() {
 
 #[test]
 fn the_vote_is_not_handed_to_a_radiator_without_the_data() {
+    for has_wiki in [false, true] {
+        let mut home = Home::running_in(SALON);
+        if has_wiki {
+            let mut spec = home_spec();
+            spec.services.insert(service("wiki"), ServiceSpec { ports: vec![], ..service_spec(None) });
+            home.declare(spec);
+            home.run(3_000);
+        }
+        shut_down(&mut home, &[CAVE]);
+        home.broken.insert(BUREAU);
+        home.run(5_000);
+        shut_down(&mut home, &[SALON]);
+        assert_eq!((home.active(), voters(&home)), (None, vec![SALON]), "wiki: {has_wiki}");
+    }
+}
+
+/// Mail is stopped, and only salon is in sync.
+fn with_data_in_salon() -> Home {
     let mut home = Home::running_in(SALON);
-    shut_down(&mut home, &[CAVE]);
-    home.broken.insert(BUREAU);
-    home.run(5_000);
-    shut_down(&mut home, &[SALON]);
-    assert_eq!((home.active(), voters(&home)), (None, vec![SALON]));
+    home.state.services.get_mut(&mail()).unwrap().active = None;
+    home.state.volumes.get_mut(&maildir()).unwrap().in_sync = [SALON].into();
+    home
+}
+
+fn wanted_voters(home: &Home) -> Vec<NodeId> {
+    Vec::from_iter(crate::voters::voters(&home.state, &home.observed, &home.state.timing))
+}
+
+#[test]
+fn a_power_off_keeps_the_vote_with_the_data_unless_no_replica_could_catch_up() {
+    let mut home = with_data_in_salon();
+    home.observed.voters = [SALON].into();
+    for node in [SALON, CAVE] {
+        home.state.members.get_mut(&node).unwrap().off = Some(Off { until_ms: None, power_off: true });
+    }
+    assert_eq!(wanted_voters(&home), [SALON]);
+    home.state.volumes.get_mut(&maildir()).unwrap().replicas.remove(&BUREAU);
+    assert_eq!(wanted_voters(&home), [BUREAU]);
+}
+
+#[test]
+fn the_radiator_with_the_data_is_not_forgotten_but_a_voter_can_always_leave() {
+    let mut home = with_data_in_salon();
+    home.observed.leader = BUREAU;
+    home.observed.silent_ms.insert(SALON, 2 * home.state.timing.forget_after_ms);
+    assert_eq!(wanted_voters(&home), [SALON, BUREAU, CAVE]);
+    home.state.members.remove(&CAVE);
+    assert_eq!(wanted_voters(&home), [BUREAU]);
+}
+
+#[test]
+fn any_radiator_may_vote_while_none_has_the_data() {
+    let mut home = with_data_in_salon();
+    home.state.members.get_mut(&CAVE).unwrap().off = Some(Off { until_ms: None, power_off: true });
+    home.state.volumes.get_mut(&maildir()).unwrap().in_sync = [BUREAU].into();
+    assert_eq!(wanted_voters(&home), [BUREAU]);
+    home.state.volumes.get_mut(&maildir()).unwrap().in_sync.clear();
+    assert_eq!(wanted_voters(&home), [SALON]);
 }
 
 #[test]
@@ -107,8 +159,7 @@ fn steady_services_join_the_only_voter_but_not_for_a_reboot() {
     spec.placement.minimum_stay_s = 1;
     for (name, heat) in [("wiki", HeatClass::Steady), ("search", HeatClass::Elastic)] {
         let plain = thermidor_model::testing::plain_service();
-        spec.services
-            .insert(service(name), thermidor_model::spec::ServiceSpec { heat, ports: vec![], ..plain });
+        spec.services.insert(service(name), ServiceSpec { heat, ports: vec![], ..plain });
     }
     home.declare(spec);
     home.run(3_000);
