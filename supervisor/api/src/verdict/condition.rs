@@ -1,5 +1,6 @@
 //! Services, radiators and copies as a client finds them. The words of `-o json` are older, and say what the home does.
 
+use crate::format::listed;
 use crate::states::{RadiatorState, ServiceState, VolumeState};
 use crate::status::{HomeStatus, RadiatorLine, ServiceLine, VolumeLine};
 use thermidor_model::ProblemCode;
@@ -126,12 +127,45 @@ pub fn is_unreachable(line: &RadiatorLine) -> bool {
     }
 }
 
-/// "2 of 3": the copies that are current and within reach. `None`: it is not replicated, or that is unknown.
-pub fn copies(home: &HomeStatus, volume: &VolumeLine) -> Option<String> {
+/// The current copies of a volume. The fewest come first.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Copies {
+    /// None is within reach, but these radiators have one.
+    OnlyOn(Vec<String>),
+    WithinReach {
+        current: usize,
+        wanted: usize,
+    },
+}
+
+impl Copies {
+    /// "2 of 3", under a heading that says of what.
+    pub fn brief(&self) -> String {
+        match self {
+            Self::OnlyOn(radiators) => format!("only on {}", listed(radiators)),
+            Self::WithinReach { current, wanted } => format!("{current} of {wanted}"),
+        }
+    }
+
+    /// "2 of 3 copies"
+    pub fn text(&self) -> String {
+        match self {
+            Self::OnlyOn(_) => format!("current data {}", self.brief()),
+            Self::WithinReach { .. } => format!("{} copies", self.brief()),
+        }
+    }
+}
+
+/// `None`: it is not replicated, or that is unknown.
+pub fn copies(home: &HomeStatus, volume: &VolumeLine) -> Option<Copies> {
     let is_away =
         |name: &String| home.radiators.iter().any(|line| line.name == *name && is_unreachable(line));
-    let current = volume.replicas.iter().filter(|it| it.in_sync && !is_away(&it.radiator)).count();
+    let in_sync = volume.replicas.iter().filter(|it| it.in_sync).map(|it| it.radiator.clone());
+    let (away, here): (Vec<String>, Vec<String>) = in_sync.partition(is_away);
     let wanted = volume.replicas.len().max(volume.replicas_wanted as usize);
     let is_replicated = !matches!(volume.state, VolumeState::Shared | VolumeState::OnOneRadiatorOnly);
-    (home.quorum && is_replicated).then(|| format!("{current} of {wanted}"))
+    (home.quorum && is_replicated).then_some(match here.len() {
+        0 if !away.is_empty() => Copies::OnlyOn(away),
+        current => Copies::WithinReach { current, wanted },
+    })
 }

@@ -13,7 +13,7 @@ mod tests;
 mod to_do;
 mod wording;
 
-pub use condition::{Condition, copies, is_unreachable};
+pub use condition::{Condition, Copies, copies, is_unreachable};
 pub use merged::merged_problems;
 pub use plugs::{failover_warning, not_off_yet, unplugging_caveat};
 pub use wording::{titles, with_usual_remedy};
@@ -245,12 +245,12 @@ fn unreachable(home: &HomeStatus, line: &RadiatorLine, now: UnixMs) -> Problem {
     for volume in home.volumes.iter().filter(has_copy) {
         copies(home, volume)
             .into_iter()
-            .for_each(|left| by_copies.entry(left).or_default().push(&volume.name));
+            .for_each(|left| by_copies.entry(left.text()).or_default().push(&volume.name));
     }
     let sentence = |(left, names): (String, Vec<&str>)| match names.len() {
-        1 => format!("{} has {left} copies", names[0]),
-        ..=NAMED_MAX => format!("{} have {left} copies", listed(&names)),
-        many => format!("{many} volumes have {left} copies"),
+        1 => format!("{} has {left}", names[0]),
+        ..=NAMED_MAX => format!("{} have {left}", listed(&names)),
+        many => format!("{many} volumes have {left}"),
     };
     let mut meaning: Vec<String> = by_copies.into_iter().map(sentence).collect();
     if meaning.is_empty() {

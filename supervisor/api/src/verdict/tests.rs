@@ -90,6 +90,18 @@ fn a_radiator_that_is_slow_is_no_problem_and_one_that_is_away_is_dated_by_the_fi
 }
 
 #[test]
+fn data_on_a_radiator_that_is_away_is_not_called_no_copy() {
+    let (mut state, mut view) = healthy();
+    state.volumes.get_mut("box").unwrap().in_sync = [3].into();
+    view.reports.remove(&3);
+    view.silent_ms.insert(3, 60_000);
+    let home = HomeStatus::of(&state, Some(&view));
+    assert_eq!(copies(&home, &home.volumes[0]).unwrap().brief(), "only on cave");
+    let away = unreachable(&home, &home.radiators[2], NOW);
+    assert_eq!(away.meaning.as_deref(), Some("box has current data only on cave."));
+}
+
+#[test]
 fn a_service_that_does_not_come_up_becomes_a_problem() {
     let (state, mut view) = healthy();
     let mut after = |serving| {

@@ -45,7 +45,7 @@ pub(super) fn row(scene: &Scene<'_>, line: &ServiceLine) -> Markup {
         span.tile { (app_icon(scene, &line.name)) }
         span {
             b { (scene.title(&line.name)) }
-            small { @if let Some(place) = &place { (place) } @if let Some(copies) = copies { span lang="en" { @if place.is_some() { " · " } (copies) " copies" } } }
+            small { @if let Some(place) = &place { (place) } @if let Some(copies) = copies { span lang="en" { @if place.is_some() { " · " } (copies.text()) } } }
         }
         (state(scene, line))
     };
@@ -161,7 +161,7 @@ fn volumes(scene: &Scene<'_>, line: &ServiceLine) -> Markup {
     html! {
         @for volume in scene.home.volumes.iter().filter(|volume| volume.service == line.name) {
             section.card #{ "volume-" (volume.name) } {
-                .top { h2 { "Copies of " (volume.name) } p { (copies(scene.home, volume).unwrap_or_else(|| volume.state.word())) } }
+                .top { h2 { "Copies of " (volume.name) } p { (copies(scene.home, volume).map_or_else(|| volume.state.word(), |it| it.brief())) } }
                 dl.facts {
                     @for replica in &volume.replicas {
                         div {

@@ -192,7 +192,14 @@ fn services(home: &HomeStatus, terminal: Terminal) -> String {
     let volumes =
         |line: &ServiceLine| home.volumes.iter().filter(|it| it.service == line.name).collect::<Vec<_>>();
     let fewest_copies = |line: &ServiceLine| {
-        plain(volumes(line).iter().filter_map(|it| copies(home, it)).min().unwrap_or_default())
+        plain(
+            volumes(line)
+                .iter()
+                .filter_map(|it| copies(home, it))
+                .min()
+                .map(|it| it.brief())
+                .unwrap_or_default(),
+        )
     };
     let backup = |line: &ServiceLine| match home.backups.iter().find(|it| it.subject == line.name) {
         None => plain(if volumes(line).is_empty() { "" } else { "none" }),
