@@ -382,6 +382,9 @@ pub struct BackupRecord {
     pub failure: Option<BackupFailure>,
     /// The radiator whose replica was backed up last.
     pub by: Option<NodeId>,
+    /// The radiator that had the disk for the last snapshot; `None`: the place is no disk.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub disk_on: Option<NodeId>,
     /// restic's id of the last snapshot.
     pub snapshot: Option<String>,
     /// BLAKE3 of what was backed up, hex, where that shows whether anything changed.

@@ -52,6 +52,7 @@ impl State {
         for record in state.backups.values_mut().flat_map(|of| of.values_mut()) {
             // The radiator that made the backup is gone, and the old failure says nothing about the new home.
             record.by = None;
+            record.disk_on = None;
             record.failure = None;
             for holder in record.spread.iter_mut().flat_map(|spread| spread.holders.values_mut()) {
                 holder.trouble = None;

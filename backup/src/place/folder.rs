@@ -9,6 +9,7 @@ use futures::{FutureExt, StreamExt, TryStreamExt, stream};
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use thermidor_model::NodeId;
 
 /// Brings a request to the radiator that has the folder.
 pub type FolderCarrier =
@@ -17,13 +18,15 @@ pub type FolderCarrier =
 #[derive(Clone)]
 pub struct FolderStore {
     carrier: FolderCarrier,
+    /// The radiator that has the folder; `None`: this machine.
+    pub radiator: Option<NodeId>,
     /// Once it is known, nothing is done on a disk that lacks this file.
     pub(super) claim: Option<RepositoryFile>,
 }
 
 impl FolderStore {
-    pub fn through(carrier: FolderCarrier) -> Self {
-        Self { carrier, claim: None }
+    pub fn through(radiator: Option<NodeId>, carrier: FolderCarrier) -> Self {
+        Self { carrier, radiator, claim: None }
     }
 
     pub(super) fn here(address: &str) -> Self {
@@ -31,7 +34,7 @@ impl FolderStore {
     }
 
     pub(super) fn of_repositories(top: PathBuf) -> Self {
-        Self::through(Arc::new(move |request| request.carry_out_in(top.clone()).boxed()))
+        Self::through(None, Arc::new(move |request| request.carry_out_in(top.clone()).boxed()))
     }
 
     pub(super) async fn ask(&self, action: FolderAction) -> Result<FolderAnswer, PlaceError> {

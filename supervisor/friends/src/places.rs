@@ -85,18 +85,27 @@ pub async fn answer(node: &Node, FolderCall(name, request): FolderCall) -> anyho
 
 fn folder_at(node: &Node, radiator: NodeId, name: &HomeName, path: &str) -> Store {
     let (node, name, path) = (node.clone(), name.clone(), path.to_owned());
-    Store::Folder(FolderStore::through(Arc::new(move |request| {
-        let (node, request, path) = (node.clone(), FolderCall(name.clone(), request), path.clone());
-        async move {
-            let silent = |why: MemberError| {
-                let radiator = node.state().borrow().name_of(radiator);
-                tracing::debug!(%radiator, "can't ask for a backup disk: {why}");
-                PlaceError::RadiatorSilent { radiator, path }
-            };
-            call(&node, radiator, &request, CALL_TIMEOUT).await.map_err(silent)?.0
-        }
-        .boxed()
-    })))
+    Store::Folder(FolderStore::through(
+        Some(radiator),
+        Arc::new(move |request| {
+            let (node, request, path) = (node.clone(), FolderCall(name.clone(), request), path.clone());
+            async move {
+                let silent = |why: MemberError| {
+                    let radiator = node.state().borrow().name_of(radiator);
+                    tracing::debug!(%radiator, "can't ask for a backup disk: {why}");
+                    PlaceError::RadiatorSilent { radiator, path }
+                };
+                call(&node, radiator, &request, CALL_TIMEOUT).await.map_err(silent)?.0
+            }
+            .boxed()
+        }),
+    ))
+}
+
+/// The radiator that has an open place, if that is a disk.
+pub(crate) fn radiator_with_disk(node: &Node, place: &OwnPlace) -> Option<NodeId> {
+    let Store::Folder(folder) = &place.store else { return None };
+    Some(folder.radiator.unwrap_or(node.id()))
 }
 
 pub(crate) fn writer(state: &State) -> Writer {

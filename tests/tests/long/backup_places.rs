@@ -67,6 +67,7 @@ fn with_disk(file_system: &str) -> Result<()> {
     let (disk, salon) = (UsbDisk::formatted(&home, "usb", file_system)?, home.lab.radiator("salon")?);
     disk.plug(salon, MOUNTED)?;
     expect(add_backup(salon, &[MOUNTED], "")?, true, "mail at disk: done")?;
+    expect(typed(salon, &["status", "-o", "json"], "")?, true, "backup_disks")?;
     let (words, before) = (write_words(&home)?, mailbox(&home)?);
 
     imap(&home, &["SELECT INBOX", "STORE 1 +FLAGS (\\Deleted)", "EXPUNGE"])?;

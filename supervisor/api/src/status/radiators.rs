@@ -4,7 +4,8 @@ use crate::leader_view::LeaderView;
 use crate::states::{RadiatorState, RadiatorUse};
 use serde::{Deserialize, Serialize};
 use thermidor_model::heat::HeatReport;
-use thermidor_model::name::UnixMs;
+use thermidor_model::name::{HomeName, UnixMs};
+use thermidor_model::place_fault::PlaceFault;
 use thermidor_model::problem::sentences_of;
 use thermidor_model::spec::{HeatClass, Heats, RadiatorSpec};
 use thermidor_model::state::{Role, State};
@@ -53,6 +54,9 @@ pub struct RadiatorLine {
     /// Its free space, bytes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub disk_free_bytes: Option<u64>,
+    /// The backup disks that were plugged into it at their last backup.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub backup_disks: Vec<String>,
     /// The sentences of `problems`.
     pub troubles: Vec<String>,
     /// What it reports.
@@ -120,9 +124,22 @@ fn radiator_line(
         unheard_ms: leader.zip(node).map(|(l, node)| l.silence_ms(*node)),
         disk_size_bytes: report.and_then(|r| r.disk_size_bytes),
         disk_free_bytes: report.and_then(|r| r.disk_free_bytes),
+        backup_disks: node.map(|node| backup_disks(state, *node)).unwrap_or_default(),
         troubles: report.map(|r| sentences_of(&r.problems)).unwrap_or_default(),
         problems: report.map(|r| r.problems.clone()).unwrap_or_default(),
     }
+}
+
+/// A disk that an attempt has missed since its last backup is on no radiator.
+fn backup_disks(state: &State, node: NodeId) -> Vec<String> {
+    let is_here = |place: &&HomeName| {
+        let records = state.backups.values().filter_map(|records| records.get(*place));
+        records.max_by_key(|record| record.made).is_some_and(|last| {
+            let fault = last.failure.as_ref().and_then(|failure| failure.place_fault.as_ref());
+            last.disk_on == Some(node) && fault != Some(&PlaceFault::NotMounted)
+        })
+    };
+    state.backup_places().map(|(name, _)| name).filter(is_here).map(ToString::to_string).collect()
 }
 
 /// Whether anything makes heat on demand on a member: filler, jobs, an elastic service that is active there, or an element.

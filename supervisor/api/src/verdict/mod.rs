@@ -428,7 +428,7 @@ pub struct Verdict {
 }
 
 /// Which machines a home of several needs while only one of them votes.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 pub struct Plugs {
     /// The voter comes first.
     pub keep_on: Vec<String>,
@@ -436,4 +436,7 @@ pub struct Plugs {
     pub spare: Vec<String>,
     /// Services that need another radiator besides the voter.
     pub depend_on_two: Vec<String>,
+    /// Radiators besides the voter that have a backup disk.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub with_backup_disk: Vec<String>,
 }

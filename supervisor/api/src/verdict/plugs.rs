@@ -19,12 +19,13 @@ fn is_off(line: &RadiatorLine) -> bool {
     is_unreachable(line) || line.unheard_ms.is_some_and(|ms| ms >= SILENT_MIN_MS)
 }
 
-/// The services that stop without this member, whoever votes.
-fn services_that_need<'a>(state: &'a State, member: &str) -> Vec<&'a str> {
+/// The services that stop without this member, whoever votes, while those in `gone` have no power.
+fn services_that_need<'a>(state: &'a State, member: &str, gone: &[String]) -> Vec<&'a str> {
     let is_it = |node| state.name_of(node) == member;
     let needs_its_copy = |volume: &Volume| {
         let needed = if volume.on_degraded == OnDegraded::Stop { volume.durability as usize } else { 1 };
-        volume.in_sync.len() <= needed && volume.in_sync.iter().copied().any(is_it)
+        let left = volume.in_sync.iter().filter(|node| !gone.contains(&state.name_of(**node)));
+        left.count() <= needed && volume.in_sync.iter().copied().any(is_it)
     };
     let needing = state.services.iter().filter(|(name, service)| {
         service.active.is_some_and(is_it) || state.volumes_of(name).any(|(_, it)| needs_its_copy(it))
@@ -35,27 +36,38 @@ fn services_that_need<'a>(state: &'a State, member: &str) -> Vec<&'a str> {
 impl Plugs {
     pub(super) fn of(home: &HomeStatus, state: &State) -> Option<Self> {
         let voter = only_voter(home).filter(|_| state.members.len() > 1)?;
-        let mut plugs =
-            Self { keep_on: vec![voter.to_owned()], spare: Vec::new(), depend_on_two: Vec::new() };
+        let mut plugs = Self { keep_on: vec![voter.to_owned()], ..Self::default() };
+        let mut gone =
+            Vec::from_iter(home.radiators.iter().filter(|it| is_off(it)).map(|it| it.name.clone()));
         let answers = |line: &&RadiatorLine| {
             line.power_w.is_some() || (line.state == RadiatorState::On && !is_unreachable(line))
         };
         for line in home.radiators.iter().filter(|line| !line.votes).filter(answers) {
-            let services = services_that_need(state, &line.name);
-            let list = if services.is_empty() { &mut plugs.spare } else { &mut plugs.keep_on };
-            list.push(line.name.clone());
+            let services = services_that_need(state, &line.name, &gone);
+            if services.is_empty() && line.backup_disks.is_empty() {
+                plugs.spare.push(line.name.clone());
+                gone.push(line.name.clone());
+                continue;
+            }
+            plugs.keep_on.push(line.name.clone());
             plugs.depend_on_two.extend(services.into_iter().map(str::to_owned));
+            if !line.backup_disks.is_empty() {
+                plugs.with_backup_disk.push(line.name.clone());
+            }
         }
         Some(plugs)
     }
 
     /// "Keep salon on. You can switch bureau off."
     pub fn text(&self) -> String {
-        let why = match &self.depend_on_two[..] {
-            [] => String::new(),
-            [one] => format!(": {one} depends on both"),
-            many => format!(": {} depend on both", listed(many)),
+        let services = match &self.depend_on_two[..] {
+            [] => None,
+            [one] => Some(format!("{one} depends on both")),
+            many => Some(format!("{} depend on both", listed(many))),
         };
+        let disks = self.with_backup_disk.iter().map(|name| format!("{name} has a backup disk"));
+        let reasons = Vec::from_iter(services.into_iter().chain(disks));
+        let why = if reasons.is_empty() { String::new() } else { format!(": {}", reasons.join(", and ")) };
         let spare = (!self.spare.is_empty()).then(|| format!(" You can switch {} off.", listed(&self.spare)));
         format!("Keep {} on{why}.{}", listed(&self.keep_on), spare.unwrap_or_default())
     }
@@ -64,7 +76,7 @@ impl Plugs {
 /// What to know before a radiator is unplugged, if fewer than three members would be left to vote.
 pub fn failover_warning(home: &HomeStatus, radiator: &str) -> Option<String> {
     let has_power = |line: &&RadiatorLine| {
-        !matches!(line.state, RadiatorState::PoweredOff | RadiatorState::Expected) && !is_unreachable(line)
+        !matches!(line.state, RadiatorState::PoweredOff | RadiatorState::Expected) && !is_off(line)
     };
     let on: Vec<_> = home.radiators.iter().filter(has_power).collect();
     let advice = match home.radiators.iter().find(|it| it.heats == RadiatorUse::Witness && is_unreachable(it))
@@ -125,13 +137,15 @@ fn only_copies_on<'a>(home: &'a HomeStatus, radiator: &str) -> Vec<&'a str> {
     only_here.map(|volume| volume.name.as_str()).collect()
 }
 
-/// Continues "you can unplug it" if the radiator has data that no other one has. Otherwise it is empty.
+/// Continues "you can unplug it" if the radiator has a backup disk, or data that no other one has. Otherwise it is empty.
 pub fn unplugging_caveat(home: &HomeStatus, radiator: &str) -> String {
-    let names = only_copies_on(home, radiator);
-    match names.is_empty() {
-        true => String::new(),
-        false => format!(", but the home then has no up-to-date copy of {}", listed(&names)),
-    }
+    let volumes = only_copies_on(home, radiator);
+    let data = (!volumes.is_empty())
+        .then(|| format!("the home then has no up-to-date copy of {}", listed(&volumes)));
+    let disks = home.radiators.iter().filter(|it| it.name == radiator).flat_map(|it| &it.backup_disks);
+    let backups = disks.map(|disk| format!("{disk} gets no backups until you plug it into another radiator"));
+    let losses = Vec::from_iter(data.into_iter().chain(backups));
+    if losses.is_empty() { String::new() } else { format!(", but {}", losses.join(", and ")) }
 }
 
 /// The radiators that answer after `off --power-off`.

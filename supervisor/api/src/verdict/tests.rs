@@ -220,6 +220,63 @@ fn a_home_with_one_voter_says_which_plug_may_be_pulled() {
 }
 
 #[test]
+fn the_advice_on_plugs_counts_no_machine_that_is_off() {
+    let (mut state, mut view) = healthy();
+    view.voters = [1].into();
+    state.volumes.get_mut("box").unwrap().in_sync = [2, 3].into();
+    let text = |state: &State, view: &LeaderView| verdict(state, view, NOW).plugs.unwrap().text();
+    assert_eq!(
+        text(&state, &view),
+        "Keep salon and cave on: mail depends on both. You can switch bureau off."
+    );
+    view.reports.remove(&3);
+    view.silent_ms.insert(3, 60_000);
+    assert_eq!(text(&state, &view), "Keep salon and bureau on: mail depends on both.");
+    let caveat = unplugging_caveat(&HomeStatus::of(&state, Some(&view)), "bureau");
+    assert_eq!(caveat, ", but the home then has no up-to-date copy of box");
+}
+
+#[test]
+fn a_radiator_that_was_unplugged_after_off_gives_no_failover() {
+    let mut state = serving_home(4, 1);
+    state.members.get_mut(&4).unwrap().off =
+        Some(thermidor_model::state::Off { until_ms: None, power_off: false });
+    let (_, mut view) = healthy();
+    for (silent_ms, warns) in [(0, false), (700_000, true)] {
+        view.silent_ms.insert(4, silent_ms);
+        assert_eq!(failover_warning(&HomeStatus::of(&state, Some(&view)), "bureau").is_some(), warns);
+    }
+}
+
+#[test]
+fn the_advice_on_plugs_follows_the_backup_disk() {
+    use thermidor_model::backup::{BackupRecord, FailureEnds, Subject};
+    use thermidor_model::name::HomeName;
+    use thermidor_model::place_fault::PlaceFault;
+    let (mut state, mut view) = healthy();
+    view.voters = [1].into();
+    view.reports.remove(&3);
+    let usb = HomeName::new("usb").unwrap();
+    let place = thermidor_model::spec::BackupPlaceSpec::at("/mnt/usb".parse().unwrap());
+    state.declared.as_mut().unwrap().spec.backup_places.insert(usb.clone(), place);
+    let mut advice = |subject: Subject, record: BackupRecord| {
+        state.backups.entry(subject).or_default().insert(usb.clone(), record);
+        let caveat = unplugging_caveat(&HomeStatus::of(&state, Some(&view)), "bureau");
+        (verdict(&state, &view, NOW).plugs.unwrap().text(), caveat)
+    };
+    let made = |at, node| BackupRecord { made: Some(at), disk_on: Some(node), ..BackupRecord::default() };
+    let (text, caveat) = advice(Subject::HomeItself, made(NOW - 2, 2));
+    assert_eq!(text, "Keep salon and bureau on: bureau has a backup disk.");
+    assert_eq!(caveat, ", but usb gets no backups until you plug it into another radiator");
+
+    let spare = ("Keep salon on. You can switch bureau off.".to_owned(), String::new());
+    assert_eq!(advice(Subject::Service(mail()), made(NOW - 1, 1)), spare, "it was moved");
+    let mut missed = made(NOW - 1, 2).after_failure(NOW, FailureEnds::ByItself, "not mounted".into());
+    missed.failure.as_mut().unwrap().place_fault = Some(PlaceFault::NotMounted);
+    assert_eq!(advice(Subject::Service(mail()), missed), spare, "it was taken away");
+}
+
+#[test]
 fn a_missing_only_voter_is_to_be_switched_on_before_any_rescue() {
     let state = serving_home(3, 1);
     let mut home = HomeStatus::of(&state, None);

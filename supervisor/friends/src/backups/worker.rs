@@ -9,7 +9,7 @@ use super::wanted::{content_hash, declared, wanted_backups};
 use super::{Backups, changes, kept, spread, test_restore};
 use crate::friends::spread_connection::{connect_to_place, connect_to_spread};
 use crate::friends::vault_connection::{confirmation_hint, connect_to_vault, passes_of};
-use crate::places::with_fault;
+use crate::places::{radiator_with_disk, with_fault};
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use std::collections::BTreeMap;
@@ -491,6 +491,9 @@ impl JobContext<'_> {
                 return failed(was, FailureEnds::ByAPerson, why);
             }
         };
+        if record.made > was.made {
+            record.disk_on = connection.place().and_then(|place| radiator_with_disk(&backups.node, place));
+        }
         if matches!(work.task, Task::TestRestore | Task::Fill) || record.failure == was.failure {
             return record;
         }

@@ -256,8 +256,12 @@ fn planted(name: &'static str, words: &'static str) -> StoredHome {
     let verdict = view.status.verdict.as_mut().expect("a verdict");
     verdict.problems.push(Problem { meaning: Some(words.into()), ..problem.clone() });
     verdict.to_do.push(problem);
-    verdict.plugs =
-        Some(Plugs { keep_on: vec!["cellar".into()], spare: vec![words.into()], depend_on_two: vec![] });
+    verdict.plugs = Some(Plugs {
+        keep_on: vec!["cellar".into()],
+        spare: vec![words.into()],
+        depend_on_two: vec![],
+        with_backup_disk: vec![],
+    });
     home
 }
 
