@@ -56,17 +56,11 @@ pub(crate) async fn follow(node: Node) {
     }
 }
 
-/// A change that is half made needs a majority of the old and of the new voters. The planner sees only their union, and
-/// may find nothing to change.
-async fn finish_change(node: &Node) -> Result<(), MembershipError> {
-    let Ok(_one_change) = node.membership_lock().try_lock() else { return Ok(()) };
-    let membership = node.raft().metrics().borrow_watched().membership_config.clone();
-    let [_, new] = &membership.membership().get_joint_config()[..] else { return Ok(()) };
-    node.change(ChangeMembers::ReplaceAllVoters(new.clone()), Instant::now() + CHANGE_MAX).await
-}
-
 async fn update_group(node: &Node, members: &BTreeSet<NodeId>) -> Result<(), MembershipError> {
-    finish_change(node).await?;
+    // Whoever holds the lock is changing the voters, or has the next leader do this.
+    if let Ok(_one_change) = node.membership_lock().try_lock() {
+        node.finish_change(Instant::now() + CHANGE_MAX).await?;
+    }
     let (group, voters) = {
         let metrics = node.raft().metrics();
         let metrics = metrics.borrow_watched();

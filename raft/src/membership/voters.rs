@@ -79,6 +79,7 @@ impl Node {
         let one_change = timeout_at(deadline, self.membership_lock().lock()).await;
         let _one_change = one_change.map_err(|_| MembershipError::Late)?;
         self.ensure_leader()?;
+        let present = self.finish_change(deadline).await?;
         if self.voters_are(&voters) {
             return Ok(());
         }
@@ -89,13 +90,26 @@ impl Node {
             self.add_learner(*node, deadline).await?;
         }
         // Only new voters must be reachable: taking the vote from one member must not wait for another that is away.
-        let present = self.leadership().borrow().voters.clone();
         for node in voters.difference(&present) {
             self.wait_caught_up(*node, LAG_MAX, deadline).await?;
         }
         self.change(ChangeMembers::ReplaceAllVoters(voters.clone()), deadline).await?;
         tracing::info!(?voters, "the voters have changed");
         Ok(())
+    }
+
+    /// Finishes a change of voters that was interrupted, and returns the voters. The caller holds the membership lock.
+    ///
+    /// Until then the home needs a majority of each set, while the planner sees only their union and may find nothing to
+    /// change. A change that begins from a half-made one adds a further set, so there may be more than two.
+    pub(crate) async fn finish_change(&self, deadline: Instant) -> Result<BTreeSet<NodeId>, MembershipError> {
+        let stored = self.raft().metrics().borrow_watched().membership_config.clone();
+        let sets = stored.membership().get_joint_config();
+        let newest = sets.last().cloned().unwrap_or_default();
+        if sets.len() > 1 {
+            self.change(ChangeMembers::ReplaceAllVoters(newest.clone()), deadline).await?;
+        }
+        Ok(newest)
     }
 
     fn ensure_leader(&self) -> Result<(), MembershipError> {

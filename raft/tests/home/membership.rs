@@ -1,8 +1,10 @@
 //! Members and voters: tokens, witnesses, removing and adding voters, leaving, absence, rescue.
 
 use crate::harness::*;
-use openraft::storage::RaftLogStorage;
-use std::collections::BTreeSet;
+use openraft::alias::{EntryOf, LogIdOf};
+use openraft::storage::{RaftLogStorage, RaftLogStorageExt};
+use openraft::{BasicNode, EntryPayload, Membership};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
@@ -10,6 +12,7 @@ use thermidor_model::state::Role;
 use thermidor_model::{Command, Outcome};
 use thermidor_raft::rescue;
 use thermidor_raft::storage::log_store::LogStore;
+use thermidor_raft::type_config::C;
 use thermidor_raft::{
     CallError, CodeError, InitOptions, JoinError, MembershipError, Node, ProposeError, RescueError,
     RescueOptions, Reserve, init, token_of,
@@ -199,6 +202,35 @@ async fn the_only_vote_moves_to_the_other_radiator() {
     home.node.shutdown().await;
     done(&bureau.node, event("alone")).await;
     bureau.node.shutdown().await;
+}
+
+/// The change from three voters to the first one was interrupted, and so was the one from there to the second.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_change_of_voters_that_was_interrupted_twice_is_finished() {
+    let machines = three(None).await;
+    addresses_are_known(&machines).await;
+    let nodes: BTreeMap<u64, BasicNode> =
+        machines.iter().map(|m| (m.node.id(), BasicNode::new(m.node.address().to_string()))).collect();
+    for machine in machines.iter().rev() {
+        machine.node.shutdown().await;
+    }
+
+    let data = machines[0].data();
+    let mut log = LogStore::open(&data.join("raft"), &Reserve::open(&data).unwrap()).unwrap();
+    let last = log.get_log_state().await.unwrap().last_log_id.unwrap();
+    let sets = vec![BTreeSet::from([1, 2, 3]), BTreeSet::from([1]), BTreeSet::from([2])];
+    let log_id = LogIdOf::<C>::new(last.leader_id, last.index + 1);
+    let payload = EntryPayload::Membership(Membership::new(sets, nodes).unwrap());
+    log.blocking_append([EntryOf::<C> { log_id, payload }]).await.unwrap();
+    log.close();
+
+    // The third one stays off, so only the member with that entry can be elected.
+    let first = start_at(data, machines[0].node.address(), None).await;
+    let second = start_at(machines[1].data(), machines[1].node.address(), None).await;
+    eventually("only the second one votes", || second.leadership().borrow().is_only_voter()).await;
+    first.shutdown().await;
+    done(&second, event("alone")).await;
+    second.shutdown().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

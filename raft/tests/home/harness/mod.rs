@@ -271,6 +271,17 @@ pub async fn same_states(nodes: &[&Node]) {
     assert_eq!(state(nodes[0]).check(), Vec::<String>::new());
 }
 
+/// Waits until each member knows where all of them listen, so that they find each other after a restart.
+pub async fn addresses_are_known(machines: &[Machine]) {
+    let knows_all = |node: &Node| {
+        let state = state(node);
+        machines
+            .iter()
+            .all(|m| state.members.get(&m.node.id()).is_some_and(|it| it.address == m.node.address()))
+    };
+    eventually("all addresses are known", || machines.iter().all(|m| knows_all(&m.node))).await;
+}
+
 pub async fn shut_all(machines: Vec<Machine>) {
     for machine in machines {
         machine.node.shutdown().await;
