@@ -3,15 +3,20 @@
 //! the log that member has. If one has more, the disk here was rolled back. A member that is off is asked when it
 //! returns, and is sent nothing of the log before (`awaited_members`). The same question reveals a member that has led the
 //! home meanwhile (`split_home`).
+//!
+//! One of several voters asks once, at its start, and then votes for nobody who lacks what another member has committed.
 
 use crate::leadership::split_home;
 use crate::node::{Node, decode, encode};
 use crate::rpc::connection::{Lane, RequestError};
 use crate::storage::lineage::Lineage;
+use crate::type_config::C;
 use bytes::Bytes;
 use openraft::async_runtime::watch::WatchReceiver;
+use openraft::raft::VoteRequest;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 use thermidor_host::slowness;
 use thermidor_host::ticks::tick;
@@ -36,7 +41,7 @@ const LEADERLESS: Duration = Duration::from_secs(10);
 
 /// How much of the log a member has.
 #[derive(Serialize, Deserialize)]
-struct Applied {
+pub(crate) struct Applied {
     /// The index of the last log entry that it knows to be valid.
     index: u64,
     /// Its name, since the caller may not have read its own state yet.
@@ -46,7 +51,7 @@ struct Applied {
     alone_from: Option<u64>,
     /// The request has the caller's. Before 0.2.0 both lack it.
     #[serde(default)]
-    lineage: Lineage,
+    pub(crate) lineage: Lineage,
 }
 
 /// What a member answered.
@@ -83,6 +88,29 @@ async fn committed_index(node: &Node) -> Result<u64, String> {
     index.map(|index| index.unwrap_or(0)).map_err(|e| e.to_string())
 }
 
+/// Asks the other members what they have committed. Nothing waits for it, so a member that is off delays no election.
+pub(crate) async fn learn_committed(node: Node) {
+    let others = node.pool().addresses.all().into_keys().filter(|id| *id != node.id());
+    let node = &node;
+    let asking = others.map(|id| async move {
+        // The log of one that leads alone may be long although its disk is the older one.
+        if let Some(Answer::Has(Applied { index, alone_from: None, .. })) = ask(node, id).await {
+            node.0.committed_elsewhere.fetch_max(index, Ordering::Relaxed);
+        }
+    });
+    futures::future::join_all(asking).await;
+}
+
+/// Refuses a candidate that lacks a committed entry. Only the vote of a disk that was rolled back could elect it, so this
+/// costs no other home an election.
+pub(crate) fn ensure_has_committed(node: &Node, candidate: &VoteRequest<C>) -> Result<(), RequestError> {
+    let index = candidate.last_log_id.map_or(0, |id| id.index);
+    if index < node.0.committed_elsewhere.load(Ordering::Relaxed) {
+        return Err(RequestError::Failed("the candidate lacks an entry that the home has committed".into()));
+    }
+    Ok(())
+}
+
 /// Returns once this member may stand for election.
 pub(crate) async fn wait_until_electable(node: &Node) {
     if is_only_voter(node) {
@@ -93,6 +121,9 @@ pub(crate) async fn wait_until_electable(node: &Node) {
             refuse_to_lead(node, &name);
             sleep(LOOK_AGAIN).await;
         }
+        if !split_home::has_stopped(node) {
+            node.0.reverted.send_replace(None);
+        }
     } else {
         node.awaited_members().begin([], 0);
     }
@@ -100,7 +131,6 @@ pub(crate) async fn wait_until_electable(node: &Node) {
     if split_home::has_stopped(node) {
         std::future::pending::<()>().await;
     }
-    node.0.reverted.send_replace(None);
 }
 
 /// Whether no other member votes. Several voters decide together which log is valid.

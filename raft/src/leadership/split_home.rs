@@ -1,15 +1,23 @@
-//! Stops members that have led the home beside its only voter. That takes a disk which was put back to a time when its
-//! member still voted. Each half may have acknowledged writes, so neither is ever sent the other's log.
+//! Stops members that have led the home without a part of its log. That takes a disk which was put back, and which then
+//! forms a majority with members that were off. Each half may have acknowledged writes, so neither is ever sent the other's
+//! log.
 
+use crate::leadership::last_append::LeaderTerm;
 use crate::membership::rescue::raft_dir;
 use crate::node::Node;
+use crate::rpc::connection::RequestError;
 use crate::storage::lineage::Lineage;
+use crate::type_config::C;
+use openraft::alias::LogIdOf;
+use openraft::async_runtime::watch::WatchReceiver;
+use openraft::raft::AppendEntriesRequest;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering;
 use thermidor_host::durable_file;
+use tokio::sync::watch;
 
 pub(crate) const WARNING: &str = "the home has run as two halves, because a disk was put back to an older state. The data \
-    of both is kept. Run `thermidor rescue` on the radiator that had the only vote when that disk was put back, then let \
+    of both is kept. Run `thermidor rescue` on a radiator that was away while the home ran with that disk, then let \
     the others join again";
 
 /// It exists on a member that has stopped. `rescue` and `join` replace its folder.
@@ -38,6 +46,38 @@ pub(crate) fn compare(node: &Node, theirs: &Lineage) -> bool {
     true
 }
 
+/// Compares with the other histories that this member finds when it is about to send its log.
+pub(crate) async fn follow(node: Node, mut found: watch::Receiver<Lineage>) {
+    while found.changed().await.is_ok() {
+        let theirs = found.borrow_and_update().clone();
+        compare(&node, &theirs);
+    }
+}
+
+/// Refuses to replace a committed entry. A leader's election is in its lineage only once it is applied, so the comparison
+/// before its first entries finds nothing. It compares again after this refusal.
+pub(crate) fn ensure_keeps_committed(
+    node: &Node,
+    request: &AppendEntriesRequest<C>,
+) -> Result<(), RequestError> {
+    let Some(committed) = node.0.log.committed() else { return Ok(()) };
+    let mut sent = request.prev_log_id.into_iter().chain(request.entries.iter().map(|entry| entry.log_id));
+    if !sent.any(|id| contradicts(id, committed)) {
+        return Ok(());
+    }
+    // A leader that was replaced may well have other entries, and learns of its successor from openraft's answer.
+    let vote = node.raft().metrics().borrow_watched().vote;
+    if LeaderTerm::of(&request.vote) < LeaderTerm::of(&vote) {
+        return Ok(());
+    }
+    Err(RequestError::Failed("the caller lacks an entry that the home has committed".into()))
+}
+
+/// Whether no log can have both entries. Along a log, the leaders only rise.
+fn contradicts(one: LogIdOf<C>, other: LogIdOf<C>) -> bool {
+    (one.index <= other.index && one > other) || (one.index >= other.index && one < other)
+}
+
 async fn stop(node: Node) {
     let file = marker(&node.0.data);
     let written = thermidor_host::threads::blocking(move || durable_file::write_atomic(&file, b"")).await;
@@ -46,5 +86,23 @@ async fn stop(node: Node) {
     }
     if let Err(e) = node.raft().shutdown().await {
         tracing::error!("consensus did not shut down cleanly: {e}");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use openraft::alias::LeaderIdOf;
+    use openraft::vote::RaftLeaderId;
+
+    #[test]
+    fn entries_contradict_each_other_unless_terms_rise_with_the_index() {
+        let id = |term, index| LogIdOf::<C>::new(LeaderIdOf::<C>::new(term, 1).to_committed(), index);
+        for (term, index) in [(5, 10), (5, 9), (4, 9), (5, 11), (6, 11)] {
+            assert!(!contradicts(id(term, index), id(5, 10)), "{term}, {index}");
+        }
+        for (term, index) in [(6, 10), (6, 9), (4, 10), (4, 11)] {
+            assert!(contradicts(id(term, index), id(5, 10)), "{term}, {index}");
+        }
     }
 }

@@ -117,6 +117,8 @@ pub(crate) struct Inner {
     pub(crate) reverted: watch::Sender<Option<String>>,
     /// See [`crate::leadership::split_home`].
     pub(crate) has_split: AtomicBool,
+    /// The highest index that another member had committed when this one started.
+    pub(crate) committed_elsewhere: AtomicU64,
     pub(crate) machine: StateMachine,
     /// False during a trial of this version.
     pub(crate) has_begun: watch::Sender<bool>,
@@ -129,7 +131,7 @@ pub(crate) struct Inner {
     changing: tokio::sync::Mutex<()>,
     /// Proposals in progress hold it shared; a transfer of leadership takes it exclusively.
     proposing: tokio::sync::RwLock<()>,
-    log: LogStore,
+    pub(crate) log: LogStore,
     reserve: Reserve,
     thread: ConsensusThread,
     stop: CancellationToken,

@@ -15,6 +15,7 @@ use crate::rpc::connection_pool::ConnectionPool;
 use crate::rpc::raft_network::Network;
 use crate::rpc::{listener, server};
 use crate::storage::disk_reserve::Reserve;
+use crate::storage::lineage::Lineage;
 use crate::storage::log_store::LogStore;
 use crate::storage::state_machine::StateMachine;
 use crate::storage::stored::Stored;
@@ -102,7 +103,13 @@ impl Node {
         let state = machine.state();
         let awaited_members = AwaitedMembers::open(&rescue::raft_dir(&data))
             .map_err(io("can't read which members have not answered yet"))?;
-        let network = Network { pool: pool.clone(), awaited_members: awaited_members.clone() };
+        let (other_history, found_histories) = watch::channel(Lineage::default());
+        let network = Network {
+            pool: pool.clone(),
+            awaited_members: awaited_members.clone(),
+            machine: machine.clone(),
+            other_history,
+        };
         let raft = Raft::new(identity.node(), Arc::new(config), network, log.clone(), machine.clone())
             .await
             .map_err(|e| StartError::Raft(e.to_string()))?;
@@ -138,6 +145,7 @@ impl Node {
             member_status: watch::Sender::new(belongs),
             reverted: watch::Sender::new(has_split.then(|| split_home::WARNING.into())),
             has_split: has_split.into(),
+            committed_elsewhere: AtomicU64::new(0),
             machine,
             outdated_callers: Mutex::default(),
             has_begun: watch::Sender::new(has_begun),
@@ -173,6 +181,8 @@ impl Node {
         }
         node.spawn_when_begun(learners::follow(node.clone()));
         node.spawn(previous_leaders::follow(node.clone()));
+        node.spawn(split_home::follow(node.clone(), found_histories));
+        node.spawn(rolled_back_disk::learn_committed(node.clone()));
         node.spawn(own_status::watch(node.clone()));
         node.spawn_aside(trial::follow(node.clone(), participants));
         bootstrap::bootstrap_if_new(&node).await?;

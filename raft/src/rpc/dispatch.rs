@@ -1,7 +1,7 @@
 //! Checks whether a caller may send a request, and passes the request to the code that answers it.
 
 use crate::identity::{Credentials, PeerCertificate, key_rotation, vouching};
-use crate::leadership::rolled_back_disk;
+use crate::leadership::{rolled_back_disk, split_home};
 use crate::membership::{identity_status, join, join_code, peer_check};
 use crate::node::{Node, decode, encode};
 use crate::rpc::connection::RequestError;
@@ -175,6 +175,7 @@ pub(crate) async fn answer(
 async fn append(node: &Node, from: NodeId, body: Bytes) -> Result<Bytes, RequestError> {
     rolled_back_disk::ensure_same_history(node, from).await?;
     let request: AppendEntriesRequest<C> = decode(&body)?;
+    split_home::ensure_keeps_committed(node, &request)?;
     node.note_append(&request.vote);
     let appending = pin!(node.raft().append_entries(request));
     let response = appending.await.map_err(|e| RequestError::Failed(e.to_string()))?;
@@ -195,11 +196,13 @@ async fn raft(node: &Node, from: NodeId, verb: &str, body: Bytes) -> Result<Byte
         "raft/vote" => {
             let request: VoteRequest<C> = decode(&body)?;
             may_vote(request.leadership_transfer_from.is_some())?;
+            rolled_back_disk::ensure_has_committed(node, &request)?;
             encode(&raft.vote(request).await.map_err(|e| failed(&e))?)
         }
         "raft/pre-vote" => {
             may_vote(false)?;
             let request: VoteRequest<C> = decode(&body)?;
+            rolled_back_disk::ensure_has_committed(node, &request)?;
             encode(&raft.pre_vote(request).await.map_err(|e| failed(&e))?)
         }
         "raft/transfer" => {

@@ -3,10 +3,13 @@
 
 use crate::codec;
 use crate::leadership::awaited_members::AwaitedMembers;
+use crate::leadership::rolled_back_disk::{self, Applied};
 use crate::rpc::connection::{Lane, RequestError};
 use crate::rpc::connection_pool::ConnectionPool;
 use crate::rpc::raft_messages::AppendAnswer;
 use crate::rpc::{commit_notices, snapshot_transfer};
+use crate::storage::lineage::Lineage;
+use crate::storage::state_machine::StateMachine;
 use crate::type_config::C;
 use bytes::Bytes;
 use futures::{Stream, StreamExt};
@@ -25,6 +28,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use thermidor_host::slowness;
 use thermidor_model::NodeId;
+use tokio::sync::watch;
 use tokio::time::Instant;
 
 /// The longest that appending entries may take once they have arrived: the other member's disk may be a slow SD card.
@@ -38,19 +42,24 @@ const SLOWEST_LINE: usize = 32 << 10;
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
 
 /// Creates openraft's clients for other members.
+#[derive(Clone)]
 pub(crate) struct Network {
     pub(crate) pool: Arc<ConnectionPool>,
     /// Members that are not sent the log yet.
     pub(crate) awaited_members: AwaitedMembers,
+    pub(crate) machine: StateMachine,
+    /// Gets the lineage of a member that has another history than this one.
+    pub(crate) other_history: watch::Sender<Lineage>,
 }
 
 /// openraft's client for one member.
 pub(crate) struct Peer {
-    pool: Arc<ConnectionPool>,
-    awaited_members: AwaitedMembers,
+    network: Network,
     target: NodeId,
     /// The lane for appends; on the heartbeat lane these are heartbeats.
     lane: Lane,
+    /// The member had this one's history, and has answered every append since.
+    is_compared: bool,
 }
 
 impl Network {
@@ -58,7 +67,7 @@ impl Network {
         if let Ok(address) = node.addr.parse() {
             self.pool.addresses.suggest(target, address);
         }
-        Peer { pool: self.pool.clone(), awaited_members: self.awaited_members.clone(), target, lane }
+        Peer { network: self.clone(), target, lane, is_compared: false }
     }
 }
 
@@ -103,17 +112,33 @@ struct LogLengthUnknown(NodeId);
 #[error("{0} reports a conflict before the first entry of the log")]
 struct ImpossibleConflict(NodeId);
 
+#[derive(Debug, thiserror::Error)]
+#[error("{0} has another history than this member")]
+struct OtherHistory(NodeId);
+
 impl Peer {
     /// Whether the log may be sent to this member.
     fn may_send(&self) -> Result<(), Unreachable<C>> {
-        match self.awaited_members.contains(self.target) {
+        match self.network.awaited_members.contains(self.target) {
             true => Err(Unreachable::new(&LogLengthUnknown(self.target))),
             false => Ok(()),
         }
     }
 
+    /// Fails if the member belongs to the other half of a split home, whose log must not be replaced.
+    async fn compare_histories(&self) -> Result<(), RPCError<C>> {
+        let ours = self.network.machine.lineage();
+        let time = slowness::stretched(APPEND_MAX);
+        let answer: Applied = self.ask(Lane::Log, rolled_back_disk::VERB, &ours, time).await?;
+        if ours.has_split_from(&answer.lineage) || answer.lineage.has_split_from(&ours) {
+            self.network.other_history.send_replace(answer.lineage);
+            return Err(Unreachable::new(&OtherHistory(self.target)).into());
+        }
+        Ok(())
+    }
+
     async fn append(
-        &self,
+        &mut self,
         request: AppendEntriesRequest<C>,
         option: RPCOption,
     ) -> Result<AppendAnswer, RPCError<C>> {
@@ -121,12 +146,19 @@ impl Peer {
         let time = match self.lane {
             Lane::Beat => {
                 // Otherwise each heartbeat to an absent member would wake the leader with its timeout.
-                self.pool.wait_if_absent(self.target, self.lane).await.map_err(|e| rpc_error(&e))?;
+                self.network.pool.wait_if_absent(self.target, self.lane).await.map_err(|e| rpc_error(&e))?;
                 option.hard_ttl() * HEARTBEAT_TIMEOUT_INTERVALS
             }
-            _ => slowness::stretched(APPEND_MAX),
+            _ => {
+                if !self.is_compared {
+                    self.compare_histories().await?;
+                }
+                slowness::stretched(APPEND_MAX)
+            }
         };
-        self.ask(self.lane, "raft/append", &request, time).await
+        let answer = self.ask(self.lane, "raft/append", &request, time).await;
+        self.is_compared = answer.is_ok();
+        answer
     }
 
     async fn ask<Q: Serialize, A: DeserializeOwned>(
@@ -139,7 +171,8 @@ impl Peer {
         let body = codec::encode(request).map_err(|e| RPCError::from(Unreachable::new(&e)))?;
         let deadline = Instant::now() + time + time_on_the_line(lane, body.len());
         // Raft's messages are idempotent, so they can be hedged.
-        let answer = self.pool.call_hedged(self.target, lane, verb, Bytes::from(body), deadline).await;
+        let answer =
+            self.network.pool.call_hedged(self.target, lane, verb, Bytes::from(body), deadline).await;
         let answer = answer.map_err(|e| rpc_error(&e))?;
         codec::decode(&answer).map_err(|e| RPCError::from(Unreachable::new(&e)))
     }
@@ -204,8 +237,9 @@ impl RaftNetworkV2<C> for Peer {
         _option: RPCOption,
     ) -> Result<SnapshotResponse<C>, StreamingError<C>> {
         self.may_send()?;
-        let line = self.pool.connection(self.target, Lane::Snapshot);
-        let verb = self.pool.version.added_to("raft/snapshot");
+        self.compare_histories().await.map_err(|e| Unreachable::<C>::new(&e))?;
+        let line = self.network.pool.connection(self.target, Lane::Snapshot);
+        let verb = self.network.pool.version.added_to("raft/snapshot");
         tokio::select! {
             closed = cancel => Err(closed.into()),
             sent = snapshot_transfer::send(&line, &verb, vote, snapshot) => sent.map_err(|e| match e {

@@ -9,6 +9,7 @@ mod key_rotation;
 mod membership;
 mod network;
 mod recovery;
+mod rolled_back_voter;
 mod seasons;
 mod storage;
 mod upgrade;
