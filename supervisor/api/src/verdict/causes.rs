@@ -78,6 +78,9 @@ fn explains(cause: &Problem, effect: &Problem, home: &HomeStatus) -> bool {
         (RadiatorUnreachable | DiskFull | Firewall, VolumeDegraded) => {
             replicas().any(|it| !it.in_sync && is_on(&it.radiator))
         }
+        (VolumeDegraded, VolumeDegraded) => {
+            cause.subject != effect.subject && cause.concerns(&effect.subject)
+        }
         (ReplicaShort, VolumeDegraded) => cause.subject == effect.subject,
         (Ingress, SiteFailing) => active().is_some_and(is_on),
         (Ingress | Firewall, ServiceSick) => is_unreached() && active().is_some_and(is_on),

@@ -40,7 +40,7 @@ const NAMED_MAX: usize = 3;
 impl Verdict {
     /// Without the `state` it knows less of what is to do, and of when problems began.
     pub fn of(home: &HomeStatus, state: Option<&State>, now: UnixMs) -> Self {
-        let found = if home.quorum { with_majority(home, now) } else { known_here(home, now) };
+        let found = if home.quorum { with_majority(home, state, now) } else { known_here(home, now) };
         let (moot, mut problems): (Vec<_>, Vec<_>) = found.into_iter().partition(|it| is_moot(home, it));
         for problem in &mut problems {
             let is_retried = |line: &ServiceLine| line.retries_image && problem.service() == Some(&line.name);
@@ -187,13 +187,15 @@ fn is_down(home: &HomeStatus, line: &ServiceLine) -> bool {
         && !(condition == Condition::Unhealthy && (answers || line.state == ServiceState::Runs))
 }
 
-fn with_majority(home: &HomeStatus, now: UnixMs) -> Vec<Problem> {
+fn with_majority(home: &HomeStatus, state: Option<&State>, now: UnixMs) -> Vec<Problem> {
     let away = home.radiators.iter().filter(|line| is_unreachable(line));
     let mut all: Vec<Problem> = away.map(|line| unreachable(home, line, now)).collect();
     all.extend(plugs::still_off(home));
     // These two are to do, or follow from a radiator that is away.
     let is_apart = |it: &Problem| matches!(it.code, ProblemCode::Voters | ProblemCode::NoFloatingAddress);
     all.extend(merged_problems(home).into_iter().filter(|problem| !is_apart(problem)));
+    let common_cause = state.and_then(|state| too_few_radiators(state, &all));
+    all.extend(common_cause);
     // The verdict has its own words for that.
     all.retain(|problem| problem.code != ProblemCode::ServiceSick);
     // No snapshot is to be removed while its volume is still damaged.
@@ -206,6 +208,23 @@ fn with_majority(home: &HomeStatus, now: UnixMs) -> Vec<Problem> {
         all.extend(unanswered(home, line, now).filter(|it| !is_told || it.code == ProblemCode::ServiceSick));
     }
     all
+}
+
+/// The common cause of several volumes that lack copies because a machine is no longer a member, as after a rescue.
+fn too_few_radiators(state: &State, problems: &[Problem]) -> Option<Problem> {
+    let joined = state.radiators().count();
+    let lacks_radiator = |problem: &&Problem| {
+        let volume = problem.subject.name().and_then(|name| state.volumes.get(name));
+        problem.code == ProblemCode::VolumeDegraded
+            && volume.is_some_and(|it| joined < it.durability as usize)
+    };
+    let degraded = Vec::from_iter(problems.iter().filter(lacks_radiator));
+    let [first, _, ..] = degraded[..] else { return None };
+
+    let text = format!("the home has too few radiators for the copies of {} volumes", degraded.len());
+    let problem =
+        Problem::new(ProblemCode::VolumeDegraded, text).with_hint(first.hint.clone()?).without_command();
+    Some(problem.affecting(degraded.iter().map(|it| it.subject.clone())))
 }
 
 /// A service runs or starts, and its clients get no good answer.

@@ -438,6 +438,22 @@ fn too_few_copies_call_for_a_new_radiator_when_there_is_none_to_switch_on() {
 }
 
 #[test]
+fn the_volumes_that_lack_copies_after_a_rescue_are_one_problem() {
+    let (mut state, view) = healthy();
+    done(&mut state, thermidor_model::Command::RaiseGeneration { generation_was: 1, remain: vec![1] });
+    let volume = state.volumes.values().next().unwrap().clone();
+    state.volumes.insert("wiki".parse().unwrap(), volume);
+
+    let found = verdict(&state, &view, NOW);
+    let causes =
+        Vec::from_iter(found.causes().into_iter().filter(|it| it.code == ProblemCode::VolumeDegraded));
+    let [cause] = causes[..] else { panic!("{causes:?}") };
+    assert_eq!(cause.heading(), "The data of the home has too few copies");
+    assert!(cause.hint.as_ref().unwrap().starts_with("add a radiator"), "{cause:?}");
+    assert_eq!(found.consequences(cause).len(), 2);
+}
+
+#[test]
 fn the_problems_of_a_stopped_service_keep_their_entries_and_need_nobody() {
     let (state, view) = healthy();
     let mut home = HomeStatus::of(&state, Some(&view));
