@@ -65,6 +65,7 @@ impl State {
         state.removed_images.clear();
         state.spare_images.clear();
         state.former_replicas.clear();
+        state.rescued_replicas.clear();
         state.rewound.clear();
         state.backup_checks.clear();
         state.completed_services.clear();

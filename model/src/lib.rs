@@ -40,6 +40,7 @@ pub mod lan;
 pub mod layer;
 pub mod lease;
 mod lease_extension;
+pub mod left_out;
 pub mod mail;
 pub mod memory;
 pub mod name;

@@ -127,6 +127,9 @@ pub struct State {
     /// Replicas of members that left, oldest first, for as long as their images have nothing that the volume lacks.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub former_replicas: BTreeMap<VolumeName, Vec<ReplicaId>>,
+    /// Where each volume went on at the last rescue, for as long as it has lost no write since.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub rescued_replicas: BTreeMap<VolumeName, crate::left_out::RescuedReplica>,
     /// When each volume last went on from a replica that may lack acknowledged writes.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub rewound: BTreeMap<VolumeName, UnixMs>,
@@ -244,6 +247,7 @@ impl Default for State {
             removed_images: Vec::new(),
             spare_images: Vec::new(),
             former_replicas: BTreeMap::new(),
+            rescued_replicas: BTreeMap::new(),
             rewound: BTreeMap::new(),
             volume_branches: BTreeMap::new(),
             backup_checks: Vec::new(),

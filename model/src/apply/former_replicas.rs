@@ -14,15 +14,26 @@ impl State {
             // With this member goes the record that the volume may have lost writes, which listed images may have.
             if volume.passed_over.contains_key(&node) {
                 self.former_replicas.remove(name);
+                self.rescued_replicas.remove(name);
                 continue;
             }
             let Some(id) = volume.replicas.get(&node).filter(|_| !volume.driver.is_folder()) else {
                 continue;
             };
+            // It may have gone on without the survivor of a rescue. Only its own disk can tell.
+            if self.rescued_replicas.get(name).is_some_and(|rescued| rescued.left_out.contains(id)) {
+                continue;
+            }
             let listed = self.former_replicas.entry(name.clone()).or_default();
             listed.push(*id);
             listed.drain(..listed.len().saturating_sub(FORMER_MAX));
         }
+    }
+
+    /// For a volume that loses writes, which the images of former members may have.
+    pub(super) fn keep_former_images(&mut self, name: &VolumeName) {
+        self.former_replicas.remove(name);
+        self.rescued_replicas.remove(name);
     }
 
     /// Whether the image with this identity has nothing that the volume lacks.

@@ -211,6 +211,7 @@ impl State {
         self.keep_backups_before_rescue(at);
         self.page.end_all();
         self.former_replicas.clear();
+        self.rescued_replicas.clear();
         self.note_rescue(at);
         let gone: Vec<NodeId> = self.members.keys().filter(|n| !remain.contains(n)).copied().collect();
         for text in gone.iter().filter_map(|node| self.may_have_later_writes(*node)).collect::<Vec<_>>() {

@@ -282,7 +282,7 @@ impl State {
         let others = volume.images(name).filter(|image| image.node != node).collect();
         self.list_spare_images(others);
         self.note_rewind(at, name);
-        self.former_replicas.remove(name);
+        self.keep_former_images(name);
         self.check_backups_for_promotion(at, name, node, positions);
         // The other replicas may hold newer writes and no longer belong to this history, so they are removed. When they
         // are created again, each finds a foreign image on its disk and sets that aside.
@@ -314,7 +314,7 @@ impl State {
                 self.note_rewind(at, name);
             }
         }
-        self.former_replicas.remove(name);
+        self.keep_former_images(name);
         let only_others = |volume: &mut Volume| {
             let given_up = std::mem::take(&mut volume.passed_over);
             volume.replicas.retain(|holder, _| !given_up.contains_key(holder));

@@ -36,7 +36,7 @@ impl State {
         }
         let Some(volume) = self.volumes.remove(name) else { return stale("gone") };
         self.forget_left_accounts(&volume.service);
-        self.former_replicas.remove(name);
+        self.keep_former_images(name);
         self.rewound.remove(name);
         self.end_history(at, name);
         let spares = self.spare_images.extract_if(.., |image| image.volume == *name).collect::<Vec<_>>();

@@ -133,6 +133,7 @@ pub async fn rescue(options: &RescueOptions) -> Result<RescueReport, RescueError
         was_only_voter: stored.membership.voter_ids().eq([me]),
     };
     Arc::make_mut(&mut stored.state).check_backups_after_rescue(at_ms, &survivor);
+    Arc::make_mut(&mut stored.state).note_rescued_replicas(&before, &survivor);
     let generation = stored.state.generation;
     make_only_member(&mut stored, me, vote.map_or(0, |vote| vote.leader_id.term));
 

@@ -114,7 +114,8 @@ fn running(home: &RecordHome, name: &str) -> Result<String> {
     Ok(home.radiator(name)?.run("docker", &list)?)
 }
 
-/// Lets a machine that a rescue left out join again. Its image may have later writes, and must stay as it is.
+/// Lets a machine that a rescue left out join again. Under load its image may have a later flush, and must then stay as
+/// it is.
 fn join_again(home: &RecordHome, name: &str) -> Result<()> {
     let radiator = home.radiator(name)?;
     radiator.power_on()?;
@@ -123,10 +124,15 @@ fn join_again(home: &RecordHome, name: &str) -> Result<()> {
     home.home.run_on(name, &["join", token.trim()])?;
     let kept = radiator.paths()?.data.join("volumes/former.1/record/image");
     let changed = || kept.metadata().and_then(|file| file.modified()).context("the earlier image");
-    let before = changed()?;
+    let before = changed();
     home.home.wait(60, &format!("{name} to be in sync"), |s| s.in_sync(name))?;
-    ensure!(changed()? == before, "the earlier image was changed");
+
     let log = std::fs::read_to_string(radiator.dir().join("logs/run.log"))?;
+    if log.contains("begins with the earlier image") {
+        ensure!(!kept.exists(), "the earlier image is there twice");
+        return Ok(());
+    }
+    ensure!(changed()? == before?, "the earlier image was changed");
     ensure!(log.contains("begins with a copy of the earlier image"), "the earlier image was not used");
     Ok(())
 }

@@ -130,6 +130,19 @@ impl Summer {
         self.disk.plug(self.home.lab.radiator(&self.standby)?, MOUNTED)
     }
 
+    /// The dead radiator is repaired and joins again. Returns whether its old image was kept.
+    fn join_again(&self) -> Result<bool> {
+        let returned = self.home.lab.radiator(&self.active)?;
+        returned.power_on()?;
+        self.await_status("which is on again")?;
+        returned.engine_ready()?;
+        self.home.run_on(&self.active, &["join", self.home.run_here(&["invite"])?.trim()])?;
+        until(PATIENCE, "its new replica", || {
+            Ok(in_sync(&self.home).ok().filter(|holders| holders.contains(&self.active)))
+        })?;
+        Ok(returned.paths()?.data.join("volumes/former.1/rows/image").try_exists()?)
+    }
+
     /// The home restores the summer's commits by itself, and has never started the database on those of the spring.
     fn await_the_summer(&self) -> Result<()> {
         self.expect_commits(self.committed)?;
@@ -164,7 +177,10 @@ fn a_rescue_after_the_summer_restores_the_newer_backup_and_sets_the_replica_asid
     expect(summer.run(&["restore", "db", "--yes", "--undo"])?, true, "the files from before the restore")?;
     summer.expect_commits(IN_SPRING)?;
     expect(summer.run(&["restore", "db", "--yes", "--undo"])?, true, "the restored files")?;
-    summer.expect_commits(summer.committed)
+    summer.expect_commits(summer.committed)?;
+
+    ensure!(summer.join_again()?, "the image with the summer's writes was overwritten");
+    summer.await_status("former.1/rows may have data that the home lacks").map(drop)
 }
 
 #[test]
@@ -250,5 +266,11 @@ fn a_replica_that_was_in_sync_moments_ago_does_not_wait_for_the_disk() -> Result
     summer.home.lab.radiator(&summer.active)?.power_off()?;
     summer.home.switch_to(&summer.standby);
     summer.rescue()?;
+    summer.expect_commits(summer.committed)?;
+
+    // The other radiator has nothing newer, so nobody is asked about its image.
+    ensure!(!summer.join_again()?, "its old image was kept");
+    let status = summer.run(&["status"])?.1;
+    ensure!(!status.contains("former.1"), "{status}");
     summer.expect_commits(summer.committed)
 }

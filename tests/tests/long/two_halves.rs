@@ -47,8 +47,7 @@ fn bring_back(home: &Home, name: &str) -> Result<Vec<String>> {
     await_output(home, here, &["events"], &told)?;
     radiator.engine_ready()?;
     home.run_on(name, &["join", home.run_here(&["invite"])?.trim()])?;
-    let status =
-        await_output(home, here, &["status"], "former.1/mail may have data of mail that the home lacks")?;
+    let status = await_output(home, here, &["status"], "former.1/mail may have data that the home lacks")?;
     ensure!(!status.contains(&told), "{status}");
     let manual = include_str!("../../../docs/guides/troubleshooting.md");
     let section = manual

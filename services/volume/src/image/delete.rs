@@ -27,6 +27,11 @@ fn at(path: &Path) -> impl FnOnce(io::Error) -> RemovalError {
 
 /// The identity of an image; `None`: unreadable.
 pub(super) fn identity(path: &Path) -> io::Result<Option<ReplicaId>> {
+    Ok(read_header(path)?.map(|header| header.image.replica))
+}
+
+/// `None`: unreadable.
+pub(super) fn read_header(path: &Path) -> io::Result<Option<Header>> {
     let mut file = fs::File::open(path)?;
     let mut slots = [[0; SLOT_BYTES]; 2];
     for slot in &mut slots {
@@ -35,7 +40,7 @@ pub(super) fn identity(path: &Path) -> io::Result<Option<ReplicaId>> {
             other => other?,
         }
     }
-    Ok(Header::choose([&slots[0], &slots[1]]).ok().map(|h| h.image.replica))
+    Ok(Header::choose([&slots[0], &slots[1]]).ok())
 }
 
 /// The images in a volume's folder, also those that were set aside.

@@ -12,7 +12,7 @@ use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use thermidor_host::durable_file::{remove_if_there, sync_dir};
 use thermidor_model::{ReplicaId, VolumeName};
-use thermidor_replication::{EXTENT_BYTES, ImageHeader};
+use thermidor_replication::{EXTENT_BYTES, ImageHeader, Position};
 
 /// A copy is flushed after so many extents: the replicas in use on this disk must not wait behind all of it.
 const FLUSH_EVERY: u64 = 32;
@@ -25,6 +25,8 @@ const ROOM_BESIDE_SHARE: u64 = 16;
 pub struct FormerImage {
     folder: VolumePaths,
     pub id: ReplicaId,
+    /// The last flush that it may have acknowledged. `None`: it is torn or has failed, so its header may not tell.
+    pub position: Option<Position>,
     /// Allocated space on the disk, bytes.
     pub used_bytes: u64,
 }
@@ -37,7 +39,9 @@ impl FormerImage {
             Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(None),
             found => found?.blocks() * 512,
         };
-        Ok(delete::identity(&folder.image())?.map(|id| Self { folder, id, used_bytes }))
+        let Some(Header { image, .. }) = delete::read_header(&folder.image())? else { return Ok(None) };
+        let position = (!image.torn && !image.failed).then(|| image.latest_position());
+        Ok(Some(Self { folder, id: image.replica, position, used_bytes }))
     }
 
     /// Moves the image into the folder of a new replica, which will overwrite it. After an interruption it is still
@@ -176,6 +180,8 @@ mod tests {
         assert_eq!(std::fs::read(to.image()).unwrap(), b"another");
         std::fs::remove_file(to.image()).unwrap();
         let interrupted = FormerImage::find(former.folder.dir.clone()).unwrap().unwrap();
+        assert_eq!(former.position.map(|it| it.epoch), Some(5));
+        assert_eq!(interrupted.position, None, "it is torn");
         interrupted.take(&to, &volume(), NEW).unwrap();
         has_the_data_and_claims_nothing(&to);
         assert!(!former.folder.image().exists());

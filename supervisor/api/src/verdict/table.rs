@@ -58,7 +58,7 @@ table! {
         "if you have recovered the home, let this machine join the new one with `thermidor join`";
     MachineReturned: "A replaced computer is on again", "Un ordinateur remplacé est rallumé", "Ein ersetzter Computer läuft wieder",
         "It may have mail or other data that the home lacks.",
-        "follow \"A machine returns after a rescue\" in the manual";
+        "let it join again with `thermidor invite`: the home then compares its copies";
     RouterForwards: "The router does not let connections in", "Le routeur bloque les connexions entrantes", "Der Router lässt keine Verbindungen herein",
         "Mail and visitors from the internet may not reach the home.",
         "forward the ports in the router's settings, and remove `router: forward` with `thermidor edit`";

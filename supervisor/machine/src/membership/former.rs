@@ -3,6 +3,7 @@
 
 use crate::guard::{FenceRegistry, REGISTRY_FILE, end_pauses};
 use anyhow::{Context as _, bail};
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 use std::{fs, io};
@@ -11,6 +12,8 @@ use thermidor_fence::{FenceError, FenceTarget, volume_locks};
 use thermidor_host::durable_file::{self, names_in};
 use thermidor_host::paths::Paths;
 use thermidor_model::VolumeName;
+use thermidor_model::left_out::InSyncSet;
+use thermidor_raft::version::rehearse;
 use thermidor_volume::control::{ControlError, VolumeControl};
 use thermidor_volume::image::delete::{RemovalError, release};
 
@@ -40,6 +43,9 @@ const CHALLENGES: &str = "backup/challenges";
 
 /// The certificate of the earlier home's authority, kept beside its volumes: it tells whose they are.
 const AUTHORITY: &str = "authority.pem";
+
+/// The in-sync sets at the end of the earlier log, also kept beside the volumes.
+const IN_SYNC_SETS: &str = "in-sync.json";
 
 /// How long a container may take to die, and a volume's process to end.
 const END_MAX: Duration = Duration::from_secs(20);
@@ -128,6 +134,14 @@ impl Former {
         Ok(kept.is_some_and(|pem| pem == authority_pem.as_bytes()))
     }
 
+    /// What its log said last. Empty if that could not be read.
+    pub fn in_sync_sets(&self) -> io::Result<BTreeMap<VolumeName, InSyncSet>> {
+        match durable_file::read_if_there(&self.volumes_dir().join(IN_SYNC_SETS))? {
+            Some(bytes) => Ok(serde_json::from_slice(&bytes)?),
+            None => Ok(BTreeMap::new()),
+        }
+    }
+
     /// Ends what still runs for the present membership, and moves its files here. Daemon, guard and ingress must have
     /// ended. It can be repeated after an interruption.
     pub(super) fn set_aside(&self) -> anyhow::Result<()> {
@@ -165,6 +179,17 @@ impl Former {
         if let Some(pem) = durable_file::read_if_there(&self.paths.data.join("identity").join(AUTHORITY))? {
             durable_file::write_atomic(&self.volumes_dir().join(AUTHORITY), &pem)?;
         }
+        match rehearse(&self.paths.data) {
+            Ok(state) => {
+                let sets = serde_json::to_vec(&state.in_sync_sets())?;
+                durable_file::write_atomic(&self.volumes_dir().join(IN_SYNC_SETS), &sets)?;
+            }
+            // A damaged log is one of the reasons to join again.
+            Err(e) => tracing::warn!(
+                "can't read the earlier log, so its images can't be compared with the home: {e}"
+            ),
+        }
+
         for volume in volumes {
             let _alone = end_volume(&self.paths, &volume)
                 .with_context(|| format!("can't release the volume {volume}"))?;

@@ -1,14 +1,16 @@
 //! Reports data that a rescue or a recovery has left out. A machine that returns afterwards may have served alone, so the
-//! household is told when it appears, and reminded after it has joined again.
+//! household is told when it appears. Once it has joined again, only images that may be newer are reported.
 
 use crate::observed::SharedObserved;
 use crate::volumes::former_images;
 use std::net::IpAddr;
+use std::path::PathBuf;
 use std::time::Duration;
+use thermidor_api::format::listed;
 use thermidor_host::paths::Paths;
 use thermidor_host::threads::blocking;
 use thermidor_host::ticks::tick;
-use thermidor_model::{Problem, ProblemCode, ProblemSubject, State};
+use thermidor_model::{Problem, ProblemCode, ProblemSubject};
 use thermidor_raft::Node;
 
 const EVERY: Duration = Duration::from_secs(10);
@@ -19,26 +21,30 @@ const RECIPE: &str = "\"A machine returns after a rescue\" in the manual";
 
 fn returned(ip: IpAddr) -> Problem {
     let text = format!(
-        "the home was rescued or recovered without the machine at {ip}, which is on again. It may have mail or other data \
-         that the home lacks, and its copies are kept"
+        "the home was rescued or recovered without the machine at {ip}, which is on again. Its copies are kept"
     );
+    let hint = "let it join again with `thermidor invite`. The home then compares them, and tells you if one may be newer";
     // The home no longer knows its name, and each machine needs a message of its own.
     Problem::new(ProblemCode::MachineReturned, text)
         .about(ProblemSubject::Radiator { name: ip.to_string() })
-        .advise(". ", format!("follow {RECIPE}"))
+        .advise(". ", hint)
 }
 
-/// Blocks.
-fn kept_images(paths: &Paths, state: &State) -> Vec<Problem> {
-    let kept = former_images::with_own_writes(paths, state);
-    let kept = kept
-        .inspect_err(|e| tracing::warn!("can't list the images from before this machine joined again: {e}"));
-    let problem = |(volume, folder): (_, std::path::PathBuf)| {
-        let text = format!("{} may have data of {volume} that the home lacks", folder.display());
-        let hint = format!("bring it back as {RECIPE} shows, then delete that folder");
-        Problem::new(ProblemCode::FilesKept, text).about(volume).advise(". ", hint)
+/// One problem for all the images that a machine has kept.
+fn kept_images(radiator: String, folders: &[PathBuf]) -> Option<Problem> {
+    let those = match folders.len() {
+        0 => return None,
+        1 => "that folder",
+        _ => "those folders",
     };
-    kept.into_iter().flatten().map(problem).collect()
+    let folders = Vec::from_iter(folders.iter().map(|folder| folder.display().to_string()));
+    let text = format!("{} may have data that the home lacks", listed(&folders));
+    let hint = format!("bring it back as {RECIPE} shows, then delete {those}");
+    Some(
+        Problem::new(ProblemCode::FilesKept, text)
+            .about(ProblemSubject::Radiator { name: radiator })
+            .advise(". ", hint),
+    )
 }
 
 /// Runs for as long as the daemon lives.
@@ -46,8 +52,28 @@ pub async fn run(node: Node, paths: Paths, shared: SharedObserved) {
     loop {
         tick(EVERY).await;
         let (state, paths, on) = (node.state().borrow(), paths.clone(), node.outdated_callers(ON_FOR));
-        let mut problems = blocking(move || kept_images(&paths, &state)).await;
+        let radiator = state.name_of(node.id());
+        let folders = blocking(move || former_images::with_own_writes(&paths, &state)).await;
+        let folders = folders.unwrap_or_else(|e| {
+            tracing::warn!("can't list the images from before this machine joined again: {e}");
+            Vec::new()
+        });
+
+        let mut problems = Vec::from_iter(kept_images(radiator, &folders));
         problems.extend(on.iter().copied().map(returned));
         shared.lock().set_problems(ProblemCode::MachineReturned, problems);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn all_images_of_one_machine_are_one_problem() {
+        assert!(kept_images("cave".into(), &[]).is_none());
+        let problem = kept_images("cave".into(), &["former.1/mail".into(), "former.1/wiki".into()]).unwrap();
+        assert_eq!(problem.id(), "files-kept/radiator/cave");
+        assert_eq!(problem.text, "former.1/mail and former.1/wiki may have data that the home lacks");
     }
 }

@@ -2,11 +2,12 @@
 //! sent. The image itself is used if the home knows that it has nothing else; otherwise a copy of it.
 
 use anyhow::Context as _;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::PathBuf;
 use thermidor_host::paths::Paths;
 use thermidor_machine::membership::former::Former;
+use thermidor_model::left_out::ReturnedImage;
 use thermidor_model::{NodeId, ReplicaId, State, VolumeName};
 use thermidor_raft::StateWatch;
 use thermidor_volume::image::reuse::FormerImage;
@@ -23,16 +24,48 @@ enum Reuse {
     Copy,
 }
 
-/// `is_own`: the image is one of this home.
-fn reuse_of(state: &State, node: NodeId, name: &VolumeName, image: ReplicaId, is_own: bool) -> Option<Reuse> {
+/// What a former image is to the home.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Worth {
+    /// The volume has all of its writes.
+    Expendable,
+    MayBeNewer,
+    OfAnotherHome,
+}
+
+fn worth_of(state: &State, name: &VolumeName, former: &Former, image: &FormerImage) -> io::Result<Worth> {
+    if state.is_expendable(name, image.id) {
+        return Ok(Worth::Expendable);
+    }
+    if !former.is_of(&state.authority_pem)? {
+        return Ok(Worth::OfAnotherHome);
+    }
+
+    let sets = former.in_sync_sets().unwrap_or_else(|e| {
+        warn!(volume = %name, "can't compare the earlier image with the home: {e}");
+        BTreeMap::new()
+    });
+    let returned = image.position.zip(sets.get(name)).map(|(position, set)| ReturnedImage {
+        id: image.id,
+        position,
+        set,
+    });
+    if returned.is_some_and(|it| state.has_all_writes_of(name, it)) {
+        return Ok(Worth::Expendable);
+    }
+    Ok(Worth::MayBeNewer)
+}
+
+fn reuse_of(state: &State, node: NodeId, name: &VolumeName, image: ReplicaId, worth: Worth) -> Option<Reuse> {
     let volume = state.volumes.get(name)?;
     let id = volume.replicas.get(&node).filter(|_| !volume.in_sync.contains(&node))?;
-    match state.is_expendable(name, image) {
+    match worth {
         // Taking it was interrupted.
         _ if image == *id => Some(Reuse::Take),
-        true if volume.active.is_some() => Some(Reuse::Take),
-        true => Some(Reuse::TakeLater),
-        false => is_own.then_some(Reuse::Copy),
+        Worth::Expendable if volume.active.is_some() => Some(Reuse::Take),
+        Worth::Expendable => Some(Reuse::TakeLater),
+        Worth::MayBeNewer => Some(Reuse::Copy),
+        Worth::OfAnotherHome => None,
     }
 }
 
@@ -49,9 +82,10 @@ fn images(paths: &Paths, volume: &VolumeName) -> io::Result<Vec<(Former, FormerI
 /// Disk space that a new replica of each volume has already, bytes.
 pub fn reusable_bytes(paths: &Paths, state: &State) -> io::Result<BTreeMap<VolumeName, u64>> {
     let mut bytes = BTreeMap::new();
-    for volume in state.former_replicas.keys() {
-        let latest = images(paths, volume)?.into_iter().next();
-        if let Some((_, image)) = latest.filter(|(_, image)| state.is_expendable(volume, image.id)) {
+    for volume in BTreeSet::from_iter(state.former_replicas.keys().chain(state.rescued_replicas.keys())) {
+        if let Some((former, image)) = images(paths, volume)?.first()
+            && worth_of(state, volume, former, image)? == Worth::Expendable
+        {
             bytes.insert(volume.clone(), image.used_bytes);
         }
     }
@@ -59,15 +93,15 @@ pub fn reusable_bytes(paths: &Paths, state: &State) -> io::Result<BTreeMap<Volum
 }
 
 /// The folders of this home's former images that may have writes which their volumes lack.
-pub fn with_own_writes<'a>(paths: &Paths, state: &'a State) -> io::Result<Vec<(&'a VolumeName, PathBuf)>> {
+pub fn with_own_writes(paths: &Paths, state: &State) -> io::Result<Vec<PathBuf>> {
     let mut found = Vec::new();
     for former in Former::all(paths)? {
         for volume in state.volumes.keys() {
             let folder = former.volumes_dir().join(volume.as_str());
-            let is_kept =
-                FormerImage::find(folder.clone())?.is_some_and(|it| !state.is_expendable(volume, it.id));
-            if is_kept && former.is_of(&state.authority_pem)? {
-                found.push((volume, folder));
+            if let Some(image) = FormerImage::find(folder.clone())?
+                && worth_of(state, volume, &former, &image)? == Worth::MayBeNewer
+            {
+                found.push(folder);
             }
         }
     }
@@ -107,8 +141,8 @@ fn reuse_now(
         return Ok(None);
     }
     for (former, image) in images(paths, volume)? {
-        let is_own = former.is_of(&state.authority_pem)?;
-        let Some(reuse) = reuse_of(state, node, volume, image.id, is_own) else { continue };
+        let worth = worth_of(state, volume, &former, &image)?;
+        let Some(reuse) = reuse_of(state, node, volume, image.id, worth) else { continue };
         let id =
             *state.volumes.get(volume).and_then(|v| v.replicas.get(&node)).context("there is no replica")?;
         let from = former.volumes_dir();
@@ -132,25 +166,65 @@ fn reuse_now(
 mod tests {
     use super::*;
     use thermidor_model::Command;
+    use thermidor_model::apply::Survivor;
+    use thermidor_model::replica::{EXTENT_BYTES, Position};
     use thermidor_model::state::Role;
     use thermidor_model::testing::{box_volume, done, join, serving_home};
+    use thermidor_volume::image::Image;
+
+    #[test]
+    fn after_a_rescue_an_image_is_kept_until_it_is_proved_to_have_nothing_newer() {
+        let (before, volume) = (serving_home(2, 1), box_volume());
+        let mut state = before.clone();
+        done(&mut state, Command::RaiseGeneration { generation_was: 1, remain: vec![2] });
+        let positions = [(volume.clone(), Position { epoch: 1, seq: 40 })].into();
+        state.note_rescued_replicas(&before, &Survivor { node: 2, positions, ..Survivor::default() });
+
+        let root = tempfile::tempdir().unwrap();
+        let paths = Paths { data: root.path().join("data"), run: root.path().join("run") };
+        let former = paths.volume("former.1");
+        let folder = former.join(volume.as_str());
+        std::fs::create_dir_all(&folder).unwrap();
+        std::fs::write(former.join("authority.pem"), &state.authority_pem).unwrap();
+        let image = Image::create(&folder.join("image"), &volume, ReplicaId(1), EXTENT_BYTES).unwrap();
+        let flushed = |seq| image.update(|it| (it.image.epoch, it.image.past.asked_seq) = (1, seq)).unwrap();
+        let is_kept = || {
+            let is_reported = with_own_writes(&paths, &state).unwrap().contains(&folder);
+            assert_ne!(reusable_bytes(&paths, &state).unwrap().contains_key(&volume), is_reported);
+            is_reported
+        };
+
+        flushed(40);
+        assert!(is_kept(), "its log is unknown");
+        std::fs::write(former.join("in-sync.json"), "{").unwrap();
+        assert!(is_kept(), "what it had of its log is damaged");
+        std::fs::write(former.join("in-sync.json"), serde_json::to_vec(&before.in_sync_sets()).unwrap())
+            .unwrap();
+        assert!(!is_kept());
+        flushed(41);
+        assert!(is_kept(), "it has a later flush");
+    }
 
     #[test]
     fn only_an_image_that_the_home_has_given_up_is_overwritten() {
         let mut state = serving_home(3, 1);
         done(&mut state, Command::Leave { node: 3 });
         let (node, volume) = (join(&mut state, "cave", Role::Radiator), box_volume());
-        let reuse = |state: &State, image, is_own| reuse_of(state, node, &volume, ReplicaId(image), is_own);
-        assert_eq!(reuse(&state, 3, true), None, "it has no replica");
+        let reuse = |state: &State, image, worth| reuse_of(state, node, &volume, ReplicaId(image), worth);
+        assert_eq!(reuse(&state, 3, Worth::Expendable), None, "it has no replica");
         let set_was = state.volumes[&volume].set_version;
         done(&mut state, Command::AddReplica { volume: volume.clone(), set_was, node, id: ReplicaId(4) });
-        assert_eq!(reuse(&state, 3, true), Some(Reuse::Take));
-        assert_eq!(reuse(&state, 4, true), Some(Reuse::Take), "it has its new identity already");
-        assert_eq!(reuse(&state, 77, true), Some(Reuse::Copy), "it may have later writes");
-        assert_eq!(reuse(&state, 77, false), None, "it is of another home");
+        assert_eq!(reuse(&state, 3, Worth::Expendable), Some(Reuse::Take));
+        assert_eq!(reuse(&state, 4, Worth::MayBeNewer), Some(Reuse::Take), "it has its new identity already");
+        assert_eq!(reuse(&state, 77, Worth::MayBeNewer), Some(Reuse::Copy), "it may have later writes");
+        assert_eq!(reuse(&state, 77, Worth::OfAnotherHome), None, "it is of another home");
         state.volumes.get_mut(&volume).unwrap().active = None;
-        assert_eq!(reuse(&state, 3, true), Some(Reuse::TakeLater));
+        assert_eq!(reuse(&state, 3, Worth::Expendable), Some(Reuse::TakeLater));
         state.volumes.get_mut(&volume).unwrap().in_sync.insert(node);
-        assert_eq!(reuse(&state, 3, true), None, "a replica that counts never begins with old data");
+        assert_eq!(
+            reuse(&state, 3, Worth::Expendable),
+            None,
+            "a replica that counts never begins with old data"
+        );
     }
 }
