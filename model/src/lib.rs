@@ -69,6 +69,7 @@ pub mod telemetry;
 #[doc(hidden)]
 pub mod testing;
 pub mod time_zone;
+pub mod tie_breaker;
 pub mod timing;
 mod unknown_names;
 pub mod update;
