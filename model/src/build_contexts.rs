@@ -42,7 +42,9 @@ impl State {
     /// none, so where they make up the number, a copy on every voting radiator that is on has to do.
     pub fn are_enough_context_holders(&self, voters: &BTreeSet<NodeId>, holders: &BTreeSet<NodeId>) -> bool {
         let may_be_lost = voters.len().saturating_sub(1) / 2;
-        let (mut witnesses, mut is_one_lacking) = (0, false);
+        // A tie-breaker's stand-in keeps no copy either.
+        let mut witnesses = voters.iter().filter_map(|voter| crate::tie_breaker::round_of(*voter)).count();
+        let mut is_one_lacking = false;
         for (id, member) in self.members.iter().filter(|(id, _)| voters.contains(*id)) {
             match member.role {
                 Role::Witness => witnesses += 1,

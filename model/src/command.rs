@@ -579,6 +579,17 @@ pub enum Command {
         /// The radiator on which a person ran `thermidor service accept-folders`.
         accepted_on: Option<NodeId>,
     },
+    /// Opens the next round at the declared tie-breaker. Refused while one is open.
+    OpenTieRound {
+        /// The only voter.
+        preferred: NodeId,
+        other: NodeId,
+        nonce: u64,
+    },
+    /// Ends a round whose stand-in does not vote.
+    CloseTieRound {
+        number: u64,
+    },
 }
 
 /// Why a service gets a new active.

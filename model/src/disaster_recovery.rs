@@ -49,6 +49,7 @@ impl State {
         state.tokens.clear();
         state.page.end_all();
         state.pairing = None;
+        state.tie_round = None;
         for record in state.backups.values_mut().flat_map(|of| of.values_mut()) {
             // The radiator that made the backup is gone, and the old failure says nothing about the new home.
             record.by = None;

@@ -116,6 +116,10 @@ impl State {
         if let Some(holder) = self.address.holder {
             claim(self.members.contains_key(&holder), format!("address: holder {holder} is not a member"));
         }
+        if let Some(round) = &self.tie_round {
+            claim(round.number == self.tie_rounds_opened, format!("round {} is not the last", round.number));
+            claim(round.preferred != round.other, format!("round {} has one radiator", round.number));
+        }
         broken
     }
 }

@@ -49,6 +49,7 @@ mod own_channels;
 pub mod page;
 pub mod place_address;
 pub mod place_fault;
+mod principal;
 pub mod problem;
 mod recall;
 pub mod reconcile;
@@ -68,8 +69,8 @@ pub mod superseded;
 pub mod telemetry;
 #[doc(hidden)]
 pub mod testing;
-pub mod time_zone;
 pub mod tie_breaker;
+pub mod time_zone;
 pub mod timing;
 mod unknown_names;
 pub mod update;

@@ -153,6 +153,12 @@ pub struct State {
     pub address: Address,
     #[serde(default, skip_serializing_if = "crate::spec::is_default")]
     pub lease_extension: LeaseExtension,
+    /// The tie-breaker's open round. It is armed once its stand-in votes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub tie_round: Option<crate::tie_breaker::Round>,
+    /// The number of the last round.
+    #[serde(default, skip_serializing_if = "crate::spec::is_default")]
+    pub tie_rounds_opened: u64,
     /// Secrets sealed under the home key, by name.
     pub secrets: BTreeMap<String, Sealed>,
     /// Mail accounts made by the CLI, by service and local part. Accounts of a service that left home.yaml are kept
@@ -256,6 +262,8 @@ impl Default for State {
             unrestored: BTreeMap::new(),
             address: Address::default(),
             lease_extension: LeaseExtension::default(),
+            tie_round: None,
+            tie_rounds_opened: 0,
             secrets: BTreeMap::new(),
             mail_accounts: BTreeMap::new(),
             mail: BTreeMap::new(),

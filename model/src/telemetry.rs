@@ -88,6 +88,9 @@ pub struct Report {
     /// `None` until its thermostat has decided.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub heat: Option<crate::heat::HeatReport>,
+    /// `None` without a tie-breaker.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub tie: Option<crate::tie_breaker::TieReport>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub problems: Vec<Problem>,
 }
@@ -298,8 +301,12 @@ pub struct Observed {
     pub address_lease: LeaseState,
     /// The floating address was released or barred in its current epoch, so no radiator can hold it in that epoch again.
     pub address_given_back: bool,
-    /// Current voters of the Raft group.
+    /// Current voters of the Raft group, with the stand-in of an armed tie-breaker.
     pub voters: std::collections::BTreeSet<NodeId>,
+    /// This leader answers for that stand-in.
+    pub has_won_round: bool,
+    /// An upgrade is being prepared, so the tie-breaker disarms.
+    pub is_upgrading: bool,
     /// How long this member has been leader without a blackout, ms.
     pub leading_ms: u64,
     /// A blackout has just ended, or still lasts: silent members lose nothing.
@@ -316,6 +323,11 @@ impl Observed {
     pub fn count_from_blackout(&mut self, ended_ms: u64) {
         self.leading_ms = ended_ms;
         self.silent_ms.retain(|_, silent_ms| *silent_ms <= ended_ms + ANSWER_AGE_MAX_MS);
+    }
+
+    /// Whether the stand-in of a tie-breaker is among the voters.
+    pub fn has_stand_in(&self) -> bool {
+        self.voters.iter().any(|voter| crate::tie_breaker::round_of(*voter).is_some())
     }
 
     /// How long a radiator has been shutting down, ms.

@@ -4,9 +4,9 @@ use crate::heat::{Inputs, ModeOverride, Prices};
 use crate::name::{HomeName, NodeId, RadiatorName, ReplicaId, ServiceName, VolumeName};
 use crate::restore::MAIL_DATA;
 use crate::spec::{
-    AppSpec, Arrival, Content, Heats, HomeSpec, MailDnsSpec, MailSpec, MountSource, MountSpec, OnDegraded,
-    Origin, PartMount, PartSpec, PlacementSpec, RadiatorSpec, RecipeSpec, ServiceSpec, VolumeDriver,
-    VolumeSpec,
+    AppSpec, Arrival, BackupPlaceSpec, Content, Heats, HomeSpec, MailDnsSpec, MailSpec, MountSource,
+    MountSpec, OnDegraded, Origin, PartMount, PartSpec, PlacementSpec, RadiatorSpec, RecipeSpec, SecretName,
+    ServiceSpec, VolumeDriver, VolumeSpec,
 };
 use crate::state::{Role, Turn, Weight};
 use crate::timing::Timing;
@@ -135,6 +135,7 @@ pub fn home_spec(radiators: usize) -> HomeSpec {
         backup: Default::default(),
         backup_up: Vec::new(),
         backup_places: Default::default(),
+        tie_breaker: None,
         registries: Default::default(),
         page: None,
         gateway: None,
@@ -256,6 +257,18 @@ pub fn serving_home(radiators: usize, active: NodeId) -> State {
         );
     }
     state
+}
+
+/// Declares the rest-server `nas`, with the password `secret:backup/nas`, as the tie-breaker. `mail` gets its recipe, and so
+/// is the principal service.
+pub fn declare_tie_breaker(state: &mut State) {
+    let name = HomeName::new("nas").expect("a name");
+    let spec = &mut state.declared.as_mut().expect("a declaration").spec;
+    let place = BackupPlaceSpec::at("rest:https://nas".parse().expect("an address"));
+    let password = Some(SecretName("backup/nas".into()));
+    spec.backup_places.insert(name.clone(), BackupPlaceSpec { password, ..place });
+    spec.tie_breaker = Some(name);
+    spec.services.insert(mail(), mail_on(box_volume()));
 }
 
 /// [`serving_home`] with three radiators, whose service has `restart: no` and is active on the first.

@@ -2,7 +2,9 @@
 //! without a process. The radiator that wins the round at the place answers for it.
 
 use crate::name::{HomeName, NodeId};
-use crate::spec::BackupPlaceSpec;
+use crate::place_address::PlaceKind;
+use crate::spec::{BackupPlaceSpec, HomeSpec};
+use crate::state::State;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
@@ -25,6 +27,14 @@ pub fn round_of(voter: NodeId) -> Option<u64> {
 pub enum TiePlace {
     Friend(HomeName),
     Own { name: HomeName, spec: BackupPlaceSpec },
+}
+
+impl TiePlace {
+    pub fn name(&self) -> &HomeName {
+        match self {
+            Self::Friend(name) | Self::Own { name, .. } => name,
+        }
+    }
 }
 
 /// One arming of the tie-breaker. Nothing in it changes, because both radiators must claim at the same place.
@@ -57,4 +67,69 @@ pub struct TieReport {
     pub ready_for: Option<u64>,
     /// It has tried to claim this round, or has found a claim there, or no longer finds the round.
     pub has_spent: Option<u64>,
+}
+
+/// Whether a home with a tie-breaker survives the loss of either radiator.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum TieStatus {
+    Armed,
+    Disarmed(Unarmed),
+}
+
+/// Why a declared tie-breaker is not armed.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Unarmed {
+    /// The friend that it names has no vault, or has to be confirmed again.
+    NoPlace,
+    Upgrading,
+    /// The members that are on, and stay on, are not exactly two radiators.
+    NotTwo,
+    /// This radiator lacks the principal service's data.
+    LacksData(NodeId),
+    PlaceUnreachable {
+        node: NodeId,
+        trouble: String,
+    },
+    /// Nothing is in the way: a probe or the next round is awaited.
+    Arming,
+}
+
+impl HomeSpec {
+    /// Why `tie_breaker:` can't name what it does. A friend that is the tie-breaker already may stay it without a vault.
+    pub fn tie_breaker_refusal(&self, state: &State) -> Option<String> {
+        let name = self.tie_breaker.as_ref()?;
+        if let Some(place) = self.backup_places.get(name) {
+            return matches!(place.address.kind(), PlaceKind::Sftp { .. }).then(|| {
+                format!(
+                    "`tie_breaker`: {name} is an SFTP server, which may forget a write in a power cut, and both \
+                     radiators would then take over: name a friend, a rest-server, a bucket, or an NFS or SMB share"
+                )
+            });
+        }
+
+        let is_unchanged = state.spec().is_some_and(|old| old.tie_breaker == self.tie_breaker);
+        if is_unchanged && state.friends.contains_key(name) {
+            return None;
+        }
+        let (why, hint) = state.why_not_lending(name)?.explained(name);
+        Some(format!("`tie_breaker`: {why}: {hint}"))
+    }
+}
+
+impl State {
+    /// The place that home.yaml names now. An open round may still have an earlier one.
+    pub fn tie_place(&self) -> Option<TiePlace> {
+        let name = self.spec()?.tie_breaker.as_ref()?;
+        match self.backup_place(name) {
+            Some(spec) => Some(TiePlace::Own { name: name.clone(), spec: spec.clone() }),
+            None => self.why_not_lending(name).is_none().then(|| TiePlace::Friend(name.clone())),
+        }
+    }
+
+    /// Whether a member may claim a round, whose winner gets the only vote.
+    pub fn may_claim(&self, node: NodeId) -> bool {
+        self.is_radiator(node) && self.can_use_vote(node)
+    }
 }

@@ -1,5 +1,6 @@
 //! What people declare: home.yaml, targets, secrets, mail accounts.
 
+use super::tie_breaker::REMOVE_FIRST;
 use super::{Applied, advise, invalid, refuse, stale};
 use crate::command::Outcome;
 use crate::name::{RadiatorName, ServiceName, UnixMs, VolumeName};
@@ -55,6 +56,7 @@ impl State {
             .chain(self.interrupted_updates(spec))
             .chain(self.services_without_complete_radiator(spec))
             .chain(self.reused_mail_accounts(spec))
+            .chain(spec.tie_breaker_refusal(self))
             .next()
         {
             return invalid(why);
@@ -403,6 +405,9 @@ impl State {
                 ": ",
                 format!("`thermidor secret rm {name}` replaces this one"),
             );
+        }
+        if sealed.is_none() && self.is_tie_password(name) {
+            return advise(format!("the tie-breaker needs the secret {name}"), ": ", REMOVE_FIRST);
         }
         match sealed {
             Some(sealed) if sealed.key != self.keys.sealed_under => {

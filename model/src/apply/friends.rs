@@ -1,5 +1,6 @@
 //! Friends: pairing, confirming and removing them; the recovery kit; the results of backups.
 
+use super::tie_breaker::REMOVE_FIRST;
 use super::{Applied, advise, invalid, stale};
 use crate::backup::{BackupRecord, Subject};
 use crate::command::Outcome;
@@ -131,6 +132,9 @@ impl State {
     pub(super) fn remove_friend(&mut self, at: UnixMs, home: &HomeName, delete_data: bool) -> Applied {
         if let Some(why) = self.removal_refusal(home).filter(|_| self.friends.contains_key(home)) {
             return invalid(why);
+        }
+        if self.is_tie_friend(home) {
+            return advise(format!("{home} is the tie-breaker"), ": ", REMOVE_FIRST);
         }
         let was_friend = self.friends.remove(home).is_some();
         if delete_data && self.parted.insert(home.clone(), at).is_none() {

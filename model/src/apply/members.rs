@@ -210,6 +210,7 @@ impl State {
         self.generation_ms = at;
         self.keep_backups_before_rescue(at);
         self.page.end_all();
+        self.tie_round = None;
         self.former_replicas.clear();
         self.rescued_replicas.clear();
         self.note_rescue(at);

@@ -34,6 +34,7 @@ mod runs;
 mod spread;
 mod stopped_parts;
 mod superseded;
+mod tie_breaker;
 mod update;
 mod volume_deletion;
 
@@ -123,6 +124,10 @@ impl State {
             }
             Command::ExtendLeases { number } => self.extend_leases(*number),
             Command::EndLeaseExtension { number } => self.end_lease_extension(*number),
+            Command::OpenTieRound { preferred, other, nonce } => {
+                self.open_tie_round(*preferred, *other, *nonce)
+            }
+            Command::CloseTieRound { number } => self.close_tie_round(*number),
             Command::EndTargets => self.end_targets(at),
             Command::SetMode { mode } => self.set_mode(at, *mode),
             Command::SetHeat { radiator, on } => self.set_heat(at, radiator, *on),

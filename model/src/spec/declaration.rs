@@ -46,6 +46,9 @@ pub struct HomeSpec {
     pub backup_up: Vec<UploadLimit>,
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub backup_places: BTreeMap<HomeName, BackupPlaceSpec>,
+    /// `tie_breaker:`, one of `backup_places` or a friend.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub tie_breaker: Option<HomeName>,
     #[serde(default, skip_serializing_if = "is_default")]
     pub heating: HomeHeating,
     /// `registries:`, by host.

@@ -191,6 +191,24 @@ backup_places:
     }
 
     #[test]
+    fn a_tie_breaker_is_a_known_place_and_not_sftp() {
+        let places = "backup_places:
+  nas: { address: 'rest:https://nas' }
+  far: { address: 'sftp:m@far:b', password: 'secret:a', host_keys: [ 'ssh-ed25519 AAAAC3' ] }
+";
+        for (name, refusal) in
+            [("nas", None), ("far", Some("an SFTP server")), ("nsa", Some("no friend nsa"))]
+        {
+            let text = format!("home: a\ntie_breaker: {name}\n{places}");
+            let (spec, _) = crate::parse(&text, "home.yaml", &Default::default(), &crate::no_files).unwrap();
+            let difference = crate::difference(None, &spec, &Default::default());
+            assert!(difference.changes.iter().any(|change| change.what == "tie_breaker"));
+            assert_eq!(difference.refusals.len(), refusal.iter().count(), "{:?}", difference.refusals);
+            assert!(refusal.is_none_or(|words| difference.refusals[0].contains(words)), "{name}");
+        }
+    }
+
+    #[test]
     fn the_page_can_not_send_backups_elsewhere() {
         let text = "home: a\nbackup_places:\n  usb: { address: /mnt/usb }\n";
         let refusal = crate::edited_on_page(text, &text.replace("/mnt/usb", "/etc")).unwrap_err();

@@ -155,6 +155,7 @@ pub(super) const READ_TOP_KEYS: &[&str] = &[
     "filler",
     "jobs",
     "backup_places",
+    "tie_breaker",
     "registries",
     "stores",
     "page",

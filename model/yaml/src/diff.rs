@@ -72,6 +72,7 @@ pub fn difference(old: Option<&HomeSpec>, new: &HomeSpec, state: &State) -> Diff
     let up = |spec: &HomeSpec| value_text::upload_limits(&spec.backup_up);
     out.field("backup.up".into(), old.map(up).unwrap_or_default(), up(new), "");
     compare_backup_places(old, new, &mut out);
+    compare_tie_breaker(old, new, state, &mut out);
     overrides(new, state, &mut out);
     out.refusals.extend(new.places_refusal(state));
     out.refusals.extend(mail_refusals::of_home(new, state));
@@ -446,6 +447,16 @@ fn compare_backup_places(old: Option<&HomeSpec>, new: &HomeSpec, out: &mut Diffe
         };
         out.field(format!("backup_places.{name}"), words(old), words(Some(new)), consequence);
     }
+}
+
+fn compare_tie_breaker(old: Option<&HomeSpec>, new: &HomeSpec, state: &State, out: &mut Difference) {
+    let name = |spec: &HomeSpec| spec.tie_breaker.as_ref().map(ToString::to_string).unwrap_or_default();
+    let consequence = match new.tie_breaker {
+        Some(_) => "a home of two radiators survives the loss of either",
+        None => "a home of two radiators stops when the one that votes is lost",
+    };
+    out.field("tie_breaker".into(), old.map(name).unwrap_or_default(), name(new), consequence);
+    out.refusals.extend(new.tie_breaker_refusal(state));
 }
 
 fn backup_place_text(place: &BackupPlaceSpec) -> String {

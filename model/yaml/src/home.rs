@@ -142,6 +142,9 @@ fn read(root: &Node, outside: &SpecInputs<'_>, findings: &mut Findings) -> Optio
     let (inherited, backup_up) =
         fields.take_entry("backup").map(|(k, n)| backup::of_home(k, n, findings)).unwrap_or_default();
     let backup_places = super::backup_places::read(fields.take_entries("backup_places", findings), findings);
+    let tie_breaker = fields.take("tie_breaker");
+    let tie_breaker =
+        tie_breaker.and_then(|n| name::<HomeName>(text(n, "tie_breaker", findings)?, n.place, findings));
     let heating = HomeHeating {
         mqtt: fields.take_entry("mqtt").and_then(|(k, n)| mqtt::read(k, n, findings)),
         outdoor: sensor::take(&mut fields, "outdoor", SensorUse::Temperature, findings),
@@ -176,6 +179,7 @@ fn read(root: &Node, outside: &SpecInputs<'_>, findings: &mut Findings) -> Optio
         backup: HomeBackup { inherited, ..HomeBackup::default() },
         backup_up,
         backup_places,
+        tie_breaker,
         heating,
         registries,
         page: None,

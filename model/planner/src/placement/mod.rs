@@ -26,7 +26,7 @@ mod volume_change;
 pub use failover::stop_for_promotion;
 pub use feasible::START_GUARD;
 pub use floating_address::moves_with_address;
-pub(crate) use only_voter::{can_use_vote, main_radiator};
+pub(crate) use only_voter::main_radiator;
 pub use rank::{Rank, worth_w};
 pub use replicas::replica_id;
 pub use requests::{MoveObstacle, move_obstacle, off_warnings, staying_services};

@@ -2,7 +2,6 @@
 //! so its next boot has nothing to undo.
 
 use super::feasible::feasible;
-use super::only_voter::can_use_vote;
 use super::service::{ServiceCase, ServiceDecision};
 use super::view::{has_shutdown_lasted, is_handing_over, location};
 use crate::voters::is_reachable;
@@ -58,8 +57,12 @@ pub fn awaited_at_shutdown(state: &State, observed: &Observed, node: NodeId) -> 
     if let Some((name, _)) = state.services.iter().find(|(_, it)| it.active.is_some_and(is_leaving)) {
         return Some(format!("{name} to stop"));
     }
+    // Even if both shut down: either would otherwise need its partner or the place to start again.
+    if observed.has_stand_in() && observed.voters.contains(&node) {
+        return Some("the tie-breaker to disarm".into());
+    }
     let others = || staying(state, observed).filter(move |other| *other != node);
-    let has_heir = others().any(|other| can_use_vote(state, other));
+    let has_heir = others().any(|other| state.can_use_vote(other));
     if has_heir && (observed.leader == node || observed.voters.contains(&node)) {
         return Some("another radiator to take its vote".into());
     }

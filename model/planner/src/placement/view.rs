@@ -1,11 +1,12 @@
 //! What the planner asks about the state and the reports.
 
 use super::{AVOID_MS, Now, PORT_BLOCKED_MAX_MS};
+use crate::voters::is_about_to_arm;
 use std::collections::BTreeMap;
 use thermidor_model::heat::HeatReport;
 use thermidor_model::host_needs::is_lack;
 use thermidor_model::name::UnixMs;
-use thermidor_model::spec::{HeatClass, Heats, HomeSpec, RadiatorSpec, RecipeSpec, ServiceSpec};
+use thermidor_model::spec::{HeatClass, Heats, HomeSpec, RadiatorSpec, ServiceSpec};
 use thermidor_model::state::{Member, Service, Volume};
 use thermidor_model::telemetry::{BlockedPort, Observed, Readiness, ReplicaState, Report};
 use thermidor_model::{NodeId, ProblemCode, ServiceName, State, VolumeName};
@@ -307,22 +308,10 @@ impl<'a> View<'a> {
         volumes.any(|(name, _)| report.replicas.get(name).is_some_and(|replica| replica.unproved))
     }
 
-    /// The service that decides where the floating address is, and which of two radiators votes. Of the services with
-    /// ports: mail, else the first by name.
+    /// See [`HomeSpec::principal`].
     pub fn principal(&self) -> Option<&'a ServiceName> {
-        principal(self.spec)
+        self.spec.principal()
     }
-}
-
-/// See [`View::principal`].
-pub(super) fn principal(spec: &HomeSpec) -> Option<&ServiceName> {
-    let is_mail = |s: &ServiceSpec| matches!(s.recipe, Some(RecipeSpec::Mail(_)));
-    let answers = |s: &ServiceSpec| s.recipe.is_some() || !s.ports.is_empty();
-    spec.services
-        .iter()
-        .filter(|(_, s)| answers(s))
-        .min_by_key(|(name, s)| (!is_mail(s), *name))
-        .map(|(name, _)| name)
 }
 
 /// Where a service is, or is moving to.
@@ -332,15 +321,18 @@ pub(super) fn location(service: &Service) -> Option<NodeId> {
 
 /// The service whose radiator has the vote: the principal service, else the first one that has a place.
 pub(super) fn main_service(state: &State) -> Option<&ServiceName> {
-    let mut names = state.spec().and_then(principal).into_iter().chain(state.services.keys());
+    let mut names = state.spec().and_then(HomeSpec::principal).into_iter().chain(state.services.keys());
     names.find(|name| state.services.get(*name).and_then(location).is_some())
 }
 
-/// The main service, if the home stays with one voter. It does not while a third member may only be rebooting.
+/// The main service, if the home stays with one voter. It does not while a third member may only be rebooting, nor
+/// between two rounds of a tie-breaker.
 fn followed<'a>(state: &'a State, observed: &Observed) -> Option<&'a ServiceName> {
     let powered = state.members.iter().filter(|(_, member)| !member.is_powered_off());
     let expected = powered.filter(|(node, _)| silence_ms(observed, **node) <= state.timing.forget_after_ms);
-    (observed.voters.len() == 1 && expected.count() <= 2).then(|| main_service(state))?
+    let stays_alone =
+        observed.voters.len() == 1 && expected.count() <= 2 && !is_about_to_arm(state, observed);
+    stays_alone.then(|| main_service(state))?
 }
 
 pub(super) fn has_shutdown_lasted(state: &State, observed: &Observed, node: NodeId, span_ms: u64) -> bool {

@@ -1,9 +1,15 @@
 //! Which members vote. A home never has exactly two voters: losing either one would stop it, so one voter is better.
 
-use crate::placement::{can_use_vote, is_handing_over, main_radiator, silence_ms};
+mod tie_breaker;
+
+pub(crate) use tie_breaker::is_about_to_arm;
+pub use tie_breaker::{tie_command, tie_status};
+
+use crate::placement::{is_handing_over, main_radiator, silence_ms};
 use std::collections::{BTreeMap, BTreeSet};
 use thermidor_model::state::Role;
 use thermidor_model::telemetry::Observed;
+use thermidor_model::tie_breaker::round_of;
 use thermidor_model::timing::Timing;
 use thermidor_model::{NodeId, State};
 
@@ -18,21 +24,19 @@ pub const REACHABLE_MS: u64 = 2_000;
 ///
 /// Returns the present voters if no safe set is possible.
 pub fn voters(state: &State, observed: &Observed, timing: &Timing) -> BTreeSet<NodeId> {
+    if let Some(wanted) = tie_breaker::voters(state, observed, timing) {
+        return wanted;
+    }
+
     let present = &observed.voters;
     let reachable = |n: &NodeId| is_reachable(observed, *n);
     let radiator = |n: &NodeId| state.is_radiator(*n);
-    let stays = |n: &NodeId| reachable(n) && observed.shutdown_ms(*n).is_none();
-    // Only its report tells a new leader that a radiator is not shutting down.
-    let may_get_vote = |n: &NodeId| stays(n) && (!radiator(n) || observed.reports.contains_key(n));
-    let mut able: Vec<NodeId> = state.members.keys().copied().collect();
-    able.retain(|n| !gives_up_vote(state, observed, *n) && !is_forgotten(observed, timing, *n));
-    able.retain(|n| present.contains(n) || may_get_vote(n));
-    able.sort_by_key(|n| (!present.contains(n), !reachable(n), *n));
+    let able = able_members(state, observed, timing);
     // The others may follow in a moment, and the home would then need one of them to start again.
     if present.iter().any(|n| observed.shutdown_ms(*n).is_some() && !is_handing_over(state, observed, *n)) {
         return present.clone();
     }
-    let steady = able.iter().copied().filter(|n| present.contains(n) || !observed.on_probation.contains(n));
+    let steady = able.iter().copied().filter(|n| is_steady(observed, *n));
     let wanted: BTreeSet<NodeId> = match steady.clone().count() {
         5.. => steady.take(VOTERS_MAX).collect(),
         3.. => steady.take(3).collect(),
@@ -41,16 +45,37 @@ pub fn voters(state: &State, observed: &Observed, timing: &Timing) -> BTreeSet<N
             let active = main_radiator(state);
             // A voter that leaves the home for good needs an heir, even one without the data.
             let needs_heir = present.iter().any(|n| !state.members.contains_key(n));
-            let radiators = able.iter().copied().filter(|n| radiator(n) && stays(n));
+            let radiators = able.iter().copied().filter(|n| radiator(n) && stays(observed, *n));
             radiators
-                .filter(|n| needs_heir || can_use_vote(state, *n))
-                .min_by_key(|n| (!can_use_vote(state, *n), Some(*n) != active))
+                .filter(|n| needs_heir || state.can_use_vote(*n))
+                .min_by_key(|n| (!state.can_use_vote(*n), Some(*n) != active))
                 .into_iter()
                 .collect()
         }
     };
     let majority_reachable = wanted.iter().filter(|n| reachable(n)).count() * 2 > wanted.len();
     if majority_reachable && wanted.iter().any(radiator) { wanted } else { present.clone() }
+}
+
+/// The members that have a vote and may keep it, and then those that could get one.
+fn able_members(state: &State, observed: &Observed, timing: &Timing) -> Vec<NodeId> {
+    let present = &observed.voters;
+    // Only its report tells a new leader that a radiator is not shutting down.
+    let may_get_vote =
+        |n: NodeId| stays(observed, n) && (!state.is_radiator(n) || observed.reports.contains_key(&n));
+    let mut able: Vec<NodeId> = state.members.keys().copied().collect();
+    able.retain(|n| !gives_up_vote(state, observed, *n) && !is_forgotten(observed, timing, *n));
+    able.retain(|n| present.contains(n) || may_get_vote(*n));
+    able.sort_by_key(|n| (!present.contains(n), !is_reachable(observed, *n), *n));
+    able
+}
+
+fn stays(observed: &Observed, node: NodeId) -> bool {
+    is_reachable(observed, node) && observed.shutdown_ms(node).is_none()
+}
+
+fn is_steady(observed: &Observed, node: NodeId) -> bool {
+    observed.voters.contains(&node) || !observed.on_probation.contains(&node)
 }
 
 /// A member that never answered this leader counts as silent for as long as it leads.
@@ -72,15 +97,19 @@ pub(crate) fn is_reachable(observed: &Observed, node: NodeId) -> bool {
 /// Whether a majority of the voters answered lately. A leader without a majority must not decide anything, even if no
 /// other member has replaced it yet.
 pub fn has_quorum(observed: &Observed) -> bool {
-    let reachable = observed.voters.iter().filter(|n| is_reachable(observed, **n)).count();
+    let answers =
+        |n: NodeId| if round_of(n).is_some() { observed.has_won_round } else { is_reachable(observed, n) };
+    let reachable = observed.voters.iter().filter(|n| answers(**n)).count();
     reachable * 2 > observed.voters.len()
 }
 
 /// The warning that the home can't bear the loss of another voter, if that is so.
 pub fn warning(state: &State, observed: &Observed) -> Option<String> {
     let voters = &observed.voters;
+    // A stand-in is there for whichever radiator is left.
+    let members = voters.iter().filter(|n| round_of(**n).is_none());
     let silent: Vec<String> =
-        voters.iter().filter(|n| !is_reachable(observed, **n)).map(|n| state.name_of(*n)).collect();
+        members.filter(|n| !is_reachable(observed, **n)).map(|n| state.name_of(*n)).collect();
     let needed = voters.len() / 2 + 1;
     if voters.len() - silent.len() > needed {
         return None;
@@ -92,6 +121,7 @@ pub fn warning(state: &State, observed: &Observed) -> Option<String> {
         (1, _, _) => {
             let voter = voters.iter().next().map(|n| state.name_of(*n)).unwrap_or_default();
             let remedy = match state.members.values().any(|member| member.role == Role::Witness) {
+                _ if state.tie_place().is_some() => "the tie-breaker is not armed",
                 _ if state.members.len() > 2 => "three members have to be on",
                 true => "add a second radiator (`thermidor invite`)",
                 false => "add a witness (`thermidor invite --witness`)",

@@ -76,6 +76,9 @@ struct Home {
     jobs: Option<work::Lending>,
     /// Disks, servers and buckets that take backups, by name. `thermidor add backup` prepares one and writes its entry.
     backup_places: Option<BTreeMap<String, BackupPlace>>,
+    /// The backup place or friend that lets a home of two radiators survive the loss of either. SFTP and USB disks can't.
+    /// `thermidor add tie-breaker` tests one and writes its name. Default: none.
+    tie_breaker: Option<String>,
     /// Logins at registries of images, by host: `ghcr.io`, or `docker.io` for Docker Hub.
     registries: Option<BTreeMap<String, Registry>>,
     /// The app stores that `thermidor add` reads, in this order: folders, GitHub repositories, or URLs of `.tar.gz`

@@ -73,6 +73,7 @@ pub fn home_spec() -> HomeSpec {
         backup: Default::default(),
         backup_up: Vec::new(),
         backup_places: Default::default(),
+        tie_breaker: None,
         registries: Default::default(),
         page: None,
         gateway: None,
