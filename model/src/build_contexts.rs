@@ -88,6 +88,15 @@ mod tests {
     }
 
     #[test]
+    fn with_a_tie_breaker_each_radiator_that_is_on_needs_the_context() {
+        let mut state = joined(2);
+        let voters = [1, 2, crate::tie_breaker::stand_in(1)];
+        assert!(!are_enough(&state, &voters, &[1]));
+        state.members.get_mut(&2).unwrap().off = Some(Off { until_ms: None, power_off: false });
+        assert!(are_enough(&state, &voters, &[1]));
+    }
+
+    #[test]
     fn a_context_outlives_any_minority_of_the_voters() {
         let mut state = joined(5);
         assert!(!are_enough(&state, &[1, 2, 3, 4, 5], &[1, 2]));

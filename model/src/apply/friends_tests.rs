@@ -145,6 +145,27 @@ fn remove(name: &str, delete_data: bool) -> Command {
 }
 
 #[test]
+fn a_friend_stays_while_it_is_the_tie_breaker_or_has_an_open_round() {
+    let mut state = crate::testing::serving_home(2, 1);
+    let declare = |state: &State, tie_breaker| {
+        crate::testing::declare(state, crate::spec::HomeSpec { tie_breaker, ..crate::testing::home_spec(2) })
+    };
+    let with = declare(&state, Some(home("alice")));
+    done(&mut state, meet("alice", 1));
+    refused(&mut state, 1000, with.clone(), "not confirmed");
+    done(&mut state, Command::ConfirmFriend { home: home("alice"), words: words() });
+    done(&mut state, with);
+    refused(&mut state, 1000, remove("alice", false), "alice is the tie-breaker");
+
+    done(&mut state, Command::OpenTieRound { preferred: 1, other: 2, nonce: 7 });
+    let without = declare(&state, None);
+    done(&mut state, without);
+    refused(&mut state, 1000, remove("alice", false), "alice is the tie-breaker");
+    done(&mut state, Command::CloseTieRound { number: 1 });
+    done(&mut state, remove("alice", false));
+}
+
+#[test]
 fn data_of_a_removed_friend_is_deleted_on_request_unless_it_is_paired_again() {
     let mut state = with_alice();
     done(&mut state, remove("alice", true));

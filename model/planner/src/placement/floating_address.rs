@@ -5,7 +5,7 @@
 //! All clients come in through the holder, so radiators on which the services' ports are open come first.
 
 use super::Action;
-use super::view::{View, principal, within};
+use super::view::{View, within};
 use thermidor_model::state::{Phase, Service};
 use thermidor_model::telemetry::LeaseState;
 use thermidor_model::{Command, NodeId, ServiceName, State};
@@ -19,7 +19,7 @@ const SETTLED_MS: u64 = 5_000;
 /// The principal service while it moves, and the radiator to which it takes the address along.
 pub fn moves_with_address(state: &State) -> Option<(&ServiceName, NodeId)> {
     let spec = state.spec().filter(|spec| spec.address.is_some())?;
-    let name = principal(spec)?;
+    let name = spec.principal()?;
     Some((name, state.services.get(name)?.moving?.to?))
 }
 

@@ -1,15 +1,23 @@
-//! Seasons of a home with the real [`voters`] and the real leases, over a model of Raft in which a round is one step.
+//! Seasons of a home with the real [`voters`] and the real leases, over a model of Raft in which a call and its
+//! answer are one step.
 
-use super::{Probation, voters};
+mod place;
+mod rounds;
+mod takeovers;
+
+use super::{Probation, tie_command, voters};
 use crate::simulate::obedient::healthy_report;
+use place::Place;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
+use rounds::Claimant;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use thermidor_model::lease::{GrantedLeases, Holder, HolderAction, LeaseScope, LeaseStatus, TermStart};
 use thermidor_model::state::Role;
-use thermidor_model::telemetry::Observed;
+use thermidor_model::telemetry::{Observed, Report};
 use thermidor_model::testing::{done, join, mail, serving_home};
+use thermidor_model::tie_breaker::round_of;
 use thermidor_model::timing::Timing;
 use thermidor_model::{NodeId, State};
 
@@ -35,6 +43,12 @@ enum Mutant {
     KeepsThreeVoters,
     IgnoresExtension,
     ExtendsNothing,
+    ListsAfterUnconfirmedWrite,
+    DoesNotStoreWin,
+    PlaceListsFromCache,
+    PlaceLosesClaims,
+    LoserPlaysStandIn,
+    StandInConfirmsUnflushed,
 }
 
 /// A log entry, with the state that follows from it.
@@ -84,12 +98,16 @@ struct Machine {
     /// Machines reach those on the same side.
     side: bool,
     lead: Option<Lead>,
+    /// Its disk hangs: a power cut loses the entries from this index on.
+    unflushed_from: Option<usize>,
+    claimant: Claimant,
 }
 
 struct World {
     now_ms: u64,
     machines: BTreeMap<NodeId, Machine>,
     committed: Vec<Rc<Entry>>,
+    place: Place,
     mutant: Option<Mutant>,
 }
 
@@ -104,10 +122,20 @@ impl World {
         let log = vec![Rc::new(Entry { term: 0, voters: vec![[1].into()], state })];
         let machine = |&node| {
             let (disk, guard) = (Disk { term: 0, log: log.clone() }, Some(Holder::new(node, timing(), 0)));
-            (node, Machine { disk, guard, daemon_from_ms: 0, followed_ms: 0, side: false, lead: None })
+            let machine = Machine {
+                disk,
+                guard,
+                daemon_from_ms: 0,
+                followed_ms: 0,
+                side: false,
+                lead: None,
+                unflushed_from: None,
+                claimant: Claimant::default(),
+            };
+            (node, machine)
         };
         let machines = log[0].state.members.keys().map(machine).collect();
-        let mut world = Self { now_ms: 0, machines, committed: log, mutant };
+        let mut world = Self { now_ms: 0, machines, committed: log, place: Place::default(), mutant };
         world.run(2_000).unwrap();
         world
     }
@@ -137,7 +165,9 @@ impl World {
     }
 
     fn toggle_power(&mut self, node: NodeId) {
-        let (now_ms, machine) = (self.now_ms, self.at(node));
+        let (now_ms, mutant, machine) = (self.now_ms, self.mutant, self.at(node));
+        machine.disk.log.truncate(machine.unflushed_from.take().unwrap_or(usize::MAX));
+        machine.claimant.restart(now_ms, mutant);
         machine.guard = machine.guard.is_none().then(|| Holder::new(node, timing(), now_ms * MS));
         (machine.lead, machine.followed_ms) = (None, now_ms);
     }
@@ -162,10 +192,11 @@ impl World {
             let other = &self.machines[other];
             other.followed_ms + timing().election_max_ms <= now_ms && length(&other.disk) <= length(own)
         });
-        if !reached.contains(&node)
-            || !own.has_quorum(&reached)
-            || !own.last().voters.iter().any(|it| it.contains(&node))
-        {
+        let votes = reached.iter().copied().chain(self.stand_in_of(node)).collect();
+        // A voter whose removal is not committed may have the only log that can be elected.
+        let is_voter = own.last().voters.iter().any(|it| it.contains(&node))
+            || (own.log.len() > self.committed.len() && self.voters().contains(&node));
+        if !reached.contains(&node) || !own.has_quorum(&votes) || !is_voter {
             return;
         }
         let term = reached.iter().map(|it| self.machines[it].disk.term).max().unwrap() + 1;
@@ -195,9 +226,13 @@ impl World {
         if reached.iter().any(|other| self.machines[other].disk.term > disk.term) {
             return Ok(false);
         }
-        let has_quorum = disk.has_quorum(reached);
+        let has_quorum = disk.has_quorum(&self.confirming(node, reached));
+        self.meet(&disk.last().state, reached);
         for &other in reached {
             lead.heard_ms.insert(other, now_ms);
+            if other != node {
+                self.at(other).unflushed_from = None;
+            }
             let other = self.at(other);
             (other.disk, other.lead, other.followed_ms) = (disk.clone(), None, now_ms);
         }
@@ -219,6 +254,20 @@ impl World {
         Ok(true)
     }
 
+    /// The members, and the stand-in, that confirm all of a leader's log.
+    fn confirming(&self, leader: NodeId, reached: &BTreeSet<NodeId>) -> BTreeSet<NodeId> {
+        let machine = &self.machines[&leader];
+        let has_flushed = machine.unflushed_from.is_none_or(|index| index >= machine.disk.log.len());
+        let mut confirming = reached.clone();
+        if !has_flushed {
+            confirming.remove(&leader);
+        }
+        if has_flushed || self.mutant == Some(Mutant::StandInConfirmsUnflushed) {
+            confirming.extend(self.stand_in_of(leader));
+        }
+        confirming
+    }
+
     fn grant(&mut self, node: NodeId, lead: &mut Lead, state: &State) {
         let (now_ns, side) = (self.now_ms * MS, self.machines[&node].side);
         let is_new = self.now_ms < lead.since_ms + 2_000;
@@ -237,11 +286,16 @@ impl World {
     fn plan(&mut self, node: NodeId, lead: &mut Lead, reached: &BTreeSet<NodeId>, last: &Entry) {
         let (now_ms, state, mutant) = (self.now_ms, &last.state, self.mutant);
         let radiators = reached.iter().copied().filter(|it| state.members[it].role == Role::Radiator);
+        let report = |it: NodeId| Report {
+            tie: self.machines[&it].claimant.report.clone(),
+            ..healthy_report(state, it)
+        };
         let mut observed = Observed {
             leader: node,
-            reports: radiators.clone().map(|it| (it, healthy_report(state, it))).collect(),
+            reports: radiators.clone().map(|it| (it, report(it))).collect(),
             silent_ms: lead.heard_ms.iter().map(|(it, at)| (*it, now_ms - at)).collect(),
             voters: last.voters[0].clone(),
+            has_won_round: self.stand_in_of(node).is_some_and(|it| last.voters[0].contains(&it)),
             leading_ms: now_ms - lead.since_ms,
             ..Observed::default()
         };
@@ -251,13 +305,17 @@ impl World {
         if let [_, new] = &last.voters[..] {
             disk.append(|entry| entry.voters = vec![new.clone()]);
         } else if wanted != observed.voters
-            && wanted.difference(&observed.voters).all(|it| reached.contains(it))
+            && wanted.difference(&observed.voters).all(|it| reached.contains(it) || round_of(*it).is_some())
         {
+            let is_about_round = wanted.union(&observed.voters).any(|it| round_of(*it).is_some());
+            assert!(!is_about_round || wanted.len() == 1 || observed.voters.len() == 1, "{wanted:?}");
             match mutant {
                 Some(Mutant::ShrinksWithoutOldMajority) => disk.append(|entry| entry.voters = vec![wanted]),
                 Some(Mutant::KeepsThreeVoters) if wanted.len() < observed.voters.len().min(3) => {}
                 _ => disk.append(|entry| entry.voters.push(wanted)),
             }
+        } else if let Some(command) = tie_command(state, &observed, now_ms) {
+            disk.append(|entry| drop(done(&mut entry.state, command)));
         }
         if let Some(command) = lead.ledger.end_extension(now_ms * MS) {
             disk.append(|entry| drop(done(&mut entry.state, command)));
@@ -294,6 +352,7 @@ impl World {
                 Some(mut lead) => self.at(node).lead = self.lead(node, &mut lead, &reached)?.then_some(lead),
                 None => self.stand(node, reached),
             }
+            self.tend_round(node);
         }
         if self.serving().len() > 1 { Err("two radiators have the lease") } else { Ok(()) }
     }
