@@ -22,6 +22,7 @@ pub use client::{ClientError, HomeClient};
 pub use identity::key_rotation::RotationError;
 pub use identity::{ExportedKeys, HomeKey, Identity, IdentityError};
 pub use leadership::Leadership;
+pub use leadership::tie::Tie;
 pub use members_file::{last_known_members, last_known_name};
 pub use membership::bootstrap::{InitError, InitOptions, init};
 pub use membership::identity_status::{IdentityStatus, identity_status};

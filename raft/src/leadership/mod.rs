@@ -10,8 +10,11 @@ pub(crate) mod only_voter;
 pub(crate) mod previous_leaders;
 pub(crate) mod rolled_back_disk;
 pub(crate) mod split_home;
+pub(crate) mod stand_in;
+pub(crate) mod tie;
 
 use crate::leadership::last_append::{LastAppend, LeaderTerm};
+use crate::leadership::stand_in::is_stand_in;
 use crate::type_config::{C, Raft, elapsed};
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::{RaftMetrics, ServerState};
@@ -37,10 +40,11 @@ pub struct Leadership {
     pub since_boottime_ns: u64,
     /// This leadership began with an election in which no voter had received anything from a leader for
     /// `election_max_ms`. False after a transfer. Also false for a home's only voter, which may have granted a lease
-    /// just before its restart.
+    /// just before its restart, and with a stand-in, which votes at once for a winner that has just led.
     pub by_election: bool,
     /// Raft's term: raised with every election.
     pub term: u64,
+    /// Of all sets during a change, and with the tie-breaker's stand-in.
     pub voters: BTreeSet<NodeId>,
     /// Why this member's Raft has stopped, if it has (a full or broken disk). It runs again only after a restart.
     pub failed: Option<String>,
@@ -69,9 +73,10 @@ fn derive_leadership(metrics: &RaftMetrics<C>, before: &Leadership, handed_ns: u
         (true, false) => boottime_ns(),
         (false, _) => 0,
     };
+    let is_armed = voters.iter().copied().any(is_stand_in);
     let by_election = match same {
         true => before.by_election,
-        false => is_me && !alone && boottime_ns().saturating_sub(handed_ns) > HANDED_NS,
+        false => is_me && !alone && !is_armed && boottime_ns().saturating_sub(handed_ns) > HANDED_NS,
     };
     let failed = metrics.running_state.as_ref().err().map(ToString::to_string);
     let leader = if failed.is_none() { metrics.current_leader } else { None };

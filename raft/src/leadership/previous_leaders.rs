@@ -10,6 +10,7 @@
 
 use crate::leadership::Leadership;
 use crate::leadership::last_append::{LeaderTerm, PreviousLeaders};
+use crate::leadership::stand_in::is_stand_in;
 use crate::node::{Node, decode, encode};
 use crate::rpc::connection::{Lane, RequestError};
 use crate::type_config::C;
@@ -69,9 +70,13 @@ impl Node {
         if self.leader_term() < asked || self.leadership().borrow().is_me {
             return Err(RequestError::Failed("this member does not follow the new leader yet".into()));
         }
+        encode(&self.last_contact(asked))
+    }
+
+    fn last_contact(&self, new_leader: LeaderTerm) -> LastContact {
         let now_ns = boottime_ns();
         let outages = self.0.blackouts.lock().recent_outages(now_ns);
-        encode(&LastContact { now_ns, accepted_ns: self.0.taken.last_before(asked), outages })
+        LastContact { now_ns, accepted_ns: self.0.taken.last_before(new_leader), outages }
     }
 }
 
@@ -126,6 +131,11 @@ fn majority(node: &Node, answered: &BTreeMap<NodeId, u64>) -> bool {
 
 /// Asks a voter until it answers.
 async fn ask(node: &Node, id: NodeId, leader_term: LeaderTerm) -> (NodeId, LastContact) {
+    if is_stand_in(id) {
+        // It has followed no leader but its player.
+        node.0.stand_in.played(id).await;
+        return (id, node.last_contact(leader_term));
+    }
     loop {
         if let Ok(answer) = ask_once(node, id, leader_term).await {
             return (id, answer);

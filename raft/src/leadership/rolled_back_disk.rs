@@ -88,7 +88,8 @@ async fn committed_index(node: &Node) -> Result<u64, String> {
     index.map(|index| index.unwrap_or(0)).map_err(|e| e.to_string())
 }
 
-/// Asks the other members what they have committed. Nothing waits for it, so a member that is off delays no election.
+/// Asks the other members what they have committed. Only a stand-in waits for it, so a member that is off delays no other
+/// election.
 pub(crate) async fn learn_committed(node: Node) {
     let others = node.pool().addresses.all().into_keys().filter(|id| *id != node.id());
     let node = &node;

@@ -1,6 +1,7 @@
 //! Changing which members vote. The planner decides which ones; this module makes the changes safely, one after
 //! another, and refuses exactly two voters.
 
+use crate::leadership::stand_in::is_stand_in;
 use crate::node::Node;
 use crate::propose::{LOOK_AGAIN, ProposeError};
 use crate::rpc::connection::RequestError;
@@ -8,7 +9,7 @@ use openraft::async_runtime::watch::WatchReceiver;
 use openraft::errors::{ChangeMembershipError, ClientWriteError, ForwardReason, RaftError};
 use openraft::{BasicNode, ChangeMembers};
 use std::cmp::Reverse;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use thermidor_host::slowness::stretched;
 use thermidor_model::state::Role;
@@ -34,6 +35,8 @@ pub enum MembershipError {
     /// With two voters the home stops when either is lost, which is worse than one voter.
     #[error("a home can't have exactly two voters: use one, or add a third machine as a witness")]
     Pair,
+    #[error("the tie-breaker's stand-in votes only together with exactly two members")]
+    StandIn,
     #[error("at least one member must vote")]
     Nobody,
     #[error("there is no member {0}")]
@@ -65,15 +68,19 @@ impl From<MembershipError> for RequestError {
 impl Node {
     /// Makes exactly these members the voters; on the leader only. A member becomes a learner first, and a voter once
     /// its log is up to date. A member that loses its vote stays a learner. If the leader loses its vote, it steps
-    /// down afterwards.
+    /// down afterwards. One of three voters may be a stand-in.
     pub async fn set_voters(
         &self,
         voters: BTreeSet<NodeId>,
         deadline: Instant,
     ) -> Result<(), MembershipError> {
+        let (stand_ins, members): (BTreeSet<NodeId>, BTreeSet<NodeId>) =
+            voters.iter().partition(|id| is_stand_in(**id));
         match voters.len() {
             0 => return Err(MembershipError::Nobody),
             2 => return Err(MembershipError::Pair),
+            3 if stand_ins.len() == 1 => {}
+            _ if !stand_ins.is_empty() => return Err(MembershipError::StandIn),
             _ => {}
         }
         let one_change = timeout_at(deadline, self.membership_lock().lock()).await;
@@ -83,17 +90,21 @@ impl Node {
         if self.voters_are(&voters) {
             return Ok(());
         }
-        for node in &voters {
+        for node in &members {
             if !self.state().borrow().members.contains_key(node) {
                 return Err(MembershipError::NoMember(*node));
             }
             self.add_learner(*node, deadline).await?;
         }
         // Only new voters must be reachable: taking the vote from one member must not wait for another that is away.
-        for node in voters.difference(&present) {
+        for node in members.difference(&present) {
             self.wait_caught_up(*node, LAG_MAX, deadline).await?;
         }
-        self.change(ChangeMembers::ReplaceAllVoters(voters.clone()), deadline).await?;
+        // A stand-in has no address. It is added with its vote, since a learner that is no member would be removed.
+        let nodes: BTreeMap<NodeId, BasicNode> =
+            stand_ins.iter().map(|id| (*id, BasicNode::new(""))).collect();
+        let steps = vec![ChangeMembers::AddNodes(nodes), ChangeMembers::ReplaceAllVoters(voters.clone())];
+        self.change(ChangeMembers::Batch(steps), deadline).await?;
         tracing::info!(?voters, "the voters have changed");
         Ok(())
     }
@@ -110,6 +121,14 @@ impl Node {
             self.change(ChangeMembers::ReplaceAllVoters(newest.clone()), deadline).await?;
         }
         Ok(newest)
+    }
+
+    /// Whether this member's newest membership has several sets of voters, or is not known to be committed.
+    pub fn is_changing_voters(&self) -> bool {
+        let metrics = self.raft().metrics();
+        let metrics = metrics.borrow_watched();
+        metrics.committed_membership_config != metrics.membership_config
+            || metrics.membership_config.membership().get_joint_config().len() > 1
     }
 
     fn ensure_leader(&self) -> Result<(), MembershipError> {
@@ -215,7 +234,7 @@ impl Node {
         if to == self.id() {
             return Ok(());
         }
-        if !self.leadership().borrow().voters.contains(&to) {
+        if is_stand_in(to) || !self.leadership().borrow().voters.contains(&to) {
             return Err(MembershipError::NoMember(to));
         }
         let one_change = timeout_at(deadline, self.membership_lock().lock()).await;

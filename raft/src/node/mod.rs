@@ -11,6 +11,7 @@ use crate::leadership::Leadership;
 use crate::leadership::awaited_members::AwaitedMembers;
 use crate::leadership::last_append::{LastAppend, PreviousLeaders};
 use crate::leadership::linearizable::{ReadIndexRounds, heartbeat_proves};
+use crate::leadership::stand_in::{StandIn, is_stand_in};
 use crate::membership::join_code::OpenCode;
 use crate::membership::machine_address;
 use crate::rpc::connection::RequestError;
@@ -127,6 +128,7 @@ pub(crate) struct Inner {
     /// On the leader: members that run an older version of this program.
     pub(crate) older: watch::Sender<BTreeSet<NodeId>>,
     pub(crate) awaited_members: AwaitedMembers,
+    pub(crate) stand_in: StandIn,
     read_index_rounds: ReadIndexRounds,
     changing: tokio::sync::Mutex<()>,
     /// Proposals in progress hold it shared; a transfer of leadership takes it exclusively.
@@ -287,15 +289,16 @@ impl Node {
         let metrics = metrics.borrow_watched();
         let heard = metrics.heartbeat.iter().flatten();
         heard
-            .filter(|(id, _)| **id != self.id())
+            .filter(|(id, _)| **id != self.id() && !is_stand_in(**id))
             .filter_map(|(id, at)| at.map(|at| (*id, elapsed_ms(&at))))
             .collect()
     }
 
-    /// The voters that this member has no connection to. Without a leader it tries to reach all of them.
+    /// The voting members that this one has no connection to. Without a leader it tries to reach all of them.
     pub fn unreachable_voters(&self) -> BTreeSet<NodeId> {
         let voters = self.0.leadership.borrow().voters.clone();
-        voters.into_iter().filter(|id| *id != self.id() && !self.pool().reaches(*id)).collect()
+        let members = voters.into_iter().filter(|id| !is_stand_in(*id));
+        members.filter(|id| *id != self.id() && !self.pool().reaches(*id)).collect()
     }
 
     /// On the leader: milliseconds since a quorum last acknowledged it.

@@ -6,6 +6,7 @@ use crate::identity::{Identity, IdentityError, key_rotation, vouching};
 use crate::leadership::awaited_members::AwaitedMembers;
 use crate::leadership::last_append::LastAppend;
 use crate::leadership::linearizable::ReadIndexRounds;
+use crate::leadership::stand_in::{self, StandIn};
 use crate::leadership::{
     check_quorum, heartbeats, only_voter, previous_leaders, rolled_back_disk, split_home,
 };
@@ -103,10 +104,13 @@ impl Node {
         let state = machine.state();
         let awaited_members = AwaitedMembers::open(&rescue::raft_dir(&data))
             .map_err(io("can't read which members have not answered yet"))?;
+        let stand_in = StandIn::open(&rescue::raft_dir(&data))
+            .map_err(io("can't read which round of the tie-breaker this member has won"))?;
         let (other_history, found_histories) = watch::channel(Lineage::default());
         let network = Network {
             pool: pool.clone(),
             awaited_members: awaited_members.clone(),
+            stand_in: stand_in.clone(),
             machine: machine.clone(),
             other_history,
         };
@@ -152,6 +156,7 @@ impl Node {
             is_ready: false.into(),
             older: watch::Sender::default(),
             awaited_members,
+            stand_in,
             read_index_rounds: ReadIndexRounds::start(raft.clone(), muted, stop.clone()),
             changing: tokio::sync::Mutex::default(),
             proposing: tokio::sync::RwLock::default(),
@@ -182,7 +187,12 @@ impl Node {
         node.spawn_when_begun(learners::follow(node.clone()));
         node.spawn(previous_leaders::follow(node.clone()));
         node.spawn(split_home::follow(node.clone(), found_histories));
-        node.spawn(rolled_back_disk::learn_committed(node.clone()));
+        let player = node.clone();
+        node.spawn(async move {
+            rolled_back_disk::learn_committed(player.clone()).await;
+            tokio::time::sleep_until(player.0.votes_from).await;
+            stand_in::play(player).await;
+        });
         node.spawn(own_status::watch(node.clone()));
         node.spawn_aside(trial::follow(node.clone(), participants));
         bootstrap::bootstrap_if_new(&node).await?;

@@ -1,9 +1,10 @@
 //! Sends openraft's messages over our connections: heartbeats and votes on one lane, entries on another, snapshots on a
-//! third.
+//! third. Those for a stand-in are answered here.
 
 use crate::codec;
 use crate::leadership::awaited_members::AwaitedMembers;
 use crate::leadership::rolled_back_disk::{self, Applied};
+use crate::leadership::stand_in::{NoAnswer, StandIn, is_stand_in};
 use crate::rpc::connection::{Lane, RequestError};
 use crate::rpc::connection_pool::ConnectionPool;
 use crate::rpc::raft_messages::AppendAnswer;
@@ -29,7 +30,7 @@ use std::time::Duration;
 use thermidor_host::slowness;
 use thermidor_model::NodeId;
 use tokio::sync::watch;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 
 /// The longest that appending entries may take once they have arrived: the other member's disk may be a slow SD card.
 const APPEND_MAX: Duration = Duration::from_secs(2);
@@ -40,6 +41,8 @@ const HEARTBEAT_TIMEOUT_INTERVALS: u32 = 3;
 const SLOWEST_LINE: usize = 32 << 10;
 /// Pause between two messages to an unreachable member. Connecting has its own, shorter pauses.
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
+/// How long an append waits for the stand-in. It keeps openraft from shortening the log meanwhile.
+const STAND_IN_WAIT: Duration = Duration::from_secs(1);
 
 /// Creates openraft's clients for other members.
 #[derive(Clone)]
@@ -47,6 +50,7 @@ pub(crate) struct Network {
     pub(crate) pool: Arc<ConnectionPool>,
     /// Members that are not sent the log yet.
     pub(crate) awaited_members: AwaitedMembers,
+    pub(crate) stand_in: StandIn,
     pub(crate) machine: StateMachine,
     /// Gets the lineage of a member that has another history than this one.
     pub(crate) other_history: watch::Sender<Lineage>,
@@ -103,6 +107,10 @@ fn rpc_error(error: &RequestError) -> RPCError<C> {
     }
 }
 
+fn no_answer(error: NoAnswer) -> RPCError<C> {
+    Unreachable::new(&error).into()
+}
+
 /// The member may have a newer log than this one, whose disk may have been rolled back.
 #[derive(Debug, thiserror::Error)]
 #[error("{0} has not answered yet how much of the log it has")]
@@ -142,6 +150,11 @@ impl Peer {
         request: AppendEntriesRequest<C>,
         option: RPCOption,
     ) -> Result<AppendAnswer, RPCError<C>> {
+        if is_stand_in(self.target) {
+            let confirming = self.network.stand_in.confirm(self.target, request.vote, request.last_log_id());
+            timeout(STAND_IN_WAIT, confirming).await.map_err(|_| no_answer(NoAnswer))?;
+            return Ok(AppendAnswer::Success);
+        }
         self.may_send()?;
         let time = match self.lane {
             Lane::Beat => {
@@ -210,6 +223,9 @@ impl RaftNetworkV2<C> for Peer {
         request: VoteRequest<C>,
         option: RPCOption,
     ) -> Result<VoteResponse<C>, RPCError<C>> {
+        if is_stand_in(self.target) {
+            return self.network.stand_in.vote(self.target, &request).map_err(no_answer);
+        }
         self.ask(Lane::Beat, "raft/vote", &request, option.hard_ttl()).await
     }
 
@@ -218,6 +234,9 @@ impl RaftNetworkV2<C> for Peer {
         request: VoteRequest<C>,
         option: RPCOption,
     ) -> Result<VoteResponse<C>, RPCError<C>> {
+        if is_stand_in(self.target) {
+            return self.network.stand_in.vote(self.target, &request).map_err(no_answer);
+        }
         self.ask(Lane::Beat, "raft/pre-vote", &request, option.hard_ttl()).await
     }
 
@@ -226,6 +245,9 @@ impl RaftNetworkV2<C> for Peer {
         request: TransferLeaderRequest<C>,
         option: RPCOption,
     ) -> Result<TransferLeaderResponse<C>, RPCError<C>> {
+        if is_stand_in(self.target) {
+            return Err(no_answer(NoAnswer));
+        }
         self.ask(Lane::Beat, "raft/transfer", &request, option.hard_ttl()).await
     }
 
@@ -236,6 +258,14 @@ impl RaftNetworkV2<C> for Peer {
         cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
         _option: RPCOption,
     ) -> Result<SnapshotResponse<C>, StreamingError<C>> {
+        if is_stand_in(self.target) {
+            // Without a limit, because openraft would read the snapshot again for each attempt.
+            let confirming = self.network.stand_in.confirm(self.target, vote, snapshot.meta.last_log_id);
+            return tokio::select! {
+                closed = cancel => Err(closed.into()),
+                () = confirming => Ok(SnapshotResponse::new(vote)),
+            };
+        }
         self.may_send()?;
         self.compare_histories().await.map_err(|e| Unreachable::<C>::new(&e))?;
         let line = self.network.pool.connection(self.target, Lane::Snapshot);

@@ -1,0 +1,100 @@
+//! What the daemon needs to break a tie: whether a win would help this member, and how long its partner has been silent.
+
+use crate::leadership::split_home;
+use crate::leadership::stand_in::is_stand_in;
+use crate::node::Node;
+use crate::type_config::elapsed;
+use openraft::ServerState;
+use openraft::async_runtime::watch::WatchReceiver;
+use std::collections::BTreeSet;
+use std::io;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+use thermidor_host::threads;
+use thermidor_model::NodeId;
+use thermidor_model::tie_breaker::{round_of, stand_in};
+
+/// A round whose win lets this member lead without its partner.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Tie {
+    pub round: u64,
+    pub partner: NodeId,
+    /// Since the partner last led this member or followed it, or else since this member's start.
+    pub partner_silent: Duration,
+    pub is_won: bool,
+}
+
+impl Node {
+    /// By the newest membership, committed or not. `None` also if this member could not lead anyway: its consensus has
+    /// stopped, or it lacks an entry that its partner has committed. Its win would only keep the partner from leading.
+    pub fn tie(&self) -> Option<Tie> {
+        let is_published_as_leader = self.0.leadership.borrow().is_me;
+        let metrics = self.raft().metrics();
+        let metrics = metrics.borrow_watched();
+        let sets = metrics.membership_config.membership().get_joint_config();
+        let (round, partner) = round_and_partner(sets, self.id())?;
+
+        let has_stopped = metrics.running_state.is_err() || split_home::has_stopped(self);
+        let committed_elsewhere = self.0.committed_elsewhere.load(Ordering::Relaxed);
+        if has_stopped || metrics.last_log_index.unwrap_or(0) < committed_elsewhere {
+            return None;
+        }
+
+        let leaderless = self.0.taken.silence();
+        let acknowledged = metrics.heartbeat.as_ref().and_then(|heard| *heard.get(&partner)?);
+        let partner_silent = match acknowledged {
+            Some(at) => elapsed(&at).min(leaderless),
+            // It has just given way to its partner, and the end of its leadership is not recorded yet.
+            None if is_published_as_leader && metrics.state != ServerState::Leader => Duration::ZERO,
+            None => leaderless,
+        };
+        Some(Tie { round, partner, partner_silent, is_won: self.0.stand_in.is_played(stand_in(round)) })
+    }
+
+    /// Stores that this member has won the round at the tie-breaker's place. From then on it answers for that round's
+    /// stand-in, also after a restart. **At most one member may ever call this for a round.**
+    pub async fn win_round(&self, round: u64) -> io::Result<()> {
+        let stand_in = self.0.stand_in.clone();
+        let reserve = self.reserve().clone();
+        threads::blocking(move || stand_in.store_win(round, &reserve)).await
+    }
+
+    /// Whether one of the voters is a stand-in for which this member answers.
+    pub fn plays_stand_in(&self) -> bool {
+        let membership = self.raft().metrics().borrow_watched().membership_config.clone();
+        let mut voters = membership.voter_ids();
+        voters.any(|voter| self.0.stand_in.is_played(voter))
+    }
+}
+
+/// The round whose stand-in forms a majority of every set with this member.
+fn round_and_partner(sets: &[BTreeSet<NodeId>], me: NodeId) -> Option<(u64, NodeId)> {
+    sets.iter().find_map(|set| {
+        let round = set.iter().copied().find_map(round_of)?;
+        let partner = set.iter().copied().find(|id| *id != me && !is_stand_in(*id))?;
+        let together = BTreeSet::from([me, stand_in(round)]);
+        let is_enough = sets.iter().all(|set| set.intersection(&together).count() * 2 > set.len());
+        is_enough.then_some((round, partner))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_member_has_a_tie_only_if_a_win_gives_it_a_majority_of_every_set() {
+        let armed = |round| BTreeSet::from([1, 2, stand_in(round)]);
+        let cases = [
+            (vec![armed(7)], [Some((7, 2)), Some((7, 1)), None]),
+            (vec![BTreeSet::from([1]), armed(7)], [Some((7, 2)), None, None]),
+            (vec![armed(7), BTreeSet::from([2])], [None, Some((7, 1)), None]),
+            (vec![armed(7), armed(8)], [None; 3]),
+            (vec![armed(7), BTreeSet::from([1, 2, 3])], [None; 3]),
+            (vec![BTreeSet::from([1, 2, 3])], [None; 3]),
+        ];
+        for (sets, expected) in cases {
+            assert_eq!([1, 2, 3].map(|me| round_and_partner(&sets, me)), expected, "{sets:?}");
+        }
+    }
+}
