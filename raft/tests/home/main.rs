@@ -11,5 +11,6 @@ mod network;
 mod recovery;
 mod rolled_back_voter;
 mod seasons;
+mod stand_in;
 mod storage;
 mod upgrade;

@@ -28,6 +28,12 @@ impl Disk {
         self.run("umount --lazy mnt; cp image copy; mv copy image; mount -o loop image mnt");
     }
 
+    /// Every write waits until the result is dropped.
+    pub fn freeze(&self) -> Frozen<'_> {
+        self.run("/usr/sbin/fsfreeze --freeze mnt");
+        Frozen(self)
+    }
+
     fn run(&self, script: &str) {
         let ran = Command::new("sh").args(["-ec", script]).current_dir(self.0.path()).output().unwrap();
         assert!(ran.status.success() || std::thread::panicking(), "{script}: {ran:?}");
@@ -37,6 +43,14 @@ impl Disk {
 impl Drop for Disk {
     fn drop(&mut self) {
         self.run("umount --lazy mnt");
+    }
+}
+
+pub struct Frozen<'a>(&'a Disk);
+
+impl Drop for Frozen<'_> {
+    fn drop(&mut self) {
+        self.0.run("/usr/sbin/fsfreeze --unfreeze mnt");
     }
 }
 

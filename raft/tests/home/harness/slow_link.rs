@@ -126,6 +126,14 @@ impl SlowMember {
     }
 }
 
+/// A home of two radiators with the usual times, each behind a fast line that can be delayed. The first one votes.
+pub async fn two_slow() -> [SlowMember; 2] {
+    init_logging();
+    let first = SlowMember::new(None, "salon", 100 << 20, Timing::default()).await;
+    let second = SlowMember::new(Some(first.node()), "bureau", 100 << 20, Timing::default()).await;
+    [first, second]
+}
+
 /// A home of three radiators that all vote, each behind a line of its own. It has the usual times: heartbeats must
 /// pass large entries.
 pub async fn three_slow(bytes_a_s: u32) -> Vec<SlowMember> {
