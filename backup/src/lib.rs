@@ -13,6 +13,7 @@ pub mod restic;
 pub mod restore;
 pub mod schedule;
 pub mod spread;
+pub mod tie_breaker;
 pub mod transport;
 pub mod vault;
 pub mod vault_connection;

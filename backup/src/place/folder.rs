@@ -29,7 +29,7 @@ impl FolderStore {
         Self { carrier, radiator, claim: None }
     }
 
-    pub(super) fn here(address: &str) -> Self {
+    pub(crate) fn here(address: &str) -> Self {
         Self::of_repositories(Path::new(address).join(TOP))
     }
 
@@ -41,7 +41,11 @@ impl FolderStore {
         self.send(action, Bytes::new()).await
     }
 
-    async fn send(&self, action: FolderAction, content: Bytes) -> Result<FolderAnswer, PlaceError> {
+    pub(super) async fn send(
+        &self,
+        action: FolderAction,
+        content: Bytes,
+    ) -> Result<FolderAnswer, PlaceError> {
         (self.carrier)(FolderRequest { claim: self.claim.clone(), action, content }).await
     }
 

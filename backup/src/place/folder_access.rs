@@ -12,8 +12,8 @@ use rustix::fs::{Advice, fadvise};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fs::{self, File};
-use std::io;
-use std::os::unix::fs::FileExt;
+use std::io::{self, Read};
+use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -62,6 +62,9 @@ pub(super) enum FolderAction {
         repository: String,
     },
     FreeBytes,
+    /// Creates a small file unless the server has it, and answers with what it contains.
+    CreateOnce(RepositoryFile),
+    Device,
 }
 
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -150,6 +153,11 @@ impl FolderRequest {
                 let space = DiskSpace::of_file(top.as_file())?;
                 answer.size = if space.size == 0 { u64::MAX } else { space.free };
             }
+            FolderAction::CreateOnce(file) => {
+                let above = make_folder(&top, &file.folder())?;
+                answer.content = create_once(&above, &file.name(), &self.content)?.into();
+            }
+            FolderAction::Device => answer.size = top.as_file().metadata()?.dev(),
         }
         Ok(answer)
     }
@@ -187,6 +195,23 @@ fn remove_uploads(unfinished: &OpenFolder) -> io::Result<()> {
         outcome = outcome.and(remove_if_there(&unfinished.entry(name)).map(drop));
     }
     outcome
+}
+
+fn create_once(folder: &OpenFolder, name: &str, content: &[u8]) -> io::Result<Vec<u8>> {
+    match File::create_new(folder.entry(name)) {
+        Ok(created) => {
+            created.write_all_at(content, 0)?;
+            created.sync_all()?;
+            sync(folder)?;
+            Ok(content.to_vec())
+        }
+        Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {
+            let mut stored = Vec::new();
+            folder.file(name, false)?.take(PIECE).read_to_end(&mut stored)?;
+            Ok(stored)
+        }
+        Err(error) => Err(error),
+    }
 }
 
 fn finish(written: File, from: &Path, into: &OpenFolder, name: &str) -> io::Result<()> {

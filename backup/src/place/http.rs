@@ -6,6 +6,7 @@ use futures::{StreamExt, TryStreamExt, stream};
 use http_body_util::StreamBody;
 use hyper::body::Frame;
 use parking_lot::Mutex;
+use reqwest::dns::Resolve;
 use reqwest::{Body, Client, Method, RequestBuilder, Response};
 use serde::de::DeserializeOwned;
 use std::error::Error;
@@ -29,7 +30,8 @@ pub(super) struct HttpClient {
 }
 
 impl HttpClient {
-    pub async fn to(place: &BackupPlaceSpec) -> Result<Self, PlaceError> {
+    /// Without a resolver, the machine's is asked for each connection.
+    pub async fn to(place: &BackupPlaceSpec, resolver: Option<Arc<dyn Resolve>>) -> Result<Self, PlaceError> {
         let trust = match (place.certificate, place.address.https_server()) {
             (Some(pinned), _) => ServerTrust::Pinned(pinned.0),
             (None, Some(_)) => {
@@ -39,7 +41,7 @@ impl HttpClient {
         };
         let check = CertificateCheck::new(trust);
 
-        let builder = Client::builder()
+        let mut builder = Client::builder()
             .tls_backend_preconfigured(check.client_config().map_err(PlaceError::failed)?)
             .user_agent("thermidor")
             .http1_only()
@@ -48,6 +50,9 @@ impl HttpClient {
             .no_deflate()
             .redirect(reqwest::redirect::Policy::none())
             .connect_timeout(CONNECT_TIMEOUT);
+        if let Some(resolver) = resolver {
+            builder = builder.dns_resolver(resolver);
+        }
         Ok(Self { client: builder.build().map_err(unreachable)?, check })
     }
 
@@ -72,7 +77,7 @@ pub async fn untrusted_certificate(
     let (PlaceKind::S3 { endpoint: url, .. } | PlaceKind::Rest { url, .. }) = place.address.kind() else {
         return Ok(None);
     };
-    let client = HttpClient::to(place).await?;
+    let client = HttpClient::to(place, None).await?;
     let sent = within(2 * CONNECT_TIMEOUT, client.send(client.request(Method::OPTIONS, url))).await;
 
     match client.check.refused() {

@@ -12,6 +12,7 @@ mod heads;
 mod http;
 mod new_folder;
 mod rest;
+mod rounds;
 mod server;
 mod sftp;
 mod store;

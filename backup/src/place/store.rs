@@ -11,7 +11,9 @@ use super::sftp::{SftpFolder, SshLogin};
 use crate::restic::Secret;
 use crate::vault::{BlobKind, BlobName, SignedStatement};
 use futures::{StreamExt, stream};
+use reqwest::dns::Resolve;
 use std::ops::Range;
+use std::sync::Arc;
 use std::time::Duration;
 use thermidor_model::place_address::PlaceKind;
 use thermidor_model::spec::BackupPlaceSpec;
@@ -29,6 +31,15 @@ pub enum Store {
 impl Store {
     /// A folder is looked for on this machine.
     pub async fn of(place: &BackupPlaceSpec, password: Option<Secret>) -> Result<Self, PlaceError> {
+        Self::with_resolver(place, password, None).await
+    }
+
+    /// The resolver finds a bucket or a rest-server.
+    pub(crate) async fn with_resolver(
+        place: &BackupPlaceSpec,
+        password: Option<Secret>,
+        resolver: Option<Arc<dyn Resolve>>,
+    ) -> Result<Self, PlaceError> {
         let password = password.unwrap_or_else(|| Secret::new(""));
         Ok(match place.address.kind() {
             PlaceKind::Folder(path) => Self::Folder(FolderStore::here(path)),
@@ -43,13 +54,13 @@ impl Store {
                 Self::Sftp(SftpFolder::new(login, path))
             }
             PlaceKind::S3 { key_id, endpoint, path, region } => {
-                let client = HttpClient::to(place).await?;
+                let client = HttpClient::to(place, resolver).await?;
                 Self::Bucket(
                     Bucket::new(client, (key_id, endpoint, region.as_deref()), path, password).into(),
                 )
             }
             PlaceKind::Rest { user, url } => Self::Rest(RestServer::new(
-                HttpClient::to(place).await?,
+                HttpClient::to(place, resolver).await?,
                 url,
                 user.clone().zip(Some(password)),
             )),

@@ -241,6 +241,24 @@ impl VaultClient {
         read(&self.ask(Method::GET, path, Vec::new()).await?)
     }
 
+    pub(crate) async fn create(&mut self, folder: &Folder) -> Result<(), VaultClientError> {
+        self.ask(Method::POST, &format!("{}?create=true", repository_path(folder)), Vec::new())
+            .await
+            .map(drop)
+    }
+
+    pub(crate) async fn put_lock(&mut self, folder: &Folder, content: &[u8]) -> Result<(), VaultClientError> {
+        self.ask(Method::POST, &lock_path(folder, BlobName::of(content)), content.to_vec()).await.map(drop)
+    }
+
+    pub(crate) async fn remove_lock(
+        &mut self,
+        folder: &Folder,
+        name: BlobName,
+    ) -> Result<(), VaultClientError> {
+        self.ask(Method::DELETE, &lock_path(folder, name), Vec::new()).await.map(drop)
+    }
+
     pub async fn send_head(
         &mut self,
         folder: &Folder,
@@ -388,6 +406,10 @@ fn refused(status: StatusCode, body: &[u8]) -> VaultClientError {
 /// Path of a repository below the home's name.
 fn repository_path(folder: &Folder) -> String {
     if *folder == Folder::ROOT { String::new() } else { format!("{folder}/") }
+}
+
+fn lock_path(folder: &Folder, name: BlobName) -> String {
+    format!("{}{}/{name}", repository_path(folder), BlobKind::Locks.as_str())
 }
 
 fn endpoint_path(verb: &str, folder: &Folder) -> String {

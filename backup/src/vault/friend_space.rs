@@ -27,6 +27,8 @@ const UPLOADS_MAX: usize = 16;
 /// Connections of one friend whom the transport has proved.
 const CONNECTIONS_MAX: usize = 64;
 const FOLDERS_MAX: usize = 64;
+/// Three quarters of the locks that a friend may have.
+const ROUND_FILES_MAX: usize = 384;
 /// Heads and lists of deletions that are sent to one friend at the same time; each is in memory as a whole.
 const RECORDS_SENT_MAX: usize = 4;
 /// restic replaces its lock every five minutes, and gives it up after thirty without success.
@@ -153,18 +155,39 @@ impl FriendSpace {
 
     pub fn create(&self, folder: &Folder) -> Result<(), Refusal> {
         let _turn = self.turn.lock();
+        if folder.is_rounds() {
+            return Ok(self.disk.create(folder)?);
+        }
+
         // restic stops at a key that an interrupted `init` has left.
         if !folder.is_spread() && self.disk.file_info(&Item { folder: folder.clone(), blob: None })?.is_none()
         {
             self.remove_if_empty(folder)?;
         }
-        let folders = self.disk.folders()?;
+        let folders = self.backup_folders()?;
         if !folders.contains(folder) && folders.len() >= FOLDERS_MAX {
             return Err(Refusal::Forbidden(
                 "there are 64 repositories already, which is the limit: `thermidor backup forget` removes one",
             ));
         }
         Ok(self.disk.create(folder)?)
+    }
+
+    fn backup_folders(&self) -> io::Result<Vec<Folder>> {
+        Ok(self.disk.folders()?.into_iter().filter(|folder| !folder.is_rounds()).collect())
+    }
+
+    /// The files of rounds never expire, so they must leave room for restic's locks.
+    pub fn check_room_for_round_file(&self) -> Result<(), Refusal> {
+        let mut count = 0;
+        self.disk.list(&Folder::rounds(), BlobKind::Locks, &mut |_, _| {
+            count += 1;
+            Ok(())
+        })?;
+        if count >= ROUND_FILES_MAX {
+            return Err(Refusal::Forbidden("the folder home.rounds is full of files of unfinished rounds"));
+        }
+        Ok(())
     }
 
     /// Deletes a lock; anything else takes a signed list. A missing one is no error.
@@ -189,7 +212,8 @@ impl FriendSpace {
             return Ok(());
         }
         let mut seen = BTreeMap::new();
-        for folder in self.disk.folders()? {
+        // A claim that expired could give a round a second winner.
+        for folder in self.backup_folders()? {
             self.disk.list(&folder, BlobKind::Locks, &mut |name, _| {
                 let lock = Item { folder: folder.clone(), blob: Some((BlobKind::Locks, name)) };
                 let since = before.get(&lock).copied().unwrap_or(uptime);

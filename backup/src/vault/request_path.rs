@@ -7,6 +7,9 @@ use thermidor_model::backup::NOT_FOLDERS;
 use thermidor_model::name::HomeName;
 use thermidor_model::spread::FOLDER_SUFFIX;
 
+/// The folder whose locks are the files of a tie-breaker's rounds. No service can have this name.
+pub const ROUNDS: &str = "home.rounds";
+
 /// A repository of a friend: the one at the top of the friend's space, or one in a folder below.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Folder(Option<String>);
@@ -19,7 +22,15 @@ impl Folder {
     /// protocol. That of a spread backup ends in `.spread` besides.
     pub fn new(name: &str) -> Option<Self> {
         let shaped = HomeName::new(name.strip_suffix(FOLDER_SUFFIX).unwrap_or(name)).is_ok();
-        (shaped && !NOT_FOLDERS.contains(&name)).then(|| Self(Some(name.to_owned())))
+        (name == ROUNDS || shaped && !NOT_FOLDERS.contains(&name)).then(|| Self(Some(name.to_owned())))
+    }
+
+    pub(crate) fn rounds() -> Self {
+        Self(Some(ROUNDS.to_owned()))
+    }
+
+    pub(crate) fn is_rounds(&self) -> bool {
+        self.as_str() == ROUNDS
     }
 
     /// Whether it holds shares in the place of packs.

@@ -67,6 +67,9 @@ impl Upload {
             Some(_) if item.blob.is_none() => return Err(Refusal::Exists),
             Some(_) if !matches!(existing, Existing::Damaged(_)) => UploadDestination::Comparison,
             _ => {
+                if item.folder.is_rounds() {
+                    space.check_room_for_round_file()?;
+                }
                 let allowed = space.terms().allowance(item.kind());
                 space.state().books.clone().reserve(length.unwrap_or(0), item.is_lock(), allowed.bytes)?;
                 let temporary = space.disk.temporary()?;

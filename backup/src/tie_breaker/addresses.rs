@@ -1,0 +1,98 @@
+//! Remembers the addresses of a place's server. The home's own DNS app may be paused when a round is claimed.
+
+use super::error::TieError;
+use futures::future::join_all;
+use parking_lot::Mutex;
+use reqwest::dns::{Addrs, Name, Resolve, Resolving};
+use std::collections::{BTreeMap, BTreeSet};
+use std::error::Error;
+use std::io;
+use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
+use std::time::Duration;
+
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(6);
+
+/// Clones share what is known.
+#[derive(Clone)]
+pub(super) struct KnownAddresses {
+    /// Each as `HOST:PORT`.
+    servers: Vec<String>,
+    found: Arc<Mutex<BTreeMap<String, Vec<SocketAddr>>>>,
+}
+
+impl KnownAddresses {
+    pub fn of(servers: Vec<String>) -> Self {
+        Self { servers, found: Arc::default() }
+    }
+
+    /// A name that can't be looked up keeps its addresses. Fails only if none at all is known.
+    pub async fn refresh(&self) -> Result<(), TieError> {
+        let lookups = Vec::from_iter(self.servers.iter().cloned().map(look_up));
+        let outcomes = join_all(lookups).await;
+
+        let mut found = self.found.lock();
+        let mut failure = None;
+        for (server, outcome) in self.servers.iter().zip(outcomes) {
+            match outcome {
+                Ok(addresses) => {
+                    found.insert(server.clone(), addresses);
+                }
+                Err(error) => {
+                    tracing::debug!(%server, %error, "can't look up the tie-breaker's address");
+                    failure = Some(TieError::Lookup(server.clone(), error));
+                }
+            }
+        }
+        match failure {
+            Some(error) if found.is_empty() => Err(error),
+            _ => Ok(()),
+        }
+    }
+
+    /// By server. Asks DNS only if nothing is known yet.
+    pub async fn get(&self) -> Result<BTreeMap<String, Vec<SocketAddr>>, TieError> {
+        let is_unknown = self.found.lock().is_empty();
+        if is_unknown {
+            self.refresh().await?;
+        }
+        Ok(self.found.lock().clone())
+    }
+
+    pub fn ips(&self) -> Vec<IpAddr> {
+        let ips = BTreeSet::from_iter(self.found.lock().values().flatten().map(SocketAddr::ip));
+        ips.into_iter().collect()
+    }
+}
+
+async fn look_up(server: String) -> io::Result<Vec<SocketAddr>> {
+    Ok(tokio::time::timeout(LOOKUP_TIMEOUT, tokio::net::lookup_host(server)).await??.collect())
+}
+
+/// A place's client asks for only one name.
+impl Resolve for KnownAddresses {
+    fn resolve(&self, _: Name) -> Resolving {
+        let known = self.clone();
+        Box::pin(async move {
+            let addresses: Addrs = Box::new(known.get().await?.into_values().flatten());
+            Ok::<_, Box<dyn Error + Send + Sync>>(addresses)
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_name_that_can_no_longer_be_looked_up_keeps_its_addresses() {
+        // Without a port the lookup fails before any server is asked.
+        let known = KnownAddresses::of(vec!["nas".into()]);
+        assert!(matches!(known.get().await, Err(TieError::Lookup(..))));
+
+        let before = SocketAddr::from(([192, 0, 2, 7], 8000));
+        known.found.lock().insert("nas".into(), vec![before]);
+        known.refresh().await.unwrap();
+        assert_eq!(Vec::from_iter(known.resolve("nas".parse().unwrap()).await.unwrap()), [before]);
+    }
+}

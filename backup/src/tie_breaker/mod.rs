@@ -1,0 +1,142 @@
+//! Decides at a place, or in a friend's vault, which of two radiators goes on without the other.
+
+mod addresses;
+mod error;
+mod files;
+mod protocol;
+#[cfg(test)]
+mod protocol_tests;
+mod share;
+mod site;
+mod vault;
+
+pub use error::TieError;
+pub use protocol::{Claim, RoundState};
+
+use crate::restic::Secret;
+use crate::transport::{OwnCertificate, Pin};
+use crate::vault::BlobName;
+use files::RoundFiles;
+use protocol::{Board, Mark, Side};
+use site::Site;
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+use std::time::Duration;
+use thermidor_model::NodeId;
+use thermidor_model::spec::BackupPlaceSpec;
+use thermidor_model::tie_breaker::Round;
+use tokio::sync::Mutex;
+
+/// Short, because the home waits, and the next attempt has a new connection.
+const CLAIM_TIMEOUT: Duration = Duration::from_secs(5);
+/// For everything else. A NAS may have to wake its disks.
+const TIMEOUT: Duration = Duration::from_secs(20);
+
+/// A place that is opened for rounds. It keeps its connection and the server's addresses between calls. Every call has a
+/// time limit, and can be repeated or dropped.
+pub struct Ballot {
+    site: Site,
+    key: [u8; 32],
+    probe: [u8; 32],
+    /// The claims that have won. Locked during a claim, so that no second call withdraws what the first has won.
+    wins: Mutex<BTreeSet<BlobName>>,
+}
+
+impl Ballot {
+    /// `key` is the same on both radiators. A folder must be a share that is mounted on this machine.
+    pub async fn at_place(
+        place: &BackupPlaceSpec,
+        password: Option<Secret>,
+        key: [u8; 32],
+    ) -> Result<Self, TieError> {
+        Ok(Self::at(within(TIMEOUT, Site::of_place(place, password)).await?, key))
+    }
+
+    /// The first three arguments are those of [`dial_vault`](crate::transport::dial_vault). It connects at its first use.
+    pub fn at_friend(addresses: &[String], own: OwnCertificate, pin: Pin, key: [u8; 32]) -> Self {
+        Self::at(Site::of_friend(addresses, own, pin), key)
+    }
+
+    fn at(site: Site, key: [u8; 32]) -> Self {
+        Self { site, key, probe: rand::random(), wins: Mutex::default() }
+    }
+
+    /// Looks the server's addresses up again, then writes a file and deletes it.
+    pub async fn probe(&self) -> Result<(), TieError> {
+        within(TIMEOUT, async {
+            self.site.locate().await?;
+            self.site.write(&self.probe).await?;
+            self.site.remove(BlobName::of(&self.probe)).await
+        })
+        .await
+    }
+
+    pub fn probe_interval(&self) -> Duration {
+        self.site.probe_interval()
+    }
+
+    /// The server's addresses, as the last probe has found them.
+    pub fn addresses(&self) -> Vec<IpAddr> {
+        self.site.addresses()
+    }
+
+    /// Writes the round's "armed" file. Never call it once the stand-in votes: it would hide that the place was emptied.
+    pub async fn prepare(&self, round: &Round) -> Result<(), TieError> {
+        within(TIMEOUT, self.files(round).write(Mark::Armed)).await
+    }
+
+    pub async fn inspect(&self, round: &Round) -> Result<RoundState, TieError> {
+        within(TIMEOUT, protocol::inspect(&self.files(round))).await
+    }
+
+    /// Tries to win the round. Store a win before acting on it, and never claim a stored win with another `Ballot`, which
+    /// might withdraw it. After an error the claim may still arrive, so the round is spent.
+    pub async fn claim(&self, round: &Round, me: NodeId) -> Result<Claim, TieError> {
+        let side = side_in(round, me)?;
+        let files = self.files(round);
+        let own_claim = files.name(Mark::Claim(side));
+
+        let mut wins = self.wins.lock().await;
+        if wins.contains(&own_claim) {
+            return Ok(Claim::Won);
+        }
+        let outcome = within(CLAIM_TIMEOUT, protocol::claim(&files, side)).await?;
+        if outcome == Claim::Won {
+            wins.insert(own_claim);
+        }
+        Ok(outcome)
+    }
+
+    /// Writes the winner's claim again, in case the place was rolled back.
+    pub async fn renew(&self, round: &Round, me: NodeId) -> Result<(), TieError> {
+        within(TIMEOUT, protocol::renew(&self.files(round), side_in(round, me)?)).await
+    }
+
+    /// Says that `me` will never claim this round again, which ends it. **Call it once for each of the two radiators**,
+    /// also after a test round: the claims are deleted by the second call, since the loser may be claiming until then.
+    pub async fn forget(&self, round: &Round, me: NodeId) -> Result<(), TieError> {
+        let side = side_in(round, me)?;
+        let files = self.files(round);
+        within(TIMEOUT, protocol::forget(&files, side)).await?;
+        self.wins.lock().await.remove(&files.name(Mark::Claim(side)));
+        Ok(())
+    }
+
+    fn files(&self, round: &Round) -> RoundFiles<'_> {
+        RoundFiles::new(&self.site, &self.key, round)
+    }
+}
+
+fn side_in(round: &Round, me: NodeId) -> Result<Side, TieError> {
+    if me == round.preferred {
+        Ok(Side::Preferred)
+    } else if me == round.other {
+        Ok(Side::Other)
+    } else {
+        Err(TieError::NotInRound)
+    }
+}
+
+async fn within<T>(limit: Duration, work: impl Future<Output = Result<T, TieError>>) -> Result<T, TieError> {
+    tokio::time::timeout(limit, work).await.map_err(|_| TieError::Silent(limit))?
+}

@@ -1,0 +1,140 @@
+//! Who wins a round at a place that can only write and list. Each radiator writes its claim and then lists, so at least one
+//! of them sees the other's.
+
+use super::error::TieError;
+use std::collections::BTreeSet;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum RoundState {
+    /// It was never prepared, or the place has lost it.
+    Missing,
+    Ready,
+    /// A radiator has claimed it, or has given it up.
+    Claimed,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Claim {
+    Won,
+    /// The partner may win, or the round is no longer armed.
+    Lost,
+    /// The partner has claimed too, and has either won or will withdraw. Call again.
+    Undecided,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(super) enum Side {
+    /// It never withdraws.
+    Preferred,
+    Other,
+}
+
+impl Side {
+    pub const BOTH: [Self; 2] = [Self::Preferred, Self::Other];
+
+    pub fn partner(self) -> Self {
+        match self {
+            Self::Preferred => Self::Other,
+            Self::Other => Self::Preferred,
+        }
+    }
+}
+
+/// A file of a round.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(super) enum Mark {
+    /// Without it nobody wins, so a place that was emptied gives no second winner.
+    Armed,
+    /// See [`Board::reserve`].
+    Reservation,
+    Claim(Side),
+    /// `Side::Other` has seen both claims, and will never win.
+    Withdrawn,
+    /// This side will never claim again.
+    Finished(Side),
+}
+
+impl Mark {
+    /// In the order in which they are deleted.
+    pub const ALL: [Self; 7] = [
+        Self::Armed,
+        Self::Reservation,
+        Self::Claim(Side::Preferred),
+        Self::Claim(Side::Other),
+        Self::Withdrawn,
+        Self::Finished(Side::Preferred),
+        Self::Finished(Side::Other),
+    ];
+}
+
+/// The files of one round.
+pub(super) trait Board: Sync {
+    /// The file is durable once this succeeds. After an error it may still appear, at any time.
+    fn write(&self, mark: Mark) -> impl Future<Output = Result<(), TieError>> + Send;
+
+    /// Has every file that was there from the call's start to its end.
+    fn list(&self) -> impl Future<Output = Result<BTreeSet<Mark>, TieError>> + Send;
+
+    fn remove(&self, mark: Mark) -> impl Future<Output = Result<(), TieError>> + Send;
+
+    /// A share's lists may come from a cache, so it admits only the side that asks first, and returns that one; `None`
+    /// while it is not recorded yet. Other places admit both sides.
+    fn reserve(&self, side: Side) -> impl Future<Output = Result<Option<Side>, TieError>> + Send;
+}
+
+pub(super) async fn inspect(board: &impl Board) -> Result<RoundState, TieError> {
+    let listed = board.list().await?;
+    Ok(if listed.is_empty() {
+        RoundState::Missing
+    } else if listed == BTreeSet::from([Mark::Armed]) {
+        RoundState::Ready
+    } else {
+        RoundState::Claimed
+    })
+}
+
+/// Must not be called again after a win.
+pub(super) async fn claim(board: &impl Board, me: Side) -> Result<Claim, TieError> {
+    match board.reserve(me).await? {
+        Some(admitted) if admitted == me => {}
+        Some(_) => return Ok(Claim::Lost),
+        None => return Ok(Claim::Undecided),
+    }
+
+    board.write(Mark::Claim(me)).await?;
+    let listed = board.list().await?;
+    if !listed.contains(&Mark::Claim(me)) {
+        return Err(TieError::StaleList);
+    }
+    if !listed.contains(&Mark::Armed) {
+        return Ok(Claim::Lost);
+    }
+    if !listed.contains(&Mark::Claim(me.partner())) {
+        return Ok(Claim::Won);
+    }
+
+    match me {
+        Side::Preferred if listed.contains(&Mark::Withdrawn) => Ok(Claim::Won),
+        Side::Preferred => Ok(Claim::Undecided),
+        Side::Other => board.write(Mark::Withdrawn).await.map(|()| Claim::Lost),
+    }
+}
+
+pub(super) async fn renew(board: &impl Board, me: Side) -> Result<(), TieError> {
+    board.reserve(me).await?;
+    board.write(Mark::Claim(me)).await
+}
+
+/// The claims stay until both sides have finished. Deleting "armed" before them would not be enough: a list may read it
+/// before both deletions, and a late write may bring it back.
+pub(super) async fn forget(board: &impl Board, me: Side) -> Result<(), TieError> {
+    board.write(Mark::Finished(me)).await?;
+    let listed = board.list().await?;
+    let have_both_finished = listed.contains(&Mark::Finished(me.partner()));
+    for mark in listed {
+        if mark == Mark::Armed || have_both_finished {
+            board.remove(mark).await?;
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,1 @@
+//! The protocol in every order of events.
