@@ -1,1 +1,282 @@
-//! The protocol in every order of events.
+//! The protocol in every order of events, at a place in memory. A write may land after it has failed, a list reads one name
+//! at a time, and a crash forgets all but a win. A call's state is the answers that it has had, which are replayed.
+
+use super::error::TieError;
+use super::protocol::{Board, Claim, Mark, Side, claim, forget};
+use futures::FutureExt;
+use parking_lot::Mutex;
+use std::collections::{BTreeSet, HashSet, VecDeque};
+use std::time::Duration;
+
+#[derive(Debug, Clone, Copy, PartialEq)]
+enum Place {
+    Sound,
+    CachesLists,
+    /// It caches lists too.
+    Share,
+    LosesFiles,
+}
+
+#[derive(Clone, Copy)]
+enum Request {
+    Write(Mark),
+    List,
+    Remove(Mark),
+    Reserve,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+enum Answer {
+    Done,
+    Failed,
+    Listed(BTreeSet<Mark>),
+    Admitted(Side),
+}
+
+struct Replay {
+    answers: Mutex<VecDeque<Answer>>,
+    unanswered: Mutex<Option<Request>>,
+}
+
+impl Replay {
+    async fn ask(&self, request: Request) -> Result<Answer, TieError> {
+        let answer = self.answers.lock().pop_front();
+        match answer {
+            Some(Answer::Failed) => Err(TieError::Silent(Duration::ZERO)),
+            Some(answer) => Ok(answer),
+            None => {
+                *self.unanswered.lock() = Some(request);
+                std::future::pending().await
+            }
+        }
+    }
+}
+
+impl Board for Replay {
+    async fn write(&self, mark: Mark) -> Result<(), TieError> {
+        self.ask(Request::Write(mark)).await.map(drop)
+    }
+
+    async fn list(&self) -> Result<BTreeSet<Mark>, TieError> {
+        let Answer::Listed(marks) = self.ask(Request::List).await? else { panic!("expected a list") };
+        Ok(marks)
+    }
+
+    async fn remove(&self, mark: Mark) -> Result<(), TieError> {
+        self.ask(Request::Remove(mark)).await.map(drop)
+    }
+
+    async fn reserve(&self, _: Side) -> Result<Option<Side>, TieError> {
+        let Answer::Admitted(side) = self.ask(Request::Reserve).await? else { panic!("expected a side") };
+        Ok(Some(side))
+    }
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq, Hash)]
+struct Radiator {
+    has_won: bool,
+    has_finished: bool,
+    answers: Vec<Answer>,
+    /// How many names its list has read, and those that it has found.
+    names_read: usize,
+    found: BTreeSet<Mark>,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq, Hash)]
+struct World {
+    files: BTreeSet<Mark>,
+    late: BTreeSet<Mark>,
+    reserved: Option<Side>,
+    radiators: [Radiator; 2],
+}
+
+impl World {
+    fn radiator(&mut self, side: Side) -> &mut Radiator {
+        &mut self.radiators[side as usize]
+    }
+
+    fn answered(mut self, side: Side, answer: Answer) -> Self {
+        self.radiator(side).answers.push(answer);
+        self
+    }
+
+    fn call_ended(mut self, side: Side) -> Self {
+        let Radiator { has_won, has_finished, .. } = *self.radiator(side);
+        *self.radiator(side) = Radiator { has_won, has_finished, ..Radiator::default() };
+        self
+    }
+
+    fn winners(&self) -> usize {
+        self.radiators.iter().filter(|radiator| radiator.has_won).count()
+    }
+}
+
+struct Search {
+    place: Place,
+    /// The order in which a claim's list reads the names that matter to it.
+    order: [Mark; 4],
+}
+
+impl Search {
+    fn in_both_orders(place: Place) -> [Self; 2] {
+        let order = [Mark::Armed, Mark::Claim(Side::Preferred), Mark::Claim(Side::Other), Mark::Withdrawn];
+        let mut reversed = order;
+        reversed.reverse();
+        [Self { place, order }, Self { place, order: reversed }]
+    }
+
+    /// What may follow the next step of a radiator's call. In the first one nothing fails.
+    fn advance(&self, mut world: World, side: Side) -> Vec<World> {
+        let radiator = world.radiator(side).clone();
+        let replay = Replay { answers: Mutex::new(radiator.answers.into()), unanswered: Mutex::default() };
+        let has_won = if radiator.has_finished {
+            forget(&replay, side).now_or_never().map(|_| false)
+        } else {
+            claim(&replay, side).now_or_never().map(|outcome| matches!(outcome, Ok(Claim::Won)))
+        };
+        if let Some(has_won) = has_won {
+            world.radiator(side).has_won |= has_won;
+            return vec![world.call_ended(side)];
+        }
+
+        match replay.unanswered.into_inner().unwrap() {
+            Request::Write(mark) => {
+                let mut failed = world.clone();
+                if !failed.files.contains(&mark) {
+                    failed.late.insert(mark);
+                }
+                world.files.insert(mark);
+                vec![world.answered(side, Answer::Done), failed.answered(side, Answer::Failed)]
+            }
+            Request::List if radiator.has_finished => {
+                let files = world.files.clone();
+                vec![world.answered(side, Answer::Listed(files))]
+            }
+            Request::List => self.read_name(world, side),
+            Request::Remove(mark) => {
+                world.files.remove(&mark);
+                vec![world.answered(side, Answer::Done)]
+            }
+            Request::Reserve => {
+                let admitted =
+                    if self.place == Place::Share { *world.reserved.get_or_insert(side) } else { side };
+                vec![world.answered(side, Answer::Admitted(admitted))]
+            }
+        }
+    }
+
+    fn read_name(&self, mut world: World, side: Side) -> Vec<World> {
+        let Some(&mark) = self.order.get(world.radiator(side).names_read) else {
+            world.radiator(side).names_read = 0;
+            let found = std::mem::take(&mut world.radiator(side).found);
+            return vec![world.answered(side, Answer::Listed(found))];
+        };
+
+        world.radiator(side).names_read += 1;
+        let missed = world.clone();
+        if world.files.contains(&mark) {
+            world.radiator(side).found.insert(mark);
+        }
+        let may_miss = matches!(self.place, Place::CachesLists | Place::Share);
+        if may_miss && mark == Mark::Claim(side.partner()) { vec![world, missed] } else { vec![world] }
+    }
+
+    /// Lets a call run to its end without a failure.
+    fn complete(&self, mut world: World, side: Side) -> World {
+        loop {
+            world = self.advance(world, side).swap_remove(0);
+            if world.radiator(side).answers.is_empty() {
+                return world;
+            }
+        }
+    }
+
+    fn finish(&self, mut world: World, side: Side) -> World {
+        world.radiator(side).has_finished = true;
+        self.complete(world.call_ended(side), side)
+    }
+
+    fn successors(&self, world: &World) -> Vec<World> {
+        let mut all = Vec::new();
+        for mark in &world.late {
+            let mut landed = world.clone();
+            landed.late.remove(mark);
+            landed.files.insert(*mark);
+            all.push(landed);
+        }
+        if self.place == Place::LosesFiles {
+            for mark in &world.files {
+                let mut lost = world.clone();
+                lost.files.remove(mark);
+                all.push(lost);
+            }
+        }
+
+        for side in Side::BOTH {
+            let radiator = &world.radiators[side as usize];
+            if radiator.has_finished {
+                continue;
+            }
+            all.push(self.finish(world.clone(), side));
+            if !radiator.has_won {
+                all.push(world.clone().call_ended(side));
+                all.extend(self.advance(world.clone(), side));
+            }
+        }
+        all
+    }
+
+    /// Every state, or one with two winners. An earlier attempt to write "armed" is still on its way.
+    fn run(&self) -> Result<HashSet<World>, Box<World>> {
+        let start = World { files: [Mark::Armed].into(), late: [Mark::Armed].into(), ..World::default() };
+        let mut seen = HashSet::from([start.clone()]);
+        let mut todo = VecDeque::from([start]);
+        while let Some(world) = todo.pop_front() {
+            if world.winners() == 2 {
+                return Err(Box::new(world));
+            }
+            for next in self.successors(&world) {
+                if seen.insert(next.clone()) {
+                    todo.push_back(next);
+                }
+            }
+        }
+        Ok(seen)
+    }
+}
+
+#[test]
+fn a_round_never_has_two_winners_and_always_gets_one_while_both_go_on() {
+    for search in [Place::Sound, Place::Share].into_iter().flat_map(Search::in_both_orders) {
+        for mut world in search.run().unwrap() {
+            if world.radiators.iter().any(|radiator| radiator.has_finished) {
+                continue;
+            }
+            for side in [Side::Other, Side::Other, Side::Preferred, Side::Preferred] {
+                if !world.radiator(side).has_won {
+                    world = search.complete(world, side);
+                }
+            }
+            assert_eq!(world.winners(), 1, "{:?}: {world:?}", search.place);
+        }
+    }
+}
+
+#[test]
+fn the_search_finds_two_winners_at_a_place_that_caches_lists_or_loses_files() {
+    for place in [Place::CachesLists, Place::LosesFiles] {
+        let [search, _] = Search::in_both_orders(place);
+        assert!(search.run().is_err(), "{place:?}");
+    }
+}
+
+#[test]
+fn the_claims_stay_until_both_radiators_have_finished() {
+    let [search, _] = Search::in_both_orders(Place::Sound);
+    let armed = World { files: [Mark::Armed].into(), ..World::default() };
+    let won = search.complete(armed, Side::Other);
+
+    let half = search.finish(won, Side::Other);
+    assert_eq!(half.files, BTreeSet::from([Mark::Claim(Side::Other), Mark::Finished(Side::Other)]));
+    assert!(search.finish(half, Side::Preferred).files.is_empty());
+}

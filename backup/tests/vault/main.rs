@@ -31,5 +31,6 @@ mod restic;
 mod restic_process;
 mod source_files;
 mod spread;
+mod tie_breaker;
 mod transport;
 mod unchanged;

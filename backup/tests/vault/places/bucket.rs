@@ -3,10 +3,14 @@
 use super::bucket_server::{BucketServer, Usage};
 use super::{Owner, foreign_paths};
 use crate::job::{clock, keep_clear_of_midnight, why};
+use crate::tie_breaker::{KEY, play_rounds};
 use std::collections::BTreeMap;
 use thermidor_backup::place::{PlaceError, untrusted_certificate};
+use thermidor_backup::restic::Secret;
+use thermidor_backup::tie_breaker::Ballot;
 use thermidor_model::backup::{BackupRecord, FailureEnds};
 use thermidor_model::fingerprint::Fingerprint;
+use thermidor_model::spec::BackupPlaceSpec;
 
 const HOUR: u64 = 3_600_000;
 
@@ -188,4 +192,17 @@ async fn a_self_signed_bucket_gets_nothing_until_its_certificate_is_pinned() {
 
     server.get_new_certificate();
     assert_eq!(owner.open().await.err(), Some(PlaceError::OtherCertificate));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_bucket_is_a_tie_breaker_and_a_probe_costs_nothing() {
+    let server = BucketServer::start().await;
+    let place = BackupPlaceSpec::at(server.address().replace("127.0.0.1", "localhost").parse().unwrap());
+    let preferred = Ballot::at_place(&place, Some(Secret::new("secret")), KEY).await.unwrap();
+    let other = Ballot::at_place(&place, Some(Secret::new("secret")), KEY).await.unwrap();
+
+    other.probe().await.unwrap();
+    assert_eq!(server.take_usage(), Usage::default());
+    play_rounds(&preferred, &other).await;
+    assert!(server.contents().objects.is_empty());
 }

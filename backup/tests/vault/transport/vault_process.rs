@@ -2,6 +2,7 @@
 //! it ends in order.
 
 use super::fixture::{PATIENCE, home, key, own};
+use crate::tie_breaker::{KEY, play_rounds, round};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::path::Path;
@@ -12,6 +13,7 @@ use thermidor_backup::generation_claim::{ClaimError, HomeAndVault, LaterGenerati
 use thermidor_backup::pairing::{self, Code, Introduction, Invitation, PairingError, no_objection};
 use thermidor_backup::recovery_kit::Kit;
 use thermidor_backup::recovery_kit::rotation::{Announcement, NewKeys};
+use thermidor_backup::tie_breaker::{Ballot, Claim, TieError};
 use thermidor_backup::transport::{
     DialError, Forwarder, OwnCertificate, Pin, VaultStream, dial_pairing, dial_vault,
 };
@@ -576,4 +578,33 @@ async fn the_connections_of_one_friend_leave_room_for_another() {
     }
     assert!(vault.dial(2, 3).await.is_err());
     vault.dial(3, 1).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_vault_is_a_tie_breaker_also_after_a_restart() {
+    let vault = Vault::runs().await;
+    vault.until(2, 3, Result::is_ok).await.unwrap();
+    let addresses = [format!("localhost:{}", vault.at.port())];
+    let ballot =
+        |generation| Ballot::at_friend(&addresses, own(2, generation), Pin::Key(key(1).public()), KEY);
+    let (preferred, other) = (ballot(3), ballot(3));
+    play_rounds(&preferred, &other).await;
+    let files = vault.dir.path().join("data/friends/bob/repo/home.rounds/locks");
+    assert_eq!(std::fs::read_dir(&files).unwrap().count(), 0);
+
+    // The connections that the ballots keep are dead now.
+    let armed = round(100);
+    preferred.prepare(&armed).await.unwrap();
+    let at = vault.at;
+    let vault = Vault::over(vault.ends().await, at);
+    vault.until(2, 3, Result::is_ok).await.unwrap();
+    assert_eq!(preferred.claim(&armed, 1).await.unwrap(), Claim::Won);
+
+    // An emptied vault gives no second winner.
+    for file in std::fs::read_dir(&files).unwrap() {
+        std::fs::remove_file(file.unwrap().path()).unwrap();
+    }
+    assert_eq!(other.claim(&armed, 2).await.unwrap(), Claim::Lost);
+
+    assert!(matches!(ballot(4).probe().await, Err(TieError::Unconfirmed)));
 }
