@@ -50,6 +50,19 @@ impl KnownAddresses {
         }
     }
 
+    /// Takes these for the addresses of every server, unless some are known.
+    pub fn assume(&self, ips: &[IpAddr]) {
+        let mut found = self.found.lock();
+        if !found.is_empty() || ips.is_empty() {
+            return;
+        }
+        for server in &self.servers {
+            if let Some(port) = server.rsplit_once(':').and_then(|(_, port)| port.parse::<u16>().ok()) {
+                found.insert(server.clone(), ips.iter().map(|ip| SocketAddr::new(*ip, port)).collect());
+            }
+        }
+    }
+
     /// By server. Asks DNS only if nothing is known yet.
     pub async fn get(&self) -> Result<BTreeMap<String, Vec<SocketAddr>>, TieError> {
         let is_unknown = self.found.lock().is_empty();
@@ -83,6 +96,14 @@ impl Resolve for KnownAddresses {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn assumed_addresses_need_no_lookup_and_replace_no_known_ones() {
+        let known = KnownAddresses::of(vec!["localhost:8000".into()]);
+        known.assume(&[IpAddr::from([192, 0, 2, 7])]);
+        known.assume(&[IpAddr::from([192, 0, 2, 8])]);
+        assert_eq!(known.get().await.unwrap()["localhost:8000"], [SocketAddr::from(([192, 0, 2, 7], 8000))]);
+    }
 
     #[tokio::test]
     async fn a_name_that_can_no_longer_be_looked_up_keeps_its_addresses() {

@@ -80,6 +80,11 @@ impl Ballot {
         self.site.addresses()
     }
 
+    /// Takes the [`addresses`](Self::addresses) from before a restart, until a probe finds others.
+    pub fn assume_addresses(&self, addresses: &[IpAddr]) {
+        self.site.assume_addresses(addresses);
+    }
+
     /// Writes the round's "armed" file. Never call it once the stand-in votes: it would hide that the place was emptied.
     pub async fn prepare(&self, round: &Round) -> Result<(), TieError> {
         within(TIMEOUT, self.files(round).write(Mark::Armed)).await

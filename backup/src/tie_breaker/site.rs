@@ -72,6 +72,14 @@ impl Site {
         }
     }
 
+    pub fn assume_addresses(&self, addresses: &[IpAddr]) {
+        match self {
+            Self::Share(_) => {}
+            Self::Server(_, known) => known.assume(addresses),
+            Self::Friend(vault) => vault.known.assume(addresses),
+        }
+    }
+
     /// Stores a file under its hash.
     pub async fn write(&self, content: &[u8]) -> Result<(), TieError> {
         match self {
