@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use thermidor_model::state::{State, Volume};
 use thermidor_model::telemetry::Report;
+use thermidor_model::tie_breaker::TieStatus;
 use thermidor_model::{NodeId, ServiceName, VolumeName};
 use thermidor_planner::placement::Reason;
 
@@ -17,7 +18,11 @@ pub struct LeaderView {
     pub silent_ms: BTreeMap<NodeId, u64>,
     /// Time since this leader was elected, ms: a member without a report has been silent at least that long.
     pub leading_ms: u64,
+    /// With the stand-in of a tie-breaker, which is no member.
     pub voters: BTreeSet<NodeId>,
+    /// `None`: home.yaml names none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub tie_breaker: Option<TieStatus>,
     /// Members that run an older version of this program than the leader does.
     #[serde(default)]
     pub older: BTreeSet<NodeId>,

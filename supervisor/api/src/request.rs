@@ -23,6 +23,7 @@ use thermidor_model::name::HomeName;
 use thermidor_model::page::PageRole;
 use thermidor_model::restore::RestoreOptions;
 use thermidor_model::spec::{BackupPlaceSpec, HomeSpec};
+use thermidor_model::tie_breaker::TiePlace;
 use thermidor_model::{NodeId, RadiatorName, ServiceName, SnapshotName, VolumeName};
 
 /// A target whose temperature or end the home has chosen.
@@ -176,6 +177,12 @@ requests! {
             /// `None`: the sealed one.
             password: Option<String>,
         } -> PreparedPlace,
+        /// Tests from every radiator that is on whether a place can break a tie.
+        TestTieBreaker {
+            place: TiePlace,
+            /// `None`: the sealed one.
+            password: Option<String>,
+        } -> (),
         /// Makes a backup, reads part of one back, or tests its restore.
         RunBackup {
             /// `None`: everything that home.yaml backs up.
