@@ -18,6 +18,7 @@ use thermidor_host::disk_space::DiskSpace;
 use thermidor_ingress::LeavingAddress;
 use thermidor_model::reconcile::{Actual, Container, Device};
 use thermidor_model::telemetry::{ENGINE_RESTART_MAX_MS, Instance, MissingGuard, Readiness, ReplicaReport};
+use thermidor_model::tie_breaker::TieReport;
 use thermidor_model::{NodeId, Problem, ProblemCode, ServiceName, State, VolumeName};
 use thermidor_services::docker;
 use tokio::sync::{Notify, watch};
@@ -75,6 +76,10 @@ pub struct Observed {
     pub missing_guard: Option<MissingGuard>,
     /// When the handover began, if its machine is shutting down. That is in the future while it has to wait.
     pub shutdown_began: Option<Instant>,
+    /// `None`: the home has no tie-breaker, or it has not been probed yet.
+    pub tie: Option<TieReport>,
+    /// The daemon is about to end, so the tie-breaker must not be armed.
+    pub is_ending: bool,
     /// Whether services are starting, so that other work for the engine should wait.
     pub is_busy_with_starts: bool,
     pub apps: AppRuns,

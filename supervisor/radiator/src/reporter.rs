@@ -16,6 +16,7 @@ use thermidor_host::slowness;
 use thermidor_host::ticks::{next_tick, within};
 use thermidor_model::problem::{Problem, ProblemCode, ProblemSubject, Severity};
 use thermidor_model::telemetry::{Readiness, Report};
+use thermidor_model::tie_breaker::TieReport;
 use thermidor_model::{NodeId, ServiceName, State};
 use thermidor_raft::{Leadership, Node};
 use tokio::sync::watch;
@@ -43,6 +44,7 @@ pub async fn run(
         let state = node.state().borrow();
         let reading = dial.read(&declaration.state_with_settings()).await;
         let mut report = draw(node.id(), &shared.lock(), &state, reading);
+        report.tie = tie_report(&shared.lock(), &state, leader.is_upgrading());
         blocked_ports.add_to(&mut report, &run_dir, &state, Instant::now());
         reports.send_replace(Some(report.clone()));
         let told = leadership.borrow_and_update().leader;
@@ -137,9 +139,21 @@ fn draw(node: NodeId, found: &Observed, state: &State, climate: Measurements) ->
         shutdown_ms: found.shutdown_began.map(|began| began.elapsed().as_millis() as u64),
         address_trouble: found.address_trouble.clone(),
         blocked_ports: BTreeMap::new(),
+        tie: None,
         heat: climate.heat,
         problems,
     }
+}
+
+/// A radiator whose daemon will stop gives its round up, so that the stop is not taken for its loss.
+fn tie_report(found: &Observed, state: &State, is_upgrading: bool) -> Option<TieReport> {
+    let round = state.tie_round.as_ref().map(|round| round.number);
+    let has_tie_breaker = found.tie.is_some() || round.is_some();
+    if has_tie_breaker && (found.is_ending || is_upgrading) {
+        let trouble = Some("its daemon is about to stop or restart".to_owned());
+        return Some(TieReport { trouble, has_spent: round, ..TieReport::default() });
+    }
+    found.tie.clone()
 }
 
 /// The id of the image of a service's container, if home.yaml names it by a tag that may mean another one elsewhere.
@@ -156,4 +170,24 @@ async fn deliver(node: &Node, leader: &Leader, report: Report) -> anyhow::Result
     }
     call_leader(node, &report, within(slowness::stretched(REPORT_MAX))).await?;
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_radiator_that_will_stop_is_not_ready_for_a_tie() {
+        let ready = TieReport { reaches_place: true, ready_for: Some(1), ..TieReport::default() };
+        let report = |tie: Option<&TieReport>, is_ending, is_upgrading| {
+            let mut found = Observed::default();
+            (found.tie, found.is_ending) = (tie.cloned(), is_ending);
+            tie_report(&found, &State::default(), is_upgrading)
+        };
+        assert_eq!(report(Some(&ready), false, false).as_ref(), Some(&ready));
+        for withdrawn in [report(Some(&ready), true, false), report(Some(&ready), false, true)] {
+            assert_eq!(withdrawn.map(|it| (it.reaches_place, it.ready_for)), Some((false, None)));
+        }
+        assert_eq!(report(None, true, true), None, "the home has no tie-breaker");
+    }
 }

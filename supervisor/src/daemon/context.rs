@@ -153,7 +153,7 @@ impl Context {
         let updates =
             Updates { containers: containers.clone(), restores: restores.clone(), fetches: Arc::default() };
         let heat = SharedHeat::default();
-        let upgrades = Upgrades::new(node.clone(), paths.clone());
+        let upgrades = Upgrades::new(node.clone(), leader.clone(), paths.clone());
         let watch = HomeWatch {
             upgrades: upgrades.clone(),
             node: node.clone(),

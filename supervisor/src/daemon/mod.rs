@@ -115,9 +115,11 @@ pub async fn run(options: RunOptions) -> anyhow::Result<()> {
     systemd::notify("STOPPING=1");
     match ended {
         Ok(Stop::Machine) if is_radiator => {
-            shutdown::hand_over(&node, &leader, &shared, &thermostat_stop).await
+            shutdown::hand_over(&node, &leader, &shared, &thermostat_stop).await;
+            shutdown::disarm(&node, &shared).await;
         }
         Ok(Stop::Daemon) => {
+            shutdown::disarm(&node, &shared).await;
             if let Err(e) = leader.extend_leases().await {
                 warn!("can't extend the leases, so services may restart: {e:#}");
             }

@@ -18,6 +18,9 @@ const HANDOVER_MAX: Duration = Duration::from_secs(90);
 /// How long it waits for a leader that knows of the shutdown.
 const UNHEARD_MAX: Duration = Duration::from_secs(3);
 
+/// How long it waits for the tie-breaker to be disarmed.
+const DISARM_MAX: Duration = Duration::from_secs(3);
+
 const LOOK_EVERY: Duration = Duration::from_millis(100);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -93,6 +96,27 @@ async fn wait_for_handover(node: &Node, leader: &Leader, shared: &SharedObserved
         }
     }
     warn!("the shutdown no longer waits for {told}");
+}
+
+/// Returns once the home is back to one voter, which leads, or that takes too long. Otherwise the partner would take
+/// this radiator for lost, and the services would depend on the place. Does nothing without a tie-breaker.
+pub async fn disarm(node: &Node, shared: &SharedObserved) {
+    shared.lock().is_ending = true;
+    if node.state().borrow().tie_round.is_none() {
+        return;
+    }
+    shared.report_now.notify_one();
+
+    let mut states = node.state();
+    let mut leadership = node.leadership();
+    let disarmed = async {
+        states.wait_for(|state| state.tie_round.is_none()).await?;
+        // It extends the leases only once it knows that it leads.
+        leadership.wait_for(|it| it.is_me || !it.voters.iter().eq([&node.id()])).await.map(drop)
+    };
+    if !matches!(tokio::time::timeout(stretched_less(DISARM_MAX), disarmed).await, Ok(Ok(()))) {
+        warn!("the tie-breaker may still be armed, so the other radiator has to claim it");
+    }
 }
 
 /// A leader that is asked to stop passes the leadership on first. An election takes most of a lease, so on a busy

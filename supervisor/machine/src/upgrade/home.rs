@@ -2,7 +2,7 @@
 //! have are read.
 
 use serde::Deserialize;
-use serde::de::DeserializeOwned;
+use serde::de::{DeserializeOwned, IgnoredAny};
 use std::collections::{BTreeMap, BTreeSet};
 use std::marker::PhantomData;
 use std::time::Duration;
@@ -30,6 +30,9 @@ pub struct StateView {
     pub services: BTreeMap<ServiceName, ServiceView>,
     pub volumes: BTreeMap<String, VolumeView>,
     pub overrides: OverridesView,
+    /// Set for as long as the tie-breaker may be armed.
+    #[serde(default)]
+    pub tie_round: Option<IgnoredAny>,
 }
 
 #[derive(Debug, Clone, Deserialize)]
@@ -99,7 +102,7 @@ fn ask<T: DeserializeOwned>(paths: &Paths, request: impl Ask<Table = Request>) -
 }
 
 fn order(paths: &Paths, request: impl Ask<Table = Request>) -> Result<(), CommandError> {
-    ask::<serde::de::IgnoredAny>(paths, request).map(drop)
+    ask::<IgnoredAny>(paths, request).map(drop)
 }
 
 pub fn view(paths: &Paths) -> Result<HomeView, CommandError> {

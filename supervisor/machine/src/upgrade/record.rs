@@ -103,6 +103,13 @@ impl SwitchRecord {
         if version >= self.to { self.progress.release.package.as_ref() } else { self.previous.as_ref() }
     }
 
+    /// Whether the home must do without its tie-breaker now. While that is armed both radiators vote, so neither could
+    /// be left out.
+    pub fn disarms_tie_breaker(&self) -> bool {
+        let Progress { phase, left_out, .. } = &self.progress;
+        phase.is_under_way() || (*phase == Phase::Ready && !left_out.is_empty())
+    }
+
     /// The sentence about its result, once it has one.
     pub fn result(&self, member: &str) -> Option<String> {
         let release = &self.progress.release;

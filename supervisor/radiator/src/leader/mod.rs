@@ -4,6 +4,7 @@
 mod moves;
 mod own_link;
 mod requests;
+mod tie_rounds;
 
 pub use requests::{LeaderError, RemoveMember, ShowView};
 
@@ -13,6 +14,7 @@ use futures::future::join_all;
 use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::{Duration, Instant};
 use thermidor_api::leader_view::LeaderView;
 use thermidor_host::clock::{boottime_ns, unix_ms};
@@ -127,13 +129,14 @@ pub struct Leader {
     /// Held while the voters change or the leadership is transferred: that may take seconds, and a failover must not
     /// wait for it.
     membership: Arc<tokio::sync::Mutex<()>>,
+    is_upgrading: Arc<AtomicBool>,
 }
 
 impl Leader {
     /// The leader's side on this member.
     pub fn new(node: Node) -> Self {
         let book = LeaderMemory::of(&node, 0, TermStart::Handed);
-        Self { node, book: Arc::new(Mutex::new(book)), wake: Arc::default(), membership: Arc::default() }
+        Self { node, book: Arc::new(Mutex::new(book)), wake: Arc::default(), membership: Arc::default(), is_upgrading: Arc::default() }
     }
 
     /// The memory of the present leadership; a new one begins empty. For an earlier leadership, which a late answer may
@@ -224,6 +227,10 @@ impl Leader {
 
     /// Removes a member for good: first its vote, then the member.
     pub async fn remove_member(&self, node: NodeId) -> Result<(), LeaderError> {
+        // The planner would arm the tie-breaker again between the two.
+        let has_tie_breaker = self.node.state().borrow().tie_place().is_some();
+        let _turn = if has_tie_breaker { Some(self.membership.lock().await) } else { None };
+
         let leadership = self.leadership()?;
         let mut after = self.node.state().borrow().as_ref().clone();
         let leave = Proposal { at_ms: unix_ms(), command: Command::Leave { node } };
@@ -254,6 +261,7 @@ impl Leader {
         Ok(LeaderView {
             warning,
             small_disks,
+            tie_breaker: voters::tie_status(&state, &observed),
             older: self.node.older_members(),
             leader: observed.leader,
             reports: observed.reports,
@@ -286,6 +294,8 @@ impl Leader {
             leading_ms: now.saturating_sub(leadership.since_boottime_ns) / 1_000_000,
             is_in_grace: connectivity == Connectivity::Grace || book.is_link_down,
             known: book.known.clone(),
+            has_won_round: self.node.plays_stand_in(),
+            is_upgrading: self.is_upgrading(),
             ..Observed::default()
         };
 
@@ -364,6 +374,11 @@ impl Leader {
         }
 
         let mut plan = plan(&state, &observed, now());
+        let turn = self.membership.clone().try_lock_owned();
+        if turn.is_ok() {
+            let tie_action = self.tie_action(&state, &observed, &plan.actions);
+            plan.actions.extend(tie_action);
+        }
         let failed = {
             let mut book = self.book(leadership)?;
             for (service, reason) in &plan.reasons {
@@ -379,9 +394,8 @@ impl Leader {
         };
         let due = plan.actions.into_iter().filter(|action| failed.iter().all(|(known, _)| known != action));
         // What waits for other members must not hold up a failover.
-        let (commands, membership): (Vec<_>, Vec<_>) = due
-            .partition(|a| matches!(a, Action::Propose(command) if !matches!(command, Command::On { .. })));
-        if let (false, Ok(turn)) = (membership.is_empty(), self.membership.clone().try_lock_owned()) {
+        let (membership, commands): (Vec<_>, Vec<_>) = due.partition(needs_membership_turn);
+        if let Some(turn) = turn.ok().filter(|_| !membership.is_empty()) {
             let (this, leadership) = (self.clone(), leadership.clone());
             tokio::spawn(async move {
                 for action in membership {
@@ -477,6 +491,12 @@ impl Leader {
     }
 }
 
+/// Whether an action waits for other members, or must not overlap a change of the voters.
+fn needs_membership_turn(action: &Action) -> bool {
+    let Action::Propose(command) = action else { return true };
+    matches!(command, Command::On { .. } | Command::OpenTieRound { .. } | Command::CloseTieRound { .. })
+}
+
 /// A paused service can go on if the command that was to end its epoch will certainly not do so.
 fn lift_bar_if_failed(
     ledger: &mut GrantedLeases,
@@ -512,7 +532,7 @@ fn is_at_rest(state: &State, observed: &Observed) -> bool {
 fn differs(old: &Report, new: &Report) -> bool {
     let replicas =
         |r: &Report| r.replicas.iter().map(|(n, v)| (n.clone(), v.state.clone())).collect::<Vec<_>>();
-    old.images != new.images || old.instances != new.instances || replicas(old) != replicas(new)
+    old.images != new.images || old.tie != new.tie || old.instances != new.instances || replicas(old) != replicas(new)
 }
 
 /// The wall clock in the form that the planner takes.

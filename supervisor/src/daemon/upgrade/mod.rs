@@ -28,6 +28,7 @@ use thermidor_machine::upgrade::{dpkg, programs, record, staging, switcher};
 use thermidor_model::state::{Role, Weight};
 use thermidor_model::{Command, NodeId, Problem, ProblemCode, RadiatorName};
 use thermidor_radiator::command_support::{member, propose_command};
+use thermidor_radiator::leader::Leader;
 use thermidor_radiator::member_call::{Body, BodyError, MemberCall, MemberError, call};
 use thermidor_raft::version::kept_program;
 use thermidor_raft::{CallError, Node};
@@ -80,6 +81,7 @@ const INSTALLED_BELOW: [&str; 2] = ["/usr", "/opt"];
 #[derive(Clone)]
 pub struct Upgrades {
     node: Node,
+    leader: Leader,
     paths: Paths,
     /// Wakes [`Self::run`].
     wake: Arc<Notify>,
@@ -123,8 +125,8 @@ fn read_part(file: &Path, offset: u64) -> std::io::Result<Vec<u8>> {
 }
 
 impl Upgrades {
-    pub fn new(node: Node, paths: Paths) -> Self {
-        Self { node, paths, wake: Arc::default(), announced: Arc::default(), reporting: Arc::default() }
+    pub fn new(node: Node, leader: Leader, paths: Paths) -> Self {
+        Self { node, leader, paths, wake: Arc::default(), announced: Arc::default(), reporting: Arc::default() }
     }
 
     /// Answers a request of a member.
@@ -178,6 +180,14 @@ impl Upgrades {
         })
     }
 
+    /// The last switch. The switcher inspects this member at each of its steps, so the leader's loop learns of a phase
+    /// without looking for it.
+    fn read_record(&self) -> Result<Option<SwitchRecord>> {
+        let record = SwitchRecord::read(&self.paths)?;
+        self.leader.note_upgrade(record.as_ref().is_some_and(SwitchRecord::disarms_tie_breaker));
+        Ok(record)
+    }
+
     /// It blocks.
     fn inspect(&self) -> Result<Software> {
         let is_packaged = this_program()? == Path::new(dpkg::PROGRAM);
@@ -185,7 +195,7 @@ impl Upgrades {
 
         // In this order: the record is written before the order is removed.
         let order = InstallOrder::read(&self.paths)?;
-        let record = SwitchRecord::read(&self.paths)?;
+        let record = self.read_record()?;
         let running = match &record {
             Some(record) => record.package_at(self.node.version()).cloned(),
             None => package.as_ref().map(|package| package.version.clone()),
@@ -205,7 +215,7 @@ impl Upgrades {
 
     async fn report(&self) -> Result<()> {
         let _alone = self.reporting.lock().await;
-        let Some(record) = SwitchRecord::read(&self.paths)?.filter(|record| !record.reported) else {
+        let Some(record) = self.read_record()?.filter(|record| !record.reported) else {
             return Ok(());
         };
         let name = self.node.state().borrow().name_of(self.node.id());

@@ -69,6 +69,7 @@ pub enum Step {
 pub enum GiveUp {
     FailedOn { member: String, why: String },
     DroppedOut(String),
+    TieBreakerStays,
     StillRunning(Vec<String>),
     NotUp(Vec<String>),
 }
@@ -78,6 +79,7 @@ impl std::fmt::Display for GiveUp {
         match self {
             Self::FailedOn { member, why } => write!(f, "{member} has given up: {why}"),
             Self::DroppedOut(member) => write!(f, "{member} no longer takes part"),
+            Self::TieBreakerStays => f.write_str("the tie-breaker was not disarmed in time"),
             Self::StillRunning(services) => write!(f, "{} did not stop in time", listed(services)),
             Self::NotUp(members) if members.is_empty() => f.write_str("the home did not agree on it in time"),
             Self::NotUp(members) => write!(f, "it did not come up on {}", listed(members)),
@@ -241,7 +243,11 @@ impl Case<'_> {
 
         if self.record.progress.phase == Phase::Armed {
             let mut lagging = self.other_participants().filter(|(id, member)| !self.is_armed(*id, member));
+            // A radiator that restarts with the new program would be taken for lost.
+            let has_round = self.sight.home.as_ref().is_some_and(|home| home.state.tie_round.is_some());
             return match lagging.next() {
+                None if has_round && self.has_waited(ARMED_MAX) => Step::GoBack(GiveUp::TieBreakerStays),
+                None if has_round => Step::Wait,
                 None => Step::BeginStopping,
                 Some((id, _)) if self.has_waited(ARMED_MAX) => {
                     Step::GoBack(GiveUp::DroppedOut(self.name(id)))

@@ -265,3 +265,18 @@ fn services_start_again_once_nobody_stops_them_but_not_those_that_a_person_has_s
         .member(2, Some(Phase::Done))
         .leads_to(Step::Finish(vec![service("mail")]));
 }
+
+#[test]
+fn nothing_is_stopped_before_the_tie_breaker_is_disarmed() {
+    let step = |scene: Scene| next_step(&scene.record, &scene.sight);
+    let armed = || Scene::in_phase(Phase::Armed).home(|home| home.state.tie_round = Some(serde::de::IgnoredAny));
+    assert!(armed().record.disarms_tie_breaker());
+    assert_eq!(step(armed()), Step::Wait);
+    assert_eq!(step(armed().after_s(61)), Step::GoBack(GiveUp::TieBreakerStays));
+    assert_eq!(step(armed().home(|home| home.state.tie_round = None)), Step::BeginStopping);
+
+    let mut waiting = Scene::in_phase(Phase::Ready).record;
+    assert!(!waiting.disarms_tie_breaker(), "it may wait for days");
+    waiting.progress.left_out.insert("cave".into());
+    assert!(waiting.disarms_tie_breaker());
+}
