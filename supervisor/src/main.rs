@@ -9,7 +9,7 @@ use thermidor_supervisor::processes;
 fn main() -> ExitCode {
     let done = thermidor_cli::help::read_arguments().and_then(|arguments| {
         program::begin();
-        thermidor_cli::main(arguments, processes::run, env!("THERMIDOR_COMMIT"))
+        thermidor_cli::main(arguments, processes::run, processes::claim_tie_breaker, env!("THERMIDOR_COMMIT"))
     });
     program::end(done.map(|()| ExitCode::SUCCESS))
 }

@@ -15,6 +15,7 @@ use thermidor_cli::machines::listen_address::saved_address;
 use thermidor_cli::machines::waiting_daemon::{HOME_AGAIN, waiting_file};
 use thermidor_cli::process_commands::{ProcessCommand, RunArgs, VolumeArgs};
 use thermidor_fence::peer_tls::PeerTls;
+use thermidor_friends::tie_breaker::{LastClaim, claim_without_daemon};
 use thermidor_heat::filler;
 use thermidor_host::paths::{HOME_PORT, Paths, TUNNEL_PORT};
 use thermidor_host::{confinement, descriptors, memory_cgroup, priority, slowness};
@@ -121,6 +122,21 @@ fn link(identity: &Identity) -> Result<PeerTls, CommandError> {
 /// The address given to `init` or `join`.
 fn listener(paths: &Paths, identity: &Identity) -> SocketAddr {
     saved_address(paths).unwrap_or((identity.own.advertise_ip, HOME_PORT).into())
+}
+
+/// For `rescue`: whether this radiator has won the tie-breaker, so that the home needs none.
+pub fn claim_tie_breaker(paths: &Paths) -> Result<bool, CommandError> {
+    // `rescue` itself explains a machine without a home.
+    let Ok(identity) = Identity::load(&paths.data) else { return Ok(false) };
+    match runtime(2)?.block_on(claim_without_daemon(paths, listener(paths, &identity))) {
+        Ok(LastClaim::Won) => return Ok(true),
+        Ok(LastClaim::NotPossible) => {}
+        Ok(LastClaim::Lost) => eprintln!(
+            "warning: this radiator has lost the tie-breaker. The other one may have gone on alone, and may have later data."
+        ),
+        Err(e) => eprintln!("warning: can't claim the tie-breaker: {e:#}"),
+    }
+    Ok(false)
 }
 
 fn run_daemon(paths: &Paths, args: RunArgs) -> Result<(), CommandError> {

@@ -313,7 +313,7 @@ enum SecretCommand {
 }
 
 /// Runs the command; the error holds the exit code. `commit` is the one from which the program was built.
-pub fn main(cli: Cli, run_process: RunProcess, commit: &str) -> Result<(), CommandError> {
+pub fn main(cli: Cli, run_process: RunProcess, claim: emergencies::rescue::ClaimTieBreaker, commit: &str) -> Result<(), CommandError> {
     let paths = &Paths::of(&cli.data);
     // A process does this once it has a home, and the page's must never read the keys.
     if !matches!(cli.verb, CliCommand::Process(_))
@@ -335,7 +335,7 @@ pub fn main(cli: Cli, run_process: RunProcess, commit: &str) -> Result<(), Comma
         }
         CliCommand::Leave { radiator, yes, .. } => machines::leave::leave(paths, radiator, yes),
         CliCommand::Rescue { others_are_unplugged } => {
-            emergencies::rescue::rescue(paths, others_are_unplugged)
+            emergencies::rescue::rescue(paths, others_are_unplugged, claim)
         }
         CliCommand::Resume { kit_was_stolen } => emergencies::rescue::resume(paths, kit_was_stolen),
         CliCommand::Recover(args) => emergencies::recover::main(paths, &args),

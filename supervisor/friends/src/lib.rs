@@ -1,4 +1,4 @@
-//! Friends' homes: pairing, backups, restores and the recovery kit.
+//! Friends' homes: pairing, backups, restores, the recovery kit and the tie-breaker.
 
 #![forbid(unsafe_code)]
 
@@ -7,3 +7,4 @@ pub mod friends;
 pub mod places;
 pub mod recovery_kit;
 pub mod restores;
+pub mod tie_breaker;

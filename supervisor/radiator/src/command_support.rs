@@ -10,6 +10,7 @@ use thermidor_host::clock::unix_ms;
 use thermidor_host::ticks::within;
 use thermidor_model::name::UnixMs;
 use thermidor_model::state::{Phase, Volume, Weight};
+use thermidor_model::tie_breaker::round_of;
 use thermidor_model::timing::CLOCKS_APART_MAX_MS;
 use thermidor_model::{Command, NodeId, Outcome, RadiatorName, ServiceName, State, VolumeName};
 use thermidor_raft::{Node, ProposeError};
@@ -96,8 +97,12 @@ pub async fn send_reply(line: &mut ApiConnection, reply: Reply) -> anyhow::Resul
 
 /// The voters that this member can't reach, if the others are no majority.
 pub fn missing_voters(node: &Node) -> Option<MissingVoters> {
-    let (state, voters) = (node.state().borrow(), node.leadership().borrow().voters.len());
-    MissingVoters::of(&state, voters, &node.unreachable_voters())
+    MissingVoters::of(&node.state().borrow(), voting_members(node), &node.unreachable_voters())
+}
+
+/// How many members vote. The stand-in of a tie-breaker is none.
+pub fn voting_members(node: &Node) -> usize {
+    node.leadership().borrow().voters.iter().filter(|voter| round_of(**voter).is_none()).count()
 }
 
 /// The error of a command that no leader has accepted: what `status` says, instead of the address that was tried last.

@@ -151,6 +151,9 @@ async fn execute(context: &Context, request: Request) -> Result<EncodedAnswer, C
                 thermidor_friends::places::prepare(node, &paths.data, kit, (&name, &place), password).await?,
             )
         }
+        Request::TestTieBreaker { place, password, reply } => {
+            reply.with(context.tie_breaker.test(&place, password.as_deref()).await?)
+        }
         Request::RunBackup { subject, to, task, reply } => {
             reply.with(backups::start_backups(node, leader, &state, subject, to, task.into()).await?)
         }
@@ -188,6 +191,7 @@ async fn execute(context: &Context, request: Request) -> Result<EncodedAnswer, C
         }
         Request::Apply { revision_was, mut text, mut spec, keep_overrides, contexts, sources, reply } => {
             thermidor_mail::check_declared_logins(&context.mail(), &state, &spec).await?;
+            context.tie_breaker.test_if_new(spec.tie_place()).await?;
             let specs = &context.containers.specs;
             let removed = specs.removed_after(&state, &spec);
             let sealed = specs.sealed.seal(&state, &mut text, &mut spec, sources.as_deref(), &removed)?;

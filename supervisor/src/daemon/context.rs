@@ -11,6 +11,7 @@ use thermidor_friends::backups::{Backups, Holds};
 use thermidor_friends::friends::vault_config;
 use thermidor_friends::restores;
 use thermidor_friends::restores::Restores;
+use thermidor_friends::tie_breaker::TieBreaker;
 use thermidor_heat::shared::SharedHeat;
 use thermidor_host::paths::Paths;
 use thermidor_mail::{MailConfigs, MailParts};
@@ -70,6 +71,7 @@ pub struct Context {
     pub volumes: Volumes,
     pub backups: Backups,
     pub restores: Restores,
+    pub tie_breaker: TieBreaker,
     pub build_contexts: BuildContexts,
     pub images: Arc<ImageHandover>,
     pub updates: Updates,
@@ -169,6 +171,7 @@ impl Context {
             logins: super::page::Logins::new(node.clone(), leader.clone()),
             mail_pauses: Arc::default(),
             app_holds: AppHolds::new(node.clone()),
+            tie_breaker: TieBreaker::new(node.clone(), leader.clone(), paths.clone(), shared.clone()),
             node,
             leader,
             paths,

@@ -20,7 +20,7 @@ use thermidor_model::spec::units::rounded_duration;
 use thermidor_model::state::{Event, Weight};
 use thermidor_model::telemetry::Report;
 use thermidor_model::{Command, NodeId, Problem, ProblemCode, ProblemSubject, State};
-use thermidor_radiator::command_support::record;
+use thermidor_radiator::command_support::{record, voting_members};
 use thermidor_radiator::home_keys::open_named;
 use thermidor_radiator::leader::Leader;
 use thermidor_radiator::notify::problem_tracker::{Episodes, ProblemTracker};
@@ -67,8 +67,7 @@ pub fn status(parts: &HomeWatch, state: &State, view: Option<&LeaderView>) -> Ho
     let mut home = HomeStatus::of(state, view);
     home.refused = node.refusal().filter(|_| view.is_none()).map(|why| why.to_string());
     if view.is_none() && home.refused.is_none() {
-        let voters = node.leadership().borrow().voters.len();
-        home.add_unreachable(state, voters, &node.unreachable_voters());
+        home.add_unreachable(state, voting_members(node), &node.unreachable_voters());
         home.leaderless_ms = parts.leaderless.lock().map(|since| since.elapsed().as_millis() as u64);
         if let Some(report) = &*parts.reports.borrow() {
             home.add_own_report(state, report);

@@ -140,6 +140,7 @@ fn start_radiator(tasks: &mut JoinSet<()>, context: Context, thermostat_stop: &T
     tasks.spawn(thermidor_mail::run(context.mail(), context.watch.reports.subscribe()));
     tasks.spawn(page::run(api_server::for_page(&context)));
     tasks.spawn(thermidor_work::run(context.work()));
+    tasks.spawn(context.tie_breaker.clone().run());
     tasks.spawn(context.command_sessions.clone().run());
     tasks.spawn(upgrade::push::run(context.upgrades.clone(), context.leader.clone()));
     let Context {
@@ -229,6 +230,7 @@ fn handlers(here: &Arc<OnceLock<Arc<Context>>>) -> BTreeMap<&'static str, Handle
         .with(|c, _, _: ShowView| async move { c.leader.view() })
         .with(|c, _, ask| async move { backups::answer(&c.backups.queue, ask) })
         .with(|c, _, ask| async move { thermidor_friends::places::answer(&c.node, ask).await })
+        .with(|c, from, ask| async move { c.tie_breaker.answer(from, ask).await })
         .with(|c, _, ask| async move { c.backups.holds.answer(ask).await })
         .with(|c, _, _: ShowProgress| async move { unfailing(restores::answer(&c.restores)) })
         .with(|c, _, ask: ShowPositions| async move { ask.answer(c.paths.clone()).await })

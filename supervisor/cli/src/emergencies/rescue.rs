@@ -11,7 +11,16 @@ use thermidor_model::replica::Position;
 use thermidor_volume::control::{ControlError, VolumeControl};
 use thermidor_volume::image::position::read_position;
 
-pub fn rescue(paths: &Paths, others_are_unplugged: bool) -> Result<(), CommandError> {
+/// Claims an armed tie-breaker with the daemon's code, and returns whether this radiator has won.
+pub type ClaimTieBreaker = fn(&Paths) -> Result<bool, CommandError>;
+
+pub fn rescue(paths: &Paths, others_are_unplugged: bool, claim: ClaimTieBreaker) -> Result<(), CommandError> {
+    if claim(paths)? {
+        eprintln!("This radiator has won the tie-breaker, so the home needs no rescue and loses nothing.");
+        eprintln!("Next: start it with `systemctl start thermidor`, then see `thermidor status`.");
+        return Ok(());
+    }
+
     let options = thermidor_raft::RescueOptions {
         data: paths.data.clone(),
         confirmed: others_are_unplugged,

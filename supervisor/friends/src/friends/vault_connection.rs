@@ -112,7 +112,7 @@ pub async fn connect_for_work(node: &Node, friend: &HomeName) -> anyhow::Result<
     Ok(dial_work(&known.identity.addresses, &own, pinned_key(known), WORK_DIAL_MAX).await?)
 }
 
-fn confirmed<'a>(state: &'a State, friend: &HomeName) -> anyhow::Result<&'a Friend> {
+pub(crate) fn confirmed<'a>(state: &'a State, friend: &HomeName) -> anyhow::Result<&'a Friend> {
     let known = state.friends.get(friend).filter(|known| known.is_confirmed());
     known.with_context(|| format!("{friend} is not a friend: `thermidor friend ls` lists all friends"))
 }

@@ -126,7 +126,14 @@ fn read_part(file: &Path, offset: u64) -> std::io::Result<Vec<u8>> {
 
 impl Upgrades {
     pub fn new(node: Node, leader: Leader, paths: Paths) -> Self {
-        Self { node, leader, paths, wake: Arc::default(), announced: Arc::default(), reporting: Arc::default() }
+        Self {
+            node,
+            leader,
+            paths,
+            wake: Arc::default(),
+            announced: Arc::default(),
+            reporting: Arc::default(),
+        }
     }
 
     /// Answers a request of a member.

@@ -1,0 +1,142 @@
+//! Claims the round when the partner is missed, and tells the home about the takeover.
+
+use super::decisions::Watch;
+use super::{TieBreaker, has_stand_in, notes};
+use anyhow::{Context as _, Result};
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::time::{Duration, Instant};
+use thermidor_backup::tie_breaker::Claim;
+use thermidor_host::paths::Paths;
+use thermidor_host::slowness::stretched;
+use thermidor_model::NodeId;
+use thermidor_model::state::Weight;
+use thermidor_model::tie_breaker::Round;
+use thermidor_radiator::command_support::tell;
+use thermidor_radiator::leader::Leader;
+use thermidor_radiator::observed::SharedObserved;
+use thermidor_raft::{Node, StartOptions};
+use tracing::{debug, info, warn};
+
+/// The pause after a claim that has failed or is undecided. It doubles up to the second one.
+const CLAIM_RETRY_DELAY: Duration = Duration::from_millis(50);
+const CLAIM_RETRY_DELAY_MAX: Duration = Duration::from_secs(2);
+
+const EVENT_RETRY_DELAY: Duration = Duration::from_secs(5);
+
+/// How long `rescue` tries the claim.
+const LAST_CLAIM_MAX: Duration = Duration::from_secs(15);
+
+/// What has come of a claim before a `rescue`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum LastClaim {
+    /// No round is armed, or this radiator lacks the data.
+    NotPossible,
+    Won,
+    Lost,
+}
+
+impl TieBreaker {
+    pub(super) async fn watch_partner(&self) {
+        let mut leadership = self.node.leadership();
+        let mut retry_delay = CLAIM_RETRY_DELAY;
+        while leadership.wait_for(has_stand_in).await.is_ok() {
+            let next = self.situation().watch(&self.found.lock());
+            let pause = match next {
+                Watch::Wait(pause) => {
+                    retry_delay = CLAIM_RETRY_DELAY;
+                    pause
+                }
+                Watch::Claim(round) => {
+                    match self.claim(&round).await {
+                        Ok(_) => {}
+                        Err(e) if retry_delay == CLAIM_RETRY_DELAY => {
+                            warn!("the other radiator is missed, and the tie-breaker can't be claimed yet: {e:#}");
+                        }
+                        Err(e) => debug!("the tie-breaker can't be claimed yet: {e:#}"),
+                    }
+                    let doubled = (2 * retry_delay).min(CLAIM_RETRY_DELAY_MAX);
+                    std::mem::replace(&mut retry_delay, doubled)
+                }
+            };
+            tokio::time::sleep(pause).await;
+        }
+    }
+
+    async fn claim(&self, round: &Round) -> Result<Claim> {
+        let began = Instant::now();
+        // Even an attempt that fails may have left a claim there.
+        self.record(|found| found.spent = Some(round.number));
+        let claim = self.ballots.at(&round.place).await?.claim(round, self.node.id()).await?;
+        let ms = began.elapsed().as_millis();
+        match claim {
+            Claim::Won => {
+                self.node.win_round(round.number).await.context("can't store the win")?;
+                self.won.send_replace(Some(round.number));
+                info!(round = round.number, ms, "this radiator has won the tie-breaker");
+            }
+            Claim::Lost => info!(round = round.number, ms, "this radiator has lost the tie-breaker"),
+            Claim::Undecided => return Ok(claim),
+        }
+        self.record(|found| found.decided = Some(round.number));
+        Ok(claim)
+    }
+
+    pub(super) async fn tell_takeovers(&self) {
+        let mut wins = self.won.subscribe();
+        while wins.changed().await.is_ok() {
+            let state = self.node.state().borrow();
+            let me = self.node.id();
+            let Some(round) = &state.tie_round else { continue };
+            let text = format!(
+                "{} has lost contact with {}, and goes on alone with the tie-breaker's vote",
+                state.name_of(me),
+                state.name_of(partner_of(round, me))
+            );
+            while !tell(&self.node, Weight::Note, "tie-breaker".into(), text.clone()).await {
+                tokio::time::sleep(EVENT_RETRY_DELAY).await;
+            }
+        }
+    }
+
+    async fn claim_until_decided(&self) -> Result<LastClaim> {
+        let Some(tie) = self.node.tie() else { return Ok(LastClaim::NotPossible) };
+        if tie.is_won {
+            return Ok(LastClaim::Won);
+        }
+        let situation = self.situation();
+        let round = situation.round.filter(|round| round.number == tie.round && situation.may_claim);
+        let Some(round) = round else { return Ok(LastClaim::NotPossible) };
+        loop {
+            match self.claim(&round).await? {
+                Claim::Won => return Ok(LastClaim::Won),
+                Claim::Lost => return Ok(LastClaim::Lost),
+                Claim::Undecided => tokio::time::sleep(CLAIM_RETRY_DELAY_MAX).await,
+            }
+        }
+    }
+}
+
+pub(super) fn partner_of(round: &Round, me: NodeId) -> NodeId {
+    if round.preferred == me { round.other } else { round.preferred }
+}
+
+/// Claims the armed round for a radiator whose daemon is stopped. After a win its next start is an ordinary failover,
+/// so the home needs no `rescue`.
+pub async fn claim_without_daemon(paths: &Paths, listen: SocketAddr) -> Result<LastClaim> {
+    let Some(note) = notes::read(paths)? else { return Ok(LastClaim::NotPossible) };
+    let data = paths.data.clone();
+    let options = StartOptions { data, listen, advertise: None, handlers: BTreeMap::new(), snapshot_every: None };
+    let node = Node::start(options).await?;
+
+    let this = TieBreaker::new(node.clone(), Leader::new(node.clone()), paths.clone(), SharedObserved::default());
+    this.ballots.remember(&note.round.place, &note.addresses);
+    let claimed = tokio::time::timeout(stretched(LAST_CLAIM_MAX), async {
+        // Consensus publishes its voters a moment after its start.
+        node.leadership().wait_for(|it| !it.voters.is_empty()).await.map(drop)?;
+        this.claim_until_decided().await
+    });
+    let claimed = claimed.await;
+    node.shutdown().await;
+    claimed.context("the place has not decided in time")?
+}

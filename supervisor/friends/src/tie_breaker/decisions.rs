@@ -1,0 +1,185 @@
+//! What a radiator does next for the tie-breaker, and what it reports.
+
+use std::time::Duration;
+use thermidor_model::NodeId;
+use thermidor_model::tie_breaker::{Round, TieReport};
+
+/// What the radiator knows of the home.
+#[derive(Debug, Clone)]
+pub struct Situation {
+    pub me: NodeId,
+    pub round: Option<Round>,
+    /// It knows its leader, and no stand-in votes. So nobody can have claimed the round yet.
+    pub is_unarmed: bool,
+    pub may_claim: bool,
+    /// The round in which a win would give it a majority, and how long its partner has been silent.
+    pub tie: Option<(u64, Duration)>,
+    /// After this silence the partner is missed.
+    pub silence_max: Duration,
+}
+
+/// What the radiator has found out at the place. Numbers are those of rounds.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Findings {
+    /// `None`: the declared place has not been probed yet.
+    pub probe: Option<Probe>,
+    pub ready: Option<u64>,
+    pub spent: Option<u64>,
+    /// It has won or lost this one.
+    pub decided: Option<u64>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Probe {
+    Passed,
+    Failed(String),
+}
+
+/// What the open round needs at the place.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Chore {
+    /// It is not known to be ready: look again soon.
+    Await,
+    /// The same, and write its file if that is missing.
+    Prepare,
+    /// Look with each probe whether it is still there and unclaimed.
+    Check,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Watch {
+    Claim(Round),
+    /// Nothing can be due earlier.
+    Wait(Duration),
+}
+
+impl Situation {
+    fn own_round(&self) -> Option<&Round> {
+        self.round.as_ref().filter(|round| [round.preferred, round.other].contains(&self.me))
+    }
+
+    pub fn chore(&self, found: &Findings) -> Option<(&Round, Chore)> {
+        let round = self.own_round().filter(|round| found.spent != Some(round.number))?;
+        let chore = if found.ready == Some(round.number) {
+            Chore::Check
+        } else if round.preferred == self.me && self.is_unarmed {
+            // Later, a missing file may mean that the partner's claim is missing too.
+            Chore::Prepare
+        } else {
+            Chore::Await
+        };
+        Some((round, chore))
+    }
+
+    /// No probe counts here: a radiator that has just started may be alone.
+    pub fn watch(&self, found: &Findings) -> Watch {
+        let undecided = self.own_round().filter(|round| found.decided != Some(round.number));
+        match (undecided, self.tie) {
+            (Some(round), Some((number, silent))) if number == round.number && self.may_claim => {
+                if silent >= self.silence_max {
+                    Watch::Claim(round.clone())
+                } else {
+                    Watch::Wait(self.silence_max - silent)
+                }
+            }
+            _ => Watch::Wait(self.silence_max / 4),
+        }
+    }
+
+    pub fn report(&self, found: &Findings) -> Option<TieReport> {
+        let open = self.own_round().map(|round| round.number);
+        let has_spent = open.filter(|_| found.spent == open);
+        let ready_for = open.filter(|_| found.ready == open && has_spent.is_none());
+        let trouble = match &found.probe {
+            None if has_spent.is_none() => return None,
+            None | Some(Probe::Passed) => None,
+            Some(Probe::Failed(why)) => Some(why.clone()),
+        };
+        Some(TieReport { reaches_place: found.probe == Some(Probe::Passed), trouble, ready_for, has_spent })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use thermidor_model::name::HomeName;
+    use thermidor_model::tie_breaker::TiePlace;
+
+    type Change = fn(&mut Situation, &mut Findings);
+
+    fn ms(ms: u64) -> Duration {
+        Duration::from_millis(ms)
+    }
+
+    fn round() -> Round {
+        let place = TiePlace::Friend(HomeName::new("alpes").unwrap());
+        Round { number: 7, nonce: 1, preferred: 1, other: 2, place }
+    }
+
+    /// The preferred radiator has just started in an armed home, and misses its partner.
+    fn changed(change: Change) -> (Situation, Findings) {
+        let mut situation = Situation {
+            me: 1,
+            round: Some(round()),
+            is_unarmed: false,
+            may_claim: true,
+            tie: Some((7, ms(300))),
+            silence_max: ms(300),
+        };
+        let mut found = Findings::default();
+        change(&mut situation, &mut found);
+        (situation, found)
+    }
+
+    #[test]
+    fn a_radiator_claims_when_it_misses_its_partner_and_can_serve() {
+        let (claim, idle) = (|| Watch::Claim(round()), || Watch::Wait(ms(75)));
+        let cases: [(&str, Change, Watch); 10] = [
+            ("it has started alone", |_, _| {}, claim()),
+            ("it is the other one", |it, _| it.me = 2, claim()),
+            ("its last probe has failed", |_, found| found.probe = Some(Probe::Failed("away".into())), claim()),
+            ("its claim is undecided", |_, found| found.spent = Some(7), claim()),
+            ("it has won an earlier round", |_, found| found.decided = Some(6), claim()),
+            ("the partner was just heard", |it, _| it.tie = Some((7, ms(40))), Watch::Wait(ms(260))),
+            ("it lacks the data", |it, _| it.may_claim = false, idle()),
+            ("it has won or lost", |_, found| found.decided = Some(7), idle()),
+            ("a win would give no majority", |it, _| it.tie = None, idle()),
+            ("its state has an earlier round", |it, _| it.tie = Some((8, ms(300))), idle()),
+        ];
+        for (case, change, expected) in cases {
+            let (situation, found) = changed(change);
+            assert_eq!(situation.watch(&found), expected, "{case}");
+        }
+    }
+
+    #[test]
+    fn only_the_preferred_radiator_prepares_a_round_and_only_before_it_is_armed() {
+        let cases: [(&str, Change, Option<Chore>); 7] = [
+            ("it is new", |it, _| it.is_unarmed = true, Some(Chore::Prepare)),
+            ("it is the other one", |it, _| (it.me, it.is_unarmed) = (2, true), Some(Chore::Await)),
+            ("it has restarted while armed", |_, _| {}, Some(Chore::Await)),
+            ("it was found", |it, found| (it.is_unarmed, found.ready) = (true, Some(7)), Some(Chore::Check)),
+            ("it is spent", |it, found| (it.is_unarmed, found.spent) = (true, Some(7)), None),
+            ("it is a third radiator", |it, _| it.me = 3, None),
+            ("it is closed", |it, _| it.round = None, None),
+        ];
+        for (case, change, expected) in cases {
+            let (situation, found) = changed(change);
+            assert_eq!(situation.chore(&found).map(|(_, chore)| chore), expected, "{case}");
+        }
+    }
+
+    #[test]
+    fn a_report_speaks_of_the_open_round_and_never_calls_a_spent_one_ready() {
+        let (situation, _) = changed(|_, _| {});
+        let report = |probe, ready, spent| {
+            let report = situation.report(&Findings { probe, ready, spent, decided: None })?;
+            Some((report.reaches_place, report.ready_for, report.has_spent))
+        };
+        assert_eq!(report(None, None, None), None);
+        assert_eq!(report(None, None, Some(7)), Some((false, None, Some(7))));
+        assert_eq!(report(Some(Probe::Passed), Some(7), Some(6)), Some((true, Some(7), None)));
+        assert_eq!(report(Some(Probe::Passed), Some(7), Some(7)), Some((true, None, Some(7))));
+        assert_eq!(report(Some(Probe::Failed("away".into())), Some(6), None), Some((false, None, None)));
+    }
+}

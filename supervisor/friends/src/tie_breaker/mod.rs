@@ -1,0 +1,90 @@
+//! A radiator's share in the tie-breaker. One loop talks to the place while all is well, and another claims the round
+//! when the partner is missed, so a claim never waits for a probe.
+
+mod ballots;
+mod claim;
+mod decisions;
+mod notes;
+mod place_test;
+mod upkeep;
+
+pub use claim::{LastClaim, claim_without_daemon};
+pub use place_test::TestCall;
+
+use ballots::Ballots;
+use decisions::{Findings, Situation};
+use parking_lot::Mutex;
+use std::sync::Arc;
+use thermidor_host::paths::Paths;
+use thermidor_model::tie_breaker::round_of;
+use thermidor_model::timing::Timing;
+use thermidor_radiator::leader::Leader;
+use thermidor_radiator::observed::SharedObserved;
+use thermidor_raft::{Leadership, Node};
+use tokio::sync::watch;
+use tracing::warn;
+
+/// Cheap to clone.
+#[derive(Clone)]
+pub struct TieBreaker {
+    node: Node,
+    leader: Leader,
+    paths: Paths,
+    shared: SharedObserved,
+    ballots: Ballots,
+    found: Arc<Mutex<Findings>>,
+    /// The number of the last round that this daemon has won.
+    won: watch::Sender<Option<u64>>,
+    passed_test: Arc<Mutex<place_test::PassedTest>>,
+}
+
+impl TieBreaker {
+    pub fn new(node: Node, leader: Leader, paths: Paths, shared: SharedObserved) -> Self {
+        let ballots = Ballots::new(node.clone());
+        let won = watch::Sender::new(None);
+        Self { node, leader, paths, shared, ballots, found: Arc::default(), won, passed_test: Arc::default() }
+    }
+
+    /// Runs for as long as the daemon lives. Without a tie-breaker it has no timer.
+    pub async fn run(self) {
+        let note = notes::read(&self.paths).unwrap_or_else(|e| {
+            warn!("the tie-breaker's place has to be looked up again: {e:#}");
+            None
+        });
+        if let Some(note) = &note {
+            self.ballots.remember(&note.round.place, &note.addresses);
+            self.found.lock().spent = note.is_won.then_some(note.round.number);
+        }
+        tokio::join!(self.keep_up(note), self.watch_partner(), self.tell_takeovers());
+    }
+
+    fn situation(&self) -> Situation {
+        let me = self.node.id();
+        let state = self.node.state().borrow();
+        let leadership = self.node.leadership().borrow().clone();
+        let tie = self.node.tie().filter(|tie| !tie.is_won);
+        Situation {
+            me,
+            round: state.tie_round.clone(),
+            is_unarmed: leadership.leader.is_some() && !has_stand_in(&leadership),
+            may_claim: state.may_claim(me),
+            tie: tie.map(|tie| (tie.round, tie.partner_silent)),
+            silence_max: Timing::ms(state.timing.election_max_ms),
+        }
+    }
+
+    /// Changes the findings, and lets the leader know what that means.
+    fn record(&self, change: impl FnOnce(&mut Findings)) {
+        let situation = self.situation();
+        let mut found = self.found.lock();
+        change(&mut found);
+        let report = situation.report(&found);
+        if std::mem::replace(&mut self.shared.lock().tie, report.clone()) != report {
+            self.shared.report_now.notify_one();
+        }
+    }
+}
+
+fn has_stand_in(leadership: &Leadership) -> bool {
+    leadership.voters.iter().any(|voter| round_of(*voter).is_some())
+}
