@@ -44,7 +44,7 @@ pub async fn run(
         let state = node.state().borrow();
         let reading = dial.read(&declaration.state_with_settings()).await;
         let mut report = draw(node.id(), &shared.lock(), &state, reading);
-        report.tie = tie_report(&shared.lock(), &state, leader.is_upgrading());
+        report.tie = tie_report(&shared.lock(), &state, leader.gives_up_round());
         blocked_ports.add_to(&mut report, &run_dir, &state, Instant::now());
         reports.send_replace(Some(report.clone()));
         let told = leadership.borrow_and_update().leader;
@@ -145,13 +145,12 @@ fn draw(node: NodeId, found: &Observed, state: &State, climate: Measurements) ->
     }
 }
 
-/// A radiator whose daemon will stop gives its round up, so that the stop is not taken for its loss.
-fn tie_report(found: &Observed, state: &State, is_upgrading: bool) -> Option<TieReport> {
+/// A radiator that will stop, restart or leave gives its round up, so that this is not taken for its loss.
+fn tie_report(found: &Observed, state: &State, gives_up: bool) -> Option<TieReport> {
     let round = state.tie_round.as_ref().map(|round| round.number);
     let has_tie_breaker = found.tie.is_some() || round.is_some();
-    if has_tie_breaker && (found.is_ending || is_upgrading) {
-        let trouble = Some("its daemon is about to stop or restart".to_owned());
-        return Some(TieReport { trouble, has_spent: round, ..TieReport::default() });
+    if has_tie_breaker && (found.is_ending || gives_up) {
+        return Some(TieReport { has_spent: round, ..TieReport::default() });
     }
     found.tie.clone()
 }

@@ -191,7 +191,7 @@ async fn execute(context: &Context, request: Request) -> Result<EncodedAnswer, C
         }
         Request::Apply { revision_was, mut text, mut spec, keep_overrides, contexts, sources, reply } => {
             thermidor_mail::check_declared_logins(&context.mail(), &state, &spec).await?;
-            context.tie_breaker.test_if_new(spec.tie_place()).await?;
+            context.tie_breaker.test_if_new(&spec).await?;
             let specs = &context.containers.specs;
             let removed = specs.removed_after(&state, &spec);
             let sealed = specs.sealed.seal(&state, &mut text, &mut spec, sources.as_deref(), &removed)?;

@@ -26,10 +26,11 @@ const OPEN_MAX: usize = 3;
 pub struct Ballots {
     node: Node,
     /// The one that was used last comes first.
-    open: Arc<Mutex<Vec<(Access, Arc<Ballot>)>>>,
+    open: Arc<Mutex<Vec<OpenPlace>>>,
     last_addresses: Arc<Mutex<Option<PlaceAddresses>>>,
 }
 
+type OpenPlace = (Access, Arc<Ballot>);
 type PlaceAddresses = (TiePlace, Vec<IpAddr>);
 
 /// A hash of a place and of all that is needed to connect to it.

@@ -41,14 +41,15 @@ impl TieBreaker {
         let mut leadership = self.node.leadership();
         let mut retry_delay = CLAIM_RETRY_DELAY;
         while leadership.wait_for(has_stand_in).await.is_ok() {
-            let next = self.situation().watch(&self.found.lock());
+            let situation = self.situation();
+            let next = situation.watch(&self.found.lock());
             let pause = match next {
                 Watch::Wait(pause) => {
                     retry_delay = CLAIM_RETRY_DELAY;
                     pause
                 }
                 Watch::Claim(round) => {
-                    match self.claim(&round).await {
+                    match self.claim(round).await {
                         Ok(_) => {}
                         Err(e) if retry_delay == CLAIM_RETRY_DELAY => {
                             warn!("the other radiator is missed, and the tie-breaker can't be claimed yet: {e:#}");

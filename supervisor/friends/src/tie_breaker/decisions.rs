@@ -47,8 +47,8 @@ pub enum Chore {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Watch {
-    Claim(Round),
+pub enum Watch<'a> {
+    Claim(&'a Round),
     /// Nothing can be due earlier.
     Wait(Duration),
 }
@@ -72,12 +72,12 @@ impl Situation {
     }
 
     /// No probe counts here: a radiator that has just started may be alone.
-    pub fn watch(&self, found: &Findings) -> Watch {
+    pub fn watch(&self, found: &Findings) -> Watch<'_> {
         let undecided = self.own_round().filter(|round| found.decided != Some(round.number));
         match (undecided, self.tie) {
             (Some(round), Some((number, silent))) if number == round.number && self.may_claim => {
                 if silent >= self.silence_max {
-                    Watch::Claim(round.clone())
+                    Watch::Claim(round)
                 } else {
                     Watch::Wait(self.silence_max - silent)
                 }
@@ -133,8 +133,10 @@ mod tests {
 
     #[test]
     fn a_radiator_claims_when_it_misses_its_partner_and_can_serve() {
-        let (claim, idle) = (|| Watch::Claim(round()), || Watch::Wait(ms(75)));
-        let cases: [(&str, Change, Watch); 10] = [
+        let round = round();
+        let claim = || Watch::Claim(&round);
+        let idle = || Watch::Wait(ms(75));
+        let cases: [(&str, Change, Watch<'_>); 10] = [
             ("it has started alone", |_, _| {}, claim()),
             ("it is the other one", |it, _| it.me = 2, claim()),
             ("its last probe has failed", |_, found| found.probe = Some(Probe::Failed("away".into())), claim()),

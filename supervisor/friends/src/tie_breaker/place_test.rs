@@ -11,6 +11,7 @@ use thermidor_api::CommandError;
 use thermidor_backup::tie_breaker::{Claim, RoundState};
 use thermidor_model::NodeId;
 use thermidor_model::place_address::PlaceKind;
+use thermidor_model::spec::HomeSpec;
 use thermidor_model::tie_breaker::{Round, TiePlace};
 use thermidor_radiator::command_support::no_quorum;
 use thermidor_radiator::member_call::{MemberCall, call};
@@ -80,7 +81,7 @@ impl TieBreaker {
 
         let test = Test { tie_breaker: self, place, password };
         let tested = test.run(&radiators).await.and_then(|()| self.ballots.access(&state, place, password));
-        let (TiePlace::Friend(name) | TiePlace::Own { name, .. }) = place;
+        let name = place.name();
         let access = tested
             .map_err(|e| CommandError::new(format!("{name} can't break a tie: {e:#}; nothing was changed")))?;
         *self.passed_test.lock() = Some((access, Instant::now()));
@@ -88,9 +89,15 @@ impl TieBreaker {
     }
 
     /// Tests the place that a new declaration names, unless it is the present one or has just passed.
-    pub async fn test_if_new(&self, place: Option<TiePlace>) -> Result<(), CommandError> {
+    pub async fn test_if_new(&self, spec: &HomeSpec) -> Result<(), CommandError> {
         let state = self.node.state().borrow();
-        let Some(place) = place.filter(|place| state.tie_place().as_ref() != Some(place)) else { return Ok(()) };
+        let Some(place) = named_place(spec) else { return Ok(()) };
+        // The declaration itself is refused then, in better words.
+        let is_refused = spec.tie_breaker_refusal(&state).is_some();
+        if is_refused || state.spec().and_then(named_place).as_ref() == Some(&place) {
+            return Ok(());
+        }
+
         let passed = *self.passed_test.lock();
         let has_passed = passed.is_some_and(|(access, at)| {
             at.elapsed() < PASSED_LIFE && self.ballots.access(&state, &place, None).is_ok_and(|it| it == access)
@@ -126,6 +133,14 @@ impl TieBreaker {
         }
         Ok(false)
     }
+}
+
+fn named_place(home: &HomeSpec) -> Option<TiePlace> {
+    let name = home.tie_breaker.clone()?;
+    Some(match home.backup_places.get(&name) {
+        Some(spec) => TiePlace::Own { name, spec: spec.clone() },
+        None => TiePlace::Friend(name),
+    })
 }
 
 /// A share decides by creating a file, so its lists may be late.

@@ -74,8 +74,12 @@ impl TieBreaker {
         probe_due: &mut Instant,
         note: &mut Option<RoundNote>,
     ) -> Result<Instant> {
+        let is_probe_due = *probe_due <= Instant::now();
+        if !is_probe_due && self.found.lock().probe != Some(Probe::Passed) {
+            return Ok(*probe_due);
+        }
         let ballot = self.ballots.at(place).await?;
-        if *probe_due <= Instant::now() {
+        if is_probe_due {
             self.ballots.probe(&ballot).await?;
             self.ballots.remember(place, &ballot.addresses());
             *probe_due = within(ballot.probe_interval());

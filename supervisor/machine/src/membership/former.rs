@@ -21,11 +21,12 @@ use thermidor_volume::image::delete::{RemovalError, release};
 const PREFIX: &str = "former.";
 
 /// What belongs to one membership in the data folder, also with any extension. The identity goes last.
-const OF_MEMBERSHIP: [&str; 14] = [
+const OF_MEMBERSHIP: [&str; 15] = [
     "members",
     "found",
     "rescue",
     "raft",
+    "tie-breaker",
     "version",
     "upgrade",
     "listen",

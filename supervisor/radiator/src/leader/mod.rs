@@ -130,13 +130,15 @@ pub struct Leader {
     /// wait for it.
     membership: Arc<tokio::sync::Mutex<()>>,
     is_upgrading: Arc<AtomicBool>,
+    /// Held for reading while this member removes itself.
+    leaving: Arc<tokio::sync::RwLock<()>>,
 }
 
 impl Leader {
     /// The leader's side on this member.
     pub fn new(node: Node) -> Self {
         let book = LeaderMemory::of(&node, 0, TermStart::Handed);
-        Self { node, book: Arc::new(Mutex::new(book)), wake: Arc::default(), membership: Arc::default(), is_upgrading: Arc::default() }
+        Self { node, book: Arc::new(Mutex::new(book)), wake: Arc::default(), membership: Arc::default(), is_upgrading: Arc::default(), leaving: Arc::default() }
     }
 
     /// The memory of the present leadership; a new one begins empty. For an earlier leadership, which a late answer may
@@ -227,8 +229,9 @@ impl Leader {
 
     /// Removes a member for good: first its vote, then the member.
     pub async fn remove_member(&self, node: NodeId) -> Result<(), LeaderError> {
-        // The planner would arm the tie-breaker again between the two.
+        // This leader, or the one that follows it, would arm the tie-breaker again between the two.
         let has_tie_breaker = self.node.state().borrow().tie_place().is_some();
+        let _leaving = if node == self.node.id() { Some(self.leaving.read().await) } else { None };
         let _turn = if has_tie_breaker { Some(self.membership.lock().await) } else { None };
 
         let leadership = self.leadership()?;

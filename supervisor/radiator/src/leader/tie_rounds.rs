@@ -13,8 +13,13 @@ impl Leader {
         self.is_upgrading.store(is_upgrading, Ordering::Relaxed);
     }
 
-    pub fn is_upgrading(&self) -> bool {
+    pub(super) fn is_upgrading(&self) -> bool {
         self.is_upgrading.load(Ordering::Relaxed)
+    }
+
+    /// Whether this member has to keep any leader from arming the tie-breaker.
+    pub(crate) fn gives_up_round(&self) -> bool {
+        self.is_upgrading() || self.leaving.try_write().is_err()
     }
 
     /// Opens or closes a round, unless the voters are changing or are about to. The caller holds the turn for changes of
