@@ -313,7 +313,12 @@ enum SecretCommand {
 }
 
 /// Runs the command; the error holds the exit code. `commit` is the one from which the program was built.
-pub fn main(cli: Cli, run_process: RunProcess, claim: emergencies::rescue::ClaimTieBreaker, commit: &str) -> Result<(), CommandError> {
+pub fn main(
+    cli: Cli,
+    run_process: RunProcess,
+    claim: emergencies::rescue::ClaimTieBreaker,
+    commit: &str,
+) -> Result<(), CommandError> {
     let paths = &Paths::of(&cli.data);
     // A process does this once it has a home, and the page's must never read the keys.
     if !matches!(cli.verb, CliCommand::Process(_))

@@ -112,7 +112,11 @@ pub(crate) fn writer(state: &State) -> Writer {
     Writer { generation: state.generation, since: state.generation_ms }
 }
 
-pub(crate) fn sealed_password(node: &Node, state: &State, place: &BackupPlaceSpec) -> anyhow::Result<Option<Secret>> {
+pub(crate) fn sealed_password(
+    node: &Node,
+    state: &State,
+    place: &BackupPlaceSpec,
+) -> anyhow::Result<Option<Secret>> {
     let open = |name| home_keys::open_named(node, state, name).context("its password is not available");
     Ok(place.password.as_ref().map(open).transpose()?.map(Secret::new))
 }

@@ -59,7 +59,8 @@ impl Ballots {
         }
 
         let ballot = Arc::new(self.connect(&state, place, password).await?);
-        if let Some((_, addresses)) = self.last_addresses.lock().as_ref().filter(|(known, _)| known == place) {
+        if let Some((_, addresses)) = self.last_addresses.lock().as_ref().filter(|(known, _)| known == place)
+        {
             ballot.assume_addresses(addresses);
         }
         let mut open = self.open.lock();
@@ -135,7 +136,9 @@ fn ensure_apart(state: &State, server: &[IpAddr]) -> Result<()> {
             bail!("its server is at {ip}, on the radiator itself, and would fail together with it");
         }
         if floating == Some(ip) {
-            bail!("its server is at {ip}, the home's floating address, and would pause together with the home");
+            bail!(
+                "its server is at {ip}, the home's floating address, and would pause together with the home"
+            );
         }
         if let Some(member) = state.members.values().find(|member| member.address.ip() == ip) {
             bail!("its server is at {ip}, on {}, and would fail together with it", member.name);

@@ -52,7 +52,9 @@ impl TieBreaker {
                     match self.claim(round).await {
                         Ok(_) => {}
                         Err(e) if retry_delay == CLAIM_RETRY_DELAY => {
-                            warn!("the other radiator is missed, and the tie-breaker can't be claimed yet: {e:#}");
+                            warn!(
+                                "the other radiator is missed, and the tie-breaker can't be claimed yet: {e:#}"
+                            );
                         }
                         Err(e) => debug!("the tie-breaker can't be claimed yet: {e:#}"),
                     }
@@ -127,10 +129,12 @@ pub(super) fn partner_of(round: &Round, me: NodeId) -> NodeId {
 pub async fn claim_without_daemon(paths: &Paths, listen: SocketAddr) -> Result<LastClaim> {
     let Some(note) = notes::read(paths)? else { return Ok(LastClaim::NotPossible) };
     let data = paths.data.clone();
-    let options = StartOptions { data, listen, advertise: None, handlers: BTreeMap::new(), snapshot_every: None };
+    let options =
+        StartOptions { data, listen, advertise: None, handlers: BTreeMap::new(), snapshot_every: None };
     let node = Node::start(options).await?;
 
-    let this = TieBreaker::new(node.clone(), Leader::new(node.clone()), paths.clone(), SharedObserved::default());
+    let this =
+        TieBreaker::new(node.clone(), Leader::new(node.clone()), paths.clone(), SharedObserved::default());
     this.ballots.remember(&note.round.place, &note.addresses);
     let claimed = tokio::time::timeout(stretched(LAST_CLAIM_MAX), async {
         // Consensus publishes its voters a moment after its start.

@@ -139,7 +139,11 @@ mod tests {
         let cases: [(&str, Change, Watch<'_>); 10] = [
             ("it has started alone", |_, _| {}, claim()),
             ("it is the other one", |it, _| it.me = 2, claim()),
-            ("its last probe has failed", |_, found| found.probe = Some(Probe::Failed("away".into())), claim()),
+            (
+                "its last probe has failed",
+                |_, found| found.probe = Some(Probe::Failed("away".into())),
+                claim(),
+            ),
             ("its claim is undecided", |_, found| found.spent = Some(7), claim()),
             ("it has won an earlier round", |_, found| found.decided = Some(6), claim()),
             ("the partner was just heard", |it, _| it.tie = Some((7, ms(40))), Watch::Wait(ms(260))),

@@ -82,8 +82,9 @@ impl TieBreaker {
         let test = Test { tie_breaker: self, place, password };
         let tested = test.run(&radiators).await.and_then(|()| self.ballots.access(&state, place, password));
         let name = place.name();
-        let access = tested
-            .map_err(|e| CommandError::new(format!("{name} can't break a tie: {e:#}; nothing was changed")))?;
+        let access = tested.map_err(|e| {
+            CommandError::new(format!("{name} can't break a tie: {e:#}; nothing was changed"))
+        })?;
         *self.passed_test.lock() = Some((access, Instant::now()));
         Ok(())
     }
@@ -100,7 +101,8 @@ impl TieBreaker {
 
         let passed = *self.passed_test.lock();
         let has_passed = passed.is_some_and(|(access, at)| {
-            at.elapsed() < PASSED_LIFE && self.ballots.access(&state, &place, None).is_ok_and(|it| it == access)
+            at.elapsed() < PASSED_LIFE
+                && self.ballots.access(&state, &place, None).is_ok_and(|it| it == access)
         });
         if has_passed { Ok(()) } else { self.test(&place, None).await }
     }
@@ -108,7 +110,10 @@ impl TieBreaker {
     /// Answers the radiator that runs a test.
     pub async fn answer(&self, from: NodeId, TestCall { place, password, step }: TestCall) -> Result<bool> {
         // It could have a sealed password sent to a server of its choice.
-        ensure!(self.node.state().borrow().is_radiator(from), "a witness holds no keys: run this on a radiator");
+        ensure!(
+            self.node.state().borrow().is_radiator(from),
+            "a witness holds no keys: run this on a radiator"
+        );
         let ballot = self.ballots.with_password(&place, password.as_deref()).await?;
         let began = Instant::now();
         match step {
@@ -167,7 +172,13 @@ impl Test<'_> {
     async fn run_batch(&self, radiators: &[NodeId], first: usize) -> Result<()> {
         let races = Vec::from_iter((first..first + BATCH).map(|turn| Race {
             // No real round has this number with this nonce.
-            round: Round { number: 0, nonce: rand::random(), preferred: 1, other: 2, place: self.place.clone() },
+            round: Round {
+                number: 0,
+                nonce: rand::random(),
+                preferred: 1,
+                other: 2,
+                place: self.place.clone(),
+            },
             players: [turn, turn + 1].map(|at| radiators[at % radiators.len()]),
         }));
         let raced = self.race(&races).await;
@@ -202,7 +213,8 @@ impl Test<'_> {
 
     async fn ask(&self, radiator: NodeId, step: Step) -> Result<bool> {
         let node = &self.tie_breaker.node;
-        let request = TestCall { place: self.place.clone(), password: self.password.map(str::to_owned), step };
+        let request =
+            TestCall { place: self.place.clone(), password: self.password.map(str::to_owned), step };
         let answer = if radiator == node.id() {
             self.tie_breaker.answer(radiator, request).await
         } else {
@@ -226,7 +238,8 @@ mod tests {
         home.node.state().wait_for(|state| state.is_radiator(home.node.id())).await.unwrap();
         let friend = home.pair("alpes", &ensure_kit(&home.node).await.unwrap()).await;
         let leader = Leader::new(home.node.clone());
-        let tie_breaker = TieBreaker::new(home.node.clone(), leader, home.paths.clone(), SharedObserved::default());
+        let tie_breaker =
+            TieBreaker::new(home.node.clone(), leader, home.paths.clone(), SharedObserved::default());
         let place = TiePlace::Friend(friend.name.clone());
         let test = Test { tie_breaker: &tie_breaker, place: &place, password: None };
 

@@ -103,7 +103,9 @@ impl TieBreaker {
             match seen {
                 RoundState::Ready => self.record(|found| found.ready = Some(round.number)),
                 RoundState::Missing if !was_there => next = within(ROUND_POLL_INTERVAL),
-                RoundState::Missing | RoundState::Claimed => self.record(|found| found.spent = Some(round.number)),
+                RoundState::Missing | RoundState::Claimed => {
+                    self.record(|found| found.spent = Some(round.number))
+                }
             }
         }
         self.record(|found| found.probe = Some(Probe::Passed));

@@ -138,7 +138,14 @@ impl Leader {
     /// The leader's side on this member.
     pub fn new(node: Node) -> Self {
         let book = LeaderMemory::of(&node, 0, TermStart::Handed);
-        Self { node, book: Arc::new(Mutex::new(book)), wake: Arc::default(), membership: Arc::default(), is_upgrading: Arc::default(), leaving: Arc::default() }
+        Self {
+            node,
+            book: Arc::new(Mutex::new(book)),
+            wake: Arc::default(),
+            membership: Arc::default(),
+            is_upgrading: Arc::default(),
+            leaving: Arc::default(),
+        }
     }
 
     /// The memory of the present leadership; a new one begins empty. For an earlier leadership, which a late answer may
@@ -535,7 +542,10 @@ fn is_at_rest(state: &State, observed: &Observed) -> bool {
 fn differs(old: &Report, new: &Report) -> bool {
     let replicas =
         |r: &Report| r.replicas.iter().map(|(n, v)| (n.clone(), v.state.clone())).collect::<Vec<_>>();
-    old.images != new.images || old.tie != new.tie || old.instances != new.instances || replicas(old) != replicas(new)
+    old.images != new.images
+        || old.tie != new.tie
+        || old.instances != new.instances
+        || replicas(old) != replicas(new)
 }
 
 /// The wall clock in the form that the planner takes.

@@ -24,7 +24,12 @@ impl Leader {
 
     /// Opens or closes a round, unless the voters are changing or are about to. The caller holds the turn for changes of
     /// the membership, so that no round is closed while its stand-in gets a vote.
-    pub(super) fn tie_action(&self, state: &State, observed: &Observed, planned: &[Action]) -> Option<Action> {
+    pub(super) fn tie_action(
+        &self,
+        state: &State,
+        observed: &Observed,
+        planned: &[Action],
+    ) -> Option<Action> {
         let command = voters::tie_command(state, observed, rand::random())?;
         let is_settled = !planned.iter().any(|action| matches!(action, Action::SetVoters(_)))
             && !self.node.is_changing_voters()

@@ -269,7 +269,8 @@ fn services_start_again_once_nobody_stops_them_but_not_those_that_a_person_has_s
 #[test]
 fn nothing_is_stopped_before_the_tie_breaker_is_disarmed() {
     let step = |scene: Scene| next_step(&scene.record, &scene.sight);
-    let armed = || Scene::in_phase(Phase::Armed).home(|home| home.state.tie_round = Some(serde::de::IgnoredAny));
+    let armed =
+        || Scene::in_phase(Phase::Armed).home(|home| home.state.tie_round = Some(serde::de::IgnoredAny));
     assert!(armed().record.disarms_tie_breaker());
     assert_eq!(step(armed()), Step::Wait);
     assert_eq!(step(armed().after_s(61)), Step::GoBack(GiveUp::TieBreakerStays));
