@@ -21,9 +21,6 @@ const ROUNDS: usize = 50;
 /// So many rounds are prepared and deleted at once.
 const BATCH: usize = 5;
 
-/// A distant place gets fewer rounds, so that `apply` is answered in time.
-const RACE_MAX: Duration = Duration::from_secs(35);
-
 const STEP_TIMEOUT: Duration = Duration::from_secs(45);
 
 /// How long a claim may stay undecided, and a share's list may come from a cache.
@@ -158,12 +155,8 @@ impl Test<'_> {
         let probes = Vec::from_iter(radiators.iter().map(|radiator| self.ask(*radiator, Step::Probe)));
         try_join_all(probes).await?;
 
-        let began = Instant::now();
         for first in (0..ROUNDS).step_by(BATCH) {
             self.run_batch(radiators, first).await?;
-            if began.elapsed() > RACE_MAX {
-                break;
-            }
         }
         Ok(())
     }
