@@ -16,6 +16,8 @@ crate::open_enum! {
         Unclassified = "unclassified",
         /// The home can't bear the loss of another voter.
         Voters = "voters",
+        /// Two radiators are left, and the declared tie-breaker does not protect them.
+        TieBreakerUnarmed = "tie-breaker-unarmed",
         Superseded = "superseded",
         NotDeclared = "not-declared",
         KeysMissing = "keys-missing",

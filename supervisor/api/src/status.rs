@@ -23,6 +23,7 @@ use thermidor_model::telemetry::{
 use thermidor_model::{NodeId, ServiceName};
 use thermidor_planner::placement::Reason;
 use thermidor_services::recipe::publications::publications;
+pub use tie_breaker::TieBreakerStatus;
 
 /// Version of every view.
 pub const VERSION: u32 = 1;
@@ -42,6 +43,9 @@ pub struct HomeStatus {
     /// The mode in force, unless that is `home`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub mode: Option<ModeOverride>,
+    /// `None`: home.yaml names none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub tie_breaker: Option<TieBreakerStatus>,
     pub radiators: Vec<RadiatorLine>,
     pub services: Vec<ServiceLine>,
     pub volumes: Vec<VolumeLine>,
@@ -72,7 +76,8 @@ pub struct HomeStatus {
     /// Without a quorum: for how long this member has had no leader, ms.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub leaderless_ms: Option<u64>,
-    /// Without a quorum: the voters that this member can't reach are a majority, and may work without it.
+    /// Without a quorum: the voters that this member can't reach are a majority, or may have won a tie, and may
+    /// work without it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub others_may_lead: bool,
     /// Without a quorum: the only voter, if this member can't reach it.
@@ -280,6 +285,7 @@ impl HomeStatus {
             leader: leader.map(|l| state.name_of(l.leader)),
             address,
             mode: Some(state.mode_at(unix_ms())).filter(|set| set.mode != Mode::Home),
+            tie_breaker: TieBreakerStatus::of(state, leader),
             radiators: radiators::radiator_lines(state, leader),
             services,
             volumes,
@@ -495,3 +501,4 @@ mod radiators;
 mod snapshots;
 #[cfg(test)]
 pub(crate) mod tests;
+mod tie_breaker;

@@ -62,7 +62,8 @@ impl HomeStatus {
             line.state = RadiatorState::Silent;
         }
         self.missing_voter = names.first().filter(|_| voters == 1).cloned();
-        self.others_may_lead = unreachable.len() > voters / 2;
+        let misses_partner = state.tie_round.as_ref().is_some_and(|it| !it.voters().is_disjoint(unreachable));
+        self.others_may_lead = unreachable.len() > voters / 2 || misses_partner;
         let at = self.problems.iter().position(|it| it.code == ProblemCode::NoQuorum).map_or(0, |at| at + 1);
         self.problems.splice(at..at, ways_out(MissingVoters::of(state, voters, unreachable)));
         self.warnings = sentences_of(&self.problems);

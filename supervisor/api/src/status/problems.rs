@@ -1,6 +1,8 @@
 //! The problems that follow from the state and from what the leader knows, in the order in which `status` shows them.
 
-use super::{HomeStatus, ServiceLine, VolumeLine, apps, behind, members_without_keys, missing_image};
+use super::{
+    HomeStatus, ServiceLine, VolumeLine, apps, behind, members_without_keys, missing_image, tie_breaker,
+};
 use crate::format::{listed, timestamp};
 use crate::leader_view::LeaderView;
 use crate::recovery::RestoreLine;
@@ -29,6 +31,7 @@ pub(super) fn of_home(state: &State, leader: Option<&LeaderView>, home: &HomeSta
             .advise(": ", "run `thermidor add mail` or `thermidor apply home.yaml`")
     }));
     all.extend(leader.and_then(|leader| older_members(state, leader)));
+    all.extend(leader.and_then(|leader| tie_breaker::problem(state, leader)));
     all.extend(home.address.as_ref().and_then(|line| {
         let text = format!("the address {} is not there: {}", line.address, line.trouble.as_ref()?);
         Some(Problem::new(ProblemCode::FloatingAddressMissing, text))

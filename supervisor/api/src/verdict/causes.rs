@@ -85,6 +85,7 @@ fn explains(cause: &Problem, effect: &Problem, home: &HomeStatus) -> bool {
         (Ingress, SiteFailing) => active().is_some_and(is_on),
         (Ingress | Firewall, ServiceSick) => is_unreached() && active().is_some_and(is_on),
         (FloatingAddressMissing, ServiceSick) => is_unreached(),
+        (VolumeDegraded | FriendUnreachable, TieBreakerUnarmed) => effect.concerns(&cause.subject),
         (DiskRolledBack, NoQuorum) => effect.hint.is_none(),
         (FriendUnreachable, BackupAtRisk) => covers(|it| matches!(it, ProblemSubject::Friend { .. })),
         _ => rank(cause).is_some() && rank(cause) < rank(effect) && same_services(),

@@ -173,6 +173,8 @@ fn is_in_progress(home: &HomeStatus, state: Option<&State>, problem: &Problem, n
             let volumes = home.volumes.iter().filter(|it| problem.subject.name() == Some(&it.name));
             volumes.flat_map(|it| &it.replicas).any(|it| it.resync.is_some())
         }
+        // Arming takes a moment, and a place may be away for one. It needs a person once the household has been told.
+        ProblemCode::TieBreakerUnarmed => true,
         _ => false,
     }
 }
@@ -326,10 +328,28 @@ fn missing_voter(home: &HomeStatus, name: &str) -> Problem {
     Problem { meaning: Some(meaning.to_owned()), ..problem.with_hint(hint).without_command() }
 }
 
+/// Without a majority: the other radiator of a tie, if it does not answer, and the tie-breaker.
+fn missing_partner(home: &HomeStatus) -> Option<(&str, &str)> {
+    let tie = home.tie_breaker.as_ref()?;
+    let [partner] = silent_names(home)[..] else { return None };
+    home.others_may_lead.then_some((partner, tie.place.as_str()))
+}
+
 fn no_majority(home: &HomeStatus, now: UnixMs) -> Problem {
     let since_ms = home.leaderless_ms.map(|ms| now.saturating_sub(ms));
     if let Some(name) = &home.missing_voter {
         return Problem { since_ms, ..missing_voter(home, name) };
+    }
+    if let Some((partner, place)) = missing_partner(home) {
+        let text = format!("{partner} does not answer, and this radiator has not won the tie at {place}");
+        let hint = format!(
+            "switch {partner} and {place} on, and check the network: the services then start by themselves. Only if \
+             both are gone for good, read `thermidor rescue --help`"
+        );
+        return Problem {
+            since_ms,
+            ..Problem::new(ProblemCode::NoQuorum, text).with_hint(hint).without_command()
+        };
     }
     let silent = silent_names(home);
     let (text, hint) = match &home.refused {
@@ -383,6 +403,9 @@ fn without_majority(home: &HomeStatus) -> String {
             are(&names, "stopped")
         );
     }
+    if let Some((partner, _)) = missing_partner(home).filter(|_| !names.is_empty()) {
+        return format!("{}, unless {partner} is on and has taken over", are(&names, "stopped"));
+    }
     let silent = silent_names(home);
     match () {
         () if home.refused.is_some() => "this machine is no longer a member".to_owned(),
@@ -412,7 +435,8 @@ fn of_services(conditions: &[(&String, Condition)]) -> String {
     if clauses.is_empty() { "no service is declared yet".to_owned() } else { clauses.join("; ") }
 }
 
-fn survives_a_failure(home: &HomeStatus) -> bool {
+/// Whether clients still reach every running service after the loss of any one radiator.
+pub fn survives_a_failure(home: &HomeStatus) -> bool {
     let mut running =
         home.services.iter().filter(|line| Condition::of(home, line) == Condition::Running).peekable();
     running.peek().is_some()
@@ -446,16 +470,19 @@ pub struct Verdict {
     pub plugs: Option<Plugs>,
 }
 
-/// Which machines a home of several needs while only one of them votes.
+/// Which machines a home of several needs while only one of them votes, or while its tie-breaker is armed.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 pub struct Plugs {
-    /// The voter comes first.
+    /// An only voter comes first.
     pub keep_on: Vec<String>,
     /// Those that answer, and may lose their power.
     pub spare: Vec<String>,
-    /// Services that need another radiator besides the voter.
+    /// Services that need another radiator besides the voter; while armed, those that can't fail over.
     pub depend_on_two: Vec<String>,
     /// Radiators besides the voter that have a backup disk.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub with_backup_disk: Vec<String>,
+    /// The tie-breaker is armed. Only one of `spare` may lose its power.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub armed: bool,
 }

@@ -1,7 +1,7 @@
 //! Which plug may be pulled, and when.
 
 use super::condition::SILENT_MIN_MS;
-use super::{Plugs, is_unreachable, with_usual_remedy};
+use super::{Condition, Plugs, is_unreachable, with_usual_remedy};
 use crate::format::listed;
 use crate::states::{RadiatorState, RadiatorUse};
 use crate::status::{HomeStatus, RadiatorLine};
@@ -35,6 +35,9 @@ fn services_that_need<'a>(state: &'a State, member: &str, gone: &[String]) -> Ve
 
 impl Plugs {
     pub(super) fn of(home: &HomeStatus, state: &State) -> Option<Self> {
+        if home.tie_breaker.as_ref().is_some_and(|tie| tie.armed) {
+            return Some(Self::while_armed(home, state));
+        }
         let voter = only_voter(home).filter(|_| state.members.len() > 1)?;
         let mut plugs = Self { keep_on: vec![voter.to_owned()], ..Self::default() };
         let mut gone =
@@ -49,19 +52,48 @@ impl Plugs {
                 gone.push(line.name.clone());
                 continue;
             }
-            plugs.keep_on.push(line.name.clone());
-            plugs.depend_on_two.extend(services.into_iter().map(str::to_owned));
-            if !line.backup_disks.is_empty() {
-                plugs.with_backup_disk.push(line.name.clone());
-            }
+            plugs.keep(line, services);
         }
         Some(plugs)
     }
 
+    /// Neither vote is needed, so a radiator stays on only for what can't do without it.
+    fn while_armed(home: &HomeStatus, state: &State) -> Self {
+        let is_bound = |name: &&str| {
+            let line = home.services.iter().find(|line| line.name == *name);
+            line.is_some_and(|line| !line.can_fail_over && Condition::of(home, line) != Condition::Stopped)
+        };
+        let mut plugs = Self { armed: true, ..Self::default() };
+        for line in home.radiators.iter().filter(|line| line.votes) {
+            let services =
+                Vec::from_iter(services_that_need(state, &line.name, &[]).into_iter().filter(is_bound));
+            if services.is_empty() && line.backup_disks.is_empty() {
+                plugs.spare.push(line.name.clone());
+            } else {
+                plugs.keep(line, services);
+            }
+        }
+        plugs.depend_on_two.sort();
+        plugs.depend_on_two.dedup();
+        plugs
+    }
+
+    fn keep(&mut self, line: &RadiatorLine, services: Vec<&str>) {
+        self.keep_on.push(line.name.clone());
+        self.depend_on_two.extend(services.into_iter().map(str::to_owned));
+        if !line.backup_disks.is_empty() {
+            self.with_backup_disk.push(line.name.clone());
+        }
+    }
+
     /// "Keep salon on. You can switch bureau off."
     pub fn text(&self) -> String {
+        if self.keep_on.is_empty() {
+            return format!("You can switch {} off, but not both.", self.spare.join(" or "));
+        }
         let services = match &self.depend_on_two[..] {
             [] => None,
+            bound if self.armed => Some(format!("{} can't fail over", listed(bound))),
             [one] => Some(format!("{one} depends on both")),
             many => Some(format!("{} depend on both", listed(many))),
         };
@@ -79,10 +111,19 @@ pub fn failover_warning(home: &HomeStatus, radiator: &str) -> Option<String> {
         !matches!(line.state, RadiatorState::PoweredOff | RadiatorState::Expected) && !is_off(line)
     };
     let on: Vec<_> = home.radiators.iter().filter(has_power).collect();
-    let advice = match home.radiators.iter().find(|it| it.heats == RadiatorUse::Witness && is_unreachable(it))
-    {
-        Some(witness) => format!("Failover returns once the witness {} answers", witness.name),
-        None => {
+    let stays = |line: &&&RadiatorLine| line.name != radiator && line.heats != RadiatorUse::Witness;
+    let silent_witness =
+        home.radiators.iter().find(|it| it.heats == RadiatorUse::Witness && is_unreachable(it));
+    let advice = match (&home.tie_breaker, silent_witness) {
+        (Some(tie), _) if on.iter().filter(stays).count() == 2 => {
+            format!(
+                "Failover returns once the tie-breaker {} is armed, which `thermidor status` shows",
+                tie.place
+            )
+        }
+        (Some(_), _) => "The tie-breaker needs two radiators".to_owned(),
+        (None, Some(witness)) => format!("Failover returns once the witness {} answers", witness.name),
+        (None, None) => {
             "To keep failover, add a witness: run `thermidor invite --witness` for a router or a Raspberry Pi"
                 .to_owned()
         }

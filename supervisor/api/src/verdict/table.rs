@@ -35,6 +35,9 @@ table! {
     NoQuorum: "The home is at a standstill", "La maison est à l’arrêt", "Das Haus steht still",
         "Services can't run and nothing can be changed, but heating goes on.",
         "switch on what is off, and check the network";
+    TieBreakerUnarmed: "The tie-breaker is not armed", "L’arbitre n’est pas prêt", "Der Schiedsrichter ist nicht bereit",
+        "Only one of the two radiators votes, and the home stops if that one fails.",
+        "run `thermidor add tie-breaker`, which tests the place from both radiators";
     NotDeclared: "The home is not set up yet", "La maison n’est pas encore configurée", "Das Haus ist noch nicht eingerichtet",
         "It runs no service and heats no room.",
         "run `thermidor add mail` or `thermidor apply home.yaml`";
@@ -306,7 +309,7 @@ table! {
         "A heater may stay on, costs may be wrong, or others may control the heating.",
         "add the line that `thermidor status` names with `thermidor edit`";
     NoFailover: "One failure would stop the home", "Une seule panne arrêterait la maison", "Ein Ausfall würde das Haus stoppen",
-        "Failover needs three machines, of which one may be a witness.",
+        "Failover needs three radiators, or two with a tie-breaker or a witness.",
         "add a machine with `thermidor invite`";
     InheritedCertificate: "Mail has an old certificate", "Le courrier a un ancien certificat", "Die Mail hat ein altes Zertifikat",
         "It is from an earlier release, and the home's root does not vouch for it.",

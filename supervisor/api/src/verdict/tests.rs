@@ -7,6 +7,7 @@ use thermidor_model::disaster_recovery::Recoverer;
 use thermidor_model::spec::Reminder;
 use thermidor_model::telemetry::{Instance, ProbeLeg, ProbeReport, Readiness, Serving};
 use thermidor_model::testing::{done, mail, serving_home};
+use thermidor_model::tie_breaker::{Round, TieStatus, Unarmed, stand_in};
 
 const NOW: UnixMs = 1_800_000_000_000;
 
@@ -274,6 +275,102 @@ fn the_advice_on_plugs_follows_the_backup_disk() {
     let mut missed = made(NOW - 1, 2).after_failure(NOW, FailureEnds::ByItself, "not mounted".into());
     missed.failure.as_mut().unwrap().place_fault = Some(PlaceFault::NotMounted);
     assert_eq!(advice(Subject::Service(mail()), missed), spare, "it was taken away");
+}
+
+/// Mail runs on the first of two radiators. With a status, the home has the tie-breaker `nas`.
+fn home_of_two(tie: Option<TieStatus>) -> (State, LeaderView) {
+    let (mut state, mut view) = (serving_home(2, 1), healthy().1);
+    view.reports.remove(&3);
+    view.silent_ms.remove(&3);
+    if tie == Some(TieStatus::Armed) {
+        view.voters = [1, 2, stand_in(1)].into();
+    } else {
+        view.voters = [1].into();
+        view.warning = Some("one more loss stops the home".into());
+    }
+    if tie.is_some() {
+        let spec = &mut state.declared.as_mut().unwrap().spec;
+        let place = thermidor_model::spec::BackupPlaceSpec::at("rest:https://nas.example/a".parse().unwrap());
+        spec.backup_places.insert("nas".parse().unwrap(), place);
+        spec.tie_breaker = Some("nas".parse().unwrap());
+    }
+    view.tie_breaker = tie;
+    (state, view)
+}
+
+#[test]
+fn a_home_of_two_is_offered_a_tie_breaker_and_needs_nobody() {
+    let (state, view) = home_of_two(None);
+    let found = verdict(&state, &view, NOW);
+    let offer = found.to_do.iter().find(|it| it.code == ProblemCode::NoFailover).unwrap();
+    assert_eq!(offer.command.as_deref(), Some("thermidor add tie-breaker"));
+    assert_eq!((&found.level, found.needs_a_person()), (&Level::Good, false));
+    let json = serde_json::to_value(HomeStatus::of(&state, Some(&view))).unwrap();
+    assert_eq!(json.get("tie_breaker"), None);
+}
+
+#[test]
+fn with_an_armed_tie_breaker_either_plug_may_be_pulled() {
+    let (state, view) = home_of_two(Some(TieStatus::Armed));
+    let mut home = HomeStatus::of(&state, Some(&view));
+    let json = serde_json::to_value(&home.tie_breaker).unwrap();
+    assert_eq!(json, serde_json::json!({ "place": "nas", "armed": true }));
+    assert_eq!(home.radiators.iter().filter(|line| line.votes).count(), 2);
+
+    home.address =
+        Some(crate::status::AddressLine { address: "192.0.2.9/24".into(), holder: None, trouble: None });
+    let mut said = |can_fail_over| {
+        home.services[0].can_fail_over = can_fail_over;
+        let found = Verdict::of(&home, Some(&state), NOW);
+        assert!(!codes(&found.to_do).contains(&"no-failover".into()));
+        format!("{} {}", found.text, found.plugs.unwrap().text())
+    };
+    assert_eq!(
+        said(true),
+        "mail is running. The home survives the loss of any one radiator. You can switch salon or bureau off, but not both."
+    );
+    assert_eq!(
+        said(false),
+        "mail is running. Keep salon on: mail can't fail over. You can switch bureau off."
+    );
+}
+
+#[test]
+fn a_tie_breaker_that_stays_unarmed_in_a_home_of_two_needs_a_person() {
+    let away = Unarmed::PlaceUnreachable { node: 2, trouble: "no answer".into() };
+    let (mut state, mut view) = home_of_two(Some(TieStatus::Disarmed(away)));
+    let found = verdict(&state, &view, NOW);
+    let [problem] = &found.problems[..] else { panic!("{found:?}") };
+    assert_eq!(problem.text, "the tie-breaker is not armed: bureau can't use nas: no answer");
+    assert_eq!(problem.command.as_deref(), Some("thermidor add tie-breaker"));
+    assert!(!found.needs_a_person(), "it may pass");
+
+    let key = format!("problem/{}", problem.id());
+    done(&mut state, thermidor_model::Command::Tell { weight: Weight::Mail, key, text: "told".into() });
+    assert_eq!(verdict(&state, &view, NOW).level, Level::Attention);
+
+    view.tie_breaker = Some(TieStatus::Disarmed(Unarmed::NotTwo));
+    assert_eq!(verdict(&state, &view, NOW).problems, []);
+}
+
+#[test]
+fn a_radiator_that_has_not_won_the_tie_says_that_its_partner_may_have() {
+    let (mut state, _) = home_of_two(Some(TieStatus::Armed));
+    let place = state.tie_place().unwrap();
+    state.tie_round = Some(Round { number: 1, nonce: 7, preferred: 1, other: 2, place });
+    let mut home = HomeStatus::of(&state, None);
+    home.add_unreachable(&state, 2, &[2].into());
+    let found = Verdict::of(&home, Some(&state), NOW);
+    assert_eq!(found.text, "mail is stopped, unless bureau is on and has taken over.");
+    assert!(found.problems[0].hint.as_ref().unwrap().starts_with("switch bureau and nas on"));
+}
+
+#[test]
+fn the_warning_before_a_power_off_knows_the_tie_breaker() {
+    let (mut state, view) = healthy();
+    state.declared.as_mut().unwrap().spec.tie_breaker = Some("nas".parse().unwrap());
+    let warning = failover_warning(&HomeStatus::of(&state, Some(&view)), "cave").unwrap();
+    assert!(warning.contains("Failover returns once the tie-breaker nas is armed"), "{warning}");
 }
 
 #[test]

@@ -143,6 +143,10 @@ fn no_failover(home: &HomeStatus) -> Option<Problem> {
     if super::plugs::still_off(home).next().is_some() {
         return None;
     }
+    // That problem has the remedy.
+    if has_code(home, &ProblemCode::TieBreakerUnarmed) {
+        return None;
+    }
     let off = home.radiators.iter().filter(|line| line.state == RadiatorState::PoweredOff);
     let off: Vec<&str> = off.map(|line| line.name.as_str()).collect();
     let is_on = |line: &&crate::status::RadiatorLine| line.state == RadiatorState::On;
@@ -157,11 +161,14 @@ fn no_failover(home: &HomeStatus) -> Option<Problem> {
         ),
     };
     let hint = match heating {
-        ..2 if !off.is_empty() => {
-            "switch radiators on again when you need failover, which takes three machines"
-        }
-        ..2 => "failover takes three machines, so add a radiator: `thermidor invite`",
-        _ => "add a witness, such as a router or a Raspberry Pi: `thermidor invite --witness`",
+        ..2 if !off.is_empty() => "switch radiators on again when you need failover".to_owned(),
+        ..2 => "failover takes at least two radiators, so add one: `thermidor invite`".to_owned(),
+        _ => match home.tie_breaker.as_ref().and_then(|tie| tie.why.as_ref()) {
+            Some(why) => format!("the tie-breaker is not armed: {why}"),
+            None => "run `thermidor add tie-breaker`, or add a witness, such as a router or a Raspberry Pi: \
+                     `thermidor invite --witness`"
+                .to_owned(),
+        },
     };
     Some(Problem::new(ProblemCode::NoFailover, text).with_hint(hint))
 }

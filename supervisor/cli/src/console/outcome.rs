@@ -88,7 +88,7 @@ impl Wait {
     }
 }
 
-fn failed(problem: &Problem) -> Progress {
+pub fn failed(problem: &Problem) -> Progress {
     Progress::Failed(CommandError { hint: problem.hint.clone(), ..CommandError::new(&problem.text) })
 }
 

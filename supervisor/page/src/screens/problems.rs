@@ -11,7 +11,7 @@ use thermidor_api::format::listed;
 use thermidor_api::page::deed::Deed;
 use thermidor_api::page::view::{Health, HomeGlance};
 use thermidor_api::states::RadiatorUse;
-use thermidor_api::verdict::{is_unreachable, titles};
+use thermidor_api::verdict::{is_unreachable, survives_a_failure, titles};
 use thermidor_model::{Problem, ProblemCode, ProblemSubject};
 
 const FAMILY_CARDS_MAX: usize = 3;
@@ -76,17 +76,29 @@ pub(super) fn headline(scene: &Scene<'_>) -> Markup {
     }
 }
 
-/// Which plug may be pulled.
+/// Which plug may be pulled, and whether a tie-breaker protects the home.
 pub(super) fn plugs(scene: &Scene<'_>) -> Markup {
     let say = |word, names: &[String]| {
         scene.locale.fill(word, &[&Vec::from_iter(names.iter().map(|name| scene.title(name))).join(", ")])
     };
+    let Some(plugs) = &scene.verdict.plugs else { return html! {} };
+    let (heading, spare) = match &plugs.spare[..] {
+        [one, other] if plugs.armed => {
+            (scene.locale.fill(Word::SwitchOneOff, &[&scene.title(one), &scene.title(other)]), None)
+        }
+        [] => (say(Word::KeepOn, &plugs.keep_on), None),
+        names => (say(Word::KeepOn, &plugs.keep_on), Some(say(Word::MaySwitchOff, names))),
+    };
+    let protection = if plugs.armed {
+        survives_a_failure(scene.home).then_some(Word::SurvivesEither)
+    } else {
+        scene.home.tie_breaker.is_some().then_some(Word::NotArmed)
+    };
     html! {
-        @if let Some(plugs) = &scene.verdict.plugs {
-            section #plugs .card {
-                h2 { (icon("info")) (say(Word::KeepOn, &plugs.keep_on)) }
-                @if !plugs.spare.is_empty() { p { (say(Word::MaySwitchOff, &plugs.spare)) } }
-            }
+        section #plugs .card {
+            h2 { (icon("info")) (heading) }
+            @if let Some(spare) = spare { p { (spare) } }
+            @if let Some(word) = protection { p { (scene.say(word)) } }
         }
     }
 }

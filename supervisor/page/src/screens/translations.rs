@@ -65,6 +65,9 @@ words! {
     CheckCables: "The room may be without heat. Check the computer’s power and network cables.", "La pièce n’est peut-être plus chauffée. Vérifiez l’alimentation et le câble réseau de l’ordinateur.", "Der Raum wird vielleicht nicht geheizt. Prüfe Strom- und Netzwerkkabel des Computers.";
     KeepOn: "Keep {} on.", "N’éteignez pas {}.", "Lass {} eingeschaltet.";
     MaySwitchOff: "You can switch {} off.", "Vous pouvez éteindre {}.", "Du kannst {} ausschalten.";
+    SwitchOneOff: "You can switch {} or {} off, but not both.", "Vous pouvez éteindre {} ou {}, mais pas les deux.", "Du kannst {} oder {} ausschalten, aber nicht beide.";
+    SurvivesEither: "The home keeps running if one of its two computers fails.", "La maison continue de fonctionner si l’un de ses deux ordinateurs tombe en panne.", "Das Haus läuft weiter, wenn einer seiner beiden Computer ausfällt.";
+    NotArmed: "At the moment, one failure can stop the home.", "Pour l’instant, une seule panne peut arrêter la maison.", "Im Moment kann ein einziger Ausfall das Haus stoppen.";
     TooFew: "Too few computers answer", "Trop peu d’ordinateurs répondent", "Zu wenige Computer antworten";
     SwitchOn: "Switch on what is off, and check the network: {}. Everything then starts by itself.", "Allumez ce qui est éteint et vérifiez le réseau : {}. Tout redémarre ensuite seul.", "Schalte ein, was aus ist, und prüfe das Netzwerk: {}. Danach startet alles von selbst.";
     HeatingGoesOn: "Heating goes on where a computer is running.", "Le chauffage continue là où un ordinateur est allumé.", "Wo ein Computer läuft, wird weiter geheizt.";

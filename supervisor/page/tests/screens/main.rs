@@ -311,6 +311,35 @@ fn the_family_is_told_which_plug_may_be_pulled() {
 }
 
 #[test]
+fn the_family_is_told_whether_the_tie_breaker_protects_the_home() {
+    use thermidor_api::status::{AddressLine, TieBreakerStatus};
+    use thermidor_api::verdict::Plugs;
+    let card = |armed: bool, language| {
+        let mut home = states::all().into_iter().find(|home| home.name == "restore").unwrap();
+        let status = &mut home.view.status;
+        status.tie_breaker = Some(TieBreakerStatus { place: "nas".into(), armed, why: None, arming: false });
+        status.address = Some(AddressLine { address: "192.0.2.9/24".into(), holder: None, trouble: None });
+        status.problems.clear();
+        for line in &mut status.services {
+            (line.state, line.can_fail_over) = (thermidor_api::states::ServiceState::Runs, true);
+        }
+        let mut spare = vec!["salon".to_owned(), "bureau".to_owned()];
+        let keep_on = if armed { Vec::new() } else { spare.split_off(1) };
+        status.verdict.as_mut().unwrap().plugs = Some(Plugs { keep_on, spare, armed, ..Plugs::default() });
+        let (_, html) = home.pages(Some(Family), language).into_iter().find(|(path, _)| path == "/").unwrap();
+        String::from_iter(between(&html, "id=\"plugs\"", "</section>"))
+    };
+    for (armed, language, words) in [
+        (true, English, "Living room or Study off, but not both"),
+        (true, French, "continue de fonctionner"),
+        (false, German, "ein einziger Ausfall"),
+    ] {
+        let card = card(armed, language);
+        assert!(card.contains(words), "{card}");
+    }
+}
+
+#[test]
 fn estimates_are_marked_and_an_idle_machine_does_nothing_useful() {
     let mut home = states::all().into_iter().find(|home| home.name == "restore").unwrap();
     for is_metered in [false, true] {

@@ -261,6 +261,7 @@ fn planted(name: &'static str, words: &'static str) -> StoredHome {
         spare: vec![words.into()],
         depend_on_two: vec![],
         with_backup_disk: vec![],
+        armed: false,
     });
     home
 }

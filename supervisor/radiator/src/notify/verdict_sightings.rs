@@ -178,7 +178,10 @@ pub fn of(state: &State, home: &HomeStatus, verdict: &Verdict, now: UnixMs) -> S
         let text = format!("{how}: {}", first_sentence(&begun.text));
         all.insert(begun.key.clone(), Sighting::Gone(Duration::from_millis(after_ms), text));
     }
-    let is_tracked = |it: &&Problem| it.needs_a_person() && !has_own_events(&it.code);
+    // An unarmed tie-breaker is a notice until the tracker has seen it last.
+    let is_tracked = |it: &&Problem| {
+        (it.needs_a_person() || it.code == ProblemCode::TieBreakerUnarmed) && !has_own_events(&it.code)
+    };
     let causes = verdict.causes();
     // The causes come last, so that they win where a consequence has the same key.
     let consequences = causes.iter().flat_map(|cause| {
@@ -375,6 +378,15 @@ mod tests {
         flood(&mut watched.state);
         assert_eq!(watched.pass(20, true), [""; 0]);
         assert_eq!(watched.pass(60, false), ["solved after 30 min: cave: the disk is nearly full"]);
+    }
+
+    #[test]
+    fn an_unarmed_tie_breaker_is_told_if_it_lasts() {
+        let mut unarmed = Problem::new(ProblemCode::TieBreakerUnarmed, "nas is away");
+        unarmed.severity = thermidor_model::problem::Severity::Notice;
+        let mut watched = Watched::new();
+        assert_eq!(watched.pass_with(1, vec![unarmed.clone()]), [""; 0]);
+        assert_eq!(watched.pass_with(5, vec![unarmed]), ["nas is away."]);
     }
 
     #[test]

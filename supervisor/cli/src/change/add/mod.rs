@@ -15,6 +15,7 @@ mod store_app;
 mod store_command;
 pub(crate) mod store_page;
 mod stores;
+mod tie_breaker;
 pub(crate) mod vault;
 
 use self::floating_address::AddressFlag;
@@ -38,9 +39,13 @@ use thermidor_yaml::Addition;
 
 #[derive(Debug, Args)]
 pub struct AddArgs {
-    /// What to add: mail, backup, yacy (a search engine), jobs, gateway (for a friend's closed home), or an app of a store.
+    /// What to add: mail, backup, tie-breaker (failover with two radiators), yacy (a search engine), jobs, gateway (for a
+    /// friend's closed home), or an app of a store.
     #[arg(required_unless_present = "list")]
     service: Option<String>,
+    /// For a tie-breaker: the backup place or friend; asked for if omitted.
+    #[arg(value_name = "NAME")]
+    place: Option<String>,
     #[command(flatten)]
     answers: AddAnswers,
     #[command(flatten)]
@@ -66,6 +71,17 @@ pub fn main(paths: &Paths, args: &AddArgs) -> Result<(), CommandError> {
     let wanted = args.service.as_deref().unwrap_or_default();
     let usage = |text: String| Err(usage_error(text));
     match Recipe::from_str(wanted, false) {
+        _ if wanted == "tie-breaker" && args.app == Default::default() => {
+            if args.answers != AddAnswers::default() || args.backup != Default::default() {
+                return usage(
+                    "a tie-breaker takes only a name, as in `thermidor add tie-breaker NAME`".into(),
+                );
+            }
+            tie_breaker::add(paths, args)
+        }
+        _ if args.place.is_some() => usage(
+            "only `thermidor add tie-breaker` takes a second word, and none of the options for apps".into(),
+        ),
         _ if args.app.list => args.app.print_list(paths, &args.file, wanted),
         _ if wanted == "backup" && args.app.store.is_none() => {
             let (mut answers, mut app) = (AddAnswers::default(), store_command::StoreFlags::default());

@@ -1,0 +1,220 @@
+//! `thermidor add tie-breaker`: tests a backup place or a friend, declares it, and waits until it is armed.
+
+use super::AddArgs;
+use super::home_file::{HomeFile, with_top_key};
+use crate::change::apply;
+use crate::console::outcome::{Progress, Wait, failed};
+use crate::console::question::{answer, answer_or_default, ensure_confirmed};
+use crate::every_day::checks::print_step;
+use thermidor_api::status::HomeStatus;
+use thermidor_api::{CommandError, client, request};
+use thermidor_host::paths::Paths;
+use thermidor_model::name::HomeName;
+use thermidor_model::place_address::PlaceKind;
+use thermidor_model::spec::HomeSpec;
+use thermidor_model::tie_breaker::TiePlace;
+use thermidor_model::{ProblemCode, State};
+use thermidor_yaml::NewKey;
+
+const HOW_TO_GET_ONE: &str = "run `thermidor add backup` for a friend, a rest-server, a bucket, or an NFS or SMB share that \
+                              both radiators have mounted. Then run this again";
+
+/// A backup place or a friend of the home.
+struct Offer {
+    name: HomeName,
+    place: TiePlace,
+    /// What it is, or why it can't serve.
+    remark: String,
+    may_serve: bool,
+}
+
+pub fn add(paths: &Paths, args: &AddArgs) -> Result<(), CommandError> {
+    let AddArgs { file, consent, .. } = args;
+    let state: State = client::ask(paths, request::State)?;
+    let home_file = HomeFile::complete(paths, file, &state, consent)?;
+    let (old, _) = apply::validate(file, &home_file.text)?;
+    let offers = offers(&old, &state);
+    let declared = old.tie_breaker.as_ref();
+    let Offer { name, place, .. } =
+        chosen(&offers, args.place.as_deref().or(declared.map(HomeName::as_str)))?;
+
+    let text = match declared {
+        None => {
+            // Quotes keep a name such as `2024` a text.
+            let value = format!("\"{name}\"");
+            let key = NewKey { key: "tie_breaker".into(), value, comment: "decides between two radiators" };
+            with_top_key(file, &home_file.text, key)?
+        }
+        Some(declared) if declared == name => home_file.text.clone(),
+        Some(declared) => {
+            let text = format!("this home has the tie-breaker {declared} already; nothing was changed");
+            return Err(CommandError::new(text).with_hint("change `tie_breaker:` with `thermidor edit`"));
+        }
+    };
+    let proposal = home_file.proposal(paths, &text, consent)?;
+    proposal.show(&[]);
+    if consent.dry_run {
+        return proposal.ensure_not_refused();
+    }
+
+    let has_changes = !proposal.difference.is_empty();
+    if has_changes {
+        proposal.ensure_not_refused()?;
+        if declared.is_none() && !consent.yes {
+            ensure_independent(name)?;
+        }
+        proposal.confirm(consent)?;
+    }
+    client::wait_for(paths, request::TestTieBreaker { place: place.clone(), password: None })?;
+    print_step(&format!("{name} can break a tie"));
+    if has_changes {
+        home_file.declare(paths, proposal, &[])?;
+    }
+    Wait { no_wait: args.no_wait }.until(paths, "`thermidor status` shows when it is armed.", arming)
+}
+
+fn offers(spec: &HomeSpec, state: &State) -> Vec<Offer> {
+    let places = spec.backup_places.iter().map(|(name, place)| {
+        let (remark, may_serve) = match place.address.kind() {
+            PlaceKind::Rest { .. } => ("a rest-server", true),
+            PlaceKind::S3 { .. } => ("a bucket", true),
+            // Only the radiators know what is mounted there.
+            PlaceKind::Folder(_) => {
+                ("serves only if it is an NFS or SMB share: a USB disk fails with its radiator", true)
+            }
+            PlaceKind::Sftp { .. } => {
+                ("can't serve: after a power cut, an SFTP server may have forgotten who has won", false)
+            }
+        };
+        let place = TiePlace::Own { name: name.clone(), spec: place.clone() };
+        Offer { name: name.clone(), place, remark: remark.to_owned(), may_serve }
+    });
+    let friends = state.friends.keys().map(|name| {
+        let (remark, may_serve) = match state.why_no_backups(name) {
+            Some((why, _)) => (format!("can't serve: {why}"), false),
+            None => ("a friend".to_owned(), true),
+        };
+        Offer { name: name.clone(), place: TiePlace::Friend(name.clone()), remark, may_serve }
+    });
+    places.chain(friends).collect()
+}
+
+/// The offer with the name that is given, or else the one that a person chooses.
+fn chosen<'a>(offers: &'a [Offer], given: Option<&str>) -> Result<&'a Offer, CommandError> {
+    if let Some(given) = given {
+        let Some(offer) = offers.iter().find(|it| it.name.as_str() == given) else {
+            let text = format!("this home has no backup place or friend `{given}`; nothing was changed");
+            return Err(CommandError::new(text).with_hint(HOW_TO_GET_ONE));
+        };
+        if !offer.may_serve {
+            let text = format!("{given} {}; nothing was changed", offer.remark);
+            return Err(CommandError::new(text).with_hint(HOW_TO_GET_ONE));
+        }
+        return Ok(offer);
+    }
+
+    let width = offers.iter().map(|it| it.name.as_str().len()).max().unwrap_or_default();
+    for offer in offers {
+        eprintln!("  {:width$}  {}", offer.name.as_str(), offer.remark);
+    }
+    let usable = Vec::from_iter(offers.iter().filter(|it| it.may_serve));
+    let named = |typed: &str| {
+        let found = usable.iter().copied().find(|it| it.name.as_str() == typed);
+        found.ok_or_else(|| format!("`{typed}` is none of those that can serve"))
+    };
+    match usable[..] {
+        [] => Err(CommandError::new("this home has no place that can break a tie; nothing was changed")
+            .with_hint(HOW_TO_GET_ONE)),
+        [only] => {
+            let question = format!("Which one breaks a tie (Enter for {})", only.name);
+            answer_or_default("add", &question, "NAME", None, |typed| {
+                if typed.is_empty() { Ok(only) } else { named(typed) }
+            })
+        }
+        _ => answer("add", "Which one breaks a tie", "NAME", None, named)
+            .map_err(|error| error.with_hint("name one of them: `thermidor add tie-breaker NAME`")),
+    }
+}
+
+/// No test can find this out.
+fn ensure_independent(name: &HomeName) -> Result<(), CommandError> {
+    eprintln!("If {name} fails together with a radiator, the home pauses until one of them is back.");
+    ensure_confirmed(&format!("Is {name} on another plug and another host than each radiator?"), None)
+}
+
+fn arming(home: &HomeStatus) -> Progress {
+    let Some(tie) = &home.tie_breaker else {
+        return Progress::Waiting("the tie-breaker is not declared yet".into());
+    };
+    let Some(why) = &tie.why else {
+        return Progress::Done(format!(
+            "{} is armed: if either radiator fails, the other takes over",
+            tie.place
+        ));
+    };
+    match home.problems.iter().find(|it| it.code == ProblemCode::TieBreakerUnarmed) {
+        _ if tie.arming || !home.quorum => Progress::Waiting(why.clone()),
+        Some(problem) => failed(problem),
+        None => Progress::Done(format!("{} is the tie-breaker, and is not armed now: {why}", tie.place)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use thermidor_api::status::TieBreakerStatus;
+    use thermidor_model::Problem;
+    use thermidor_model::spec::BackupPlaceSpec;
+    use thermidor_model::testing::serving_home;
+
+    fn offers_of(places: &[(&str, &str)]) -> Vec<Offer> {
+        let state = serving_home(2, 1);
+        let mut spec = state.spec().unwrap().clone();
+        for (name, address) in places {
+            spec.backup_places.insert(name.parse().unwrap(), BackupPlaceSpec::at(address.parse().unwrap()));
+        }
+        offers(&spec, &state)
+    }
+
+    #[test]
+    fn a_place_that_cannot_break_a_tie_is_refused_with_the_reason() {
+        let offers = offers_of(&[
+            ("nas", "sftp:me@nas.example:/a"),
+            ("rest", "rest:https://nas.example/a"),
+            ("usb", "/mnt/usb"),
+        ]);
+        let refusal = |name| chosen(&offers, Some(name)).err().map(|error| error.text);
+        assert_eq!(refusal("rest"), None);
+        assert!(refusal("nas").unwrap().contains("an SFTP server may have forgotten"));
+        assert!(refusal("far").unwrap().contains("no backup place or friend `far`"));
+        assert!(offers[2].remark.contains("a USB disk fails with its radiator"));
+    }
+
+    #[test]
+    fn a_home_without_a_place_for_a_tie_is_told_how_to_get_one() {
+        for offers in [offers_of(&[]), offers_of(&[("nas", "sftp:me@nas.example:/a")])] {
+            let hint = chosen(&offers, None).err().and_then(|error| error.hint);
+            assert_eq!(hint.as_deref(), Some(HOW_TO_GET_ONE));
+        }
+    }
+
+    #[test]
+    fn the_wait_ends_when_the_tie_breaker_is_armed_or_will_not_be() {
+        let progress = |why: Option<&str>, is_arming, is_problem: bool| {
+            let mut home = HomeStatus { quorum: true, ..HomeStatus::of(&serving_home(2, 1), None) };
+            let why = why.map(str::to_owned);
+            home.tie_breaker =
+                Some(TieBreakerStatus { place: "nas".into(), armed: why.is_none(), why, arming: is_arming });
+            home.add_problems(is_problem.then(|| Problem::new(ProblemCode::TieBreakerUnarmed, "it is so")));
+            arming(&home)
+        };
+        assert!(
+            matches!(progress(None, false, false), Progress::Done(text) if text.starts_with("nas is armed"))
+        );
+        assert_eq!(progress(Some("soon"), true, true), Progress::Waiting("soon".into()));
+        assert!(matches!(progress(Some("away"), false, true), Progress::Failed(_)));
+        assert!(
+            matches!(progress(Some("three"), false, false), Progress::Done(text) if text.ends_with("now: three"))
+        );
+    }
+}
