@@ -47,6 +47,15 @@ pub struct Status {
     pub volumes: Vec<Volume>,
     /// Messages for a person.
     pub warnings: Vec<String>,
+    /// `None`: home.yaml names none.
+    pub tie_breaker: Option<TieBreaker>,
+}
+
+#[derive(Debug, Clone, Deserialize)]
+pub struct TieBreaker {
+    pub armed: bool,
+    /// Why it is not armed.
+    pub why: Option<String>,
 }
 
 #[derive(Debug, Clone, Deserialize)]
@@ -103,9 +112,12 @@ pub struct Replica {
 impl Status {
     /// CI cuts long lines.
     fn lines(&self) -> String {
-        let Self { quorum, leader, address, radiators, services, volumes, warnings, .. } = self;
-        format!("quorum: {quorum}, {leader:?}, {address:?}\n{radiators:?}\n{services:?}\n{volumes:?}\n{warnings:?}")
-            .replace(" { name: ", "\n  { name: ")
+        let Self { quorum, leader, address, radiators, services, volumes, warnings, tie_breaker, .. } = self;
+        format!(
+            "quorum: {quorum}, {leader:?}, {address:?}, {tie_breaker:?}\n\
+             {radiators:?}\n{services:?}\n{volumes:?}\n{warnings:?}"
+        )
+        .replace(" { name: ", "\n  { name: ")
     }
 
     pub fn service(&self, name: &str) -> Option<&Service> {
@@ -125,6 +137,11 @@ impl Status {
 
     pub fn voters(&self) -> usize {
         self.radiators.iter().filter(|m| m.votes).count()
+    }
+
+    /// Whether a tie-breaker lets the home survive the loss of either of its two radiators.
+    pub fn is_armed(&self) -> bool {
+        self.tie_breaker.as_ref().is_some_and(|it| it.armed)
     }
 
     /// The radiator that has the floating address.

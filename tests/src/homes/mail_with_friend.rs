@@ -23,17 +23,22 @@ pub fn yaml(radiators: &[&str]) -> String {
     )
 }
 
+/// The home.yaml of the friend, whose vault runs on chalet.
+pub fn alpes_yaml(home: &Home) -> Result<String> {
+    let chalet = home.lab.radiator("chalet")?.address();
+    Ok(format!(
+        "home: alpes\nradiators: {{ chalet: {{ heats: room, power: 250 }} }}\nservices:\n  vault:\n    recipe: vault\n    \
+         settings: {{ addresses: [\"{chalet}\"], lend: 128m }}\n    volumes: [ \"vault:/srv/vault\" ]\n\
+         volumes: {{ vault: {{ size: 256m }} }}\n"
+    ))
+}
+
 /// The radiators are salon, and perhaps neuf.
 pub fn form(test: &str, radiators: &[&str]) -> Result<Home> {
     let lab = Lab::new(&format!("{test}-{}", std::process::id()), &MACHINES, options(&home_images())?)?;
     lab.engines_ready()?;
     let mut home = Home::new(lab, "salon");
-    let chalet = home.lab.radiator("chalet")?.address();
-    let alpes = format!(
-        "home: alpes\nradiators: {{ chalet: {{ heats: room, power: 250 }} }}\nservices:\n  vault:\n    recipe: vault\n    \
-         settings: {{ addresses: [\"{chalet}\"], lend: 128m }}\n    volumes: [ \"vault:/srv/vault\" ]\n\
-         volumes: {{ vault: {{ size: 256m }} }}\n"
-    );
+    let alpes = alpes_yaml(&home)?;
     home.init("maison", "salon", &[])?;
     set_password(&home)?;
     for name in &radiators[1..] {

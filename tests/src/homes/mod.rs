@@ -16,5 +16,6 @@ pub mod provider;
 pub mod recovery;
 pub mod thief;
 pub mod three_radiators;
+pub mod tie_breaker;
 pub mod timeline;
 pub mod uploads;

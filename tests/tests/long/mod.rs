@@ -53,6 +53,7 @@ mod summer;
 mod summer_rescue;
 mod superseded_home;
 mod taken_port;
+mod tie_breaker;
 mod tutorial;
 mod two_halves;
 mod vault_failover;
