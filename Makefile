@@ -92,7 +92,7 @@ endif
 # Measures, beside other programs in the same run; BENCH=main runs the five main groups, and BENCH=consensus one group.
 bench:
 	scripts/setup etcd:etcd-server etcdctl:etcd-client /usr/bin/time:time glusterd:glusterfs-server fio:fio haproxy:haproxy
-	scripts/setup --only pg_createcluster:postgresql socat:socat ssh:openssh-client
+	scripts/setup --only pg_createcluster:postgresql socat:socat ssh:openssh-client rclone:rclone
 	cargo build --release -p thermidor -p thermidor-lab -p thermidor-bench
 	target/release/thermidor-bench $(BENCH)
 

@@ -44,6 +44,7 @@ use std::time::Instant;
 /// All groups, in the order in which they run.
 pub const GROUPS: &[Group] = &[
     failover::GROUP,
+    failover::tie_breaker::GROUP,
     events::GROUP,
     apps::GROUP,
     app_folders::GROUP,

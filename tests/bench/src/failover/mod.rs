@@ -5,6 +5,7 @@ mod mail_moves;
 mod plain_container;
 pub(super) mod plugs;
 mod profile;
+pub mod tie_breaker;
 
 use super::figures::{Bound, Figure, quantile};
 use super::volumes::rounds::{compared, rounds};

@@ -29,7 +29,8 @@ const UNDISTURBED: Duration = Duration::from_secs(2);
 pub struct Probed {
     pub name: &'static str,
     port: u16,
-    yaml: &'static str,
+    /// Its lines in `services:`.
+    pub yaml: &'static str,
     volume: bool,
     /// The time between two connections of its client.
     every_ms: u64,
@@ -131,9 +132,14 @@ impl PowerCutHome {
             home.set_secret("mail/marie", "lavande-et-thym-7")?;
         }
         home.apply(&(yaml(&home.lab.floating().to_string(), services, room) + more))?;
-        let plugs = Self { home, last_cut: None, services: services.to_vec() };
+        let plugs = Self::around(home, services);
         plugs.wait_until_healed()?;
         Ok(plugs)
+    }
+
+    /// For a home that runs these services already. With two radiators, only [`Self::cut`] and the clients work.
+    pub fn around(home: Home, services: &[Probed]) -> Self {
+        Self { home, last_cut: None, services: services.to_vec() }
     }
 
     pub fn wait_until_healed(&self) -> Result<Status> {
