@@ -1,6 +1,6 @@
 #!/bin/bash
 # What home.sh, pauses.sh and restarts.sh share: a home of one machine, with a service that stores lines. tests/packages.sh
-# has made the packages in /media/packages. tests/first_year uses its checks of a purge.
+# has made the packages in /media/packages. tie-breaker.sh uses its service, and tests/first_year its checks of a purge.
 # shellcheck disable=SC2016
 set -uo pipefail
 cd "$HOME" || exit 1
@@ -9,6 +9,7 @@ failed=0
 # Without KVM a machine needs about twenty times as long for everything.
 slow=20
 patience=300
+served_at=10.0.2.15
 
 test_that() { # name, command...
   local name=$1 began=$SECONDS status
@@ -53,7 +54,7 @@ now_is() { # what jq finds in the home's status, wanted
 
 # One connection to the service: it stores a line, and answers with all that it has once that is on the disk.
 save() { # line
-  exec 3<>/dev/tcp/10.0.2.15/7000 || return 1
+  exec 3<>"/dev/tcp/$served_at/7000" || return 1
   echo "$1" >&3
   timeout 20 cat <&3 >/tmp/lines
   exec 3>&-
@@ -85,7 +86,7 @@ found() {
   soon now_is .leader salon
 }
 
-serve() {
+make_image() {
   mkdir -p /tmp/image/bin /tmp/image/data
   cp /bin/busybox /tmp/image/bin/
   ln -s busybox /tmp/image/bin/sh
@@ -94,7 +95,10 @@ serve() {
     >/tmp/image/bin/save
   chmod +x /tmp/image/bin/save
   tar -C /tmp/image -c . | docker import - notes:1
-  cat >home.yaml <<'YAML'
+}
+
+notes_yaml() {
+  cat <<'YAML'
 home: maison
 radiators:
   salon: { heats: room, power: 250 }
@@ -108,6 +112,11 @@ services:
 volumes:
   notes: { size: 64m }
 YAML
+}
+
+serve() {
+  make_image
+  notes_yaml >home.yaml
   thermidor apply home.yaml --yes
   touch saved
   is_whole
