@@ -52,7 +52,7 @@ fn unfit_places_are_refused(home: &Home) -> Result<()> {
     );
     home.apply(&(yaml(home) + &places))?;
 
-    for (name, reason) in [("box", "SFTP"), ("stick", "NFS"), ("inside", "bureau")] {
+    for (name, reason) in [("box", "SFTP"), ("stick", "NFS"), ("inside", "on bureau, and would fail")] {
         expect(add_tie_breaker(home, name)?, false, reason)?;
     }
 
