@@ -161,7 +161,7 @@ pub enum Command {
         stopped: bool,
     },
     /// `thermidor restart` has these jobs of an app run at their next start, although they have completed. Their radiator
-    /// takes that back once it has deleted their records.
+    /// takes that back once it has deleted their records. A service that is a job itself is named without any.
     RepeatJobs {
         app: ServiceName,
         jobs: std::collections::BTreeSet<crate::spec::PartName>,

@@ -103,6 +103,10 @@ mod tests {
         done(state, Command::SetStopped { service: mail(), stopped: true });
     }
 
+    fn repeat(state: &mut State) {
+        done(state, Command::RepeatJobs { app: mail(), jobs: [].into(), due: true });
+    }
+
     fn restore(state: &mut State, path: Option<&str>) {
         let wish =
             RestoreOptions { path: path.map(String::from), replace: path.is_some(), ..Default::default() };
@@ -125,9 +129,9 @@ mod tests {
     }
 
     #[test]
-    fn a_completed_job_is_due_again_only_after_a_change_an_update_a_restore_or_a_stop() {
+    fn a_completed_job_is_due_again_only_after_a_change_an_update_a_restore_or_a_restart() {
         type Case = (&'static str, fn(&mut State), bool);
-        let cases: [Case; 9] = [
+        let cases: [Case; 10] = [
             ("the same declaration", |state| edit(state, |_| {}), false),
             (
                 "another place",
@@ -140,7 +144,8 @@ mod tests {
             ("an update", update, true),
             ("a whole restore", |state| restore(state, None), true),
             ("a restored file", |state| restore(state, Some("box/photo.jpg")), false),
-            ("a stop", stop, true),
+            ("a stop, as in an upgrade", stop, false),
+            ("a restart", repeat, true),
         ];
         for (what, change, is_due) in cases {
             let mut state = home_with_job();

@@ -320,7 +320,6 @@ impl State {
         }
         if stopped {
             self.overrides.holds.retain(|_, hold| hold.app != *service);
-            self.completed_services.remove(service);
         }
         self.overrides.stopped_parts.remove(service);
         let changed = match stopped {

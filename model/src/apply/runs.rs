@@ -30,6 +30,9 @@ impl State {
     }
 
     pub(super) fn repeat_jobs(&mut self, app: &ServiceName, jobs: &BTreeSet<PartName>, due: bool) -> Applied {
+        if due && self.completed_services.remove(app) {
+            return Ok(Outcome::Done);
+        }
         if due && self.declared_app(app).is_none() {
             return invalid(format!("there is no app {app}"));
         }

@@ -116,10 +116,6 @@ fn a_service_with_restart_no_stays_ended(home: &RecordHome) {
     let later = home.home.wait(30, "a leader", |s| s.quorum).unwrap();
     assert_eq!(ended_in(&later), epoch);
     assert!(later.warnings.iter().any(|words| words.contains("it stays ended")), "{:?}", later.warnings);
-    home.home.run_here(&["service", "stop", "task"]).unwrap();
-    home.home
-        .wait(30, "task to stop", |s| s.service("task").is_some_and(|task| task.active.is_none()))
-        .unwrap();
-    home.home.run_here(&["service", "start", "task"]).unwrap();
+    home.home.run_here(&["service", "restart", "task"]).unwrap();
     home.home.wait(60, "task to run and end again", |s| ended_in(s) > epoch).unwrap();
 }

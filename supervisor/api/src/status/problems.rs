@@ -184,7 +184,7 @@ fn ended(state: &State, leader: &LeaderView, name: &ServiceName, service: &Servi
     let stays_ended = instance.stays_ended(state.declared_service(name)?, service.epoch);
     let then = match stays_ended {
         true => {
-            format!("it stays ended (`restart: no`) until `thermidor service stop {name}` and then `start`")
+            format!("it stays ended (`restart: no`) until `thermidor service restart {name}`")
         }
         false => "it is started again".into(),
     };

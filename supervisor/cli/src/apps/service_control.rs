@@ -209,7 +209,7 @@ fn repeat_jobs(paths: &Paths, name: &ServiceOrPart) -> Result<(), CommandError> 
     let recorded = state.declared_service(&name.service).into_iter().flat_map(|spec| spec.recorded_jobs());
     let jobs: Vec<String> =
         recorded.filter(|job| name.part.as_ref().is_none_or(|part| part == job)).collect();
-    if jobs.is_empty() {
+    if jobs.is_empty() && !state.completed_services.contains(&name.service) {
         return Ok(());
     }
     client::ask(paths, request::RepeatJobs { app: name.service.clone(), jobs }).map(drop)
