@@ -10,7 +10,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use rustix::fs::{Advice, fadvise};
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
 use std::io::{self, Read};
 use std::os::unix::fs::{FileExt, MetadataExt};
@@ -27,6 +27,9 @@ pub(super) const PIECE: u64 = 512 << 10;
 const THREADS_MAX: usize = 16;
 
 static THREADS: Mutex<BTreeMap<PathBuf, Arc<Semaphore>>> = Mutex::new(BTreeMap::new());
+
+/// The names and contents of the files that [`create_once`] has created here, and has not written yet.
+static UNWRITTEN: Mutex<BTreeSet<(String, Vec<u8>)>> = Mutex::new(BTreeSet::new());
 
 #[derive(Debug, Serialize, Deserialize)]
 pub struct FolderRequest {
@@ -197,21 +200,31 @@ fn remove_uploads(unfinished: &OpenFolder) -> io::Result<()> {
     outcome
 }
 
+/// If the write fails, the creator's next call repeats it. Nobody else can, for an empty file does not say whose it is.
 fn create_once(folder: &OpenFolder, name: &str, content: &[u8]) -> io::Result<Vec<u8>> {
-    match File::create_new(folder.entry(name)) {
+    let own = (name.to_owned(), content.to_vec());
+    let created = match File::create_new(folder.entry(name)) {
         Ok(created) => {
-            created.write_all_at(content, 0)?;
-            created.sync_all()?;
-            sync(folder)?;
-            Ok(content.to_vec())
+            UNWRITTEN.lock().insert(own.clone());
+            created
         }
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {
             let mut stored = Vec::new();
             folder.file(name, false)?.take(PIECE).read_to_end(&mut stored)?;
-            Ok(stored)
+            // Other content means that the share has lost the file, and that somebody else has created it again.
+            if !UNWRITTEN.lock().contains(&own) || !content.starts_with(&stored) {
+                return Ok(stored);
+            }
+            folder.file(name, true)?
         }
-        Err(error) => Err(error),
-    }
+        Err(error) => return Err(error),
+    };
+
+    created.write_all_at(content, 0)?;
+    created.sync_all()?;
+    sync(folder)?;
+    UNWRITTEN.lock().remove(&own);
+    Ok(content.to_vec())
 }
 
 fn finish(written: File, from: &Path, into: &OpenFolder, name: &str) -> io::Result<()> {
@@ -244,5 +257,24 @@ fn sync(folder: &OpenFolder) -> io::Result<()> {
             Ok(())
         }
         synced => synced,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_creator_repeats_a_failed_write_and_never_over_other_content() {
+        let disk = tempfile::tempdir().unwrap();
+        let folder = OpenFolder::open(disk.path()).unwrap();
+        for (name, left, expected) in [("a", "", "mine"), ("b", "mi", "mine"), ("c", "theirs", "theirs")] {
+            fs::write(disk.path().join(name), left).unwrap();
+            UNWRITTEN.lock().insert((name.to_owned(), b"mine".to_vec()));
+
+            assert_eq!(create_once(&folder, name, b"theirs").unwrap(), left.as_bytes());
+            assert_eq!(create_once(&folder, name, b"mine").unwrap(), expected.as_bytes());
+            assert_eq!(create_once(&folder, name, b"theirs").unwrap(), expected.as_bytes());
+        }
     }
 }
