@@ -119,6 +119,16 @@ impl Blackouts {
     /// The leadership that began at `since_ns` worked at `at_ns`: a majority acknowledged it, or the only voter ran and
     /// had its link.
     pub fn led(&mut self, since_ns: u64, at_ns: u64, is_only_voter: bool) {
+        self.note_leading(since_ns, at_ns, is_only_voter, 0);
+    }
+
+    /// The same for a leader that plays the tie-breaker's stand-in. A short gap was the time that its claim took.
+    pub fn led_with_stand_in(&mut self, since_ns: u64, at_ns: u64) {
+        self.note_leading(since_ns, at_ns, false, self.timing.blackout_min_ms());
+    }
+
+    /// A gap of up to `excused_ms` within the leadership begins no grace.
+    fn note_leading(&mut self, since_ns: u64, at_ns: u64, is_only_voter: bool, excused_ms: u64) {
         if self.term.is_some_and(|term| term.since_ns > since_ns) {
             return;
         }
@@ -126,7 +136,7 @@ impl Blackouts {
         let outage = self.note_contact(at_ns.max(since_ns), true);
 
         if let Some(term) = self.term.as_mut().filter(|term| term.since_ns == since_ns) {
-            if let Some(outage) = outage {
+            if let Some(outage) = outage.filter(|it| it.length_ms() > excused_ms) {
                 term.begin_grace(outage);
             }
             return;
@@ -289,6 +299,16 @@ mod tests {
         let mut elected = Blackouts::new(Timing::default());
         elected.followed(0);
         assert_eq!(grace_after_election_ms(elected, &leader_since_0(), 1_200), 5_000);
+    }
+
+    #[test]
+    fn the_time_of_a_claim_is_no_blackout_but_a_switch_that_restarts_is() {
+        let limit_ms = Timing::default().blackout_min_ms();
+        for (gap_ms, expected_ms) in [(1_200, 0), (limit_ms, 0), (limit_ms + 50, 5_000), (20_000, 20_000)] {
+            let mut leader = leader_since_0();
+            leader.led_with_stand_in(0, gap_ms * MS);
+            assert_eq!(grace_left_ms(&mut leader, 0, gap_ms, false), expected_ms, "{gap_ms}");
+        }
     }
 
     #[test]

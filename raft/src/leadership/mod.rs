@@ -14,7 +14,7 @@ pub(crate) mod stand_in;
 pub(crate) mod tie;
 
 use crate::leadership::last_append::{LastAppend, LeaderTerm};
-use crate::leadership::stand_in::is_stand_in;
+use crate::leadership::stand_in::{StandIn, is_stand_in};
 use crate::type_config::{C, Raft, elapsed};
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::{RaftMetrics, ServerState};
@@ -106,6 +106,7 @@ pub(crate) fn follow(
     handed: Arc<AtomicU64>,
     taken: Arc<LastAppend>,
     blackouts: Arc<Mutex<Blackouts>>,
+    stand_in: StandIn,
     stop: CancellationToken,
 ) -> watch::Receiver<Leadership> {
     let mut metrics = raft.metrics();
@@ -118,7 +119,11 @@ pub(crate) fn follow(
             let now = derive_leadership(&metrics.borrow_watched(), &before, handed.load(Relaxed));
             let led_ns = led_at_ns(&metrics.borrow_watched(), &before, &now);
             if let Some(at_ns) = led_ns {
-                blackouts.lock().led(now.since_boottime_ns, at_ns, now.is_only_voter());
+                if now.voters.iter().any(|voter| stand_in.is_played(*voter)) {
+                    blackouts.lock().led_with_stand_in(now.since_boottime_ns, at_ns);
+                } else {
+                    blackouts.lock().led(now.since_boottime_ns, at_ns, now.is_only_voter());
+                }
             }
             // This member took part in its own rounds. Recorded before any caller sees that it no longer leads.
             if before.is_me && !(now.is_me && now.term == before.term) {

@@ -4,7 +4,8 @@
 //! returns, and is sent nothing of the log before (`awaited_members`). The same question reveals a member that has led the
 //! home meanwhile (`split_home`).
 //!
-//! One of several voters asks once, at its start, and then votes for nobody who lacks what another member has committed.
+//! One of several voters asks once, at its start, and then votes for nobody who lacks what another member has committed,
+//! not even for itself.
 
 use crate::leadership::split_home;
 use crate::node::{Node, decode, encode};
@@ -16,7 +17,6 @@ use openraft::async_runtime::watch::WatchReceiver;
 use openraft::raft::VoteRequest;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 use thermidor_host::slowness;
 use thermidor_host::ticks::tick;
@@ -96,7 +96,7 @@ pub(crate) async fn learn_committed(node: Node) {
     let asking = others.map(|id| async move {
         // The log of one that leads alone may be long although its disk is the older one.
         if let Some(Answer::Has(Applied { index, alone_from: None, .. })) = ask(node, id).await {
-            node.0.committed_elsewhere.fetch_max(index, Ordering::Relaxed);
+            node.0.committed_elsewhere.send_modify(|known| *known = index.max(*known));
         }
     });
     futures::future::join_all(asking).await;
@@ -106,10 +106,34 @@ pub(crate) async fn learn_committed(node: Node) {
 /// costs no other home an election.
 pub(crate) fn ensure_has_committed(node: &Node, candidate: &VoteRequest<C>) -> Result<(), RequestError> {
     let index = candidate.last_log_id.map_or(0, |id| id.index);
-    if index < node.0.committed_elsewhere.load(Ordering::Relaxed) {
+    if index < *node.0.committed_elsewhere.borrow() {
         return Err(RequestError::Failed("the candidate lacks an entry that the home has committed".into()));
     }
     Ok(())
+}
+
+/// Whether this member lacks an entry that another has committed.
+pub(crate) fn is_behind(node: &Node) -> bool {
+    let index = node.raft().metrics().borrow_watched().last_log_index.unwrap_or(0);
+    index < *node.0.committed_elsewhere.borrow()
+}
+
+/// Lets this member stand for election, except while it is behind. Unless a disk was rolled back, every majority has a
+/// voter that is not. Runs until consensus stops.
+pub(crate) async fn stand_unless_behind(node: Node) {
+    let mut committed = node.0.committed_elsewhere.subscribe();
+    let mut metrics = node.raft().metrics();
+    loop {
+        let must_wait = is_behind(&node);
+        node.raft().runtime_config().elect(!must_wait);
+        let goes_on = tokio::select! {
+            changed = committed.changed() => changed.is_ok(),
+            changed = metrics.changed(), if must_wait => changed.is_ok(),
+        };
+        if !goes_on {
+            return;
+        }
+    }
 }
 
 /// Returns once this member may stand for election.

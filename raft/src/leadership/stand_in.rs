@@ -3,7 +3,7 @@
 //! The stand-in stores nothing: its vote and its log are those on its player's disk. No other member ever reaches it.
 
 use crate::codec;
-use crate::leadership::split_home;
+use crate::leadership::{rolled_back_disk, split_home};
 use crate::node::Node;
 use crate::storage::disk_reserve::Reserve;
 use crate::type_config::C;
@@ -13,7 +13,6 @@ use parking_lot::Mutex;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use thermidor_host::durable_file;
 use thermidor_model::NodeId;
 use thermidor_model::tie_breaker::round_of;
@@ -116,7 +115,7 @@ pub(crate) async fn play(node: Node) {
     if split_home::has_stopped(&node) {
         return;
     }
-    let committed_elsewhere = node.0.committed_elsewhere.load(Ordering::Relaxed);
+    let committed_elsewhere = *node.0.committed_elsewhere.borrow();
     let mut leadership = node.leadership();
     let mut progress = node.raft().watch_log_progress();
     let mut won = node.0.stand_in.won.subscribe();
@@ -140,7 +139,7 @@ pub(crate) async fn play(node: Node) {
 /// Saves the wait for a timer. openraft ignores whichever of the two does not fit this member's role. Returns false if
 /// consensus has stopped.
 async fn use_win(node: &Node) -> bool {
-    if !node.plays_stand_in() {
+    if !node.plays_stand_in() || rolled_back_disk::is_behind(node) {
         return true;
     }
     // The answer ends a silence that `check_quorum` has begun.

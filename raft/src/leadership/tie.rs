@@ -8,7 +8,6 @@ use openraft::ServerState;
 use openraft::async_runtime::watch::WatchReceiver;
 use std::collections::BTreeSet;
 use std::io;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 use thermidor_host::threads;
 use thermidor_model::NodeId;
@@ -35,7 +34,7 @@ impl Node {
         let (round, partner) = round_and_partner(sets, self.id())?;
 
         let has_stopped = metrics.running_state.is_err() || split_home::has_stopped(self);
-        let committed_elsewhere = self.0.committed_elsewhere.load(Ordering::Relaxed);
+        let committed_elsewhere = *self.0.committed_elsewhere.borrow();
         if has_stopped || metrics.last_log_index.unwrap_or(0) < committed_elsewhere {
             return None;
         }

@@ -119,7 +119,7 @@ pub(crate) struct Inner {
     /// See [`crate::leadership::split_home`].
     pub(crate) has_split: AtomicBool,
     /// The highest index that another member had committed when this one started.
-    pub(crate) committed_elsewhere: AtomicU64,
+    pub(crate) committed_elsewhere: watch::Sender<u64>,
     pub(crate) machine: StateMachine,
     /// False during a trial of this version.
     pub(crate) has_begun: watch::Sender<bool>,

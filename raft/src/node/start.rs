@@ -140,6 +140,7 @@ impl Node {
                 handed.clone(),
                 taken.clone(),
                 blackouts.clone(),
+                stand_in.clone(),
                 stop.clone(),
             ),
             handed,
@@ -149,7 +150,7 @@ impl Node {
             member_status: watch::Sender::new(belongs),
             reverted: watch::Sender::new(has_split.then(|| split_home::WARNING.into())),
             has_split: has_split.into(),
-            committed_elsewhere: AtomicU64::new(0),
+            committed_elsewhere: watch::Sender::new(0),
             machine,
             outdated_callers: Mutex::default(),
             has_begun: watch::Sender::new(has_begun),
@@ -204,7 +205,7 @@ impl Node {
         node.spawn(async move {
             tokio::time::sleep_until(electing.0.votes_from).await;
             rolled_back_disk::wait_until_electable(&electing).await;
-            electing.raft().runtime_config().elect(true);
+            electing.spawn(rolled_back_disk::stand_unless_behind(electing.clone()));
             electing.spawn(only_voter::take_over(electing.raft().clone()));
             electing.spawn(rolled_back_disk::watch_voter(electing.clone()));
             rolled_back_disk::follow(electing).await;

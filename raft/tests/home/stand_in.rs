@@ -237,6 +237,46 @@ async fn a_member_that_knows_its_disk_was_put_back_has_no_tie_and_no_use_for_a_w
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_member_that_knows_it_is_behind_stands_for_election_only_once_its_log_has_grown() {
+    let [mut first, mut second] = armed_pair(timing(), None).await;
+    let [first_old, first_new, second_old] = ["a", "b", "c"].map(|name| first.dir.path().join(name));
+    first.node.shutdown().await;
+    second.node.shutdown().await;
+    copy(&first.data(), &first_old);
+    copy(&second.data(), &second_old);
+    switch_on(&mut first).await;
+    switch_on(&mut second).await;
+    for text in ["acknowledged", "the last"] {
+        write(&[&first.node, &second.node], text).await;
+    }
+    first.node.shutdown().await;
+    second.node.shutdown().await;
+    copy(&first.data(), &first_new);
+
+    put_back(&second_old, &second.data());
+    switch_on(&mut first).await;
+    switch_on(&mut second).await;
+    let is_armed = || second.node.leadership().borrow().voters == armed(1);
+    eventually("it has asked its partner", || is_armed() && second.node.tie().is_none()).await;
+    first.node.shutdown().await;
+
+    // With its old disk the partner would vote for it.
+    put_back(&first_old, &first.data());
+    switch_on(&mut first).await;
+    sleep(Duration::from_millis(2 * timing().election_max_ms)).await;
+    assert_is_stuck(&second.node).await;
+    first.node.shutdown().await;
+
+    put_back(&first_new, &first.data());
+    switch_on(&mut first).await;
+    eventually("it has caught up", || has(&second.node, "the last")).await;
+    first.node.shutdown().await;
+    win_when_partner_is_missed(&second.node, 1).await;
+    write(&[&second.node], "alone").await;
+    second.node.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_stand_in_and_the_loser_commit_nothing_that_the_winner_has_not_flushed() {
     let [first, second] = armed_pair(timing(), None).await;
     first.node.shutdown().await;
