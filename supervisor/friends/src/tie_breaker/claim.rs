@@ -127,7 +127,7 @@ pub(super) fn partner_of(round: &Round, me: NodeId) -> NodeId {
 /// Claims the armed round for a radiator whose daemon is stopped. After a win its next start is an ordinary failover,
 /// so the home needs no `rescue`.
 pub async fn claim_without_daemon(paths: &Paths, listen: SocketAddr) -> Result<LastClaim> {
-    let Some(note) = notes::read(paths)? else { return Ok(LastClaim::NotPossible) };
+    let Some(note) = notes::read(paths)?.current else { return Ok(LastClaim::NotPossible) };
     let data = paths.data.clone();
     let options =
         StartOptions { data, listen, advertise: None, handlers: BTreeMap::new(), snapshot_every: None };

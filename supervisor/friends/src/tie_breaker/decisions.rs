@@ -4,6 +4,9 @@ use std::time::Duration;
 use thermidor_model::NodeId;
 use thermidor_model::tie_breaker::{Round, TieReport};
 
+/// After a power cut both radiators start together, and need this long to elect a leader. A claim would spend the round.
+const FIRST_CLAIM_DELAY: Duration = Duration::from_secs(2);
+
 /// What the radiator knows of the home.
 #[derive(Debug, Clone)]
 pub struct Situation {
@@ -16,6 +19,8 @@ pub struct Situation {
     pub tie: Option<(u64, Duration)>,
     /// After this silence the partner is missed.
     pub silence_max: Duration,
+    /// Since the daemon's start.
+    pub uptime: Duration,
 }
 
 /// What the radiator has found out at the place. Numbers are those of rounds.
@@ -58,13 +63,14 @@ impl Situation {
         self.round.as_ref().filter(|round| [round.preferred, round.other].contains(&self.me))
     }
 
-    pub fn chore(&self, found: &Findings) -> Option<(&Round, Chore)> {
+    /// `is_noted`: the radiator has worked on the open round before, perhaps before a restart.
+    pub fn chore(&self, found: &Findings, is_noted: bool) -> Option<(&Round, Chore)> {
         let round = self.own_round().filter(|round| found.spent != Some(round.number))?;
         let chore = if found.ready == Some(round.number) {
             Chore::Check
         } else if round.preferred == self.me && self.is_unarmed {
-            // Later, a missing file may mean that the partner's claim is missing too.
-            Chore::Prepare
+            // Once armed or prepared, a missing file may mean that the partner's claim is missing too.
+            if is_noted { Chore::Check } else { Chore::Prepare }
         } else {
             Chore::Await
         };
@@ -76,11 +82,9 @@ impl Situation {
         let undecided = self.own_round().filter(|round| found.decided != Some(round.number));
         match (undecided, self.tie) {
             (Some(round), Some((number, silent))) if number == round.number && self.may_claim => {
-                if silent >= self.silence_max {
-                    Watch::Claim(round)
-                } else {
-                    Watch::Wait(self.silence_max - silent)
-                }
+                let start_left = FIRST_CLAIM_DELAY.saturating_sub(self.uptime);
+                let left = self.silence_max.saturating_sub(silent).max(start_left);
+                if left.is_zero() { Watch::Claim(round) } else { Watch::Wait(left) }
             }
             _ => Watch::Wait(self.silence_max / 4),
         }
@@ -116,7 +120,7 @@ mod tests {
         Round { number: 7, nonce: 1, preferred: 1, other: 2, place }
     }
 
-    /// The preferred radiator has just started in an armed home, and misses its partner.
+    /// The preferred radiator has started a moment ago in an armed home, and misses its partner.
     fn changed(change: Change) -> (Situation, Findings) {
         let mut situation = Situation {
             me: 1,
@@ -125,6 +129,7 @@ mod tests {
             may_claim: true,
             tie: Some((7, ms(300))),
             silence_max: ms(300),
+            uptime: FIRST_CLAIM_DELAY,
         };
         let mut found = Findings::default();
         change(&mut situation, &mut found);
@@ -136,7 +141,7 @@ mod tests {
         let round = round();
         let claim = || Watch::Claim(&round);
         let idle = || Watch::Wait(ms(75));
-        let cases: [(&str, Change, Watch<'_>); 10] = [
+        let cases: [(&str, Change, Watch<'_>); 11] = [
             ("it has started alone", |_, _| {}, claim()),
             ("it is the other one", |it, _| it.me = 2, claim()),
             (
@@ -147,6 +152,7 @@ mod tests {
             ("its claim is undecided", |_, found| found.spent = Some(7), claim()),
             ("it has won an earlier round", |_, found| found.decided = Some(6), claim()),
             ("the partner was just heard", |it, _| it.tie = Some((7, ms(40))), Watch::Wait(ms(260))),
+            ("the partner may be starting too", |it, _| it.uptime = ms(300), Watch::Wait(ms(1700))),
             ("it lacks the data", |it, _| it.may_claim = false, idle()),
             ("it has won or lost", |_, found| found.decided = Some(7), idle()),
             ("a win would give no majority", |it, _| it.tie = None, idle()),
@@ -171,8 +177,14 @@ mod tests {
         ];
         for (case, change, expected) in cases {
             let (situation, found) = changed(change);
-            assert_eq!(situation.chore(&found).map(|(_, chore)| chore), expected, "{case}");
+            assert_eq!(situation.chore(&found, false).map(|(_, chore)| chore), expected, "{case}");
         }
+    }
+
+    #[test]
+    fn a_round_is_not_prepared_again_after_a_restart() {
+        let (situation, found) = changed(|it, _| it.is_unarmed = true);
+        assert_eq!(situation.chore(&found, true), Some((&round(), Chore::Check)));
     }
 
     #[test]

@@ -13,15 +13,17 @@ pub use place_test::TestCall;
 
 use ballots::Ballots;
 use decisions::{Findings, Situation};
+use notes::Notes;
 use parking_lot::Mutex;
 use std::sync::Arc;
+use std::time::Instant;
 use thermidor_host::paths::Paths;
 use thermidor_model::tie_breaker::round_of;
 use thermidor_model::timing::Timing;
 use thermidor_radiator::leader::Leader;
 use thermidor_radiator::observed::SharedObserved;
 use thermidor_raft::{Leadership, Node};
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 use tracing::warn;
 
 /// Cheap to clone.
@@ -36,26 +38,40 @@ pub struct TieBreaker {
     /// The number of the last round that this daemon has won.
     won: watch::Sender<Option<u64>>,
     passed_test: Arc<Mutex<place_test::PassedTest>>,
+    /// Has the declared place probed at once.
+    probe_now: Arc<Notify>,
+    started: Instant,
 }
 
 impl TieBreaker {
     pub fn new(node: Node, leader: Leader, paths: Paths, shared: SharedObserved) -> Self {
         let ballots = Ballots::new(node.clone());
         let won = watch::Sender::new(None);
-        Self { node, leader, paths, shared, ballots, found: Arc::default(), won, passed_test: Arc::default() }
+        Self {
+            node,
+            leader,
+            paths,
+            shared,
+            ballots,
+            found: Arc::default(),
+            won,
+            passed_test: Arc::default(),
+            probe_now: Arc::default(),
+            started: Instant::now(),
+        }
     }
 
     /// Runs for as long as the daemon lives. Without a tie-breaker it has no timer.
     pub async fn run(self) {
-        let note = notes::read(&self.paths).unwrap_or_else(|e| {
+        let notes = notes::read(&self.paths).unwrap_or_else(|e| {
             warn!("the tie-breaker's place has to be looked up again: {e:#}");
-            None
+            Notes::default()
         });
-        if let Some(note) = &note {
+        if let Some(note) = &notes.current {
             self.ballots.remember(&note.round.place, &note.addresses);
             self.found.lock().spent = note.is_won.then_some(note.round.number);
         }
-        tokio::join!(self.keep_up(note), self.watch_partner(), self.tell_takeovers());
+        tokio::join!(self.keep_up(notes), self.watch_partner(), self.tell_takeovers());
     }
 
     fn situation(&self) -> Situation {
@@ -70,6 +86,7 @@ impl TieBreaker {
             may_claim: state.may_claim(me),
             tie: tie.map(|tie| (tie.round, tie.partner_silent)),
             silence_max: Timing::ms(state.timing.election_max_ms),
+            uptime: self.started.elapsed(),
         }
     }
 

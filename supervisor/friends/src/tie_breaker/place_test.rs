@@ -114,7 +114,13 @@ impl TieBreaker {
         let ballot = self.ballots.with_password(&place, password.as_deref()).await?;
         let began = Instant::now();
         match step {
-            Step::Probe => self.ballots.probe(&ballot).await?,
+            Step::Probe => {
+                self.ballots.probe(&ballot).await?;
+                // It may just have been repaired, and the person waits for it to be armed.
+                if self.node.state().borrow().tie_place().as_ref() == Some(&place) {
+                    self.probe_now.notify_one();
+                }
+            }
             Step::Prepare(round) => ballot.prepare(&round).await?,
             Step::ExpectReady(round) => {
                 while ballot.inspect(&round).await? != RoundState::Ready {

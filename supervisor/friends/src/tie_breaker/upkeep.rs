@@ -1,9 +1,9 @@
-//! The work at the place while nobody is missed: probes, a round's preparation, and what is left of the last round.
+//! The work at the place while nobody is missed: probes, a round's preparation, and what is left of earlier rounds.
 
 use super::TieBreaker;
 use super::claim::partner_of;
 use super::decisions::{Chore, Probe};
-use super::notes::{self, RoundNote};
+use super::notes::{self, Notes};
 use anyhow::Result;
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,7 +23,7 @@ const PROBE_RETRY_DELAY: Duration = Duration::from_secs(10);
 const RENEWAL_INTERVAL: Duration = Duration::from_secs(60);
 
 impl TieBreaker {
-    pub(super) async fn keep_up(&self, mut note: Option<RoundNote>) {
+    pub(super) async fn keep_up(&self, mut notes: Notes) {
         let mut states = self.node.state();
         let mut wins = self.won.subscribe();
         let mut probed: Option<TiePlace> = None;
@@ -38,13 +38,13 @@ impl TieBreaker {
             }
 
             // First, because a probe may take long and a win must not be forgotten.
-            if let Err(e) = self.follow_round(&state, &mut note).await {
+            if let Err(e) = self.follow_round(&state, &mut notes).await {
                 warn!("can't look after the tie-breaker's last round: {e:#}");
             }
-            let mut due = note.as_ref().map(|_| within(RENEWAL_INTERVAL));
+            let mut due = notes.current.as_ref().map(|_| within(RENEWAL_INTERVAL));
 
             if let Some(place) = &place {
-                match self.visit(place, &mut probe_due, &mut note).await {
+                match self.visit(place, &mut probe_due, &mut notes).await {
                     Ok(next) => due = Some(due.map_or(next, |due| due.min(next))),
                     Err(e) => {
                         self.record_failure(format!("{e:#}"));
@@ -62,18 +62,14 @@ impl TieBreaker {
             tokio::select! {
                 changed = states.wait_for(differs) => if changed.is_err() { return },
                 _ = wins.changed() => {}
+                () = self.probe_now.notified() => probe_due = Instant::now(),
                 () = sleep_until_if_set(due) => {}
             }
         }
     }
 
     /// Probes the place if that is due, and does what the open round needs. Returns when to come again.
-    async fn visit(
-        &self,
-        place: &TiePlace,
-        probe_due: &mut Instant,
-        note: &mut Option<RoundNote>,
-    ) -> Result<Instant> {
+    async fn visit(&self, place: &TiePlace, probe_due: &mut Instant, notes: &mut Notes) -> Result<Instant> {
         let is_probe_due = *probe_due <= Instant::now();
         if !is_probe_due && self.found.lock().probe != Some(Probe::Passed) {
             return Ok(*probe_due);
@@ -83,16 +79,19 @@ impl TieBreaker {
             self.ballots.probe(&ballot).await?;
             self.ballots.remember(place, &ballot.addresses());
             *probe_due = within(ballot.probe_interval());
+            // Before a round is prepared, which needs room in a vault.
+            if let Err(e) = self.forget_finished(place, notes).await {
+                warn!("can't delete the files of the tie-breaker's earlier rounds yet: {e:#}");
+            }
         }
 
         let situation = self.situation();
-        let chore = situation.chore(&self.found.lock()).filter(|(round, _)| round.place == *place);
+        let is_noted = situation.round.as_ref().is_some_and(|round| notes.has(round));
+        let chore = situation.chore(&self.found.lock(), is_noted).filter(|(round, _)| round.place == *place);
         let mut next = *probe_due;
         if let Some((round, chore)) = chore {
             // Before the round is reported as ready, so that this radiator can claim it after a power cut.
-            let is_won = note.as_ref().is_some_and(|it| it.round == *round && it.is_won);
-            let addresses = ballot.addresses();
-            self.note(note, Some(RoundNote { round: round.clone(), is_won, addresses })).await?;
+            self.note(notes, |it| it.enter(round, ballot.addresses())).await?;
 
             let mut seen = ballot.inspect(round).await?;
             if chore == Chore::Prepare && matches!(seen, RoundState::Missing) {
@@ -123,23 +122,35 @@ impl TieBreaker {
 
     /// Renews a won claim for as long as the loser may not know of it, because the place may be put back to an older
     /// state. Then it deletes the round's files.
-    async fn follow_round(&self, state: &State, note: &mut Option<RoundNote>) -> Result<()> {
-        let Some(mut last) = note.clone() else { return Ok(()) };
+    async fn follow_round(&self, state: &State, notes: &mut Notes) -> Result<()> {
+        let Some(mut last) = notes.current.clone() else { return Ok(()) };
         let number = last.round.number;
         last.is_won |= *self.won.borrow() == Some(number)
             || self.node.tie().is_some_and(|tie| tie.round == number && tie.is_won);
-        self.note(note, Some(last.clone())).await?;
+        self.note(notes, |it| it.current = Some(last.clone())).await?;
 
         let is_over = match &state.tie_round {
             Some(open) => *open != last.round,
             None => self.situation().is_unarmed && !(last.is_won && self.misses(state, &last.round).await),
         };
         if is_over {
-            self.note(note, None).await?;
-            self.ballots.at(&last.round.place).await?.forget(&last.round, self.node.id()).await?;
+            self.note(notes, Notes::finish).await?;
             info!(round = number, "a round of the tie-breaker is over");
+            self.forget_finished(&last.round.place, notes).await?;
         } else if last.is_won {
             self.ballots.at(&last.round.place).await?.renew(&last.round, self.node.id()).await?;
+        }
+        Ok(())
+    }
+
+    /// Deletes the files of the finished rounds at that place. The newest comes first, because it may still be armed there.
+    async fn forget_finished(&self, place: &TiePlace, notes: &mut Notes) -> Result<()> {
+        let finished = notes.finished.clone();
+        for round in finished.iter().rev() {
+            if round.place == *place {
+                self.ballots.at(place).await?.forget(round, self.node.id()).await?;
+                self.note(notes, |it| it.finished.retain(|other| other != round)).await?;
+            }
         }
         Ok(())
     }
@@ -151,10 +162,12 @@ impl TieBreaker {
             && self.leader.ask_view().await.is_none_or(|view| !view.reports.contains_key(&partner))
     }
 
-    async fn note(&self, note: &mut Option<RoundNote>, new: Option<RoundNote>) -> Result<()> {
-        if *note != new {
-            notes::write(&self.paths, new.as_ref()).await?;
-            *note = new;
+    async fn note(&self, notes: &mut Notes, change: impl FnOnce(&mut Notes)) -> Result<()> {
+        let mut new = notes.clone();
+        change(&mut new);
+        if *notes != new {
+            notes::write(&self.paths, &new).await?;
+            *notes = new;
         }
         Ok(())
     }
@@ -164,5 +177,36 @@ async fn sleep_until_if_set(due: Option<Instant>) {
     match due {
         Some(due) => tokio::time::sleep_until(due).await,
         None => std::future::pending().await,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::recovery_kit::ensure_kit;
+    use thermidor_model::name::HomeName;
+    use thermidor_radiator::leader::Leader;
+    use thermidor_radiator::observed::SharedObserved;
+    use thermidor_testing::small_home::SmallHome;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn a_finished_round_is_noted_until_its_place_has_forgotten_it() {
+        let home = SmallHome::new().await;
+        let me = home.node.id();
+        home.node.state().wait_for(|state| state.is_radiator(me)).await.unwrap();
+        let leader = Leader::new(home.node.clone());
+        let tie_breaker =
+            TieBreaker::new(home.node.clone(), leader, home.paths.clone(), SharedObserved::default());
+        let place = TiePlace::Friend(HomeName::new("alpes").unwrap());
+        let round = Round { number: 1, nonce: 1, preferred: me, other: me + 1, place: place.clone() };
+        let mut kept = Notes::default();
+        tie_breaker.note(&mut kept, |it| it.finished.push(round.clone())).await.unwrap();
+
+        assert!(tie_breaker.forget_finished(&place, &mut kept).await.is_err(), "there is no such friend yet");
+        assert!(notes::read(&home.paths).unwrap().has(&round));
+
+        let _vault = home.pair("alpes", &ensure_kit(&home.node).await.unwrap()).await;
+        tie_breaker.forget_finished(&place, &mut kept).await.unwrap();
+        assert_eq!(notes::read(&home.paths).unwrap(), Notes::default());
     }
 }
