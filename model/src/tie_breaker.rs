@@ -26,7 +26,7 @@ pub fn round_of(voter: NodeId) -> Option<u64> {
 #[serde(rename_all = "kebab-case")]
 pub enum TiePlace {
     Friend(HomeName),
-    Own { name: HomeName, spec: BackupPlaceSpec },
+    Own { name: HomeName, spec: Box<BackupPlaceSpec> },
 }
 
 impl TiePlace {
@@ -123,7 +123,7 @@ impl State {
     pub fn tie_place(&self) -> Option<TiePlace> {
         let name = self.spec()?.tie_breaker.as_ref()?;
         match self.backup_place(name) {
-            Some(spec) => Some(TiePlace::Own { name: name.clone(), spec: spec.clone() }),
+            Some(spec) => Some(TiePlace::Own { name: name.clone(), spec: spec.clone().into() }),
             None => self.why_not_lending(name).is_none().then(|| TiePlace::Friend(name.clone())),
         }
     }

@@ -363,7 +363,7 @@ pub fn main(
         CliCommand::Page(args) => every_day::page::main(paths, args),
         CliCommand::PageDeed => every_day::page_deed::main(paths, |words| {
             let parsed = Cli::try_parse_from(words).map_err(every_day::page_deed::wrong_usage)?;
-            main(Cli { data: cli.data, ..parsed }, run_process, commit)
+            main(Cli { data: cli.data, ..parsed }, run_process, claim, commit)
         }),
         CliCommand::Explain { service, output } => every_day::show::explain(paths, service, output.format),
         CliCommand::Radiator(RadiatorCommand::Ls(output)) => {

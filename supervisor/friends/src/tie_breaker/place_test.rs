@@ -146,7 +146,7 @@ impl TieBreaker {
 fn named_place(home: &HomeSpec) -> Option<TiePlace> {
     let name = home.tie_breaker.clone()?;
     Some(match home.backup_places.get(&name) {
-        Some(spec) => TiePlace::Own { name, spec: spec.clone() },
+        Some(spec) => TiePlace::Own { name, spec: spec.clone().into() },
         None => TiePlace::Friend(name),
     })
 }

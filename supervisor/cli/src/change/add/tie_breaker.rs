@@ -86,7 +86,7 @@ fn offers(spec: &HomeSpec, state: &State) -> Vec<Offer> {
                 ("can't serve: after a power cut, an SFTP server may have forgotten who has won", false)
             }
         };
-        let place = TiePlace::Own { name: name.clone(), spec: place.clone() };
+        let place = TiePlace::Own { name: name.clone(), spec: place.clone().into() };
         Offer { name: name.clone(), place, remark: remark.to_owned(), may_serve }
     });
     let friends = state.friends.keys().map(|name| {
