@@ -283,9 +283,9 @@ fn a_failover_sets_the_files_aside(home: &Home) -> Result<()> {
     let problem = problem_with(home, "diary no longer has /app/data/db")?;
     move_app(home, "diary", "salon")?;
     in_web(home, "diary", "test ! -e /app/data/db")?;
-    let (_, rest) = problem.split_once("see ").context("it names no file")?;
-    let file = rest.split(' ').next().context("it names no file")?;
-    home.run_on("salon", &["cp", "--archive", file, "diary/web:/data/db"])?;
+    let (_, rest) = problem.split_once("see ").context("it names no folder")?;
+    let file = format!("{}/db", rest.split(' ').next().context("it names no folder")?);
+    home.run_on("salon", &["cp", "--archive", &file, "diary/web:/data/db"])?;
     assert_eq!(in_web(home, "diary", &READ_ROW.replace("/app/data/db", "/data/db"))?, "42");
 
     salon.run("sh", &["-c", quoted(&problem, "rm -r")?])?;

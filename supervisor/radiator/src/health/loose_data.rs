@@ -85,7 +85,8 @@ pub(crate) fn problems(observed: &Observed, state: &State, node: NodeId) -> Vec<
 fn in_layer(service: &ServiceName, radiator: &str, data: &LooseData, has_others: bool) -> Problem {
     let (file, of_part) =
         (&data.file, data.part.as_ref().map(|part| format!(" of {part}")).unwrap_or_default());
-    let text = format!("{service} stays on {radiator}: {file}{of_part} is in no volume and no backup");
+    let rest = data.folder.as_ref().map(|folder| format!(", like all else in {folder}")).unwrap_or_default();
+    let text = format!("{service} stays on {radiator}: {file}{of_part} is in no volume and no backup{rest}");
     // An apply replaces the container, with the data of all the other places.
     let apply = if has_others { "apply, together with the lines for its other data" } else { "apply" };
 
@@ -119,18 +120,26 @@ fn in_layer(service: &ServiceName, radiator: &str, data: &LooseData, has_others:
 
 fn left_behind(aside: &SetAside, radiator: &str) -> Option<Problem> {
     let (service, file) = (&aside.service, aside.data.first()?);
-    let more = if aside.data.len() > 1 { " and other files" } else { "" };
+    // These are only examples, so the files beside them may matter as much.
+    let has_all = |folder: &&Path| aside.data.iter().all(|it| Path::new(it).starts_with(folder));
+    let common =
+        Path::new(file).ancestors().skip(1).find(has_all).unwrap_or(Path::new("/")).to_string_lossy();
+    let copies = aside.path_of(&common);
     let text = format!(
-        "{service} no longer has {file}{more}, which a former container kept in no volume: see {} on {radiator}",
-        aside.path_of(file).display()
+        "{service} no longer has {file} and all else that a former container kept in {common} in no volume: see {} on \
+         {radiator}",
+        copies.display()
     );
+
+    let word = |path: &Path| shell_word(&path.to_string_lossy()).to_string();
     let copy = match &aside.part {
-        Some(part) => format!("`thermidor cp --archive FILE {service}/{part}:PATH`"),
-        None => format!("`thermidor exec {service}`"),
+        Some(part) => format!("thermidor cp --archive {} {service}/{part}:FOLDER", word(&copies.join("."))),
+        None => format!("tar -cC {} . | thermidor exec -T {service} -- tar -xC FOLDER", word(&copies)),
     };
     let hint = format!(
-        "give {service} a volume for what it needs, and copy that with {copy}. Then run `rm -r {}` on {radiator}",
-        shell_word(&aside.folder.to_string_lossy())
+        "give {service} a volume for these files, and copy them into it on {radiator} with `{copy}`. Look through all of \
+         {0} for other files that you need, and only then run `rm -r {0}` there",
+        word(&aside.folder)
     );
     Some(Problem::new(ProblemCode::FilesKept, text).about(service).advise(". ", hint).without_command())
 }
@@ -245,7 +254,23 @@ mod tests {
         assert!(problems(&observed, &state, 1).is_empty());
 
         let problem = problems(&observed, &serving_home(3, 2), 1).remove(0);
-        assert!(problem.text.contains("/data/set-aside/mail/web-1/files/db on "), "{problem:?}");
+        assert!(problem.text.contains("/data/set-aside/mail/web-1/files"), "{problem:?}");
         assert!(problem.hint.unwrap().contains("`rm -r /data/set-aside/mail/web-1`"));
+    }
+
+    #[test]
+    fn the_command_copies_the_folder_that_has_all_the_data() {
+        let folder = "/data/set-aside/mail/web-1/files/opt/notes";
+        for (part, command) in [
+            (Some("web"), format!("`thermidor cp --archive {folder}/. mail/web:FOLDER`")),
+            (None, format!("`tar -cC {folder} . | thermidor exec -T mail -- tar -xC FOLDER`")),
+        ] {
+            let mut aside = set_aside();
+            aside.part = part.map(String::from);
+            aside.data = ["/opt/notes/db/rows", "/opt/notes/uploads/a.jpg"].map(String::from).into();
+            let problem = left_behind(&aside, "salon").unwrap();
+            assert!(problem.text.contains(&format!("see {folder} on salon")), "{problem:?}");
+            assert!(problem.hint.as_ref().unwrap().contains(&command), "{problem:?}");
+        }
     }
 }
