@@ -222,7 +222,8 @@ async fn execute(context: &Context, request: Request) -> Result<EncodedAnswer, C
             reply.with_warnings(leader.request_move(service, &radiator).await?)
         }
         Request::LeftByMove { service, radiator, reply } => reply.with(
-            thermidor_radiator::health::loose_data::left_by_move(leader, &state, &service, &radiator).await,
+            thermidor_radiator::health::loose_data::left_by_move(node, leader, &state, &service, &radiator)
+                .await,
         ),
         Request::RepeatJobs { app, jobs, reply } => reply
             .with(propose(Command::RepeatJobs { app, jobs: jobs.into_iter().collect(), due: true }).await?),

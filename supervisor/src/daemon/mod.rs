@@ -217,6 +217,7 @@ fn handlers(here: &Arc<OnceLock<Arc<Context>>>) -> BTreeMap<&'static str, Handle
     use thermidor_friends::restores::{ShowPositions, ShowProgress};
     use thermidor_heat::energy::ShowLedger;
     use thermidor_heat::sensor::trial::ShowSensors;
+    use thermidor_radiator::health::loose_data::CheckLayers;
     use thermidor_radiator::leader::ShowView;
     use thermidor_radiator::notify::lent_channels::LendChannels;
     use thermidor_radiator::service_logs::{self, LogRequest};
@@ -238,6 +239,7 @@ fn handlers(here: &Arc<OnceLock<Arc<Context>>>) -> BTreeMap<&'static str, Handle
         .with(|c, from, ask| async move { c.upgrades.answer(from, ask).await })
         .with(|c, _, ask| async move { c.build_contexts.answer_read(ask).await })
         .with(|c, from, ask| async move { c.build_contexts.answer_hold(from, ask).await })
+        .with(|c, _, ask: CheckLayers| async move { ask.answer(&c.containers).await })
         .with(|c, _, ask| async move { app_files::answer(&c.containers, ask).await })
         .with(|c, _, ask| async move { unfailing(heater_watch::answer(&c.heat, ask)) })
         .with(|_, _, _: time_zone::ShowMachineZone| async move { unfailing(time_zone::of_machine()) })

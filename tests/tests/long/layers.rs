@@ -223,6 +223,9 @@ fn data_outside_the_volumes_stays_until_it_has_one_and_outlives_a_failover() -> 
 
     std::thread::sleep(SETTLING_TIME);
     in_web(&home, "diary", WRITE_ROW)?;
+    // A move does not wait for the periodic check to find it.
+    let said = home.expect_refusal_on("salon", &["move", "diary", "cave"])?;
+    ensure!(said.contains("/app/data/db"), "{said}");
     in_web(&home, "wiki", &format!("{WRITE_ROW}; echo mine > /etc/app.conf"))?;
     problem_with(&home, "diary stays on salon: /app/data/db of web is in no volume and no backup")?;
     problem_with(&home, "wiki stays on salon: /etc/app.conf")?;

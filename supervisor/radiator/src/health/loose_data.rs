@@ -1,13 +1,46 @@
 //! Data that containers keep outside their volumes: what ties services to this radiator, and what `status` says about it.
 
+use crate::containers::Containers;
 use crate::leader::Leader;
+use crate::member_call::{MemberCall, call};
 use crate::observed::{Observed, ObservedContainer};
+use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
+use std::time::Duration;
+use thermidor_host::error_chain::chain;
 use thermidor_model::layer::LayerTie;
 use thermidor_model::spec::suggest::shell_word;
 use thermidor_model::{NodeId, Problem, ProblemCode, RadiatorName, ServiceName, State};
-use thermidor_services::docker::{ContainerStatus, LooseData, SetAside};
+use thermidor_raft::Node;
+use thermidor_services::docker::{ContainerStatus, EngineError, LooseData, SetAside};
+use tracing::warn;
+
+/// How long a person's move waits for the check of a service's layers. After that the last report counts.
+const CHECK_MAX: Duration = Duration::from_secs(5);
+
+/// Has a radiator look into the layers of a service now, since its periodic check misses the newest files.
+#[derive(Serialize, Deserialize)]
+pub struct CheckLayers(ServiceName);
+
+impl MemberCall for CheckLayers {
+    const NAME: &'static str = "check-layers";
+    type Answer = Option<LayerTie>;
+}
+
+impl CheckLayers {
+    pub async fn answer(self, containers: &Containers) -> Result<Option<LayerTie>, EngineError> {
+        let found = containers.shared.lock().containers.get(&self.0).map(|seen| seen.found.clone());
+        let Some(found) = found else { return Ok(None) };
+        let findings = containers.engine.check_layers(&found).await?;
+
+        let state = containers.node.state().borrow();
+        let mut observed = containers.shared.lock();
+        observed.services.edit(&self.0).layers = Some(findings);
+        containers.shared.report_now.notify_one();
+        Ok(tie(&observed, &state, containers.node.id(), &found))
+    }
+}
 
 /// The services that must not leave this radiator for heat.
 pub(crate) fn ties(observed: &Observed, state: &State, node: NodeId) -> BTreeMap<ServiceName, LayerTie> {
@@ -46,6 +79,7 @@ fn tie(observed: &Observed, state: &State, node: NodeId, found: &ContainerStatus
 
 /// A sentence for the data that a move would leave behind of a service, and of each app that moves with it.
 pub async fn left_by_move(
+    node: &Node,
     leader: &Leader,
     state: &State,
     service: &ServiceName,
@@ -57,14 +91,27 @@ pub async fn left_by_move(
         state.spec().map(|home| home.group_of(service)).unwrap_or_default();
     moving.insert(service);
 
-    let left = |name: &ServiceName| {
-        let from = state.active_radiator(name).or_else(|| Some(state.last_runs.get(name)?.radiator))?;
-        let tie = observed.reports.get(&from)?.layer_ties.get(name)?;
-        (matches!(tie, LayerTie::Data(_)) && state.node(to) != Some(from)).then(|| {
-            format!("{name} {tie}: that stays on {}, and {name} starts without it", state.name_of(from))
-        })
-    };
-    moving.into_iter().filter_map(left).collect()
+    let mut left = Vec::new();
+    for name in moving {
+        let from = state.active_radiator(name).or_else(|| Some(state.last_runs.get(name)?.radiator));
+        let Some(from) = from.filter(|from| state.node(to) != Some(*from)) else { continue };
+        let Some(report) = observed.reports.get(&from) else { continue };
+        if state.declared_service(name).is_none_or(|spec| spec.recipe.is_some()) {
+            continue;
+        }
+
+        let tie = call(node, from, &CheckLayers(name.clone()), CHECK_MAX).await.unwrap_or_else(|e| {
+            warn!(service = %name, "can't check its layers before the move: {}", chain(&e));
+            report.layer_ties.get(name).cloned()
+        });
+        if let Some(tie @ LayerTie::Data(_)) = tie {
+            left.push(format!(
+                "{name} {tie}: that stays on {}, and {name} starts without it",
+                state.name_of(from)
+            ));
+        }
+    }
+    left
 }
 
 /// The warnings about data in the containers that run here, and about data that was set aside here.
