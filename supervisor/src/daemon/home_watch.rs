@@ -100,6 +100,8 @@ struct Solitude {
     off_since_ms: Option<UnixMs>,
     /// The voters that it could not reach.
     missing: BTreeSet<String>,
+    /// For how long the leader had led with a majority when this member reached it again.
+    led_for: Duration,
     is_told: bool,
     tell_at: Instant,
 }
@@ -107,7 +109,14 @@ struct Solitude {
 impl Solitude {
     fn begin(off_since_ms: Option<UnixMs>) -> Self {
         let since = Instant::now();
-        Self { since, off_since_ms, missing: BTreeSet::new(), is_told: false, tell_at: since + ALONE_MAX }
+        Self {
+            since,
+            off_since_ms,
+            missing: BTreeSet::new(),
+            led_for: Duration::ZERO,
+            is_told: false,
+            tell_at: since + ALONE_MAX,
+        }
     }
 
     /// A past one goes on if its all-clear or its power cut is still to be reported.
@@ -151,7 +160,8 @@ pub async fn run(parts: HomeWatch, paths: Paths, tracker: ProblemTracker) {
         };
         *parts.leaderless.lock() = None;
         if let Some(alone) = solitude.take() {
-            past = Some((alone, Instant::now()));
+            let led_for = Duration::from_millis(view.leading_ms);
+            past = Some((Solitude { led_for, ..alone }, Instant::now()));
         }
         if let Some((alone, ended)) = past.take_if(|(_, ended)| ended.elapsed() >= SETTLED)
             && let Some(event) = after_solitude(&state, node.id(), &alone, ended)
@@ -204,13 +214,15 @@ async fn be_alone(parts: &HomeWatch, state: &State, alone: &mut Solitude) {
 }
 
 /// The event about a time without a leader that has ended `SETTLED` ago. No lease is renewed without a majority, so
-/// it was an outage if all services were resumed or started anew at its end. Otherwise only this member was away.
+/// it was an outage if the others had no leader either, and all services were resumed or started anew at its end.
+/// Otherwise only this member was away.
 fn after_solitude(state: &State, me: NodeId, alone: &Solitude, ended: Instant) -> Option<Command> {
     let ended_ms = unix_ms().saturating_sub((ended.elapsed() + SETTLED).as_millis() as u64);
     let restarted_ms = state.services.values().filter(|it| it.active.is_some()).map(|it| it.since_ms).min();
     let off = alone.off_since_ms.zip(restarted_ms).and_then(|times| power_cut(state, me, times));
     let away = off.unwrap_or(ended - alone.since);
-    let was_outage = off.is_some() || (away >= OUTAGE_MIN && have_all_returned(state, ended_ms));
+    let leaderless = away.saturating_sub(alone.led_for);
+    let was_outage = off.is_some() || (leaderless >= OUTAGE_MIN && have_all_returned(state, ended_ms));
     let lasted = rounded_duration(away.as_millis() as u64);
     if !was_outage {
         let name = state.name_of(me);
@@ -229,7 +241,9 @@ fn after_solitude(state: &State, me: NodeId, alone: &Solitude, ended: Instant) -
     } else {
         format!("{} did not answer", listed(&missing))
     };
-    let text = format!("the home has a majority again; all services were down for {lasted}: {cause}");
+    let mut active = state.services.values().filter(|it| it.active.is_some());
+    let were = if off.is_none() && active.all(|it| it.since_ms < ended_ms) { "paused" } else { "down" };
+    let text = format!("the home has a majority again; all services were {were} for {lasted}: {cause}");
     let weight = if away >= ALONE_MAX { Weight::Mail } else { Weight::Note };
     let is_told = |told: &Event| told.at_ms >= ended_ms && told.weight >= weight;
     (!state.last_told(OUTAGE_KEY).is_some_and(is_told)).then(|| Command::Tell {
@@ -273,6 +287,26 @@ mod tests {
             };
             state.apply(&thermidor_model::Proposal { at_ms: ended_ms, command });
             assert_eq!(have_all_returned(&state, ended_ms), was_outage, "{radiator}");
+        }
+    }
+
+    #[test]
+    fn an_outage_is_told_only_if_the_others_had_no_leader_either() {
+        let mut state = thermidor_model::testing::serving_home(3, 1);
+        let command =
+            Command::Tell { weight: Weight::Note, key: pauses::event_key("salon"), text: "paused".into() };
+        state.apply(&thermidor_model::Proposal { at_ms: unix_ms(), command });
+        for (since_ms, led_s, words) in
+            [(0, 2, Some("were paused for")), (unix_ms(), 2, Some("were down for")), (unix_ms(), 33, None)]
+        {
+            state.services.values_mut().for_each(|it| it.since_ms = since_ms);
+            let ended = Instant::now();
+            let since = ended - Duration::from_secs(35);
+            let alone = Solitude { since, led_for: Duration::from_secs(led_s), ..Solitude::begin(None) };
+            match (after_solitude(&state, 1, &alone, ended), words) {
+                (Some(Command::Tell { text, .. }), Some(words)) => assert!(text.contains(words), "{text}"),
+                (event, _) => assert!(event.is_none() && words.is_none(), "{event:?}"),
+            }
         }
     }
 

@@ -165,9 +165,12 @@ fn each_failure_is_in_the_verdict_and_is_sent_once_when_it_begins_and_when_it_en
     }
     agrees(&record, Level::Good, 0);
     soon("the end of both", || count("/hook", "solved after") > 0 && count("/topic", "solved after") > 0);
-    for words in
-        ["ballon does not answer. record has", "salon reports", "all services were down for", "solved after"]
-    {
+    for words in [
+        "ballon does not answer. record has",
+        "salon reports",
+        "a majority again; all services were",
+        "solved after",
+    ] {
         let begun = |(to, body): &&(String, String)| {
             to.starts_with("/topic")
                 && body.lines().any(|line| {

@@ -311,9 +311,15 @@ fn known_here(home: &HomeStatus, now: UnixMs) -> Vec<Problem> {
     [no_majority(home, now)].into_iter().chain(merged_problems(home).into_iter().filter(is_own)).collect()
 }
 
+/// What the services do when the home has a majority again.
+fn return_of_services(home: &HomeStatus) -> &'static str {
+    if home.services.iter().any(|line| line.paused) { "go on" } else { "start" }
+}
+
 fn missing_voter(home: &HomeStatus, name: &str) -> Problem {
+    let resume = return_of_services(home);
     let hint = format!(
-        "switch {name} on, and check its network: the services then start by themselves. Only if {name} is broken and \
+        "switch {name} on, and check its network: the services then {resume} by themselves. Only if {name} is broken and \
          stays unplugged, read `thermidor rescue --help`: the home then goes on from another radiator, and loses what \
          was written while that one was off or out of sync"
     );
@@ -352,6 +358,11 @@ fn no_majority(home: &HomeStatus, now: UnixMs) -> Problem {
         };
     }
     let silent = silent_names(home);
+    let switch_on = format!(
+        "switch on what is off, and check the network: the services then {} by themselves. If most radiators are gone \
+         for good, read `thermidor rescue --help`",
+        return_of_services(home)
+    );
     let (text, hint) = match &home.refused {
         Some(why) => (format!("the home refuses this machine: {why}"), None),
         None if has_code(home, &ProblemCode::DiskRolledBack) => {
@@ -367,10 +378,7 @@ fn no_majority(home: &HomeStatus, now: UnixMs) -> Problem {
         ),
         None => (
             format!("{} {} not answer", listed(&silent), if silent.len() == 1 { "does" } else { "do" }),
-            Some(
-                "switch on what is off, and check the network: the services then start by themselves. If most radiators \
-                  are gone for good, read `thermidor rescue --help`",
-            ),
+            Some(switch_on.as_str()),
         ),
     };
     let problem = Problem::new(ProblemCode::NoQuorum, text);

@@ -186,6 +186,8 @@ fn a_radiator_that_is_cut_off_says_that_its_service_is_paused_and_why() {
             .starts_with("mail is paused here, because this radiator reaches no leader. It goes on if")
     );
     assert_eq!((Condition::of(&home, &home.services[0]), verdict.level), (Condition::Paused, Level::Down));
+    let hint = verdict.problems[0].hint.as_ref().unwrap();
+    assert!(hint.contains("then go on by themselves"), "{hint}");
 }
 
 #[test]
