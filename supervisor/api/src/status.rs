@@ -138,6 +138,9 @@ pub struct ServiceLine {
     /// Whether it was stopped by command, or has ended with `restart: no`.
     #[serde(default)]
     pub down_on_purpose: bool,
+    /// It is a job, and has exited with code 0.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub completed: bool,
     /// Its container runs, and its probe has not succeeded yet, or its port is not open yet.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub awaits_answer: bool,
@@ -401,6 +404,9 @@ fn service_line(
         probe: probe.cloned(),
         crawler: instance.filter(|it| it.running).and_then(|it| it.serving.crawler),
         down_on_purpose: stays_ended || state.overrides.stopped.contains(name),
+        completed: stays_ended
+            && declared.is_some_and(ServiceSpec::is_job)
+            && instance.is_some_and(|it| it.serving.has_succeeded),
         awaits_answer: instance.filter(|it| it.running).is_some_and(|it| {
             it.serving.awaits_answer
                 || apps::may_still_crash(state, name, it)

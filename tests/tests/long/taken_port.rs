@@ -115,7 +115,7 @@ fn a_service_with_restart_no_stays_ended(home: &RecordHome) {
     std::thread::sleep(Duration::from_millis(1_500));
     let later = home.home.wait(30, "a leader", |s| s.quorum).unwrap();
     assert_eq!(ended_in(&later), epoch);
-    assert!(later.warnings.iter().any(|words| words.contains("it stays ended")), "{:?}", later.warnings);
+    assert!(!later.warnings.iter().any(|words| words.contains("task has ended")), "{:?}", later.warnings);
     home.home.run_here(&["service", "restart", "task"]).unwrap();
     home.home.wait(60, "task to run and end again", |s| ended_in(s) > epoch).unwrap();
 }

@@ -135,7 +135,7 @@ impl From<Condition> for Health {
     fn from(condition: Condition) -> Self {
         match condition {
             Condition::Running => Self::Running,
-            Condition::Stopped => Self::Stopped,
+            Condition::Stopped | Condition::Completed => Self::Stopped,
             Condition::Unknown => Self::Unknown,
             _ if condition.is_failure() => Self::Failing,
             _ => Self::Changing,

@@ -61,7 +61,10 @@ fn of_services(state: &State, leader: Option<&LeaderView>, lines: &[ServiceLine]
     all.extend(lines.iter().flat_map(|line| apps::warnings(&line.name, line.app.as_ref())));
     all.extend(names().filter_map(|name| apps::lack_warning(state, leader?, name)));
     all.extend(names().filter_map(|name| down(leader?, name)));
-    all.extend(state.services.iter().filter_map(|(name, service)| ended(state, leader?, name, service)));
+    let has_completed =
+        |name: &ServiceName| lines.iter().any(|line| line.completed && line.name == name.as_str());
+    let unfinished = state.services.iter().filter(|(name, _)| !has_completed(name));
+    all.extend(unfinished.filter_map(|(name, service)| ended(state, leader?, name, service)));
     all.extend(names().filter_map(|name| different_images(state, leader?, name)));
     all.extend(names().filter_map(|name| state.awaited_data_problem(name)));
     all.extend(state.sharing_problems());

@@ -28,6 +28,8 @@ pub enum Condition {
     Running,
     /// A person has stopped it, or it has ended as it should.
     Stopped,
+    /// A job that has done its work.
+    Completed,
 }
 
 impl Condition {
@@ -44,6 +46,7 @@ impl Condition {
         let refuses = line.probe.as_ref().is_some_and(|probe| probe.is_refusal);
         match if refuses && line.state == ServiceState::Sick { &ServiceState::Runs } else { &line.state } {
             ServiceState::Down if parts.clone().any(|part| part.state == PartState::Failed) => Self::Down,
+            ServiceState::Down if line.completed => Self::Completed,
             ServiceState::Down if line.down_on_purpose => Self::Stopped,
             _ if line.paused => Self::Paused,
             _ if !home.quorum && home.others_may_lead => Self::Unknown,
@@ -86,6 +89,7 @@ impl Condition {
             Self::Paused => "paused",
             Self::Running => "running",
             Self::Stopped => "stopped",
+            Self::Completed => "completed",
         }
     }
 

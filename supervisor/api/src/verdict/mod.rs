@@ -140,7 +140,7 @@ fn is_moot(home: &HomeStatus, problem: &Problem) -> bool {
     let is_idle = |name: &str| {
         home.services.iter().find(|line| line.name == name).is_none_or(|line| match problem.code {
             SiteFailing => line.state != ServiceState::Runs || line.awaits_answer,
-            _ => Condition::of(home, line) == Condition::Stopped,
+            _ => matches!(Condition::of(home, line), Condition::Stopped | Condition::Completed),
         })
     };
     // One that has ended with `restart: no` counts as stopped, and that it has ended is news.
@@ -428,18 +428,27 @@ fn without_majority(home: &HomeStatus) -> String {
 
 /// "mail is running", "mail and wiki are running", "5 services are running"
 fn are(names: &[&str], word: &str) -> String {
+    clause(names, ("is", "are"), word)
+}
+
+fn clause(names: &[&str], (singular, plural): (&str, &str), word: &str) -> String {
     match names.len() {
-        1 => format!("{} is {word}", names[0]),
-        ..=NAMED_MAX => format!("{} are {word}", listed(names)),
-        many => format!("{many} services are {word}"),
+        1 => format!("{} {singular} {word}", names[0]),
+        ..=NAMED_MAX => format!("{} {plural} {word}", listed(names)),
+        many => format!("{many} services {plural} {word}"),
     }
 }
 
 fn of_services(conditions: &[(&String, Condition)]) -> String {
     let mut groups = BTreeMap::<Condition, Vec<&str>>::new();
     conditions.iter().for_each(|(name, condition)| groups.entry(*condition).or_default().push(name));
-    let clauses: Vec<String> =
-        groups.iter().map(|(condition, names)| are(names, condition.predicate())).collect();
+    let clauses: Vec<String> = groups
+        .iter()
+        .map(|(condition, names)| match condition {
+            Condition::Completed => clause(names, ("has", "have"), condition.word()),
+            _ => are(names, condition.predicate()),
+        })
+        .collect();
     if clauses.is_empty() { "no service is declared yet".to_owned() } else { clauses.join("; ") }
 }
 

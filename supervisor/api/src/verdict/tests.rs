@@ -133,6 +133,21 @@ fn a_service_that_runs_once_needs_a_person_only_if_it_has_failed() {
 }
 
 #[test]
+fn a_completed_job_is_no_problem() {
+    let (mut state, mut view) = (thermidor_model::testing::home_with_job(), healthy().1);
+    thermidor_model::testing::complete(&mut state);
+    let instance = view.reports.get_mut(&1).unwrap().instances.get_mut(&mail()).unwrap();
+    (instance.running, instance.ended_by_itself, instance.ended_count) = (false, true, 1);
+    instance.serving.has_succeeded = true;
+
+    let home = HomeStatus::of(&state, Some(&view));
+    assert_eq!(home.services[0].state, crate::states::ServiceState::Down);
+    assert!(home.problems.iter().all(|it| it.code != ProblemCode::ServiceEnded), "{:?}", home.problems);
+    let text = Verdict::of(&home, Some(&state), NOW).text;
+    assert!(text.contains("mail has completed"), "{text}");
+}
+
+#[test]
 fn without_a_majority_a_radiator_still_says_what_it_sees_by_itself() {
     let mut home = HomeStatus::of(&healthy().0, None);
     home.add_problems(

@@ -122,6 +122,9 @@ pub fn runs(home: &HomeStatus, name: &str, on: Option<&str>) -> Progress {
         Condition::Running if on.is_none_or(|on| active == Some(on)) => {
             Progress::Done(format!("{name} is running{place}"))
         }
+        Condition::Completed if on.is_none_or(|on| active == Some(on)) => {
+            Progress::Done(format!("{name} has completed"))
+        }
         Condition::Starting | Condition::Unhealthy if !line.detail.is_empty() => {
             Progress::Waiting(format!("{name} is {}{place}: {}", condition.word(), line.detail))
         }
