@@ -19,7 +19,7 @@ pub struct JobRun {
 
 impl ServiceSpec {
     /// A server exits with code 0 too, so a service that has clients is no job.
-    fn is_job(&self) -> bool {
+    pub fn is_job(&self) -> bool {
         !self.restart
             && self.app.is_none()
             && self.recipe.is_none()
