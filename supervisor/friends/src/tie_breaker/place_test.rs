@@ -23,7 +23,7 @@ const BATCH: usize = 5;
 
 const STEP_TIMEOUT: Duration = Duration::from_secs(45);
 
-/// How long a claim may stay undecided, and a share's list may come from a cache.
+/// How long a share's list may come from a cache.
 const SETTLE_MAX: Duration = Duration::from_secs(5);
 const SETTLE_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
@@ -129,14 +129,7 @@ impl TieBreaker {
                     tokio::time::sleep(SETTLE_POLL_INTERVAL).await;
                 }
             }
-            Step::Claim(round, side) => loop {
-                match ballot.claim(&round, side).await? {
-                    Claim::Won => return Ok(true),
-                    Claim::Lost => break,
-                    Claim::Undecided => ensure!(began.elapsed() < SETTLE_MAX, "a test round stays undecided"),
-                }
-                tokio::time::sleep(SETTLE_POLL_INTERVAL).await;
-            },
+            Step::Claim(round, side) => return Ok(ballot.claim(&round, side).await? == Claim::Won),
             Step::Forget(round, side) => ballot.forget(&round, side).await?,
         }
         Ok(false)
@@ -188,16 +181,26 @@ impl Test<'_> {
 
     async fn race(&self, races: &[Race]) -> Result<()> {
         try_join_all(Vec::from_iter(races.iter().map(|race| self.prepare(race)))).await?;
-        for Race { round, players: [first, second] } in races {
-            let preferred = self.ask(*first, Step::Claim(round.clone(), round.preferred));
-            let other = self.ask(*second, Step::Claim(round.clone(), round.other));
-            match try_join(preferred, other).await? {
+        for race in races {
+            let mut wins = self.claim(race).await?;
+            // If their claims have met, one side has withdrawn by now.
+            if wins == (false, false) {
+                wins = self.claim(race).await?;
+            }
+            match wins {
                 (true, true) => bail!("a test round had two winners"),
                 (false, false) => bail!("a test round had no winner"),
                 _ => {}
             }
         }
         Ok(())
+    }
+
+    /// Both sides claim at once. Returns which have won.
+    async fn claim(&self, Race { round, players }: &Race) -> Result<(bool, bool)> {
+        let preferred = self.ask(players[0], Step::Claim(round.clone(), round.preferred));
+        let other = self.ask(players[1], Step::Claim(round.clone(), round.other));
+        try_join(preferred, other).await
     }
 
     async fn prepare(&self, Race { round, players }: &Race) -> Result<()> {
