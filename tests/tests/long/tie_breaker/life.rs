@@ -39,6 +39,7 @@ fn mail_process(home: &Home, radiator: &str) -> Result<String> {
 fn unfit_places_are_refused(home: &Home) -> Result<()> {
     for name in MAISON {
         UsbDisk::formatted(home, &format!("usb-{name}"), "ext4")?.plug(home.lab.radiator(name)?, MOUNTED)?;
+        shell(home.lab.radiator(name)?, &format!("mkdir {MOUNTED}/thermidor"))?;
     }
     let on_bureau = start_rest_server(home.lab.radiator("bureau")?)?;
     let nas = home.lab.radiator("nas")?.address();
