@@ -11,6 +11,7 @@ use std::sync::Arc;
 use thermidor_backup::restic::Secret;
 use thermidor_backup::tie_breaker::Ballot;
 use thermidor_model::State;
+use thermidor_model::place_address::PlaceKind;
 use thermidor_model::tie_breaker::TiePlace;
 use thermidor_raft::Node;
 
@@ -76,7 +77,8 @@ impl Ballots {
     }
 
     /// Also fails if the server would be lost together with a member.
-    pub async fn probe(&self, ballot: &Ballot) -> Result<()> {
+    pub async fn probe(&self, place: &TiePlace, ballot: &Ballot) -> Result<()> {
+        ensure_not_through_home(&self.node.state().borrow(), place)?;
         ballot.probe().await?;
         ensure_apart(&self.node.state().borrow(), &ballot.addresses())
     }
@@ -129,6 +131,39 @@ impl Ballots {
     }
 }
 
+/// Such a place may resolve to the router's public address, which [`ensure_apart`] can't recognize.
+fn ensure_not_through_home(state: &State, place: &TiePlace) -> Result<()> {
+    let addresses = match place {
+        TiePlace::Friend(name) => {
+            let addresses = &confirmed(state, name)?.identity.addresses;
+            if state.is_gateway_of(name) && addresses.iter().any(|address| address.contains('/')) {
+                bail!(
+                    "its vault is behind this home's own gateway, which would pause together with the home"
+                );
+            }
+            addresses.as_slice()
+        }
+        TiePlace::Own { spec, .. } => match spec.address.kind() {
+            PlaceKind::S3 { endpoint: url, .. } | PlaceKind::Rest { url, .. } => std::slice::from_ref(url),
+            PlaceKind::Folder(_) | PlaceKind::Sftp { .. } => return Ok(()),
+        },
+    };
+    let is_own = |host: &&str| state.spec().is_some_and(|spec| spec.is_own_host(state, host));
+    if let Some(host) = addresses.iter().filter_map(|address| host_name(address)).find(is_own) {
+        bail!(
+            "its server is at {host}, one of this home's own names, and would pause together with the home"
+        );
+    }
+    Ok(())
+}
+
+/// The host of a URL or of a friend's address, unless that is an IP address.
+fn host_name(address: &str) -> Option<&str> {
+    let server = address.split_once("://").map_or(address, |(_, rest)| rest).split('/').next()?;
+    let host = server.rsplit_once(':').map_or(server, |(host, _)| host);
+    (!host.contains(':') && host.parse::<IpAddr>().is_err()).then_some(host)
+}
+
 fn ensure_apart(state: &State, server: &[IpAddr]) -> Result<()> {
     let floating = state.spec().and_then(|spec| spec.address).map(|address| address.ip);
     for ip in server.iter().map(IpAddr::to_canonical) {
@@ -150,7 +185,63 @@ fn ensure_apart(state: &State, server: &[IpAddr]) -> Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use thermidor_model::testing::serving_home;
+    use thermidor_model::friends::{Friend, FriendIdentity, PublicKey};
+    use thermidor_model::name::HomeName;
+    use thermidor_model::spec::{BackupPlaceSpec, PageSpec, RecipeSpec, VaultSpec};
+    use thermidor_model::testing::{declare_tie_breaker, mail, serving_home};
+
+    fn refusal_of(state: &State, place: &TiePlace) -> Option<String> {
+        ensure_not_through_home(state, place).err().map(|e| e.to_string())
+    }
+
+    #[test]
+    fn a_place_at_one_of_the_homes_own_names_is_refused() {
+        let mut state = serving_home(2, 1);
+        declare_tie_breaker(&mut state);
+        let page = PageSpec { names: ["page.example.org".to_owned()].into(), ..PageSpec::default() };
+        state.declared.as_mut().unwrap().spec.page = Some(page);
+        for (address, is_own) in [
+            ("rest:https://mail.example.org:8000/a", true),
+            ("rest:https://page.example.org/a", true),
+            ("rest:https://nas.example.org/mail.example.org", false),
+            ("/mnt/nas", false),
+        ] {
+            let spec = BackupPlaceSpec::at(address.parse().unwrap()).into();
+            let refusal = refusal_of(&state, &TiePlace::Own { name: "nas".parse().unwrap(), spec });
+            assert_eq!(refusal.map(|it| it.contains("own names")), is_own.then_some(true), "{address}");
+        }
+    }
+
+    #[test]
+    fn a_friend_behind_the_homes_own_gateway_is_refused() {
+        let name: HomeName = "alpes".parse().unwrap();
+        let refusal = |address: &str, is_passed: bool| {
+            let mut state = serving_home(2, 1);
+            let identity = FriendIdentity {
+                key: PublicKey([1; 32]),
+                transport: PublicKey([2; 32]),
+                generation: 1,
+                addresses: vec![address.to_owned()],
+                calls_us: None,
+            };
+            let words = ["a", "b", "c", "d"].map(str::to_owned);
+            let friend =
+                Friend { identity, words, confirmed_ms: Some(1), claims: None, kit_claims: Vec::new() };
+            state.friends.insert(name.clone(), friend);
+            let vault = VaultSpec {
+                addresses: Vec::new(),
+                lend_bytes: 0,
+                friends: Default::default(),
+                passes: is_passed.then(|| (name.clone(), Default::default())).into_iter().collect(),
+            };
+            let services = &mut state.declared.as_mut().unwrap().spec.services;
+            services.get_mut(&mail()).unwrap().recipe = Some(RecipeSpec::Vault(vault));
+            refusal_of(&state, &TiePlace::Friend(name.clone()))
+        };
+        assert!(refusal("198.51.100.9/alpes", true).unwrap().contains("this home's own gateway"));
+        assert_eq!(refusal("198.51.100.9/alpes", false), None, "the gateway is another home");
+        assert_eq!(refusal("alpes.example:7471", true), None);
+    }
 
     #[test]
     fn a_server_on_a_member_is_refused() {

@@ -115,7 +115,7 @@ impl TieBreaker {
         let began = Instant::now();
         match step {
             Step::Probe => {
-                self.ballots.probe(&ballot).await?;
+                self.ballots.probe(&place, &ballot).await?;
                 // It may just have been repaired, and the person waits for it to be armed.
                 if self.node.state().borrow().tie_place().as_ref() == Some(&place) {
                     self.probe_now.notify_one();

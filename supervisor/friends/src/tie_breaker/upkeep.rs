@@ -76,7 +76,7 @@ impl TieBreaker {
         }
         let ballot = self.ballots.at(place).await?;
         if is_probe_due {
-            self.ballots.probe(&ballot).await?;
+            self.ballots.probe(place, &ballot).await?;
             self.ballots.remember(place, &ballot.addresses());
             *probe_due = within(ballot.probe_interval());
             // Before a round is prepared, which needs room in a vault.
