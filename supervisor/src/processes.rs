@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use thermidor_api::CommandError;
 use thermidor_backup::vault_process;
+use thermidor_cli::TieOutcome;
 use thermidor_cli::apps::compose_project::engine_socket;
 use thermidor_cli::arguments::refused;
 use thermidor_cli::machines::listen_address::saved_address;
@@ -125,18 +126,22 @@ fn listener(paths: &Paths, identity: &Identity) -> SocketAddr {
 }
 
 /// For `rescue`: whether this radiator has won the tie-breaker, so that the home needs none.
-pub fn claim_tie_breaker(paths: &Paths) -> Result<bool, CommandError> {
+pub fn claim_tie_breaker(paths: &Paths) -> Result<TieOutcome, CommandError> {
     // `rescue` itself explains a machine without a home.
-    let Ok(identity) = Identity::load(&paths.data) else { return Ok(false) };
+    let Ok(identity) = Identity::load(&paths.data) else { return Ok(TieOutcome::NoHelp) };
     match runtime(2)?.block_on(claim_without_daemon(paths, listener(paths, &identity))) {
-        Ok(LastClaim::Won) => return Ok(true),
+        Ok(LastClaim::Won) => return Ok(TieOutcome::Won),
+        Ok(LastClaim::Failed { place, error }) => {
+            eprintln!("warning: can't claim the tie-breaker {place}: {error:#}");
+            return Ok(TieOutcome::Unanswered(place));
+        }
         Ok(LastClaim::NotPossible) => {}
         Ok(LastClaim::Lost) => eprintln!(
             "warning: this radiator has lost the tie-breaker. The other one may have gone on alone, and may have later data."
         ),
         Err(e) => eprintln!("warning: can't claim the tie-breaker: {e:#}"),
     }
-    Ok(false)
+    Ok(TieOutcome::NoHelp)
 }
 
 fn run_daemon(paths: &Paths, args: RunArgs) -> Result<(), CommandError> {

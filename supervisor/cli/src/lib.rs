@@ -22,6 +22,8 @@ pub mod program;
 mod volumes;
 mod work;
 
+pub use emergencies::rescue::TieOutcome;
+
 use apps::service_control::ServiceVerb;
 use clap::{CommandFactory, Parser, Subcommand};
 use console::outcome::Wait;
@@ -89,6 +91,9 @@ enum CliCommand {
         /// Confirm that the other members are unplugged and will not return as they were.
         #[arg(long)]
         others_are_unplugged: bool,
+        /// Go on without asking if the tie-breaker does not answer.
+        #[arg(long, short)]
+        yes: bool,
     },
     /// Recover a home after all radiators are lost.
     ///
@@ -339,8 +344,8 @@ pub fn main(
             machines::leave::stolen(paths, radiator)
         }
         CliCommand::Leave { radiator, yes, .. } => machines::leave::leave(paths, radiator, yes),
-        CliCommand::Rescue { others_are_unplugged } => {
-            emergencies::rescue::rescue(paths, others_are_unplugged, claim)
+        CliCommand::Rescue { others_are_unplugged, yes } => {
+            emergencies::rescue::rescue(paths, others_are_unplugged, yes, claim)
         }
         CliCommand::Resume { kit_was_stolen } => emergencies::rescue::resume(paths, kit_was_stolen),
         CliCommand::Recover(args) => emergencies::recover::main(paths, &args),

@@ -2,23 +2,49 @@
 
 use crate::arguments::{refused, runtime};
 use crate::backups::restore::mail_devices::before_loss;
+use crate::console::question::ensure_confirmed;
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use thermidor_api::{CommandError, client, leader_contact, refusal, request};
 use thermidor_host::paths::Paths;
 use thermidor_model::VolumeName;
+use thermidor_model::name::HomeName;
 use thermidor_model::replica::Position;
 use thermidor_volume::control::{ControlError, VolumeControl};
 use thermidor_volume::image::position::read_position;
 
-/// Claims an armed tie-breaker with the daemon's code, and returns whether this radiator has won.
-pub type ClaimTieBreaker = fn(&Paths) -> Result<bool, CommandError>;
+/// Claims an armed tie-breaker with the daemon's code.
+pub type ClaimTieBreaker = fn(&Paths) -> Result<TieOutcome, CommandError>;
 
-pub fn rescue(paths: &Paths, others_are_unplugged: bool, claim: ClaimTieBreaker) -> Result<(), CommandError> {
-    if claim(paths)? {
+/// What that claim means for a rescue.
+pub enum TieOutcome {
+    Won,
+    /// No round is armed, or this radiator can't win it.
+    NoHelp,
+    /// The round may still be won once this place answers.
+    Unanswered(HomeName),
+}
+
+pub fn rescue(
+    paths: &Paths,
+    others_are_unplugged: bool,
+    yes: bool,
+    claim: ClaimTieBreaker,
+) -> Result<(), CommandError> {
+    let tie = claim(paths)?;
+    if matches!(tie, TieOutcome::Won) {
         eprintln!("This radiator has won the tie-breaker, so the home needs no rescue and loses nothing.");
         eprintln!("Next: start it with `systemctl start thermidor`, then see `thermidor status`.");
         return Ok(());
+    }
+    if let TieOutcome::Unanswered(place) = &tie {
+        eprintln!(
+            "If {place} is off or cut off, bring it back and run this again: the home may then need no rescue. After a \
+             rescue, mail programs download all mail again."
+        );
+    }
+    if let Some(question) = tie_question(&tie, others_are_unplugged, yes) {
+        ensure_confirmed(&question, None)?;
     }
 
     let options = thermidor_raft::RescueOptions {
@@ -89,6 +115,12 @@ pub fn rescue(paths: &Paths, others_are_unplugged: bool, claim: ClaimTieBreaker)
     Ok(())
 }
 
+/// Nobody is asked about a rescue that will be refused for lack of `--others-are-unplugged`.
+fn tie_question(tie: &TieOutcome, others_are_unplugged: bool, yes: bool) -> Option<String> {
+    let TieOutcome::Unanswered(place) = tie else { return None };
+    (others_are_unplugged && !yes).then(|| format!("Rescue the home without {place}?"))
+}
+
 /// What happens next to services that go on from a replica which may be old.
 pub(crate) fn held_text(services: &str) -> String {
     format!(
@@ -145,4 +177,18 @@ pub fn resume(paths: &Paths, kit_was_stolen: bool) -> Result<(), CommandError> {
          who has confirmed the thief's home accepts no backups from here until you pair again."
     );
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_rescue_asks_before_it_gives_up_on_the_tie_breaker() {
+        let away = TieOutcome::Unanswered("nas".parse().unwrap());
+        assert_eq!(tie_question(&away, true, false).unwrap(), "Rescue the home without nas?");
+        assert_eq!(tie_question(&away, true, true), None);
+        assert_eq!(tie_question(&away, false, false), None);
+        assert_eq!(tie_question(&TieOutcome::NoHelp, true, false), None);
+    }
 }

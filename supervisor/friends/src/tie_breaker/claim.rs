@@ -10,6 +10,7 @@ use thermidor_backup::tie_breaker::Claim;
 use thermidor_host::paths::Paths;
 use thermidor_host::slowness::stretched;
 use thermidor_model::NodeId;
+use thermidor_model::name::HomeName;
 use thermidor_model::state::Weight;
 use thermidor_model::tie_breaker::Round;
 use thermidor_radiator::command_support::tell;
@@ -28,12 +29,17 @@ const EVENT_RETRY_DELAY: Duration = Duration::from_secs(5);
 const LAST_CLAIM_MAX: Duration = Duration::from_secs(15);
 
 /// What has come of a claim before a `rescue`.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug)]
 pub enum LastClaim {
     /// No round is armed, or this radiator lacks the data.
     NotPossible,
     Won,
     Lost,
+    /// A round is armed, but its place is away or has not decided.
+    Failed {
+        place: HomeName,
+        error: anyhow::Error,
+    },
 }
 
 impl TieBreaker {
@@ -141,7 +147,11 @@ pub async fn claim_without_daemon(paths: &Paths, listen: SocketAddr) -> Result<L
         node.leadership().wait_for(|it| !it.voters.is_empty()).await.map(drop)?;
         this.claim_until_decided().await
     });
-    let claimed = claimed.await;
+    let claimed = claimed.await.context("the place has not decided in time").flatten();
+    let is_armed = node.tie().is_some();
     node.shutdown().await;
-    claimed.context("the place has not decided in time")?
+    match claimed {
+        Err(error) if is_armed => Ok(LastClaim::Failed { place: note.round.place.name().clone(), error }),
+        claimed => claimed,
+    }
 }
