@@ -350,7 +350,7 @@ fn no_majority(home: &HomeStatus, now: UnixMs) -> Problem {
         let text = format!("{partner} does not answer, and this radiator has not won the tie at {place}");
         let hint = format!(
             "switch {partner} and {place} on, and check the network: the services then start by themselves. Only if \
-             both are gone for good, read `thermidor rescue --help`"
+             {partner} is gone for good, and {place} is gone or does not help, read `thermidor rescue --help`"
         );
         return Problem {
             since_ms,

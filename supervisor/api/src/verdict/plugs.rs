@@ -59,9 +59,18 @@ impl Plugs {
 
     /// Neither vote is needed, so a radiator stays on only for what can't do without it.
     fn while_armed(home: &HomeStatus, state: &State) -> Self {
+        // Without a floating address, clients point at one machine.
+        let strands_clients = |name: &str| {
+            let mut services = state.spec().into_iter().flat_map(|spec| &spec.services);
+            home.address.is_none()
+                && services.any(|(known, it)| known.as_str() == name && !it.ports.is_empty())
+        };
         let is_bound = |name: &&str| {
             let line = home.services.iter().find(|line| line.name == *name);
-            line.is_some_and(|line| !line.can_fail_over && Condition::of(home, line) != Condition::Stopped)
+            line.is_some_and(|line| {
+                (!line.can_fail_over || strands_clients(name))
+                    && Condition::of(home, line) != Condition::Stopped
+            })
         };
         let mut plugs = Self { armed: true, ..Self::default() };
         for line in home.radiators.iter().filter(|line| line.votes) {

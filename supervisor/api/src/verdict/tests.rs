@@ -353,6 +353,24 @@ fn with_an_armed_tie_breaker_either_plug_may_be_pulled() {
 }
 
 #[test]
+fn without_a_floating_address_the_radiator_that_serves_clients_stays_on() {
+    let (mut state, view) = home_of_two(Some(TieStatus::Armed));
+    let mut home = HomeStatus::of(&state, Some(&view));
+    home.services[0].can_fail_over = true;
+    let said = |home: &HomeStatus, state: &State| Plugs::of(home, state).unwrap().text();
+    let either = "You can switch salon or bureau off, but not both.";
+    assert_eq!(said(&home, &state), either, "it has no ports");
+
+    let port = thermidor_model::spec::PortSpec { published: 993, target: 993, proxy_protocol: false };
+    state.declared.as_mut().unwrap().spec.services.get_mut(&mail()).unwrap().ports.push(port);
+    assert_eq!(said(&home, &state), "Keep salon on: mail can't fail over. You can switch bureau off.");
+
+    home.address =
+        Some(crate::status::AddressLine { address: "192.0.2.9/24".into(), holder: None, trouble: None });
+    assert_eq!(said(&home, &state), either);
+}
+
+#[test]
 fn a_tie_breaker_that_stays_unarmed_in_a_home_of_two_needs_a_person() {
     let away = Unarmed::PlaceUnreachable { node: 2, trouble: "no answer".into() };
     let (mut state, mut view) = home_of_two(Some(TieStatus::Disarmed(away)));
@@ -379,7 +397,9 @@ fn a_radiator_that_has_not_won_the_tie_says_that_its_partner_may_have() {
     home.add_unreachable(&state, 2, &[2].into());
     let found = Verdict::of(&home, Some(&state), NOW);
     assert_eq!(found.text, "mail is stopped, unless bureau is on and has taken over.");
-    assert!(found.problems[0].hint.as_ref().unwrap().starts_with("switch bureau and nas on"));
+    let hint = found.problems[0].hint.as_ref().unwrap();
+    assert!(hint.starts_with("switch bureau and nas on"), "{hint}");
+    assert!(hint.contains("Only if bureau is gone for good, and nas is gone or does not help"), "{hint}");
 }
 
 #[test]

@@ -53,6 +53,9 @@ pub fn add(paths: &Paths, args: &AddArgs) -> Result<(), CommandError> {
     };
     let proposal = home_file.proposal(paths, &text, consent)?;
     proposal.show(&[]);
+    if let Some(warning) = address_warning(&old) {
+        eprintln!("warning: {warning}");
+    }
     if consent.dry_run {
         return proposal.ensure_not_refused();
     }
@@ -71,6 +74,14 @@ pub fn add(paths: &Paths, args: &AddArgs) -> Result<(), CommandError> {
         home_file.declare(paths, proposal, &[])?;
     }
     Wait { no_wait: args.no_wait }.until(paths, "`thermidor status` shows when it is armed.", arming)
+}
+
+fn address_warning(spec: &HomeSpec) -> Option<&'static str> {
+    spec.address.is_none().then_some(
+        "home.yaml has no `address:`, so clients still depend on the one radiator that they point at. Add a free address \
+         of your network with `thermidor edit`, such as `address: 192.168.1.50/24`, and point your devices and the \
+         router's port forwards to it.",
+    )
 }
 
 fn offers(spec: &HomeSpec, state: &State) -> Vec<Offer> {
@@ -196,6 +207,14 @@ mod tests {
             let hint = chosen(&offers, None).err().and_then(|error| error.hint);
             assert_eq!(hint.as_deref(), Some(HOW_TO_GET_ONE));
         }
+    }
+
+    #[test]
+    fn a_home_without_a_floating_address_is_told_how_to_add_one() {
+        let mut spec = thermidor_model::testing::home_spec(2);
+        assert!(address_warning(&spec).unwrap().contains("`thermidor edit`"));
+        spec.address = Some(thermidor_model::spec::AddressSpec { ip: [192, 0, 2, 9].into(), prefix: 24 });
+        assert_eq!(address_warning(&spec), None);
     }
 
     #[test]
