@@ -7,6 +7,7 @@ pub(crate) mod heartbeats;
 pub(crate) mod last_append;
 pub(crate) mod linearizable;
 pub(crate) mod only_voter;
+pub(crate) mod partner_log;
 pub(crate) mod previous_leaders;
 pub(crate) mod rolled_back_disk;
 pub(crate) mod split_home;

@@ -1,5 +1,6 @@
 //! What the daemon needs to break a tie: whether a win would help this member, and how long its partner has been silent.
 
+use crate::leadership::partner_log::Behind;
 use crate::leadership::split_home;
 use crate::leadership::stand_in::is_stand_in;
 use crate::node::Node;
@@ -9,16 +10,22 @@ use openraft::async_runtime::watch::WatchReceiver;
 use std::collections::BTreeSet;
 use std::io;
 use std::time::Duration;
+use thermidor_host::slowness::stretched;
 use thermidor_host::threads;
 use thermidor_model::NodeId;
 use thermidor_model::tie_breaker::{round_of, stand_in};
+use tokio::time::Instant;
+
+/// A partner that stores no entry for this long counts as silent, even if it answers heartbeats.
+const STANDSTILL_MAX: Duration = Duration::from_secs(3);
 
 /// A round whose win lets this member lead without its partner.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Tie {
     pub round: u64,
     pub partner: NodeId,
-    /// Since the partner last led this member or followed it, or else since this member's start.
+    /// Since the partner last led this member or followed it, or else since this member's start. For a partner
+    /// that has stopped storing entries, since the first call of [`Node::tie`] that found it so.
     pub partner_silent: Duration,
     pub is_won: bool,
 }
@@ -28,6 +35,7 @@ impl Node {
     /// stopped, or it lacks an entry that its partner has committed. Its win would only keep the partner from leading.
     pub fn tie(&self) -> Option<Tie> {
         let is_published_as_leader = self.0.leadership.borrow().is_me;
+        let flushed = self.raft().watch_log_progress().get().and_then(|it| it.last_log_id).map(|id| id.index);
         let metrics = self.raft().metrics();
         let metrics = metrics.borrow_watched();
         let sets = metrics.membership_config.membership().get_joint_config();
@@ -41,12 +49,20 @@ impl Node {
 
         let leaderless = self.0.taken.silence();
         let acknowledged = metrics.heartbeat.as_ref().and_then(|heard| *heard.get(&partner)?);
-        let partner_silent = match acknowledged {
+        let unheard = match acknowledged {
             Some(at) => elapsed(&at).min(leaderless),
             // It has just given way to its partner, and the end of its leadership is not recorded yet.
             None if is_published_as_leader && metrics.state != ServerState::Leader => Duration::ZERO,
             None => leaderless,
         };
+
+        // Only a leader replicates.
+        let matched = metrics.replication.as_ref().and_then(|all| all.get(&partner).copied());
+        let behind = matched
+            .map(|entry| Behind { term: metrics.current_term, round, matched: entry.map(|id| id.index) })
+            .filter(|it| it.matched < flushed);
+        let still = self.0.partner_log.lock().look(behind, Instant::now());
+        let partner_silent = if still < stretched(STANDSTILL_MAX) { unheard } else { unheard.max(still) };
         Some(Tie { round, partner, partner_silent, is_won: self.0.stand_in.is_played(stand_in(round)) })
     }
 

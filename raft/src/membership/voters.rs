@@ -96,9 +96,11 @@ impl Node {
             }
             self.add_learner(*node, deadline).await?;
         }
+        // With a stand-in each commit needs both members, so one whose disk hangs would stop the home.
+        let lag = if stand_ins.is_empty() { LAG_MAX } else { 0 };
         // Only new voters must be reachable: taking the vote from one member must not wait for another that is away.
         for node in members.difference(&present) {
-            self.wait_caught_up(*node, LAG_MAX, deadline).await?;
+            self.wait_caught_up(*node, lag, deadline).await?;
         }
         // A stand-in has no address. It is added with its vote, since a learner that is no member would be removed.
         let nodes: BTreeMap<NodeId, BasicNode> =

@@ -11,6 +11,7 @@ use crate::leadership::Leadership;
 use crate::leadership::awaited_members::AwaitedMembers;
 use crate::leadership::last_append::{LastAppend, PreviousLeaders};
 use crate::leadership::linearizable::{ReadIndexRounds, heartbeat_proves};
+use crate::leadership::partner_log::PartnerLog;
 use crate::leadership::stand_in::{StandIn, is_stand_in};
 use crate::membership::join_code::OpenCode;
 use crate::membership::machine_address;
@@ -129,6 +130,7 @@ pub(crate) struct Inner {
     pub(crate) older: watch::Sender<BTreeSet<NodeId>>,
     pub(crate) awaited_members: AwaitedMembers,
     pub(crate) stand_in: StandIn,
+    pub(crate) partner_log: Mutex<PartnerLog>,
     read_index_rounds: ReadIndexRounds,
     changing: tokio::sync::Mutex<()>,
     /// Proposals in progress hold it shared; a transfer of leadership takes it exclusively.

@@ -158,6 +158,7 @@ impl Node {
             older: watch::Sender::default(),
             awaited_members,
             stand_in,
+            partner_log: Mutex::default(),
             read_index_rounds: ReadIndexRounds::start(raft.clone(), muted, stop.clone()),
             changing: tokio::sync::Mutex::default(),
             proposing: tokio::sync::RwLock::default(),

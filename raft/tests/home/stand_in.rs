@@ -298,3 +298,35 @@ async fn the_stand_in_and_the_loser_commit_nothing_that_the_winner_has_not_flush
         node.shutdown().await;
     }
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_follower_whose_disk_hangs_is_missed_and_gets_no_vote_until_it_has_the_whole_log() {
+    let [first, second] = armed_pair(timing(), None).await;
+    second.node.shutdown().await;
+    let disk = Disk::new();
+    copy(&second.data(), &disk.data());
+    let follower = start_at(disk.data(), second.node.address(), None).await;
+    let leads = &first.node;
+    let both = [leads, &follower];
+    make_leader(leads, &both).await;
+    write(&both, "flushed").await;
+
+    let frozen = disk.freeze();
+    let proposed = leads.propose(event("waits"), Instant::now() + Duration::from_secs(1)).await;
+    assert!(proposed.is_err(), "{proposed:?}");
+    let is_missed = || leads.tie().is_some_and(|tie| tie.partner_silent >= Duration::from_secs(3));
+    eventually("the follower is missed", is_missed).await;
+    leads.win_round(1).await.unwrap();
+    set_voters(&[leads], [1].into()).await;
+    write(&[leads], "alone").await;
+
+    let arming = leads.set_voters(armed(2), Instant::now() + Duration::from_secs(1)).await;
+    assert_eq!(arming, Err(MembershipError::Behind(2)));
+
+    drop(frozen);
+    set_voters(&both, armed(2)).await;
+    eventually("it has caught up", || has(&follower, "alone")).await;
+    for node in both {
+        node.shutdown().await;
+    }
+}
