@@ -20,7 +20,7 @@ const SECOND: Duration = Duration::from_secs(1);
 const HOST: &str = "nas.test";
 const SERVED_FOLDER: &str = "/run/place";
 
-fn start_rest_server(machine: &Radiator) -> Result<String> {
+pub fn start_rest_server(machine: &Radiator) -> Result<String> {
     shell(machine, &format!("mkdir -p {SERVED_FOLDER}"))?;
     BackupServer::Rest.start(machine, SERVED_FOLDER)
 }
@@ -31,7 +31,7 @@ fn naming_script(home: &Home) -> Result<String> {
 }
 
 /// Tells one run of mail's container from another.
-fn mail_process(home: &Home, radiator: &str) -> Result<String> {
+pub fn mail_process(home: &Home, radiator: &str) -> Result<String> {
     let inspect = ["inspect", "--format", "{{.State.Pid}} {{.State.StartedAt}}", "thermidor.maison.mail"];
     Ok(home.lab.radiator(radiator)?.run("docker", &inspect)?)
 }

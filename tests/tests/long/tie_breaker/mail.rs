@@ -18,7 +18,14 @@ pub fn yaml(home: &Home) -> String {
 }
 
 pub fn form(test: &str) -> Result<Home> {
-    let home = form_maison(test, thermidor_tests::options(&home_images())?)?;
+    form_on(test, None)
+}
+
+/// With `disk_mib`, each radiator has its data on a disk of its own.
+pub fn form_on(test: &str, disk_mib: Option<u64>) -> Result<Home> {
+    let mut options = thermidor_tests::options(&home_images())?;
+    options.disk_mib = disk_mib;
+    let home = form_maison(test, options)?;
     set_password(&home)?;
     home.apply(&yaml(&home))?;
     wait_until_in_sync(&home, MAIL)?;

@@ -2,6 +2,7 @@
 
 mod life;
 mod mail;
+mod one_radiator;
 
 use anyhow::Result;
 use mail::{MAIL, form, under_load};
