@@ -2,14 +2,14 @@
 # Runs scripts/release-check in a small repository, with stand-ins for `make` and `scripts/test`.
 set -euo pipefail
 cd "$(dirname "$0")/.."
-unset KILLS
+unset KILLS THERMIDOR_TIE_CUTS
 dir=$(mktemp -d)
 trap 'rm -rf "$dir"' EXIT
 mkdir -p "$dir"/{bin,tree/scripts,tree/tests/released/abc1234}
 cp scripts/release-check "$dir/tree/scripts/"
 cat >"$dir/bin/make" <<'END'
 #!/bin/sh
-echo "$*${PART:+ of $PART}${FROM:+ from $FROM}${KILLS:+ with $KILLS}" >>../ran
+echo "$*${PART:+ of $PART}${FROM:+ from $FROM}${KILLS:+ with $KILLS}${THERMIDOR_TIE_CUTS:+ with $THERMIDOR_TIE_CUTS}" >>../ran
 [ "$*" != "${BREAK_AT:-}" ] || kill -TERM "$(cat ../pid)"
 [ "$*" != "${FAILING:-}" ]
 END
@@ -36,6 +36,7 @@ BREAK_AT=demo expect 130 4 '^demo +not run$'
 FAILING=faults expect 1 $((all - 3)) '^faults +FAILED'
 grep -qx 'test TIER=upgrade from abc1234' ../ran
 grep -qx 'faults whatever_fails with 200' ../ran
+grep -qx 'long breaks_the_tie with 50' ../ran
 grep -qx 'installs amd64' ../ran
 expect 0 1 '^[0-9a-f]+ can be released'
 expect 0 0 'can be released'
