@@ -1,6 +1,7 @@
 #!/bin/bash
 # An NFS share breaks the tie between salon and bureau, which lose their power and their cable in turn. Ballon is no member:
 # it is the NAS and the client, and tells the other two what to do. `scripts/machine three` starts this on all of them.
+# THERMIDOR_TIE_CUTS is the number of cuts (4).
 # shellcheck source=tests/machine/one-home.sh
 . /media/one-home.sh
 
@@ -8,17 +9,30 @@ declare -A addresses=([salon]=10.0.2.15 [bureau]=10.0.2.16 [ballon]=10.0.2.17)
 me=$(hostname)
 patience=600
 
-sed -i "s/10.0.2.15/${addresses[$me]}/" /etc/systemd/network/lan.network
-systemctl restart systemd-networkd
+if ! grep -qF "${addresses[$me]}" /etc/systemd/network/lan.network; then
+  sed -i "s/10.0.2.15/${addresses[$me]}/" /etc/systemd/network/lan.network
+  systemctl restart systemd-networkd
+fi
 
 # A radiator gets here again after each power cut. It runs one line for each connection, and adds its exit status.
 if [ "$me" != ballon ]; then
   soon mount --mkdir -t nfs4 "${addresses[ballon]}:/srv/share" /mnt/share || exit 1
+  # A program that inherits an ignored SIGCHLD from nc could not wait for its children.
   # shellcheck disable=SC2016
-  printf '%s\n' '#!/bin/bash' '. /media/one-home.sh' 'read -r line' '(set -e; eval "$line") </dev/null' 'echo "exit $?"' >obey
+  printf '%s\n' '#!/usr/bin/env -S --default-signal bash' '. /media/one-home.sh' 'read -r line' \
+    '(set -e; eval "$line") </dev/null' 'echo "exit $?"' >obey
   chmod +x obey
   busybox nc -ll -p 8001 -e "$PWD/obey" &
+  # It drops everything but those lines, so that ballon can end the cut.
+  cat >cut.nft <<'END'
+table inet cut {
+  chain arriving { type filter hook prerouting priority -400; iifname "lan0" tcp dport 8001 accept; iifname "lan0" drop; }
+  chain leaving { type filter hook postrouting priority 400; oifname "lan0" tcp sport 8001 accept; oifname "lan0" drop; }
+}
+END
   until [ -e finished ]; do sleep 2; done
+  # The answer to the last line has to get out.
+  sleep 2
   exit
 fi
 
@@ -41,40 +55,40 @@ form_the_home() {
   on salon 'install_it; found; make_image; docker save --output /mnt/share/notes.tar notes:1'
   on bureau 'install_it; docker load --input /mnt/share/notes.tar'
   on bureau "thermidor join $(thermidor invite | sed -n 1p)"
-  mkdir /srv/share/backups
-  {
-    notes_yaml | sed '/^radiators:/a\  bureau: { heats: room, power: 250 }'
-    echo 'backup_places: { nas: { address: /mnt/share/backups } }'
-  } >/srv/share/home.yaml
+  notes_yaml | sed '/^radiators:/a\  bureau: { heats: room, power: 250 }' >/srv/share/home.yaml
   on salon 'cp /mnt/share/home.yaml .; thermidor apply home.yaml --yes'
   touch saved
   is_whole
 }
 
 arm() {
-  thermidor add tie-breaker nas --yes
+  on salon 'mkdir /mnt/share/backups'
+  thermidor add backup --to /mnt/share/backups --name nas --yes
+  thermidor add tie-breaker nas --yes --no-wait
   soon is_armed
   on salon sync
   on bureau sync
 }
 
-lose_the_active() { # power or cable
-  local lost survivor=salon
-  soon now_is '.services[0].state' runs
-  lost=$(thermidor status -o json | jq -r '.services[0].active')
-  [ "$lost" != salon ] || survivor=bureau
-  use "$survivor"
+lose() { # power or cable, active or idle
+  local active idle=salon lost survivor
+  soon is_armed
   is_whole
+  active=$(thermidor status -o json | jq -r '.services[0].active')
+  [ "$active" != salon ] || idle=bureau
+  if [ "$2" = active ]; then lost=$active survivor=$idle; else lost=$idle survivor=$active; fi
+  use "$survivor"
 
   if [ "$1" = power ]; then
-    # The boot takes longer than the takeover.
+    # Without KVM the boot takes longer than the takeover.
     on "$lost" '(sleep 2; echo b >/proc/sysrq-trigger) >/dev/null 2>&1 &'
   else
-    on "$lost" "(sleep 2; ip link set lan0 down; sleep 120; ip link set lan0 up) >/dev/null 2>&1 &"
+    on "$lost" 'nft --file cut.nft'
   fi
   soon now_is '[.quorum, .services[0].active, (.radiators[] | select(.votes) | .name)] | join(" ")' "true $survivor $survivor"
   is_whole
 
+  [ "$1" = power ] || on "$lost" 'nft delete table inet cut'
   soon is_armed
   soon on "$lost" true
   now_is .generation 1
@@ -87,11 +101,18 @@ systemctl start nfs-server
 use salon
 test_that two_radiators_form_a_home form_the_home
 [ -e failed ] || test_that a_share_becomes_the_tie_breaker arm
-# The service changes its radiator with each cut, so both get both kinds.
-kinds=(power power cable cable)
-for number in "${!kinds[@]}"; do
-  [ -e failed ] || test_that "${kinds[number]}_cut_$((number + 1))_loses_nothing" lose_the_active "${kinds[number]}"
+# The service moves three times in five cuts, so the two machines swap their parts in each turn.
+cuts=("power active" "cable active" "power idle" "cable idle" "power active")
+for ((number = 1; number <= ${THERMIDOR_TIE_CUTS:-4}; number++)); do
+  read -r loss victim <<<"${cuts[(number - 1) % ${#cuts[@]}]}"
+  [ -e failed ] || test_that "${loss}_cut_${number}_of_the_${victim}_loses_nothing" lose "$loss" "$victim"
 done
 result
-for name in salon bureau; do soon on $name 'touch finished'; done
+
+# Salon's qemu has the hub, so it goes last. A radiator that powers off may still write to the share.
+for name in bureau salon; do
+  [ ! -e failed ] || on $name 'journalctl --no-pager --lines 60 --output short-monotonic --unit "thermidor*"'
+  soon on $name 'nft flush ruleset; touch finished'
+  sleep 10
+done
 [ ! -e failed ]
