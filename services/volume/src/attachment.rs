@@ -7,7 +7,8 @@ use super::primary::Primary;
 use super::watchdog::{BEAT, Watch, Watchdog};
 use super::{fuse_export, loop_device};
 use crate::device::Device;
-use fuser::{BackgroundSession, Notifier};
+use crate::fuse_export::ExportSession;
+use fuser::Notifier;
 use std::ffi::OsString;
 use std::fs::File;
 use std::io;
@@ -95,7 +96,7 @@ pub struct Grower {
 pub struct AttachedDevice {
     primary: Arc<Primary>,
     places: VolumePaths,
-    export: Option<BackgroundSession>,
+    export: Option<ExportSession>,
     minor: u32,
     beating: Option<(Arc<AtomicBool>, JoinHandle<()>)>,
     /// A planned detach was refused because a program uses the volume.

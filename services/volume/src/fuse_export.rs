@@ -3,17 +3,17 @@
 
 use crate::device::{Device, Done, Fault};
 use fuser::{
-    BackgroundSession, BsdFileFlags, Config, Errno, FileAttr, FileHandle, FileType, Filesystem, FopenFlags,
+    BackgroundSession, Config, Errno, FallocateFlags, FileAttr, FileHandle, FileType, Filesystem, FopenFlags,
     Generation, INodeNo, InitFlags, KernelConfig, LockOwner, MountOption, Notifier, OpenFlags, ReplyAttr,
-    ReplyData, ReplyDirectory, ReplyEmpty, ReplyEntry, ReplyOpen, ReplyWrite, Request, SessionACL, TimeOrNow,
-    WriteFlags,
+    ReplyData, ReplyDirectory, ReplyEmpty, ReplyEntry, ReplyOpen, ReplyWrite, Request, Session, SessionACL,
+    SessionUnmounter, SetAttr, WriteFlags,
 };
 use std::cell::RefCell;
 use std::ffi::OsStr;
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, UNIX_EPOCH};
 
 /// The name of the only file.
 pub const FILE: &str = "device";
@@ -44,7 +44,7 @@ impl From<Fault> for Errno {
 }
 
 /// Exports a device at a mountpoint until that is unmounted.
-pub fn serve(device: Arc<dyn Device>, point: &Path, volume: &str) -> io::Result<BackgroundSession> {
+pub fn serve(device: Arc<dyn Device>, point: &Path, volume: &str) -> io::Result<ExportSession> {
     let mut config = Config::default();
     config.n_threads = Some(THREADS);
     config.clone_fd = true;
@@ -57,7 +57,45 @@ pub fn serve(device: Arc<dyn Device>, point: &Path, volume: &str) -> io::Result<
         MountOption::NoSuid,
         MountOption::NoExec,
     ];
-    fuser::spawn_mount(Export { device }, point, &config)
+    let mut session = Session::new(Export { device }, point, &config)?;
+    let unmounter = session.unmount_callable();
+    let threads = session.spawn()?;
+    Ok(ExportSession { unmounter, notifier: threads.notifier(), threads: Some(threads) })
+}
+
+/// An export that is being served. Dropping it unmounts it, but unlike a [`BackgroundSession`] it does not wait for the
+/// serving threads: one of them may hang in a failing disk, and the device must be removed anyway.
+pub struct ExportSession {
+    unmounter: SessionUnmounter,
+    notifier: Notifier,
+    threads: Option<BackgroundSession>,
+}
+
+impl ExportSession {
+    pub fn notifier(&self) -> Notifier {
+        self.notifier.clone()
+    }
+}
+
+impl Drop for ExportSession {
+    fn drop(&mut self) {
+        if let Err(e) = self.unmounter.unmount() {
+            // Usual after a lazy unmount while it is in use. fuser tries again and does not wait if that fails too. It
+            // must do so on this thread, because later the path may belong to another export.
+            tracing::debug!(error = %e, "can't unmount a FUSE export");
+            return;
+        }
+
+        let threads = self.threads.take();
+        let ending = std::thread::Builder::new().name("volume-unexport".into()).spawn(move || {
+            if let Some(Err(e)) = threads.map(BackgroundSession::join) {
+                tracing::warn!(error = %e, "a FUSE export has ended with an error");
+            }
+        });
+        if let Err(e) = ending {
+            tracing::warn!(error = %e, "can't end a FUSE export in the background");
+        }
+    }
 }
 
 /// Makes the kernel read the size again.
@@ -129,24 +167,15 @@ impl Filesystem for Export {
         &self,
         _: &Request,
         inode: INodeNo,
-        _: Option<u32>,
-        _: Option<u32>,
-        _: Option<u32>,
-        _: Option<u64>,
-        _: Option<TimeOrNow>,
-        _: Option<TimeOrNow>,
-        _: Option<SystemTime>,
+        _: SetAttr,
         _: Option<FileHandle>,
-        _: Option<SystemTime>,
-        _: Option<SystemTime>,
-        _: Option<SystemTime>,
-        _: Option<BsdFileFlags>,
+        _: bool,
         reply: ReplyAttr,
     ) {
         reply.attr(&TTL, &self.attributes(inode));
     }
 
-    fn open(&self, _: &Request, _: INodeNo, _: OpenFlags, reply: ReplyOpen) {
+    fn open(&self, _: &Request, _: INodeNo, _: OpenFlags, _: bool, reply: ReplyOpen) {
         reply.opened(FileHandle(1), FopenFlags::empty());
     }
 
@@ -214,10 +243,10 @@ impl Filesystem for Export {
         _: FileHandle,
         offset: u64,
         length: u64,
-        mode: i32,
+        mode: FallocateFlags,
         reply: ReplyEmpty,
     ) {
-        if mode != PUNCH_HOLE && mode & ZERO_RANGE == 0 {
+        if mode.bits() != PUNCH_HOLE && mode.bits() & ZERO_RANGE == 0 {
             return reply.error(Errno::EOPNOTSUPP);
         }
         self.device.punch(offset, length, answer(reply));

@@ -4,9 +4,8 @@
 use super::Snapshot;
 use super::overlay::Overlay;
 use crate::attachment::AttachError;
-use crate::fuse_export;
+use crate::fuse_export::{self, ExportSession};
 use crate::loop_device::{VolumePaths, abort, is_formatted};
-use fuser::BackgroundSession;
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -15,7 +14,7 @@ use thermidor_host::mountinfo;
 pub struct MountedSnapshot {
     snapshot: Arc<Snapshot>,
     places: VolumePaths,
-    export: Option<BackgroundSession>,
+    export: Option<ExportSession>,
 }
 
 impl MountedSnapshot {

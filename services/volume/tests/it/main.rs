@@ -6,6 +6,7 @@ mod check;
 mod damage;
 mod disk_faults;
 mod home;
+mod hung_export;
 mod processes;
 mod snapshots;
 mod trim_and_resize;
