@@ -89,7 +89,7 @@ mod tests {
         let json = serde_json::to_string(&put).unwrap();
         assert!(json.contains("\"AAECAwQF") && json.len() < 400, "{json}");
         assert_eq!(serde_json::from_str::<Command>(&json).unwrap(), put);
-        let dense = postcard::to_stdvec(&put).unwrap();
+        let dense = postcard::to_vec(&put).unwrap();
         assert_eq!(postcard::from_bytes::<Command>(&dense).unwrap(), put);
     }
 

@@ -246,7 +246,7 @@ async fn send_lists(
 }
 
 async fn write_list(to: &mut (impl AsyncWrite + Unpin), clients: &ClientList) -> io::Result<()> {
-    let body = postcard::to_stdvec(clients).map_err(io::Error::other)?;
+    let body = postcard::to_vec(clients).map_err(io::Error::other)?;
     to.write_all(&[&(body.len() as u32).to_le_bytes()[..], &body].concat()).await?;
     to.flush().await
 }

@@ -49,7 +49,7 @@ pub struct TunnelRequest {
 
 impl TunnelRequest {
     fn encode(&self) -> io::Result<Vec<u8>> {
-        let body = postcard::to_stdvec(self).map_err(io::Error::other)?;
+        let body = postcard::to_vec(self).map_err(io::Error::other)?;
         let mut bytes = MAGIC.to_vec();
         bytes.extend((body.len() as u16).to_le_bytes());
         bytes.extend(body);

@@ -22,10 +22,9 @@ pub struct Outgoing {
 pub fn encode(frame: &Frame, to: &mut Vec<u8>) -> io::Result<()> {
     let at = to.len();
     to.extend_from_slice(&[0; LENGTH_BYTES]);
-    let mut whole = postcard::to_extend(frame, std::mem::take(to)).map_err(io::Error::other)?;
-    let length = (whole.len() - at - LENGTH_BYTES) as u32;
-    whole[at..at + LENGTH_BYTES].copy_from_slice(&length.to_le_bytes());
-    *to = whole;
+    postcard::to_extend(frame, to).map_err(io::Error::other)?;
+    let length = (to.len() - at - LENGTH_BYTES) as u32;
+    to[at..at + LENGTH_BYTES].copy_from_slice(&length.to_le_bytes());
     Ok(())
 }
 

@@ -401,7 +401,7 @@ fn scrub_frames_survive_their_encoding() {
         Frame::Progress(ScrubRecord { pass: 3, open, ..ScrubRecord::default() }),
     ];
     for frame in frames {
-        let bytes = postcard::to_stdvec(&frame).unwrap();
+        let bytes = postcard::to_vec(&frame).unwrap();
         assert_eq!(postcard::from_bytes::<Frame>(&bytes), Ok(frame));
     }
     assert_eq!(Frame::Extent { extent: 7, len: 5, hole: false }.payload(), 5);

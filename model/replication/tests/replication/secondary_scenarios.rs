@@ -188,7 +188,7 @@ fn frames_survive_their_encoding() {
         Frame::Refused(SessionRefusal::OldEpoch(3)),
     ];
     for frame in frames {
-        let bytes = postcard::to_stdvec(&frame).unwrap();
+        let bytes = postcard::to_vec(&frame).unwrap();
         assert_eq!(postcard::from_bytes::<Frame>(&bytes), Ok(frame));
     }
 }

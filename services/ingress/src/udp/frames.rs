@@ -68,18 +68,19 @@ impl FrameQueue {
 }
 
 /// postcard leaves out the interface of a link-local address, without which its client gets no reply.
-fn encode(head: &DatagramHead, payload: &[u8]) -> postcard::Result<Vec<u8>> {
+fn encode(head: &DatagramHead, payload: &[u8]) -> io::Result<Vec<u8>> {
     let scope = match head.ends.client {
         SocketAddr::V6(client) => client.scope_id(),
         SocketAddr::V4(_) => 0,
     };
-    let mut frame = postcard::to_stdvec(&(head, scope))?;
+    let mut frame = postcard::to_vec(&(head, scope)).map_err(io::Error::other)?;
     frame.extend_from_slice(payload);
     Ok(frame)
 }
 
-fn decode(frame: &[u8]) -> postcard::Result<(DatagramHead, &[u8])> {
-    let ((mut head, scope), payload) = postcard::take_from_bytes::<(DatagramHead, u32)>(frame)?;
+fn decode(frame: &[u8]) -> io::Result<(DatagramHead, &[u8])> {
+    let ((mut head, scope), payload) =
+        postcard::take_from_bytes::<(DatagramHead, u32)>(frame).map_err(io::Error::other)?;
     if let SocketAddr::V6(client) = &mut head.ends.client {
         client.set_scope_id(scope);
     }
@@ -115,7 +116,7 @@ async fn read_frames(from: impl AsyncRead + Unpin, arrived: impl Fn(DatagramHead
         }
         frame.resize(length, 0);
         from.read_exact(&mut frame).await?;
-        let (head, payload) = decode(&frame).map_err(io::Error::other)?;
+        let (head, payload) = decode(&frame)?;
         arrived(head, payload);
     }
 }

@@ -47,14 +47,14 @@ pub enum BadHeader {
 
 impl Header {
     /// Encodes the header as a slot. A long error message is cut.
-    pub fn encode(&self) -> Result<[u8; SLOT_BYTES], postcard::Error> {
+    pub fn encode(&self) -> std::io::Result<[u8; SLOT_BYTES]> {
         let mut cut = self.clone();
         let mut end = cut.words.len().min(WORDS_MAX);
         while !cut.words.is_char_boundary(end) {
             end -= 1;
         }
         cut.words.truncate(end);
-        let body = postcard::to_stdvec(&(&cut, &cut.image.past))?;
+        let body = postcard::to_vec(&(&cut, &cut.image.past)).map_err(std::io::Error::other)?;
         let mut slot = [0; SLOT_BYTES];
         slot[..8].copy_from_slice(&MAGIC);
         slot[8..PREFIX].copy_from_slice(&(body.len() as u32).to_le_bytes());
@@ -184,7 +184,7 @@ mod tests {
     #[test]
     fn a_header_of_version_2_is_read_without_a_history() {
         let mut now = header(4);
-        let body = postcard::to_stdvec(&Header { version: 2, ..now.clone() }).unwrap();
+        let body = postcard::to_vec(&Header { version: 2, ..now.clone() }).unwrap();
         now.image.past = ImageHistory::UNKNOWN;
         assert_eq!(Header::choose([&slot_of(&body), &[0; SLOT_BYTES]]), Ok(now));
     }

@@ -139,7 +139,7 @@ impl Image {
             .mode(0o600)
             .open(&made)
             .map_err(io)?;
-        let slot = header.encode().map_err(|e| io(io::Error::other(e)))?;
+        let slot = header.encode().map_err(io)?;
         file.set_len(DATA_OFFSET + size)
             // Allocates the blocks of header and activity log now, so that errors can be recorded on a full disk.
             .and_then(|()| Ok(fallocate(&file, FallocateFlags::empty(), 0, DATA_OFFSET)?))
@@ -313,7 +313,7 @@ impl Image {
 
     fn put_header(&self, header: &mut Header, mut next: Header, flags: ReadWriteFlags) -> io::Result<()> {
         next.count += 1;
-        let slot = next.encode().map_err(io::Error::other)?;
+        let slot = next.encode()?;
         // Even after an error: this header may be the one that records it.
         let kept = self.make_slot_durable(header.count);
         self.write_through(&slot, next.count % 2 * SLOT_BYTES as u64, flags).and(kept)?;
