@@ -1,7 +1,7 @@
 //! Invalid input for servers: random bytes, broken handshakes, endless lines and frames, silence.
 
 use anyhow::{Context, Result, ensure};
-use rand::{RngCore, SeedableRng};
+use rand::{Rng, SeedableRng};
 use rustls::pki_types::ServerName;
 use rustls::{ClientConnection, StreamOwned};
 use std::io::{self, ErrorKind, Read, Write};

@@ -2,8 +2,8 @@
 //! once. They are in no replicated state and no export, since a restored copy could use one twice.
 
 use crate::vault::{BlobKind, BlobName, Challenge, Head};
-use rand::Rng;
 use rand::seq::SliceRandom;
+use rand::{Rng, RngExt};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::io;

@@ -4,7 +4,7 @@
 use super::blob::{BlobKind, BlobName, Item};
 use super::error::Refusal;
 use super::friend_space::FriendSpace;
-use rand::Rng;
+use rand::{Rng, RngExt};
 use ring::digest::{Context, SHA256};
 use serde::{Deserialize, Serialize};
 use std::os::unix::fs::FileExt;

@@ -12,7 +12,7 @@ use crate::telemetry::{LeaseGrant, LeaseRequest, LeaseState};
 use crate::testing::{declare, done, home_spec, joined, mail};
 use crate::timing::Timing;
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use std::collections::BTreeMap;
 
 pub(super) fn right() -> LeaseScope {

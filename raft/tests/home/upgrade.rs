@@ -3,7 +3,7 @@
 use crate::harness::*;
 use bytes::Bytes;
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use std::collections::BTreeSet;
 use std::process::Command;
 use std::time::Duration;

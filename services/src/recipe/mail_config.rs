@@ -1,7 +1,7 @@
 //! The files that pass accounts, aliases, certificate and names to the mail container.
 
 use super::config_files;
-use rand::RngCore;
+use rand::Rng;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::io;
@@ -9,12 +9,12 @@ use std::path::{Path, PathBuf};
 use thermidor_model::spec::{PROBE_ACCOUNT, is_host};
 
 /// Rounds of SHA512-crypt: the algorithm's default.
-const ROUNDS: usize = 5000;
+const ROUNDS: u32 = 5000;
 /// The time of SHA512-crypt grows with the square of the length.
 const PASSWORD_MAX_BYTES: usize = 1024;
 /// Length of the salt, characters.
 pub const SALT: usize = 16;
-const SALT_OF: &[u8; 64] = b"./0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz";
+const LETTERS: &[u8; 64] = b"./0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz";
 
 /// The configuration of the mail container.
 #[derive(Clone, PartialEq, Eq)]
@@ -80,7 +80,7 @@ pub fn hash_password(password: &str) -> Result<String, ConfigError> {
 /// The same with a salt made from secret bytes of the home, so that every radiator writes the same file, also after a
 /// restart.
 pub fn hash_password_with(password: &str, seed: &[u8; SALT]) -> Result<String, ConfigError> {
-    let salt: String = seed.iter().map(|byte| char::from(SALT_OF[usize::from(byte % 64)])).collect();
+    let salt: String = seed.iter().map(|byte| char::from(LETTERS[usize::from(byte % 64)])).collect();
     crypt(password, &salt)
 }
 
@@ -94,9 +94,27 @@ pub fn is_password_of(hash: &str, password: &str) -> bool {
 
 fn crypt(password: &str, salt: &str) -> Result<String, ConfigError> {
     let bad = |_| ConfigError::Bad { what: "password", given: "(hidden)".into() };
-    let params = sha_crypt::Sha512Params::new(ROUNDS).map_err(bad)?;
-    let hash = sha_crypt::sha512_crypt_b64(password.as_bytes(), salt.as_bytes(), &params).map_err(bad)?;
+    let params = sha_crypt::Params::new(ROUNDS).map_err(bad)?;
+    let hash = crypt_text(&sha_crypt::sha512_crypt(password.as_bytes(), salt.as_bytes(), params));
     Ok(format!("$6${salt}${hash}"))
+}
+
+/// A digest as crypt(3) writes it: shuffled, and six bits to a letter, the lowest first. `sha_crypt::ShaCrypt` does this
+/// too, but it encodes the salt again and adds `rounds=`, so its hashes would differ from the stored ones.
+fn crypt_text(digest: &[u8; 64]) -> String {
+    let letters =
+        |bits: usize, count: usize| (0..count).map(move |n| char::from(LETTERS[(bits >> (6 * n)) % 64]));
+    let mut text = String::new();
+    for first in 0..21 {
+        let mut places = [first, first + 21, first + 42];
+        places.rotate_left(first % 3);
+        text.extend(letters(
+            places.iter().fold(0, |bits, &place| (bits << 8) | usize::from(digest[place])),
+            4,
+        ));
+    }
+    text.extend(letters(usize::from(digest[63]), 2));
+    text
 }
 
 /// Writes a configuration into the folder that the container sees as `/etc/thermidor`. Returns whether anything

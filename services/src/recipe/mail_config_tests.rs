@@ -28,10 +28,30 @@ fn a_hash_is_sha512_crypt_under_a_fresh_salt() {
     let one = hash_password("sesame").unwrap();
     assert!(one.starts_with("$6$") && one != hash_password("sesame").unwrap());
     assert_eq!(one.split('$').nth(2).unwrap().len(), SALT);
-    let salt = one.split('$').nth(2).unwrap();
-    let params = sha_crypt::Sha512Params::new(ROUNDS).unwrap();
-    let again = sha_crypt::sha512_crypt_b64(b"sesame", salt.as_bytes(), &params).unwrap();
-    assert!(one.ends_with(&again));
+    assert!(is_password_of(&one, "sesame"));
+}
+
+/// The hashes are from `openssl passwd -6 -salt SALT PASSWORD`.
+#[test]
+fn a_stored_hash_matches_its_password_and_no_other() {
+    let long = "Grüße, ".repeat(12);
+    for (password, hash) in [
+        (
+            "sesame",
+            "$6$abcdefgh./012XYZ$ncZpYMtMNjZ3mSUZEXOhxldbdUvNTnsMM0c3LgGuvyxtVtDRhrZuA2HrgTRhEu5x586sqh7Habg1IfnHoKTrD0",
+        ),
+        (
+            "Hello world!",
+            "$6$saltstring$svn8UoSVapNtMuq1ukKS4tPQd8iKwSMHWjl/O817G3uBnIFNjnQJuesI68u4OTLiBFdcbYEdFCoEOfaS35inz1",
+        ),
+        (
+            long.as_str(),
+            "$6$s$L//toxKST1Rciq3w4O6jIEm98ZFwi/ryTS/Wp7zGcWcXrXzG6GvtemmEBYZtSyM3Xpop3xqKp6dHy984wNtoM0",
+        ),
+    ] {
+        assert!(is_password_of(hash, password), "{password}");
+        assert!(!is_password_of(hash, "another"), "{password}");
+    }
 }
 
 #[test]

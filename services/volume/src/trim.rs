@@ -4,7 +4,7 @@
 use super::control::Refused;
 use super::loop_device::tool_command;
 use super::role::{Process, Role};
-use rand::Rng;
+use rand::RngExt;
 use std::process::Stdio;
 use std::sync::Arc;
 use std::time::Duration;

@@ -3,7 +3,7 @@
 use super::config_in_force::await_changes;
 use super::daemon_parts::MailParts;
 use super::in_container::{Tool, run_in};
-use rand::Rng;
+use rand::RngExt;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use thermidor_api::mail::people::{AliasLine, AppPasswordLine, PeopleRequest};

@@ -5,7 +5,7 @@ use super::figures::{Bound, Figure, quantile};
 use super::{BenchEnvironment, Group};
 use anyhow::{Context, Result, anyhow, ensure};
 use parking_lot::Mutex;
-use rand::Rng;
+use rand::RngExt;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};

@@ -5,7 +5,7 @@ use super::model::{FLAGS, INBOX, Operation, Outcome};
 use super::shared_state::SharedState;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::time::Duration;

@@ -1,6 +1,6 @@
 //! restic's encryption: AES-256 in counter mode, authenticated by Poly1305-AES.
 
-use aes::cipher::{BlockEncrypt, KeyInit, KeyIvInit, StreamCipher};
+use aes::cipher::{BlockCipherEncrypt, KeyInit, KeyIvInit, StreamCipher};
 use aes::{Aes128, Aes256};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;

@@ -9,7 +9,7 @@ use super::{Probation, tie_command, voters};
 use crate::simulate::obedient::healthy_report;
 use place::Place;
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use rounds::Claimant;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;

@@ -3,7 +3,7 @@
 use super::greetings::{Gap, GreetedClient};
 use crate::BenchEnvironment;
 use anyhow::{Context, Result, ensure};
-use rand::Rng;
+use rand::RngExt;
 use std::time::{Duration, Instant};
 use thermidor_api::states::RadiatorState;
 use thermidor_lab::client::load::DeliveryReport;

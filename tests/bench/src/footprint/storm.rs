@@ -4,7 +4,7 @@
 use crate::group::BenchEnvironment;
 use crate::processes::busy_loops;
 use anyhow::{Context, Result};
-use rand::Rng;
+use rand::RngExt;
 use rustix::process::{getpriority_process, setpriority_process};
 use std::time::{Duration, Instant};
 use thermidor_api::{client, request};

@@ -3,7 +3,7 @@
 use crate::vault::{Vault, forwarder, peak_mib};
 use anyhow::{Context, Result, ensure};
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use thermidor_backup::vault::BlobName;

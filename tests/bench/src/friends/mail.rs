@@ -1,6 +1,6 @@
 //! Mail for backups: messages of realistic sizes that can't be compressed.
 
-use rand::Rng;
+use rand::RngExt;
 use rand::rngs::StdRng;
 use std::fmt::Write;
 

@@ -10,7 +10,7 @@ use super::volumes::rounds::rounds;
 use super::{BenchEnvironment, Group};
 use anyhow::{Context, Result, ensure};
 use open_page::OpenPage;
-use rand::Rng;
+use rand::RngExt;
 use std::time::{Duration, Instant};
 use thermidor_lab::command::output;
 use thermidor_lab::home::Home;

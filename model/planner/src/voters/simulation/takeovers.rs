@@ -3,7 +3,7 @@
 use super::rounds::WRITE_TIMEOUT_MS;
 use super::{APART_MS, MS, Mutant, STEP_MS, Verdict, World, right};
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use thermidor_model::NodeId;
 use thermidor_model::lease::LeaseStatus;
 use thermidor_model::testing::declare_tie_breaker;

@@ -1,6 +1,6 @@
 //! The mailboxes of a restored mail service: gives each a login and checks that IMAP shows every message in them.
 
-use rand::RngCore;
+use rand::Rng;
 use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
