@@ -6,6 +6,7 @@
 mod app_caveats;
 mod heating;
 mod mail_updates;
+mod written;
 
 use serde_json::{Value, json};
 use thermidor_format11::OldState;

@@ -10,7 +10,7 @@ pub(super) fn record_omissions(state: &mut Value) {
     // A sealed text may be empty. Every key then counts as left out, which keeps all behaviour and at worst adds a to-do.
     let text = state["declared"]["text"].as_str().unwrap_or_default();
     let options = serde_saphyr::options! { strict_booleans: true };
-    let written: Value = serde_saphyr::from_str_with_options(text, options).unwrap_or_default();
+    let written = super::written::read(text, options);
 
     if let Some(radiators) = state.pointer_mut("/declared/spec/radiators").and_then(Value::as_object_mut) {
         for (name, radiator) in radiators {

@@ -3,7 +3,7 @@
 use super::scalars::{compose_spelling, typed};
 use super::{Key, Node, TEXT_MAX_BYTES, Value};
 use crate::diagnostics::{Findings, Place};
-use serde_saphyr::granit_parser::{self, Event, Marker, Parser, ScalarStyle, StrInput, Tag};
+use serde_saphyr::granit_parser::{self, Event, Marker, Parser, StrInput, Tag};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Largest file with the copies for its anchors and aliases; see [`measure`].
@@ -93,7 +93,8 @@ impl<'t, 'f> TreeBuilder<'t, 'f> {
         for parsed in self.parser.by_ref() {
             match parsed {
                 Ok((event, span))
-                    if event.is_node() || matches!(event, Event::SequenceEnd | Event::MappingEnd) =>
+                    if event.is_node()
+                        || matches!(event, Event::SequenceEnd { .. } | Event::MappingEnd { .. }) =>
                 {
                     let len = span.byte_range().map_or(0, |bytes| bytes.len());
                     return Some((event, place_at(&span.start, len, file, text)));
@@ -105,7 +106,7 @@ impl<'t, 'f> TreeBuilder<'t, 'f> {
                 }
             }
         }
-        Some((Event::StreamEnd, Place::START))
+        Some((Event::stream_end(), Place::START))
     }
 
     /// The next document, if there is one.
@@ -119,11 +120,11 @@ impl<'t, 'f> TreeBuilder<'t, 'f> {
         self.nodes = nodes_before.saturating_add(1);
         self.spend(1, depth, place)?;
         let (value, anchor, tag) = match event {
-            Event::Scalar(text, style, anchor, tag) => {
-                (self.scalar(&text, style == ScalarStyle::Plain, tag.as_deref(), place)?, anchor, tag)
+            Event::Scalar { value: text, style, anchor_id, tag, .. } => {
+                (self.scalar(&text, style.is_plain(), tag.as_deref(), place)?, anchor_id, tag)
             }
-            Event::SequenceStart(_, anchor, tag) => (self.list(depth)?, anchor, tag),
-            Event::MappingStart(_, anchor, tag) => (self.mapping(depth)?, anchor, tag),
+            Event::SequenceStart { anchor_id, tag, .. } => (self.list(depth)?, anchor_id, tag),
+            Event::MappingStart { anchor_id, tag, .. } => (self.mapping(depth)?, anchor_id, tag),
             other => {
                 let anchored = other.alias_id().and_then(|id| self.anchors.get(&id));
                 let Some((node, tag, nodes)) = anchored.cloned() else {
@@ -194,7 +195,7 @@ impl<'t, 'f> TreeBuilder<'t, 'f> {
         let mut items = Vec::new();
         loop {
             let (event, place) = self.event()?;
-            if matches!(event, Event::SequenceEnd) {
+            if matches!(event, Event::SequenceEnd { .. }) {
                 return Some(Value::List(items));
             }
             let (item, tag) = self.node(event, place, depth + 1)?;
@@ -226,12 +227,12 @@ impl<'t, 'f> TreeBuilder<'t, 'f> {
         let mut seen: BTreeMap<String, Place> = BTreeMap::new();
         loop {
             let (event, place) = self.event()?;
-            if matches!(event, Event::MappingEnd) {
+            if matches!(event, Event::MappingEnd { .. }) {
                 break;
             }
             let may_merge = match &event {
-                Event::Scalar(.., Some(tag)) => tag.suffix() == "merge",
-                Event::Scalar(_, style, ..) => *style == ScalarStyle::Plain,
+                Event::Scalar { tag: Some(tag), .. } => tag.suffix() == "merge",
+                Event::Scalar { style, .. } => style.is_plain(),
                 _ => true,
             };
             let (name, _) = self.node(event, place, depth + 1)?;

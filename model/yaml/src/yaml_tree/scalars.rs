@@ -5,8 +5,11 @@ use serde_json::Value as Json;
 
 /// A value whose tag names a type of YAML. `None`: it is not of that type.
 pub(super) fn typed(tag: &str, text: &str, is_plain: bool) -> Option<Value> {
+    // serde-saphyr refuses `!!null word`, which a home.yaml may have.
+    if tag == "null" {
+        return Some(Value::Null);
+    }
     let text = match serde_saphyr::from_str::<Json>(&format!("!!{tag} {}", Json::from(text))).ok()? {
-        Json::Null => return Some(Value::Null),
         Json::String(decoded) => decoded,
         _ if is_plain => text.to_string(),
         number if number.is_f64() => number.as_f64()?.to_string(),
@@ -43,4 +46,16 @@ pub(crate) fn whole_number(given: &str) -> Option<i64> {
         prefixes.into_iter().find_map(|(prefix, radix)| Some((digits.strip_prefix(prefix)?, radix)));
     let (digits, radix) = prefixed.filter(|_| digits != "0").unwrap_or((digits, 10));
     i64::from_str_radix(digits, radix).ok().filter(|_| !digits.starts_with(['+', '-'])).map(|n| sign * n)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_null_tag_fits_any_text() {
+        for text in ["", "~", "word"] {
+            assert!(matches!(typed("null", text, true), Some(Value::Null)), "{text}");
+        }
+    }
 }
