@@ -5,7 +5,7 @@
 //! machines and containers that lack the database.
 
 use crate::durable_file;
-use jiff::Zoned;
+use jiff::ZonedDateTime;
 use jiff::tz::TimeZone;
 use std::path::Path;
 use std::sync::LazyLock;
@@ -110,8 +110,8 @@ pub fn get() -> TimeZone {
     HOME.borrow().as_ref().map_or_else(TimeZone::system, |(_, zone)| zone.clone())
 }
 
-pub fn now() -> Zoned {
-    jiff::Timestamp::now().to_zoned(get())
+pub fn now() -> ZonedDateTime {
+    jiff::Timestamp::now().to_zoned_datetime(get())
 }
 
 /// Waits until another zone is set.
@@ -151,7 +151,7 @@ mod tests {
         write(dir.path(), Some("Europe/Unknown"), PARIS_RULE).unwrap();
         load(dir.path());
 
-        let hour = |at: &str| at.parse::<jiff::Timestamp>().unwrap().to_zoned(get()).hour();
+        let hour = |at: &str| at.parse::<jiff::Timestamp>().unwrap().to_zoned_datetime(get()).hour();
         assert_eq!([hour("2027-01-05T12:00Z"), hour("2027-07-05T12:00Z")], [13, 14]);
     }
 }

@@ -302,7 +302,7 @@ fn earliest_start(
 pub(crate) fn minute(time: u64, zone: &TimeZone) -> u16 {
     let time = i64::try_from(time).unwrap_or(i64::MAX);
     let Ok(time) = Timestamp::from_millisecond(time) else { return 0 };
-    let time = time.to_zoned(zone.clone());
+    let time = time.to_zoned_datetime(zone.clone());
     time.hour() as u16 * 60 + time.minute() as u16
 }
 

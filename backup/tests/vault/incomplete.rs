@@ -57,7 +57,7 @@ fn is(name: &BlobName, record: &BackupRecord) -> bool {
 
 fn write_time(dir: &Path, hours: i64) {
     let time = jiff::Timestamp::now() + jiff::SignedDuration::from_hours(hours);
-    let time = time.to_zoned(jiff::tz::TimeZone::system()).strftime("%Y-%m-%d %H:%M:%S").to_string();
+    let time = time.to_zoned_datetime(jiff::tz::TimeZone::system()).strftime("%Y-%m-%d %H:%M:%S").to_string();
     std::fs::write(dir.join("time"), time).unwrap();
 }
 

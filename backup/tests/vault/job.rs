@@ -134,7 +134,7 @@ pub const ONE_A_DAY: RetentionPolicy = RetentionPolicy {
 /// Waits for the next day if this one is about to end: restic dates snapshots by the real clock, and [`ONE_A_DAY`] keeps
 /// one on each side of midnight.
 pub async fn keep_clear_of_midnight() {
-    let now = jiff::Zoned::now();
+    let now = jiff::ZonedDateTime::now();
     let midnight = now.tomorrow().unwrap().start_of_day().unwrap();
     let left_s = midnight.timestamp().as_second().abs_diff(now.timestamp().as_second());
     if left_s < 180 {

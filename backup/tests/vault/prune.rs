@@ -26,7 +26,7 @@ const KEEP: RetentionPolicy = RetentionPolicy {
 /// A backup that is some days old.
 async fn earlier(stage: &VaultFixture, dir: &Path, mail: &Path, days: i64) {
     let time = Timestamp::now() - SignedDuration::from_hours(24 * days);
-    let time = time.to_zoned(jiff::tz::TimeZone::system()).strftime("%Y-%m-%d %H:%M:%S").to_string();
+    let time = time.to_zoned_datetime(jiff::tz::TimeZone::system()).strftime("%Y-%m-%d %H:%M:%S").to_string();
     let arguments = ["backup", "--host", "bob", "--tag", "mail", "--time", &time, mail.to_str().unwrap()];
     run_successfully(stock(dir, stage.at, "mail/", &arguments)).await;
 }

@@ -109,7 +109,7 @@ pub fn duration_s(text: &str) -> Result<u64, CommandError> {
 
 /// A time in the home's time zone.
 pub(crate) fn local_time(at: jiff::civil::DateTime) -> Result<jiff::Timestamp, jiff::Error> {
-    Ok(at.to_zoned(thermidor_host::time_zone::get())?.timestamp())
+    Ok(at.to_zoned_datetime(thermidor_host::time_zone::get())?.timestamp())
 }
 
 /// A date, perhaps with a time of day; in the home's time zone unless the text has an offset.
@@ -127,10 +127,16 @@ pub(crate) fn past_moment_ms(text: &str) -> Result<u64, CommandError> {
     moment_near(text, &thermidor_host::time_zone::now(), -1)
 }
 
-fn moment_near(text: &str, now: &jiff::Zoned, direction: i64) -> Result<u64, CommandError> {
+fn moment_near(text: &str, now: &jiff::ZonedDateTime, direction: i64) -> Result<u64, CommandError> {
     let on_day = |days: i64, time: jiff::civil::Time| {
         let day = now.date().checked_add(jiff::Span::new().days(days)).ok()?;
-        Some(day.to_datetime(time).to_zoned(now.time_zone().clone()).ok()?.timestamp().as_millisecond())
+        Some(
+            day.to_datetime(time)
+                .to_zoned_datetime(now.time_zone().clone())
+                .ok()?
+                .timestamp()
+                .as_millisecond(),
+        )
     };
     let (now_ms, midnight) = (now.timestamp().as_millisecond(), jiff::civil::Time::midnight());
     let at_ms = match (text, duration_s(text), jiff::civil::Time::strptime("%H:%M", text)) {
@@ -173,7 +179,7 @@ mod tests {
 
     #[test]
     fn a_time_of_day_is_the_next_one_or_the_last_one() {
-        let now: jiff::Zoned = "2027-01-15T12:00+01:00[+01:00]".parse().unwrap();
+        let now: jiff::ZonedDateTime = "2027-01-15T12:00+01:00[+01:00]".parse().unwrap();
         let hours = |text, direction| {
             (moment_near(text, &now, direction).unwrap().cast_signed() - now.timestamp().as_millisecond())
                 / 3_600_000

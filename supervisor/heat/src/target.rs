@@ -1,6 +1,6 @@
 //! Overrides a radiator's target, for the command line and for Home Assistant.
 
-use jiff::Zoned;
+use jiff::ZonedDateTime;
 use thermidor_api::request::SetTarget;
 use thermidor_api::{CommandError, Done, Warned};
 use thermidor_host::clock::unix_ms;
@@ -62,11 +62,12 @@ pub async fn dial(
 }
 
 /// By the local clock, which may be set meanwhile for summer time.
-fn next_step_ms(comfort: &ComfortSpec, now: &Zoned) -> Option<u64> {
+fn next_step_ms(comfort: &ComfortSpec, now: &ZonedDateTime) -> Option<u64> {
     let minutes = comfort.next_step_in(minute_of_week(now.datetime()))?;
     let this_minute = now.date().at(now.hour(), now.minute(), 0, 0);
-    let step =
-        now.time_zone().to_ambiguous_zoned(this_minute.checked_add(jiff::Span::new().minutes(minutes)).ok()?);
+    let step = now
+        .time_zone()
+        .to_ambiguous_zoned_datetime(this_minute.checked_add(jiff::Span::new().minutes(minutes)).ok()?);
     u64::try_from(step.later().ok()?.timestamp().as_millisecond()).ok()
 }
 
@@ -174,7 +175,7 @@ mod tests {
         };
         let comfort = ComfortSpec { target_c: 20.0, schedule: vec![night] };
         let zone = jiff::tz::TimeZone::posix("CET-1CEST,M3.5.0,M10.5.0/3").unwrap();
-        let now = jiff::civil::date(2027, 3, 27).at(23, 0, 30, 0).to_zoned(zone).unwrap();
+        let now = jiff::civil::date(2027, 3, 27).at(23, 0, 30, 0).to_zoned_datetime(zone).unwrap();
         let left_ms = next_step_ms(&comfort, &now).unwrap() - now.timestamp().as_millisecond() as u64;
         assert_eq!(left_ms, 7 * 3_600_000 - 30_000);
     }

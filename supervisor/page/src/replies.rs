@@ -10,7 +10,7 @@ use axum::http::{HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
 use flate2::Compression;
 use flate2::write::GzEncoder;
-use maud::Markup;
+use maud::Html;
 use serde::Serialize;
 use std::convert::Infallible;
 use std::io::Write;
@@ -38,7 +38,7 @@ pub fn typed(status: StatusCode, kind: &'static str, body: impl Into<Body>) -> R
     (status, [(CONTENT_TYPE, kind)], body.into()).into_response()
 }
 
-pub fn html(status: StatusCode, page: Markup) -> Response {
+pub fn html(status: StatusCode, page: Html) -> Response {
     typed(status, "text/html; charset=utf-8", page.into_string())
 }
 

@@ -64,7 +64,7 @@ fn a_house_reads_its_devices_keeps_its_limit_and_follows_dial_boost_and_heat_off
         format!("element: {{ power: 1000, timer: true, command: {{ on: {on}, off: {off} }} }}")
     };
     // Today and tomorrow are cold in the salon, wherever midnight falls.
-    let weekday = jiff::Zoned::now().weekday().to_monday_zero_offset() as usize;
+    let weekday = jiff::ZonedDateTime::now().weekday().to_monday_zero_offset() as usize;
     let [today, tomorrow] =
         [0, 1].map(|later| ["mon", "tue", "wed", "thu", "fri", "sat", "sun"][(weekday + later) % 7]);
     let declare = |energy: &str| {

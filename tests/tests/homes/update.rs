@@ -179,7 +179,7 @@ fn a_good_version_stays_a_bad_one_goes_back_and_images_are_handed_on() {
     registry.publish("3").unwrap();
     let yaml = yaml.replace("replicas: 3", "replicas: 3, auto_update: true");
     home.apply(&format!("{yaml}registries:\n{login}")).unwrap();
-    let night = jiff::Zoned::now().tomorrow().unwrap().with().hour(3).minute(10).build().unwrap();
+    let night = jiff::ZonedDateTime::now().tomorrow().unwrap().with().hour(3).minute(10).build().unwrap();
     let ahead_s = night.timestamp().as_second() - Timestamp::now().as_second();
     for name in RADIATORS.into_iter().filter(|name| *name != active) {
         home.lab.radiator(name).unwrap().set_clock(ahead_s).unwrap();

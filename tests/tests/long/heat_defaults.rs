@@ -17,7 +17,8 @@ fn schedules_and_commands_follow_the_time_zone_of_the_home() -> Result<()> {
     home.form()?;
 
     // The span covers three hours around the present time in Tokyo.
-    let hour = jiff::Timestamp::now().to_zoned(jiff::tz::TimeZone::fixed(jiff::tz::offset(9))).hour();
+    let hour =
+        jiff::Timestamp::now().to_zoned_datetime(jiff::tz::TimeZone::fixed(jiff::tz::offset(9))).hour();
     let span = format!("{:02}:00-{:02}:00", (hour + 23) % 24, (hour + 2) % 24);
     let keys = format!(
         "{{ heats: room, power: 50, sensor: {{ command: [echo, \"25\"] }}, comfort: {{ target: 20, schedule: {{ \"{span}\": 17 }} }} }}"

@@ -5,7 +5,7 @@
 //! that only gives one of them another version.
 
 use anyhow::{Context, Result, ensure};
-use jiff::{Timestamp, ToSpan, Zoned};
+use jiff::{Timestamp, ToSpan, ZonedDateTime};
 use serde_json::json;
 use std::os::unix::fs::PermissionsExt;
 use std::process::Command;
@@ -42,7 +42,7 @@ struct UpdatingHome {
     mirror: ImageRegistry,
     /// The files of the image that the lab begins with.
     files: Vec<u8>,
-    began: Zoned,
+    began: ZonedDateTime,
 }
 
 impl UpdatingHome {
@@ -75,7 +75,7 @@ impl UpdatingHome {
             package,
             mirror,
             files,
-            began: Zoned::now(),
+            began: ZonedDateTime::now(),
         })
     }
 

@@ -91,7 +91,7 @@ fn older_members(state: &State, leader: &LeaderView) -> Option<Problem> {
 fn outlived(state: &State) -> Option<Problem> {
     let known = state.outlived.as_ref()?;
     let since = timestamp(known.since_ms).filter(|_| known.since_ms > 0).map_or_else(String::new, |time| {
-        format!(" ({})", time.to_zoned(thermidor_host::time_zone::get()).strftime("%Y-%m-%d %H:%M"))
+        format!(" ({})", time.to_zoned_datetime(thermidor_host::time_zone::get()).strftime("%Y-%m-%d %H:%M"))
     });
     let problem = |more: &str| {
         Problem::new(ProblemCode::Superseded, format!("{}{since}{more}", state.newer_copy_text(known)))

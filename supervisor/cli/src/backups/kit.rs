@@ -199,7 +199,8 @@ mod tests {
     fn one_line_shows_what_was_done_with_the_kit() {
         let at = |day: i64| jiff::civil::date(2026, 11, day as i8).at(12, 0, 0, 0);
         let ms = |day| {
-            at(day).to_zoned(thermidor_host::time_zone::get()).unwrap().timestamp().as_millisecond() as u64
+            at(day).to_zoned_datetime(thermidor_host::time_zone::get()).unwrap().timestamp().as_millisecond()
+                as u64
         };
         let mut kit =
             KitLine { made_ms: ms(1), printed_ms: None, rehearsed_ms: None, split: None, waits: vec![] };

@@ -82,7 +82,9 @@ pub fn watts(w: Option<f64>) -> String {
 
 pub fn local_time(at_ms: u64) -> String {
     match timestamp(at_ms) {
-        Some(at) => at.to_zoned(thermidor_host::time_zone::get()).strftime("%Y-%m-%d %H:%M:%S").to_string(),
+        Some(at) => {
+            at.to_zoned_datetime(thermidor_host::time_zone::get()).strftime("%Y-%m-%d %H:%M:%S").to_string()
+        }
         None => at_ms.to_string(),
     }
 }
@@ -94,7 +96,7 @@ pub fn time_or_dash(at_ms: Option<u64>) -> String {
 /// A time near `now` as a person would say it: `04:12` today, else with its date.
 pub fn time_of_day(at_ms: u64, now_ms: u64) -> String {
     let zone = if cfg!(test) { jiff::tz::TimeZone::UTC } else { thermidor_host::time_zone::get() };
-    match [at_ms, now_ms].map(|ms| timestamp(ms).map(|at| at.to_zoned(zone.clone()))) {
+    match [at_ms, now_ms].map(|ms| timestamp(ms).map(|at| at.to_zoned_datetime(zone.clone()))) {
         [Some(at), Some(now)] if at.date() == now.date() => at.strftime("%H:%M").to_string(),
         [Some(at), _] => at.strftime("%Y-%m-%d %H:%M").to_string(),
         _ => at_ms.to_string(),

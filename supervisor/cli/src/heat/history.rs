@@ -4,7 +4,7 @@ use crate::arguments::{duration_s, past_moment_ms};
 use crate::console::output::{Format, Output, celsius, print_line, print_list, table, watts};
 use clap::Args;
 use jiff::tz::TimeZone;
-use jiff::{Timestamp, Zoned};
+use jiff::{Timestamp, ZonedDateTime};
 use std::collections::BTreeMap;
 use thermidor_api::history::{HistoryPoint, KEPT_MS, PIECE_MS, PointMean, STEP_MS};
 use thermidor_api::{CommandError, client, request};
@@ -100,8 +100,10 @@ struct HistoryRows {
 }
 
 impl HistoryRows {
-    fn local(&self, at_ms: UnixMs) -> Zoned {
-        Timestamp::from_millisecond(at_ms.cast_signed()).unwrap_or_default().to_zoned(self.zone.clone())
+    fn local(&self, at_ms: UnixMs) -> ZonedDateTime {
+        Timestamp::from_millisecond(at_ms.cast_signed())
+            .unwrap_or_default()
+            .to_zoned_datetime(self.zone.clone())
     }
 
     /// When the row begins that has this time. A week begins on Monday.

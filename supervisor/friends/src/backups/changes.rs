@@ -168,7 +168,7 @@ pub(super) fn ways_to_room(state: &State) -> Vec<Problem> {
 }
 
 pub(super) fn date(at: UnixMs) -> String {
-    let local = timestamp(at).map(|at| at.to_zoned(thermidor_host::time_zone::get()));
+    let local = timestamp(at).map(|at| at.to_zoned_datetime(thermidor_host::time_zone::get()));
     local.map_or_else(|| "an unknown time".into(), |at| at.strftime("%Y-%m-%d %H:%M").to_string())
 }
 

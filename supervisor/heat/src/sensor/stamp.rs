@@ -18,7 +18,8 @@ pub(super) fn time_ms(stamp: &Value, zone: &TimeZone) -> Option<UnixMs> {
     let number = stamp.as_f64().or_else(|| stamp.as_str()?.parse().ok());
     let ms = match stamp.as_str().filter(|_| number.is_none()) {
         Some(text) => {
-            let in_zone = || Some(text.parse::<DateTime>().ok()?.to_zoned(zone.clone()).ok()?.timestamp());
+            let in_zone =
+                || Some(text.parse::<DateTime>().ok()?.to_zoned_datetime(zone.clone()).ok()?.timestamp());
             u64::try_from(text.parse::<Timestamp>().ok().or_else(in_zone)?.as_millisecond()).ok()?
         }
         None => number.map(|number| if number < 1e11 { number * 1000.0 } else { number })? as u64,

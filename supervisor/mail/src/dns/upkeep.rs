@@ -118,9 +118,9 @@ async fn tend(
 /// The last time that the clock showed [`NIGHT_HOUR`].
 fn last_night_ms(now_ms: UnixMs, zone: TimeZone) -> UnixMs {
     let night = || {
-        let now = timestamp(now_ms)?.to_zoned(zone.clone());
+        let now = timestamp(now_ms)?.to_zoned_datetime(zone.clone());
         let day = if now.hour() < NIGHT_HOUR { now.date().yesterday().ok()? } else { now.date() };
-        let night = day.at(NIGHT_HOUR, 0, 0, 0).to_zoned(zone).ok()?;
+        let night = day.at(NIGHT_HOUR, 0, 0, 0).to_zoned_datetime(zone).ok()?;
         u64::try_from(night.timestamp().as_millisecond()).ok()
     };
     night().unwrap_or(0)

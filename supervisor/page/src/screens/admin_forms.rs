@@ -2,13 +2,13 @@
 
 use super::scene::Scene;
 use super::widgets::{action, action_with};
-use maud::{Markup, html};
+use maud::{Html, html};
 use thermidor_api::page::deed::Deed;
 use thermidor_model::ServiceName;
 use thermidor_model::mail::people::PASSWORD_MIN;
 
 /// The password is visible, because the admin has to pass it on.
-pub(super) fn new_account(scene: &Scene<'_>, service: &ServiceName) -> Markup {
+pub(super) fn new_account(scene: &Scene<'_>, service: &ServiceName) -> Html {
     let deed =
         Deed::AddMailAccount { service: service.clone(), account: "NAME".into(), password: String::new() };
     html! {
@@ -23,7 +23,7 @@ pub(super) fn new_account(scene: &Scene<'_>, service: &ServiceName) -> Markup {
     }
 }
 
-pub(super) fn backup_place(scene: &Scene<'_>) -> Markup {
+pub(super) fn backup_place(scene: &Scene<'_>) -> Html {
     let (services, places) = (&scene.view.services_with_data, &scene.view.backup_places);
     let Some((service, place)) = services.first().zip(places.first()) else { return html! {} };
     let deed = Deed::AddBackup { service: service.clone(), place: place.clone() };
@@ -39,7 +39,7 @@ pub(super) fn backup_place(scene: &Scene<'_>) -> Markup {
     }
 }
 
-pub(super) fn notifications(scene: &Scene<'_>) -> Markup {
+pub(super) fn notifications(scene: &Scene<'_>) -> Html {
     let deed = Deed::SetNtfy { url: String::new(), token: None };
     html! {
         section #notifications .card {

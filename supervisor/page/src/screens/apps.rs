@@ -4,7 +4,7 @@ use super::problems;
 use super::scene::{Scene, capitalized};
 use super::translations::Word;
 use super::widgets::{action, action_with, app_icon, facts, icon, no_changes, sentence};
-use maud::{Markup, html};
+use maud::{Html, html};
 use thermidor_api::format::bytes;
 use thermidor_api::page::deed::Deed;
 use thermidor_api::page::view::{AppKind, Health};
@@ -16,7 +16,7 @@ use thermidor_model::ServiceName;
 /// An app may publish a range of thousands.
 const PORTS_MAX: usize = 12;
 
-fn state(scene: &Scene<'_>, line: &ServiceLine) -> Markup {
+fn state(scene: &Scene<'_>, line: &ServiceLine) -> Html {
     let condition = Condition::of(scene.home, line);
     let (class, word) = match Health::from(condition) {
         Health::Running => ("good", Word::Running),
@@ -32,7 +32,7 @@ fn state(scene: &Scene<'_>, line: &ServiceLine) -> Markup {
 }
 
 /// It leads an admin to the app's screen, and the family to the app.
-pub(super) fn row(scene: &Scene<'_>, line: &ServiceLine) -> Markup {
+pub(super) fn row(scene: &Scene<'_>, line: &ServiceLine) -> Html {
     let address = match scene.kind(&line.name) {
         _ if scene.is_admin() => Some(format!("/apps/{}", line.name)),
         AppKind::Mail => Some("/mail".to_owned()),
@@ -52,7 +52,7 @@ pub(super) fn row(scene: &Scene<'_>, line: &ServiceLine) -> Markup {
     html! { li #{ "app-" (line.name) } { @match address { Some(address) => a href=(address) { (content) }, None => div { (content) } } } }
 }
 
-pub(super) fn how_to_add() -> Markup {
+pub(super) fn how_to_add() -> Html {
     html! {
         ul.rows lang="en" {
             li { a href="/add" { span.tile { (icon("apps")) } span { b { "An app from a store" } small { "Choose one, and answer its questions" } } } }
@@ -65,7 +65,7 @@ pub(super) fn how_to_add() -> Markup {
     }
 }
 
-pub(super) fn list(scene: &Scene<'_>) -> Markup {
+pub(super) fn list(scene: &Scene<'_>) -> Html {
     html! {
         h1 { "Apps" }
         #first .column {
@@ -78,7 +78,7 @@ pub(super) fn list(scene: &Scene<'_>) -> Markup {
     }
 }
 
-pub(super) fn screen(scene: &Scene<'_>, name: &ServiceName) -> Markup {
+pub(super) fn screen(scene: &Scene<'_>, name: &ServiceName) -> Html {
     let Some(line) = scene.home.services.iter().find(|line| line.name == name.as_str()) else {
         return html! {};
     };
@@ -120,7 +120,7 @@ fn ports(all: &[String]) -> Option<String> {
     Some(if all.len() > PORTS_MAX { format!("{first} and {} more", all.len() - PORTS_MAX) } else { first })
 }
 
-fn actions(scene: &Scene<'_>, name: &ServiceName, line: &ServiceLine) -> Markup {
+fn actions(scene: &Scene<'_>, name: &ServiceName, line: &ServiceLine) -> Html {
     let service = || name.clone();
     let is_elsewhere = |it: &&thermidor_api::status::RadiatorLine| {
         it.heats != RadiatorUse::Witness
@@ -157,7 +157,7 @@ fn actions(scene: &Scene<'_>, name: &ServiceName, line: &ServiceLine) -> Markup 
     }
 }
 
-fn volumes(scene: &Scene<'_>, line: &ServiceLine) -> Markup {
+fn volumes(scene: &Scene<'_>, line: &ServiceLine) -> Html {
     html! {
         @for volume in scene.home.volumes.iter().filter(|volume| volume.service == line.name) {
             section.card #{ "volume-" (volume.name) } {

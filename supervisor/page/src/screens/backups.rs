@@ -4,14 +4,14 @@ use super::admin_forms::backup_place;
 use super::scene::Scene;
 use super::widgets::{action, facts, icon, no_changes};
 use super::{problems, restores};
-use maud::{Markup, html};
+use maud::{Html, html};
 use std::collections::BTreeMap;
 use thermidor_api::page::deed::Deed;
 use thermidor_api::page::view::BackupRow;
 use thermidor_model::backup_days::DAYS_SHOWN;
 use thermidor_model::{ProblemCode, ProblemSubject};
 
-fn bars(days: [Option<bool>; DAYS_SHOWN]) -> Markup {
+fn bars(days: [Option<bool>; DAYS_SHOWN]) -> Html {
     let (known, made) = (days.iter().flatten().count(), days.iter().flatten().filter(|it| **it).count());
     html! {
         @if known > 0 {
@@ -22,7 +22,7 @@ fn bars(days: [Option<bool>; DAYS_SHOWN]) -> Markup {
     }
 }
 
-fn last_test(scene: &Scene<'_>, row: &BackupRow) -> Markup {
+fn last_test(scene: &Scene<'_>, row: &BackupRow) -> Html {
     html! {
         @if let Some(test) = &row.line.drill {
             @let when = scene.when(Some(test.at_ms));
@@ -43,7 +43,7 @@ fn last_test(scene: &Scene<'_>, row: &BackupRow) -> Markup {
 }
 
 /// A day counts for a friend if every service was backed up there.
-pub(super) fn summary(scene: &Scene<'_>) -> Markup {
+pub(super) fn summary(scene: &Scene<'_>) -> Html {
     let mut friends = BTreeMap::<&str, Vec<&BackupRow>>::new();
     let of_services = scene.view.backups.iter().filter(|row| scene.view.apps.contains_key(&row.line.subject));
     of_services.clone().for_each(|row| friends.entry(&row.line.friend).or_default().push(row));
@@ -74,7 +74,7 @@ pub(super) fn summary(scene: &Scene<'_>) -> Markup {
     }
 }
 
-pub(super) fn screen(scene: &Scene<'_>) -> Markup {
+pub(super) fn screen(scene: &Scene<'_>) -> Html {
     let is_of_backups = |it: &thermidor_model::Problem| {
         matches!(it.subject, ProblemSubject::Friend { .. })
             || matches!(it.code, ProblemCode::BackupAtRisk | ProblemCode::BackupUntested)
@@ -97,7 +97,7 @@ pub(super) fn screen(scene: &Scene<'_>) -> Markup {
     }
 }
 
-fn subject(scene: &Scene<'_>, rows: &[BackupRow]) -> Markup {
+fn subject(scene: &Scene<'_>, rows: &[BackupRow]) -> Html {
     let name = &rows[0].line.subject;
     let is_service = scene.view.apps.contains_key(name);
     html! {
@@ -125,7 +125,7 @@ fn subject(scene: &Scene<'_>, rows: &[BackupRow]) -> Markup {
     }
 }
 
-fn kit(scene: &Scene<'_>) -> Markup {
+fn kit(scene: &Scene<'_>) -> Html {
     let kit = scene.home.kit.as_ref();
     html! {
         section #kit .card {

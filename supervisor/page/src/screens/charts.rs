@@ -3,7 +3,7 @@
 use super::locale::Locale;
 use super::scene::Scene;
 use super::translations::Word;
-use maud::{Markup, html};
+use maud::{Html, html};
 use std::collections::BTreeMap;
 use std::ops::Range;
 use thermidor_api::history::{HistoryPoint, PointMean, STEP_MS};
@@ -59,7 +59,7 @@ impl Plot {
 }
 
 /// The last day of a room's temperature, or of its heat if it has none.
-pub(super) fn sparkline(points: &[HistoryPoint], now_ms: UnixMs, locale: &Locale) -> Markup {
+pub(super) fn sparkline(points: &[HistoryPoint], now_ms: UnixMs, locale: &Locale) -> Html {
     let step_ms = HOUR_MS / 2;
     let times = (now_ms / step_ms + 1).saturating_sub(48) * step_ms..(now_ms / step_ms + 1) * step_ms;
     let mut means = BTreeMap::<UnixMs, PointMean>::new();
@@ -90,7 +90,7 @@ pub(super) fn sparkline(points: &[HistoryPoint], now_ms: UnixMs, locale: &Locale
 }
 
 /// A room's temperature and target, and below them its heat.
-pub(super) fn history(points: &[HistoryPoint], span: ChartSpan, scene: &Scene<'_>) -> Markup {
+pub(super) fn history(points: &[HistoryPoint], span: ChartSpan, scene: &Scene<'_>) -> Html {
     let (locale, times) = (scene.locale, span.times(scene.view.now_ms, scene.locale));
     let plot = |values, height| Plot {
         times: times.clone(),
@@ -152,7 +152,7 @@ fn useful_share(home: &HomeStatus) -> Option<f64> {
 }
 
 /// The heat of all radiators since midnight; nothing before the first reading.
-pub(super) fn today(scene: &Scene<'_>) -> Markup {
+pub(super) fn today(scene: &Scene<'_>) -> Html {
     let (locale, now_ms) = (scene.locale, scene.view.now_ms);
     let (midnight_ms, mut hours_wh) = (locale.midnight_before(now_ms), [[0.0; 4]; 24]);
     // The first point after a gap may stand for only a few seconds of its step.

@@ -4,7 +4,7 @@ use super::frame;
 use super::locale::Locale;
 use super::outcome::{of_error, output};
 use super::translations::Word;
-use maud::{Markup, html};
+use maud::{Html, html};
 use thermidor_api::page::YamlDraft;
 use thermidor_api::page::deed::DeedReport;
 use thermidor_api::page::view::HomeView;
@@ -15,12 +15,7 @@ pub fn fingerprint(draft: &YamlDraft) -> String {
 }
 
 /// `done` is the report of the last step, and whether that was to apply the text.
-pub fn page(
-    view: &HomeView,
-    draft: &YamlDraft,
-    done: Option<(&DeedReport, bool)>,
-    locale: &Locale,
-) -> Markup {
+pub fn page(view: &HomeView, draft: &YamlDraft, done: Option<(&DeedReport, bool)>, locale: &Locale) -> Html {
     let english = locale.in_english();
     let content = match done {
         Some((report, true)) if report.error.is_none() => html! {

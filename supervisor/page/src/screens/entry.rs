@@ -8,7 +8,7 @@ use super::problems::first_sentence;
 use super::scene::Scene;
 use super::translations::Word;
 use super::widgets::sentence;
-use maud::{Markup, html};
+use maud::{Html, html};
 use thermidor_api::CommandError;
 use thermidor_api::page::SiteFacts;
 use thermidor_api::page::view::HomeGlance;
@@ -16,18 +16,18 @@ use thermidor_api::verdict::Level;
 use thermidor_model::ProblemCode;
 use thermidor_model::page::{PageLink, PageRole};
 
-fn how_to_get_in(locale: &Locale) -> Markup {
+fn how_to_get_in(locale: &Locale) -> Html {
     html! { p { (locale.say(Word::AskForLink)) } p.soft { (locale.say(Word::IfThatIsYou)) } pre { code { "sudo thermidor page" } } }
 }
 
-pub(super) fn without_https(locale: &Locale) -> Markup {
+pub(super) fn without_https(locale: &Locale) -> Html {
     html! {
         p { (locale.say(Word::RoomsOnly)) " " (locale.say(Word::NeedsHttps)) }
         .do { a.button href="/trust" { (locale.say(Word::Trust)) } }
     }
 }
 
-pub fn visitor(glance: &HomeGlance, site: &SiteFacts, locale: &Locale) -> Markup {
+pub fn visitor(glance: &HomeGlance, site: &SiteFacts, locale: &Locale) -> Html {
     plain(
         locale.say(Word::Home),
         site,
@@ -42,7 +42,7 @@ pub fn visitor(glance: &HomeGlance, site: &SiteFacts, locale: &Locale) -> Markup
     )
 }
 
-pub fn link(link: &PageLink, is_secure: bool, site: &SiteFacts, locale: &Locale) -> Markup {
+pub fn link(link: &PageLink, is_secure: bool, site: &SiteFacts, locale: &Locale) -> Html {
     plain(
         locale.say(Word::LogIn),
         site,
@@ -59,7 +59,7 @@ pub fn link(link: &PageLink, is_secure: bool, site: &SiteFacts, locale: &Locale)
     )
 }
 
-pub fn dead_link(error: &CommandError, site: &SiteFacts, locale: &Locale) -> Markup {
+pub fn dead_link(error: &CommandError, site: &SiteFacts, locale: &Locale) -> Html {
     plain(
         locale.say(Word::Refused),
         site,
@@ -71,7 +71,7 @@ pub fn dead_link(error: &CommandError, site: &SiteFacts, locale: &Locale) -> Mar
     )
 }
 
-pub fn failure(error: &CommandError, site: &SiteFacts, locale: &Locale) -> Markup {
+pub fn failure(error: &CommandError, site: &SiteFacts, locale: &Locale) -> Html {
     plain(
         locale.say(Word::Refused),
         site,
@@ -86,7 +86,7 @@ pub fn failure(error: &CommandError, site: &SiteFacts, locale: &Locale) -> Marku
     )
 }
 
-pub fn trust(site: &SiteFacts, locale: &Locale) -> Markup {
+pub fn trust(site: &SiteFacts, locale: &Locale) -> Html {
     plain(
         locale.say(Word::Trust),
         site,
@@ -108,7 +108,7 @@ pub fn trust(site: &SiteFacts, locale: &Locale) -> Markup {
     )
 }
 
-pub(super) fn me(scene: &Scene<'_>) -> Markup {
+pub(super) fn me(scene: &Scene<'_>) -> Html {
     let (viewer, locale) = (&scene.view.viewer, scene.locale);
     html! {
         .narrow {

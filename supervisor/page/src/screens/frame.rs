@@ -3,7 +3,7 @@
 use super::locale::Locale;
 use super::translations::Word;
 use super::widgets::icon;
-use maud::{DOCTYPE, Markup, PreEscaped, html};
+use maud::{DOCTYPE, Html, html};
 use std::sync::LazyLock;
 use thermidor_api::page::view::{AppKind, HomeView};
 use thermidor_api::page::{Right, SiteFacts};
@@ -24,7 +24,7 @@ pub(crate) fn live_label(now_ms: UnixMs, locale: &Locale) -> String {
     locale.fill(Word::Live, &[&locale.clock(now_ms)])
 }
 
-pub(super) fn document(title: &str, home: &str, locale: &Locale, header: Markup, main: Markup) -> Markup {
+pub(super) fn document(title: &str, home: &str, locale: &Locale, header: Html, main: Html) -> Html {
     let [style, script, picture] = &*ASSET_URLS;
     html! {
         (DOCTYPE)
@@ -39,7 +39,7 @@ pub(super) fn document(title: &str, home: &str, locale: &Locale, header: Markup,
                 script defer src=(script) {}
             }
             body data-not-sent=(locale.say(Word::NotSent)) data-working=(locale.say(Word::Working)) data-copied=(locale.say(Word::Copied)) {
-                (PreEscaped(include_str!("../../assets/symbols.svg")))
+                (Html::from_already_escaped_const(include_str!("../../assets/symbols.svg")))
                 (header)
                 (main)
                 aside #toast hidden {
@@ -51,34 +51,28 @@ pub(super) fn document(title: &str, home: &str, locale: &Locale, header: Markup,
     }
 }
 
-pub(super) fn main(locale: &Locale, content: Markup) -> Markup {
+pub(super) fn main(locale: &Locale, content: Html) -> Html {
     html! { main lang=(locale.language.code()) { (content) } }
 }
 
 /// A page of one card, for somebody who may not be logged in.
-pub(super) fn plain(title: &str, site: &SiteFacts, locale: &Locale, content: Markup) -> Markup {
+pub(super) fn plain(title: &str, site: &SiteFacts, locale: &Locale, content: Html) -> Html {
     let header = html! { header { (brand(&site.home)) } };
     document(title, &site.home, locale, header, main(locale, html! { .narrow { (content) } }))
 }
 
 /// A page that is not live, and in English below its header.
-pub(super) fn for_admin(
-    view: &HomeView,
-    title: &str,
-    section: Word,
-    locale: &Locale,
-    content: Markup,
-) -> Markup {
+pub(super) fn for_admin(view: &HomeView, title: &str, section: Word, locale: &Locale, content: Html) -> Html {
     let main = main(&locale.in_english(), html! { h1 { (title) } .wide { (content) } });
     document(title, &view.status.home, locale, header(view, section, None, locale), main)
 }
 
-fn brand(home: &str) -> Markup {
+fn brand(home: &str) -> Html {
     html! { a.name href="/" { (icon("logo")) span { (home) } } }
 }
 
 /// With `site` the script keeps the screen up to date.
-pub(super) fn header(view: &HomeView, section: Word, site: Option<&SiteFacts>, locale: &Locale) -> Markup {
+pub(super) fn header(view: &HomeView, section: Word, site: Option<&SiteFacts>, locale: &Locale) -> Html {
     let (viewer, has_mail) = (&view.viewer, view.apps.values().any(|app| app.kind == AppKind::Mail));
     let is_admin = viewer.has(Right::Manage);
     let places = [

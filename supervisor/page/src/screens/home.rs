@@ -4,7 +4,7 @@ use super::scene::Scene;
 use super::translations::Word;
 use super::widgets::no_changes;
 use super::{apps, backups, charts, house, problems};
-use maud::{Markup, html};
+use maud::{Html, html};
 use thermidor_api::page::view::{AppKind, Health};
 use thermidor_api::verdict::Condition;
 
@@ -12,7 +12,7 @@ use thermidor_api::verdict::Condition;
 const PROBLEMS_MAX: usize = 3;
 const APPS_MAX: usize = 6;
 
-pub(super) fn screen(scene: &Scene<'_>) -> Markup {
+pub(super) fn screen(scene: &Scene<'_>) -> Html {
     let all = scene.verdict.causes();
     html! {
         (problems::headline(scene))
@@ -34,7 +34,7 @@ pub(super) fn screen(scene: &Scene<'_>) -> Markup {
     }
 }
 
-fn app_list(scene: &Scene<'_>) -> Markup {
+fn app_list(scene: &Scene<'_>) -> Html {
     let is_shown = |name: &str| scene.is_admin() || scene.kind(name) != AppKind::Background;
     let mut lines = Vec::from_iter(scene.home.services.iter().filter(|line| is_shown(&line.name)));
     lines.sort_by_cached_key(|line| {

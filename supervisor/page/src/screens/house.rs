@@ -4,7 +4,7 @@ use super::scene::Scene;
 use super::translations::Word;
 use super::widgets::{app_icon, deed_field, icon};
 use super::{charts, forecast};
-use maud::{Markup, html};
+use maud::{Html, html};
 use thermidor_api::history::HistoryPoint;
 use thermidor_api::page::Right;
 use thermidor_api::page::deed::Deed;
@@ -80,7 +80,7 @@ pub(super) fn setting(scene: &Scene<'_>, line: &RadiatorLine) -> Option<Setting>
     })
 }
 
-fn stepper(scene: &Scene<'_>, line: &RadiatorLine, setting: &Setting) -> Markup {
+fn stepper(scene: &Scene<'_>, line: &RadiatorLine, setting: &Setting) -> Html {
     let (locale, (lowest, highest)) = (scene.locale, setting.range_c);
     if let Some(mode) = setting.overruled_by {
         return html! { p.step.fixed { b { (line.target_c.map(|c| locale.degrees(c)).unwrap_or_default()) } small { (scene.say(mode)) } } };
@@ -142,7 +142,7 @@ fn words(
     scene.say(word).to_owned()
 }
 
-pub(super) fn room(scene: &Scene<'_>, line: &RadiatorLine) -> Markup {
+pub(super) fn room(scene: &Scene<'_>, line: &RadiatorLine) -> Html {
     let (locale, plan) = (scene.locale, scene.view.rooms.get(&line.name));
     let day = scene.extras.last_day.get(&line.name).map_or(&[][..], Vec::as_slice);
     let (heat_w, is_tank, setting) = (heat_w(line), line.heats == RadiatorUse::Water, setting(scene, line));
@@ -193,7 +193,7 @@ pub(super) fn room(scene: &Scene<'_>, line: &RadiatorLine) -> Markup {
     }
 }
 
-fn modes(scene: &Scene<'_>) -> Markup {
+fn modes(scene: &Scene<'_>) -> Html {
     let is_offered =
         |it: &(Mode, Word)| it.0 != Mode::Summer || scene.is_admin() || mode(scene) == Mode::Summer;
     let is_enabled = scene.home.quorum && scene.view.viewer.has(Right::Heat);
@@ -208,7 +208,7 @@ fn modes(scene: &Scene<'_>) -> Markup {
     }
 }
 
-fn holiday(scene: &Scene<'_>) -> Markup {
+fn holiday(scene: &Scene<'_>) -> Html {
     let tomorrow = scene.locale.local(scene.view.now_ms).date().saturating_add(jiff::Span::new().days(1));
     html! {
         details #holiday .card {
@@ -223,11 +223,11 @@ fn holiday(scene: &Scene<'_>) -> Markup {
     }
 }
 
-fn trees() -> Markup {
+fn trees() -> Html {
     html! { @for side in ["west", "east"] { svg.trees.(side) viewBox="0 0 84 150" aria-hidden="true" { use href="#i-firs" {} } } }
 }
 
-fn roof() -> Markup {
+fn roof() -> Html {
     html! {
         svg viewBox="0 0 100 100" preserveAspectRatio="none" aria-hidden="true" {
             path.chimney d="M75 22h6v48h-6z" {} path.attic d="M0 101 50 2l50 99z" {} path.tiles d="M-2 105 50 2l52 103" {}
@@ -236,11 +236,11 @@ fn roof() -> Markup {
 }
 
 /// For those who are not logged in. It always looks the same, so it tells nothing.
-pub(super) fn from_outside() -> Markup {
+pub(super) fn from_outside() -> Html {
     html! { .scene.front aria-hidden="true" { (trees()) .house { .roof { (roof()) } .wall { i {} b {} i {} } } .ground {} } }
 }
 
-pub(super) fn house(scene: &Scene<'_>) -> Markup {
+pub(super) fn house(scene: &Scene<'_>) -> Html {
     let (locale, radiators) = (scene.locale, &scene.home.radiators);
     let rooms = Vec::from_iter(radiators.iter().filter(|line| line.heats != RadiatorUse::Witness));
     let heats_w = Vec::from_iter(rooms.iter().filter_map(|line| heat_w(line)));

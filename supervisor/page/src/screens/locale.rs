@@ -2,7 +2,7 @@
 
 use super::translations::Word;
 use jiff::tz::TimeZone;
-use jiff::{Timestamp, Zoned};
+use jiff::{Timestamp, ZonedDateTime};
 use thermidor_model::name::UnixMs;
 
 const DAY_MS: u64 = 86_400_000;
@@ -75,8 +75,10 @@ impl Locale {
         self.number(watts, 0) + "\u{a0}W"
     }
 
-    pub(super) fn local(&self, at_ms: UnixMs) -> Zoned {
-        Timestamp::from_millisecond(at_ms.cast_signed()).unwrap_or_default().to_zoned(self.zone.clone())
+    pub(super) fn local(&self, at_ms: UnixMs) -> ZonedDateTime {
+        Timestamp::from_millisecond(at_ms.cast_signed())
+            .unwrap_or_default()
+            .to_zoned_datetime(self.zone.clone())
     }
 
     pub(super) fn midnight_before(&self, at_ms: UnixMs) -> UnixMs {

@@ -6,7 +6,7 @@ use super::restores::deleted_mail;
 use super::scene::{Loaded, Scene};
 use super::translations::Word;
 use super::widgets::{action, action_with, copyable, facts, no_changes, qr_code, unavailable};
-use maud::{Markup, html};
+use maud::{Html, html};
 use thermidor_api::format::bytes;
 use thermidor_api::mail::people::AliasLine;
 use thermidor_api::mail::queue::MailQueue;
@@ -18,7 +18,7 @@ use thermidor_model::mail::people::PASSWORD_MIN;
 
 const QUEUED_MAX: usize = 20;
 
-pub(super) fn screen(scene: &Scene<'_>) -> Markup {
+pub(super) fn screen(scene: &Scene<'_>) -> Html {
     let mailboxes = &scene.extras.mailboxes;
     html! {
         h1 { (scene.say(Word::Mail)) }
@@ -48,9 +48,9 @@ fn space(scene: &Scene<'_>, account: &AccountLine) -> Option<String> {
     Some(scene.locale.fill(Word::SpaceUsed, &[&bytes(used), &bytes(quota)]))
 }
 
-fn set_up(scene: &Scene<'_>, mailbox: &MailboxView) -> Markup {
+fn set_up(scene: &Scene<'_>, mailbox: &MailboxView) -> Html {
     let (locale, own) = (scene.locale, mailbox.own.as_ref());
-    let row = |word, value: Markup| html! { div { dt { (scene.say(word)) } dd { (value) } } };
+    let row = |word, value: Html| html! { div { dt { (scene.say(word)) } dd { (value) } } };
     html! {
         section.card #{ "set-up-" (mailbox.service) } {
             .top { h2 { (scene.say(Word::SetUpDevice)) } @if let Some(space) = own.and_then(|own| space(scene, own)) { p { (space) } } }
@@ -72,9 +72,9 @@ fn set_up(scene: &Scene<'_>, mailbox: &MailboxView) -> Markup {
     }
 }
 
-fn passwords(scene: &Scene<'_>, mailbox: &MailboxView) -> Markup {
+fn passwords(scene: &Scene<'_>, mailbox: &MailboxView) -> Html {
     let password = |word, name, kind| html! { label { (scene.say(word)) input type="password" name=(name) required minlength=[(kind == "new-password").then_some(PASSWORD_MIN)] autocomplete=(kind); } };
-    let form = |fields: Markup, button| {
+    let form = |fields: Html, button| {
         html! {
             form.fields method="post" action="/mailbox" {
                 input type="hidden" name="service" value=(mailbox.service);
@@ -99,7 +99,7 @@ fn passwords(scene: &Scene<'_>, mailbox: &MailboxView) -> Markup {
     }
 }
 
-fn accounts(scene: &Scene<'_>, mailbox: &MailboxView, aliases: &Loaded<Vec<AliasLine>>) -> Markup {
+fn accounts(scene: &Scene<'_>, mailbox: &MailboxView, aliases: &Loaded<Vec<AliasLine>>) -> Html {
     let names =
         Vec::from_iter(mailbox.accounts.iter().filter_map(|account| account.address.split('@').next()));
     html! {
@@ -121,7 +121,7 @@ fn accounts(scene: &Scene<'_>, mailbox: &MailboxView, aliases: &Loaded<Vec<Alias
     }
 }
 
-fn delivery(scene: &Scene<'_>, mailbox: &MailboxView, queue: &Loaded<MailQueue>) -> Markup {
+fn delivery(scene: &Scene<'_>, mailbox: &MailboxView, queue: &Loaded<MailQueue>) -> Html {
     let service = || mailbox.service.clone();
     let expires_ms = scene.view.certificates_end_ms.get(mailbox.service.as_str());
     html! {

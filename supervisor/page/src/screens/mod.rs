@@ -29,7 +29,7 @@ pub(crate) use frame::live_label;
 pub use locale::{Language, Locale};
 pub use scene::{DayCurves, Extras};
 
-use maud::Markup;
+use maud::Html;
 use scene::Scene;
 use thermidor_api::page::view::HomeView;
 use thermidor_api::page::{Right, SiteFacts};
@@ -93,7 +93,7 @@ impl Screen {
 }
 
 /// The element `main`, which an open page gets again whenever it changes.
-pub fn main(screen: &Screen, view: &HomeView, extras: &Extras, site: &SiteFacts, locale: &Locale) -> Markup {
+pub fn main(screen: &Screen, view: &HomeView, extras: &Extras, site: &SiteFacts, locale: &Locale) -> Html {
     let english = locale.in_english();
     let scene = Scene::new(view, extras, if screen.needs() == Right::Manage { &english } else { locale });
     let content = match screen {
@@ -109,7 +109,7 @@ pub fn main(screen: &Screen, view: &HomeView, extras: &Extras, site: &SiteFacts,
     frame::main(scene.locale, content)
 }
 
-pub fn page(screen: &Screen, view: &HomeView, extras: &Extras, site: &SiteFacts, locale: &Locale) -> Markup {
+pub fn page(screen: &Screen, view: &HomeView, extras: &Extras, site: &SiteFacts, locale: &Locale) -> Html {
     let title = match screen {
         Screen::Room(name, _) => scene::title(view, name.as_str()),
         Screen::App(name) => scene::title(view, name.as_str()),

@@ -4,7 +4,7 @@ use super::frame::plain;
 use super::locale::Locale;
 use super::translations::Word;
 use super::widgets::{copyable, marked, qr_code, sentence};
-use maud::{Markup, html};
+use maud::{Html, html};
 use thermidor_api::CommandError;
 use thermidor_api::mail::people::MailboxOutcome;
 use thermidor_api::page::deed::DeedReport;
@@ -13,7 +13,7 @@ use thermidor_api::page::{Right, SiteFacts, Viewer};
 use thermidor_model::ProblemCode;
 
 /// For what must not vanish.
-pub fn page(said: Markup, back: &str, site: &SiteFacts, locale: &Locale) -> Markup {
+pub fn page(said: Html, back: &str, site: &SiteFacts, locale: &Locale) -> Html {
     plain(
         locale.say(Word::Home),
         site,
@@ -26,7 +26,7 @@ pub fn page(said: Markup, back: &str, site: &SiteFacts, locale: &Locale) -> Mark
 }
 
 /// The home's own words are English, so the usual refusals are said in the reader's language first.
-pub fn of_error(error: &CommandError, locale: &Locale) -> Markup {
+pub fn of_error(error: &CommandError, locale: &Locale) -> Html {
     let problem = error.problem();
     let word = match problem.code {
         ProblemCode::NoQuorum => Word::NoChangesNow,
@@ -41,7 +41,7 @@ pub fn of_error(error: &CommandError, locale: &Locale) -> Markup {
 }
 
 /// The family sees a new target on the room itself.
-pub fn of_deed(report: &DeedReport, is_of_family: bool, viewer: &Viewer, locale: &Locale) -> Markup {
+pub fn of_deed(report: &DeedReport, is_of_family: bool, viewer: &Viewer, locale: &Locale) -> Html {
     html! {
         @if let Some(error) = &report.error { (of_error(error, locale)) }
         @if viewer.has(Right::Manage) {
@@ -55,11 +55,11 @@ pub fn of_deed(report: &DeedReport, is_of_family: bool, viewer: &Viewer, locale:
     }
 }
 
-pub(super) fn output(report: &DeedReport) -> Markup {
+pub(super) fn output(report: &DeedReport) -> Html {
     html! { @if !report.output.is_empty() { pre.lines tabindex="0" { (report.output) } } }
 }
 
-pub fn of_invitation(person: &str, made: &PageInvitation, locale: &Locale) -> Markup {
+pub fn of_invitation(person: &str, made: &PageInvitation, locale: &Locale) -> Html {
     let locale = &locale.in_english();
     html! {
         div lang="en" {
@@ -75,7 +75,7 @@ pub fn of_invitation(person: &str, made: &PageInvitation, locale: &Locale) -> Ma
 }
 
 /// `None`: the two new passwords differ.
-pub fn of_mailbox(done: Option<&MailboxOutcome>, locale: &Locale) -> Markup {
+pub fn of_mailbox(done: Option<&MailboxOutcome>, locale: &Locale) -> Html {
     let refused = |text: &str| html! { h2 { (locale.say(Word::Refused)) } p { (text) } };
     match done {
         None => refused(locale.say(Word::PasswordsDiffer)),

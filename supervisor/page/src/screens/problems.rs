@@ -5,7 +5,7 @@ use super::restores::waiting_text;
 use super::scene::{Scene, capitalized};
 use super::translations::Word;
 use super::widgets::{action, icon, marked, sentence};
-use maud::{Markup, html};
+use maud::{Html, html};
 use std::mem::discriminant;
 use thermidor_api::format::listed;
 use thermidor_api::page::deed::Deed;
@@ -58,7 +58,7 @@ pub(super) fn first_sentence(glance: &HomeGlance, locale: &Locale) -> String {
     sentences.join(" ")
 }
 
-pub(super) fn headline(scene: &Scene<'_>) -> Markup {
+pub(super) fn headline(scene: &Scene<'_>) -> Html {
     let urgent = urgent(scene);
     let look = urgent.first().filter(|_| scene.home.quorum).map(|first| match &first.subject {
         ProblemSubject::Radiator { name } | ProblemSubject::Service { name }
@@ -77,7 +77,7 @@ pub(super) fn headline(scene: &Scene<'_>) -> Markup {
 }
 
 /// Which plug may be pulled, and whether a tie-breaker protects the home.
-pub(super) fn plugs(scene: &Scene<'_>) -> Markup {
+pub(super) fn plugs(scene: &Scene<'_>) -> Html {
     let say = |word, names: &[String]| {
         scene.locale.fill(word, &[&Vec::from_iter(names.iter().map(|name| scene.title(name))).join(", ")])
     };
@@ -104,7 +104,7 @@ pub(super) fn plugs(scene: &Scene<'_>) -> Markup {
 }
 
 /// What a family member can do, in their language.
-pub(super) fn for_family(scene: &Scene<'_>) -> Markup {
+pub(super) fn for_family(scene: &Scene<'_>) -> Html {
     let silent = Vec::from_iter(scene.home.radiators.iter().filter(|line| is_unreachable(line)));
     let names = Vec::from_iter(silent.iter().map(|line| scene.title(&line.name))).join(", ");
     let rooms = silent.iter().filter(|line| line.heats != RadiatorUse::Witness);
@@ -155,13 +155,13 @@ fn title(scene: &Scene<'_>, problem: &Problem, language: Language) -> String {
 }
 
 /// The cards of the problems that are meant, or that have caused one that is.
-pub(super) fn cards(scene: &Scene<'_>, is_meant: impl Fn(&Problem) -> bool) -> Markup {
+pub(super) fn cards(scene: &Scene<'_>, is_meant: impl Fn(&Problem) -> bool) -> Html {
     let is_shown = |it: &&Problem| is_meant(it) || scene.verdict.consequences(it).into_iter().any(&is_meant);
     html! { @for problem in scene.verdict.causes().into_iter().filter(is_shown) { (card(scene, problem)) } }
 }
 
 /// For an admin.
-pub(super) fn card(scene: &Scene<'_>, problem: &Problem) -> Markup {
+pub(super) fn card(scene: &Scene<'_>, problem: &Problem) -> Html {
     let service = problem.service().filter(|name| scene.view.apps.contains_key(*name));
     if matches!(problem.code, ProblemCode::RestoreStuck | ProblemCode::BackupMayBeNewer)
         && let Some(waiting) = service.and_then(|name| waiting_text(scene, name))
@@ -221,7 +221,7 @@ pub(super) fn card(scene: &Scene<'_>, problem: &Problem) -> Markup {
 }
 
 /// What the home lacks although nothing has failed.
-pub(super) fn to_do(scene: &Scene<'_>) -> Markup {
+pub(super) fn to_do(scene: &Scene<'_>) -> Html {
     html! {
         @if !scene.verdict.to_do.is_empty() {
             section #to-do .card lang="en" {

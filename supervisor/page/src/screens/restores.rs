@@ -3,7 +3,7 @@
 
 use super::scene::Scene;
 use super::widgets::{action, deed_field, sentence};
-use maud::{Markup, html};
+use maud::{Html, html};
 use thermidor_api::format::listed;
 use thermidor_api::page::deed::Deed;
 use thermidor_api::page::view::{MailboxView, PendingRestore};
@@ -72,7 +72,7 @@ fn question_text(scene: &Scene<'_>, question: &Question) -> String {
 }
 
 /// The cards of all restores and held services for which `is_meant` holds.
-pub(super) fn cards(scene: &Scene<'_>, is_meant: impl Fn(&str) -> bool) -> Markup {
+pub(super) fn cards(scene: &Scene<'_>, is_meant: impl Fn(&str) -> bool) -> Html {
     html! {
         @for (service, question) in scene.view.backup_questions.iter().filter(|(name, _)| is_meant(name.as_str())) {
             (question_card(scene, service, question))
@@ -83,7 +83,7 @@ pub(super) fn cards(scene: &Scene<'_>, is_meant: impl Fn(&str) -> bool) -> Marku
     }
 }
 
-fn question_card(scene: &Scene<'_>, service: &ServiceName, question: &Question) -> Markup {
+fn question_card(scene: &Scene<'_>, service: &ServiceName, question: &Question) -> Html {
     let backup = question.backup().filter(|_| !matches!(question, Question::FilesSetAside(_)));
     html! {
         section.card.warn #{ "held-" (service) } lang="en" {
@@ -98,7 +98,7 @@ fn question_card(scene: &Scene<'_>, service: &ServiceName, question: &Question) 
     }
 }
 
-fn card(scene: &Scene<'_>, service: ServiceName, line: &RestoreLine) -> Markup {
+fn card(scene: &Scene<'_>, service: ServiceName, line: &RestoreLine) -> Html {
     let pending = scene.view.pending_restores.get(&service);
     let waiting = waiting_text(scene, service.as_str()).filter(|_| !line.trouble.is_empty());
     html! {
@@ -129,7 +129,7 @@ fn cancel_label(pending: &PendingRestore, line: &RestoreLine) -> &'static str {
 }
 
 /// Such a restore only adds files, so the form asks nothing. It shows no command, which would have placeholders.
-fn form(scene: &Scene<'_>, label: &str, service: &ServiceName, fields: Markup) -> Markup {
+fn form(scene: &Scene<'_>, label: &str, service: &ServiceName, fields: Html) -> Html {
     let deed =
         Deed::Restore { service: service.clone(), path: String::new(), as_of: None, deleted_since: None };
     html! {
@@ -137,7 +137,7 @@ fn form(scene: &Scene<'_>, label: &str, service: &ServiceName, fields: Markup) -
     }
 }
 
-pub(super) fn file_or_folder(scene: &Scene<'_>) -> Markup {
+pub(super) fn file_or_folder(scene: &Scene<'_>) -> Html {
     let saved =
         Vec::from_iter(scene.view.apps.iter().filter(|(_, app)| app.is_backed_up).map(|(name, _)| name));
     html! {
@@ -156,7 +156,7 @@ pub(super) fn file_or_folder(scene: &Scene<'_>) -> Markup {
     }
 }
 
-pub(super) fn deleted_mail(scene: &Scene<'_>, mailbox: &MailboxView) -> Markup {
+pub(super) fn deleted_mail(scene: &Scene<'_>, mailbox: &MailboxView) -> Html {
     let service = &mailbox.service;
     let is_backed_up = scene.view.apps.get(service.as_str()).is_some_and(|app| app.is_backed_up);
     html! {

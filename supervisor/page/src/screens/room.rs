@@ -6,7 +6,7 @@ use super::scene::Scene;
 use super::translations::Word;
 use super::widgets::{action, deed_field, facts, no_changes, sentence, unavailable};
 use super::{charts, problems};
-use maud::{Markup, html};
+use maud::{Html, html};
 use thermidor_api::page::deed::Deed;
 use thermidor_api::states::RadiatorState;
 use thermidor_api::status::RadiatorLine;
@@ -15,7 +15,7 @@ use thermidor_model::heat::Air;
 use thermidor_model::spec::{ComfortSpec, DAY_MINUTES};
 use thermidor_model::{ProblemSubject, RadiatorName};
 
-pub(super) fn screen(scene: &Scene<'_>, name: &RadiatorName, span: ChartSpan) -> Markup {
+pub(super) fn screen(scene: &Scene<'_>, name: &RadiatorName, span: ChartSpan) -> Html {
     let Some(line) = scene.home.radiators.iter().find(|line| line.name == name.as_str()) else {
         return html! {};
     };
@@ -55,7 +55,7 @@ pub(super) fn screen(scene: &Scene<'_>, name: &RadiatorName, span: ChartSpan) ->
     }
 }
 
-fn change(scene: &Scene<'_>, name: &RadiatorName, setting: &Setting) -> Markup {
+fn change(scene: &Scene<'_>, name: &RadiatorName, setting: &Setting) -> Html {
     let (locale, (lowest, highest)) = (scene.locale, setting.range_c);
     html! {
         section #change .card {
@@ -85,7 +85,7 @@ fn change(scene: &Scene<'_>, name: &RadiatorName, setting: &Setting) -> Markup {
 }
 
 /// Days with the same steps share a row.
-fn schedule(scene: &Scene<'_>, line: &RadiatorLine, comfort: &ComfortSpec) -> Markup {
+fn schedule(scene: &Scene<'_>, line: &RadiatorLine, comfort: &ComfortSpec) -> Html {
     let steps_of = |day: u16| {
         let mut steps = Vec::from_iter(
             (0..DAY_MINUTES).map(|minute| (minute, comfort.target_at(day * DAY_MINUTES + minute))),
@@ -120,7 +120,7 @@ fn schedule(scene: &Scene<'_>, line: &RadiatorLine, comfort: &ComfortSpec) -> Ma
     }
 }
 
-fn air(scene: &Scene<'_>, air: Air) -> Markup {
+fn air(scene: &Scene<'_>, air: Air) -> Html {
     html! {
         section #air .card {
             h2 { (scene.say(Word::Air)) }
@@ -133,7 +133,7 @@ fn air(scene: &Scene<'_>, air: Air) -> Markup {
     }
 }
 
-fn how_to_add_a_sensor(name: &RadiatorName, has_broker: bool) -> Markup {
+fn how_to_add_a_sensor(name: &RadiatorName, has_broker: bool) -> Html {
     html! {
         section #sensor .card lang="en" {
             h2 { "Add a sensor" }
@@ -145,7 +145,7 @@ fn how_to_add_a_sensor(name: &RadiatorName, has_broker: bool) -> Markup {
     }
 }
 
-fn radiator(scene: &Scene<'_>, name: &RadiatorName, line: &RadiatorLine) -> Markup {
+fn radiator(scene: &Scene<'_>, name: &RadiatorName, line: &RadiatorLine) -> Html {
     let (heat, radiator) = (line.heat.as_ref(), || name.clone());
     let watts = |watts: Option<f64>| watts.map(|watts| format!("{watts:.0} W"));
     let measured = |is: bool| if is { "measured" } else { "estimated" };
@@ -182,7 +182,7 @@ fn switch_off_progress(scene: &Scene<'_>, line: &RadiatorLine) -> String {
 }
 
 /// The card that switches a radiator off, says when it can be unplugged, and brings it back.
-fn power_card(scene: &Scene<'_>, name: &RadiatorName, line: &RadiatorLine) -> Markup {
+fn power_card(scene: &Scene<'_>, name: &RadiatorName, line: &RadiatorLine) -> Html {
     let off = |power_off| Deed::Off { radiator: name.clone(), power_off };
     let is_prepared = line.state == RadiatorState::PoweredOff;
     html! {

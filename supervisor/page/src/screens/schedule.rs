@@ -5,7 +5,7 @@ use super::locale::Locale;
 use super::outcome::of_error;
 use super::scene::title;
 use super::translations::Word;
-use maud::{Markup, html};
+use maud::{Html, html};
 use thermidor_api::CommandError;
 use thermidor_api::page::Right;
 use thermidor_api::page::deed::SPANS_MAX;
@@ -25,7 +25,7 @@ pub enum ScheduleFault {
 }
 
 /// A temperature that an admin has set outside the family's range does not keep the form from being sent.
-fn degrees_field(view: &HomeView, name: &str, celsius: Option<f64>, is_required: bool) -> Markup {
+fn degrees_field(view: &HomeView, name: &str, celsius: Option<f64>, is_required: bool) -> Html {
     let (lowest, highest) = view.settings.family_range_c;
     let is_limited = !view.viewer.has(Right::Manage);
     let min = is_limited.then_some(lowest.min(celsius.unwrap_or(lowest)));
@@ -33,7 +33,7 @@ fn degrees_field(view: &HomeView, name: &str, celsius: Option<f64>, is_required:
     html! { input type="number" name=(name) step="any" min=[min] max=[max] value=[celsius] required[is_required]; }
 }
 
-fn period(view: &HomeView, row: usize, span: Option<&ComfortSpan>, locale: &Locale) -> Markup {
+fn period(view: &HomeView, row: usize, span: Option<&ComfortSpan>, locale: &Locale) -> Html {
     let (from, until) = span.map_or(NIGHT, |it| (it.from_minute, it.until_minute));
     let days = span.and_then(|it| it.days);
     html! {
@@ -54,7 +54,7 @@ fn period(view: &HomeView, row: usize, span: Option<&ComfortSpan>, locale: &Loca
     }
 }
 
-fn explanation(fault: &ScheduleFault, locale: &Locale) -> Markup {
+fn explanation(fault: &ScheduleFault, locale: &Locale) -> Html {
     let text = match fault {
         ScheduleFault::NoDay(row) => locale.fill(Word::PeriodHasNoDay, &[row]),
         ScheduleFault::Overlap(first, second) => locale.fill(Word::PeriodsOverlap, &[first, second]),
@@ -70,7 +70,7 @@ pub fn page(
     comfort: &ComfortSpec,
     fault: Option<&ScheduleFault>,
     locale: &Locale,
-) -> Markup {
+) -> Html {
     let (title, count) = (title(view, name), comfort.schedule.len());
     let content = html! {
         form.narrow method="post" action={ "/rooms/" (name) "/schedule#schedule" } {

@@ -6,7 +6,7 @@ use super::outcome::{of_error, output};
 use super::scene::title;
 use super::translations::Word;
 use super::widgets::icon;
-use maud::{Markup, html};
+use maud::{Html, html};
 use thermidor_api::page::deed::DeedReport;
 use thermidor_api::page::view::HomeView;
 use thermidor_api::store::{AppOrder, StoreListing, StoreOffer, StoreQuestion};
@@ -19,7 +19,7 @@ pub fn fingerprint(order: &AppOrder) -> String {
     blake3::hash(serde_json::json!(order).to_string().as_bytes()).to_hex().to_string()
 }
 
-pub fn listing(view: &HomeView, words: &str, found: &StoreListing, locale: &Locale) -> Markup {
+pub fn listing(view: &HomeView, words: &str, found: &StoreListing, locale: &Locale) -> Html {
     let content = html! {
         .stack {
             form.card.stack method="get" action="/add" role="search" {
@@ -41,7 +41,7 @@ pub fn listing(view: &HomeView, words: &str, found: &StoreListing, locale: &Loca
     for_admin(view, "Add an app", Word::Apps, locale, content)
 }
 
-fn field(question: &StoreQuestion, order: &AppOrder) -> Markup {
+fn field(question: &StoreQuestion, order: &AppOrder) -> Html {
     let name = format!("{ANSWER_PREFIX}{}", question.variable);
     let typed = order.answers.get(&question.variable);
     let (kind, completion) = if question.is_secret { ("password", "new-password") } else { ("text", "off") };
@@ -64,7 +64,7 @@ fn field(question: &StoreQuestion, order: &AppOrder) -> Markup {
     }
 }
 
-fn media_field(offer: &StoreOffer, order: &AppOrder) -> Markup {
+fn media_field(offer: &StoreOffer, order: &AppOrder) -> Html {
     html! {
         label {
             "Media folder"
@@ -85,7 +85,7 @@ pub fn form(
     order: &AppOrder,
     plan: Option<&DeedReport>,
     locale: &Locale,
-) -> Markup {
+) -> Html {
     let id = &offer.app.id;
     let content = html! {
         form.stack method="post" action={ "/add/" (id) "#plan" } {
@@ -116,7 +116,7 @@ pub fn form(
     for_admin(view, &offer.app.title, Word::Apps, locale, content)
 }
 
-pub fn added(view: &HomeView, offer: &StoreOffer, report: &DeedReport, locale: &Locale) -> Markup {
+pub fn added(view: &HomeView, offer: &StoreOffer, report: &DeedReport, locale: &Locale) -> Html {
     let content = html! {
         section.card {
             h2 { @if report.has_ended { "The app is added" } @else { "The home is still adding the app" } }
@@ -129,13 +129,7 @@ pub fn added(view: &HomeView, offer: &StoreOffer, report: &DeedReport, locale: &
 }
 
 /// The screen that removes an app: first the plan, then what was done.
-pub fn removal(
-    view: &HomeView,
-    name: &str,
-    report: &DeedReport,
-    is_applied: bool,
-    locale: &Locale,
-) -> Markup {
+pub fn removal(view: &HomeView, name: &str, report: &DeedReport, is_applied: bool, locale: &Locale) -> Html {
     let heading = match (is_applied, report.has_ended) {
         (false, true) => "The plan",
         (false, false) => "The plan is taking too long. Try again in a minute.",

@@ -4,7 +4,7 @@ use super::admin_forms::notifications;
 use super::problems;
 use super::scene::Scene;
 use super::widgets::{action, facts, icon, marked, no_changes, unavailable};
-use maud::{Markup, html};
+use maud::{Html, html};
 use thermidor_api::format::bytes;
 use thermidor_api::page::SiteFacts;
 use thermidor_api::page::deed::Deed;
@@ -13,7 +13,7 @@ use thermidor_api::verdict::is_unreachable;
 
 const EVENTS_MAX: usize = 60;
 
-pub(super) fn screen(scene: &Scene<'_>, site: &SiteFacts) -> Markup {
+pub(super) fn screen(scene: &Scene<'_>, site: &SiteFacts) -> Html {
     html! {
         h1 { "System" }
         (no_changes(scene))
@@ -40,7 +40,7 @@ pub(super) fn screen(scene: &Scene<'_>, site: &SiteFacts) -> Markup {
     }
 }
 
-fn radiators(scene: &Scene<'_>) -> Markup {
+fn radiators(scene: &Scene<'_>) -> Html {
     html! {
         section #radiators .card {
             .top { h2 { "Radiators" } p { "Served by " (scene.view.here) ", version " (env!("CARGO_PKG_VERSION")) } }
@@ -66,7 +66,7 @@ fn radiators(scene: &Scene<'_>) -> Markup {
     }
 }
 
-fn events(scene: &Scene<'_>) -> Markup {
+fn events(scene: &Scene<'_>) -> Html {
     html! {
         section #events .card {
             .top { h2 { "Events" } code { "thermidor events" } }
@@ -77,7 +77,7 @@ fn events(scene: &Scene<'_>) -> Markup {
     }
 }
 
-fn energy(scene: &Scene<'_>) -> Markup {
+fn energy(scene: &Scene<'_>) -> Html {
     html! {
         section #energy .card {
             .top { h2 { "Energy by month" } code { "thermidor energy" } }
@@ -100,7 +100,7 @@ fn energy(scene: &Scene<'_>) -> Markup {
     }
 }
 
-fn people(scene: &Scene<'_>) -> Markup {
+fn people(scene: &Scene<'_>) -> Html {
     let list = &scene.extras.logins;
     html! {
         section #people .card {

@@ -3,7 +3,7 @@
 use super::locale::Locale;
 use super::scene::{Scene, capitalized};
 use super::translations::Word;
-use maud::{Markup, html};
+use maud::{Html, html};
 use qrcode::{Color, QrCode};
 use thermidor_api::CommandError;
 use thermidor_api::page::deed::Deed;
@@ -16,11 +16,11 @@ const ICONS_BY_NAME: [(&str, &str); 3] = [
     ("paper", "wiki paper book note"),
 ];
 
-pub(super) fn icon(name: &str) -> Markup {
+pub(super) fn icon(name: &str) -> Html {
     html! { svg.i aria-hidden="true" { use href={ "#i-" (name) } {} } }
 }
 
-pub(super) fn app_icon(scene: &Scene<'_>, service: &str) -> Markup {
+pub(super) fn app_icon(scene: &Scene<'_>, service: &str) -> Html {
     icon(match scene.kind(service) {
         AppKind::Mail => "mail",
         AppKind::Search => "search",
@@ -33,7 +33,7 @@ pub(super) fn app_icon(scene: &Scene<'_>, service: &str) -> Markup {
 }
 
 /// A sentence of the home, in which backticks mark commands.
-pub(super) fn marked(text: &str) -> Markup {
+pub(super) fn marked(text: &str) -> Html {
     html! {
         @for (at, piece) in text.split('`').enumerate() {
             @if at % 2 == 1 { code { (piece) } } @else { (piece) }
@@ -42,28 +42,22 @@ pub(super) fn marked(text: &str) -> Markup {
 }
 
 /// The same with a capital and a full stop.
-pub(super) fn sentence(text: &str) -> Markup {
+pub(super) fn sentence(text: &str) -> Html {
     html! { (marked(&capitalized(text))) @if !text.ends_with(['.', '?']) { "." } }
 }
 
 /// What a form sends, so that its other fields can fill it in.
-pub(super) fn deed_field(deed: &Deed) -> Markup {
+pub(super) fn deed_field(deed: &Deed) -> Html {
     html! { input type="hidden" name="deed" value=(serde_json::json!(deed)); }
 }
 
 /// An admin's button, with its command.
-pub(super) fn action(scene: &Scene<'_>, label: &str, deed: &Deed) -> Markup {
+pub(super) fn action(scene: &Scene<'_>, label: &str, deed: &Deed) -> Html {
     action_with(scene, label, deed, &deed.command(), html! {})
 }
 
 /// The same after fields that fill its deed in.
-pub(super) fn action_with(
-    scene: &Scene<'_>,
-    label: &str,
-    deed: &Deed,
-    command: &str,
-    fields: Markup,
-) -> Markup {
+pub(super) fn action_with(scene: &Scene<'_>, label: &str, deed: &Deed, command: &str, fields: Html) -> Html {
     // Mail goes down for everybody, or data are replaced.
     let is_drastic = matches!(
         deed,
@@ -88,25 +82,25 @@ pub(super) fn action_with(
 }
 
 /// Why the buttons are disabled, if they are.
-pub(super) fn no_changes(scene: &Scene<'_>) -> Markup {
+pub(super) fn no_changes(scene: &Scene<'_>) -> Html {
     html! { @if !scene.home.quorum { p #frozen .card.warn.wide { (scene.say(Word::NoChangesNow)) } } }
 }
 
-pub(super) fn unavailable(error: &CommandError) -> Markup {
+pub(super) fn unavailable(error: &CommandError) -> Html {
     html! { p.soft lang="en" { "This can’t be shown now: " (marked(&error.text)) } }
 }
 
 /// Rows of a label and a value.
-pub(super) fn facts(rows: impl IntoIterator<Item = (&'static str, Option<String>)>) -> Markup {
+pub(super) fn facts(rows: impl IntoIterator<Item = (&'static str, Option<String>)>) -> Html {
     html! { dl.facts { @for (label, value) in rows { @if let Some(value) = value { div { dt { (label) } dd { (marked(&value)) } } } } } }
 }
 
 /// The script shows the button.
-pub(super) fn copyable(text: &str, locale: &Locale) -> Markup {
+pub(super) fn copyable(text: &str, locale: &Locale) -> Html {
     html! { span.copy { code { (text) } button type="button" aria-label={ (locale.say(Word::Copy)) ": " (text) } { (locale.say(Word::Copy)) } } }
 }
 
-pub(super) fn qr_code(text: &str, locale: &Locale) -> Markup {
+pub(super) fn qr_code(text: &str, locale: &Locale) -> Html {
     let Ok(code) = QrCode::new(text) else { return html! {} };
     let (width, colors) = (code.width(), code.to_colors());
     let dark = colors.iter().enumerate().filter(|(_, color)| **color == Color::Dark);

@@ -108,7 +108,8 @@ impl RecoverFixture {
     /// The same, with a snapshot that is `days` old.
     async fn kept(&self, days: i64, at: &Friend, change: impl FnOnce(&mut HomeExport)) {
         let time = jiff::Timestamp::now() - jiff::SignedDuration::from_hours(24 * days);
-        let time = time.to_zoned(jiff::tz::TimeZone::system()).strftime("%Y-%m-%d %H:%M:%S").to_string();
+        let time =
+            time.to_zoned_datetime(jiff::tz::TimeZone::system()).strftime("%Y-%m-%d %H:%M:%S").to_string();
         let file = self.dir.path().join("time");
         std::fs::write(&file, time).unwrap();
         self.keep(at, change).await;
