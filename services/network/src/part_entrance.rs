@@ -69,9 +69,9 @@ pub async fn give_ipv6(pid: u32, ip: Ipv4Addr, ports: &BTreeSet<u16>) -> io::Res
     namespace.run(move || enable_ipv6(&name)).await?;
     let address = Ipv6Addr::from_bits((GATEWAY.to_bits() - 1) | u128::from(ip.to_bits()));
     add_link_local(&inside, &own, address).await?;
-    let route = RouteMessageBuilder::<Ipv6Addr>::new().gateway(GATEWAY).pref_source(address);
+    let route = RouteMessageBuilder::<Ipv6Addr>::new_static().gateway(GATEWAY).pref_source(address);
     let route = route.output_interface(own.index).table_id(ROUTE_TABLE).build();
-    inside.handle().route().add(route).replace().execute().await.map_err(io::Error::other)?;
+    inside.handle().route().replace(route).execute().await.map_err(io::Error::other)?;
     for answers in answers_from(ports) {
         add_rule(&inside, rule(AddressFamily::Inet6, RULE_PRIORITY, ROUTE_TABLE, vec![answers])).await?;
     }
@@ -82,7 +82,7 @@ pub async fn give_ipv6(pid: u32, ip: Ipv4Addr, ports: &BTreeSet<u16>) -> io::Res
 fn answers_from(ports: &BTreeSet<u16>) -> Vec<RuleAttribute> {
     let ports: BTreeSet<u16> =
         ports.iter().copied().filter(|port| *port <= RULE_PORT_MAX).chain([PROBE_PORT]).collect();
-    let range = |(start, end): (u16, u16)| RuleAttribute::SourcePortRange(RulePortRange { start, end });
+    let range = |(start, end): (u16, u16)| RuleAttribute::SourcePortRange(RulePortRange::new(start, end));
     port_ranges(&ports)
         .into_iter()
         .map(range)
@@ -101,8 +101,8 @@ fn enable_ipv6(interface: &str) -> io::Result<()> {
 }
 
 async fn add_link_local(netlink: &Netlink, interface: &Interface, ip: Ipv6Addr) -> io::Result<()> {
-    let mut request = netlink.handle().address().add(interface.index, ip.into(), LINK_PREFIX).replace();
-    request.message_mut().header.flags |= AddressHeaderFlags::Nodad;
+    let mut request = netlink.handle().address().replace_ip(interface.index, ip.into(), LINK_PREFIX);
+    request.message_mut().header.flags |= AddressHeaderFlags::NoDad;
     request.execute().await.map_err(io::Error::other)
 }
 

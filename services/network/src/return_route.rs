@@ -38,15 +38,13 @@ pub(super) fn rule(family: AddressFamily, priority: u32, table: u32, of: Vec<Rul
 
 /// Adds a rule unless it is there.
 pub(super) async fn add_rule(netlink: &Netlink, rule: RuleMessage) -> io::Result<()> {
-    let mut request = netlink.handle().rule().add();
-    *request.message_mut() = rule;
-    done_or(request.execute().await, libc::EEXIST)
+    done_or(netlink.handle().rule().add(rule).execute().await, libc::EEXIST)
 }
 
 /// `harmless` is the error that says that there was nothing to do.
 fn done_or(answer: Result<(), rtnetlink::Error>, harmless: i32) -> io::Result<()> {
     match answer {
-        Err(rtnetlink::Error::NetlinkError(e)) if e.raw_code().abs() == harmless => Ok(()),
+        Err(rtnetlink::Error::NetlinkError(e)) if e.code.abs() == harmless => Ok(()),
         answer => answer.map_err(io::Error::other),
     }
 }
@@ -59,11 +57,11 @@ fn all_is_local<T>(route: RouteMessageBuilder<T>) -> RouteMessage {
 /// For each family the route and its rules. The first rule keeps what the ingress sends, and the kernel's check of a
 /// reply's source, away from the second.
 fn wanted() -> Vec<(RouteMessage, [RuleMessage; 2])> {
-    let mut routes = vec![all_is_local(RouteMessageBuilder::<Ipv4Addr>::new())];
-    routes.extend(has_ipv6().then(|| all_is_local(RouteMessageBuilder::<Ipv6Addr>::new())));
+    let mut routes = vec![all_is_local(RouteMessageBuilder::<Ipv4Addr>::new_static())];
+    routes.extend(has_ipv6().then(|| all_is_local(RouteMessageBuilder::<Ipv6Addr>::new_static())));
     let with_rules = |route: RouteMessage| {
         let (family, marked) = (route.header.address_family, RuleAttribute::FwMark(CLIENT_MARK));
-        let own = vec![marked.clone(), RuleAttribute::Iifname("lo".into())];
+        let own = vec![marked.clone(), RuleAttribute::IifName("lo".into())];
         let sent = rule(family, RULE_PRIORITY, MAIN_TABLE, own);
         (route, [sent, rule(family, RULE_PRIORITY + 1, ROUTE_TABLE, vec![marked])])
     };
@@ -88,7 +86,7 @@ pub(super) async fn remove() -> io::Result<()> {
     for (route, rules) in wanted() {
         match netlink.handle().route().del(route).execute().await {
             // The route is added first, so there are no rules either. The kernel may not even have any.
-            Err(rtnetlink::Error::NetlinkError(e)) if e.raw_code().abs() == libc::ESRCH => continue,
+            Err(rtnetlink::Error::NetlinkError(e)) if e.code.abs() == libc::ESRCH => continue,
             removed => removed.map_err(io::Error::other)?,
         }
         for rule in rules {

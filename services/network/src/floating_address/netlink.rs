@@ -2,16 +2,24 @@
 
 use super::Floating;
 use super::gratuitous_arp::Mac;
-use futures::TryStreamExt;
-use rtnetlink::packet_route::address::{AddressAttribute, AddressHeaderFlags, AddressMessage, CacheInfo};
-use rtnetlink::packet_route::link::{LinkAttribute, LinkFlags};
+use futures::{Stream, StreamExt};
+use rtnetlink::packet_route::address::{
+    AddressAttribute, AddressCacheInfo, AddressHeaderFlags, AddressMessage,
+};
+use rtnetlink::packet_route::link::{LinkAttribute, LinkFlags, LinkMessage};
+use rtnetlink::proto::NetlinkProtoError;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::IpAddr;
+use std::time::Duration;
 use thermidor_host::ip_routes::IpRoute;
 
 /// How long the kernel keeps the address unless its lifetime is renewed, s.
 pub const LIFETIME_S: u32 = 2;
+
+/// How often a list that changes while it is read is asked for, and the pause in between.
+const DUMP_ATTEMPTS: u32 = 20;
+const DUMP_PAUSE: Duration = Duration::from_millis(5);
 
 /// Why the address cannot be held here.
 #[derive(Debug, thiserror::Error)]
@@ -57,6 +65,42 @@ pub struct Assigned {
 
 fn kernel(what: &'static str) -> impl Fn(rtnetlink::Error) -> AddressError {
     move |e| AddressError::Kernel { what, why: e.to_string() }
+}
+
+/// Reads a whole list from the kernel, and starts again if it has changed meanwhile, as it does when containers start.
+async fn dump<T, S: Stream<Item = Result<T, rtnetlink::Error>>>(
+    what: &'static str,
+    request: impl Fn() -> S,
+) -> Result<Vec<T>, AddressError> {
+    'attempts: for _ in 0..DUMP_ATTEMPTS {
+        let answers: Vec<_> = request().collect().await;
+        let mut entries = Vec::new();
+        for answer in answers {
+            match answer {
+                Ok(entry) => entries.push(entry),
+                // One interface of an unusual kind must not hide the others.
+                Err(rtnetlink::Error::NetlinkProtoError(e @ NetlinkProtoError::MalformedMessage { .. })) => {
+                    tracing::debug!(error = %e, "skipping an entry of the kernel's answer");
+                }
+                Err(e) if is_interrupted(&e) => {
+                    tokio::time::sleep(DUMP_PAUSE).await;
+                    continue 'attempts;
+                }
+                Err(e) => return Err(kernel(what)(e)),
+            }
+        }
+        return Ok(entries);
+    }
+    Err(kernel(what)(rtnetlink::Error::IncompleteDump))
+}
+
+/// The socket is busy until the kernel has sent the rest of an interrupted list.
+fn is_interrupted(error: &rtnetlink::Error) -> bool {
+    match error {
+        rtnetlink::Error::IncompleteDump => true,
+        rtnetlink::Error::NetlinkError(e) => e.code.abs() == libc::EBUSY,
+        _ => false,
+    }
 }
 
 /// Whether two addresses are in the same network.
@@ -106,18 +150,25 @@ impl Netlink {
     /// Opens the socket in the namespace of the calling thread.
     pub fn open() -> io::Result<Self> {
         let (connection, handle, _) = rtnetlink::new_connection()?;
-        Ok(Self { handle, task: tokio::spawn(connection) })
+        let task = tokio::spawn(async move {
+            if let Err(e) = connection.await {
+                tracing::warn!(error = %e, "a netlink socket has failed");
+            }
+        });
+        Ok(Self { handle, task })
     }
 
     pub(crate) fn handle(&self) -> &rtnetlink::Handle {
         &self.handle
     }
 
+    async fn links(&self) -> Result<Vec<LinkMessage>, AddressError> {
+        dump("list the interfaces", || self.handle.link().dump().execute()).await
+    }
+
     pub async fn interfaces(&self) -> Result<Vec<Interface>, AddressError> {
-        let listed = kernel("list the interfaces");
         let mut interfaces = Vec::new();
-        let mut links = self.handle.link().get().execute();
-        while let Some(link) = links.try_next().await.map_err(&listed)? {
+        for link in self.links().await? {
             let lan = !link.header.flags.contains(LinkFlags::Loopback);
             let mut found =
                 Interface { index: link.header.index, name: String::new(), mac: None, addresses: vec![] };
@@ -140,8 +191,7 @@ impl Netlink {
     /// By the index of their interface.
     async fn addresses(&self) -> Result<BTreeMap<u32, Vec<Assigned>>, AddressError> {
         let mut found = BTreeMap::<u32, Vec<Assigned>>::new();
-        let mut addresses = self.handle.address().get().execute();
-        while let Some(message) = addresses.try_next().await.map_err(kernel("list the addresses"))? {
+        for message in dump("list the addresses", || self.handle.address().dump().execute()).await? {
             found.entry(message.header.index).or_default().extend(assigned(&message));
         }
         Ok(found)
@@ -161,8 +211,7 @@ impl Netlink {
             _ => false,
         };
 
-        let mut links = self.handle.link().get().execute();
-        while let Some(link) = links.try_next().await.map_err(kernel("list the interfaces"))? {
+        for link in self.links().await? {
             let is_own = own.is_some_and(|(index, _)| *index == link.header.index);
             let counts = is_own || link.attributes.iter().any(has_default_route);
             if counts && link.header.flags.contains(LinkFlags::LowerUp) {
@@ -182,14 +231,14 @@ impl Netlink {
     /// Adds an address to an interface, or renews its lifetime there. It is added as a host address (/32 or /128), so
     /// that neither a route nor the radiator's own address depends on it.
     pub async fn add(&self, interface: &Interface, ip: IpAddr) -> Result<(), AddressError> {
-        let mut request = self.handle.address().add(interface.index, ip, host_prefix(ip)).replace();
-        let mut life = CacheInfo::default();
+        let mut request = self.handle.address().replace_ip(interface.index, ip, host_prefix(ip));
+        let mut life = AddressCacheInfo::default();
         (life.ifa_preferred, life.ifa_valid) = (LIFETIME_S, LIFETIME_S);
         let message = request.message_mut();
         message.attributes.push(AddressAttribute::CacheInfo(life));
         if ip.is_ipv6() {
             // The home decides who holds the address; duplicate address detection would only cost a second.
-            message.header.flags |= AddressHeaderFlags::Nodad;
+            message.header.flags |= AddressHeaderFlags::NoDad;
         }
         request.execute().await.map_err(kernel("add the floating address to its interface"))
     }
@@ -201,17 +250,16 @@ impl Netlink {
 
     /// Removes an address from every interface to which this module added it. Returns whether there was one.
     pub async fn remove(&self, ip: IpAddr) -> Result<bool, AddressError> {
-        let took = kernel("remove the floating address");
+        let what = "remove the floating address";
         let mut found = Vec::new();
-        let mut addresses = self.handle.address().get().execute();
-        while let Some(message) = addresses.try_next().await.map_err(&took)? {
+        for message in dump(what, || self.handle.address().dump().execute()).await? {
             if assigned(&message).is_some_and(|a| a.ip == ip && !a.is_own) {
                 found.push(message);
             }
         }
         let any = !found.is_empty();
         for message in found {
-            self.handle.address().del(message).execute().await.map_err(&took)?;
+            self.handle.address().del(message).execute().await.map_err(kernel(what))?;
         }
         Ok(any)
     }
@@ -269,6 +317,20 @@ mod tests {
         assert!(name(float("127.0.0.9", 8, None)).unwrap_err().contains("needs a LAN"));
         assert!(name(float("192.168.1.50", 24, Some("eno9"))).unwrap_err().contains("no interface eno9"));
         assert!(name(float("192.168.1.10", 24, None)).unwrap_err().contains("own address"));
+    }
+
+    #[tokio::test]
+    async fn a_list_that_changes_while_it_is_read_is_read_again_but_not_forever() {
+        for (interruptions, expected) in [(0, Some(vec![1, 2])), (2, Some(vec![1, 2])), (DUMP_ATTEMPTS, None)]
+        {
+            let attempts = std::cell::Cell::new(0);
+            let request = || {
+                let is_whole = attempts.replace(attempts.get() + 1) >= interruptions;
+                let last = if is_whole { Ok(2) } else { Err(rtnetlink::Error::IncompleteDump) };
+                futures::stream::iter([Ok(1), last])
+            };
+            assert_eq!(dump("list", request).await.ok(), expected, "{interruptions}");
+        }
     }
 
     #[test]

@@ -94,7 +94,7 @@ async fn listen(sender: &watch::Sender<Addresses>) -> Result<(), AddressError> {
             std::mem::replace(here, now) != *here
         });
         tokio::select! {
-            () = &mut connection => return Ok(()),
+            ended = &mut connection => return ended.map_err(|e| AddressError::Kernel { what, why: e.to_string() }),
             message = messages.next() => if message.is_none() { return Ok(()) },
         }
         while messages.next().now_or_never().flatten().is_some() {}
