@@ -231,7 +231,10 @@ impl Engine {
         let options = StopContainerOptionsBuilder::default().t(seconds).build();
         let limit = self.config.limits.act + Duration::from_secs(container.stop_grace_s);
         let stopping = client.stop_container(&container.id, Some(options));
-        ignore_statuses(self.call(&format!("stop {}", container.name), limit, stopping).await, &[304, 404])
+        ignore_statuses(
+            self.call(&format!("stop {}", container.name), limit, stopping).await.map(drop),
+            &[304, 404],
+        )
     }
 
     pub async fn start_project_container(&self, container: &ProjectContainer) -> Result<(), EngineError> {
@@ -295,7 +298,10 @@ fn described(id: String, found: ContainerInspectResponse) -> ProjectContainer {
         project: labels.get(LABEL_PROJECT).cloned(),
         part: labels.get(LABEL_PART).filter(|_| !is_one_off).cloned(),
         is_running: [state.running, state.paused, state.restarting].contains(&Some(true)),
-        has_succeeded: (state.status, state.exit_code) == (Some(ContainerStateStatusEnum::EXITED), Some(0)),
+        has_succeeded: matches!(
+            state.status,
+            Some(ContainerStateStatusEnum::EXITED | ContainerStateStatusEnum::STOPPED)
+        ) && state.exit_code == Some(0),
         restarts: !matches!(policy, None | Some(RestartPolicyNameEnum::NO | RestartPolicyNameEnum::EMPTY)),
         stop_grace_s: config.stop_timeout.and_then(|s| u64::try_from(s).ok()).unwrap_or(STOP_GRACE_S),
         mounts: found.mounts.into_iter().flatten().filter_map(mounted).collect(),

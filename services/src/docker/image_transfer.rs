@@ -5,7 +5,7 @@ use super::container_spec::{with_digest, without_tag};
 use super::image_supply::{OfferedImage, WantedImage};
 use super::image_version::{digests_in, tag_for_digest};
 use super::{Engine, EngineError};
-use bollard::query_parameters::{ImportImageOptionsBuilder, TagImageOptionsBuilder};
+use bollard::query_parameters::{ExportImageOptions, ImportImageOptionsBuilder, TagImageOptionsBuilder};
 use bytes::Bytes;
 use futures::{Stream, TryStreamExt};
 use std::io;
@@ -33,7 +33,7 @@ impl Engine {
         patience: Duration,
     ) -> Result<(), EngineError> {
         let (client, what) = (self.client().await?, format!("export image {id}"));
-        let mut archive = std::pin::pin!(client.export_image(id));
+        let mut archive = std::pin::pin!(client.export_image(id, None::<ExportImageOptions>));
         let limit = self.config.limits.image_silence;
         while let Some(piece) = self.call(&what, limit, archive.try_next()).await? {
             if to.send_timeout(piece, patience).await.is_err() {

@@ -1,5 +1,5 @@
 //! Inspects containers. Only the fields that are used here are parsed, because Docker's client library rejects a whole
-//! answer for one unknown word, such as Podman's state `stopped`.
+//! answer for one unknown word, and Podman has states of its own.
 
 use super::{Engine, EngineError, LABEL_INHERITS, LABEL_INIT, LABEL_PART, OwnVolume, cgroup_of, retry_while};
 use crate::http_client::{self, HttpError};

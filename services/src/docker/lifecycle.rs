@@ -166,7 +166,7 @@ impl Engine {
     pub(super) async fn start_named(&self, name: &str, shown: &str) -> Result<(), EngineError> {
         let client = self.client().await?;
         let started = client.start_container(name, None::<StartContainerOptions>);
-        self.call(&format!("start {shown}"), self.config.limits.act, started).await
+        self.call(&format!("start {shown}"), self.config.limits.act, started).await.map(drop)
     }
 
     /// Stops the container, and kills what is left after the grace period. Succeeds if there is none, or if it has

@@ -3,7 +3,8 @@
 use super::{Engine, EngineError, LABEL_HOME, LABEL_SERVICE};
 use bollard::container::LogOutput;
 use bollard::query_parameters::{EventsOptionsBuilder, LogsOptions, LogsOptionsBuilder};
-use futures::{Stream, StreamExt};
+use bytes::BytesMut;
+use futures::{Stream, StreamExt, stream};
 use std::collections::HashMap;
 use thermidor_model::ServiceName;
 
@@ -28,6 +29,30 @@ pub struct ContainerEvent {
 /// The requested events: Docker's names, and for two of them also Podman's.
 const EVENTS: [&str; 9] =
     ["start", "die", "died", "oom", "kill", "stop", "destroy", "remove", "health_status"];
+
+/// The log of a container with a terminal arrives in pieces of any length. This cuts them at the ends of lines.
+pub(super) fn in_lines<E>(
+    pieces: impl Stream<Item = Result<LogOutput, E>>,
+) -> impl Stream<Item = Result<LogOutput, E>> {
+    let mut rest = BytesMut::new();
+    pieces.map(Some).chain(stream::iter([None])).flat_map(move |piece| {
+        let mut lines = Vec::new();
+        match piece {
+            Some(Ok(LogOutput::Console { message })) => {
+                for part in message.split_inclusive(|byte| *byte == b'\n') {
+                    rest.extend_from_slice(part);
+                    if part.ends_with(b"\n") {
+                        lines.push(Ok(LogOutput::Console { message: rest.split().freeze() }));
+                    }
+                }
+            }
+            Some(other) => lines.push(other),
+            None if rest.is_empty() => {}
+            None => lines.push(Ok(LogOutput::Console { message: rest.split().freeze() })),
+        }
+        stream::iter(lines)
+    })
+}
 
 impl Engine {
     /// A container's output: the last `tail` lines (`None`: all), and with `follow` also all later ones.
@@ -55,7 +80,7 @@ impl Engine {
             Some(part) => self.present_name(service, part).await?,
             None => self.container(service),
         };
-        let lines = client.logs(&name, Some(options));
+        let lines = in_lines(client.logs(&name, Some(options)));
         Ok(lines.map(move |line| match line {
             Ok(out) => {
                 let stderr = matches!(out, LogOutput::StdErr { .. });
@@ -118,5 +143,18 @@ impl Engine {
                 Err(e) => Some(Err(EngineError::from_bollard("report events", e))),
             }
         }))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn the_log_of_a_terminal_is_cut_into_lines() {
+        let console = |text: &'static str| Ok::<_, ()>(LogOutput::Console { message: text.into() });
+        let pieces = stream::iter(["one\r\ntw", "o\r\nthree\r\n", "four"].map(console));
+        let lines: Vec<_> = in_lines(pieces).collect().await;
+        assert_eq!(lines, ["one\r\n", "two\r\n", "three\r\n", "four"].map(console));
     }
 }

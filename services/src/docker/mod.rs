@@ -265,7 +265,6 @@ impl Engine {
         let raw = Docker::connect_with_unix(&path, CLIENT_LIMIT_S, API_DEFAULT_VERSION)
             .map_err(|e| EngineError::from_bollard(what, e))?;
         let client = self.call(what, self.config.limits.ask, raw.negotiate_version()).await?;
-        let client = client.with_request_modifier(registries::with_url_safe_logins);
         *self.client.lock() = Some(client.clone());
         Ok(client)
     }

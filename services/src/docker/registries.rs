@@ -3,7 +3,6 @@
 
 use super::EngineError;
 use super::image_supply::ImageSupply;
-use bollard::BollardRequest;
 use bollard::auth::DockerCredentials;
 use parking_lot::Mutex;
 use serde::Deserialize;
@@ -349,19 +348,6 @@ pub(super) fn settings_with(
         (key, serde_json::json!({ "auth": auth, "identitytoken": login.identitytoken }))
     });
     serde_json::json!({ "auths": saved.collect::<BTreeMap<_, _>>(), "cliPluginsExtraDirs": [plugins.to_string_lossy()] })
-}
-
-/// Docker expects logins in the alphabet of base64 for URLs, which its client library does not use. It ignores others.
-pub(super) fn with_url_safe_logins(mut request: BollardRequest) -> BollardRequest {
-    for name in ["x-registry-auth", "x-registry-config"] {
-        if let Some(value) = request.headers_mut().get_mut(name) {
-            let safe = String::from_utf8_lossy(value.as_bytes()).replace('+', "-").replace('/', "_");
-            if let Ok(safe) = safe.parse() {
-                *value = safe;
-            }
-        }
-    }
-    request
 }
 
 #[cfg(test)]

@@ -4,6 +4,7 @@
 
 use super::create::body;
 use super::lifecycle::planned_mounts;
+use super::logs_and_events::in_lines;
 use super::{
     ContainerSpec, ContainerStatus, Engine, EngineError, LABEL_TEST_RESTORE, TRIAL_PREFIX, populate_volume,
     subpath,
@@ -76,7 +77,7 @@ impl Engine {
     pub(super) async fn last_lines(&self, name: &str, lines: usize) -> Result<Vec<String>, EngineError> {
         let client = self.client().await?;
         let options = LogsOptionsBuilder::default().stdout(true).stderr(true).tail(&lines.to_string());
-        let said = client.logs(name, Some(options.build())).collect::<Vec<_>>();
+        let said = in_lines(client.logs(name, Some(options.build()))).collect::<Vec<_>>();
         let read = async { said.await.into_iter().collect::<Result<Vec<_>, _>>() };
         let said = self.call(&format!("read the log of {name}"), self.config.limits.ask, read).await?;
         let line = |out: bollard::container::LogOutput| {

@@ -2,7 +2,7 @@
 
 use crate::docker::inspect::{Config, Inspected};
 use crate::docker::{Engine, EngineError, ExecError};
-use bollard::exec::StartExecResults;
+use bollard::exec::{StartExecOptions, StartExecResults};
 use bollard::models::ExecConfig;
 use futures::StreamExt;
 use rustix::process::{Pid, Signal, kill_process};
@@ -164,7 +164,9 @@ impl Engine {
             ..Default::default()
         };
         let id = self.call(what, limits.act, client.create_exec(container, config)).await?.id;
-        let started = self.call(what, limits.act, client.start_exec(&id, None)).await?;
+        // Without options the client library would first ask the engine whether the command has a terminal.
+        let options = Some(StartExecOptions::default());
+        let started = self.call(what, limits.act, client.start_exec(&id, options)).await?;
         tokio::select! {
             biased;
             ended = self.follow_exec(&id, what, started, output_max) => return ended,

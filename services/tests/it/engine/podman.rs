@@ -91,7 +91,7 @@ async fn copy_base(docker: &Path, podman: &Path) {
         raw.negotiate_version().await.unwrap()
     };
     let from = client(docker).await;
-    let mut image = from.export_image(BASE);
+    let mut image = from.export_image(BASE, None::<bollard::query_parameters::ExportImageOptions>);
     let mut archive = Vec::new();
     while let Some(part) = image.next().await {
         archive.extend_from_slice(&part.unwrap());
