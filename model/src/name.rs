@@ -74,23 +74,28 @@ macro_rules! name {
 
 name!(
     /// A home's name, as in `home: maison`.
-    HomeName, "home name"
+    HomeName,
+    "home name"
 );
 name!(
     /// A radiator's name, as under `radiators:`.
-    RadiatorName, "radiator name"
+    RadiatorName,
+    "radiator name"
 );
 name!(
     /// A service's name, as under `services:`.
-    ServiceName, "service name"
+    ServiceName,
+    "service name"
 );
 name!(
     /// A volume's name, as under `volumes:`.
-    VolumeName, "volume name"
+    VolumeName,
+    "volume name"
 );
 name!(
     /// A snapshot's name, unique among those of one replica of a volume.
-    SnapshotName, "snapshot name"
+    SnapshotName,
+    "snapshot name"
 );
 
 /// The random identity of one replica's image, stored in its header and in Raft. An image with another identity is not
