@@ -198,7 +198,7 @@ fn papers(dir: &Path) -> (Arc<ServerConfig>, CertificateDer<'static>) {
     leaf("carol");
     let mut roots = RootCertStore::empty();
     roots.add(authority.der().clone()).unwrap();
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
     let verifier =
         WebPkiClientVerifier::builder_with_provider(roots.into(), provider.clone()).build().unwrap();
     let key: PrivateKeyDer = PrivatePkcs8KeyDer::from(key.serialize_der()).into();

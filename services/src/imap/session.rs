@@ -356,7 +356,7 @@ pub fn client_config(authority_pem: &str) -> Result<Arc<rustls::ClientConfig>, A
     for certificate in CertificateDer::pem_slice_iter(authority_pem.as_bytes()) {
         roots.add(certificate.map_err(AuthorityError::NotPem)?).map_err(AuthorityError::Unusable)?;
     }
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
     let config = rustls::ClientConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
         .map_err(AuthorityError::Unusable)?

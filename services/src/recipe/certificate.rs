@@ -1,6 +1,6 @@
 //! Checks a certificate that a person provides before it is used, so that errors appear then and not in a mail program.
 
-use rustls::crypto::ring::default_provider;
+use rustls::crypto::aws_lc_rs::default_provider;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use rustls::server::ParsedCertificate;

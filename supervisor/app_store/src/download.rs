@@ -55,7 +55,7 @@ pub(crate) fn cached(url: &Url, cache: &Path) -> io::Result<PathBuf> {
 }
 
 async fn download(url: &Url, file: &mut File) -> io::Result<()> {
-    let _installed_before = rustls::crypto::ring::default_provider().install_default();
+    let _installed_before = rustls::crypto::aws_lc_rs::default_provider().install_default();
     let builder = Client::builder().http1_only().user_agent("thermidor");
     let builder = if is_loopback(url) { builder.no_proxy() } else { builder.https_only(true) };
     let client = builder

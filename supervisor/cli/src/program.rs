@@ -19,7 +19,7 @@ pub fn begin() {
         .log_internal_errors(false)
         .init();
     // Only fails if a provider is already installed, and then it is this one.
-    let _installed_before = rustls::crypto::ring::default_provider().install_default();
+    let _installed_before = rustls::crypto::aws_lc_rs::default_provider().install_default();
 }
 
 /// The exit code; an error is printed.

@@ -68,7 +68,7 @@ fn run(arguments: Arguments) -> Result<()> {
 fn main() -> ExitCode {
     let arguments = Arguments::parse();
     // An error means that this provider is installed already.
-    let _installed_before = rustls::crypto::ring::default_provider().install_default();
+    let _installed_before = rustls::crypto::aws_lc_rs::default_provider().install_default();
     match run(arguments) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {

@@ -80,7 +80,7 @@ impl Authority {
 
     /// A member's identity; its number is the certificate's last DNS name.
     fn link(&self, node: NodeId, trusted: &Authority) -> PeerTls {
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
         let key = KeyPair::generate().unwrap();
         let params = CertificateParams::new(vec!["member.home".into(), format!("node-{node}.home")]).unwrap();
         let chain = vec![params.signed_by(&key, &self.issuer).unwrap().der().clone()];

@@ -256,7 +256,7 @@ async fn provider(paper: &TestCertificate, answering: Answering) -> SocketAddr {
     let chain = vec![CertificateDer::from_pem_slice(paper.certificate_pem.as_bytes()).unwrap()];
     let key = PrivateKeyDer::from_pem_slice(paper.key_pem.as_bytes()).unwrap();
     let config =
-        rustls::ServerConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()));
+        rustls::ServerConfig::builder_with_provider(Arc::new(rustls::crypto::aws_lc_rs::default_provider()));
     let config = config.with_safe_default_protocol_versions().unwrap().with_no_client_auth();
     let tls = tokio_rustls::TlsAcceptor::from(Arc::new(config.with_single_cert(chain, key).unwrap()));
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();

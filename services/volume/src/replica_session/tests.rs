@@ -35,7 +35,7 @@ impl FrameHandler for Listener {
 async fn pair() -> [TlsStream<Stream>; 2] {
     let rcgen::CertifiedKey { cert, signing_key } =
         rcgen::generate_simple_self_signed(vec!["radiator.test".into()]).unwrap();
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
     let mut roots = RootCertStore::empty();
     roots.add(cert.der().clone()).unwrap();
     let server = ServerConfig::builder_with_provider(provider.clone())

@@ -150,7 +150,7 @@ async fn encrypted(tcp: TcpStream, host: &str) -> Result<Box<dyn Transport>, Lin
     let mut roots = rustls::RootCertStore::empty();
     roots.add_parsable_certificates(found.certs);
     let config =
-        rustls::ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
+        rustls::ClientConfig::builder_with_provider(Arc::new(rustls::crypto::aws_lc_rs::default_provider()))
             .with_safe_default_protocol_versions()
             .map_err(io::Error::other)?
             .with_root_certificates(roots)

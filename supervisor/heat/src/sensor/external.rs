@@ -13,7 +13,7 @@ pub(crate) const ANSWER_MAX: usize = 64 * 1024;
 /// A client with a time limit of [`READ_TIMEOUT`] that sends these headers.
 pub(crate) fn client(headers: &HeaderMap) -> Result<reqwest::Client, SensorError> {
     if rustls::crypto::CryptoProvider::get_default().is_none()
-        && rustls::crypto::ring::default_provider().install_default().is_err()
+        && rustls::crypto::aws_lc_rs::default_provider().install_default().is_err()
     {
         tracing::debug!("another thread has just installed the crypto provider");
     }

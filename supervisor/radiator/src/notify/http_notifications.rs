@@ -109,7 +109,7 @@ mod tests {
         status: &str,
         send: impl AsyncFnOnce(Endpoint) -> anyhow::Result<()>,
     ) -> (String, anyhow::Result<()>) {
-        let _installed_before = rustls::crypto::ring::default_provider().install_default();
+        let _installed_before = rustls::crypto::aws_lc_rs::default_provider().install_default();
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let url = format!("http://{}/sesame", listener.local_addr().unwrap());
         let serve = async {

@@ -15,7 +15,7 @@ fn certificate(root: &Path, node: NodeId) -> CertificateDer<'static> {
 }
 
 pub fn link(root: &Path, node: NodeId) -> PeerTls {
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
     let mut roots = RootCertStore::empty();
     roots.add(std::fs::read(root.join("ca.crt")).unwrap().into()).unwrap();
     let roots = Arc::new(roots);
