@@ -47,7 +47,7 @@ impl Repository {
     /// The address with its password, for restic's environment.
     pub(super) fn url(&self) -> Secret {
         let password = self.password.as_ref().map(|p| Zeroizing::new(escape(p.expose())));
-        let user = password.map_or(String::new(), |password| format!("{}:{}@", self.home, &*password));
+        let user = password.map_or(String::new(), |password| format!("{}:{}@", self.home, *password));
         Secret::new(format!("rest:http://{user}{}{}", self.at, self.path()))
     }
 

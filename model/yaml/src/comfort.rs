@@ -179,6 +179,6 @@ fn days_and_hours(text: &str) -> Option<(Option<Weekdays>, (u16, u16))> {
     let hours = if hours.is_empty() { (0, 0) } else { span_minutes(hours)? };
     match days.trim() {
         "" => (hours.0 != hours.1).then_some((None, hours)),
-        days => Some((Some(Weekdays::parse(days)?), hours)).filter(|_| hours.0 != hours.1 || hours.0 == 0),
+        days => (hours.0 != hours.1 || hours.0 == 0).then_some((Some(Weekdays::parse(days)?), hours)),
     }
 }

@@ -173,7 +173,7 @@ fn addresses(node: &Node, path: &str, findings: &mut Findings) -> Option<Vec<Str
         let given = non_empty_text(item, path, findings)?.trim();
         let host = match given.rsplit_once(':') {
             Some((host, port)) if port.parse::<u16>().is_ok_and(|port| port > 0) => Some(host),
-            Some((host, _)) => Some(given).filter(|_| host.contains(':')),
+            Some((host, _)) => host.contains(':').then_some(given),
             None => Some(given),
         };
         let plain = |c: char| c.is_ascii_alphanumeric() || "-._:[]%".contains(c);

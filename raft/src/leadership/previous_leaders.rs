@@ -46,7 +46,7 @@ impl Node {
     pub fn earlier_leaders_silent_since_ns(&self, leadership: &Leadership) -> Option<u64> {
         let known = *self.0.quiet.lock();
         let same = leadership.is_me && known.since_ns == leadership.since_boottime_ns;
-        Some(known.quiet_ns).filter(|_| same)
+        same.then_some(known.quiet_ns)
     }
 
     /// Records a message from the leader of this vote.

@@ -169,7 +169,7 @@ impl Link {
         let now = self.silence.now();
         let pause = slowness::stretched(NUDGE_EVERY).as_millis() as u64;
         let due = |last: u64| (last + pause <= now).then_some(now);
-        if self.nudged.fetch_update(Ordering::Relaxed, Ordering::Relaxed, due).is_ok()
+        if self.nudged.try_update(Ordering::Relaxed, Ordering::Relaxed, due).is_ok()
             && self.queue.try_send(Frame::Ping.encode()).is_err()
         {
             tracing::debug!("the connection's queue is full: no ping sent");

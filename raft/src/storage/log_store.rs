@@ -436,7 +436,7 @@ mod tests {
             let planted = Change::Committed(codec::encode(&Some(mark)).unwrap());
             log.write(|done| Job::Change(planted, done)).await.unwrap();
             log.close();
-            assert_eq!(mark_after_restart(dir.path()).await, Some(mark).filter(|_| kept), "{mark}");
+            assert_eq!(mark_after_restart(dir.path()).await, kept.then_some(mark), "{mark}");
         }
     }
 

@@ -404,7 +404,7 @@ impl Engine {
             image_version: inspected.label(LABEL_IMAGE_VERSION).cloned().unwrap_or_default(),
             running,
             pid: u32::try_from(state.pid).ok().filter(|pid| running && *pid > 0),
-            exit_code: Some(state.exit_code).filter(|_| !running && started_at.is_some()),
+            exit_code: (!running && started_at.is_some()).then_some(state.exit_code),
             oom: state.oom_killed,
             started_at,
             healthy,

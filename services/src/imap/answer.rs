@@ -40,7 +40,8 @@ impl ImapValue {
 
     /// The value after a name, in a list of names and values.
     pub fn field(&self, name: &str) -> Option<&Self> {
-        self.items().chunks_exact(2).find(|pair| pair[0].is(name)).map(|pair| &pair[1])
+        let (pairs, _) = self.items().as_chunks();
+        pairs.iter().find(|[key, _]| key.is(name)).map(|[_, value]| value)
     }
 
     pub fn number(&self, name: &str) -> Option<u32> {

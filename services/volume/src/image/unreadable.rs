@@ -157,7 +157,7 @@ impl Image {
             Ok(bytes) => (ReadableExtent { bytes, missing: BTreeSet::new() }, None),
             Err(e) => {
                 let gathered = self.read_pieces(extent);
-                let error = Some(e).filter(|_| !gathered.is_whole());
+                let error = (!gathered.is_whole()).then_some(e);
                 (gathered, error)
             }
         }

@@ -190,7 +190,7 @@ pub async fn curve(
 pub async fn run(node: Node, data: PathBuf, heat: SharedHeat) {
     let (started_ms, mut has_own_from) = (unix_ms(), BTreeSet::new());
     tokio::time::sleep(FIRST_AFTER).await;
-    for round in 1_u32.. {
+    for round in 1..=u32::MAX {
         let state = node.state().borrow();
         for (id, name) in radiators(&state).filter(|(id, _)| *id != node.id()) {
             if let Err(why) = fetch(&node, &data, &heat, (id, name)).await {

@@ -25,7 +25,7 @@ type Looks = BTreeMap<String, Option<FolderLook>>;
 /// Runs for as long as the daemon lives.
 pub async fn run(containers: Containers) {
     let mut mounts = MountWatch::default();
-    for round in 0_u64.. {
+    for round in 0..=u64::MAX {
         let with_known = round.is_multiple_of(KNOWN_EVERY_ROUNDS);
         let state = containers.node.state().borrow();
         let mut for_leader = BTreeMap::new();

@@ -21,8 +21,8 @@ pub type LastValues = BTreeMap<String, Vec<Value>>;
 pub fn value(number: u64) -> Value {
     let mut bytes = [0; VALUE_BYTES];
     let mut seed = number;
-    for chunk in bytes.chunks_exact_mut(8) {
-        chunk.copy_from_slice(&seed.to_be_bytes());
+    for chunk in bytes.as_chunks_mut().0 {
+        *chunk = seed.to_be_bytes();
         seed = seed.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
     }
     bytes

@@ -43,10 +43,16 @@ pub fn link(root: &Path, node: NodeId, nodes: &[NodeId]) -> Result<PeerTls> {
     let key_bytes = std::fs::read(root.join(format!("{node}.key")))?;
     let key = || -> PrivateKeyDer<'static> { PrivatePkcs8KeyDer::from(key_bytes.clone()).into() };
     let chain = vec![certificate(root, node)?];
-    let verifier = WebPkiClientVerifier::builder(roots.clone()).build()?;
-    let server =
-        ServerConfig::builder().with_client_cert_verifier(verifier).with_single_cert(chain.clone(), key())?;
-    let client = ClientConfig::builder().with_root_certificates(roots).with_client_auth_cert(chain, key())?;
+    let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
+    let verifier = WebPkiClientVerifier::builder_with_provider(roots.clone(), provider.clone()).build()?;
+    let server = ServerConfig::builder_with_provider(provider.clone())
+        .with_safe_default_protocol_versions()?
+        .with_client_cert_verifier(verifier)
+        .with_single_cert(chain.clone(), key())?;
+    let client = ClientConfig::builder_with_provider(provider)
+        .with_safe_default_protocol_versions()?
+        .with_root_certificates(roots)
+        .with_client_auth_cert(chain, key())?;
     let known: Vec<_> = nodes.iter().map(|n| Ok((*n, certificate(root, *n)?))).collect::<Result<_>>()?;
     Ok(PeerTls {
         node,

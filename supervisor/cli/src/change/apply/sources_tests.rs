@@ -94,7 +94,7 @@ fn every_kind_of_file_comes_back_and_only_the_variables_of_the_shell_that_matter
     let file = before.assert_comes_back(new.path());
     assert_eq!(file, new.path().canonicalize().unwrap().join("home/maison.yaml"));
     for (path, text) in files {
-        let expected = Some(text).filter(|_| path != "home/unread.txt");
+        let expected = (path != "home/unread.txt").then_some(text);
         assert_eq!(fs::read_to_string(new.path().join(path)).ok().as_deref(), expected, "{path}");
     }
     let mode = |path: &str| new.path().join(path).metadata().unwrap().permissions().mode() & 0o777;
