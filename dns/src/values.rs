@@ -44,7 +44,7 @@ fn in_zone(zone: &str, name: &str) -> String {
 
 /// Some providers list a text as it was entered, which may be in quoted pieces.
 fn unquoted(text: &str) -> String {
-    match text.strip_prefix('"').and_then(|rest| rest.strip_suffix('"')) {
+    match text.strip_circumfix('"', '"') {
         Some(pieces) => pieces.replace("\" \"", "").replace("\"\"", ""),
         None => text.into(),
     }

@@ -66,7 +66,7 @@ async fn text(host: &str, mut response: Response) -> Result<String, DnsError> {
             return Err(DnsError::new(format!("the answer of {host} is too long")));
         }
     }
-    Ok(String::from_utf8_lossy(&bytes).into_owned())
+    Ok(String::from_utf8_lossy_owned(bytes))
 }
 
 #[cfg(test)]

@@ -68,9 +68,7 @@ pub(super) fn generation_of(certificate: &CertificateDer<'_>) -> Option<u64> {
     let (_, parsed) = X509Certificate::from_der(certificate).ok()?;
     let names = parsed.subject_alternative_name().ok()??;
     names.value.general_names.iter().find_map(|name| match name {
-        GeneralName::DNSName(name) => {
-            name.strip_prefix(GENERATION.0)?.strip_suffix(GENERATION.1)?.parse().ok()
-        }
+        GeneralName::DNSName(name) => name.strip_circumfix(GENERATION.0, GENERATION.1)?.parse().ok(),
         _ => None,
     })
 }

@@ -83,7 +83,7 @@ impl CrawledSite {
 fn is_address(authority: &str) -> bool {
     let (host, port) =
         authority.rsplit_once(':').filter(|_| !authority.ends_with(']')).unwrap_or((authority, "443"));
-    let is_host = match host.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')) {
+    let is_host = match host.strip_circumfix('[', ']') {
         Some(address) => address.parse::<std::net::Ipv6Addr>().is_ok(),
         None => {
             !host.is_empty()

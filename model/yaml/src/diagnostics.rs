@@ -308,7 +308,7 @@ impl Findings {
                 let end = (place.offset + place.len).min(bytes.len());
                 bytes[place.offset.min(end)..end].fill(b'*');
             }
-            source.text = String::from_utf8_lossy(&bytes).into_owned();
+            source.text = String::from_utf8_lossy_owned(bytes);
         }
         SpecErrors { file_name: file_name.to_string(), problems: self.problems, sources }
     }

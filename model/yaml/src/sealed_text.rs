@@ -108,7 +108,7 @@ fn below<'n>(node: &'n Node, key: Option<&'n str>) -> impl Iterator<Item = &'n N
 }
 
 fn is_reference(value: &str) -> bool {
-    let name = value.strip_prefix("${").and_then(|rest| rest.strip_suffix('}'));
+    let name = value.strip_circumfix("${", '}');
     let is_name = |name: &str| name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_');
     value == HIDDEN || value.starts_with("secret:") || name.is_some_and(is_name)
 }

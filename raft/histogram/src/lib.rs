@@ -36,7 +36,7 @@ impl<T> Histogram<T> {
     /// Records a value `count` times.
     pub fn record_n(&mut self, value: u64, count: u64) {
         self.counts.resize(BUCKETS, 0);
-        let bucket = (u64::BITS - value.leading_zeros()) as usize;
+        let bucket = value.bit_width() as usize;
         self.counts[bucket] = self.counts[bucket].saturating_add(count);
     }
 

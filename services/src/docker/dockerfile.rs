@@ -28,7 +28,7 @@ pub(super) fn read(context: &[u8], dockerfile: &str) -> io::Result<String> {
         if entry.path()? == wanted {
             let mut bytes = Vec::new();
             entry.read_to_end(&mut bytes)?;
-            return Ok(String::from_utf8_lossy(&bytes).into_owned());
+            return Ok(String::from_utf8_lossy_owned(bytes));
         }
     }
     Ok(String::new())

@@ -59,7 +59,7 @@ impl ImapResponse {
     /// The number in `* 7 EXISTS`.
     pub fn exists(&self) -> Option<u32> {
         let text = String::from_utf8_lossy(&self.text).to_ascii_uppercase();
-        text.strip_prefix('*')?.strip_suffix("EXISTS")?.trim().parse().ok()
+        text.strip_circumfix('*', "EXISTS")?.trim().parse().ok()
     }
 
     /// The values after the `*`; `None`: quotes or brackets don't match, or they are more than `room`, which they use up.

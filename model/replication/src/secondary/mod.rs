@@ -395,11 +395,9 @@ impl Secondary {
         let Some(session) = &mut self.session else { return };
         if let LocalEvent::Stored { id } = event {
             session.stored_early.insert(*id);
-            while let Some((handle, bytes)) = session.unstored.front().copied() {
-                if !session.stored_early.remove(&handle) {
-                    break;
-                }
-                session.unstored.pop_front();
+            while let Some((_, bytes)) =
+                session.unstored.pop_front_if(|(handle, _)| session.stored_early.remove(&*handle))
+            {
                 session.frames += 1;
                 session.unacked = (session.unacked.0 + 1, session.unacked.1 + bytes);
             }
@@ -408,8 +406,8 @@ impl Secondary {
             }
         } else if let Some(seq) = synced {
             let mut begins = None;
-            while session.flushes.front().is_some_and(|(flush, _)| *flush <= seq) {
-                begins = session.flushes.pop_front().map(|(_, begins)| begins);
+            while let Some((_, flushed)) = session.flushes.pop_front_if(|(flush, _)| *flush <= seq) {
+                begins = Some(flushed);
             }
             if begins == Some(session.begins) {
                 self.settle(seq);

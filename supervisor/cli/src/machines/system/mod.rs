@@ -374,7 +374,7 @@ fn make_parent(path: &Path) -> Result<(), CommandError> {
 
 fn read_if_there(path: &Path) -> Result<Option<String>, CommandError> {
     let bytes = durable_file::read_if_there(path).map_err(failed("read", path))?;
-    Ok(bytes.map(|bytes| String::from_utf8_lossy(&bytes).into_owned()))
+    Ok(bytes.map(String::from_utf8_lossy_owned))
 }
 
 /// Returns whether it was there.
