@@ -22,7 +22,7 @@ pub(crate) struct MemberKey(KeyPair);
 
 impl MemberKey {
     pub(crate) fn generate() -> Result<Self, IdentityError> {
-        Ok(Self(KeyPair::generate()?))
+        Ok(Self(KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?))
     }
 
     pub(crate) fn from_pem(pem: &str) -> Result<Self, IdentityError> {
@@ -53,7 +53,7 @@ fn validity(params: &mut CertificateParams) {
 
 impl Authority {
     pub fn generate(home: &HomeName) -> Result<Self, IdentityError> {
-        let key = KeyPair::generate()?;
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
         let mut params = CertificateParams::new(Vec::<String>::new())?;
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];

@@ -28,6 +28,10 @@ const KEY_BEGINS: &str = "-----BEGIN PRIVATE KEY-----";
 #[error("the authority for the names of the LAN is unusable: {0}")]
 pub struct WebAuthorityError(String);
 
+fn new_key() -> Result<KeyPair, rcgen::Error> {
+    KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)
+}
+
 fn unusable(error: impl fmt::Display) -> WebAuthorityError {
     WebAuthorityError(error.to_string())
 }
@@ -92,7 +96,7 @@ impl fmt::Debug for WebAuthority {
 impl WebAuthority {
     /// A new authority for the domains of the LAN, and these names or addresses.
     pub fn create(home: &str, names: &BTreeSet<String>) -> Result<Self, WebAuthorityError> {
-        let key = KeyPair::generate().map_err(unusable)?;
+        let key = new_key().map_err(unusable)?;
         // A device can't tell two roots of one name apart.
         Self::signed(&format!("Thermidor {home} {:04x}", rand::random::<u16>()), key.serialize_pem(), names)
     }
@@ -146,7 +150,7 @@ impl WebAuthority {
         key_pem: Option<&str>,
         now_ms: u64,
     ) -> Result<ChainAndKey, WebAuthorityError> {
-        let key = key_pem.map_or_else(KeyPair::generate, KeyPair::from_pem).map_err(unusable)?;
+        let key = key_pem.map_or_else(new_key, KeyPair::from_pem).map_err(unusable)?;
         let now = Duration::from_millis(now_ms);
         let validity = now.saturating_sub(VALID_BEFORE)..now + VALID_AFTER;
         let certificate = self.sign_server(names.iter().cloned().collect(), &key, validity)?;

@@ -33,7 +33,7 @@ pub(super) struct Site {
 impl Site {
     fn key(&self) -> anyhow::Result<&KeyPair> {
         self.key
-            .get_or_init(KeyPair::generate)
+            .get_or_init(|| KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256))
             .as_ref()
             .map_err(|why| anyhow::anyhow!("can't make a key: {why}"))
     }
