@@ -2,7 +2,7 @@
 //! every file of restic. So a list is enough to read a round, and the place can't forge a file.
 
 use super::error::TieError;
-use super::protocol::{Board, Mark, Side};
+use super::protocol::{Board, Contender, Mark};
 use super::site::Site;
 use crate::vault::BlobName;
 use std::collections::BTreeSet;
@@ -28,11 +28,11 @@ impl<'a> RoundFiles<'a> {
         let label = match mark {
             Mark::Armed => "armed",
             Mark::Reservation => "reservation",
-            Mark::Claim(Side::Preferred) => "preferred claims",
-            Mark::Claim(Side::Other) => "other claims",
+            Mark::Claim(Contender::Preferred) => "preferred claims",
+            Mark::Claim(Contender::Other) => "other claims",
             Mark::Withdrawn => "withdrawn",
-            Mark::Finished(Side::Preferred) => "preferred has finished",
-            Mark::Finished(Side::Other) => "other has finished",
+            Mark::Finished(Contender::Preferred) => "preferred has finished",
+            Mark::Finished(Contender::Other) => "other has finished",
         };
         *blake3::keyed_hash(&self.round_key, label.as_bytes()).as_bytes()
     }
@@ -52,9 +52,9 @@ impl Board for RoundFiles<'_> {
         self.site.remove(self.name(mark)).await
     }
 
-    async fn reserve(&self, side: Side) -> Result<Option<Side>, TieError> {
+    async fn reserve(&self, side: Contender) -> Result<Option<Contender>, TieError> {
         let stored =
             self.site.reserve(self.name(Mark::Reservation), &self.content(Mark::Claim(side))).await?;
-        Ok(Side::BOTH.into_iter().find(|side| stored == self.content(Mark::Claim(*side))))
+        Ok(Contender::BOTH.into_iter().find(|side| stored == self.content(Mark::Claim(*side))))
     }
 }

@@ -17,7 +17,7 @@ use crate::restic::Secret;
 use crate::transport::{OwnCertificate, Pin};
 use crate::vault::BlobName;
 use files::RoundFiles;
-use protocol::{Board, Mark, Side};
+use protocol::{Board, Contender, Mark};
 use site::Site;
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -132,11 +132,11 @@ impl Ballot {
     }
 }
 
-fn side_in(round: &Round, me: NodeId) -> Result<Side, TieError> {
+fn side_in(round: &Round, me: NodeId) -> Result<Contender, TieError> {
     if me == round.preferred {
-        Ok(Side::Preferred)
+        Ok(Contender::Preferred)
     } else if me == round.other {
-        Ok(Side::Other)
+        Ok(Contender::Other)
     } else {
         Err(TieError::NotInRound)
     }

@@ -23,13 +23,13 @@ pub enum Claim {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(super) enum Side {
+pub(super) enum Contender {
     /// It never withdraws.
     Preferred,
     Other,
 }
 
-impl Side {
+impl Contender {
     pub const BOTH: [Self; 2] = [Self::Preferred, Self::Other];
 
     pub fn partner(self) -> Self {
@@ -47,11 +47,11 @@ pub(super) enum Mark {
     Armed,
     /// See [`Board::reserve`].
     Reservation,
-    Claim(Side),
-    /// `Side::Other` has seen both claims, and will never win.
+    Claim(Contender),
+    /// `Contender::Other` has seen both claims, and will never win.
     Withdrawn,
     /// This side will never claim again.
-    Finished(Side),
+    Finished(Contender),
 }
 
 impl Mark {
@@ -59,11 +59,11 @@ impl Mark {
     pub const ALL: [Self; 7] = [
         Self::Armed,
         Self::Reservation,
-        Self::Claim(Side::Preferred),
-        Self::Claim(Side::Other),
+        Self::Claim(Contender::Preferred),
+        Self::Claim(Contender::Other),
         Self::Withdrawn,
-        Self::Finished(Side::Preferred),
-        Self::Finished(Side::Other),
+        Self::Finished(Contender::Preferred),
+        Self::Finished(Contender::Other),
     ];
 }
 
@@ -79,7 +79,7 @@ pub(super) trait Board: Sync {
 
     /// A share's lists may come from a cache, so it admits only the side that asks first, and returns that one; `None`
     /// while it is not recorded yet. Other places admit both sides.
-    fn reserve(&self, side: Side) -> impl Future<Output = Result<Option<Side>, TieError>> + Send;
+    fn reserve(&self, side: Contender) -> impl Future<Output = Result<Option<Contender>, TieError>> + Send;
 }
 
 pub(super) async fn inspect(board: &impl Board) -> Result<RoundState, TieError> {
@@ -94,7 +94,7 @@ pub(super) async fn inspect(board: &impl Board) -> Result<RoundState, TieError> 
 }
 
 /// Must not be called again after a win.
-pub(super) async fn claim(board: &impl Board, me: Side) -> Result<Claim, TieError> {
+pub(super) async fn claim(board: &impl Board, me: Contender) -> Result<Claim, TieError> {
     match board.reserve(me).await? {
         Some(admitted) if admitted == me => {}
         Some(_) => return Ok(Claim::Lost),
@@ -114,20 +114,20 @@ pub(super) async fn claim(board: &impl Board, me: Side) -> Result<Claim, TieErro
     }
 
     match me {
-        Side::Preferred if listed.contains(&Mark::Withdrawn) => Ok(Claim::Won),
-        Side::Preferred => Ok(Claim::Undecided),
-        Side::Other => board.write(Mark::Withdrawn).await.map(|()| Claim::Lost),
+        Contender::Preferred if listed.contains(&Mark::Withdrawn) => Ok(Claim::Won),
+        Contender::Preferred => Ok(Claim::Undecided),
+        Contender::Other => board.write(Mark::Withdrawn).await.map(|()| Claim::Lost),
     }
 }
 
-pub(super) async fn renew(board: &impl Board, me: Side) -> Result<(), TieError> {
+pub(super) async fn renew(board: &impl Board, me: Contender) -> Result<(), TieError> {
     board.reserve(me).await?;
     board.write(Mark::Claim(me)).await
 }
 
 /// The claims stay until both sides have finished. Deleting "armed" before them would not be enough: a list may read it
 /// before both deletions, and a late write may bring it back.
-pub(super) async fn forget(board: &impl Board, me: Side) -> Result<(), TieError> {
+pub(super) async fn forget(board: &impl Board, me: Contender) -> Result<(), TieError> {
     board.write(Mark::Finished(me)).await?;
     let listed = board.list().await?;
     let have_both_finished = listed.contains(&Mark::Finished(me.partner()));

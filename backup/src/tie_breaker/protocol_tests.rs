@@ -2,14 +2,14 @@
 //! at a time, and a crash forgets all but a win. A call's state is the answers that it has had, which are replayed.
 
 use super::error::TieError;
-use super::protocol::{Board, Claim, Mark, Side, claim, forget};
+use super::protocol::{Board, Claim, Contender, Mark, claim, forget};
 use futures::FutureExt;
 use parking_lot::Mutex;
 use std::collections::{BTreeSet, HashSet, VecDeque};
 use std::time::Duration;
 
 #[derive(Debug, Clone, Copy, PartialEq)]
-enum Place {
+enum Behaviour {
     Sound,
     CachesLists,
     /// It caches lists too.
@@ -18,7 +18,7 @@ enum Place {
 }
 
 #[derive(Clone, Copy)]
-enum Request {
+enum BoardRequest {
     Write(Mark),
     List,
     Remove(Mark),
@@ -26,23 +26,23 @@ enum Request {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
-enum Answer {
+enum BoardAnswer {
     Done,
     Failed,
     Listed(BTreeSet<Mark>),
-    Admitted(Side),
+    Admitted(Contender),
 }
 
 struct Replay {
-    answers: Mutex<VecDeque<Answer>>,
-    unanswered: Mutex<Option<Request>>,
+    answers: Mutex<VecDeque<BoardAnswer>>,
+    unanswered: Mutex<Option<BoardRequest>>,
 }
 
 impl Replay {
-    async fn ask(&self, request: Request) -> Result<Answer, TieError> {
+    async fn ask(&self, request: BoardRequest) -> Result<BoardAnswer, TieError> {
         let answer = self.answers.lock().pop_front();
         match answer {
-            Some(Answer::Failed) => Err(TieError::Silent(Duration::ZERO)),
+            Some(BoardAnswer::Failed) => Err(TieError::Silent(Duration::ZERO)),
             Some(answer) => Ok(answer),
             None => {
                 *self.unanswered.lock() = Some(request);
@@ -54,29 +54,33 @@ impl Replay {
 
 impl Board for Replay {
     async fn write(&self, mark: Mark) -> Result<(), TieError> {
-        self.ask(Request::Write(mark)).await.map(drop)
+        self.ask(BoardRequest::Write(mark)).await.map(drop)
     }
 
     async fn list(&self) -> Result<BTreeSet<Mark>, TieError> {
-        let Answer::Listed(marks) = self.ask(Request::List).await? else { panic!("expected a list") };
+        let BoardAnswer::Listed(marks) = self.ask(BoardRequest::List).await? else {
+            panic!("expected a list")
+        };
         Ok(marks)
     }
 
     async fn remove(&self, mark: Mark) -> Result<(), TieError> {
-        self.ask(Request::Remove(mark)).await.map(drop)
+        self.ask(BoardRequest::Remove(mark)).await.map(drop)
     }
 
-    async fn reserve(&self, _: Side) -> Result<Option<Side>, TieError> {
-        let Answer::Admitted(side) = self.ask(Request::Reserve).await? else { panic!("expected a side") };
+    async fn reserve(&self, _: Contender) -> Result<Option<Contender>, TieError> {
+        let BoardAnswer::Admitted(side) = self.ask(BoardRequest::Reserve).await? else {
+            panic!("expected a side")
+        };
         Ok(Some(side))
     }
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash)]
-struct Radiator {
+struct Claimant {
     has_won: bool,
     has_finished: bool,
-    answers: Vec<Answer>,
+    answers: Vec<BoardAnswer>,
     /// How many names its list has read, and those that it has found.
     names_read: usize,
     found: BTreeSet<Mark>,
@@ -86,23 +90,23 @@ struct Radiator {
 struct World {
     files: BTreeSet<Mark>,
     late: BTreeSet<Mark>,
-    reserved: Option<Side>,
-    radiators: [Radiator; 2],
+    reserved: Option<Contender>,
+    radiators: [Claimant; 2],
 }
 
 impl World {
-    fn radiator(&mut self, side: Side) -> &mut Radiator {
+    fn radiator(&mut self, side: Contender) -> &mut Claimant {
         &mut self.radiators[side as usize]
     }
 
-    fn answered(mut self, side: Side, answer: Answer) -> Self {
+    fn answered(mut self, side: Contender, answer: BoardAnswer) -> Self {
         self.radiator(side).answers.push(answer);
         self
     }
 
-    fn call_ended(mut self, side: Side) -> Self {
-        let Radiator { has_won, has_finished, .. } = *self.radiator(side);
-        *self.radiator(side) = Radiator { has_won, has_finished, ..Radiator::default() };
+    fn call_ended(mut self, side: Contender) -> Self {
+        let Claimant { has_won, has_finished, .. } = *self.radiator(side);
+        *self.radiator(side) = Claimant { has_won, has_finished, ..Claimant::default() };
         self
     }
 
@@ -112,21 +116,22 @@ impl World {
 }
 
 struct Search {
-    place: Place,
+    place: Behaviour,
     /// The order in which a claim's list reads the names that matter to it.
     order: [Mark; 4],
 }
 
 impl Search {
-    fn in_both_orders(place: Place) -> [Self; 2] {
-        let order = [Mark::Armed, Mark::Claim(Side::Preferred), Mark::Claim(Side::Other), Mark::Withdrawn];
+    fn in_both_orders(place: Behaviour) -> [Self; 2] {
+        let order =
+            [Mark::Armed, Mark::Claim(Contender::Preferred), Mark::Claim(Contender::Other), Mark::Withdrawn];
         let mut reversed = order;
         reversed.reverse();
         [Self { place, order }, Self { place, order: reversed }]
     }
 
     /// What may follow the next step of a radiator's call. In the first one nothing fails.
-    fn advance(&self, mut world: World, side: Side) -> Vec<World> {
+    fn advance(&self, mut world: World, side: Contender) -> Vec<World> {
         let radiator = world.radiator(side).clone();
         let replay = Replay { answers: Mutex::new(radiator.answers.into()), unanswered: Mutex::default() };
         let has_won = if radiator.has_finished {
@@ -140,36 +145,36 @@ impl Search {
         }
 
         match replay.unanswered.into_inner().unwrap() {
-            Request::Write(mark) => {
+            BoardRequest::Write(mark) => {
                 let mut failed = world.clone();
                 if !failed.files.contains(&mark) {
                     failed.late.insert(mark);
                 }
                 world.files.insert(mark);
-                vec![world.answered(side, Answer::Done), failed.answered(side, Answer::Failed)]
+                vec![world.answered(side, BoardAnswer::Done), failed.answered(side, BoardAnswer::Failed)]
             }
-            Request::List if radiator.has_finished => {
+            BoardRequest::List if radiator.has_finished => {
                 let files = world.files.clone();
-                vec![world.answered(side, Answer::Listed(files))]
+                vec![world.answered(side, BoardAnswer::Listed(files))]
             }
-            Request::List => self.read_name(world, side),
-            Request::Remove(mark) => {
+            BoardRequest::List => self.read_name(world, side),
+            BoardRequest::Remove(mark) => {
                 world.files.remove(&mark);
-                vec![world.answered(side, Answer::Done)]
+                vec![world.answered(side, BoardAnswer::Done)]
             }
-            Request::Reserve => {
+            BoardRequest::Reserve => {
                 let admitted =
-                    if self.place == Place::Share { *world.reserved.get_or_insert(side) } else { side };
-                vec![world.answered(side, Answer::Admitted(admitted))]
+                    if self.place == Behaviour::Share { *world.reserved.get_or_insert(side) } else { side };
+                vec![world.answered(side, BoardAnswer::Admitted(admitted))]
             }
         }
     }
 
-    fn read_name(&self, mut world: World, side: Side) -> Vec<World> {
+    fn read_name(&self, mut world: World, side: Contender) -> Vec<World> {
         let Some(&mark) = self.order.get(world.radiator(side).names_read) else {
             world.radiator(side).names_read = 0;
             let found = std::mem::take(&mut world.radiator(side).found);
-            return vec![world.answered(side, Answer::Listed(found))];
+            return vec![world.answered(side, BoardAnswer::Listed(found))];
         };
 
         world.radiator(side).names_read += 1;
@@ -177,12 +182,12 @@ impl Search {
         if world.files.contains(&mark) {
             world.radiator(side).found.insert(mark);
         }
-        let may_miss = matches!(self.place, Place::CachesLists | Place::Share);
+        let may_miss = matches!(self.place, Behaviour::CachesLists | Behaviour::Share);
         if may_miss && mark == Mark::Claim(side.partner()) { vec![world, missed] } else { vec![world] }
     }
 
     /// Lets a call run to its end without a failure.
-    fn complete(&self, mut world: World, side: Side) -> World {
+    fn complete(&self, mut world: World, side: Contender) -> World {
         loop {
             world = self.advance(world, side).swap_remove(0);
             if world.radiator(side).answers.is_empty() {
@@ -191,7 +196,7 @@ impl Search {
         }
     }
 
-    fn finish(&self, mut world: World, side: Side) -> World {
+    fn finish(&self, mut world: World, side: Contender) -> World {
         world.radiator(side).has_finished = true;
         self.complete(world.call_ended(side), side)
     }
@@ -204,7 +209,7 @@ impl Search {
             landed.files.insert(*mark);
             all.push(landed);
         }
-        if self.place == Place::LosesFiles {
+        if self.place == Behaviour::LosesFiles {
             for mark in &world.files {
                 let mut lost = world.clone();
                 lost.files.remove(mark);
@@ -212,7 +217,7 @@ impl Search {
             }
         }
 
-        for side in Side::BOTH {
+        for side in Contender::BOTH {
             let radiator = &world.radiators[side as usize];
             if radiator.has_finished {
                 continue;
@@ -247,12 +252,12 @@ impl Search {
 
 #[test]
 fn a_round_never_has_two_winners_and_always_gets_one_while_both_go_on() {
-    for search in [Place::Sound, Place::Share].into_iter().flat_map(Search::in_both_orders) {
+    for search in [Behaviour::Sound, Behaviour::Share].into_iter().flat_map(Search::in_both_orders) {
         for mut world in search.run().unwrap() {
             if world.radiators.iter().any(|radiator| radiator.has_finished) {
                 continue;
             }
-            for side in [Side::Other, Side::Other, Side::Preferred, Side::Preferred] {
+            for side in [Contender::Other, Contender::Other, Contender::Preferred, Contender::Preferred] {
                 if !world.radiator(side).has_won {
                     world = search.complete(world, side);
                 }
@@ -264,7 +269,7 @@ fn a_round_never_has_two_winners_and_always_gets_one_while_both_go_on() {
 
 #[test]
 fn the_search_finds_two_winners_at_a_place_that_caches_lists_or_loses_files() {
-    for place in [Place::CachesLists, Place::LosesFiles] {
+    for place in [Behaviour::CachesLists, Behaviour::LosesFiles] {
         let [search, _] = Search::in_both_orders(place);
         assert!(search.run().is_err(), "{place:?}");
     }
@@ -272,11 +277,11 @@ fn the_search_finds_two_winners_at_a_place_that_caches_lists_or_loses_files() {
 
 #[test]
 fn the_claims_stay_until_both_radiators_have_finished() {
-    let [search, _] = Search::in_both_orders(Place::Sound);
+    let [search, _] = Search::in_both_orders(Behaviour::Sound);
     let armed = World { files: [Mark::Armed].into(), ..World::default() };
-    let won = search.complete(armed, Side::Other);
+    let won = search.complete(armed, Contender::Other);
 
-    let half = search.finish(won, Side::Other);
-    assert_eq!(half.files, BTreeSet::from([Mark::Claim(Side::Other), Mark::Finished(Side::Other)]));
-    assert!(search.finish(half, Side::Preferred).files.is_empty());
+    let half = search.finish(won, Contender::Other);
+    assert_eq!(half.files, BTreeSet::from([Mark::Claim(Contender::Other), Mark::Finished(Contender::Other)]));
+    assert!(search.finish(half, Contender::Preferred).files.is_empty());
 }

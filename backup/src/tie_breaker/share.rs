@@ -7,7 +7,7 @@ use std::net::IpAddr;
 
 const SHARE_TYPES: [&str; 4] = ["nfs", "nfs4", "cifs", "smb3"];
 
-pub(super) struct Share {
+pub(super) struct MountedShare {
     path: String,
     pub folder: FolderStore,
     /// The same folder.
@@ -15,7 +15,7 @@ pub(super) struct Share {
     addresses: Mutex<Vec<IpAddr>>,
 }
 
-impl Share {
+impl MountedShare {
     pub async fn open(path: &str) -> Result<Self, TieError> {
         let folder = FolderStore::here(path);
         let store = Store::Folder(folder.clone());
@@ -78,7 +78,7 @@ mod tests {
         let disk = tempfile::tempdir().unwrap();
         std::fs::create_dir(disk.path().join(crate::place::TOP)).unwrap();
         let path = disk.path().to_str().unwrap();
-        assert!(matches!(Share::open(path).await, Err(TieError::NoShare(_))));
+        assert!(matches!(MountedShare::open(path).await, Err(TieError::NoShare(_))));
 
         let folder = FolderStore::here(path);
         let name = BlobName::of(b"reservation");

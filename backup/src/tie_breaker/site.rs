@@ -2,7 +2,7 @@
 
 use super::addresses::KnownAddresses;
 use super::error::TieError;
-use super::share::Share;
+use super::share::MountedShare;
 use super::vault::FriendVault;
 use crate::place::{PlaceError, Store};
 use crate::restic::Secret;
@@ -22,7 +22,7 @@ const PROBE_INTERVAL: Duration = Duration::from_secs(50);
 const BUCKET_PROBE_INTERVAL: Duration = Duration::from_secs(300);
 
 pub(super) enum Site {
-    Share(Box<Share>),
+    Share(Box<MountedShare>),
     /// A bucket or a rest-server.
     Server(Box<Store>, KnownAddresses),
     Friend(Box<FriendVault>),
@@ -32,7 +32,7 @@ impl Site {
     pub async fn of_place(place: &BackupPlaceSpec, password: Option<Secret>) -> Result<Self, TieError> {
         match place.address.kind() {
             PlaceKind::Sftp { .. } => Err(TieError::Sftp),
-            PlaceKind::Folder(path) => Ok(Self::Share(Box::new(Share::open(path).await?))),
+            PlaceKind::Folder(path) => Ok(Self::Share(Box::new(MountedShare::open(path).await?))),
             PlaceKind::S3 { endpoint: url, .. } | PlaceKind::Rest { url, .. } => {
                 let url = Url::parse(url).map_err(|error| PlaceError::Failed(error.to_string()))?;
                 let host = url.host_str().unwrap_or_default();

@@ -21,7 +21,7 @@ pub(super) struct FriendVault {
 }
 
 #[derive(Clone, Copy)]
-enum Request<'a> {
+enum RoundRequest<'a> {
     Create,
     Write(&'a [u8]),
     List,
@@ -35,24 +35,24 @@ impl FriendVault {
     }
 
     pub async fn write(&self, content: &[u8]) -> Result<(), TieError> {
-        if self.ask(Request::Write(content)).await?.is_some() {
+        if self.ask(RoundRequest::Write(content)).await?.is_some() {
             return Ok(());
         }
         // To a vault of version 0.2.0 the folder's name is no valid path.
-        self.ask(Request::Create).await?.ok_or(TieError::OldVault)?;
-        self.ask(Request::Write(content)).await?.map(drop).ok_or(TieError::OldVault)
+        self.ask(RoundRequest::Create).await?.ok_or(TieError::OldVault)?;
+        self.ask(RoundRequest::Write(content)).await?.map(drop).ok_or(TieError::OldVault)
     }
 
     pub async fn list(&self) -> Result<BTreeSet<BlobName>, TieError> {
-        Ok(self.ask(Request::List).await?.unwrap_or_default())
+        Ok(self.ask(RoundRequest::List).await?.unwrap_or_default())
     }
 
     pub async fn remove(&self, name: BlobName) -> Result<(), TieError> {
-        self.ask(Request::Remove(name)).await.map(drop)
+        self.ask(RoundRequest::Remove(name)).await.map(drop)
     }
 
     /// Returns the names of a list, or `None` if the vault lacks the folder.
-    async fn ask(&self, request: Request<'_>) -> Result<Option<BTreeSet<BlobName>>, TieError> {
+    async fn ask(&self, request: RoundRequest<'_>) -> Result<Option<BTreeSet<BlobName>>, TieError> {
         let idle = self.idle.lock().take();
         if let Some(client) = idle {
             match self.ask_with(client, request).await {
@@ -67,18 +67,18 @@ impl FriendVault {
     async fn ask_with(
         &self,
         mut client: VaultClient,
-        request: Request<'_>,
+        request: RoundRequest<'_>,
     ) -> Result<Option<BTreeSet<BlobName>>, VaultClientError> {
         let folder = Folder::rounds();
         let nothing = |()| BTreeSet::new();
         let outcome = match request {
-            Request::Create => client.create(&folder).await.map(nothing),
-            Request::Write(content) => client.put_lock(&folder, content).await.map(nothing),
-            Request::List => {
+            RoundRequest::Create => client.create(&folder).await.map(nothing),
+            RoundRequest::Write(content) => client.put_lock(&folder, content).await.map(nothing),
+            RoundRequest::List => {
                 let listing = client.listing_of(&folder, &[BlobKind::Locks]).await;
                 listing.map(|listing| listing.names(BlobKind::Locks).collect())
             }
-            Request::Remove(name) => client.remove_lock(&folder, name).await.map(nothing),
+            RoundRequest::Remove(name) => client.remove_lock(&folder, name).await.map(nothing),
         };
         let answer = match outcome {
             Err(error) if error.is_not_found() => None,

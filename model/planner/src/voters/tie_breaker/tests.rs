@@ -9,14 +9,14 @@ use thermidor_model::testing::{box_volume, declare_tie_breaker, done, join, serv
 use thermidor_model::tie_breaker::{TieReport, TieStatus, Unarmed, stand_in};
 use thermidor_model::{NodeId, State};
 
-struct Home {
+struct TiedHome {
     state: State,
     observed: Observed,
 }
 
-type Change = fn(&mut Home);
+type Change = fn(&mut TiedHome);
 
-impl Home {
+impl TiedHome {
     /// Member 1 runs mail, leads and has the only vote. All reach the place.
     fn new(radiators: usize) -> Self {
         let mut state = serving_home(radiators, 1);
@@ -121,12 +121,12 @@ fn each_obstacle_prevents_arming_and_disarms() {
     ];
     for (case, change, why) in cases {
         let status = why.map(TieStatus::Disarmed);
-        let mut home = Home::new(2);
+        let mut home = TiedHome::new(2);
         change(&mut home);
         assert_eq!(tie_command(&home.state, &home.observed, 7), None, "{case}");
         assert_eq!((home.wanted(), home.status()), (vec![1], status.clone()), "{case}");
 
-        let mut home = Home::armed();
+        let mut home = TiedHome::armed();
         change(&mut home);
         assert_eq!(tie_command(&home.state, &home.observed, 7), None, "{case}: the stand-in still votes");
         assert_eq!((home.wanted(), home.status()), (vec![1], status), "{case}");
@@ -135,7 +135,7 @@ fn each_obstacle_prevents_arming_and_disarms() {
 
 #[test]
 fn a_round_is_armed_only_once_both_are_ready_for_it() {
-    let mut home = Home::new(2);
+    let mut home = TiedHome::new(2);
     let open = tie_command(&home.state, &home.observed, 7).unwrap();
     done(&mut home.state, open);
     for (first, second, wanted) in
@@ -160,7 +160,7 @@ fn a_spent_round_or_another_place_leads_through_one_voter_to_the_next_round() {
         },
     ];
     for change in changes {
-        let mut home = Home::armed();
+        let mut home = TiedHome::armed();
         change(&mut home);
         assert_eq!(home.settle(), [vec![1], armed(2)]);
     }
@@ -186,7 +186,7 @@ fn what_passes_by_itself_does_not_disarm() {
         }),
     ];
     for (case, change) in cases {
-        let mut home = Home::armed();
+        let mut home = TiedHome::armed();
         change(&mut home);
         assert_eq!(home.settle().len(), 0, "{case}");
     }
@@ -196,7 +196,7 @@ fn what_passes_by_itself_does_not_disarm() {
 fn a_larger_home_arms_on_its_way_into_summer_and_passes_through_one_voter_both_ways() {
     let departures: [Change; 2] = [|home| home.turn_off(3, true), |home| home.miss(3, 700_000)];
     for depart in departures {
-        let mut home = Home::new(3);
+        let mut home = TiedHome::new(3);
         assert_eq!(home.settle(), [[1, 2, 3]]);
         home.miss(3, 500_000);
         assert_eq!((home.settle().len(), home.status()), (0, Some(TieStatus::Disarmed(Unarmed::NotTwo))));
@@ -213,7 +213,7 @@ fn a_larger_home_arms_on_its_way_into_summer_and_passes_through_one_voter_both_w
 
 #[test]
 fn a_radiator_and_a_witness_are_no_pair() {
-    let mut home = Home::new(1);
+    let mut home = TiedHome::new(1);
     let witness = join(&mut home.state, "witness", Role::Witness);
     home.observed.silent_ms.insert(witness, 0);
     assert_eq!((home.settle().len(), home.status()), (0, Some(TieStatus::Disarmed(Unarmed::NotTwo))));
@@ -223,7 +223,7 @@ fn a_radiator_and_a_witness_are_no_pair() {
 fn nothing_is_changed_for_a_silent_partner_until_the_round_is_won() {
     // The dead one is idle, and has left the in-sync set; or it runs mail, and would get the vote.
     for (survivor, dead) in [(1, 2), (2, 1)] {
-        let mut home = Home::armed();
+        let mut home = TiedHome::armed();
         home.observed.leader = survivor;
         home.tie(survivor).has_spent = Some(1);
         if dead == 2 {
@@ -247,7 +247,7 @@ fn nothing_is_changed_for_a_silent_partner_until_the_round_is_won() {
 
 #[test]
 fn the_radiator_that_gets_the_vote_leads_before_the_tie_breaker_disarms() {
-    let mut home = Home::armed();
+    let mut home = TiedHome::armed();
     home.observed.leader = 2;
     home.fail_probe(2);
     let now = Now { unix_ms: 1_000_000, minute_of_day: 600, weekday: 0 };
@@ -256,7 +256,7 @@ fn the_radiator_that_gets_the_vote_leads_before_the_tie_breaker_disarms() {
 
 #[test]
 fn radiators_that_both_shut_down_wait_until_the_tie_breaker_is_disarmed() {
-    let mut home = Home::armed();
+    let mut home = TiedHome::armed();
     home.state.services.values_mut().for_each(|service| service.active = None);
     (1..=2).for_each(|node| home.shut_down(node));
     assert_eq!(awaited_at_shutdown(&home.state, &home.observed, 2).unwrap(), "the tie-breaker to disarm");
