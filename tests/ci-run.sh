@@ -10,9 +10,8 @@ cp .ci/run "$dir/tree/.ci/"
 cp Cargo.lock Cargo.toml "$dir/tree/"
 cat >"$dir/cargo/bin/make" <<'END'
 #!/bin/sh
-echo "make $*${PART:+ of $PART}: $(ls target/debug/deps 2>/dev/null | xargs)"
-mkdir -p target/debug/deps target/debug/build target/debug/.fingerprint
-touch target/debug/deps/libserde.rlib target/debug/deps/libthermidor.rlib
+echo "make $*${PART:+ of $PART}: $(ls target/debug/build 2>/dev/null | xargs)"
+mkdir -p target/debug/build/serde target/debug/build/thermidor-model
 [ "$*" != "$FAILING" ]
 END
 printf '#!/bin/sh\necho rustc\n' >"$dir/cargo/bin/rustc"
@@ -32,12 +31,12 @@ expect() { # the target that fails, the exit status, what `make test` finds buil
   fi
 }
 expect nothing 0 ''
-expect nothing 0 libserde.rlib
-expect test 1 libserde.rlib
-expect '--assume-old=test test-all' 1 libserde.rlib
-expect demo 1 libserde.rlib
-expect lints 1 libserde.rlib
-expect 'test TIER=long' 1 libserde.rlib
+expect nothing 0 serde
+expect test 1 serde
+expect '--assume-old=test test-all' 1 serde
+expect demo 1 serde
+expect lints 1 serde
+expect 'test TIER=long' 1 serde
 
 part() { # the count of commits, the machine's cache, the target that fails
   { COMMITS=$1 FAILING=${3:-nothing} CARGO_HOME=$dir/cargo XDG_CACHE_HOME=$dir/$2 bash "$dir/tree/.ci/run" || true; } |

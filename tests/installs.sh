@@ -23,7 +23,7 @@ by_cargo() {
   cd "$elsewhere"
   git clone --quiet --bare "$source" thermidor.git
   # Cargo assumes that its checkouts never change, and would keep what it built of another commit.
-  rm -rf "$build"/*/.fingerprint/thermidor-*
+  rm -rf "$build"/*/build/thermidor*
   cargo install --locked --git "file://$elsewhere/thermidor.git" --rev "$commit" --profile "${PROFILE:-release}" \
     --target-dir "$build" --root . thermidor thermidor-lab
   rm -rf thermidor.git

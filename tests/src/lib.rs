@@ -20,8 +20,8 @@ use thermidor_lab::{Lab, Options, registry};
 pub fn program(name: &str) -> Result<PathBuf> {
     let this = std::env::current_exe().context("where this program is")?;
     let folder = this.parent().context("a program lies in target/PROFILE")?;
-    // Tests are one folder deeper.
-    let beside = if folder.ends_with("deps") { folder.parent().unwrap_or(folder) } else { folder };
+    // Tests are in target/PROFILE/build/PACKAGE/HASH/out.
+    let beside = if folder.ends_with("out") { folder.ancestors().nth(4).unwrap_or(folder) } else { folder };
     let path = beside.join(name);
     anyhow::ensure!(path.exists(), "{} is not built; run `make`", path.display());
     Ok(path)
