@@ -29,10 +29,10 @@ pub struct TestCertificate {
 pub fn paper() -> TestCertificate {
     let mut params = rcgen::CertificateParams::new(vec![]).unwrap();
     params.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
-    let authority_key = rcgen::KeyPair::generate().unwrap();
+    let authority_key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
     let authority_pem = params.self_signed(&authority_key).unwrap().pem();
     let authority = rcgen::Issuer::new(params, authority_key);
-    let key = rcgen::KeyPair::generate().unwrap();
+    let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
     let leaf = rcgen::CertificateParams::new(vec![HOST.into()]).unwrap().signed_by(&key, &authority).unwrap();
     TestCertificate { authority_pem, certificate_pem: leaf.pem(), key_pem: key.serialize_pem() }
 }
