@@ -85,7 +85,9 @@ impl EngineError {
 
     /// Podman returns status 500 when it is asked to kill a container that does not run; Docker returns 409.
     pub(super) fn is_podmans_not_running(&self) -> bool {
-        matches!(self, Self::Refused { status: 500, why, .. } if why.contains("can only kill running containers"))
+        // It says the second if the container ends during the request.
+        let words = ["can only kill running containers", "container state improper: stopped"];
+        matches!(self, Self::Refused { status: 500, why, .. } if words.iter().any(|it| why.contains(it)))
     }
 
     /// Podman 4.3 can't describe a container whose process ends while it reads that process's control group.
