@@ -81,7 +81,8 @@ fn the_next_primary_after_a_kill_knows_what_a_missing_replica_lacks() {
         let told = resync_progress(&home, 2, node);
         println!("{lacks} extents differed on {node}: {told:?}");
         assert_eq!(told.grade, ResyncMode::Map);
-        assert!((lacks..lacks + 3).contains(&told.extents_copied), "{lacks} differed on {node}, {told:?}");
+        // The file system commits its journal and writes its tables back at a time of its own.
+        assert!((lacks..lacks + 8).contains(&told.extents_copied), "{lacks} differed on {node}, {told:?}");
         // The map may also keep extents that all replicas have, up to this limit.
         assert!(told.extents_total <= Limits::default().noted_max as u64, "{told:?}");
     }
