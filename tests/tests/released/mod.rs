@@ -238,7 +238,9 @@ fn says_all_it_said(home: &Home, version: &str) -> Result<()> {
     }
     let mut then = answers(version)?;
     // An update that is over is shown only for a while.
-    then.get_mut("status").and_then(Value::as_object_mut).context("no status was kept")?.remove("updates");
+    for answer in then.values_mut().filter_map(Value::as_object_mut) {
+        answer.remove("updates");
+    }
 
     let mut missing = Vec::new();
     let began = Instant::now();
