@@ -4,6 +4,7 @@
 use std::net::TcpListener;
 use std::time::Duration;
 use thermidor_api::states::ServiceState;
+use thermidor_lab::command::until;
 use thermidor_lab::home::Status;
 use thermidor_planner::placement::PORT_BLOCKED_MAX_MS;
 use thermidor_tests::homes::three_radiators::{RADIATORS, RecordHome, SERVICE};
@@ -80,8 +81,11 @@ fn the_address_and_the_service_leave_a_taken_port(home: &RecordHome) {
         .unwrap();
     home.declare(&wiki).unwrap();
     home.home.wait(60, "the service to leave", |s| s.runs_on("wiki").is_some_and(|on| on != taken)).unwrap();
-    let explained = home.home.run_here(&["explain", "wiki"]).unwrap();
-    assert!(explained.contains("port 8081 is not open"), "{explained}");
+    // For a moment its container there is not ready either.
+    until(Duration::from_secs(30), "`explain` to name the port", || {
+        Ok(home.home.run_here(&["explain", "wiki"]).unwrap().contains("port 8081 is not open").then_some(()))
+    })
+    .unwrap();
     home.declare("").unwrap();
 }
 
