@@ -25,7 +25,7 @@ const ENTRIES: [&str; 4] = [
     "media: { folder: ./apps/media, size: 128m, backup: { every: 12h, to: [alpes], drill: never, retry: 5s } }",
     "proxy: { compose: ./apps/proxy, size: 64m }",
     "player: { compose: ./apps/player, size: 64m }",
-    "fetcher: { compose: ./apps/fetcher, size: 64m }",
+    "fetcher: { compose: ./apps/fetcher, size: 64m, backup: { every: 12h, to: [alpes], drill: never, retry: 5s } }",
 ];
 
 const PROXY: &str = "services:
@@ -252,7 +252,11 @@ fn a_restore_of_the_folder_reaches_both_apps(homes: &FriendHomes) -> Result<()> 
     homes.run_ok(&["backup", "run", "media"])?;
     homes.run_ok(&["backup", "check", "media", "--drill"])?;
     in_part(home, "fetcher", "fetcher", "rm /media/films/moved")?;
+    wait_for_backup(home, home.current_radiator(), "fetcher")?;
     store(home, "late")?;
+    // The folder goes back only if it is named.
+    homes.run_ok(&["restore", "fetcher", "--yes"])?;
+    plays(home, "late")?;
     homes.run_ok(&["restore", "media", "--yes"])?;
     plays(home, "moved")?;
     in_cinema(home, "test ! -e /films/late")?;

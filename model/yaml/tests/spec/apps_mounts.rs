@@ -85,6 +85,13 @@ fn equal_and_nested_paths_stay_so() {
 }
 
 #[test]
+fn devices_sockets_and_the_system_are_no_folders_to_back_up() {
+    let paths = ["/dev/dri", "/dev/ttyUSB0", "/tmp/a.sock", "/run/dbus", "/mnt/films"];
+    let read = mounting("host: [ /mnt ]", &paths).0;
+    assert_eq!(Vec::from_iter(read.host_folders()), ["/mnt/films"]);
+}
+
+#[test]
 fn the_system_and_what_host_names_stay_on_the_radiator() {
     let system = ["/", "/dev/dri", "/run/dbus", "/lib/modules", "/etc/passwd", "/var/log", "/tmp/a.sock"];
     assert_eq!(of_paths("", &system), system.map(|path| format!("host {path}")));
