@@ -3,8 +3,12 @@
 //! openraft has such a mechanism (`quorum_loss_probe_interval`), but it starts too early: a leader that was frozen for
 //! 400 ms would stop sending before it could receive an answer again.
 //!
-//! A leader whose daemon hangs stops sending too: it would plan no failover and accept no connection.
+//! A leader whose daemon hangs stops sending too: it would plan no failover and accept no connection. So does one
+//! whose disk hangs while a stand-in votes, because every commit needs that disk until the partner has won the round.
 
+use crate::leadership::stand_in::StandIn;
+use crate::leadership::tie::partners_round;
+use crate::storage::log_store::LogStore;
 use crate::type_config::Raft;
 use crate::type_config::elapsed;
 use openraft::ServerState;
@@ -12,6 +16,8 @@ use openraft::async_runtime::watch::WatchReceiver;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
+use thermidor_host::slowness::stretched;
+use thermidor_model::tie_breaker::stand_in;
 use thermidor_model::timing::Timing;
 use tokio::runtime::Handle;
 use tokio::task::JoinHandle;
@@ -20,6 +26,10 @@ use tokio_util::sync::CancellationToken;
 
 /// How often a silent leader checks whether it has received answers or lost its leadership.
 const SILENT_LOOK: Duration = Duration::from_millis(50);
+
+/// A disk hangs once a write has taken this long. Giving way may restart the leader's services, so a disk that is merely
+/// busy must not count.
+const HUNG_WRITE: Duration = Duration::from_secs(10);
 
 /// Whether this member is a leader that has stopped sending.
 #[derive(Clone, Default)]
@@ -78,16 +88,47 @@ impl DaemonProbe {
     }
 }
 
+/// What the check needs to know of the member's disk.
+pub(crate) struct OwnDisk {
+    pub log: LogStore,
+    pub stand_in: StandIn,
+}
+
+impl OwnDisk {
+    /// Whether it hangs in a round that the partner may still win.
+    fn blocks_round(&self, raft: &Raft) -> bool {
+        if self.log.write_duration() < stretched(HUNG_WRITE) {
+            return false;
+        }
+        let metrics = raft.metrics();
+        let metrics = metrics.borrow_watched();
+        let round = partners_round(metrics.membership_config.membership().get_joint_config(), metrics.id);
+        round.is_some_and(|round| !self.stand_in.is_played(stand_in(round)))
+    }
+}
+
 /// Starts the check; it runs until the member stops.
-pub(crate) fn start(raft: Raft, timing: &Timing, daemon: Handle, stop: CancellationToken) -> Silenced {
+pub(crate) fn start(
+    raft: Raft,
+    timing: &Timing,
+    daemon: Handle,
+    disk: OwnDisk,
+    stop: CancellationToken,
+) -> Silenced {
     let muted = Silenced::default();
     let probe = DaemonProbe { runtime: daemon, last: None };
-    let watching = watch(raft, CheckQuorumTiming::of(timing), probe, muted.clone());
+    let watching = watch(raft, CheckQuorumTiming::of(timing), probe, disk, muted.clone());
     tokio::spawn(stop.run_until_cancelled_owned(watching));
     muted
 }
 
-async fn watch(raft: Raft, rhythm: CheckQuorumTiming, mut probe: DaemonProbe, muted: Silenced) {
+async fn watch(
+    raft: Raft,
+    rhythm: CheckQuorumTiming,
+    mut probe: DaemonProbe,
+    disk: OwnDisk,
+    muted: Silenced,
+) {
     let metrics = raft.metrics();
     let mut server = raft.server_metrics();
     // The term in which this member leads, and since when.
@@ -118,10 +159,12 @@ async fn watch(raft: Raft, rhythm: CheckQuorumTiming, mut probe: DaemonProbe, mu
             continue;
         };
         let (silent, left) = rhythm.at(unanswered);
-        let hangs = probe.waited() > rhythm.turn_max;
-        let why = match hangs {
-            true => Some("the voters have a leader whose daemon hangs"),
-            false => silent.then_some("no majority of the voters answers this leader"),
+        let why = if probe.waited() > rhythm.turn_max {
+            Some("the voters have a leader whose daemon hangs")
+        } else if disk.blocks_round(&raft) {
+            Some("the voters have a leader whose disk hangs")
+        } else {
+            silent.then_some("no majority of the voters answers this leader")
         };
         set(&muted, why);
         // During the silence a late answer may arrive, or another leader may be elected.

@@ -19,6 +19,10 @@ use tokio::time::Instant;
 /// A partner that stores no entry for this long counts as silent, even if it answers heartbeats.
 const STANDSTILL_MAX: Duration = Duration::from_secs(3);
 
+/// A member whose own write has taken this long claims nothing for now. It could not store a win, which would only block
+/// its partner.
+const OWN_WRITE_MAX: Duration = Duration::from_secs(1);
+
 /// A round whose win lets this member lead without its partner.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Tie {
@@ -32,7 +36,8 @@ pub struct Tie {
 
 impl Node {
     /// By the newest membership, committed or not. `None` also if this member could not lead anyway: its consensus has
-    /// stopped, or it lacks an entry that its partner has committed. Its win would only keep the partner from leading.
+    /// stopped, its disk hangs, or it lacks an entry that its partner has committed. Its win would only keep the partner
+    /// from leading.
     pub fn tie(&self) -> Option<Tie> {
         let is_published_as_leader = self.0.leadership.borrow().is_me;
         let flushed = self.raft().watch_log_progress().get().and_then(|it| it.last_log_id).map(|id| id.index);
@@ -41,9 +46,11 @@ impl Node {
         let sets = metrics.membership_config.membership().get_joint_config();
         let (round, partner) = round_and_partner(sets, self.id())?;
 
+        let is_won = self.0.stand_in.is_played(stand_in(round));
         let has_stopped = metrics.running_state.is_err() || split_home::has_stopped(self);
+        let gives_way = !is_won && self.0.log.write_duration() > stretched(OWN_WRITE_MAX);
         let committed_elsewhere = *self.0.committed_elsewhere.borrow();
-        if has_stopped || metrics.last_log_index.unwrap_or(0) < committed_elsewhere {
+        if has_stopped || gives_way || metrics.last_log_index.unwrap_or(0) < committed_elsewhere {
             return None;
         }
 
@@ -63,7 +70,7 @@ impl Node {
             .filter(|it| it.matched < flushed);
         let still = self.0.partner_log.lock().look(behind, Instant::now());
         let partner_silent = if still < stretched(STANDSTILL_MAX) { unheard } else { unheard.max(still) };
-        Some(Tie { round, partner, partner_silent, is_won: self.0.stand_in.is_played(stand_in(round)) })
+        Some(Tie { round, partner, partner_silent, is_won })
     }
 
     /// Stores that this member has won the round at the tie-breaker's place. From then on it answers for that round's
@@ -80,6 +87,12 @@ impl Node {
         let mut voters = membership.voter_ids();
         voters.any(|voter| self.0.stand_in.is_played(voter))
     }
+}
+
+/// The round in which this member's partner could take over.
+pub(super) fn partners_round(sets: &[BTreeSet<NodeId>], me: NodeId) -> Option<u64> {
+    let mut others = sets.iter().flatten().filter(|id| **id != me && !is_stand_in(**id));
+    others.find_map(|id| round_and_partner(sets, *id)).map(|(round, _)| round)
 }
 
 /// The round whose stand-in forms a majority of every set with this member.
@@ -110,6 +123,7 @@ mod tests {
         ];
         for (sets, expected) in cases {
             assert_eq!([1, 2, 3].map(|me| round_and_partner(&sets, me)), expected, "{sets:?}");
+            assert_eq!(partners_round(&sets, 1), expected[1].map(|(round, _)| round), "{sets:?}");
         }
     }
 }

@@ -130,7 +130,8 @@ impl Node {
         let handed = Arc::new(AtomicU64::new(0));
         let taken = Arc::new(LastAppend::since(started_ns));
         let blackouts = Arc::new(Mutex::new(Blackouts::new(timing)));
-        let muted = check_quorum::start(raft.clone(), &timing, thread.aside.clone(), stop.clone());
+        let disk = check_quorum::OwnDisk { log: log.clone(), stand_in: stand_in.clone() };
+        let muted = check_quorum::start(raft.clone(), &timing, thread.aside.clone(), disk, stop.clone());
         let beating = heartbeats::send(raft.clone(), timing, muted.clone());
         let node = Self(Arc::new(Inner {
             votes_from: Instant::now() + Duration::from_millis(timing.election_max_ms),

@@ -20,7 +20,7 @@ use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, mpsc};
 use std::thread::JoinHandle;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use tokio::sync::oneshot;
 
 /// Jobs queued for the writer; when the queue is full (the disk is slower than the network), appends wait.
@@ -66,6 +66,8 @@ struct Memory {
     purged: Option<LogIdOf<C>>,
     /// The writer will look at the commit index within `MARK_WAIT`, so a new one need not wake it.
     writer_will_look: bool,
+    /// Since when the writer waits for the disk.
+    writing_since: Option<Instant>,
 }
 
 impl Memory {
@@ -175,6 +177,11 @@ impl LogStore {
         self.memory.lock().committed
     }
 
+    /// How long the present write has taken so far.
+    pub(crate) fn write_duration(&self) -> Duration {
+        self.memory.lock().writing_since.map_or_default(|since| since.elapsed())
+    }
+
     /// The version of the oldest proposal.
     pub(crate) fn oldest_version(&self) -> Option<Version> {
         self.memory.lock().entries.values().find_map(|kept| match &kept.entry.payload {
@@ -217,7 +224,7 @@ impl Writer {
                 }
             }
             self.write_and_answer(batch);
-            self.folder.shorten();
+            self.on_disk(LogFolder::shorten);
             next = queue.recv_timeout(MARK_WAIT).ok().or_else(|| {
                 self.settle();
                 self.next_job(queue)
@@ -229,7 +236,7 @@ impl Writer {
     fn next_job(&mut self, queue: &mpsc::Receiver<Job>) -> Option<Job> {
         while self.folder.is_shortening() {
             match queue.recv_timeout(MARK_WAIT) {
-                Err(mpsc::RecvTimeoutError::Timeout) => self.folder.shorten(),
+                Err(mpsc::RecvTimeoutError::Timeout) => self.on_disk(LogFolder::shorten),
                 received => return received.ok(),
             }
         }
@@ -296,10 +303,18 @@ impl Writer {
         if mark.is_some() {
             changes.push(Change::Committed(codec::encode(&mark)?));
         }
-        self.folder.write(changes)?;
+        self.on_disk(|folder| folder.write(changes))?;
         self.committed = mark.or(self.committed);
         self.commits.fetch_add(1, Ordering::Relaxed);
         Ok(())
+    }
+
+    /// Runs a step that waits for the disk, so that others can see it hang.
+    fn on_disk<T>(&mut self, step: impl FnOnce(&mut LogFolder) -> T) -> T {
+        self.memory.lock().writing_since = Some(Instant::now());
+        let outcome = step(&mut self.folder);
+        self.memory.lock().writing_since = None;
+        outcome
     }
 }
 

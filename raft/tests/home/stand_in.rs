@@ -330,3 +330,31 @@ async fn a_follower_whose_disk_hangs_is_missed_and_gets_no_vote_until_it_has_the
         node.shutdown().await;
     }
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_leader_whose_disk_hangs_leaves_the_round_to_its_partner() {
+    let [first, second] = armed_pair(timing(), None).await;
+    first.node.shutdown().await;
+    let disk = Disk::new();
+    copy(&first.data(), &disk.data());
+    let hung = start_at(disk.data(), first.node.address(), None).await;
+    let partner = &second.node;
+    let both = [&hung, partner];
+    make_leader(&hung, &both).await;
+    write(&both, "flushed").await;
+
+    let frozen = disk.freeze();
+    let proposed = hung.propose(event("waits"), Instant::now() + Duration::from_secs(1)).await;
+    assert!(proposed.is_err(), "{proposed:?}");
+    eventually("the leader gives the round up", || hung.tie().is_none()).await;
+    win_when_partner_is_missed(partner, 1).await;
+    set_voters(&[partner], [2].into()).await;
+    write(&[partner], "alone").await;
+    assert!(hung.read_index().await.is_err());
+
+    drop(frozen);
+    eventually("it has caught up", || has(&hung, "alone")).await;
+    for node in both {
+        node.shutdown().await;
+    }
+}

@@ -9,10 +9,12 @@ use thermidor_lab::home::Home;
 use thermidor_tests::homes::apps::eventually;
 use thermidor_tests::homes::places::{expect, shell, typed};
 use thermidor_tests::homes::tie_breaker::{
-    PLACE, Pair, add_place, add_tie_breaker, wait_until_alone, wait_until_armed,
+    PLACE, Pair, add_place, add_tie_breaker, serves_alone, wait_until_alone, wait_until_armed,
 };
 
 const DISK_MIB: u64 = 1024;
+/// A radiator that can't stop its services keeps them for about a minute, s.
+const HUNG_DISK_S: u64 = 180;
 const REST_SERVER_PORT: u16 = 8000;
 
 fn the_daemon_restarts(home: &mut Home, pair: Pair) -> Result<()> {
@@ -52,18 +54,31 @@ fn rescue_wins_the_round(home: &mut Home, pair: Pair) -> Result<()> {
     wait_until_alone(home, MAIL, pair.idle)
 }
 
-fn the_followers_disk_hangs(home: &mut Home, pair: Pair) -> Result<()> {
+/// The leader, and then the follower.
+fn roles(home: &Home, pair: Pair) -> Result<(&'static str, &'static str)> {
     let status = home.wait(60, "a leader", |status| status.leader.is_some())?;
-    let (leader, follower) = if status.leader.as_deref() == Some(pair.active) {
-        (pair.active, pair.idle)
-    } else {
-        (pair.idle, pair.active)
-    };
+    let active_leads = status.leader.as_deref() == Some(pair.active);
+    Ok(if active_leads { (pair.active, pair.idle) } else { (pair.idle, pair.active) })
+}
 
-    shell(home.lab.radiator(follower)?, "fsfreeze --freeze $THERMIDOR_DATA")?;
-    let served = wait_until_alone(home, MAIL, leader).and_then(|()| wait_for_more_mail(home));
-    shell(home.lab.radiator(follower)?, "fsfreeze --unfreeze $THERMIDOR_DATA")?;
+fn a_disk_hangs(home: &mut Home, hung: &str, survivor: &str) -> Result<()> {
+    shell(home.lab.radiator(hung)?, "fsfreeze --freeze $THERMIDOR_DATA")?;
+    home.switch_to(survivor);
+    let alone =
+        home.wait(HUNG_DISK_S, "the survivor to serve alone", |status| serves_alone(status, MAIL, survivor));
+    let served = alone.and_then(|_| wait_for_more_mail(home));
+    shell(home.lab.radiator(hung)?, "fsfreeze --unfreeze $THERMIDOR_DATA")?;
     served
+}
+
+fn the_followers_disk_hangs(home: &mut Home, pair: Pair) -> Result<()> {
+    let (leader, follower) = roles(home, pair)?;
+    a_disk_hangs(home, follower, leader)
+}
+
+fn the_leaders_disk_hangs(home: &mut Home, pair: Pair) -> Result<()> {
+    let (leader, follower) = roles(home, pair)?;
+    a_disk_hangs(home, leader, follower)
 }
 
 #[test]
@@ -75,5 +90,6 @@ fn an_armed_home_outlasts_a_restart_a_rescue_and_a_hung_disk() -> Result<()> {
 
     under_load(&mut home, "the active's daemon restarts", the_daemon_restarts)?;
     under_load(&mut home, "`rescue` wins the round", rescue_wins_the_round)?;
-    under_load(&mut home, "the follower's disk hangs", the_followers_disk_hangs)
+    under_load(&mut home, "the follower's disk hangs", the_followers_disk_hangs)?;
+    under_load(&mut home, "the leader's disk hangs", the_leaders_disk_hangs)
 }
