@@ -5,6 +5,7 @@ mod moves;
 mod own_link;
 mod requests;
 mod tie_rounds;
+mod unreported;
 
 pub use requests::{LeaderError, RemoveMember, ShowView};
 
@@ -79,6 +80,7 @@ struct LeaderMemory {
     is_link_down: bool,
     ledger: GrantedLeases,
     reports: BTreeMap<NodeId, (Report, u64)>,
+    unreported: unreported::Unreported,
     known: KnownSince,
     probation: voters::Probation,
     /// The state has everything that earlier leaders committed.
@@ -103,6 +105,7 @@ impl LeaderMemory {
             is_link_down: false,
             ledger,
             reports: BTreeMap::new(),
+            unreported: Default::default(),
             known: KnownSince::default(),
             probation: voters::Probation::default(),
             has_caught_up: false,
@@ -173,7 +176,7 @@ impl Leader {
     }
 
     /// Answers a guard: grants what the applied state says, after a quorum round that began after the request arrived.
-    pub async fn grant(&self, request: LeaseRequest) -> Result<LeaseGrant, LeaderError> {
+    pub async fn grant(&self, mut request: LeaseRequest) -> Result<LeaseGrant, LeaderError> {
         let before = self.leadership()?;
         let received_ns = boottime_ns();
         let only_renews = {
@@ -199,8 +202,10 @@ impl Leader {
             return Err(LeaderError::LeadershipChanged);
         }
         let state = self.node.state().borrow();
+        let mut book = self.book(&leadership)?;
+        request.daemon_alive &= book.unreported.note_request(request.node, received_ns, &state.timing);
         // Counted from when the request arrived, which is later than when the guard sent it: never too short.
-        Ok(self.book(&leadership)?.ledger.grant(&state, &request, received_ns, unix_ms()))
+        Ok(book.ledger.grant(&state, &request, received_ns, unix_ms()))
     }
 
     /// Takes a radiator's report.
@@ -208,6 +213,7 @@ impl Leader {
         let leadership = self.leadership()?;
         let mut book = self.book(&leadership)?;
         let news = book.reports.get(&report.node).is_none_or(|(old, _)| differs(old, &report));
+        book.unreported.note_report(report.node);
         book.reports.insert(report.node, (report, boottime_ns()));
         drop(book);
         if news {
