@@ -6,14 +6,17 @@ use crate::change::apply;
 use crate::console::outcome::{Progress, Wait, failed};
 use crate::console::question::{answer, answer_or_default, ensure_confirmed};
 use crate::every_day::checks::print_step;
+use thermidor_api::format::listed;
+use thermidor_api::states::ServiceState;
 use thermidor_api::status::HomeStatus;
 use thermidor_api::{CommandError, client, request};
 use thermidor_host::paths::Paths;
 use thermidor_model::name::HomeName;
 use thermidor_model::place_address::PlaceKind;
+use thermidor_model::problem::Severity;
 use thermidor_model::spec::HomeSpec;
 use thermidor_model::tie_breaker::TiePlace;
-use thermidor_model::{ProblemCode, State};
+use thermidor_model::{Problem, ProblemCode, State};
 use thermidor_yaml::NewKey;
 
 const HOW_TO_GET_ONE: &str = "run `thermidor add backup` for a friend, a rest-server, a bucket, or an NFS or SMB share that \
@@ -157,12 +160,7 @@ fn arming(home: &HomeStatus) -> Progress {
     let Some(tie) = &home.tie_breaker else {
         return Progress::Waiting("the tie-breaker is not declared yet".into());
     };
-    let Some(why) = &tie.why else {
-        return Progress::Done(format!(
-            "{} is armed: if either radiator fails, the other takes over",
-            tie.place
-        ));
-    };
+    let Some(why) = &tie.why else { return once_armed(home, &tie.place) };
     match home.problems.iter().find(|it| it.code == ProblemCode::TieBreakerUnarmed) {
         _ if tie.arming || !home.quorum => Progress::Waiting(why.clone()),
         Some(problem) => failed(problem),
@@ -170,11 +168,26 @@ fn arming(home: &HomeStatus) -> Progress {
     }
 }
 
+/// The vote alone takes no service over, so this waits for images that a standby is still fetching or building.
+fn once_armed(home: &HomeStatus, place: &str) -> Progress {
+    let is_preparing = |it: &&Problem| it.code == ProblemCode::NoStandby && it.severity == Severity::Notice;
+    if let Some(problem) = home.problems.iter().find(is_preparing) {
+        return Progress::Waiting(problem.text.clone());
+    }
+
+    let bound = home.services.iter().filter(|line| line.state == ServiceState::Runs && !line.can_fail_over);
+    let bound = Vec::from_iter(bound.map(|line| line.name.as_str()));
+    let mut text = format!("{place} is armed: if either radiator fails, the other takes over");
+    if !bound.is_empty() {
+        text += &format!(", except for {}. `thermidor explain` says why", listed(&bound));
+    }
+    Progress::Done(text)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
     use thermidor_api::status::TieBreakerStatus;
-    use thermidor_model::Problem;
     use thermidor_model::spec::BackupPlaceSpec;
     use thermidor_model::testing::serving_home;
 
@@ -235,5 +248,22 @@ mod tests {
         assert!(
             matches!(progress(Some("three"), false, false), Progress::Done(text) if text.ends_with("now: three"))
         );
+    }
+
+    #[test]
+    fn an_armed_home_is_said_to_take_over_only_what_it_can() {
+        let mut home = HomeStatus::of(&serving_home(2, 1), None);
+        home.services[0].state = ServiceState::Runs;
+        let with_problem = |severity| {
+            let problem = Problem { severity, ..Problem::new(ProblemCode::NoStandby, "bureau: building") };
+            once_armed(&HomeStatus { problems: vec![problem], ..home.clone() }, "nas")
+        };
+        assert_eq!(with_problem(Severity::Notice), Progress::Waiting("bureau: building".into()));
+        assert!(
+            matches!(with_problem(Severity::Warning), Progress::Done(text) if text.contains("except for mail"))
+        );
+
+        home.services[0].can_fail_over = true;
+        assert!(matches!(once_armed(&home, "nas"), Progress::Done(text) if text.ends_with("takes over")));
     }
 }
