@@ -13,6 +13,10 @@ pub enum TieError {
     Sftp,
     #[error("{0} is not on an NFS or SMB share, and both radiators must reach the folder without each other")]
     NoShare(String),
+    #[error(
+        "{0} is mounted with `nostrictsync`, so a power cut may lose who has won: mount it without that option"
+    )]
+    Unsynced(String),
     #[error("its vault is too old to break a tie, so that home has to upgrade Thermidor first")]
     OldVault,
     #[error("its vault is read-only until its admin has confirmed this home's recovery")]

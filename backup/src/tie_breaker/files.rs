@@ -48,6 +48,10 @@ impl Board for RoundFiles<'_> {
         Ok(Mark::ALL.into_iter().filter(|mark| names.contains(&self.name(*mark))).collect())
     }
 
+    fn may_hide_own_write(&self) -> bool {
+        matches!(self.site, Site::Share(_))
+    }
+
     async fn remove(&self, mark: Mark) -> Result<(), TieError> {
         self.site.remove(self.name(mark)).await
     }

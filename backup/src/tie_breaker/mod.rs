@@ -22,6 +22,7 @@ use site::Site;
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::time::Duration;
+use thermidor_host::slowness::stretched_less;
 use thermidor_model::NodeId;
 use thermidor_model::spec::BackupPlaceSpec;
 use thermidor_model::tie_breaker::Round;
@@ -143,5 +144,6 @@ fn side_in(round: &Round, me: NodeId) -> Result<Contender, TieError> {
 }
 
 async fn within<T>(limit: Duration, work: impl Future<Output = Result<T, TieError>>) -> Result<T, TieError> {
+    let limit = stretched_less(limit);
     tokio::time::timeout(limit, work).await.map_err(|_| TieError::Silent(limit))?
 }

@@ -75,6 +75,10 @@ pub(super) trait Board: Sync {
     /// Has every file that was there from the call's start to its end.
     fn list(&self) -> impl Future<Output = Result<BTreeSet<Mark>, TieError>> + Send;
 
+    /// Whether a list may lack this machine's own last write. Linux's SMB client keeps a list until somebody else
+    /// changes the folder.
+    fn may_hide_own_write(&self) -> bool;
+
     fn remove(&self, mark: Mark) -> impl Future<Output = Result<(), TieError>> + Send;
 
     /// A share's lists may come from a cache, so it admits only the side that asks first, and returns that one; `None`
@@ -103,7 +107,7 @@ pub(super) async fn claim(board: &impl Board, me: Contender) -> Result<Claim, Ti
 
     board.write(Mark::Claim(me)).await?;
     let listed = board.list().await?;
-    if !listed.contains(&Mark::Claim(me)) {
+    if !listed.contains(&Mark::Claim(me)) && !board.may_hide_own_write() {
         return Err(TieError::StaleList);
     }
     if !listed.contains(&Mark::Armed) {

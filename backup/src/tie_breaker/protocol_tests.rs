@@ -64,6 +64,10 @@ impl Board for Replay {
         Ok(marks)
     }
 
+    fn may_hide_own_write(&self) -> bool {
+        false
+    }
+
     async fn remove(&self, mark: Mark) -> Result<(), TieError> {
         self.ask(BoardRequest::Remove(mark)).await.map(drop)
     }

@@ -29,8 +29,12 @@ impl MountedShare {
         let device = self.folder.device().await?;
         let device = format!("{}:{}", rustix::fs::major(device), rustix::fs::minor(device));
         let mounts = tokio::fs::read("/proc/self/mountinfo").await.map_err(PlaceError::from)?;
-        let found = server_of(&device, &String::from_utf8_lossy(&mounts));
-        *self.addresses.lock() = found.ok_or_else(|| TieError::NoShare(self.path.clone()))?;
+        let mounts = String::from_utf8_lossy(&mounts);
+        let options = share_options(&device, &mounts).ok_or_else(|| TieError::NoShare(self.path.clone()))?;
+        if options.contains(&"nostrictsync") {
+            return Err(TieError::Unsynced(self.path.clone()));
+        }
+        *self.addresses.lock() = server_of(&options);
         Ok(())
     }
 
@@ -39,18 +43,19 @@ impl MountedShare {
     }
 }
 
-/// The addresses at which the kernel reaches a device's server, whose name may be unknown to DNS; `None` if it is no share.
-fn server_of(device: &str, mountinfo: &str) -> Option<Vec<IpAddr>> {
+/// The options with which a device is mounted; `None` if it is no share.
+fn share_options<'a>(device: &str, mountinfo: &'a str) -> Option<Vec<&'a str>> {
     let line = mountinfo.lines().find(|line| line.split(' ').nth(2) == Some(device))?;
     let (_, file_system) = line.split_once(" - ")?;
     let (kind, _) = file_system.split_once(' ')?;
-    if !SHARE_TYPES.contains(&kind) {
-        return None;
-    }
-
     let (_, options) = file_system.rsplit_once(' ')?;
-    let addresses = options.split(',').filter_map(|option| option.strip_prefix("addr="));
-    Some(addresses.filter_map(|address| address.split('%').next()?.parse().ok()).collect())
+    SHARE_TYPES.contains(&kind).then(|| options.split(',').collect())
+}
+
+/// The addresses at which the kernel reaches a share's server, whose name may be unknown to DNS.
+fn server_of(options: &[&str]) -> Vec<IpAddr> {
+    let addresses = options.iter().filter_map(|option| option.strip_prefix("addr="));
+    addresses.filter_map(|address| address.split('%').next()?.parse().ok()).collect()
 }
 
 #[cfg(test)]
@@ -66,10 +71,11 @@ mod tests {
             32 1 0:52 / /mnt/smb rw - cifs //NAS/backups rw,addr=fe80::7%2,soft\n\
             33 1 0:53 / /mnt/ssh rw - fuse.sshfs nas:/backups rw\n";
         let at = |address: &str| Some(vec![address.parse::<IpAddr>().unwrap()]);
-        assert_eq!(server_of("0:51", mounts), at("192.0.2.7"));
-        assert_eq!(server_of("0:52", mounts), at("fe80::7"));
+        let server = |device| share_options(device, mounts).map(|options| server_of(&options));
+        assert_eq!(server("0:51"), at("192.0.2.7"));
+        assert_eq!(server("0:52"), at("fe80::7"));
         for device in ["8:17", "0:53", "0:5"] {
-            assert_eq!(server_of(device, mounts), None, "{device}");
+            assert_eq!(server(device), None, "{device}");
         }
     }
 

@@ -10,6 +10,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use thermidor_backup::restic::Secret;
 use thermidor_backup::tie_breaker::Ballot;
+use thermidor_host::ip_routes::source_towards;
 use thermidor_model::State;
 use thermidor_model::place_address::PlaceKind;
 use thermidor_model::tie_breaker::TiePlace;
@@ -21,6 +22,9 @@ const KEY: [u8; 32] = *b"the tie-breaker of a home of two";
 
 /// The declared place, that of the last round, and one that is tested.
 const OPEN_MAX: usize = 3;
+
+/// Any port serves for finding a route.
+const DISCARD_PORT: u16 = 9;
 
 /// The places that are open. Clones share them.
 #[derive(Clone)]
@@ -80,7 +84,7 @@ impl Ballots {
     pub async fn probe(&self, place: &TiePlace, ballot: &Ballot) -> Result<()> {
         ensure_not_through_home(&self.node.state().borrow(), place)?;
         ballot.probe().await?;
-        ensure_apart(&self.node.state().borrow(), &ballot.addresses())
+        ensure_apart(&self.node.state().borrow(), &ballot.addresses(), is_local_address)
     }
 
     pub fn access(&self, state: &State, place: &TiePlace, password: Option<&str>) -> Result<Access> {
@@ -164,12 +168,15 @@ fn host_name(address: &str) -> Option<&str> {
     (!host.contains(':') && host.parse::<IpAddr>().is_err()).then_some(host)
 }
 
-fn ensure_apart(state: &State, server: &[IpAddr]) -> Result<()> {
+/// A machine reaches its own address from that address. One that it has no route to is not its own.
+fn is_local_address(ip: IpAddr) -> bool {
+    source_towards((ip, DISCARD_PORT).into()).is_ok_and(|source| source == ip)
+}
+
+/// The state has one address of each member. Only the radiator itself knows its others, such as that of its Wi-Fi.
+fn ensure_apart(state: &State, server: &[IpAddr], is_local: impl Fn(IpAddr) -> bool) -> Result<()> {
     let floating = state.spec().and_then(|spec| spec.address).map(|address| address.ip);
     for ip in server.iter().map(IpAddr::to_canonical) {
-        if ip.is_loopback() || ip.is_unspecified() {
-            bail!("its server is at {ip}, on the radiator itself, and would fail together with it");
-        }
         if floating == Some(ip) {
             bail!(
                 "its server is at {ip}, the home's floating address, and would pause together with the home"
@@ -177,6 +184,9 @@ fn ensure_apart(state: &State, server: &[IpAddr]) -> Result<()> {
         }
         if let Some(member) = state.members.values().find(|member| member.address.ip() == ip) {
             bail!("its server is at {ip}, on {}, and would fail together with it", member.name);
+        }
+        if ip.is_loopback() || ip.is_unspecified() || is_local(ip) {
+            bail!("its server is at {ip}, on the radiator itself, and would fail together with it");
         }
     }
     Ok(())
@@ -247,7 +257,10 @@ mod tests {
     fn a_server_on_a_member_is_refused() {
         let mut state = serving_home(2, 1);
         state.members.get_mut(&2).unwrap().address = "192.0.2.2:7400".parse().unwrap();
-        let refusal = |ip: &str| ensure_apart(&state, &[ip.parse().unwrap()]).err().map(|e| e.to_string());
+        let is_local = |ip| ip == IpAddr::from([203, 0, 113, 5]);
+        let refusal =
+            |ip: &str| ensure_apart(&state, &[ip.parse().unwrap()], is_local).err().map(|e| e.to_string());
+        assert!(refusal("203.0.113.5").unwrap().contains("on the radiator itself"));
         assert_eq!(refusal("198.51.100.9"), None);
         assert!(refusal("::1").unwrap().contains("on the radiator itself"));
         for ip in ["192.0.2.2", "::ffff:192.0.2.2"] {

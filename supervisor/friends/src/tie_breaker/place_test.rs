@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use std::time::{Duration, Instant};
 use thermidor_api::CommandError;
 use thermidor_backup::tie_breaker::{Claim, RoundState};
+use thermidor_host::slowness::stretched_less;
 use thermidor_model::NodeId;
 use thermidor_model::place_address::PlaceKind;
 use thermidor_model::spec::HomeSpec;
@@ -124,7 +125,7 @@ impl TieBreaker {
             Step::Prepare(round) => ballot.prepare(&round).await?,
             Step::ExpectReady(round) => {
                 while ballot.inspect(&round).await? != RoundState::Ready {
-                    let may_be_cached = is_share(&place) && began.elapsed() < SETTLE_MAX;
+                    let may_be_cached = is_share(&place) && began.elapsed() < stretched_less(SETTLE_MAX);
                     ensure!(may_be_cached, "it does not list at once what another radiator has written");
                     tokio::time::sleep(SETTLE_POLL_INTERVAL).await;
                 }
@@ -220,7 +221,7 @@ impl Test<'_> {
         let answer = if radiator == node.id() {
             self.tie_breaker.answer(radiator, request).await
         } else {
-            call(node, radiator, &request, STEP_TIMEOUT).await.map_err(anyhow::Error::from)
+            call(node, radiator, &request, stretched_less(STEP_TIMEOUT)).await.map_err(anyhow::Error::from)
         };
         answer.with_context(|| format!("tested from {}", node.state().borrow().name_of(radiator)))
     }
@@ -247,6 +248,6 @@ mod tests {
 
         test.run_batch(&[home.node.id()], 0).await.unwrap();
         let refusal = format!("{:#}", test.run(&[home.node.id()]).await.unwrap_err());
-        assert!(refusal.contains("on the radiator itself"), "{refusal}");
+        assert!(refusal.contains("on salon, and would fail together with it"), "{refusal}");
     }
 }
