@@ -130,7 +130,8 @@ fn radiator_line(
     }
 }
 
-/// A disk that an attempt has missed since its last backup is on no radiator.
+/// A disk that an attempt has missed since its last backup is on no radiator. A folder that breaks ties is a share,
+/// which both radiators have mounted.
 fn backup_disks(state: &State, node: NodeId) -> Vec<String> {
     let is_here = |place: &&HomeName| {
         let records = state.backups.values().filter_map(|records| records.get(*place));
@@ -139,7 +140,9 @@ fn backup_disks(state: &State, node: NodeId) -> Vec<String> {
             last.disk_on == Some(node) && fault != Some(&PlaceFault::NotMounted)
         })
     };
-    state.backup_places().map(|(name, _)| name).filter(is_here).map(ToString::to_string).collect()
+    let tie_breaker = state.spec().and_then(|spec| spec.tie_breaker.as_ref());
+    let places = state.backup_places().map(|(name, _)| name).filter(|name| Some(*name) != tie_breaker);
+    places.filter(is_here).map(ToString::to_string).collect()
 }
 
 /// Whether anything makes heat on demand on a member: filler, jobs, an elastic service that is active there, or an element.

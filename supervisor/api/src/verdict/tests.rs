@@ -292,6 +292,14 @@ fn the_advice_on_plugs_follows_the_backup_disk() {
     let mut missed = made(NOW - 1, 2).after_failure(NOW, FailureEnds::ByItself, "not mounted".into());
     missed.failure.as_mut().unwrap().place_fault = Some(PlaceFault::NotMounted);
     assert_eq!(advice(Subject::Service(mail()), missed), spare, "it was taken away");
+
+    state.backups.entry(Subject::HomeItself).or_default().insert(usb.clone(), made(NOW, 2));
+    let disks = |state: &State| {
+        HomeStatus::of(state, Some(&view)).radiators.iter().map(|it| it.backup_disks.len()).sum::<usize>()
+    };
+    assert_eq!(disks(&state), 1);
+    state.declared.as_mut().unwrap().spec.tie_breaker = Some(usb);
+    assert_eq!(disks(&state), 0, "it is a share");
 }
 
 /// Mail runs on the first of two radiators. With a status, the home has the tie-breaker `nas`.
