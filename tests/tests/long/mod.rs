@@ -54,6 +54,7 @@ mod summer_rescue;
 mod superseded_home;
 mod taken_port;
 mod tie_breaker;
+mod torn_append;
 mod tutorial;
 mod two_halves;
 mod vault_failover;
