@@ -1,6 +1,6 @@
 #!/bin/bash
 # What home.sh, pauses.sh and restarts.sh share: a home of one machine, with a service that stores lines. tests/packages.sh
-# has made the packages in /media/packages. tie-breaker.sh uses its service, and tests/first_year its checks of a purge.
+# has made the packages in /media/packages. tie-breaker.sh uses its waits, and tests/first_year its checks of a purge.
 # shellcheck disable=SC2016
 set -uo pipefail
 cd "$HOME" || exit 1

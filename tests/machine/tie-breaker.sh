@@ -1,13 +1,15 @@
 #!/bin/bash
-# An NFS share breaks the tie between salon and bureau, which lose their power and their cable in turn. Ballon is no member:
-# it is the NAS and the client, and tells the other two what to do. `scripts/machine three` starts this on all of them.
-# THERMIDOR_TIE_CUTS is the number of cuts (4).
+# An SMB share, and then an NFS share, breaks the tie between salon and bureau, which lose their power and their cable in
+# turn while mail arrives. Ballon is no member: it is the NAS and the sender, and tells the other two what to do.
+# `scripts/machine three` starts this on all of them, with the mail image on /dev/vdc. THERMIDOR_TIE_CUTS is the number of
+# cuts (8), of which each share gets half.
 # shellcheck source=tests/machine/one-home.sh
 . /media/one-home.sh
 
 declare -A addresses=([salon]=10.0.2.15 [bureau]=10.0.2.16 [ballon]=10.0.2.17)
 me=$(hostname)
 patience=600
+password=lavande-et-thym-7
 
 if ! grep -qF "${addresses[$me]}" /etc/systemd/network/lan.network; then
   sed -i "s/10.0.2.15/${addresses[$me]}/" /etc/systemd/network/lan.network
@@ -16,11 +18,24 @@ fi
 
 # A radiator gets here again after each power cut. It runs one line for each connection, and adds its exit status.
 if [ "$me" != ballon ]; then
-  soon mount --mkdir -t nfs4 "${addresses[ballon]}:/srv/share" /mnt/share || exit 1
+  if ! grep -q vdc /etc/fstab; then
+    systemctl stop docker.socket docker
+    # The shares have the options of docs/guides/operate.md.
+    cat >>/etc/fstab <<END
+/dev/vdc /var/lib/docker ext4 defaults 0 0
+${addresses[ballon]}:/srv/nfs /mnt/nfs nfs nofail,x-systemd.automount 0 0
+//${addresses[ballon]}/smb /mnt/smb cifs nofail,x-systemd.automount,username=root,password=$password 0 0
+END
+    mount --mkdir /var/lib/docker
+    systemctl daemon-reload
+    systemctl start docker mnt-nfs.automount mnt-smb.automount
+  fi
+
   # A program that inherits an ignored SIGCHLD from nc could not wait for its children.
   # shellcheck disable=SC2016
   printf '%s\n' '#!/usr/bin/env -S --default-signal bash' '. /media/one-home.sh' 'read -r line' \
-    '(set -e; eval "$line") </dev/null' 'echo "exit $?"' >obey
+    '(set -e; eval "$line") </dev/null 2>/tmp/errors-$$' 'status=$?' \
+    '[ $status = 0 ] || cat /tmp/errors-$$' 'rm /tmp/errors-$$' 'echo "exit $status"' >obey
   chmod +x obey
   busybox nc -ll -p 8001 -e "$PWD/obey" &
   # It drops everything but those lines, so that ballon can end the cut.
@@ -43,70 +58,120 @@ on() { # radiator, line
   [ "$(tail -1 <<<"$said")" = "exit 0" ]
 }
 
-# Commands and the client's connections go to this radiator.
-use() { seat=$1 served_at=${addresses[$1]}; }
-thermidor() { on "$seat" "thermidor $*"; }
+# Commands and the sender's connections go to this radiator.
+use() { echo "$1" >seat; }
+seat_address() { echo "${addresses[$(<seat)]}"; }
+thermidor() { on "$(<seat)" "thermidor $*"; }
 
-is_armed() { now_is '.tie_breaker.armed and ([.volumes[0].replicas[] | select(.in_sync)] | length == 2)' true; }
+is_armed_at() { # share
+  now_is '[.tie_breaker.place, .tie_breaker.armed, .services[0].can_fail_over] | join(" ")' "$1 true true"
+}
+
+send_mail() {
+  local number
+  for ((number = 0; ; number++)); do
+    if printf 'Message-ID: <%s@elsewhere.example>\r\n\r\nBonjour\r\n' "$number" |
+      curl --silent --max-time 60 --upload-file - --mail-from anna@elsewhere.example --mail-rcpt marie@maison.example \
+        "smtp://$(seat_address)/client.example"; then
+      echo "$number@elsewhere.example" >>accepted
+    fi
+    sleep 4
+  done
+}
+
+has_accepted() { [ "$(wc -l <accepted)" -ge "$1" ]; }
+more_mail_arrives() { soon has_accepted $(($(wc -l <accepted) + 2)); }
+
+imap() { # mailbox, request
+  curl --silent --show-error --insecure --user "marie@maison.example:$password" --request "$2" "imaps://$(seat_address)/$1"
+}
+
+has_all_of() { # file with the ids of messages
+  imap INBOX 'FETCH 1:* ENVELOPE' | grep -oE '[0-9]+@elsewhere.example' | sort >present || return 1
+  ! comm -13 present "$1" | grep .
+}
+
+uid_validity() { imap '' 'EXAMINE INBOX' | grep -o 'UIDVALIDITY [0-9]*'; }
 
 form_the_home() {
   soon on salon true
   soon on bureau true
-  on salon 'install_it; found; make_image; docker save --output /mnt/share/notes.tar notes:1'
-  on bureau 'install_it; docker load --input /mnt/share/notes.tar'
+  on bureau install_it &
+  # Each cut waits for a lease to end, so these are shorter than in the other tests.
+  on salon 'install_it; slow=10 found'
+  wait $!
   on bureau "thermidor join $(thermidor invite | sed -n 1p)"
-  notes_yaml | sed '/^radiators:/a\  bureau: { heats: room, power: 250 }' >/srv/share/home.yaml
-  on salon 'cp /mnt/share/home.yaml .; thermidor apply home.yaml --yes'
-  touch saved
-  is_whole
+  thermidor add mail --domain maison.example --account marie --yes
+  thermidor "secret set mail/marie <<<$password"
+  soon uid_validity
+  cp /tmp/last first-validity
 }
 
-arm() {
-  on salon 'mkdir /mnt/share/backups'
-  thermidor add backup --to /mnt/share/backups --name nas --yes
-  thermidor add tie-breaker nas --yes --no-wait
-  soon is_armed
+arm() { # share
+  use salon
+  soon on salon "mkdir -p /mnt/$1/backups"
+  thermidor add backup --to "/mnt/$1/backups" --name "$1" --yes
+  if [ "$1" = smb ]; then
+    thermidor add tie-breaker smb --yes
+  else
+    on salon "sed -i '/^tie_breaker:/s/smb/$1/' home.yaml; thermidor apply home.yaml --yes"
+  fi
+  soon is_armed_at "$1"
   on salon sync
   on bureau sync
 }
 
-lose() { # power or cable, active or idle
+lose() { # share, power or cable, active or idle
   local active idle=salon lost survivor
-  soon is_armed
-  is_whole
   active=$(thermidor status -o json | jq -r '.services[0].active')
   [ "$active" != salon ] || idle=bureau
-  if [ "$2" = active ]; then lost=$active survivor=$idle; else lost=$idle survivor=$active; fi
+  if [ "$3" = active ]; then lost=$active survivor=$idle; else lost=$idle survivor=$active; fi
   use "$survivor"
+  more_mail_arrives
+  soon is_armed_at "$1"
+  now_is '.services[0].active' "$active"
 
-  if [ "$1" = power ]; then
+  if [ "$2" = power ]; then
     # Without KVM the boot takes longer than the takeover.
     on "$lost" '(sleep 2; echo b >/proc/sysrq-trigger) >/dev/null 2>&1 &'
   else
     on "$lost" 'nft --file cut.nft'
   fi
   soon now_is '[.quorum, .services[0].active, (.radiators[] | select(.votes) | .name)] | join(" ")' "true $survivor $survivor"
-  is_whole
+  more_mail_arrives
 
-  [ "$1" = power ] || on "$lost" 'nft delete table inet cut'
-  soon is_armed
+  [ "$2" = power ] || on "$lost" 'nft delete table inet cut'
+  sort accepted >expected
+  soon has_all_of expected
+  soon uid_validity
+  cmp /tmp/last first-validity
+  soon is_armed_at "$1"
   soon on "$lost" true
   now_is .generation 1
 }
 
-mkdir -p /srv/share
-echo '/srv/share 10.0.2.0/24(rw,sync,no_root_squash,no_subtree_check)' >/etc/exports
-systemctl start nfs-server
+mkdir -p /srv/nfs /srv/smb
+echo '/srv/nfs 10.0.2.0/24(rw,sync,no_root_squash,no_subtree_check)' >/etc/exports
+printf '%s\n' '[smb]' 'path = /srv/smb' 'read only = no' >>/etc/samba/smb.conf
+printf '%s\n' "$password" "$password" | smbpasswd -s -a root
+systemctl start nfs-server smbd
 
 use salon
 test_that two_radiators_form_a_home form_the_home
-[ -e failed ] || test_that a_share_becomes_the_tie_breaker arm
-# The service moves three times in five cuts, so the two machines swap their parts in each turn.
-cuts=("power active" "cable active" "power idle" "cable idle" "power active")
-for ((number = 1; number <= ${THERMIDOR_TIE_CUTS:-4}; number++)); do
-  read -r loss victim <<<"${cuts[(number - 1) % ${#cuts[@]}]}"
-  [ -e failed ] || test_that "${loss}_cut_${number}_of_the_${victim}_loses_nothing" lose "$loss" "$victim"
+touch accepted
+send_mail &
+# Mail moves three times in six cuts, so the two machines swap their parts in each turn. A boot takes long, so most cut a cable.
+cuts=("power active" "cable idle" "cable active" "power idle" "cable active" "cable idle")
+for share in smb nfs; do
+  [ -e failed ] || test_that "${share}_becomes_the_tie_breaker" arm "$share"
+  for ((number = 1; number <= ${THERMIDOR_TIE_CUTS:-8} / 2; number++)); do
+    read -r loss victim <<<"${cuts[(number - 1) % ${#cuts[@]}]}"
+    [ -e failed ] ||
+      test_that "${share}_${loss}_cut_${number}_of_the_${victim}_loses_nothing" lose "$share" "$loss" "$victim"
+  done
 done
+kill $!
+echo "figure messages $(wc -l <accepted)"
 result
 
 # Salon's qemu has the hub, so it goes last. A radiator that powers off may still write to the share.
