@@ -30,6 +30,11 @@ pub fn with_place_key(text: &str, place: &str, key: &str, value: Option<&str>) -
     with_value(text, &["backup_places", place], key, value)
 }
 
+/// The text in which `tie_breaker:` has this value, which is YAML on one line.
+pub fn with_tie_breaker(text: &str, value: &str) -> Option<String> {
+    with_value(text, &[], "tie_breaker", Some(value))
+}
+
 fn tree(text: &str) -> Option<Node> {
     yaml_tree::parse(text, &mut Findings::default())
 }
@@ -96,6 +101,12 @@ mod tests {
         let days = Weekdays::parse("weekend");
         let night = ComfortSpan { from_minute: 1320, until_minute: 360, target_c: 17.0, days };
         ComfortSpec { target_c: 20.5, schedule: vec![night] }
+    }
+
+    #[test]
+    fn another_tie_breaker_keeps_the_remark() {
+        let file = |name: &str| format!("home: maison\ntie_breaker: {name} # decides\nfiller: []\n");
+        assert_eq!(with_tie_breaker(&file("nas"), "\"alpes\""), Some(file("\"alpes\"")));
     }
 
     #[test]

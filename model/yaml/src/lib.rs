@@ -64,7 +64,7 @@ pub use app::differences::{differences_from_compose, relies_on_its_machine};
 pub use app::entry::{SOCKET_CONSENT, radiators_in_entry};
 pub use app::load::USUAL_NAMES as COMPOSE_FILE_NAMES;
 pub use app::project::HOME_FOLDER_VARIABLE;
-pub use changed_keys::{with_comfort, with_place_key, without_app};
+pub use changed_keys::{with_comfort, with_place_key, with_tie_breaker, without_app};
 pub use comfort::{tank_notice, target_refusal};
 pub use diagnostics::{Notice, Place, Problem, SpecErrors};
 pub use diff::networks::separate_networks;

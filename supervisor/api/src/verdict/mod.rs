@@ -349,8 +349,9 @@ fn no_majority(home: &HomeStatus, now: UnixMs) -> Problem {
     if let Some((partner, place)) = missing_partner(home) {
         let text = format!("{partner} does not answer, and this radiator has not won the tie at {place}");
         let hint = format!(
-            "switch {partner} and {place} on, and check the network: the services then start by themselves. Only if \
-             {partner} is gone for good, and {place} is gone or does not help, read `thermidor rescue --help`"
+            "switch {partner} on, and check the network: the services then start by themselves. If {partner} has not gone \
+             on alone, it is enough that {place} answers. If it has, only {partner} has the newest data. Only if {partner} is \
+             gone for good, and {place} is gone or does not help, read `thermidor rescue --help`"
         );
         return Problem {
             since_ms,

@@ -123,8 +123,9 @@ pub fn failover_warning(home: &HomeStatus, radiator: &str) -> Option<String> {
     let stays = |line: &&&RadiatorLine| line.name != radiator && line.heats != RadiatorUse::Witness;
     let silent_witness =
         home.radiators.iter().find(|it| it.heats == RadiatorUse::Witness && is_unreachable(it));
+    let two_stay = on.iter().filter(stays).count() == 2;
     let advice = match (&home.tie_breaker, silent_witness) {
-        (Some(tie), _) if on.iter().filter(stays).count() == 2 => {
+        (Some(tie), _) if two_stay => {
             format!(
                 "Failover returns once the tie-breaker {} is armed, which `thermidor status` shows",
                 tie.place
@@ -132,6 +133,10 @@ pub fn failover_warning(home: &HomeStatus, radiator: &str) -> Option<String> {
         }
         (Some(_), _) => "The tie-breaker needs two radiators".to_owned(),
         (None, Some(witness)) => format!("Failover returns once the witness {} answers", witness.name),
+        (None, None) if two_stay => {
+            "To keep failover, run `thermidor add tie-breaker`, or add a witness with `thermidor invite --witness`"
+                .to_owned()
+        }
         (None, None) => {
             "To keep failover, add a witness: run `thermidor invite --witness` for a router or a Raspberry Pi"
                 .to_owned()

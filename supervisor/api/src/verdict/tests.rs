@@ -406,13 +406,19 @@ fn a_radiator_that_has_not_won_the_tie_says_that_its_partner_may_have() {
     let found = Verdict::of(&home, Some(&state), NOW);
     assert_eq!(found.text, "mail is stopped, unless bureau is on and has taken over.");
     let hint = found.problems[0].hint.as_ref().unwrap();
-    assert!(hint.starts_with("switch bureau and nas on"), "{hint}");
+    assert!(
+        hint.starts_with("switch bureau on") && hint.contains("only bureau has the newest data"),
+        "{hint}"
+    );
     assert!(hint.contains("Only if bureau is gone for good, and nas is gone or does not help"), "{hint}");
 }
 
 #[test]
 fn the_warning_before_a_power_off_knows_the_tie_breaker() {
     let (mut state, view) = healthy();
+    let warning = failover_warning(&HomeStatus::of(&state, Some(&view)), "cave").unwrap();
+    assert!(warning.contains("run `thermidor add tie-breaker`, or add a witness"), "{warning}");
+
     state.declared.as_mut().unwrap().spec.tie_breaker = Some("nas".parse().unwrap());
     let warning = failover_warning(&HomeStatus::of(&state, Some(&view)), "cave").unwrap();
     assert!(warning.contains("Failover returns once the tie-breaker nas is armed"), "{warning}");

@@ -82,6 +82,7 @@ impl TieBreaker {
         let name = place.name();
         let access = tested.map_err(|e| {
             CommandError::new(format!("{name} can't break a tie: {e:#}; nothing was changed"))
+                .with_hint("mend that and try again, or choose another backup place or friend")
         })?;
         *self.passed_test.lock() = Some((access, Instant::now()));
         Ok(())

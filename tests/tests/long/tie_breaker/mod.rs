@@ -88,5 +88,9 @@ fn a_friends_vault_breaks_the_tie() -> Result<()> {
     home.create_and_apply("alpes", "chalet", &alpes, "vault")?;
     pair_homes(&mut home)?;
     expect(add_backup(home.lab.radiator("salon")?, &["alpes"], "")?, true, "mail at alpes: done")?;
-    survive_cuts(&mut home, "alpes")
+    survive_cuts(&mut home, "alpes")?;
+
+    let salon = home.lab.radiator("salon")?;
+    expect(typed(salon, &["add", "tiebreaker"], "")?, false, "did you mean `thermidor add tie-breaker`")?;
+    expect(typed(salon, &["friend", "rm", "alpes"], "")?, false, "alpes is the tie-breaker")
 }

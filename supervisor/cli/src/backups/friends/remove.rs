@@ -6,14 +6,18 @@ use crate::console::question::ensure_confirmed;
 use thermidor_api::format::bytes;
 use thermidor_api::friends::{FriendLine, FriendList, HeldShares, RemovedFriendLine};
 use thermidor_api::{CommandError, client, request};
+use thermidor_host::clock::unix_ms;
 use thermidor_host::paths::Paths;
-use thermidor_model::State;
 use thermidor_model::name::HomeName;
+use thermidor_model::{Command, Outcome, Proposal, State};
 
 pub(super) fn main(paths: &Paths, home: &HomeName, delete_data: bool, yes: bool) -> Result<(), CommandError> {
     let list = friends(paths, true)?;
     let parting = RemovalTarget::of(&list, home, delete_data)?;
     let state = client::ask(paths, request::State)?;
+    if !yes && matches!(parting, RemovalTarget::Friend(..)) {
+        ensure_removable(&state, home)?;
+    }
     if state.spec().and_then(|spec| spec.gateway.as_ref()).is_some_and(|gateway| gateway.via == *home) {
         eprintln!(
             "{home} is this home's gateway: without it, the internet no longer reaches the mail, web sites and vault here."
@@ -38,6 +42,15 @@ pub(super) fn main(paths: &Paths, home: &HomeName, delete_data: bool, yes: bool)
     client::ask(paths, request::RemoveFriend { home: home.clone(), delete_data })?;
     eprintln!("{}", parting.done());
     Ok(())
+}
+
+/// Nobody is asked about a removal that the home will refuse.
+fn ensure_removable(state: &State, home: &HomeName) -> Result<(), CommandError> {
+    let command = Command::RemoveFriend { home: home.clone(), delete_data: false };
+    match state.clone().apply(&Proposal { at_ms: unix_ms(), command }) {
+        Outcome::Refused(refusal) => Err(refusal.into()),
+        _ => Ok(()),
+    }
 }
 
 /// The record of a holder outlasts `held_by`, and so may the mail that waits there.

@@ -33,7 +33,7 @@ use thermidor_api::ports::NeededPorts;
 use thermidor_api::status::HomeStatus;
 use thermidor_api::{CommandError, client, request};
 use thermidor_host::paths::Paths;
-use thermidor_model::spec::ServiceSpec;
+use thermidor_model::spec::{ServiceSpec, nearest};
 use thermidor_model::state::State;
 use thermidor_yaml::Addition;
 
@@ -78,6 +78,9 @@ pub fn main(paths: &Paths, args: &AddArgs) -> Result<(), CommandError> {
                 );
             }
             tie_breaker::add(paths, args)
+        }
+        _ if args.app == Default::default() && nearest(wanted, ["tie-breaker"]).is_some() => {
+            usage(format!("`{wanted}` can't be added; did you mean `thermidor add tie-breaker`?"))
         }
         _ if args.place.is_some() => usage(
             "only `thermidor add tie-breaker` takes a second word, and none of the options for apps".into(),

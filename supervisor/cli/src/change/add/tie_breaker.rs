@@ -1,7 +1,7 @@
 //! `thermidor add tie-breaker`: tests a backup place or a friend, declares it, and waits until it is armed.
 
 use super::AddArgs;
-use super::home_file::{HomeFile, with_top_key};
+use super::home_file::{HomeFile, unsafe_form, with_top_key};
 use crate::change::apply;
 use crate::console::outcome::{Progress, Wait, failed};
 use crate::console::question::{answer, answer_or_default, ensure_confirmed};
@@ -17,7 +17,7 @@ use thermidor_model::problem::Severity;
 use thermidor_model::spec::HomeSpec;
 use thermidor_model::tie_breaker::TiePlace;
 use thermidor_model::{Problem, ProblemCode, State};
-use thermidor_yaml::NewKey;
+use thermidor_yaml::{NewKey, with_tie_breaker};
 
 const HOW_TO_GET_ONE: &str = "run `thermidor add backup` for a friend, a rest-server, a bucket, or an NFS or SMB share that \
                               both radiators have mounted. Then run this again";
@@ -41,18 +41,16 @@ pub fn add(paths: &Paths, args: &AddArgs) -> Result<(), CommandError> {
     let Offer { name, place, .. } =
         chosen(&offers, args.place.as_deref().or(declared.map(HomeName::as_str)))?;
 
+    let is_new = declared != Some(name);
+    // Quotes keep a name such as `2024` a text.
+    let value = format!("\"{name}\"");
     let text = match declared {
         None => {
-            // Quotes keep a name such as `2024` a text.
-            let value = format!("\"{name}\"");
             let key = NewKey { key: "tie_breaker".into(), value, comment: "decides between two radiators" };
             with_top_key(file, &home_file.text, key)?
         }
-        Some(declared) if declared == name => home_file.text.clone(),
-        Some(declared) => {
-            let text = format!("this home has the tie-breaker {declared} already; nothing was changed");
-            return Err(CommandError::new(text).with_hint("change `tie_breaker:` with `thermidor edit`"));
-        }
+        Some(_) => with_tie_breaker(&home_file.text, &value)
+            .ok_or_else(|| unsafe_form(file, "change `tie_breaker:` with `thermidor edit`".into()))?,
     };
     let proposal = home_file.proposal(paths, &text, consent)?;
     proposal.show(&[]);
@@ -66,7 +64,7 @@ pub fn add(paths: &Paths, args: &AddArgs) -> Result<(), CommandError> {
     let has_changes = !proposal.difference.is_empty();
     if has_changes {
         proposal.ensure_not_refused()?;
-        if declared.is_none() && !consent.yes {
+        if is_new && !consent.yes {
             ensure_independent(name)?;
         }
         proposal.confirm(consent)?;
@@ -118,11 +116,11 @@ fn chosen<'a>(offers: &'a [Offer], given: Option<&str>) -> Result<&'a Offer, Com
     if let Some(given) = given {
         let Some(offer) = offers.iter().find(|it| it.name.as_str() == given) else {
             let text = format!("this home has no backup place or friend `{given}`; nothing was changed");
-            return Err(CommandError::new(text).with_hint(HOW_TO_GET_ONE));
+            return Err(CommandError::new(text).with_hint(other_choices(offers)));
         };
         if !offer.may_serve {
             let text = format!("{given} {}; nothing was changed", offer.remark);
-            return Err(CommandError::new(text).with_hint(HOW_TO_GET_ONE));
+            return Err(CommandError::new(text).with_hint(other_choices(offers)));
         }
         return Ok(offer);
     }
@@ -148,6 +146,11 @@ fn chosen<'a>(offers: &'a [Offer], given: Option<&str>) -> Result<&'a Offer, Com
         _ => answer("add", "Which one breaks a tie", "NAME", None, named)
             .map_err(|error| error.with_hint("name one of them: `thermidor add tie-breaker NAME`")),
     }
+}
+
+fn other_choices(offers: &[Offer]) -> String {
+    let usable = Vec::from_iter(offers.iter().filter(|it| it.may_serve).map(|it| it.name.as_str()));
+    if usable.is_empty() { HOW_TO_GET_ONE.to_owned() } else { format!("choose {}", usable.join(" or ")) }
 }
 
 /// No test can find this out.
@@ -211,6 +214,7 @@ mod tests {
         assert_eq!(refusal("rest"), None);
         assert!(refusal("nas").unwrap().contains("an SFTP server may have forgotten"));
         assert!(refusal("far").unwrap().contains("no backup place or friend `far`"));
+        assert_eq!(chosen(&offers, Some("far")).err().unwrap().hint.as_deref(), Some("choose rest or usb"));
         assert!(offers[2].remark.contains("a USB disk fails with its radiator"));
     }
 
