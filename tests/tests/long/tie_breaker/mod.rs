@@ -92,5 +92,9 @@ fn a_friends_vault_breaks_the_tie() -> Result<()> {
 
     let salon = home.lab.radiator("salon")?;
     expect(typed(salon, &["add", "tiebreaker"], "")?, false, "did you mean `thermidor add tie-breaker`")?;
-    expect(typed(salon, &["friend", "rm", "alpes"], "")?, false, "alpes is the tie-breaker")
+    expect(typed(salon, &["friend", "rm", "alpes"], "")?, false, "alpes is the tie-breaker")?;
+
+    home.lab.add_witness("nas")?;
+    add_place(&home, &life::start_rest_server(home.lab.radiator("nas")?)?)?;
+    expect(add_tie_breaker(&home, PLACE)?, true, &format!("{PLACE} is armed"))
 }
