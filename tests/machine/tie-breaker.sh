@@ -82,16 +82,26 @@ send_mail() {
 has_accepted() { [ "$(wc -l <accepted)" -ge "$1" ]; }
 more_mail_arrives() { soon has_accepted $(($(wc -l <accepted) + 2)); }
 
-imap() { # mailbox, request
-  curl --silent --show-error --insecure --user "marie@maison.example:$password" --request "$2" "imaps://$(seat_address)/$1"
+# Python comes with Samba. curl refuses an answer of more than about 300 lines.
+read_inbox() {
+  python3 - "$(seat_address)" "$password" >inbox <<'END'
+import imaplib
+import sys
+
+with imaplib.IMAP4_SSL(sys.argv[1], timeout=60) as imap:
+    imap.login("marie@maison.example", sys.argv[2])
+    _, [count] = imap.select("INBOX", readonly=True)
+    print(imap.response("UIDVALIDITY"))
+    if count != b"0":
+        print(imap.fetch("1:*", "ENVELOPE"))
+END
 }
 
 has_all_of() { # file with the ids of messages
-  imap INBOX 'FETCH 1:* ENVELOPE' | grep -oE '[0-9]+@elsewhere.example' | sort >present || return 1
+  read_inbox || return 1
+  grep -oE '[0-9]+@elsewhere.example' inbox | sort >present
   ! comm -13 present "$1" | grep .
 }
-
-uid_validity() { imap '' 'EXAMINE INBOX' | grep -o 'UIDVALIDITY [0-9]*'; }
 
 form_the_home() {
   soon on salon true
@@ -103,19 +113,15 @@ form_the_home() {
   on bureau "thermidor join $(thermidor invite | sed -n 1p)"
   thermidor add mail --domain maison.example --account marie --yes
   thermidor "secret set mail/marie <<<$password"
-  soon uid_validity
-  cp /tmp/last first-validity
+  soon read_inbox
+  grep UIDVALIDITY inbox >first-validity
 }
 
 arm() { # share
   use salon
   soon on salon "mkdir -p /mnt/$1/backups"
   thermidor add backup --to "/mnt/$1/backups" --name "$1" --yes
-  if [ "$1" = smb ]; then
-    thermidor add tie-breaker smb --yes
-  else
-    on salon "sed -i '/^tie_breaker:/s/smb/$1/' home.yaml; thermidor apply home.yaml --yes"
-  fi
+  thermidor add tie-breaker "$1" --yes
   soon is_armed_at "$1"
   on salon sync
   on bureau sync
@@ -143,8 +149,7 @@ lose() { # share, power or cable, active or idle
   [ "$2" = power ] || on "$lost" 'nft delete table inet cut'
   sort accepted >expected
   soon has_all_of expected
-  soon uid_validity
-  cmp /tmp/last first-validity
+  grep UIDVALIDITY inbox | cmp - first-validity
   soon is_armed_at "$1"
   soon on "$lost" true
   now_is .generation 1
