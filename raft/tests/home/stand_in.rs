@@ -299,13 +299,19 @@ async fn the_stand_in_and_the_loser_commit_nothing_that_the_winner_has_not_flush
     }
 }
 
+/// Restarts a member on a disk that can be frozen.
+async fn move_to_own_disk(member: &Machine) -> (Disk, Node) {
+    member.node.shutdown().await;
+    let disk = Disk::new();
+    copy(&member.data(), &disk.data());
+    let node = start_at(disk.data(), member.node.address(), None).await;
+    (disk, node)
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_follower_whose_disk_hangs_is_missed_and_gets_no_vote_until_it_has_the_whole_log() {
     let [first, second] = armed_pair(timing(), None).await;
-    second.node.shutdown().await;
-    let disk = Disk::new();
-    copy(&second.data(), &disk.data());
-    let follower = start_at(disk.data(), second.node.address(), None).await;
+    let (disk, follower) = move_to_own_disk(&second).await;
     let leads = &first.node;
     let both = [leads, &follower];
     make_leader(leads, &both).await;
@@ -334,10 +340,7 @@ async fn a_follower_whose_disk_hangs_is_missed_and_gets_no_vote_until_it_has_the
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_whose_disk_hangs_leaves_the_round_to_its_partner() {
     let [first, second] = armed_pair(timing(), None).await;
-    first.node.shutdown().await;
-    let disk = Disk::new();
-    copy(&first.data(), &disk.data());
-    let hung = start_at(disk.data(), first.node.address(), None).await;
+    let (disk, hung) = move_to_own_disk(&first).await;
     let partner = &second.node;
     let both = [&hung, partner];
     make_leader(&hung, &both).await;
