@@ -3,7 +3,7 @@
 use crate::name::{ServiceName, UnixMs};
 use crate::spec::{PartName, PartSpec};
 use crate::state::State;
-use crate::update::{TIMEOUT_DEFAULT_S, Update, UpdateWish, VersionChange, WAIT_DEFAULT_S};
+use crate::update::{TIMEOUT_DEFAULT_S, Update, UpdateEnd, UpdateWish, VersionChange, WAIT_DEFAULT_S};
 use std::collections::BTreeMap;
 
 /// The labels with which a Compose file exempts a service from Watchtower's updates.
@@ -43,9 +43,10 @@ impl State {
                 && !tried.is_empty()
                 && tried.iter().all(|(part, it)| changes.get(part) == Some(it))
         };
-        // Another update would discard the snapshot for `--undo`.
-        let must_wait =
-            self.updates.get(service).is_some_and(|last| has_failed(last) || last.can_be_undone(now_ms));
+        // Another update would take the way back from a version that has not proved healthy.
+        let awaits_person =
+            |last: &Update| last.stage.end() == Some(UpdateEnd::StaysNew) && last.way_back(now_ms).is_some();
+        let must_wait = self.updates.get(service).is_some_and(|last| has_failed(last) || awaits_person(last));
         (!must_wait && !changes.is_empty()).then_some(UpdateWish {
             changes,
             wait_s: WAIT_DEFAULT_S,
@@ -59,7 +60,7 @@ mod tests {
     use super::*;
     use crate::spec::AppSpec;
     use crate::testing::{app_with_contents, declare, done, home_with_app, joined};
-    use crate::update::{UpdateEnd, UpdateStage};
+    use crate::update::UpdateStage;
 
     fn home(auto_update: bool, label: &str) -> State {
         let mut app = AppSpec { auto_update, ..app_with_contents(&[]) };
@@ -92,6 +93,7 @@ mod tests {
             since_ms: 0,
             snapshot: None,
             keeps_data: false,
+            undo: Default::default(),
             why: String::new(),
             applied: None,
         };

@@ -39,6 +39,15 @@ pub enum KeepReason {
     /// The service started empty in a recovered home. This ends with its restore, and can't be released.
     #[display("the home was lost")]
     HomeLost,
+    /// This ends after a week, and can't be released.
+    #[display("its update")]
+    Update,
+}
+
+impl KeepReason {
+    pub fn can_be_released(&self) -> bool {
+        !matches!(self, Self::HomeLost | Self::Update)
+    }
 }
 
 /// Divides the backups of a service into earlier and later ones.
@@ -116,6 +125,7 @@ impl KeptBackup {
         let name = self.newest.as_ref().map(|newest| format!(", {newest},")).unwrap_or_default();
         let until = match self.reason {
             KeepReason::HomeLost => format!("{service} is restored"),
+            KeepReason::Update => "a week has passed".to_owned(),
             _ => format!("you run `{}`", self.release_command(service)),
         };
         format!("the last backup of {service} from before {}{name} is kept until {until}", self.reason)
@@ -140,6 +150,7 @@ impl State {
             }
         }
         all.extend_from_slice(self.releasable_backups(service));
+        all.extend(self.backup_kept_for_undo(service));
         all
     }
 

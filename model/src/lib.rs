@@ -13,6 +13,7 @@ mod backoff;
 pub mod backup;
 pub mod backup_check;
 pub mod backup_days;
+pub mod backup_images;
 pub mod backup_order;
 mod backup_places;
 pub mod backup_sources;
@@ -75,6 +76,7 @@ pub mod timing;
 mod unknown_names;
 pub mod update;
 pub mod volume_history;
+pub mod way_back;
 
 pub use backoff::Backoff;
 pub use command::{Command, Outcome, Proposal, Refusal};

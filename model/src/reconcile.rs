@@ -297,6 +297,9 @@ fn run(state: &State, node: NodeId, actual: &Actual, name: &ServiceName, service
             // Each start interrupts the download of an image that may be the cure.
             for_parts.filter(|_| due != Some(PartsDue::Retry)).unwrap_or(Step::Prepare)
         }
+        Some(c) if !c.current && !found.degraded && held.is_none() && state.awaits_backup(name) => {
+            Step::Rest("runs until the backup before its update is made")
+        }
         Some(c) if found.degraded || held.is_some() || (!c.current && !changes) => Step::Stop { epoch },
         Some(c) if !c.current => Step::Rest("runs with its old volumes until the new ones are ready"),
         Some(_) => for_parts.unwrap_or(Step::Rest("runs")),

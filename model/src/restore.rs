@@ -2,6 +2,7 @@
 //! the service is active copies and swaps the files; after a failover the next active continues at the same stage.
 
 use crate::backup_check::BackupVerdict;
+use crate::backup_images::PartImage;
 use crate::name::{HomeName, ServiceName, UnixMs, VolumeName};
 use crate::spec::RecipeSpec;
 use crate::state::{Event, State};
@@ -33,6 +34,9 @@ pub struct RestoreOptions {
     /// Swap the files at `path` with the restored ones, instead of merging them.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub replace: bool,
+    /// Leave the present images, although the backup was made with others.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub keep_images: bool,
 }
 
 /// The backup that a restore uses.
@@ -83,6 +87,10 @@ pub struct Restore {
     /// The first of the restores of the same files that this one has replaced.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replaces: Option<u64>,
+    /// The images of the files that are not in use, where they differ: first the backup's, and after the swap those
+    /// that it has replaced.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub images: Vec<PartImage>,
 }
 
 /// What a restore waits for.
@@ -136,6 +144,12 @@ pub enum RestoreOrder {
         /// The restore's number.
         number: u64,
         source: RestoreSource,
+    },
+    /// From the active: it has got these images of the backup, which replace the present ones together with the files.
+    Images {
+        /// The restore's number.
+        number: u64,
+        images: Vec<PartImage>,
     },
     /// From the active: this stage is complete.
     Done {
@@ -231,6 +245,7 @@ impl Restore {
             is_since: false,
             source: None,
             replaces: None,
+            images: Vec::new(),
         }
     }
 

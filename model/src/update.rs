@@ -5,6 +5,7 @@
 use crate::name::{NodeId, ServiceName, UnixMs};
 use crate::spec::{MountSource, PartName, ServiceSpec, is_default};
 use crate::state::{ImageVersion, State};
+use crate::way_back::{UndoRecord, UpdateBackup};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -26,9 +27,6 @@ pub const UPDATE_LIMIT_MAX_S: u64 = 6 * 3600;
 pub const WAIT_DEFAULT_S: u64 = 60;
 pub const TIMEOUT_DEFAULT_S: u64 = 600;
 
-/// How long after its end an update may be undone, ms: no snapshot is kept for longer.
-pub const UNDO_MAX_MS: u64 = 24 * 3_600_000;
-
 /// The way out of [`UpdateStage::Swapping`], which can't be cancelled.
 pub const IF_FULL: &str = "If its volume is full, raise `size:` in home.yaml, leave the rest as it was before the update, and apply that";
 
@@ -40,6 +38,13 @@ pub struct VersionChange {
     /// `None`: it is built, and was never built again.
     pub old: Option<String>,
     pub new: String,
+}
+
+impl VersionChange {
+    /// Whether the home builds the image. Otherwise its versions are digests.
+    pub fn is_rebuild(&self) -> bool {
+        !self.new.starts_with("sha256:")
+    }
 }
 
 /// What a person asked for.
@@ -115,11 +120,13 @@ pub struct Update {
     pub why: String,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub applied: Option<AppliedChange>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub undo: UndoRecord,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum UpdateStage {
-    /// The radiators get the new images, while the old version runs.
+    /// The radiators get the new images and make a backup, while the old version runs.
     Fetching,
     /// The service is stopped for the snapshot.
     Stopping,
@@ -171,6 +178,20 @@ pub enum UpdateOrder {
     Waive,
     /// `thermidor update --undo`: go back now.
     Undo,
+    /// From the active: the backup before the update is made.
+    BackedUp {
+        number: u64,
+        backup: UpdateBackup,
+    },
+    /// `--no-backup`
+    SkipBackup,
+    /// From the active: the new version has passed its first check, and gets its clients.
+    Open {
+        number: u64,
+        epoch: u64,
+    },
+    /// From any radiator: the time for `--undo` is over.
+    Expire,
     /// From `thermidor import`: the app begins with these versions.
     Adopt {
         versions: BTreeMap<PartName, ImageVersion>,
@@ -183,8 +204,10 @@ pub enum StageResult {
     /// Ends `Stopping` with a way back: these radiators have the snapshots.
     Snapshots(BTreeSet<NodeId>),
     Failed(String),
-    /// Ends `Trying` without going back: nobody could see how the new version is.
+    /// Ends `Trying` without going back: nobody could see how the new version is, or clients may have written to it.
     Unjudged(String),
+    /// Ends `Copying`: no radiator that is on has the snapshots.
+    SnapshotLost(String),
 }
 
 impl UpdateStage {
@@ -226,21 +249,10 @@ impl Update {
         self.applied.as_ref()?.former.as_deref()
     }
 
-    /// Whether it has failed, and keeps its snapshot for `--undo`.
-    pub fn awaits_undo(&self) -> bool {
-        let has_way_back = self.snapshot.is_some() && self.former().is_some();
-        has_way_back && !self.rolls_back() && self.stage.end() == Some(UpdateEnd::StaysNew)
-    }
-
-    /// Whether `--undo` is accepted.
-    pub fn can_be_undone(&self, now_ms: UnixMs) -> bool {
-        let is_tried = self.stage == UpdateStage::Trying && self.snapshot.is_some();
-        (is_tried || self.awaits_undo()) && now_ms.saturating_sub(self.since_ms) <= UNDO_MAX_MS
-    }
-
     /// Whether another `apply` or a restore ends it, instead of being refused: a script does not expect an update.
     pub fn gives_way(&self) -> bool {
-        self.applied.is_some() && (self.stage.is_before_the_switch() || !self.rolls_back())
+        self.applied.is_some()
+            && (self.stage.is_before_the_switch() || !self.rolls_back() || self.awaits_undo())
     }
 
     /// What happens or has happened, for people.
@@ -251,7 +263,24 @@ impl Update {
             format!("`thermidor update {service} --undo` goes back to the version and the data from before");
         let again =
             if self.applied.is_some() { ". The next `apply` of the same files tries again" } else { "" };
+        let backup = self.backup_to_go_back_to();
+        if let Some(UpdateBackup { named, .. }) = backup.filter(|_| self.undo.is_restoring) {
+            return format!(
+                "{service} goes back to the version and the data from before its update, by the backup {named}"
+            );
+        }
+        let for_how_long = if backup.is_some() {
+            Some("For a week")
+        } else {
+            self.awaits_undo().then_some("For up to a day")
+        };
+
         match self.stage {
+            UpdateStage::Fetching if self.undo.awaits_backup => {
+                format!(
+                    "{service} is being updated: it gets a backup and the new images, while the old version runs"
+                )
+            }
             UpdateStage::Fetching if self.applied.is_some() => {
                 format!(
                     "{service} is being updated: its new version waits for the images and for a snapshot. `thermidor \
@@ -265,10 +294,13 @@ impl Update {
             UpdateStage::Trying => {
                 let otherwise = match self.snapshot {
                     Some(_) if !self.rolls_back() => undo.as_str(),
-                    Some(_) => "If it fails, it goes back and sets aside what is written until then",
+                    Some(_) => {
+                        &format!("If it fails before a client has written, it goes back. {undo} at once")
+                    }
                     None if self.keeps_data => {
                         &format!("If it fails, it goes back to the old image and keeps all its {kept}")
                     }
+                    None if backup.is_some() => undo.as_str(),
                     None => "There is no way back",
                 };
                 format!(
@@ -280,7 +312,10 @@ impl Update {
                 format!("{service} goes back to the version and the data from before its update: {why}")
             }
             UpdateStage::Cleaning(end) | UpdateStage::Over(end) => match end {
-                UpdateEnd::Good => format!("{service} was updated"),
+                UpdateEnd::Good => match for_how_long {
+                    Some(time) => format!("{service} was updated. {time}, {undo}"),
+                    None => format!("{service} was updated"),
+                },
                 UpdateEnd::Unchanged => format!("{service} was not updated, and is as before: {why}{again}"),
                 UpdateEnd::WentBack if self.keeps_data => format!(
                     "{service} went back to the image from before its update, with all its {kept}: {why}. `thermidor \
@@ -289,35 +324,17 @@ impl Update {
                 UpdateEnd::StaysNew if self.keeps_data => format!("{service} stays on the new image: {why}"),
                 UpdateEnd::WentBack => format!(
                     "{service} went back to the version and the data from before its update: {why}. If files were \
-                     written while the new version ran, they are in `.thermidor-before` in its volume, and a warning of \
-                     its own has the full path{again}"
+                     written while the new version ran, they are in `.thermidor-before` in its volume, and `thermidor \
+                     status` says how to get them{again}"
                 ),
-                UpdateEnd::StaysNew if self.awaits_undo() => {
-                    format!("{service} stays on the new version: {why}. For up to a day, {undo}")
-                }
-                UpdateEnd::StaysNew => format!(
-                    "{service} stays on the new version, with its present data: {why}. To go back, {}",
-                    self.way_back_by_hand(service)
-                ),
+                UpdateEnd::StaysNew => match for_how_long {
+                    Some(time) => format!("{service} stays on the new version: {why}. {time}, {undo}"),
+                    None => format!(
+                        "{service} stays on the new version, with its present data: {why}. Restoring a backup from \
+                         before the update brings back the old version too: `thermidor backup ls {service}` lists them"
+                    ),
+                },
             },
-        }
-    }
-
-    fn way_back_by_hand(&self, service: &ServiceName) -> String {
-        let old = self.wish.changes.values().filter_map(|change| {
-            let digest = change.old.as_ref().filter(|old| old.starts_with("sha256:"))?;
-            Some(format!("`image: {}@{digest}`", change.image))
-        });
-        let old: BTreeSet<String> = old.collect();
-        let restore = format!("run `thermidor restore {service}` with a backup from before the update");
-        match old.is_empty() {
-            true if self.applied.is_some() => {
-                format!("apply the former images with `--no-snapshot`, and {restore}")
-            }
-            true => restore,
-            false => {
-                format!("apply {} with `--no-snapshot`, and {restore}", Vec::from_iter(old).join(" and "))
-            }
         }
     }
 }

@@ -32,6 +32,7 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 use thermidor_model::backup::{BackupFailure, BackupRecord, BackupSize, FailureEnds, Subject};
+use thermidor_model::backup_images::PartImage;
 use thermidor_model::backup_order::BackupOrder;
 use thermidor_model::name::{HomeName, NodeId, UnixMs};
 use thermidor_model::volume_history::VolumePosition;
@@ -81,6 +82,8 @@ pub struct FrozenFiles<'a> {
     pub progress: &'a watch::Sender<Progress>,
     /// Where the replicated volumes among them were.
     pub positions: &'a [VolumePosition],
+    /// The images that have written them.
+    pub images: &'a [PartImage],
     /// Patterns for `VOLUME/PATH` that are left out.
     pub exclude: &'a [String],
 }
@@ -346,6 +349,7 @@ impl VaultJob<'_> {
             parent,
             order,
             positions: files.positions.to_vec(),
+            images: files.images.to_vec(),
             exclude: files.exclude.to_vec(),
         };
         let made = match self.snapshot(seen, &source, read, progress).await {

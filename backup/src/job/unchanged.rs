@@ -81,6 +81,7 @@ mod tests {
             is_scheduled: true,
             progress,
             positions: &[],
+            images: &[],
             exclude: &[],
         };
         let sampled: Vec<u64> =

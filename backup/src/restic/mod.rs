@@ -4,6 +4,7 @@
 mod cache;
 mod challenge_sampler;
 mod error;
+mod images;
 mod keys;
 mod line_reader;
 mod output;
@@ -34,6 +35,7 @@ use process::{LineUse, ProcessResult, ResticCommand};
 use std::ffi::{OsStr, OsString};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
+use thermidor_model::backup_images::PartImage;
 use thermidor_model::backup_order::BackupOrder;
 use thermidor_model::name::HomeName;
 use thermidor_model::volume_history::VolumePosition;
@@ -99,6 +101,8 @@ pub struct Source {
     pub order: Option<BackupOrder>,
     /// Stored in the snapshot too.
     pub positions: Vec<VolumePosition>,
+    /// Stored in the snapshot too.
+    pub images: Vec<PartImage>,
     /// Patterns for `VOLUME/PATH` that are left out.
     pub exclude: Vec<String>,
 }
@@ -202,6 +206,7 @@ impl Restic {
         arguments.extend(exclusions.map_err(|e| ResticError::Io(source.dir.clone(), e))?);
         arguments.extend(source.order.map(output::order_argument).map(OsString::from));
         arguments.extend(source.positions.iter().map(positions::argument).map(OsString::from));
+        arguments.extend(source.images.iter().map(images::argument).map(OsString::from));
         arguments.push(".".into());
         let (mut made, mut unread, mut first, mut last) = (None, 0, None, Progress::default());
         let mut has_vanished = false;

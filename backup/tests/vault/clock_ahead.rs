@@ -66,6 +66,7 @@ async fn a_head_signed_in_the_future_does_not_stop_other_services() {
         is_scheduled: false,
         progress: &progress,
         positions: &[],
+        images: &[],
         exclude: &[],
     };
     let after = round.back_up_files(&files, &BackupRecord::default(), || NOW).await;
@@ -88,6 +89,7 @@ async fn deletions_are_announced_although_another_service_sent_a_future_number()
         is_scheduled: false,
         progress: &progress,
         positions: &[],
+        images: &[],
         exclude: &[],
     };
     let ahead = round.back_up_files(&files, &BackupRecord::default(), now).await;
@@ -132,6 +134,7 @@ async fn a_backup_follows_those_in_the_vault_although_the_record_has_lost_them()
             is_scheduled: false,
             progress: &progress,
             positions: &[],
+            images: &[],
             exclude: &[],
         };
         let record = bob.round().back_up_files(&files, was, || NOW).await;

@@ -39,6 +39,7 @@ impl Bob {
             is_scheduled: false,
             progress,
             positions: &[],
+            images: &[],
             exclude: &[],
         };
         self.round().back_up_and_tidy(&files, keep, was, clock).await

@@ -88,6 +88,7 @@ impl Bob {
             is_scheduled: false,
             progress: &progress,
             positions: &[],
+            images: &[],
             exclude: &[],
         };
         self.round().back_up_files(&files, was, || now).await

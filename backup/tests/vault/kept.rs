@@ -70,6 +70,7 @@ async fn the_backup_that_has_shrunk_deletes_nothing_before_the_home_knows_of_it(
         is_scheduled: false,
         progress: &watch::Sender::default(),
         positions: &[],
+        images: &[],
         exclude: &[],
     };
     let shrunk = bob.round().back_up_and_tidy(&files, &ONE_A_DAY, &full, clock).await;

@@ -57,6 +57,7 @@ impl BobsDisk {
             is_scheduled: false,
             progress: &self.progress,
             positions: &[],
+            images: &[],
             exclude: &[],
         }
     }

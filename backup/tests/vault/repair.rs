@@ -19,6 +19,7 @@ pub async fn repair(bob: &Bob, was: &BackupRecord) -> (BackupRecord, Repaired) {
         is_scheduled: false,
         progress: &watch::Sender::default(),
         positions: &[],
+        images: &[],
         exclude: &[],
     };
     bob.round().repair(&files, was, clock).await

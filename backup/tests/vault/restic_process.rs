@@ -58,6 +58,7 @@ pub fn source(dir: &Path) -> Source {
         parent: None,
         order: None,
         positions: Vec::new(),
+        images: Vec::new(),
         exclude: Vec::new(),
     }
 }

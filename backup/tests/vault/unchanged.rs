@@ -25,6 +25,7 @@ async fn scheduled(bob: &Bob, was: &BackupRecord, hour: u64) -> BackupRecord {
         is_scheduled: true,
         progress,
         positions: &[],
+        images: &[],
         exclude: &[],
     };
     bob.round().back_up_and_tidy(&files, &ONE_A_DAY, was, || taken).await

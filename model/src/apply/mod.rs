@@ -76,6 +76,7 @@ impl State {
         if applied.is_ok() {
             self.reassign_volumes();
             self.end_overtaken_updates();
+            self.review_ways_back();
             self.forget_unused_versions();
             self.forget_unused_host_folders();
         }

@@ -1,6 +1,7 @@
 //! The stages of a restore: each one follows only from the one before it.
 
 use super::{Applied, advise, invalid, refuse, stale};
+use crate::backup_images::PartImage;
 use crate::command::Outcome;
 use crate::name::{ServiceName, UnixMs};
 use crate::restore::{Restore, RestoreOptions, RestoreOrder, RestoreStage, event_key, impossible_event_key};
@@ -38,6 +39,13 @@ impl State {
             RestoreOrder::Chosen { number, source } => match self.restores.get_mut(service) {
                 Some(restore) if restore.number == *number && restore.stage.is_before_the_swap() => {
                     restore.source = Some(source.clone());
+                    Ok(Outcome::Done)
+                }
+                _ => stale(format!("that restore of {service} is over, or at another stage")),
+            },
+            RestoreOrder::Images { number, images } => match self.restores.get_mut(service) {
+                Some(restore) if restore.number == *number && restore.stage.is_before_the_swap() => {
+                    restore.images.clone_from(images);
                     Ok(Outcome::Done)
                 }
                 _ => stale(format!("that restore of {service} is over, or at another stage")),
@@ -172,13 +180,25 @@ impl State {
         match self.restores.get_mut(service) {
             Some(restore) if restore.stage == RestoreStage::Swapped => {
                 restore.stage = next;
-                restore.turn += u32::from(next == RestoreStage::Undoing);
+                if next == RestoreStage::Undoing {
+                    restore.turn += 1;
+                    let images = std::mem::take(&mut restore.images);
+                    self.exchange_restored_images(service, images);
+                }
                 Ok(Outcome::Done)
             }
             Some(_) => {
                 advise(format!("a restore of {service} is under way"), ": ", "watch `thermidor status`")
             }
             None => invalid(format!("no files from before a restore of {service} are kept")),
+        }
+    }
+
+    /// Puts these images in force, and lets the restore remember the others.
+    pub(super) fn exchange_restored_images(&mut self, service: &ServiceName, images: Vec<PartImage>) {
+        let replaced = self.exchange_images(service, images);
+        if let Some(restore) = self.restores.get_mut(service) {
+            restore.images = replaced;
         }
     }
 
@@ -209,6 +229,7 @@ impl State {
             self.completed_services.remove(service);
         }
         let merges = restore.wish.merges();
+        let is_whole = restore.wish.path.is_none();
         let remarks = restore.source.iter().flat_map(|source| &source.remarks);
         let remarks = remarks.fold(String::new(), |all, remark| all + ". " + remark);
         let source = restore.source.as_ref().map(|source| format!(" (from {source})")).unwrap_or_default();
@@ -245,6 +266,9 @@ impl State {
         // The swap holds the service from here on.
         if next == Some(RestoreStage::Swapping) {
             self.end_backup_check(at, service, true);
+            if is_whole {
+                self.take_restored_images(at, service);
+            }
         }
         if let Some(words) = words {
             self.record_event(

@@ -2,8 +2,9 @@
 //! data they get. Only mail, which keeps its data, goes back while it runs.
 
 mod applied;
+mod undo;
 
-use super::{Applied, advise, invalid, stale};
+use super::{Applied, invalid, stale};
 use crate::command::Outcome;
 use crate::name::{ServiceName, UnixMs};
 use crate::spec::{HomeSpec, ServiceSpec};
@@ -31,7 +32,17 @@ impl State {
             UpdateOrder::Report { number, epoch, stage, result } => {
                 let is_of_active = self.services.get(service).is_some_and(|s| s.epoch == *epoch);
                 match self.open_update(service).filter(|u| u.number == *number && u.stage == *stage) {
-                    Some(update) if is_of_active => after(update.clone(), at, *epoch, result),
+                    Some(update) if is_of_active => {
+                        // The backup is older than the snapshot, so only a person can choose it.
+                        let is_lost = matches!(result, StageResult::SnapshotLost(_));
+                        if is_lost
+                            && update.undo.is_asked
+                            && let Some(backup) = update.undo.backup.clone()
+                        {
+                            return self.undo_by_backup(at, service, update.clone(), &backup);
+                        }
+                        after(update.clone(), at, *epoch, result)
+                    }
                     _ => return stale(format!("the update of {service} has gone on meanwhile")),
                 }
             }
@@ -40,17 +51,25 @@ impl State {
             }
             UpdateOrder::Waive => return self.waive_update(service),
             UpdateOrder::Adopt { versions } => return self.adopt_versions(service, versions),
-            UpdateOrder::Undo => match self.updates.get(service).filter(|update| update.can_be_undone(at)) {
-                Some(update) => undone(update.clone()),
-                None => {
-                    return advise(
-                        format!("{service} has no snapshot of an update to go back to"),
-                        ": ",
-                        format!("`thermidor backup ls {service}` lists its backups"),
-                    );
-                }
-            },
+            UpdateOrder::Undo => return self.undo_update(at, service),
+            UpdateOrder::BackedUp { number, backup } => {
+                return self.end_wait_for_backup(service, Some((*number, backup)));
+            }
+            UpdateOrder::SkipBackup => return self.end_wait_for_backup(service, None),
+            UpdateOrder::Open { number, epoch } => return self.open_to_clients(service, *number, *epoch),
+            UpdateOrder::Expire => return self.expire_undo(at, service),
         };
+        self.go_on_with_update(at, service, next, *order == UpdateOrder::Cancel)
+    }
+
+    /// Puts an update's next stage in force.
+    fn go_on_with_update(
+        &mut self,
+        at: UnixMs,
+        service: &ServiceName,
+        next: Update,
+        is_cancelled: bool,
+    ) -> Applied {
         let before = self.updates.insert(service.clone(), Update { since_ms: at, ..next.clone() });
         if before.as_ref().is_some_and(|before| has_new_versions(before) != has_new_versions(&next)) {
             self.set_versions(service, &next);
@@ -59,8 +78,7 @@ impl State {
         self.follow_applied_update(service);
         if let UpdateStage::Cleaning(end) = next.stage {
             // The script that has applied it may have ended long ago.
-            let is_unnoticed =
-                end == UpdateEnd::Unchanged && next.applied.is_some() && *order != UpdateOrder::Cancel;
+            let is_unnoticed = end == UpdateEnd::Unchanged && next.applied.is_some() && !is_cancelled;
             let has_failed = is_unnoticed || matches!(end, UpdateEnd::WentBack | UpdateEnd::StaysNew);
             let weight = if has_failed { Weight::Mail } else { Weight::Note };
             self.record_event(at, weight, &format!("update/{service}"), next.description(service));
@@ -85,7 +103,7 @@ impl State {
             return stale(format!("{service} has another version by now: run the command again"));
         }
         // An upgrade renames a recipe's image, and the version of the former name would keep the new one out.
-        if let Some(change) = wish.changes.get(WHOLE_SERVICE).filter(|c| !c.new.starts_with("sha256:"))
+        if let Some(change) = wish.changes.get(WHOLE_SERVICE).filter(|c| c.is_rebuild())
             && let Some(placed) = self.services.get_mut(service)
         {
             placed.image_version = placed.image_version.take().filter(|agreed| agreed.image == change.image);
@@ -100,6 +118,7 @@ impl State {
             keeps_data: self.keeps_data_in_update(service),
             why: String::new(),
             applied: None,
+            undo: self.first_undo_record(service),
         };
         let versions = wish.changes.values().map(|change| match change.old.as_deref() {
             Some(old) if old != FIRST_BUILD => format!("{} from {old} to {}", change.image, change.new),
@@ -114,23 +133,19 @@ impl State {
     /// Gives the service the versions of this stage. A container that has another image by now keeps its version.
     fn set_versions(&mut self, service: &ServiceName, update: &Update) {
         for (part, change) in &update.wish.changes {
-            let first = (!change.new.starts_with("sha256:")).then(|| FIRST_BUILD.to_owned());
+            let first = change.is_rebuild().then(|| FIRST_BUILD.to_owned());
             let version = if has_new_versions(update) {
                 Some(change.new.clone())
             } else {
                 change.old.clone().or(first)
             };
-            let wanted = version.map(|version| ImageVersion { image: change.image.clone(), version });
-            let replace = |agreed: Option<ImageVersion>| match agreed {
-                Some(other) if other.image != change.image => Some(other),
-                _ => wanted,
+            let agreed = match part.as_str() {
+                WHOLE_SERVICE => self.services.get(service).and_then(|placed| placed.image_version.as_ref()),
+                part => self.part_versions.get(service).and_then(|parts| parts.get(part)),
             };
-            if part != WHOLE_SERVICE {
-                let parts = self.part_versions.entry(service.clone()).or_default();
-                let agreed = replace(parts.remove(part));
-                parts.extend(agreed.map(|agreed| (part.clone(), agreed)));
-            } else if let Some(placed) = self.services.get_mut(service) {
-                placed.image_version = replace(placed.image_version.take());
+            if agreed.is_none_or(|agreed| agreed.image == change.image) {
+                let wanted = version.map(|version| ImageVersion { image: change.image.clone(), version });
+                self.set_agreed_version(service, part, wanted);
             }
         }
     }
@@ -177,8 +192,7 @@ impl State {
 }
 
 fn has_new_versions(update: &Update) -> bool {
-    matches!(update.stage, UpdateStage::Trying | UpdateStage::Copying)
-        || matches!(update.stage.end(), Some(UpdateEnd::Good | UpdateEnd::StaysNew))
+    matches!(update.stage, UpdateStage::Trying | UpdateStage::Copying) || update.has_stayed()
 }
 
 /// The update after its present stage has had this result.
@@ -205,6 +219,7 @@ fn after(mut update: Update, at: UnixMs, epoch: u64, result: &StageResult) -> Up
             }
             UpdateStage::Copying
         }
+        (_, StageResult::SnapshotLost(why)) => return given_up(Update { snapshot: None, ..update }, why),
         (_, StageResult::Failed(why) | StageResult::Unjudged(why)) => return given_up(update, why),
         (UpdateStage::Fetching, _) => UpdateStage::Stopping,
         (UpdateStage::Stopping, StageResult::Snapshots(holders)) => {
@@ -217,14 +232,6 @@ fn after(mut update: Update, at: UnixMs, epoch: u64, result: &StageResult) -> Up
         (UpdateStage::Swapping, _) => UpdateStage::Cleaning(UpdateEnd::WentBack),
     };
     update
-}
-
-fn undone(mut update: Update) -> Update {
-    update.applied.iter_mut().for_each(|applied| applied.rolls_back = true);
-    if update.why.is_empty() {
-        update.why = "a person has asked for it".into();
-    }
-    Update { stage: UpdateStage::Copying, ..update }
 }
 
 /// Ends an update with the version that belongs to the present data.

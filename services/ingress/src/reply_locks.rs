@@ -6,7 +6,7 @@ use rustix::io::Errno;
 use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
-use thermidor_host::durable_file::make_dir;
+use thermidor_host::durable_file::{make_dir, remove_if_there};
 
 /// The folder with an empty file for each volume that replies have waited for.
 fn folder(run_dir: &Path) -> PathBuf {
@@ -30,6 +30,16 @@ impl ReplyLock {
         };
         flock(&file, FlockOperation::NonBlockingLockShared)?;
         Ok(Self { _locked: file })
+    }
+
+    /// Whether any session has taken the lock of this volume since [`forget`](Self::forget).
+    pub fn was_taken(run_dir: &Path, volume: &str) -> io::Result<bool> {
+        folder(run_dir).join(volume).try_exists()
+    }
+
+    /// Only for a volume without sessions, whose locks would no longer be seen.
+    pub fn forget(run_dir: &Path, volume: &str) -> io::Result<()> {
+        remove_if_there(&folder(run_dir).join(volume)).map(drop)
     }
 
     /// Whether any session has the lock of this volume.

@@ -7,6 +7,8 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 use thermidor_model::name::UnixMs;
+use thermidor_model::spec::WebSite;
+use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
@@ -87,14 +89,36 @@ pub async fn certificate(
 
 /// The status with which a site answers a GET.
 pub async fn status(address: SocketAddr, name: &str, path: &str, limit: Duration) -> Result<u16, ProbeError> {
-    let request = hyper::Request::get(path).header("host", name).header("user-agent", "thermidor-probe");
-    let request = request.body(Default::default()).map_err(|e| ProbeError::invalid(path, e))?;
     within(limit, async {
         let stream = handshake(address, name).await?.map_err(|e| ProbeError::connection(address, e))?;
-        let status = crate::http_client::status(stream, request).await;
-        Ok(status.map_err(|e| ProbeError::connection(address, e))?.as_u16())
+        get(stream, address, name, path).await
     })
     .await
+}
+
+/// The same for the container behind a site, which is asked as the web server would ask it.
+pub async fn status_of_backend(
+    address: SocketAddr,
+    site: &WebSite,
+    limit: Duration,
+) -> Result<u16, ProbeError> {
+    let path = if site.strip_path { "/".to_owned() } else { format!("{}/", site.path) };
+    if site.tls {
+        return status(address, &site.name, &path, limit).await;
+    }
+    within(limit, async { get(connect(address).await?, address, &site.name, &path).await }).await
+}
+
+async fn get(
+    stream: impl AsyncRead + AsyncWrite + Unpin,
+    address: SocketAddr,
+    name: &str,
+    path: &str,
+) -> Result<u16, ProbeError> {
+    let request = hyper::Request::get(path).header("host", name).header("user-agent", "thermidor-probe");
+    let request = request.header("x-forwarded-proto", "https").body(Default::default());
+    let status = crate::http_client::status(stream, request.map_err(|e| ProbeError::invalid(path, e))?).await;
+    Ok(status.map_err(|e| ProbeError::connection(address, e))?.as_u16())
 }
 
 fn described(der: &CertificateDer<'_>) -> Result<SiteCertificate, ProbeError> {

@@ -17,7 +17,7 @@ requests! {
     #[serde(rename_all = "kebab-case")]
     pub enum UpdateRequest {
         /// Asks the registries. `None`: for all apps and services.
-        Check { service: Option<ServiceName> } -> Vec<UpdateOffer>,
+        Check { service: Option<ServiceName>, skips_backup: bool } -> Vec<UpdateOffer>,
         Begin { service: ServiceName, wish: UpdateWish } -> UpdateLine,
         Cancel { service: ServiceName } -> UpdateLine,
         /// The update under way, or the last one.
@@ -55,6 +55,7 @@ pub struct UpdateLine {
 impl UpdateLine {
     pub fn of(service: &ServiceName, update: &Update) -> Self {
         let state = match update.stage {
+            _ if update.undo.is_restoring => UpdateState::GoingBack,
             UpdateStage::Fetching => UpdateState::Fetching,
             UpdateStage::Stopping => UpdateState::Stopping,
             UpdateStage::Trying => UpdateState::Trying,
@@ -122,6 +123,7 @@ mod tests {
                 since_ms,
                 snapshot: None,
                 keeps_data: false,
+                undo: Default::default(),
                 why: String::new(),
                 applied: Some(AppliedChange { images: Vec::new(), rolls_back: false, former: None }),
             };

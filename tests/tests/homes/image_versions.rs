@@ -176,7 +176,7 @@ fn a_script_gets_the_way_of_update(home: &Home) -> Result<()> {
     write_project(home, &["app", "cron"], "2")?;
     home.run_here(&apply)?;
     assert_eq!(starts(home, before + 4)?, "app=1 app=2 cron=1 cron=2 web=1");
-    assert!(!home.run_here(&["volume", "snapshots", "notes"])?.contains("update-"));
+    assert!(home.run_here(&["volume", "snapshots", "notes"])?.contains("update-"), "it stays for `--undo`");
     assert!(home.run_here(&apply)?.contains("nothing changes"));
 
     // The image is there, but the new containers can't be created.

@@ -149,7 +149,8 @@ fn a_good_version_stays_a_bad_one_goes_back_and_images_are_handed_on() {
     let told = home.expect_refusal_on("salon", &UPDATE).unwrap();
     assert!(told.contains("notes went back") && told.contains("`.thermidor-before`"), "{told}");
     assert!(home.run_here(&["status"]).unwrap().contains("update: notes went back"));
-    assert!(!home.run_here(&["volume", "snapshots", "notes"]).unwrap().contains("update-"));
+    let snapshots = home.run_here(&["volume", "snapshots", "notes"]).unwrap();
+    assert!(snapshots.contains("update-1-") && !snapshots.contains("update-2-"), "{snapshots}");
     let [_, standby] = wait_for_edition_2(&home);
 
     registry.withdraw();

@@ -57,6 +57,7 @@ mod tie_breaker;
 mod torn_append;
 mod tutorial;
 mod two_halves;
+mod undo_update;
 mod vault_failover;
 mod vault_faults;
 mod verdict;

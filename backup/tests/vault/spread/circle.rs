@@ -112,7 +112,17 @@ fn frozen<'a>(
     is_scheduled: bool,
     progress: &'a watch::Sender<Progress>,
 ) -> FrozenFiles<'a> {
-    FrozenFiles { dir, taken, order: None, by: 1, is_scheduled, progress, positions: &[], exclude: &[] }
+    FrozenFiles {
+        dir,
+        taken,
+        order: None,
+        by: 1,
+        is_scheduled,
+        progress,
+        positions: &[],
+        images: &[],
+        exclude: &[],
+    }
 }
 
 /// The ten ways to choose three of the five.

@@ -11,6 +11,7 @@ use crate::update::{
     AppliedChange, FormerService, ImageChange, TIMEOUT_DEFAULT_S, UPDATE_LIMIT_MAX_S, Update, UpdateEnd,
     UpdateStage, UpdateWish, WAIT_DEFAULT_S, WHOLE_SERVICE,
 };
+use crate::way_back::WayBack;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// `image:` by part, or by [`WHOLE_SERVICE`]; empty where there is none.
@@ -117,10 +118,14 @@ impl State {
 
     /// Called while the former declaration is still in force.
     pub(in crate::apply) fn begin_applied_updates(&mut self, at: UnixMs, spec: &HomeSpec) {
-        for update in self.updates.values_mut().filter(|it| it.awaits_undo() && !it.can_be_undone(at)) {
-            update.applied.iter_mut().for_each(|applied| applied.former = None);
-        }
         let mut changed = self.changed_images(spec);
+        for (name, update) in self.updates.iter_mut().filter(|(_, update)| update.awaits_undo()) {
+            // The snapshot's data does not fit the images that follow.
+            if update.way_back(at) != Some(WayBack::Snapshot) || changed.contains_key(name) {
+                update.drop_snapshot();
+            }
+        }
+
         for (name, now) in &spec.services {
             let declared = self.spec().and_then(|spec| spec.services.get(name));
             let Some(declared) = declared.filter(|declared| *declared != now).cloned() else { continue };
@@ -154,6 +159,7 @@ impl State {
                 keeps_data: false,
                 why: String::new(),
                 applied: Some(AppliedChange { images, rolls_back, former: Some(Box::new(former)) }),
+                undo: self.first_undo_record(name),
             };
             self.updates.insert(name.clone(), update);
             self.record_event(at, Weight::Note, &format!("update/{name}"), text);

@@ -113,20 +113,19 @@ fn going_back_is_mailed_with_what_it_has_cost() {
     assert_eq!(
         told.text,
         "mail went back to the version and the data from before its update: it ends. If files were written while the new \
-         version ran, they are in `.thermidor-before` in its volume, and a warning of its own has the full path"
+         version ran, they are in `.thermidor-before` in its volume, and `thermidor status` says how to get them"
     );
     assert!(state.has_swapped_since(&agreed("db"), &mail()) && !state.has_swapped_since(&state, &mail()));
 }
 
 #[test]
 fn without_the_snapshot_it_stays_on_the_new_version_and_names_the_way_back() {
-    let lost = StageResult::Failed("its snapshot is lost".into());
+    let lost = StageResult::SnapshotLost("its snapshot is lost".into());
     let state = after_stages("db", &[StageResult::Done, taken(), failed(), lost]);
     assert_eq!(
         state.events.back().unwrap().text,
-        "mail stays on the new version, with its present data: it ends; its snapshot is lost. To go back, apply \
-         `image: notes:1@sha256:a` with `--no-snapshot`, and run `thermidor restore mail` with a backup from before \
-         the update"
+        "mail stays on the new version, with its present data: it ends; its snapshot is lost. Restoring a backup from \
+         before the update brings back the old version too: `thermidor backup ls mail` lists them"
     );
     let never_taken = after_stages("db", &[StageResult::Done, StageResult::Done, failed()]);
     assert_eq!(stage(&never_taken), UpdateStage::Cleaning(UpdateEnd::StaysNew));

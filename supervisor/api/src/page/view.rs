@@ -73,6 +73,9 @@ pub struct AppFacts {
     /// It is a project under `apps:`.
     pub is_project: bool,
     pub is_backed_up: bool,
+    /// `update --undo` would be accepted.
+    #[serde(default)]
+    pub can_undo_update: bool,
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -195,7 +198,7 @@ impl HomeView {
             settings: spec.and_then(|spec| spec.page.clone()).unwrap_or_default(),
             has_broker: spec.is_some_and(|spec| spec.heating.mqtt.is_some()),
             rooms: rooms.collect(),
-            apps: AppFacts::of_home(state),
+            apps: AppFacts::of_home(state, now_ms),
             certificates_end_ms: certificates.collect(),
         }
     }
@@ -245,12 +248,17 @@ fn backup_rows(state: &State, now_ms: UnixMs) -> Vec<BackupRow> {
 }
 
 impl AppFacts {
-    pub fn of_home(state: &State) -> BTreeMap<String, Self> {
+    pub fn of_home(state: &State, now_ms: UnixMs) -> BTreeMap<String, Self> {
         let Some(home) = state.spec() else { return BTreeMap::new() };
-        home.services.iter().map(|(name, service)| (name.to_string(), Self::of(home, service))).collect()
+        let facts = |(name, service): (&ServiceName, &ServiceSpec)| {
+            let way_back = state.updates.get(name).and_then(|update| update.way_back(now_ms));
+            let can_undo_update = way_back.is_some() && !state.restores.contains_key(name);
+            (name.to_string(), Self::of(home, service, can_undo_update))
+        };
+        home.services.iter().map(facts).collect()
     }
 
-    fn of(home: &HomeSpec, service: &ServiceSpec) -> Self {
+    fn of(home: &HomeSpec, service: &ServiceSpec, can_undo_update: bool) -> Self {
         let kind = match &service.recipe {
             Some(RecipeSpec::Mail(_)) => AppKind::Mail,
             Some(RecipeSpec::Yacy(_)) => AppKind::Search,
@@ -269,7 +277,14 @@ impl AppFacts {
             .into_iter()
             .map(|(_, it)| format!("{}{}", it.published, if it.udp { "/udp" } else { "" }));
         let is_project = service.app.as_ref().is_some_and(|app| !app.is_folder);
-        Self { kind, url, ports: ports.collect(), is_project, is_backed_up: service.backup.is_some() }
+        Self {
+            kind,
+            url,
+            ports: ports.collect(),
+            is_project,
+            is_backed_up: service.backup.is_some(),
+            can_undo_update,
+        }
     }
 }
 

@@ -3,6 +3,7 @@
 use crate::live_orders::ImageVolumes;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Component, Path, PathBuf};
+use thermidor_backup::restore::BEFORE;
 use thermidor_model::ServiceName;
 use thermidor_model::spec::sharing::FOLDER_CONTENT;
 use thermidor_model::spec::{AppSpec, MountSource, PartName};
@@ -115,6 +116,14 @@ impl PartView {
                 .map(|(at, _)| at.into())
                 .collect(),
         }
+    }
+
+    /// The same view of the files that are set aside in the volume.
+    pub fn set_aside(mut self) -> Self {
+        for at in self.mounts.values_mut().flatten() {
+            *at = joined(Path::new(BEFORE), at);
+        }
+        self
     }
 
     fn mounted(&self) -> impl Iterator<Item = PathBuf> {

@@ -36,6 +36,9 @@ pub struct CpArgs {
     /// Empty an inbox into the app: take only complete files, replace none, and delete each here once the app has it.
     #[arg(long = "move")]
     moves: bool,
+    /// Copy from the files that going back from an update, or a whole restore, has set aside.
+    #[arg(long, conflicts_with = "moves")]
+    set_aside: bool,
 }
 
 #[derive(Debug, PartialEq)]
@@ -63,6 +66,7 @@ fn app_side(args: &CpArgs) -> Result<(AppPath<'_>, bool), CommandError> {
             wrong("`cp` does not read or write a stream", "run `tar` or `cat` with `thermidor exec`")
         }
         (Some(_), None) if args.moves => wrong("`--move` only moves files into an app", "leave it out"),
+        (None, Some(_)) if args.set_aside => wrong("`--set-aside` only copies out of an app", "leave it out"),
         (Some(from), None) => Ok((from, false)),
         (None, Some(to)) => Ok((to, true)),
         _ => wrong(
@@ -89,6 +93,7 @@ pub fn main(paths: &Paths, args: &CpArgs) -> Result<(), CommandError> {
     let state: State = client::ask(paths, request::State)?;
     let view = part_view(paths, &name, declared(&state, &name)?, side.part, &rooted(side.path))
         .map_err(|e| unplaced(e, &name, &format!("{name}/PART:PATH")))?;
+    let view = if args.set_aside { view.set_aside() } else { view };
     let name = view.shared_folder.clone().unwrap_or(name);
     let failed = |e: anyhow::Error| CommandError {
         hint: e.downcast_ref().map(|refusal| database_hint(refusal, &name)),
@@ -198,6 +203,7 @@ mod tests {
             source: from.into(),
             destination: to.into(),
             archive: false,
+            set_aside: false,
             moves,
         };
         let in_db = AppPath { app: "wiki", part: Some("db"), path: Path::new("/a:b") };

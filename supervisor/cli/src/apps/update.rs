@@ -1,10 +1,12 @@
 //! `thermidor update`: shows what is newer, asks, and follows the update, which the daemons carry out.
 
 use crate::arguments::duration_s;
-use crate::console::output::{Format, Output, print, print_line, table};
+use crate::backups::restore;
+use crate::console::output::{Format, Output, local_time, print, print_line, table};
 use crate::console::question::{confirmed, ensure_confirmed};
 use clap::Args;
 use std::time::{Duration, Instant};
+use thermidor_api::states::UpdateState;
 use thermidor_api::status::VERSION;
 use thermidor_api::updates::{Begin, Cancel, Check, Order, Show, UpdateLine, UpdateOffer};
 use thermidor_api::{CommandError, client, request};
@@ -12,6 +14,7 @@ use thermidor_host::clock::unix_ms;
 use thermidor_host::paths::Paths;
 use thermidor_model::app_data::needs_import;
 use thermidor_model::update::{UPDATE_LIMIT_MAX_S, UpdateOrder, UpdateWish};
+use thermidor_model::way_back::WayBack;
 use thermidor_model::{ServiceName, State};
 
 const LOOK_EVERY: Duration = Duration::from_millis(250);
@@ -31,7 +34,7 @@ pub struct UpdateArgs {
     /// End the update that is under way; the version that the home has now stays.
     #[arg(long, requires = "app", conflicts_with = "check")]
     cancel: bool,
-    /// Go back to the version and the data from before an update that is being tried, or that failed after `apply`.
+    /// Go back to the version and the data from before the last update, for up to a week. What was written since is set aside.
     #[arg(long, requires = "app", conflicts_with_all = ["check", "cancel"])]
     undo: bool,
     /// Do not ask for confirmation.
@@ -52,11 +55,14 @@ pub struct UpdateLimits {
     /// How long the new version may take to become healthy.
     #[arg(long, value_name = "DURATION", default_value = TIMEOUT_DEFAULT)]
     timeout: String,
+    /// Do not back up before the update, which can then be undone for at most a day.
+    #[arg(long)]
+    pub no_backup: bool,
 }
 
 impl Default for UpdateLimits {
     fn default() -> Self {
-        Self { wait: WAIT_DEFAULT.into(), timeout: TIMEOUT_DEFAULT.into() }
+        Self { wait: WAIT_DEFAULT.into(), timeout: TIMEOUT_DEFAULT.into(), no_backup: false }
     }
 }
 
@@ -68,8 +74,8 @@ impl UpdateLimits {
 
     pub fn promise(&self) -> String {
         format!(
-            "It must then become healthy within {} and stay so for {}. Otherwise it goes back to the snapshot, and what \
-             was written since is set aside.",
+            "It must then become healthy within {} and stay so for {}. Otherwise it goes back to the snapshot, unless \
+             clients have written to it.",
             self.timeout, self.wait
         )
     }
@@ -86,7 +92,8 @@ pub fn main(paths: &Paths, args: &UpdateArgs) -> Result<(), CommandError> {
         }),
         None => {
             let limits = args.limits.seconds()?;
-            offers = client::wait_for(paths, request::Update(Check { service: args.app.clone() }))?;
+            let check = Check { service: args.app.clone(), skips_backup: args.limits.no_backup };
+            offers = client::wait_for(paths, request::Update(check))?;
             match format {
                 Format::Table => print_line(&offers_text(&offers)),
                 _ if !args.check && !args.yes => eprintln!("{}", offers_text(&offers)),
@@ -164,6 +171,9 @@ fn update_all(
     for UpdateOffer { service, changes, .. } in due {
         let wish = UpdateWish { changes: changes.clone(), wait_s, timeout_s };
         let begun = client::ask(paths, request::Update(Begin { service: service.clone(), wish }))?;
+        if args.limits.no_backup {
+            send_order(paths, service, UpdateOrder::SkipBackup)?;
+        }
         let end = follow(paths, service, begun)?;
         if !end.is_good() {
             failed.push(service.to_string());
@@ -185,18 +195,38 @@ fn undo(
 ) -> Result<(), CommandError> {
     // Nobody is asked about what is refused anyway.
     let state: State = client::ask(paths, request::State)?;
-    if !yes && state.updates.get(service).is_some_and(|update| update.can_be_undone(unix_ms())) {
-        eprintln!(
-            "{service} goes back to the snapshot from before its update. What was written since is set aside."
-        );
+    let way = state.updates.get(service).and_then(|update| update.way_back(unix_ms()));
+    if !yes && let Some(way) = way.filter(|_| !state.restores.contains_key(service)) {
+        eprintln!("{}", consequence(service, way));
         ensure_confirmed("Go back?", Some("answer `y`, or give `--yes`"))?;
     }
+
     let begun = send_order(paths, service, UpdateOrder::Undo)?;
-    ends.extend(follow_order(paths, service, begun)?);
-    match ends.iter().all(UpdateLine::has_gone_back) {
-        true => Ok(()),
-        false => Err(CommandError::new(format!("{service} could not go back"))),
+    let mut end = follow_order(paths, service, begun)?;
+    if end.as_ref().is_some_and(|line| line.state == UpdateState::GoingBack) {
+        restore::follow_whole(paths, service, &state)?;
+        end = client::ask(paths, request::Update(Show { service: service.clone() }))?;
     }
+
+    // An update that has changed nothing stays so, while the one before it is undone.
+    let has_failed =
+        end.as_ref().is_some_and(|line| !line.has_gone_back() && line.state != UpdateState::Unchanged);
+    ends.extend(end);
+    if has_failed { Err(CommandError::new(format!("{service} could not go back"))) } else { Ok(()) }
+}
+
+fn consequence(service: &ServiceName, way: WayBack<'_>) -> String {
+    let target = match way {
+        WayBack::Image => return format!("{service} goes back to its former image, and keeps all its data."),
+        WayBack::Snapshot => "the version and the data from before its update".to_owned(),
+        WayBack::Backup(backup) => {
+            format!(
+                "the version and the data of its backup of {}, from before its update",
+                local_time(backup.made_ms)
+            )
+        }
+    };
+    format!("{service} goes back to {target}. What was written since is set aside.")
 }
 
 /// Returns the service's update, as it is afterwards.

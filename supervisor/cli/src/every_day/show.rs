@@ -14,6 +14,7 @@ use thermidor_api::page::view::AppFacts;
 use thermidor_api::status::{EventLine, Explanation, HomeStatus, RadiatorLine, ServiceLine, VolumeLine};
 use thermidor_api::verdict::{Condition, merged_problems};
 use thermidor_api::{CommandError, client, recovery, refusal, request};
+use thermidor_host::clock::unix_ms;
 use thermidor_host::paths::Paths;
 use thermidor_model::ServiceName;
 use thermidor_model::spec::unknown_name_hint;
@@ -199,7 +200,9 @@ pub fn services(paths: &Paths, name: Option<&str>, format: Format) -> Result<(),
     let home = home(paths)?;
     let lines = pick(home.services.clone(), name, |s| &s.name, "service")?;
     let declared = match (name, format) {
-        (Some(name), Format::Table) => AppFacts::of_home(&client::ask(paths, request::State)?).remove(name),
+        (Some(name), Format::Table) => {
+            AppFacts::of_home(&client::ask(paths, request::State)?, unix_ms()).remove(name)
+        }
         _ => None,
     };
     let ports = declared.map(|it| it.ports).unwrap_or_default();

@@ -74,7 +74,7 @@ pub struct BackupProgress {
     /// How the last task of each pair ended.
     ended: Vec<(Subject, HomeName, TaskEnd)>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    ended_requests: Vec<EndedRequest>,
+    pub(super) ended_requests: Vec<EndedRequest>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     deletions: Vec<DeletedBackups>,
 }
@@ -116,7 +116,7 @@ pub fn answer(queue: &BackupQueue, asked: BackupRequest) -> Result<BackupProgres
 }
 
 /// What each radiator does, except those that are left out.
-async fn ask_all(
+pub(super) async fn ask_all(
     node: &Node,
     state: &State,
     left_out: &BTreeSet<NodeId>,

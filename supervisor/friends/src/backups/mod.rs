@@ -1,6 +1,7 @@
 //! Backups to places and friends. The radiator where it disturbs least backs up a service, the leader the home itself. The crate
 //! `backup` decides from the records in the home's state what is due; this module carries it out.
 
+mod before_update;
 mod changes;
 mod cleanup;
 mod commands;
@@ -24,6 +25,7 @@ mod turns;
 mod wanted;
 mod worker;
 
+pub use before_update::back_up_before_update;
 pub use changes::start_change;
 pub(super) use commands::running;
 pub use commands::{BackupRequest, answer, list, start_backups};

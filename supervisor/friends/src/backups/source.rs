@@ -14,6 +14,7 @@ use thermidor_host::clock::unix_ms;
 use thermidor_host::paths::Paths;
 use thermidor_host::threads::blocking;
 use thermidor_model::backup::{BackupMode, Subject};
+use thermidor_model::backup_images::PartImage;
 use thermidor_model::backup_sources::folder_name;
 use thermidor_model::state::State;
 use thermidor_model::volume_history::VolumePosition;
@@ -36,6 +37,8 @@ pub struct BackupSource {
     pub volumes: Vec<(VolumeName, PathBuf)>,
     /// Where the replicated ones were.
     pub positions: Vec<VolumePosition>,
+    /// The images that have written them.
+    pub images: Vec<PartImage>,
     /// The `host:` folders, which are read in place.
     pub folders: BTreeSet<String>,
     /// Patterns for `VOLUME/PATH` that are left out.
@@ -84,6 +87,7 @@ impl BackupSource {
             taken,
             volumes: Vec::new(),
             positions: Vec::new(),
+            images: Vec::new(),
             folders: BTreeSet::new(),
             exclude: Vec::new(),
             databases: DatabaseCopies::default(),
@@ -166,8 +170,12 @@ impl BackupSource {
         };
         frozen?;
         self.positions = positions?;
-        let is_torn = backups.node.state().borrow().has_swapped_since(state, service);
+        let now = backups.node.state().borrow();
+        let is_torn = now.has_swapped_since(state, service);
         anyhow::ensure!(!is_torn, "a restore has exchanged the files of {service} meanwhile");
+        self.images = state.images_of_data(service);
+        let has_switched = now.is_between_versions(service) && now.images_of_data(service) != self.images;
+        anyhow::ensure!(!has_switched, "an update has given {service} another version meanwhile");
         released.or_else(tolerate)?;
         if let Err(e) = copied {
             tolerate(e)?;

@@ -365,6 +365,7 @@ impl JobContext<'_> {
             is_scheduled: !pair.is_requested,
             progress: &pair.progress,
             positions: &source.positions,
+            images: &source.images,
             exclude: &source.exclude,
         };
         let mut record = if pair.task == Task::Repair {

@@ -57,6 +57,7 @@ impl Restores {
         if wanted.source.as_ref() != Some(&source) {
             self.tell_restore(service, RestoreOrder::Chosen { number, source: source.clone() }).await;
         }
+        let of_images = self.prepare_images(state, service, wanted, offer).await?;
         let (to_fill, skipped) = self.places_to_fill(state, service, wish, &plan).await?;
         let fetches = self.make_room(state, service, wish, &plan, to_fill).await?;
         if !wanted.trouble.is_empty() {
@@ -90,6 +91,7 @@ impl Restores {
 
         let mut lacks =
             Vec::from_iter(skipped.iter().map(|(place, why)| why.remark(service, place, &source)));
+        lacks.extend(of_images);
         if !left_out.is_empty() {
             left_out
                 .iter()

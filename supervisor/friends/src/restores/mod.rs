@@ -13,6 +13,7 @@ mod friend_backups;
 mod from_snapshot;
 mod history;
 mod host_folders;
+mod images;
 mod obstacles;
 mod plan;
 mod progress;
@@ -22,6 +23,7 @@ mod to_folder;
 pub use backup_check::{ShowPositions, positions_for_promotion};
 pub use commands::{resolve_request, validate_request};
 pub use covers::{start_covered, uncover_volume};
+pub use images::FetchImage;
 pub use progress::{ShowProgress, answer};
 pub use to_folder::to_folder;
 
@@ -217,6 +219,7 @@ pub struct Restores {
     pub paths: Paths,
     pub shared: SharedObserved,
     pub progress: RestoreProgress,
+    pub fetch_image: FetchImage,
 }
 
 #[cfg(test)]

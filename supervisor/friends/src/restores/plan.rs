@@ -5,6 +5,7 @@ use super::commands::resolve_options;
 use super::find_snapshot::{ALL_VOLUMES, ChoiceNeeded, HomeLoss, MissingPath, SnapshotOffer, short_id};
 use super::friend_backups::{ReadPurpose, tree_of};
 use super::host_folders::concerned_folders;
+use super::images;
 use super::stages::places;
 use std::time::Duration;
 use thermidor_api::CommandError;
@@ -54,6 +55,10 @@ impl Restores {
             let offer = &plan.offer;
             let mut found =
                 FoundBackup { source: offer.source(), files: 0, bytes: 0, remark: offer.remark() };
+            let images = images::other_images(state, service, &wish, offer);
+            if !images.is_empty() {
+                found.remark += &format!(". It gets {} as of that time too", images::names(&images));
+            }
             for (_, path) in &plan.paths {
                 let size = offer.size(path).await?;
                 found.files += size.files;

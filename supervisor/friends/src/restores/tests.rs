@@ -54,7 +54,10 @@ impl MailHome {
     pub async fn new() -> Self {
         let home = SmallHome::new().await;
         let (node, paths) = (home.node.clone(), home.paths.clone());
-        let restores = Restores { node, paths, shared: Default::default(), progress: Default::default() };
+        let fetch_image: FetchImage =
+            std::sync::Arc::new(|_, _| Box::pin(async { anyhow::bail!("there is no engine") }));
+        let restores =
+            Restores { node, paths, shared: Default::default(), progress: Default::default(), fetch_image };
         let task = tokio::spawn(run(restores.clone()));
         let home = Self { home, restores, task };
         let state = home.state();
@@ -149,6 +152,7 @@ impl MailHome {
             parent: None,
             order,
             positions: Vec::new(),
+            images: Vec::new(),
             exclude: Vec::new(),
         };
         restic.backup(&repository, &source, &Default::default()).await.unwrap().snapshot.to_string()

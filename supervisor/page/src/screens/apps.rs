@@ -8,7 +8,7 @@ use maud::{Html, html};
 use thermidor_api::format::bytes;
 use thermidor_api::page::deed::Deed;
 use thermidor_api::page::view::{AppKind, Health};
-use thermidor_api::states::{RadiatorState, RadiatorUse, UpdateState};
+use thermidor_api::states::{RadiatorState, RadiatorUse};
 use thermidor_api::status::ServiceLine;
 use thermidor_api::verdict::{Condition, copies, is_unreachable};
 use thermidor_model::ServiceName;
@@ -129,7 +129,6 @@ fn actions(scene: &Scene<'_>, name: &ServiceName, line: &ServiceLine) -> Html {
             && Some(&it.name) != line.active.as_ref()
     };
     let others = Vec::from_iter(scene.home.radiators.iter().filter(is_elsewhere));
-    let update = scene.home.updates.iter().find(|update| update.service == line.name);
     html! {
         section #actions .card.deeds {
             h2 { "Actions" }
@@ -145,10 +144,9 @@ fn actions(scene: &Scene<'_>, name: &ServiceName, line: &ServiceLine) -> Html {
                 }))
             }
             (action(scene, "Look for updates", &Deed::CheckUpdate { service: service() }))
-            @if update.is_some_and(|it| matches!(it.state, UpdateState::Trying | UpdateState::StaysNew)) {
-                (action(scene, "Go back to the version and data from before", &Deed::UndoUpdate { service: service() }))
-            } @else {
-                (action(scene, "Update", &Deed::Update { service: service() }))
+            (action(scene, "Update", &Deed::Update { service: service() }))
+            @if scene.view.apps.get(&line.name).is_some_and(|app| app.can_undo_update) {
+                (action(scene, "Undo the last update", &Deed::UndoUpdate { service: service() }))
             }
             @if scene.home.quorum && scene.view.apps.get(&line.name).is_some_and(|app| app.is_project) {
                 .action { a.button href={ "/apps/" (name) "/remove" } { "Remove" } code { "thermidor edit" } }

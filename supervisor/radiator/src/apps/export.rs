@@ -343,6 +343,7 @@ mod tests {
             since_ms: 0,
             snapshot: None,
             keeps_data: false,
+            undo: Default::default(),
             why: String::new(),
             applied: Some(AppliedChange { images: vec![], rolls_back: true, former: Some(Box::new(former)) }),
         };

@@ -166,7 +166,13 @@ fn set_aside_warnings(state: &State, node: NodeId, paths: &Paths) -> Vec<Problem
                     "what was written to {service} during an update that went back is in {}, and in no backup",
                     folder.display()
                 );
-                let hint = "copy what you need, then delete that folder with `rm -r`";
+                let copy = match state.declared_app(service) {
+                    Some(_) => {
+                        format!("fetch what you need with `thermidor cp --set-aside {service}:PATH .`")
+                    }
+                    None => "copy what you need".to_owned(),
+                };
+                let hint = format!("{copy}, then delete that folder with `rm -r`");
                 all.push(Problem::new(ProblemCode::FilesKept, text).about(service).advise(". ", hint));
             }
         }

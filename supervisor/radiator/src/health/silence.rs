@@ -199,6 +199,7 @@ mod tests {
             since_ms: 0,
             snapshot: None,
             keeps_data: false,
+            undo: Default::default(),
             why,
             applied: None,
         };

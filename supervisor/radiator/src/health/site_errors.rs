@@ -1,6 +1,7 @@
 //! Opens each app's site through the web server, as a browser would. A site that keeps answering with a server error is a
 //! problem, but no reason for a restart: the app may be in maintenance, or migrating its database.
 
+use crate::ingress::part_routes::RunningPart;
 use crate::observed::SharedObserved;
 use futures::future::join_all;
 use std::collections::BTreeMap;
@@ -9,8 +10,10 @@ use std::time::{Duration, Instant};
 use thermidor_host::ticks::tick;
 use thermidor_model::spec::{WEB_HTTPS, WebSite};
 use thermidor_model::{Problem, ProblemCode, ServiceName, State};
+use thermidor_network::answering_address;
 use thermidor_raft::Node;
 use thermidor_services::probe::web;
+use thermidor_services::recipe::publications::{PortKind, publications};
 
 const LOOK_EVERY: Duration = Duration::from_secs(60);
 const LOOK_AGAIN_EVERY: Duration = Duration::from_secs(5);
@@ -38,8 +41,7 @@ pub async fn run(node: Node, shared: SharedObserved) {
                 let is_open =
                     state.open_problem(&Problem::id_of(&ProblemCode::SiteFailing, &app.into())).is_some();
                 let what = match answer {
-                    // 501 says that the app does not know this request.
-                    Ok(status @ (500 | 502..600)) => format!("answers only with HTTP {status}"),
+                    Ok(status) if is_server_error(status) => format!("answers only with HTTP {status}"),
                     // No answer disproves nothing. The probe of the web server and the watch of the ports report that.
                     Err(why) if since.is_some() || is_open => {
                         format!("has answered only with server errors, and now not at all: {why}")
@@ -57,6 +59,37 @@ pub async fn run(node: Node, shared: SharedObserved) {
         }
         shared.lock().set_problems(ProblemCode::SiteFailing, problems);
     }
+}
+
+/// 501 says only that the app does not know this request.
+fn is_server_error(status: u16) -> bool {
+    matches!(status, 500 | 502..600)
+}
+
+/// What is wrong with a site of a service that runs here. It asks the containers themselves, because the ingress lets no
+/// client through to a version that has passed no check yet.
+pub async fn fault_at_backend(
+    state: &State,
+    shared: &SharedObserved,
+    service: &ServiceName,
+) -> Option<String> {
+    let ports = publications(state.declared_service(service)?);
+    for (_, site) in sites(state).filter(|(app, _)| *app == service) {
+        let port = ports.iter().find(|it| it.kind == PortKind::Inner && it.published == site.inner_port)?;
+        let container = RunningPart::of(&shared.lock(), service, port.part);
+        let url = format!("https://{}{}/", site.name, site.path);
+        let Some(ip) = container.and_then(|it| answering_address(it.pid, &it.addresses)) else {
+            return Some(format!("the container of {url} does not run"));
+        };
+        match web::status_of_backend(SocketAddr::new(ip, port.target), site, ANSWER_MAX).await {
+            Ok(status) if is_server_error(status) => {
+                return Some(format!("{url} answers only with HTTP {status}"));
+            }
+            Ok(_) => {}
+            Err(why) => return Some(format!("{url} does not answer: {why}")),
+        }
+    }
+    None
 }
 
 fn server_here(state: &State, node: &Node) -> Option<SocketAddr> {

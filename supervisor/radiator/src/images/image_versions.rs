@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 use thermidor_api::{CommandError, Expected, Reply};
 use thermidor_host::ticks::within;
+use thermidor_model::backup_images::PartImage;
 use thermidor_model::spec::PartName;
 use thermidor_model::state::{ImageVersion, Role};
 use thermidor_model::update::{Update, WHOLE_SERVICE};
@@ -91,6 +92,19 @@ pub fn images_of(
     }
 }
 
+/// Gets another version or tag of a container's image, for the platform that the container has.
+pub async fn fetch_other_image(
+    containers: &Containers,
+    service: &ServiceName,
+    PartImage { part, image, version }: PartImage,
+) -> anyhow::Result<()> {
+    let platform = match images_of(containers, service)?.remove(&part) {
+        Some(ImageSource::Pull { platform, .. }) => platform,
+        _ => None,
+    };
+    Ok(containers.engine.ensure_image(&ImageSource::Pull { reference: image, version, platform }).await?)
+}
+
 fn plan_hash(containers: &Containers, service: &ServiceName) -> Option<String> {
     let (services, apps) = containers.specs.all_plans();
     let of_service = services.get(service).and_then(|plan| Some(plan.as_ref().ok()?.hash()));
@@ -102,12 +116,22 @@ fn container_of<'a>(whole: &'a ContainerStatus, part: &str) -> Option<&'a Contai
 }
 
 /// Keeps a container from starting that counts as current only because it was listed before an update changed the
-/// versions. Once an update has gone back, the new version would change the old data again.
+/// versions. Once an update or a restore has gone back, the new version would change the old data again.
 pub(crate) async fn ensure_not_outdated(
     containers: &Containers,
     state: &State,
     service: &ServiceName,
 ) -> anyhow::Result<()> {
+    if state.restores.get(service).is_some_and(|it| !it.images.is_empty() && !it.stage.is_before_the_swap()) {
+        containers.refresh().await;
+        let found = containers.shared.lock();
+        let fits = found.containers.get(service).is_some_and(|seen| seen.current && !seen.awaits_image);
+        anyhow::ensure!(
+            fits && found.engine_trouble.is_none(),
+            "its container lacks the image that belongs to its files, and is replaced first"
+        );
+    }
+
     let Some(update) = state.updates.get(service) else { return Ok(()) };
     let is_current = containers.shared.lock().containers.get(service).is_some_and(|seen| seen.current);
     anyhow::ensure!(
@@ -298,6 +322,7 @@ mod tests {
             since_ms: 0,
             snapshot: None,
             keeps_data: false,
+            undo: Default::default(),
             why: String::new(),
             applied: None,
         };

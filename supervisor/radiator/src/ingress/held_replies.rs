@@ -8,9 +8,9 @@ use thermidor_host::paths::Paths;
 use thermidor_host::slowness;
 use thermidor_ingress::{HeldVolume, ReplyLock};
 use thermidor_model::spec::sharing::Bond;
-use thermidor_model::spec::{HomeSpec, MountSource, PartMount, RecipeSpec, ServiceSpec};
+use thermidor_model::spec::{AppSpec, HomeSpec, MountSource, RecipeSpec, ServiceSpec};
 use thermidor_model::{NodeId, ServiceName, State, VolumeName};
-use thermidor_services::recipe::publications::{PortKind, publications};
+use thermidor_services::recipe::publications::{PortKind, Publication, publications};
 use thermidor_volume::loop_device::VolumePaths;
 use tracing::{info, warn};
 
@@ -25,21 +25,20 @@ fn holds_replies(spec: &ServiceSpec) -> bool {
     spec.hold_replies.unwrap_or(!is_exempt)
 }
 
+/// Whether a service may have clients whose requests the ingress does not look at.
+pub(super) fn has_unseen_clients(spec: &ServiceSpec) -> bool {
+    let is_unseen = |port: &Publication<'_>| port.kind == PortKind::Udp || !holds_replies(spec);
+    // An app on a shared network may write for a client whose proxy is on another one.
+    let has_other_ways = |app: &AppSpec| app.uses_host_network() || app.shared_networks().next().is_some();
+    publications(spec).iter().any(is_unseen) || spec.app.as_deref().is_some_and(has_other_ways)
+}
+
 /// Whether the ingress holds all that a service tells its clients, as far as its declaration shows.
 pub fn covers_all_clients(spec: &ServiceSpec) -> bool {
-    let ports = publications(spec);
+    let mut mounts = spec.app.iter().flat_map(|app| app.parts.values()).flat_map(|part| &part.mounts);
     let writes_to_host =
-        |mount: &PartMount| matches!(mount.source, MountSource::Host { .. }) && !mount.read_only;
-    let has_other_ways = spec.app.as_deref().is_some_and(|app| {
-        // An app on a shared network may write for a client whose proxy is on another one.
-        app.uses_host_network()
-            || app.shared_networks().next().is_some()
-            || app.parts.values().flat_map(|part| &part.mounts).any(writes_to_host)
-    });
-    holds_replies(spec)
-        && !ports.is_empty()
-        && ports.iter().all(|port| port.kind != PortKind::Udp)
-        && !has_other_ways
+        mounts.any(|mount| matches!(mount.source, MountSource::Host { .. }) && !mount.read_only);
+    !publications(spec).is_empty() && !has_unseen_clients(spec) && !writes_to_host
 }
 
 /// The replicated volumes on this radiator that are written back before a reply of a service leaves: its own, its shared

@@ -2,6 +2,7 @@
 
 pub(crate) mod address_release;
 pub(crate) mod blocked_ports;
+pub mod client_writes;
 pub(crate) mod held_replies;
 pub(crate) mod hung_ingress;
 pub(crate) mod part_routes;

@@ -66,7 +66,7 @@ async fn write_tables(
             let found = shared.lock();
             let is_closed =
                 part.is_some_and(|part| found.services.of(service).closed_gates.contains_key(part));
-            RunningPart::of(&found, service, part).filter(|_| !is_closed)
+            RunningPart::of(&found, service, part).filter(|_| !is_closed && !home.holds_clients(service))
         });
         for route in table.services.iter().filter(|route| route.active == Some(node.id())) {
             let volumes = held_volumes(&home, node.id(), &paths, &route.name);
@@ -136,7 +136,7 @@ fn draw(state: &State, node: NodeId, backend: impl Fn(&ServiceName) -> Option<st
             name: name.clone(),
             epoch: service.epoch,
             active: service.active,
-            backend: if mine { backend(name) } else { None },
+            backend: if mine && !state.holds_clients(name) { backend(name) } else { None },
             ports: ports.collect(),
             park_max_ms: (service.active.is_some() || service.moving.is_some()).then_some(restart_max_ms),
             parts: Vec::new(),

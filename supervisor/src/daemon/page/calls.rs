@@ -178,7 +178,7 @@ impl Answers {
             PageRequest::Sign { message, reply } => reply.with(logins.site.sign(&message)?.into()),
             PageRequest::Glance(reply) => {
                 let (state, status) = self.status().await;
-                reply.with(HomeGlance::of(&status, &AppFacts::of_home(&state), unix_ms()))
+                reply.with(HomeGlance::of(&status, &AppFacts::of_home(&state, unix_ms()), unix_ms()))
             }
             PageRequest::PeekLink { secret, reply } => reply.with(logins.link(&secret)?),
             PageRequest::UseLink { secret, device, reply } => {

@@ -23,7 +23,9 @@ impl Updates {
                 .with_hint("run `thermidor update` on a radiator"));
         }
         match request {
-            UpdateRequest::Check { service, reply } => reply.with(self.check(service).await?),
+            UpdateRequest::Check { service, skips_backup, reply } => {
+                reply.with(self.check(service, skips_backup).await?)
+            }
             UpdateRequest::Show { service, reply } => reply.with(line(state, &service)),
             UpdateRequest::Begin { service, wish, reply } => {
                 let begun = self.order(&service, UpdateOrder::Begin { wish }).await?;
@@ -50,7 +52,11 @@ impl Updates {
         Ok(line(&*current_state(&self.containers.node).await?, service))
     }
 
-    async fn check(&self, named: Option<ServiceName>) -> Result<Vec<UpdateOffer>, CommandError> {
+    async fn check(
+        &self,
+        named: Option<ServiceName>,
+        skips_backup: bool,
+    ) -> Result<Vec<UpdateOffer>, CommandError> {
         let state = current_state(&self.containers.node).await?;
         let mut services: Vec<&ServiceName> =
             state.spec().into_iter().flat_map(|spec| spec.services.keys()).collect();
@@ -64,7 +70,28 @@ impl Updates {
         for service in services {
             offers.push(self.offer(&state, service, named.is_some()));
         }
-        Ok(join_all(offers).await)
+        let mut offers = join_all(offers).await;
+        for offer in offers.iter_mut().filter(|offer| !offer.changes.is_empty()) {
+            offer.notes.extend(self.notes_on_going_back(&state, &offer.service, skips_backup));
+        }
+        Ok(offers)
+    }
+
+    fn notes_on_going_back(&self, state: &State, service: &ServiceName, skips_backup: bool) -> Vec<String> {
+        if state.keeps_data_in_update(service) {
+            let kept = if state.mail_settings(service).is_some() {
+                "mail stays as it is"
+            } else {
+                "certificates stay as they are"
+            };
+            return vec![format!("only its image goes back if it fails: its {kept}")];
+        }
+
+        let why_no_snapshot = self.without_snapshot(state, service);
+        let mut notes = vec![state.undo_promise(service, why_no_snapshot.is_none(), skips_backup)];
+        notes.extend(why_no_snapshot.map(|why| format!("it does not go back by itself: {why}")));
+        notes.extend(state.outside_of_snapshots(service));
+        notes
     }
 
     pub(super) async fn offer(&self, state: &State, service: &ServiceName, is_named: bool) -> UpdateOffer {
@@ -97,16 +124,6 @@ impl Updates {
         }
         if !changes.is_empty() {
             errors.extend(state.update_refusal(service));
-            notes.extend(match state.mail_settings(service) {
-                Some(_) => Some("only its image goes back if it fails: its mail stays as it is".to_owned()),
-                None if state.keeps_data_in_update(service) => {
-                    Some("only its image goes back if it fails: its certificates stay as they are".to_owned())
-                }
-                None => {
-                    self.without_snapshot(state, service).map(|why| format!("there is no way back: {why}"))
-                }
-            });
-            notes.extend(state.outside_of_snapshots(service));
         }
         UpdateOffer { service: service.clone(), changes, notes: notes.into_iter().collect(), errors }
     }

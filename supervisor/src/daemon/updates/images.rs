@@ -4,6 +4,7 @@ use super::prepared::PreparedQuestion;
 use super::{ImageProgress, Updates};
 use futures::future::join_all;
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
 use std::time::Duration;
 use thermidor_model::update::{StageResult, Update, UpdateEnd};
 use thermidor_model::{NodeId, ServiceName, State};
@@ -99,16 +100,39 @@ impl Updates {
         Ok(())
     }
 
-    /// Removes the images of the version that the home has decided against.
-    pub(super) async fn remove_unused_images(&self, state: &State, service: &ServiceName, update: &Update) {
+    /// Removes the images of the versions that the home has decided against, for as long as the daemon lives.
+    pub(super) async fn remove_unused_images(&self) {
+        let mut states = self.containers.node.state();
+        let mut before = states.borrow();
+        let mut tidied = BTreeSet::new();
+        loop {
+            let state = states.borrow_and_update();
+            for (service, update) in &state.updates {
+                // A later update ends the way back to the version before the last.
+                let replaced =
+                    before.updates.get(service).filter(|it| it.number != update.number && it.has_stayed());
+                // `restore --undo` may return to the other version.
+                let is_settled = !state.restores.contains_key(service)
+                    && (update.stage.end() == Some(UpdateEnd::WentBack)
+                        || (update.has_stayed() && !update.undo.keeps_old_images));
+                for ended in replaced.into_iter().chain(is_settled.then_some(update)) {
+                    if tidied.insert((ended.number, ended.has_stayed())) {
+                        self.remove_images_of(&state, service, ended).await;
+                    }
+                }
+            }
+            before = state;
+            if states.changed().await.is_err() {
+                return;
+            }
+        }
+    }
+
+    async fn remove_images_of(&self, state: &State, service: &ServiceName, update: &Update) {
         // A service that has left home.yaml has no images to name.
         let Ok(mut images) = images_of(&self.containers, service) else { return };
         for (part, change) in &update.wish.changes {
-            let unused = match update.stage.end() {
-                Some(UpdateEnd::Good) => change.old.clone(),
-                Some(UpdateEnd::WentBack) => Some(change.new.clone()),
-                _ => return,
-            };
+            let unused = if update.has_stayed() { change.old.clone() } else { Some(change.new.clone()) };
             if unused.as_deref().is_some_and(|version| state.is_version_in_use(version)) {
                 continue;
             }

@@ -6,6 +6,7 @@ mod images;
 pub(super) mod nightly;
 mod prepared;
 mod snapshots;
+mod undo;
 mod verdict;
 
 pub use images::FetchImages;
@@ -13,7 +14,7 @@ pub use prepared::PreparedQuestion;
 
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use thermidor_friends::restores::Restores;
@@ -23,6 +24,7 @@ use thermidor_model::update::{IF_FULL, StageResult, Update, UpdateOrder, UpdateS
 use thermidor_model::{Command, ServiceName, State};
 use thermidor_radiator::command_support::COMMAND_TIMEOUT;
 use thermidor_radiator::containers::Containers;
+use thermidor_radiator::ingress::client_writes;
 use tokio::task::JoinHandle;
 use tracing::{info, warn};
 
@@ -36,15 +38,25 @@ const FETCHING_MAX_H: u64 = 3;
 /// What the snapshots may take, beyond the grace period of the stop.
 const STOPPING_MAX_MIN: u64 = 10;
 
+/// Why a version that has failed is not rolled back unasked.
+const CLIENTS_HAVE_WRITTEN: &str = "clients may have written to it, and going back would set that aside";
+
 /// An update's number, its stage, the epoch in which that is done, whether it goes back by itself, and its limits.
 type StageKey = (u64, UpdateStage, u64, bool, (u64, u64));
 
 /// Works on updates for as long as the daemon lives. Without one it only waits.
 pub async fn run(updates: Updates) {
+    tokio::select! {
+        () = work_on_stages(&updates) => {}
+        () = updates.remove_unused_images() => {}
+        () = updates.expire_ways_back() => {}
+    }
+}
+
+async fn work_on_stages(updates: &Updates) {
     let node = &updates.containers.node;
     let mut states = node.state();
     let mut tasks: BTreeMap<ServiceName, (StageKey, JoinHandle<()>)> = BTreeMap::new();
-    let mut tidied = BTreeSet::new();
     loop {
         let state = states.borrow_and_update();
         let due = |service: &ServiceName| {
@@ -62,15 +74,11 @@ pub async fn run(updates: Updates) {
             goes_on
         });
         for (service, update) in &state.updates {
-            let parts = || (updates.clone(), state.clone(), service.clone(), update.clone());
             if let Some(key) = due(service).filter(|_| !tasks.contains_key(service)) {
-                let (updates, state, name, update) = parts();
+                let (updates, state, name, update) =
+                    (updates.clone(), state.clone(), service.clone(), update.clone());
                 let task = tokio::spawn(async move { updates.work_on(&state, &name, &update, key.2).await });
                 tasks.insert(service.clone(), (key, task));
-            }
-            if update.stage.end().is_some() && tidied.insert(update.number) {
-                let (updates, state, name, update) = parts();
-                tokio::spawn(async move { updates.remove_unused_images(&state, &name, &update).await });
             }
         }
         if states.changed().await.is_err() {
@@ -125,10 +133,16 @@ impl Updates {
         epoch: u64,
     ) -> anyhow::Result<StageResult> {
         match update.stage {
-            UpdateStage::Fetching if update.applied.is_some() => {
-                Ok(self.have_prepared(service, update).await)
-            }
-            UpdateStage::Fetching => Ok(self.have_fetched(service, update).await),
+            // The old version stops as soon as both its backup and the new containers are there.
+            UpdateStage::Fetching if update.applied.is_some() => match self.back_up(service, update).await? {
+                Some(failed) => Ok(failed),
+                None => Ok(self.have_prepared(service, update).await),
+            },
+            // The backup comes last, so that little is written between it and the switch.
+            UpdateStage::Fetching => match self.have_fetched(service, update).await {
+                StageResult::Done => Ok(self.back_up(service, update).await?.unwrap_or(StageResult::Done)),
+                failed => Ok(failed),
+            },
             UpdateStage::Stopping => self.take_snapshots(state, service, update, epoch).await,
             UpdateStage::Trying => Ok(self.judge(state, service, update, epoch).await),
             UpdateStage::Copying => self.copy_back(state, service, update).await,
@@ -170,6 +184,18 @@ pub struct Updates {
 }
 
 impl Updates {
+    /// Whether a rollback may take away what clients have written to the new version.
+    fn may_discard_writes(&self, service: &ServiceName) -> bool {
+        let state = self.containers.node.state().borrow();
+        let Some(epoch) = state.updates.get(service).and_then(|update| update.undo.opened_in) else {
+            return false;
+        };
+        client_writes::are_possible(&state, &self.containers.paths, service, epoch).unwrap_or_else(|e| {
+            warn!(%service, "can't tell whether clients have written to its new version: {e}");
+            true
+        })
+    }
+
     /// Why a service's data can't be put back as it was.
     fn without_snapshot(&self, state: &State, service: &ServiceName) -> Option<String> {
         if let Some(why) = state.why_no_snapshots(service) {

@@ -1,7 +1,7 @@
 //! The snapshots of an update: taken on every replica, copied back from the active's own, and removed at the end.
 
-use super::Updates;
-use anyhow::{Context as _, anyhow, bail, ensure};
+use super::{CLIENTS_HAVE_WRITTEN, Updates};
+use anyhow::{Context as _, bail, ensure};
 use futures::future::join_all;
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -17,6 +17,16 @@ use tracing::{info, warn};
 
 /// How long a move to a radiator that has the snapshots may take to begin.
 const MOVE_MAX: Duration = Duration::from_secs(60);
+
+#[derive(Debug, thiserror::Error)]
+enum SnapshotGone {
+    #[error("{0} has no snapshot of it")]
+    NeverHere(String),
+    #[error("the snapshot of {0} was given up: {1}")]
+    GivenUp(VolumeName, String),
+    #[error("the snapshot of {0} is gone")]
+    Missing(VolumeName),
+}
 
 fn prefix(update: &Update) -> String {
     format!("update-{}-", update.number)
@@ -58,7 +68,7 @@ impl Updates {
         let found =
             self.ask(on, volume, SnapshotCommand::List).await?.into_iter().find(|one| one.name == *name);
         if let Some(why) = found.as_ref().and_then(|found| found.lost.as_ref()) {
-            bail!("the snapshot of {volume} was given up: {why}");
+            bail!(SnapshotGone::GivenUp(volume.clone(), why.to_string()));
         }
         Ok(found)
     }
@@ -136,14 +146,21 @@ impl Updates {
         let (name, me) = (snapshot_name(update, snapshot.epoch)?, self.containers.node.id());
         let volumes: Vec<&VolumeName> = state.volumes_of(service).map(|(volume, _)| volume).collect();
         let no_start = self.restores.until_still(state, service).await?;
+        // A client may have come between the verdict and the stop.
+        if !update.undo.is_asked && self.may_discard_writes(service) {
+            return Ok(StageResult::Failed(CLIENTS_HAVE_WRITTEN.to_owned()));
+        }
+
         let here = match snapshot.holders.contains(&me) {
             true => self.ensure_kept(me, &volumes, &name).await,
-            false => Err(anyhow!("{} has no snapshot of it", state.name_of(me))),
+            false => Err(SnapshotGone::NeverHere(state.name_of(me)).into()),
         };
         if let Err(lost) = here {
             drop(no_start);
+            let mut is_elsewhere = false;
             for to in snapshot.holders.clone() {
                 if to != me && self.ensure_kept(to, &volumes, &name).await.is_ok() {
+                    is_elsewhere = true;
                     match propose_command(
                         &self.containers.node,
                         Command::Wish { service: service.clone(), to },
@@ -157,6 +174,10 @@ impl Updates {
                         }
                     }
                 }
+            }
+            // Otherwise the volume's process may just not have answered.
+            if !is_elsewhere && lost.is::<SnapshotGone>() {
+                return Ok(StageResult::SnapshotLost(lost.to_string()));
             }
             return Err(lost);
         }
@@ -180,9 +201,7 @@ impl Updates {
         name: &SnapshotName,
     ) -> anyhow::Result<()> {
         for volume in volumes {
-            self.find(on, volume, name)
-                .await?
-                .with_context(|| format!("the snapshot of {volume} is gone"))?;
+            self.find(on, volume, name).await?.ok_or_else(|| SnapshotGone::Missing((*volume).clone()))?;
         }
         Ok(())
     }
@@ -193,12 +212,14 @@ impl Updates {
         service: &ServiceName,
         update: &Update,
     ) -> anyhow::Result<StageResult> {
-        if update.keeps_data || update.awaits_undo() {
+        if update.keeps_data {
             return Ok(StageResult::Done);
         }
         let mut removals = Vec::new();
-        for (name, volume) in state.volumes_of(service).filter(|(_, volume)| !volume.driver.is_folder()) {
-            removals.extend(volume.replicas.keys().map(|on| self.remove_on(*on, name, update)));
+        if !update.awaits_undo() {
+            for (name, volume) in state.volumes_of(service).filter(|(_, volume)| !volume.driver.is_folder()) {
+                removals.extend(volume.replicas.keys().map(|on| self.remove_on(*on, name, update)));
+            }
         }
         for error in join_all(removals).await.into_iter().filter_map(Result::err) {
             info!(%service, "a snapshot of its update stays until it is too old: {error:#}");

@@ -1,13 +1,16 @@
 //! Decides whether the new version is good: it has to be healthy for a while, without a start in between.
 
-use super::Updates;
+use super::{CLIENTS_HAVE_WRITTEN, Updates};
 use std::time::{Duration, Instant};
 use thermidor_host::clock::{boottime_ns, unix_ms};
 use thermidor_model::app_start::PartState;
 use thermidor_model::telemetry::CRASHES_MAX;
-use thermidor_model::update::{StageResult, Update, UpdateWish};
-use thermidor_model::{ServiceName, State};
+use thermidor_model::update::{StageResult, Update, UpdateOrder, UpdateWish};
+use thermidor_model::{Command, ServiceName, State};
+use thermidor_radiator::health::site_errors::fault_at_backend;
+use thermidor_radiator::ingress::client_writes;
 use thermidor_services::docker::{ContainerStatus, EngineError};
+use tracing::warn;
 
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
@@ -23,8 +26,7 @@ enum Wellness {
     /// With the start times of its containers.
     Well(Vec<Option<String>>),
     Unwell(String),
-    Crashing(String),
-    /// A part has failed, and is not started again.
+    /// It keeps crashing, or a part has failed and is not started again.
     Failed(String),
     /// Clients may be writing, and nothing speaks for or against the new version.
     Unseen(String),
@@ -91,9 +93,8 @@ impl Judge {
                 _ => "it keeps starting again".to_owned(),
             },
             Wellness::Failed(why) => why,
-            Wellness::Crashing(why) if now >= self.wait => why,
-            Wellness::Unwell(why) | Wellness::Crashing(why) if now >= self.timeout => why,
-            Wellness::Unwell(_) | Wellness::Crashing(_) => return None,
+            Wellness::Unwell(why) if now >= self.timeout => why,
+            Wellness::Unwell(_) => return None,
         };
         Some(StageResult::Failed(format!("the new version did not become healthy ({why})")))
     }
@@ -126,12 +127,34 @@ impl Updates {
                 true => Wellness::Unseen(e.to_string()),
                 false => Wellness::Unwell(e.to_string()),
             });
-            if let Some(result) =
-                judge.verdict(seen, began.elapsed().saturating_sub(paused.saturating_sub(paused_before)))
-            {
-                return result;
+            if matches!(seen, Wellness::Well(_)) {
+                self.let_clients_in(service, update.number, epoch).await;
+            }
+
+            match judge.verdict(seen, began.elapsed().saturating_sub(paused.saturating_sub(paused_before))) {
+                Some(StageResult::Failed(why)) if self.may_discard_writes(service) => {
+                    return StageResult::Unjudged(format!("{why}; {CLIENTS_HAVE_WRITTEN}"));
+                }
+                Some(result) => return result,
+                None => {}
             }
         }
+    }
+
+    async fn let_clients_in(&self, service: &ServiceName, number: u64, epoch: u64) {
+        let state = self.containers.node.state().borrow();
+        if !state.holds_clients(service) {
+            return;
+        }
+        if let Err(e) = client_writes::forget(&state, &self.containers.paths, service) {
+            warn!(%service, "earlier requests count as writes to its new version: {e}");
+        }
+        self.record(Command::Update { service: service.clone(), order: UpdateOrder::Open { number, epoch } })
+            .await;
+
+        // A second call must not forget the writes of the first clients.
+        let mut states = self.containers.node.state();
+        drop(states.wait_for(|state| !state.holds_clients(service)).await);
     }
 
     async fn wellness(
@@ -154,6 +177,9 @@ impl Updates {
             if is_open(part) && engine.is_part_healthy(service, name).await? == Some(false) {
                 return Ok(Wellness::Unwell(format!("{name} fails its health test")));
             }
+        }
+        if let Some(why) = fault_at_backend(state, &self.containers.shared, service).await {
+            return Ok(Wellness::Unwell(why));
         }
         let all = found.parts.values().chain([&found]);
         Ok(Wellness::Well(all.map(|container| container.started_at.clone()).collect()))
@@ -202,10 +228,12 @@ impl Updates {
             return Ok(seen.found.clone());
         }
         let why = if instance.detail.is_empty() { "it is not healthy".to_owned() } else { instance.detail };
-        Err(if instance.parts.values().any(|part| part.state == PartState::Failed) {
+        let has = |state: PartState| instance.parts.values().any(|part| part.state == state);
+        // A part may crash until the database that it needs has come up.
+        let keeps_crashing =
+            (has(PartState::Crashing) && !has(PartState::Starts)) || instance.ended_count >= CRASHES_MAX;
+        Err(if has(PartState::Failed) || keeps_crashing {
             Wellness::Failed(why)
-        } else if instance.ended_count >= CRASHES_MAX {
-            Wellness::Crashing(why)
         } else {
             Wellness::Unwell(why)
         })
@@ -244,7 +272,6 @@ mod tests {
     fn it_fails_when_its_time_is_over_and_sooner_if_waiting_does_not_help() {
         assert_eq!(verdict(0, |_| unwell()), (600, false));
         assert_eq!(verdict(0, |s| well(&(s / 50).to_string())), (600, false));
-        assert_eq!(verdict(0, |_| Wellness::Crashing("it ends".into())), (60, false));
         assert_eq!(verdict(0, |_| Wellness::Failed("its job has failed".into())), (0, false));
     }
 

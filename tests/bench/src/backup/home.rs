@@ -117,6 +117,7 @@ async fn back_up(job: &VaultJob<'_>, files: &Path, record_file: &Path) -> Result
         is_scheduled: true,
         progress: &progress,
         positions: &[],
+        images: &[],
         exclude: &[],
     };
     let record = job.back_up_files(&frozen, &was, now).await;

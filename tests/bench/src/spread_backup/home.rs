@@ -123,6 +123,7 @@ async fn take_step(SpreadOrders { step, state, files, vaults }: &SpreadOrders) -
         is_scheduled: true,
         progress: &progress,
         positions: &[],
+        images: &[],
         exclude: &[],
     };
     let backup = job.back_up_files(&frozen, &was, unix_ms);

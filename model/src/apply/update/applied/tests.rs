@@ -8,7 +8,8 @@ use crate::spec::{BuildSpec, PartSpec, PortSpec};
 use crate::testing::{
     app_with_contents, box_volume, declare, done, home_of, home_with_app, mail, plain_service, serving_home,
 };
-use crate::update::{StageResult, UNDO_MAX_MS, UpdateOrder};
+use crate::update::{StageResult, UpdateOrder};
+use crate::way_back::SNAPSHOT_MAX_MS;
 
 const OLD: &str = "example/plain:1";
 const NEW: &str = "example/plain:2";
@@ -117,7 +118,8 @@ fn the_old_version_runs_until_the_image_is_there_and_the_new_one_starts_after_th
     assert_eq!(step(&state, false, true, false), Step::Start { epoch: 1 });
     report(&mut state, &[StageResult::Done]);
     assert_eq!(stage(&state), UpdateStage::Cleaning(UpdateEnd::Good));
-    assert_eq!((runs(&state), state.updates[&mail()].former()), ((NEW, Some("sha256:b")), None));
+    assert_eq!(runs(&state), (NEW, Some("sha256:b")));
+    assert!(state.updates[&mail()].awaits_undo());
 }
 
 #[test]
@@ -162,7 +164,7 @@ fn that_of_a_stopped_service_stays_and_goes_back_when_asked_to() {
     apply(&mut state, |service| service.user = Some("www".into()));
     assert_eq!((stage(&state), runs(&state).0), (UpdateStage::Over(UpdateEnd::StaysNew), NEW));
 
-    assert!(is_refused(&mut state, 1_000_001 + UNDO_MAX_MS, order(UpdateOrder::Undo)));
+    assert!(is_refused(&mut state, 1_000_001 + SNAPSHOT_MAX_MS, order(UpdateOrder::Undo)));
     done(&mut state, order(UpdateOrder::Undo));
     report(&mut state, &[StageResult::Done, StageResult::Done, StageResult::Done]);
     assert_eq!(
@@ -249,7 +251,7 @@ fn the_files_of_the_former_declaration_are_kept_for_as_long_as_it_may_return() {
     assert_eq!((state.ways_back(&next), state.used_context_files().len()), (vec![&was], 2));
 
     let command = declare(&state, next.clone());
-    assert!(!is_refused(&mut state, 1_000_001 + UNDO_MAX_MS, command));
+    assert!(!is_refused(&mut state, 1_000_001 + SNAPSHOT_MAX_MS, command));
     assert_eq!((state.ways_back(&next), state.used_context_files().len()), (vec![], 1));
 }
 

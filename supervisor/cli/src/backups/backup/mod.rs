@@ -22,7 +22,6 @@ use thermidor_backup::recovery_kit::EnteredKit;
 use thermidor_backup::vault::Folder;
 use thermidor_host::paths::Paths;
 use thermidor_model::backup::{HOME_ITSELF, Subject};
-use thermidor_model::kept_backups::KeepReason;
 use thermidor_model::name::HomeName;
 use thermidor_model::spec::HomeSpec;
 use thermidor_model::{ServiceName, State};
@@ -375,7 +374,7 @@ fn list_history(paths: &Paths, subject: Subject, format: Format) -> Result<(), C
     print_line(&table(header, history.items.iter().map(history_row)));
     if let Subject::Service(service) = subject {
         eprintln!("`thermidor restore {service} --snapshot SNAPSHOT` restores one of them.");
-        if history.items.iter().flat_map(|line| &line.kept).any(|kept| kept.reason != KeepReason::HomeLost) {
+        if history.items.iter().flat_map(|line| &line.kept).any(|kept| kept.reason.can_be_released()) {
             eprintln!("`thermidor backup release {service} SNAPSHOT` lets a kept one expire.");
         }
     }

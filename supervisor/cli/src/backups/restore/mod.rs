@@ -63,6 +63,9 @@ pub struct RestoreArgs {
     /// Finish without the files that are damaged in the backup, and name them.
     #[arg(long, conflicts_with_all = ["to", "keep", "undo", "cancel"])]
     accept_damaged: bool,
+    /// Leave the present images, instead of bringing back those with which the backup was made.
+    #[arg(long, conflicts_with_all = ["one_part", "to", "keep", "undo", "cancel"])]
+    keep_images: bool,
     /// Keep the files that are in use, and delete for good those that the last restore or --undo has set aside.
     #[arg(long, conflicts_with_all = ["undo", "cancel", "from", "snapshot", "as_of", "path", "to"])]
     keep: bool,
@@ -115,6 +118,7 @@ pub fn main(paths: &Paths, args: RestoreArgs) -> Result<(), CommandError> {
         deleted_since_s,
         accept_damaged: args.accept_damaged,
         replace: args.replace,
+        keep_images: args.keep_images,
     };
     if let Some(dir) = args.to {
         let dir =
@@ -189,6 +193,13 @@ pub fn main(paths: &Paths, args: RestoreArgs) -> Result<(), CommandError> {
     }
     wait_until_heard(paths, &service, &ask, &before)?;
     follow(paths, &service, &ask, &before)
+}
+
+/// Follows a restore of all files that the home has begun since `before`.
+pub(crate) fn follow_whole(paths: &Paths, service: &ServiceName, before: &State) -> Result<(), CommandError> {
+    let ask = RestoreRequest::Begin { wish: RestoreOptions::default() };
+    wait_until_heard(paths, service, &ask, before)?;
+    follow(paths, service, &ask, before)
 }
 
 /// Whether a request begins a restore that takes away all data that a service is using. The home refuses one while

@@ -8,7 +8,7 @@ use thermidor_api::{CommandError, client, request};
 use thermidor_host::clock::unix_ms;
 use thermidor_host::paths::Paths;
 use thermidor_model::spec::HomeSpec;
-use thermidor_model::update::UpdateOrder;
+use thermidor_model::update::{Update, UpdateEnd, UpdateOrder};
 use thermidor_model::{ServiceName, State};
 
 #[derive(Debug, Default, Args)]
@@ -48,7 +48,11 @@ impl ChangedImages {
         }
         all.notes.extend(renamed.iter().map(|name| without_snapshot(name, "it is renamed too")));
         for name in state.changed_images(spec).into_keys() {
-            if state.updates.get(&name).is_some_and(|update| update.can_be_undone(unix_ms())) {
+            let is_unproven = |last: &Update| {
+                !matches!(last.stage.end(), Some(UpdateEnd::Good | UpdateEnd::Unchanged))
+                    && last.way_back(unix_ms()).is_some()
+            };
+            if state.updates.get(&name).is_some_and(is_unproven) {
                 all.notes.push(format!(
                     "warning: the last new version of {name} has not proved healthy, and may have changed the data. \
                      `thermidor update {name} --undo` goes back to the version and the data from before, but only \
@@ -81,6 +85,8 @@ impl ChangedImages {
             };
             all.notes.push(note);
             if hindrance.is_none() && !args.no_snapshot {
+                all.notes.push(format!("{name}: {}", state.undo_promise(&name, true, args.limits.no_backup)));
+                all.orders.extend(args.limits.no_backup.then(|| (name.clone(), UpdateOrder::SkipBackup)));
                 all.notes.extend(
                     state.outside_of_snapshots(&name).iter().map(|it| format!("warning: {name}: {it}")),
                 );
@@ -100,7 +106,7 @@ impl ChangedImages {
         let mut watched = Vec::new();
         for (name, order) in self.orders {
             // The home goes back by itself, also if nobody waits.
-            let waits = order != UpdateOrder::Waive && !wait.no_wait;
+            let waits = matches!(order, UpdateOrder::Watch { .. }) && !wait.no_wait;
             let line = send_order(paths, &name, order)?;
             watched.extend(waits.then_some((name, line)));
         }

@@ -81,6 +81,7 @@ async fn keep(dir: &Path, kit: &Kit, at: &Friend, home: &HomeExport, sealed_by: 
         parent: None,
         order,
         positions: Vec::new(),
+        images: Vec::new(),
         exclude: Vec::new(),
     };
     restic.backup(&repository, &source, &Default::default()).await.unwrap();

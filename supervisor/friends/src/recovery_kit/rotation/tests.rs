@@ -61,6 +61,7 @@ impl KitHome {
             is_scheduled: false,
             progress: &progress,
             positions: &[],
+            images: &[],
             exclude: &[],
         };
         let record = round.back_up_files(&files, &was, unix_ms).await;

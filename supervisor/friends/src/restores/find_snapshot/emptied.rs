@@ -24,7 +24,7 @@ pub struct ChoiceNeeded {
 
 impl ChoiceNeeded {
     /// A question, with the commands that answer it.
-    pub(super) fn new(words: String) -> Self {
+    pub(in crate::restores) fn new(words: String) -> Self {
         Self { words, never_backed_up: false }
     }
 

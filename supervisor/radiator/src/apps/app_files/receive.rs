@@ -258,6 +258,7 @@ mod tests {
             since_ms: 0,
             snapshot: None,
             keeps_data: false,
+            undo: Default::default(),
             why: String::new(),
             applied: None,
         };

@@ -1,0 +1,192 @@
+//! `thermidor update --undo`, and what prepares and ends the ways back.
+
+use super::super::{Applied, advise, stale};
+use crate::backup_images::PartImage;
+use crate::command::Outcome;
+use crate::name::{ServiceName, UnixMs};
+use crate::restore::RestoreOptions;
+use crate::state::State;
+use crate::update::{FIRST_BUILD, Update, UpdateEnd, UpdateStage};
+use crate::way_back::{UndoRecord, UpdateBackup, WayBack};
+
+impl State {
+    pub(super) fn undo_update(&mut self, at: UnixMs, service: &ServiceName) -> Applied {
+        if self.restores.contains_key(service) {
+            return advise(
+                format!("a restore of {service} is under way, or waits for `--keep` or `--undo`"),
+                ": ",
+                "see `thermidor status`",
+            );
+        }
+        let update = self.updates.get(service);
+        let Some((update, way)) = update.and_then(|update| Some((update, update.way_back(at)?))) else {
+            let hint = match update.and_then(Update::backup_to_go_back_to) {
+                Some(UpdateBackup { named, .. }) => format!(
+                    "`thermidor restore {service} --snapshot {}` goes back to before its last update that has stayed",
+                    named.snapshot
+                ),
+                None => format!(
+                    "`thermidor backup ls {service}` lists its backups, and a restore brings back their images too"
+                ),
+            };
+            return advise(format!("{service} has no update that can be undone"), ": ", hint);
+        };
+
+        let mut asked = update.clone();
+        asked.undo.is_asked = true;
+        let stage = match way {
+            WayBack::Image => UpdateStage::Cleaning(UpdateEnd::WentBack),
+            WayBack::Snapshot => UpdateStage::Copying,
+            WayBack::Backup(backup) => {
+                let backup = backup.clone();
+                return self.undo_by_backup(at, service, asked, &backup);
+            }
+        };
+        if let Some(applied) = &mut asked.applied {
+            applied.rolls_back = true;
+        }
+        if asked.why.is_empty() {
+            asked.why = "a person has asked for it".into();
+        }
+        self.go_on_with_update(at, service, Update { stage, ..asked }, false)
+    }
+
+    /// Ends the update on the version that runs, and begins the restore that takes it back.
+    pub(super) fn undo_by_backup(
+        &mut self,
+        at: UnixMs,
+        service: &ServiceName,
+        mut update: Update,
+        backup: &UpdateBackup,
+    ) -> Applied {
+        update.stage = UpdateStage::Over(update.stage.end().unwrap_or(UpdateEnd::StaysNew));
+        update.undo.is_restoring = true;
+        update.drop_snapshot();
+        let wish = RestoreOptions {
+            from: Some(backup.named.place.clone()),
+            snapshot: Some(backup.named.snapshot.clone()),
+            ..RestoreOptions::default()
+        };
+
+        // No restore begins while an update is under way.
+        let before = self.updates.insert(service.clone(), update);
+        let begun = self.begin_restore(at, service, &wish);
+        if begun.is_err() {
+            self.updates.extend(before.map(|before| (service.clone(), before)));
+        }
+        begun
+    }
+
+    /// Gives a service the images of the files that a whole restore is about to swap in.
+    pub(in crate::apply) fn take_restored_images(&mut self, at: UnixMs, service: &ServiceName) {
+        let Some(restore) = self.restores.get_mut(service) else { return };
+        let mut images = std::mem::take(&mut restore.images);
+        let snapshot = restore.source.as_ref().map(|source| source.snapshot.clone());
+
+        if let Some(update) = self.updates.get_mut(service).filter(|update| !update.keeps_data) {
+            let backup = update.backup_to_go_back_to();
+            let is_undo = backup.is_some_and(|it| Some(&it.named.snapshot) == snapshot.as_ref());
+            if is_undo && update.has_stayed() {
+                images.extend(old_builds(update));
+            }
+            if is_undo || !images.is_empty() {
+                update.undo = UndoRecord::default();
+                // A nightly update does not try a version again from which the service has gone back.
+                if update.has_stayed() {
+                    update.stage = UpdateStage::Over(UpdateEnd::WentBack);
+                    update.since_ms = at;
+                    update.why = "a person has asked for it".into();
+                }
+            }
+        }
+
+        self.exchange_restored_images(service, images);
+    }
+
+    /// Records the backup before an update; with `None` the update goes on without one.
+    pub(super) fn end_wait_for_backup(
+        &mut self,
+        service: &ServiceName,
+        backup: Option<(u64, &UpdateBackup)>,
+    ) -> Applied {
+        let waiting = self.updates.get_mut(service).filter(|update| update.stage == UpdateStage::Fetching);
+        match (waiting, backup) {
+            (Some(update), Some((number, backup))) if update.number == number => {
+                update.undo.backup = Some(backup.clone());
+                update.undo.awaits_backup = false;
+            }
+            (_, Some(_)) => return stale(format!("the update of {service} has gone on meanwhile")),
+            (Some(update), None) => update.undo.awaits_backup = false,
+            // It needed no backup, or that was quicker than this order.
+            (None, None) => {}
+        }
+        Ok(Outcome::Done)
+    }
+
+    pub(super) fn open_to_clients(&mut self, service: &ServiceName, number: u64, epoch: u64) -> Applied {
+        let is_of_active = self.services.get(service).is_some_and(|placed| placed.epoch == epoch);
+        match self.updates.get_mut(service) {
+            Some(update)
+                if is_of_active && update.number == number && update.stage == UpdateStage::Trying =>
+            {
+                update.undo.opened_in.get_or_insert(epoch);
+                Ok(Outcome::Done)
+            }
+            _ => stale(format!("the update of {service} has gone on meanwhile")),
+        }
+    }
+
+    pub(super) fn expire_undo(&mut self, at: UnixMs, service: &ServiceName) -> Applied {
+        let is_due = |update: &&mut Update| {
+            !update.undo.is_restoring && update.undo_ends_ms().is_some_and(|end| end < at)
+        };
+        let Some(update) = self.updates.get_mut(service).filter(is_due) else {
+            return stale(format!("{service} has no way back that is too old"));
+        };
+        update.undo = UndoRecord::default();
+        update.drop_snapshot();
+        Ok(Outcome::Done)
+    }
+
+    /// Ends what a later command has made untrue. Going back to the snapshot would take away what that has brought.
+    pub(in crate::apply) fn review_ways_back(&mut self) {
+        let is_overtaken = |name: &ServiceName| {
+            self.declared_service(name).is_none()
+                || self.restores.contains_key(name)
+                || self.awaits_data(name)
+        };
+        let with_snapshot =
+            self.updates.iter().filter(|(_, update)| update.awaits_undo()).map(|(name, _)| name);
+        let overtaken = Vec::from_iter(with_snapshot.filter(|name| is_overtaken(name)).cloned());
+
+        for (name, update) in &mut self.updates {
+            if overtaken.contains(name) {
+                update.drop_snapshot();
+            }
+            update.undo.is_restoring &= self.restores.contains_key(name);
+        }
+    }
+}
+
+impl Update {
+    /// The snapshot itself is left to grow too old.
+    pub(super) fn drop_snapshot(&mut self) {
+        self.snapshot = None;
+        if let Some(applied) = &mut self.applied {
+            applied.former = None;
+        }
+    }
+}
+
+/// No backup records the images that the home builds, but the radiators keep the old ones for `--undo`.
+fn old_builds(update: &Update) -> impl Iterator<Item = PartImage> {
+    let built = update.wish.changes.iter().filter(|(_, change)| change.is_rebuild());
+    built.map(|(part, change)| PartImage {
+        part: part.clone(),
+        image: change.image.clone(),
+        version: Some(change.old.clone().unwrap_or_else(|| FIRST_BUILD.to_owned())),
+    })
+}
+
+#[cfg(test)]
+mod tests;

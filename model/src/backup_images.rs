@@ -1,0 +1,133 @@
+//! The images that a backup records, and that a whole restore brings back with its files. A newer program would migrate
+//! the restored data again, and so spoil it again.
+
+use crate::name::ServiceName;
+use crate::spec::{PartName, ServiceSpec};
+use crate::state::{ImageVersion, State};
+use crate::update::WHOLE_SERVICE;
+use serde::{Deserialize, Serialize};
+use std::fmt;
+
+/// The image of one container.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PartImage {
+    /// Or [`WHOLE_SERVICE`].
+    pub part: PartName,
+    /// As in [`ImageVersion`].
+    pub image: String,
+    /// `None`: whichever its tag means.
+    pub version: Option<String>,
+}
+
+impl fmt::Display for PartImage {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match &self.version {
+            Some(version) => write!(f, "{}@{version}", self.image),
+            None => f.write_str(&self.image),
+        }
+    }
+}
+
+/// The images that come from a registry, by part. A recipe's image belongs to the program, and so is left out.
+fn pulled_images(service: &ServiceSpec) -> Vec<(&str, &str)> {
+    match &service.app {
+        Some(app) => {
+            app.parts.keys().filter_map(|part| Some((part.as_str(), app.pulled_image(part)?))).collect()
+        }
+        None if service.recipe.is_some() || service.build.is_some() => Vec::new(),
+        None => service.image.iter().map(|image| (WHOLE_SERVICE, image.as_str())).collect(),
+    }
+}
+
+impl State {
+    /// The images that have written a service's present data. After `apply` those may not be the declared ones yet.
+    pub fn images_of_data(&self, service: &ServiceName) -> Vec<PartImage> {
+        let former = self.not_yet_replaced(service);
+        let Some(spec) = former.map(|it| &it.spec).or(self.declared_service(service)) else {
+            return Vec::new();
+        };
+        let with_version = |(part, image): (&str, &str)| {
+            let version = match former {
+                Some(former) => {
+                    former.versions.values().find(|it| it.image == image).map(|it| it.version.as_str())
+                }
+                None => self.agreed_version(service, part, image),
+            };
+            PartImage { part: part.to_owned(), image: image.to_owned(), version: version.map(str::to_owned) }
+        };
+        pulled_images(spec).into_iter().map(with_version).collect()
+    }
+
+    /// Those of a backup's images that its service does not run now. A part that is gone or is built stays as it is.
+    pub fn images_to_bring_back(&self, service: &ServiceName, recorded: &[PartImage]) -> Vec<PartImage> {
+        let present = self.images_of_data(service);
+        let differs = |old: &&PartImage| {
+            let now = present.iter().find(|now| now.part == old.part);
+            now.is_some_and(|now| {
+                now.image != old.image || (old.version.is_some() && now.version != old.version)
+            })
+        };
+        recorded.iter().filter(differs).cloned().collect()
+    }
+
+    /// Puts these images in force, and returns those that they replace.
+    pub(crate) fn exchange_images(
+        &mut self,
+        service: &ServiceName,
+        images: Vec<PartImage>,
+    ) -> Vec<PartImage> {
+        // Parts with the same image share their version, so all are read before one changes.
+        let present = self.images_of_data(service);
+        let replaced_by = |new: &PartImage| {
+            let pulled = present.iter().find(|now| now.part == new.part).cloned();
+            pulled.unwrap_or_else(|| {
+                let version = self.agreed_version(service, &new.part, &new.image).map(str::to_owned);
+                PartImage { version, ..new.clone() }
+            })
+        };
+        let replaced = Vec::from_iter(images.iter().map(replaced_by));
+
+        let mut is_declared_anew = false;
+        for (new, old) in images.into_iter().zip(&replaced) {
+            if new.image != old.image {
+                self.declare_image(service, &new);
+                is_declared_anew = true;
+            }
+            let agreed = new.version.map(|version| ImageVersion { image: new.image, version });
+            self.set_agreed_version(service, &new.part, agreed);
+        }
+        if is_declared_anew && let Some(declared) = &mut self.declared {
+            declared.revision += 1;
+        }
+        replaced
+    }
+
+    fn declare_image(&mut self, service: &ServiceName, new: &PartImage) {
+        let Some(spec) = self.declared.as_mut().and_then(|it| it.spec.services.get_mut(service)) else {
+            return;
+        };
+        let image = match &mut spec.app {
+            Some(app) => app.parts.get_mut(&new.part).map(|part| &mut part.image),
+            None => Some(&mut spec.image),
+        };
+        if let Some(image) = image {
+            *image = Some(new.image.clone());
+        }
+    }
+
+    /// Sets the version of a part, or with [`WHOLE_SERVICE`] of a service.
+    pub(crate) fn set_agreed_version(
+        &mut self,
+        service: &ServiceName,
+        part: &str,
+        agreed: Option<ImageVersion>,
+    ) {
+        if part != WHOLE_SERVICE {
+            let parts = self.part_versions.entry(service.clone()).or_default();
+            parts.remove(part);
+            parts.extend(agreed.map(|agreed| (part.to_owned(), agreed)));
+        } else if let Some(placed) = self.services.get_mut(service) {
+            placed.image_version = agreed;
+        }
+    }
+}

@@ -1,0 +1,198 @@
+//! How an update is undone: by its snapshot while that lasts, and for a week by the backup that was made before it.
+
+use crate::backup::Subject;
+use crate::backup_order::BackupOrder;
+use crate::kept_backups::{Cutoff, KeepReason, KeptBackup, NamedBackup};
+use crate::name::{HomeName, ServiceName, UnixMs};
+use crate::spec::is_default;
+use crate::state::State;
+use crate::update::{Update, UpdateEnd, UpdateStage};
+use serde::{Deserialize, Serialize};
+
+/// How long a volume keeps a snapshot, ms.
+pub const SNAPSHOT_MAX_MS: u64 = 24 * 3_600_000;
+
+/// How long the old images and the backup are kept, ms.
+pub const UNDO_MAX_MS: u64 = 7 * 24 * 3_600_000;
+
+/// The backup that was made just before an update.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct UpdateBackup {
+    pub named: NamedBackup,
+    pub order: BackupOrder,
+    pub made_ms: UnixMs,
+}
+
+impl UpdateBackup {
+    fn ends_ms(&self) -> UnixMs {
+        self.made_ms.saturating_add(UNDO_MAX_MS)
+    }
+
+    fn kept(&self) -> KeptBackup {
+        let next = BackupOrder { number: self.order.number + 1, ..self.order };
+        KeptBackup {
+            reason: KeepReason::Update,
+            since_ms: self.made_ms,
+            before: Cutoff::Order(next),
+            newest: Some(self.named.clone()),
+        }
+    }
+}
+
+/// What an update remembers for going back. It is emptied when that is no longer possible.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct UndoRecord {
+    /// The old version runs until a backup is made, or a person waives that.
+    #[serde(skip_serializing_if = "is_default")]
+    pub awaits_backup: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub backup: Option<UpdateBackup>,
+    /// The backup before the last update that has stayed. It counts unless this one stays too.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub earlier_backup: Option<UpdateBackup>,
+    #[serde(skip_serializing_if = "is_default")]
+    pub keeps_old_images: bool,
+    /// The service's epoch in which the new version has passed its first check, and got its clients.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub opened_in: Option<u64>,
+    /// A person has asked to go back, and so accepts that later writes are set aside.
+    #[serde(skip_serializing_if = "is_default")]
+    pub is_asked: bool,
+    /// A restore of the backup is fetching its files.
+    #[serde(skip_serializing_if = "is_default")]
+    pub is_restoring: bool,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum WayBack<'a> {
+    /// The data stays as it is.
+    Image,
+    /// It may turn out to be lost. The backup then takes its place.
+    Snapshot,
+    Backup(&'a UpdateBackup),
+}
+
+impl Update {
+    /// Whether it has ended on the new version.
+    pub fn has_stayed(&self) -> bool {
+        matches!(self.stage.end(), Some(UpdateEnd::Good | UpdateEnd::StaysNew))
+    }
+
+    /// Whether it has its snapshot, and the declaration that belongs to that.
+    fn has_snapshot(&self) -> bool {
+        self.snapshot.is_some() && (self.applied.is_none() || self.former().is_some())
+    }
+
+    /// Whether it has ended, and keeps its snapshot for `--undo`.
+    pub fn awaits_undo(&self) -> bool {
+        self.has_stayed() && self.has_snapshot()
+    }
+
+    /// The backup from before the version that runs.
+    pub fn backup_to_go_back_to(&self) -> Option<&UpdateBackup> {
+        let has_switched =
+            !self.stage.is_before_the_switch() && self.stage.end() != Some(UpdateEnd::Unchanged);
+        if has_switched && !self.has_gone_back() {
+            self.undo.backup.as_ref()
+        } else {
+            self.undo.earlier_backup.as_ref()
+        }
+    }
+
+    /// What `--undo` does. After a rollback it does nothing, because it would go back a second version.
+    pub fn way_back(&self, now_ms: UnixMs) -> Option<WayBack<'_>> {
+        let backup = self.backup_to_go_back_to().filter(|backup| now_ms <= backup.ends_ms());
+        if self.stage.end() == Some(UpdateEnd::Unchanged) {
+            return backup.map(WayBack::Backup);
+        }
+        if self.stage != UpdateStage::Trying && !self.has_stayed() {
+            return None;
+        }
+
+        let age_ms = now_ms.saturating_sub(self.since_ms);
+        if self.keeps_data {
+            (self.undo.keeps_old_images && age_ms <= UNDO_MAX_MS).then_some(WayBack::Image)
+        } else if self.has_snapshot() && age_ms <= SNAPSHOT_MAX_MS {
+            Some(WayBack::Snapshot)
+        } else {
+            backup.map(WayBack::Backup)
+        }
+    }
+
+    /// When the home forgets its [`UndoRecord`]; `None` while it is under way, and once that is done.
+    pub fn undo_ends_ms(&self) -> Option<UnixMs> {
+        if !self.stage.is_over() || self.undo == UndoRecord::default() {
+            return None;
+        }
+        let without_backup = self.since_ms + if self.keeps_data { UNDO_MAX_MS } else { SNAPSHOT_MAX_MS };
+        Some(self.backup_to_go_back_to().map_or(0, UpdateBackup::ends_ms).max(without_backup))
+    }
+}
+
+impl State {
+    /// The places at which a service is backed up before its update. A first upload may take weeks, so only those count
+    /// that have a backup of it already.
+    pub fn places_before_update(&self, service: &ServiceName) -> Vec<&HomeName> {
+        let declared = self.declared_service(service).and_then(|spec| spec.backup.as_ref());
+        let Some(declared) = declared.filter(|_| !self.keeps_data_in_update(service)) else {
+            return Vec::new();
+        };
+        let is_used = |place: &HomeName| {
+            let is_spread = self.is_spread(place) && !declared.spread.is_empty();
+            is_spread || (declared.to.contains(place) && self.takes_backups(place))
+        };
+        let records = self.backups.get(&Subject::Service(service.clone())).into_iter().flatten();
+        records
+            .filter(|(place, record)| record.made.is_some() && is_used(place))
+            .map(|(place, _)| place)
+            .collect()
+    }
+
+    /// The record with which an update of a service begins.
+    pub(crate) fn first_undo_record(&self, service: &ServiceName) -> UndoRecord {
+        UndoRecord {
+            awaits_backup: !self.places_before_update(service).is_empty(),
+            earlier_backup: self.updates.get(service).and_then(Update::backup_to_go_back_to).cloned(),
+            keeps_old_images: true,
+            ..UndoRecord::default()
+        }
+    }
+
+    /// Whether the old version has to run on, because the backup before its update is not made yet.
+    pub fn awaits_backup(&self, service: &ServiceName) -> bool {
+        self.updates.get(service).is_some_and(|it| it.stage == UpdateStage::Fetching && it.undo.awaits_backup)
+    }
+
+    /// Whether clients wait, because the new version has passed no check yet and a rollback would take their writes away.
+    /// Recipes are probed through their ports, which therefore stay open.
+    pub fn holds_clients(&self, service: &ServiceName) -> bool {
+        let is_unproven = |update: &Update| {
+            update.stage == UpdateStage::Trying
+                && update.snapshot.is_some()
+                && update.rolls_back()
+                && update.undo.opened_in.is_none()
+        };
+        self.updates.get(service).is_some_and(is_unproven)
+            && self.declared_service(service).is_some_and(|spec| spec.recipe.is_none())
+    }
+
+    /// What retention has to spare for `--undo`.
+    pub(crate) fn backup_kept_for_undo(&self, service: &ServiceName) -> Option<KeptBackup> {
+        self.updates.get(service)?.backup_to_go_back_to().map(UpdateBackup::kept)
+    }
+
+    /// What a person has to know before an update: for how long it can be undone.
+    pub fn undo_promise(&self, service: &ServiceName, has_snapshot: bool, skips_backup: bool) -> String {
+        let why_none = if skips_backup { "`--no-backup` skips its backup" } else { "it has no backup yet" };
+        if !skips_backup && !self.places_before_update(service).is_empty() {
+            format!("it is backed up first, and for a week `thermidor update {service} --undo` goes back")
+        } else if has_snapshot {
+            format!(
+                "there is no way back after a day, or after its radiators have restarted, because {why_none}"
+            )
+        } else {
+            format!("there is no way back, because {why_none}")
+        }
+    }
+}

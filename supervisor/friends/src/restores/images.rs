@@ -1,0 +1,118 @@
+//! Gets the images that belong to a backup, before a whole restore fetches its files.
+
+use super::find_snapshot::{ChoiceNeeded, SnapshotOffer};
+use super::{AGREE_MAX, Restores};
+use anyhow::Context as _;
+use futures::future::BoxFuture;
+use std::sync::Arc;
+use thermidor_api::format::listed;
+use thermidor_host::ticks::within;
+use thermidor_model::backup_images::PartImage;
+use thermidor_model::restore::{Restore, RestoreOptions, RestoreOrder};
+use thermidor_model::{Command, ServiceName, State};
+
+/// Has this radiator's engine get an image of a service.
+pub type FetchImage =
+    Arc<dyn Fn(ServiceName, PartImage) -> BoxFuture<'static, anyhow::Result<()>> + Send + Sync>;
+
+/// The images that this restore puts in the place of the present ones.
+pub(super) fn other_images(
+    state: &State,
+    service: &ServiceName,
+    wish: &RestoreOptions,
+    offer: &SnapshotOffer,
+) -> Vec<PartImage> {
+    if wish.path.is_some() || wish.keep_images {
+        return Vec::new();
+    }
+    state.images_to_bring_back(service, &offer.snapshot.images())
+}
+
+/// "nextcloud:30 and postgres:16"
+pub(super) fn names(images: &[PartImage]) -> String {
+    let mut names = Vec::from_iter(images.iter().map(|it| it.image.as_str()));
+    names.sort_unstable();
+    names.dedup();
+    listed(&names)
+}
+
+impl Restores {
+    /// Gets and records the backup's images. Returns what a person has to know of them at the end.
+    pub(super) async fn prepare_images(
+        &self,
+        state: &State,
+        service: &ServiceName,
+        restore: &Restore,
+        offer: &SnapshotOffer,
+    ) -> anyhow::Result<Vec<String>> {
+        let mut images = other_images(state, service, &restore.wish, offer);
+        let mut remarks = Vec::new();
+        if restore.stage.holds() {
+            remarks = self.unpin_missing(state, service, &mut images).await;
+        } else {
+            self.ensure_images(service, &images, offer).await?;
+        }
+
+        let declared = state.images_of_data(service);
+        for old in images.iter().filter(|old| declared.iter().all(|now| now.image != old.image)) {
+            remarks.push(format!(
+                "It runs {} again: put that into your files, or the next `apply` updates it",
+                old.image
+            ));
+        }
+        if images != restore.images {
+            let order = RestoreOrder::Images { number: restore.number, images };
+            let command = Command::Restore { service: service.clone(), order };
+            self.node
+                .propose(command, within(AGREE_MAX))
+                .await
+                .context("can't record the backup's images")?;
+        }
+        Ok(remarks)
+    }
+
+    async fn ensure_images(
+        &self,
+        service: &ServiceName,
+        images: &[PartImage],
+        offer: &SnapshotOffer,
+    ) -> Result<(), ChoiceNeeded> {
+        for image in images {
+            (self.fetch_image)(service.clone(), image.clone()).await.map_err(|why| {
+                let id = offer.source().snapshot;
+                ChoiceNeeded::new(format!(
+                    "that backup was made with {image}, which can't be had ({why:#}). `thermidor restore {service} \
+                     --snapshot {id}` tries again. With `--keep-images` the present version gets the restored files, and \
+                     may migrate them"
+                ))
+            })?;
+        }
+        Ok(())
+    }
+
+    /// A service that has no data can't wait for a person, so it takes the tag where a version is gone. If the tag can't
+    /// be had either, the registry is away, and the version stays.
+    async fn unpin_missing(
+        &self,
+        state: &State,
+        service: &ServiceName,
+        images: &mut Vec<PartImage>,
+    ) -> Vec<String> {
+        let mut remarks = Vec::new();
+        for present in state.images_of_data(service) {
+            let wanted = images.iter().find(|it| it.part == present.part).cloned().unwrap_or(present);
+            if wanted.version.is_none() {
+                continue;
+            }
+            let Err(why) = (self.fetch_image)(service.clone(), wanted.clone()).await else { continue };
+
+            let by_tag = PartImage { version: None, ..wanted.clone() };
+            if (self.fetch_image)(service.clone(), by_tag.clone()).await.is_ok() {
+                remarks.push(format!("{wanted} can't be had ({why:#}), so it runs the newest {by_tag}"));
+                images.retain(|it| it.part != by_tag.part);
+                images.push(by_tag);
+            }
+        }
+        remarks
+    }
+}
