@@ -1,8 +1,10 @@
 //! Answers for `HOME.local` and for the sites below `.local` by multicast DNS (RFC 6762). mdns-sd can't do that: it
 //! renames a host whose name another one has, and its answers stay valid for two minutes.
 
-use hickory_proto::op::{Message, MessageType, OpCode};
-use hickory_proto::rr::{RData, Record, RecordType};
+use hickory_proto::op::{Message, MessageType, OpCode, Query};
+use hickory_proto::rr::rdata::NULL;
+use hickory_proto::rr::{DNSClass, Name, RData, Record, RecordType};
+use hickory_proto::serialize::binary::BinEncodable;
 use socket2::{Domain, Protocol, Socket, Type};
 use std::convert::Infallible;
 use std::io;
@@ -17,6 +19,9 @@ const GROUP: (Ipv4Addr, u16) = (Ipv4Addr::new(224, 0, 0, 251), 5353);
 
 /// A device asks again after so long, s, and then finds a radiator that lives.
 const VALID_S: u32 = 10;
+
+/// The class IN with the cache-flush bit: no other record of that name and type is to be expected (section 10.2).
+const UNIQUE_IN: DNSClass = DNSClass::Unknown(0x8001);
 
 const AGAIN: Duration = Duration::from_secs(10);
 
@@ -86,19 +91,45 @@ async fn answer_questions(node: &Node, own: IpAddr, has_page: bool) -> io::Resul
 fn answer(packet: &[u8], names: &[String], ip: IpAddr, is_simple: bool) -> Option<Vec<u8>> {
     let asked = Message::from_vec(packet).ok().filter(|it| it.metadata.message_type == MessageType::Query)?;
     let data = RData::from(ip);
+    let is_for_address =
+        |question: &&Query| [data.record_type(), RecordType::ANY].contains(&question.query_type());
     let mut answer = Message::response(if is_simple { asked.metadata.id } else { 0 }, OpCode::Query);
     answer.metadata.authoritative = true;
+
     for name in names {
-        let question = asked.queries.iter().find(|question| {
-            [data.record_type(), RecordType::ANY].contains(&question.query_type())
-                && question.name().to_ascii().trim_end_matches('.').eq_ignore_ascii_case(name)
-        });
-        answer.queries.extend(question.filter(|_| is_simple).cloned());
-        answer
-            .answers
-            .extend(question.map(|it| Record::from_rdata(it.name().clone(), VALID_S, data.clone())));
+        let is_for_name = |it: &&Query| it.name().to_ascii().trim_end_matches('.').eq_ignore_ascii_case(name);
+        let questions = Vec::from_iter(asked.queries.iter().filter(is_for_name));
+        let Some(name) = questions.first().map(|question| question.name()) else { continue };
+        if is_simple {
+            answer.queries.extend(questions.iter().copied().cloned());
+        }
+        if questions.iter().any(is_for_address) {
+            answer.answers.push(Record::from_rdata(name.clone(), VALID_S, data.clone()));
+        }
+
+        let denial = denial_of_other_types(name, ip, is_simple)?;
+        if !questions.iter().all(is_for_address) {
+            answer.answers.push(denial);
+        } else if !is_simple {
+            // It saves the next question (section 6.2). A simple resolver has no cache for it.
+            answer.additionals.push(denial);
+        }
     }
     if answer.answers.is_empty() { None } else { answer.to_vec().ok() }
+}
+
+/// The NSEC record which says that a name has only this type of address (section 6.1). Multicast DNS has no other
+/// way to say no, and without it Apple's devices wait five seconds for the other type.
+fn denial_of_other_types(name: &Name, ip: IpAddr, is_simple: bool) -> Option<Record> {
+    // The block's number, its length, and a bit for each type: A is 1, and AAAA is 28.
+    let types: &[u8] = if ip.is_ipv4() { &[0, 1, 0x40] } else { &[0, 4, 0, 0, 0, 0x08] };
+    let rdata = NULL::with([&name.to_bytes().ok()?, types].concat());
+    let mut record =
+        Record::from_rdata(name.clone(), VALID_S, RData::Unknown { code: RecordType::NSEC, rdata });
+    if !is_simple {
+        record.dns_class = UNIQUE_IN;
+    }
+    Some(record)
 }
 
 #[cfg(test)]
@@ -123,8 +154,42 @@ mod tests {
         let question =
             |name: &[u8]| [b"\0\0\0\0\0\x01\0\0\0\0\0\0", name, b"\x05local\0\0\x01\x80\x01"].concat();
         let answered = |name| answer(&question(name), &["maison.local".into()], [10, 0, 0, 1].into(), false);
-        assert!(answered(b"\x06Maison").unwrap().ends_with(&[0, 0, 0, 10, 0, 4, 10, 0, 0, 1]));
+        let answers = Message::from_vec(&answered(b"\x06Maison").unwrap()).unwrap().answers;
+        assert_eq!(Vec::from_iter(answers.iter().map(|it| it.data.ip_addr())), [Some([10, 0, 0, 1].into())]);
         assert_eq!(answered(b"\x05alpes"), None);
+    }
+
+    fn answer_to(types: &[RecordType], ip: &str, is_simple: bool) -> Vec<u8> {
+        let (mut asked, name) = (Message::query(), Name::from_ascii("maison.local.").unwrap());
+        asked.add_queries(types.iter().map(|kind| Query::query(name.clone(), *kind)));
+        answer(&asked.to_vec().unwrap(), &["maison.local".into()], ip.parse().unwrap(), is_simple).unwrap()
+    }
+
+    #[test]
+    fn each_type_that_a_name_lacks_is_denied() {
+        use RecordType::{A, AAAA, ANY, HTTPS, NSEC};
+        let types = |records: &[Record]| Vec::from_iter(records.iter().map(Record::record_type));
+        for (asked, ip, is_simple, answers, additionals) in [
+            (vec![A], "10.0.0.1", false, vec![A], vec![NSEC]),
+            (vec![ANY], "10.0.0.1", false, vec![A], vec![NSEC]),
+            (vec![AAAA], "10.0.0.1", false, vec![NSEC], vec![]),
+            (vec![HTTPS, AAAA, A], "10.0.0.1", false, vec![A, NSEC], vec![]),
+            (vec![A], "fd00::1", false, vec![NSEC], vec![]),
+            (vec![A], "10.0.0.1", true, vec![A], vec![]),
+            (vec![AAAA], "10.0.0.1", true, vec![NSEC], vec![]),
+        ] {
+            let answer = Message::from_vec(&answer_to(&asked, ip, is_simple)).unwrap();
+            assert_eq!(types(&answer.answers), answers, "{asked:?}");
+            assert_eq!(types(&answer.additionals), additionals, "{asked:?}");
+        }
+    }
+
+    #[test]
+    fn a_denial_lists_the_one_type_that_the_name_has() {
+        let of_ipv4 = b"\0\x2f\x80\x01\0\0\0\x0a\0\x11\x06maison\x05local\0\0\x01\x40";
+        assert!(answer_to(&[RecordType::AAAA], "10.0.0.1", false).ends_with(of_ipv4));
+        let of_ipv6 = b"\0\x2f\0\x01\0\0\0\x0a\0\x14\x06maison\x05local\0\0\x04\0\0\0\x08";
+        assert!(answer_to(&[RecordType::A], "fd00::1", true).ends_with(of_ipv6));
     }
 
     #[test]
