@@ -1,10 +1,11 @@
 //! The images that a backup records, and that a whole restore brings back with its files. A newer program would migrate
 //! the restored data again, and so spoil it again.
 
+use crate::image_name::is_same_repository;
 use crate::name::ServiceName;
 use crate::spec::{PartName, ServiceSpec};
 use crate::state::{ImageVersion, State};
-use crate::update::WHOLE_SERVICE;
+use crate::update::{FormerService, Update, WHOLE_SERVICE};
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
@@ -29,45 +30,68 @@ impl fmt::Display for PartImage {
 }
 
 /// The images that come from a registry, by part. A recipe's image belongs to the program, and so is left out.
-fn pulled_images(service: &ServiceSpec) -> Vec<(&str, &str)> {
-    match &service.app {
+fn pulled_images<'a>(
+    service: &ServiceSpec,
+    version_of: impl Fn(&str, &str) -> Option<&'a str>,
+) -> Vec<PartImage> {
+    let images: Vec<(&str, &str)> = match &service.app {
         Some(app) => {
             app.parts.keys().filter_map(|part| Some((part.as_str(), app.pulled_image(part)?))).collect()
         }
         None if service.recipe.is_some() || service.build.is_some() => Vec::new(),
         None => service.image.iter().map(|image| (WHOLE_SERVICE, image.as_str())).collect(),
+    };
+    let with_version = |(part, image): (&str, &str)| PartImage {
+        part: part.to_owned(),
+        image: image.to_owned(),
+        version: version_of(part, image).map(str::to_owned),
+    };
+    images.into_iter().map(with_version).collect()
+}
+
+impl FormerService {
+    fn images(&self) -> Vec<PartImage> {
+        pulled_images(&self.spec, |_, image| {
+            self.versions.values().find(|agreed| agreed.image == image).map(|agreed| agreed.version.as_str())
+        })
+    }
+}
+
+impl Update {
+    /// The images from a registry that going back to its snapshot needs.
+    pub fn old_images(&self) -> Vec<PartImage> {
+        let pulled = self.wish.changes.iter().filter(|(_, change)| !change.is_rebuild());
+        let old = pulled.map(|(part, change)| PartImage {
+            part: part.clone(),
+            image: change.image.clone(),
+            version: change.old.clone(),
+        });
+        old.chain(self.former().into_iter().flat_map(FormerService::images)).collect()
     }
 }
 
 impl State {
     /// The images that have written a service's present data. After `apply` those may not be the declared ones yet.
     pub fn images_of_data(&self, service: &ServiceName) -> Vec<PartImage> {
-        let former = self.not_yet_replaced(service);
-        let Some(spec) = former.map(|it| &it.spec).or(self.declared_service(service)) else {
-            return Vec::new();
-        };
-        let with_version = |(part, image): (&str, &str)| {
-            let version = match former {
-                Some(former) => {
-                    former.versions.values().find(|it| it.image == image).map(|it| it.version.as_str())
-                }
-                None => self.agreed_version(service, part, image),
-            };
-            PartImage { part: part.to_owned(), image: image.to_owned(), version: version.map(str::to_owned) }
-        };
-        pulled_images(spec).into_iter().map(with_version).collect()
+        if let Some(former) = self.not_yet_replaced(service) {
+            return former.images();
+        }
+        let Some(spec) = self.declared_service(service) else { return Vec::new() };
+        pulled_images(spec, |part, image| self.agreed_version(service, part, image))
     }
 
-    /// Those of a backup's images that its service does not run now. A part that is gone or is built stays as it is.
+    /// Those of a backup's images that its service does not run now, under the present names of their parts. A part that
+    /// is gone or is built stays as it is.
     pub fn images_to_bring_back(&self, service: &ServiceName, recorded: &[PartImage]) -> Vec<PartImage> {
-        let present = self.images_of_data(service);
-        let differs = |old: &&PartImage| {
-            let now = present.iter().find(|now| now.part == old.part);
-            now.is_some_and(|now| {
-                now.image != old.image || (old.version.is_some() && now.version != old.version)
-            })
+        let to_bring_back = |now: PartImage| {
+            let same_part = recorded.iter().find(|old| old.part == now.part);
+            // A part that is new or renamed must not stay ahead of the data either.
+            let old = same_part
+                .or_else(|| recorded.iter().find(|old| is_same_repository(&old.image, &now.image)))?;
+            let differs = now.image != old.image || (old.version.is_some() && now.version != old.version);
+            differs.then(|| PartImage { part: now.part, ..old.clone() })
         };
-        recorded.iter().filter(differs).cloned().collect()
+        self.images_of_data(service).into_iter().filter_map(to_bring_back).collect()
     }
 
     /// Puts these images in force, and returns those that they replace.

@@ -206,7 +206,7 @@ pub enum StageResult {
     Failed(String),
     /// Ends `Trying` without going back: nobody could see how the new version is, or clients may have written to it.
     Unjudged(String),
-    /// Ends `Copying`: no radiator that is on has the snapshots.
+    /// Ends `Copying`: the snapshots are gone or of no use, and nothing of them is left in the volumes.
     SnapshotLost(String),
 }
 
@@ -252,7 +252,9 @@ impl Update {
     /// Whether another `apply` or a restore ends it, instead of being refused: a script does not expect an update.
     pub fn gives_way(&self) -> bool {
         self.applied.is_some()
-            && (self.stage.is_before_the_switch() || !self.rolls_back() || self.awaits_undo())
+            && (self.stage.is_before_the_switch()
+                || !self.rolls_back()
+                || (self.stage.is_over() && self.awaits_undo()))
     }
 
     /// What happens or has happened, for people.
@@ -353,7 +355,17 @@ impl State {
         let of_services = self.services.values().filter_map(|service| service.image_version.as_ref());
         let of_parts = self.part_versions.values().flat_map(BTreeMap::values);
         let former = self.updates.values().filter_map(Update::former).flat_map(|it| it.versions.values());
-        of_services.chain(of_parts).chain(former).any(|agreed| agreed.version == version)
+        let is_agreed = of_services.chain(of_parts).chain(former).any(|agreed| agreed.version == version);
+
+        let undoable = self
+            .updates
+            .values()
+            .filter_map(Update::of_present_version)
+            .filter(|it| it.undo.keeps_old_images);
+        let old = undoable.flat_map(|update| update.wish.changes.values()).map(|change| &change.old);
+        let of_restores =
+            self.restores.values().flat_map(|restore| &restore.images).map(|image| &image.version);
+        is_agreed || old.chain(of_restores).any(|kept| kept.as_deref() == Some(version))
     }
 
     /// The update of a service, unless it is over.

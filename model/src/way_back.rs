@@ -4,7 +4,7 @@ use crate::backup::Subject;
 use crate::backup_order::BackupOrder;
 use crate::kept_backups::{Cutoff, KeepReason, KeptBackup, NamedBackup};
 use crate::name::{HomeName, ServiceName, UnixMs};
-use crate::spec::is_default;
+use crate::spec::{AppSpec, is_default};
 use crate::state::State;
 use crate::update::{Update, UpdateEnd, UpdateStage};
 use serde::{Deserialize, Serialize};
@@ -40,7 +40,7 @@ impl UpdateBackup {
 }
 
 /// What an update remembers for going back. It is emptied when that is no longer possible.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct UndoRecord {
     /// The old version runs until a backup is made, or a person waives that.
@@ -48,9 +48,9 @@ pub struct UndoRecord {
     pub awaits_backup: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub backup: Option<UpdateBackup>,
-    /// The backup before the last update that has stayed. It counts unless this one stays too.
+    /// The last update that has stayed, until this one stays too.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub earlier_backup: Option<UpdateBackup>,
+    pub earlier: Option<Box<Update>>,
     #[serde(skip_serializing_if = "is_default")]
     pub keeps_old_images: bool,
     /// The service's epoch in which the new version has passed its first check, and got its clients.
@@ -89,23 +89,33 @@ impl Update {
         self.has_stayed() && self.has_snapshot()
     }
 
-    /// The backup from before the version that runs.
-    pub fn backup_to_go_back_to(&self) -> Option<&UpdateBackup> {
+    /// The update that has brought the version that runs: this one, or the one before.
+    pub fn of_present_version(&self) -> Option<&Self> {
         let has_switched =
             !self.stage.is_before_the_switch() && self.stage.end() != Some(UpdateEnd::Unchanged);
-        if has_switched && !self.has_gone_back() {
-            self.undo.backup.as_ref()
-        } else {
-            self.undo.earlier_backup.as_ref()
-        }
+        if has_switched && !self.has_gone_back() { Some(self) } else { self.undo.earlier.as_deref() }
     }
 
-    /// What `--undo` does. After a rollback it does nothing, because it would go back a second version.
+    /// The backup from before the version that runs.
+    pub fn backup_to_go_back_to(&self) -> Option<&UpdateBackup> {
+        self.of_present_version()?.undo.backup.as_ref()
+    }
+
+    /// The update that `--undo` means. After a rollback that is not the one before, which would go back a second version.
+    pub fn to_undo(&self) -> &Self {
+        self.undo
+            .earlier
+            .as_deref()
+            .filter(|_| self.stage.end() == Some(UpdateEnd::Unchanged))
+            .unwrap_or(self)
+    }
+
+    /// What `--undo` does.
     pub fn way_back(&self, now_ms: UnixMs) -> Option<WayBack<'_>> {
-        let backup = self.backup_to_go_back_to().filter(|backup| now_ms <= backup.ends_ms());
-        if self.stage.end() == Some(UpdateEnd::Unchanged) {
-            return backup.map(WayBack::Backup);
-        }
+        self.to_undo().own_way_back(now_ms)
+    }
+
+    fn own_way_back(&self, now_ms: UnixMs) -> Option<WayBack<'_>> {
         if self.stage != UpdateStage::Trying && !self.has_stayed() {
             return None;
         }
@@ -116,7 +126,25 @@ impl Update {
         } else if self.has_snapshot() && age_ms <= SNAPSHOT_MAX_MS {
             Some(WayBack::Snapshot)
         } else {
-            backup.map(WayBack::Backup)
+            self.undo.backup.as_ref().filter(|backup| now_ms <= backup.ends_ms()).map(WayBack::Backup)
+        }
+    }
+
+    /// Nothing keeps the secrets and files of an earlier update's former declaration, so only its backup stays usable.
+    fn as_earlier(&self) -> Box<Self> {
+        let mut earlier = Box::new(self.clone());
+        earlier.undo.earlier = None;
+        if earlier.applied.is_some() {
+            earlier.drop_snapshot();
+        }
+        earlier
+    }
+
+    /// The snapshot itself is left to grow too old.
+    pub(crate) fn drop_snapshot(&mut self) {
+        self.snapshot = None;
+        if let Some(applied) = &mut self.applied {
+            applied.former = None;
         }
     }
 
@@ -125,8 +153,9 @@ impl Update {
         if !self.stage.is_over() || self.undo == UndoRecord::default() {
             return None;
         }
-        let without_backup = self.since_ms + if self.keeps_data { UNDO_MAX_MS } else { SNAPSHOT_MAX_MS };
-        Some(self.backup_to_go_back_to().map_or(0, UpdateBackup::ends_ms).max(without_backup))
+        let update = self.of_present_version().unwrap_or(self);
+        let without_backup = update.since_ms + if update.keeps_data { UNDO_MAX_MS } else { SNAPSHOT_MAX_MS };
+        Some(update.undo.backup.as_ref().map_or(0, UpdateBackup::ends_ms).max(without_backup))
     }
 }
 
@@ -151,9 +180,11 @@ impl State {
 
     /// The record with which an update of a service begins.
     pub(crate) fn first_undo_record(&self, service: &ServiceName) -> UndoRecord {
+        let earlier =
+            self.updates.get(service).and_then(Update::of_present_version).filter(|it| it.has_stayed());
         UndoRecord {
             awaits_backup: !self.places_before_update(service).is_empty(),
-            earlier_backup: self.updates.get(service).and_then(Update::backup_to_go_back_to).cloned(),
+            earlier: earlier.map(Update::as_earlier),
             keeps_old_images: true,
             ..UndoRecord::default()
         }
@@ -175,6 +206,18 @@ impl State {
         };
         self.updates.get(service).is_some_and(is_unproven)
             && self.declared_service(service).is_some_and(|spec| spec.recipe.is_none())
+    }
+
+    /// The epoch since which clients may have reached a service's new version. Those of a recipe, and those on the host's
+    /// or a shared network, never wait.
+    pub fn reachable_since(&self, service: &ServiceName) -> Option<u64> {
+        let (update, spec) = (self.updates.get(service)?, self.declared_service(service)?);
+        let has_other_ways =
+            |app: &AppSpec| app.uses_host_network() || app.shared_networks().next().is_some();
+        if spec.recipe.is_some() || spec.app.as_deref().is_some_and(has_other_ways) {
+            return update.snapshot.as_ref().map(|snapshot| snapshot.epoch);
+        }
+        update.undo.opened_in
     }
 
     /// What retention has to spare for `--undo`.

@@ -67,9 +67,12 @@ impl State {
         &mut self,
         at: UnixMs,
         service: &ServiceName,
-        next: Update,
+        mut next: Update,
         is_cancelled: bool,
     ) -> Applied {
+        if next.has_stayed() {
+            next.undo.earlier = None;
+        }
         let before = self.updates.insert(service.clone(), Update { since_ms: at, ..next.clone() });
         if before.as_ref().is_some_and(|before| has_new_versions(before) != has_new_versions(&next)) {
             self.set_versions(service, &next);

@@ -10,7 +10,6 @@ use std::sync::Arc;
 use thermidor_friends::backups::{Backups, Holds};
 use thermidor_friends::friends::vault_config;
 use thermidor_friends::restores;
-use thermidor_friends::restores::FetchImage;
 use thermidor_friends::restores::Restores;
 use thermidor_friends::tie_breaker::TieBreaker;
 use thermidor_heat::shared::SharedHeat;
@@ -23,7 +22,6 @@ use thermidor_radiator::containers::{Containers, ServiceHooks};
 use thermidor_radiator::guard_client::GuardConnection;
 use thermidor_radiator::images::build_contexts::BuildContexts;
 use thermidor_radiator::images::image_handover::ImageHandover;
-use thermidor_radiator::images::image_versions::fetch_other_image;
 use thermidor_radiator::ingress::web_config;
 use thermidor_radiator::leader::Leader;
 use thermidor_radiator::lease_page::GuardLeasePage;
@@ -152,7 +150,7 @@ impl Context {
             paths: paths.clone(),
             shared: shared.clone(),
             progress: Default::default(),
-            fetch_image: image_fetcher(containers.clone()),
+            containers: Some(containers.clone()),
         };
         let images = ImageHandover::new(containers.clone());
         let updates =
@@ -193,13 +191,6 @@ impl Context {
             mail_configs,
         })
     }
-}
-
-fn image_fetcher(containers: Containers) -> FetchImage {
-    Arc::new(move |service, image| {
-        let containers = containers.clone();
-        Box::pin(async move { fetch_other_image(&containers, &service, image).await })
-    })
 }
 
 #[cfg(test)]

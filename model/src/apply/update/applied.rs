@@ -119,9 +119,8 @@ impl State {
     /// Called while the former declaration is still in force.
     pub(in crate::apply) fn begin_applied_updates(&mut self, at: UnixMs, spec: &HomeSpec) {
         let mut changed = self.changed_images(spec);
-        for (name, update) in self.updates.iter_mut().filter(|(_, update)| update.awaits_undo()) {
-            // The snapshot's data does not fit the images that follow.
-            if update.way_back(at) != Some(WayBack::Snapshot) || changed.contains_key(name) {
+        for update in self.updates.values_mut().filter(|it| it.way_back(at) != Some(WayBack::Snapshot)) {
+            if update.awaits_undo() {
                 update.drop_snapshot();
             }
         }
@@ -138,7 +137,12 @@ impl State {
             if waiting.is_some() || images.is_some() {
                 self.end_applied_update(name, end, "another declaration was applied");
             }
-            let Some(images) = images.filter(|_| self.why_no_update(name, now).is_none()) else { continue };
+            let Some(images) = images else { continue };
+            if self.why_no_update(name, now).is_some() {
+                // No snapshot fits the images that follow.
+                self.updates.get_mut(name).into_iter().for_each(Update::drop_ended_snapshots);
+                continue;
+            }
             let former = waiting
                 .unwrap_or_else(|| FormerService { spec: declared, versions: self.agreed_versions(name) });
             let listed: Vec<String> = images.iter().map(ToString::to_string).collect();

@@ -19,7 +19,8 @@ impl State {
             );
         }
         let update = self.updates.get(service);
-        let Some((update, way)) = update.and_then(|update| Some((update, update.way_back(at)?))) else {
+        let Some((update, way)) = update.and_then(|update| Some((update.to_undo(), update.way_back(at)?)))
+        else {
             let hint = match update.and_then(Update::backup_to_go_back_to) {
                 Some(UpdateBackup { named, .. }) => format!(
                     "`thermidor restore {service} --snapshot {}` goes back to before its last update that has stayed",
@@ -37,6 +38,14 @@ impl State {
         let stage = match way {
             WayBack::Image => UpdateStage::Cleaning(UpdateEnd::WentBack),
             WayBack::Snapshot => UpdateStage::Copying,
+            // What it has staged shares files with the present data, and must be gone before a restore writes there.
+            WayBack::Backup(_) if matches!(update.stage, UpdateStage::Cleaning(_)) => {
+                return advise(
+                    format!("the update of {service} is just ending"),
+                    ": ",
+                    "try again in a moment",
+                );
+            }
             WayBack::Backup(backup) => {
                 let backup = backup.clone();
                 return self.undo_by_backup(at, service, asked, &backup);
@@ -48,6 +57,8 @@ impl State {
         if asked.why.is_empty() {
             asked.why = "a person has asked for it".into();
         }
+        // It may be the one before an update that has changed nothing.
+        self.updates.insert(service.clone(), asked.clone());
         self.go_on_with_update(at, service, Update { stage, ..asked }, false)
     }
 
@@ -86,8 +97,8 @@ impl State {
         if let Some(update) = self.updates.get_mut(service).filter(|update| !update.keeps_data) {
             let backup = update.backup_to_go_back_to();
             let is_undo = backup.is_some_and(|it| Some(&it.named.snapshot) == snapshot.as_ref());
-            if is_undo && update.has_stayed() {
-                images.extend(old_builds(update));
+            if is_undo && let Some(undone) = update.of_present_version() {
+                images.extend(old_builds(undone));
             }
             if is_undo || !images.is_empty() {
                 update.undo = UndoRecord::default();
@@ -155,13 +166,11 @@ impl State {
                 || self.restores.contains_key(name)
                 || self.awaits_data(name)
         };
-        let with_snapshot =
-            self.updates.iter().filter(|(_, update)| update.awaits_undo()).map(|(name, _)| name);
-        let overtaken = Vec::from_iter(with_snapshot.filter(|name| is_overtaken(name)).cloned());
+        let overtaken = Vec::from_iter(self.updates.keys().filter(|name| is_overtaken(name)).cloned());
 
         for (name, update) in &mut self.updates {
             if overtaken.contains(name) {
-                update.drop_snapshot();
+                update.drop_ended_snapshots();
             }
             update.undo.is_restoring &= self.restores.contains_key(name);
         }
@@ -169,11 +178,13 @@ impl State {
 }
 
 impl Update {
-    /// The snapshot itself is left to grow too old.
-    pub(super) fn drop_snapshot(&mut self) {
-        self.snapshot = None;
-        if let Some(applied) = &mut self.applied {
-            applied.former = None;
+    /// Leaves the snapshot of an update that is under way, which still needs it.
+    pub(super) fn drop_ended_snapshots(&mut self) {
+        if self.awaits_undo() {
+            self.drop_snapshot();
+        }
+        if let Some(earlier) = &mut self.undo.earlier {
+            earlier.drop_snapshot();
         }
     }
 }

@@ -198,6 +198,11 @@ fn undo(
     let way = state.updates.get(service).and_then(|update| update.way_back(unix_ms()));
     if !yes && let Some(way) = way.filter(|_| !state.restores.contains_key(service)) {
         eprintln!("{}", consequence(service, way));
+        if way == WayBack::Snapshot && state.updates[service].to_undo().applied.is_some() {
+            eprintln!(
+                "Its ports, variables and other settings go back too, also those that you have changed since."
+            );
+        }
         ensure_confirmed("Go back?", Some("answer `y`, or give `--yes`"))?;
     }
 
@@ -208,9 +213,7 @@ fn undo(
         end = client::ask(paths, request::Update(Show { service: service.clone() }))?;
     }
 
-    // An update that has changed nothing stays so, while the one before it is undone.
-    let has_failed =
-        end.as_ref().is_some_and(|line| !line.has_gone_back() && line.state != UpdateState::Unchanged);
+    let has_failed = end.as_ref().is_some_and(|line| !line.has_gone_back());
     ends.extend(end);
     if has_failed { Err(CommandError::new(format!("{service} could not go back"))) } else { Ok(()) }
 }

@@ -3,17 +3,13 @@
 use super::find_snapshot::{ChoiceNeeded, SnapshotOffer};
 use super::{AGREE_MAX, Restores};
 use anyhow::Context as _;
-use futures::future::BoxFuture;
-use std::sync::Arc;
 use thermidor_api::format::listed;
 use thermidor_host::ticks::within;
 use thermidor_model::backup_images::PartImage;
 use thermidor_model::restore::{Restore, RestoreOptions, RestoreOrder};
 use thermidor_model::{Command, ServiceName, State};
-
-/// Has this radiator's engine get an image of a service.
-pub type FetchImage =
-    Arc<dyn Fn(ServiceName, PartImage) -> BoxFuture<'static, anyhow::Result<()>> + Send + Sync>;
+use thermidor_radiator::containers::Containers;
+use thermidor_radiator::images::image_versions::{fetch_other_image, newer_version};
 
 /// The images that this restore puts in the place of the present ones.
 pub(super) fn other_images(
@@ -45,12 +41,13 @@ impl Restores {
         restore: &Restore,
         offer: &SnapshotOffer,
     ) -> anyhow::Result<Vec<String>> {
+        let Some(containers) = &self.containers else { return Ok(Vec::new()) };
         let mut images = other_images(state, service, &restore.wish, offer);
         let mut remarks = Vec::new();
         if restore.stage.holds() {
-            remarks = self.unpin_missing(state, service, &mut images).await;
+            remarks = replace_missing(containers, state, service, &mut images).await;
         } else {
-            self.ensure_images(service, &images, offer).await?;
+            ensure_images(containers, service, &images, offer).await?;
         }
 
         let declared = state.images_of_data(service);
@@ -70,49 +67,55 @@ impl Restores {
         }
         Ok(remarks)
     }
+}
 
-    async fn ensure_images(
-        &self,
-        service: &ServiceName,
-        images: &[PartImage],
-        offer: &SnapshotOffer,
-    ) -> Result<(), ChoiceNeeded> {
-        for image in images {
-            (self.fetch_image)(service.clone(), image.clone()).await.map_err(|why| {
-                let id = offer.source().snapshot;
-                ChoiceNeeded::new(format!(
-                    "that backup was made with {image}, which can't be had ({why:#}). `thermidor restore {service} \
-                     --snapshot {id}` tries again. With `--keep-images` the present version gets the restored files, and \
-                     may migrate them"
-                ))
-            })?;
-        }
-        Ok(())
+async fn ensure_images(
+    containers: &Containers,
+    service: &ServiceName,
+    images: &[PartImage],
+    offer: &SnapshotOffer,
+) -> Result<(), ChoiceNeeded> {
+    for image in images {
+        fetch_other_image(containers, service, image.clone()).await.map_err(|why| {
+            let id = offer.source().snapshot;
+            ChoiceNeeded::new(format!(
+                "that backup was made with {image}, which can't be had ({why:#}). `thermidor restore {service} --snapshot \
+                 {id}` tries again. With `--keep-images` the present version gets the restored files, and may migrate them"
+            ))
+        })?;
     }
+    Ok(())
+}
 
-    /// A service that has no data can't wait for a person, so it takes the tag where a version is gone. If the tag can't
-    /// be had either, the registry is away, and the version stays.
-    async fn unpin_missing(
-        &self,
-        state: &State,
-        service: &ServiceName,
-        images: &mut Vec<PartImage>,
-    ) -> Vec<String> {
-        let mut remarks = Vec::new();
-        for present in state.images_of_data(service) {
-            let wanted = images.iter().find(|it| it.part == present.part).cloned().unwrap_or(present);
-            if wanted.version.is_none() {
-                continue;
+/// A service that has no data can't wait for a person, so it takes its tag's newest version where the recorded one is gone.
+/// Only the registry can name that: what a radiator has under the tag may be older than the data.
+async fn replace_missing(
+    containers: &Containers,
+    state: &State,
+    service: &ServiceName,
+    images: &mut Vec<PartImage>,
+) -> Vec<String> {
+    let mut remarks = Vec::new();
+    for present in state.images_of_data(service) {
+        let wanted = images.iter().find(|it| it.part == present.part).cloned().unwrap_or(present);
+        if wanted.version.is_none() {
+            continue;
+        }
+        let Err(why) = fetch_other_image(containers, service, wanted.clone()).await else { continue };
+
+        match newer_version(containers, service, wanted.clone()).await {
+            Ok(Some(newest)) => {
+                remarks
+                    .push(format!("{wanted} can't be had ({why:#}), so it runs the newest {}", wanted.image));
+                images.retain(|it| it.part != wanted.part);
+                images.push(PartImage { version: Some(newest), ..wanted });
             }
-            let Err(why) = (self.fetch_image)(service.clone(), wanted.clone()).await else { continue };
-
-            let by_tag = PartImage { version: None, ..wanted.clone() };
-            if (self.fetch_image)(service.clone(), by_tag.clone()).await.is_ok() {
-                remarks.push(format!("{wanted} can't be had ({why:#}), so it runs the newest {by_tag}"));
-                images.retain(|it| it.part != by_tag.part);
-                images.push(by_tag);
+            // The radiator goes on trying, and reports the image that it lacks.
+            Ok(None) => {}
+            Err(e) => {
+                tracing::info!(%service, "it keeps {wanted}, because its registry does not answer: {e:#}")
             }
         }
-        remarks
     }
+    remarks
 }

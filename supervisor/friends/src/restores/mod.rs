@@ -23,7 +23,6 @@ mod to_folder;
 pub use backup_check::{ShowPositions, positions_for_promotion};
 pub use commands::{resolve_request, validate_request};
 pub use covers::{start_covered, uncover_volume};
-pub use images::FetchImage;
 pub use progress::{ShowProgress, answer};
 pub use to_folder::to_folder;
 
@@ -40,6 +39,7 @@ use thermidor_model::restore::{Obstacle, Restore, RestoreOrder, RestoreStage};
 use thermidor_model::state::{Phase, Weight};
 use thermidor_model::{Command, Outcome, ServiceName, State};
 use thermidor_radiator::command_support::tell;
+use thermidor_radiator::containers::Containers;
 use thermidor_radiator::observed::SharedObserved;
 use thermidor_raft::Node;
 use tokio::task::JoinHandle;
@@ -219,7 +219,8 @@ pub struct Restores {
     pub paths: Paths,
     pub shared: SharedObserved,
     pub progress: RestoreProgress,
-    pub fetch_image: FetchImage,
+    /// `None` in tests that restore only files, and have no engine.
+    pub containers: Option<Containers>,
 }
 
 #[cfg(test)]

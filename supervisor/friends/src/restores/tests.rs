@@ -54,10 +54,13 @@ impl MailHome {
     pub async fn new() -> Self {
         let home = SmallHome::new().await;
         let (node, paths) = (home.node.clone(), home.paths.clone());
-        let fetch_image: FetchImage =
-            std::sync::Arc::new(|_, _| Box::pin(async { anyhow::bail!("there is no engine") }));
-        let restores =
-            Restores { node, paths, shared: Default::default(), progress: Default::default(), fetch_image };
+        let restores = Restores {
+            node,
+            paths,
+            shared: Default::default(),
+            progress: Default::default(),
+            containers: None,
+        };
         let task = tokio::spawn(run(restores.clone()));
         let home = Self { home, restores, task };
         let state = home.state();

@@ -92,17 +92,35 @@ pub fn images_of(
     }
 }
 
-/// Gets another version or tag of a container's image, for the platform that the container has.
+/// Gets another version or tag of a container's image.
 pub async fn fetch_other_image(
     containers: &Containers,
     service: &ServiceName,
-    PartImage { part, image, version }: PartImage,
+    image: PartImage,
 ) -> anyhow::Result<()> {
-    let platform = match images_of(containers, service)?.remove(&part) {
+    Ok(containers.engine.ensure_image(&source_of(containers, service, image)?).await?)
+}
+
+/// The version that an image's tag has at its registry now, if that is another one.
+pub async fn newer_version(
+    containers: &Containers,
+    service: &ServiceName,
+    image: PartImage,
+) -> anyhow::Result<Option<String>> {
+    Ok(containers.engine.newer_version(&source_of(containers, service, image)?).await?)
+}
+
+/// For the platform that the container has.
+fn source_of(
+    containers: &Containers,
+    service: &ServiceName,
+    image: PartImage,
+) -> anyhow::Result<ImageSource> {
+    let platform = match images_of(containers, service)?.remove(&image.part) {
         Some(ImageSource::Pull { platform, .. }) => platform,
         _ => None,
     };
-    Ok(containers.engine.ensure_image(&ImageSource::Pull { reference: image, version, platform }).await?)
+    Ok(ImageSource::Pull { reference: image.image, version: image.version, platform })
 }
 
 fn plan_hash(containers: &Containers, service: &ServiceName) -> Option<String> {

@@ -109,8 +109,10 @@ impl Updates {
             let state = states.borrow_and_update();
             for (service, update) in &state.updates {
                 // A later update ends the way back to the version before the last.
-                let replaced =
-                    before.updates.get(service).filter(|it| it.number != update.number && it.has_stayed());
+                let kept = update.of_present_version().map(|it| it.number);
+                let replaced = before.updates.get(service).and_then(Update::of_present_version);
+                let replaced = replaced
+                    .filter(|it| it.has_stayed() && it.number != update.number && Some(it.number) != kept);
                 // `restore --undo` may return to the other version.
                 let is_settled = !state.restores.contains_key(service)
                     && (update.stage.end() == Some(UpdateEnd::WentBack)

@@ -145,7 +145,7 @@ impl Updates {
             },
             UpdateStage::Stopping => self.take_snapshots(state, service, update, epoch).await,
             UpdateStage::Trying => Ok(self.judge(state, service, update, epoch).await),
-            UpdateStage::Copying => self.copy_back(state, service, update).await,
+            UpdateStage::Copying => self.go_back(state, service, update).await,
             UpdateStage::Swapping => {
                 let _no_start = self.restores.until_still(state, service).await?;
                 Ok(match self.restores.swap_staged(state, service, update.number).await? {
@@ -187,7 +187,7 @@ impl Updates {
     /// Whether a rollback may take away what clients have written to the new version.
     fn may_discard_writes(&self, service: &ServiceName) -> bool {
         let state = self.containers.node.state().borrow();
-        let Some(epoch) = state.updates.get(service).and_then(|update| update.undo.opened_in) else {
+        let Some(epoch) = state.reachable_since(service) else {
             return false;
         };
         client_writes::are_possible(&state, &self.containers.paths, service, epoch).unwrap_or_else(|e| {

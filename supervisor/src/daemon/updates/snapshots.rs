@@ -9,6 +9,7 @@ use thermidor_api::SnapshotCommand;
 use thermidor_model::update::{StageResult, Update, UpdateEnd};
 use thermidor_model::{Command, NodeId, ServiceName, SnapshotName, State, VolumeName};
 use thermidor_radiator::command_support::propose_command;
+use thermidor_radiator::images::image_versions::fetch_other_image;
 use thermidor_radiator::volumes::snapshots::ask_radiator;
 use thermidor_radiator::volumes::write_back;
 use thermidor_volume::control::VolumeControl;
@@ -135,8 +136,33 @@ impl Updates {
         Ok(())
     }
 
+    /// Prepares going back to the snapshots. If a person has asked for it, the backup takes their place after any failure.
+    pub(super) async fn go_back(
+        &self,
+        state: &State,
+        service: &ServiceName,
+        update: &Update,
+    ) -> anyhow::Result<StageResult> {
+        if update.undo.is_asked {
+            for image in update.old_images() {
+                fetch_other_image(&self.containers, service, image)
+                    .await
+                    .context("can't get its old image")?;
+            }
+        }
+
+        let has_backup = update.undo.is_asked && update.undo.backup.is_some();
+        match self.copy_back(state, service, update).await {
+            Err(why) if has_backup || why.is::<SnapshotGone>() => {
+                self.restores.tidy_set_aside(state, service).await?;
+                Ok(StageResult::SnapshotLost(format!("{why:#}")))
+            }
+            copied => copied,
+        }
+    }
+
     /// Puts the snapshots' files beside the present ones. If only another radiator still has them, the service moves there.
-    pub(super) async fn copy_back(
+    async fn copy_back(
         &self,
         state: &State,
         service: &ServiceName,
@@ -175,10 +201,7 @@ impl Updates {
                     }
                 }
             }
-            // Otherwise the volume's process may just not have answered.
-            if !is_elsewhere && lost.is::<SnapshotGone>() {
-                return Ok(StageResult::SnapshotLost(lost.to_string()));
-            }
+            ensure!(!is_elsewhere, "it could not move to a radiator that has its snapshot");
             return Err(lost);
         }
         for volume in volumes {

@@ -20,12 +20,17 @@ const TAKE_OVER: Duration = Duration::from_secs(60);
 /// How long a version that was healthy may be unhealthy, although its timeout has passed.
 const RECOVERY: Duration = Duration::from_secs(60);
 
+/// How long a part without a health check, such as a database, may need before the others can use it.
+const WARM_UP: Duration = Duration::from_secs(60);
+
 /// How a service is at one moment.
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum Wellness {
     /// With the start times of its containers.
     Well(Vec<Option<String>>),
     Unwell(String),
+    /// A part keeps crashing, perhaps only until another one is ready.
+    Crashing(String),
     /// It keeps crashing, or a part has failed and is not started again.
     Failed(String),
     /// Clients may be writing, and nothing speaks for or against the new version.
@@ -93,8 +98,9 @@ impl Judge {
                 _ => "it keeps starting again".to_owned(),
             },
             Wellness::Failed(why) => why,
-            Wellness::Unwell(why) if now >= self.timeout => why,
-            Wellness::Unwell(_) => return None,
+            Wellness::Crashing(why) if now >= WARM_UP => why,
+            Wellness::Unwell(why) | Wellness::Crashing(why) if now >= self.timeout => why,
+            Wellness::Unwell(_) | Wellness::Crashing(_) => return None,
         };
         Some(StageResult::Failed(format!("the new version did not become healthy ({why})")))
     }
@@ -229,11 +235,12 @@ impl Updates {
         }
         let why = if instance.detail.is_empty() { "it is not healthy".to_owned() } else { instance.detail };
         let has = |state: PartState| instance.parts.values().any(|part| part.state == state);
-        // A part may crash until the database that it needs has come up.
-        let keeps_crashing =
-            (has(PartState::Crashing) && !has(PartState::Starts)) || instance.ended_count >= CRASHES_MAX;
-        Err(if has(PartState::Failed) || keeps_crashing {
+        let may_warm_up = has(PartState::Runs) || has(PartState::Starts) || has(PartState::Unhealthy);
+        let keeps_crashing = has(PartState::Crashing) || instance.ended_count >= CRASHES_MAX;
+        Err(if has(PartState::Failed) || (keeps_crashing && !may_warm_up) {
             Wellness::Failed(why)
+        } else if keeps_crashing {
+            Wellness::Crashing(why)
         } else {
             Wellness::Unwell(why)
         })
@@ -272,6 +279,7 @@ mod tests {
     fn it_fails_when_its_time_is_over_and_sooner_if_waiting_does_not_help() {
         assert_eq!(verdict(0, |_| unwell()), (600, false));
         assert_eq!(verdict(0, |s| well(&(s / 50).to_string())), (600, false));
+        assert_eq!(verdict(0, |_| Wellness::Crashing("it ends".into())), (60, false));
         assert_eq!(verdict(0, |_| Wellness::Failed("its job has failed".into())), (0, false));
     }
 

@@ -178,12 +178,18 @@ fn the_backup_is_kept_for_a_week_also_through_an_update_that_changes_nothing() {
     let mut state = updated();
     begin(&mut state, NEW, "sha256:c");
     report(&mut state, &[StageResult::Failed("no registry".into()), StageResult::Done]);
+    assert!(state.is_version_in_use(OLD));
+    let mut soon = state.clone();
+    assert!(order_at(&mut soon, AT, UpdateOrder::Undo));
+    report(&mut soon, &[StageResult::Done, StageResult::Done]);
+    assert_eq!(runs(&soon), format!("{IMAGE}@{OLD}"));
+
     assert_eq!(state.updates[&mail()].way_back(NEXT_WEEK - 1), Some(WayBack::Backup(&backup())));
     assert!(!order_at(&mut state, NEXT_WEEK - 1, UpdateOrder::Expire) && is_kept(&state));
 
     assert!(!order_at(&mut state, NEXT_WEEK, UpdateOrder::Undo));
     assert!(order_at(&mut state, NEXT_WEEK, UpdateOrder::Expire) && !is_kept(&state));
-    assert_eq!(state.updates[&mail()].undo_ends_ms(), None);
+    assert!(state.updates[&mail()].undo_ends_ms().is_none() && !state.is_version_in_use(OLD));
 }
 
 #[test]
@@ -202,6 +208,17 @@ fn a_backup_before_a_changed_tag_has_the_old_tag_and_brings_it_back() {
     restore_order(&mut state, RestoreOrder::Begin { wish: RestoreOptions::default() });
     restore(&mut state, &recorded);
     assert_eq!(runs(&state), format!("{IMAGE}@{OLD}"));
+}
+
+#[test]
+fn a_renamed_part_gets_the_image_of_its_repository_back() {
+    let recorded = |image: &str| [PartImage { part: "db".into(), image: image.into(), version: None }];
+    let brought = |image| backed_up_home().images_to_bring_back(&mail(), &recorded(image));
+    assert_eq!(
+        brought("example/plain:0"),
+        [PartImage { part: WHOLE_SERVICE.into(), ..recorded("example/plain:0")[0].clone() }]
+    );
+    assert_eq!(brought("example/other:0"), []);
 }
 
 #[test]
