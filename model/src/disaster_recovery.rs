@@ -44,6 +44,7 @@ impl State {
         let Recoverer { radiator, address, key } = recoverer.clone();
         state.members =
             [(node, Member { name: radiator.clone(), address, role: Role::Radiator, off: None })].into();
+        state.fit_declaration_to_members();
         state.keys.holders = BTreeSet::from([node]);
         state.keys.members = BTreeMap::from([(node, key)]);
         state.tokens.clear();

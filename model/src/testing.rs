@@ -74,6 +74,8 @@ pub fn volume_spec(size_bytes: u64, replicas: u32) -> VolumeSpec {
         size_bytes,
         replicas,
         durability: 2.min(replicas),
+        is_replicas_given: true,
+        is_durability_given: false,
         on_degraded: OnDegraded::Continue,
         driver: VolumeDriver::Replicated,
     }
@@ -126,6 +128,7 @@ pub fn home_spec(radiators: usize) -> HomeSpec {
             .iter()
             .map(|r| (RadiatorName::new(*r).expect("a name"), radiator.clone()))
             .collect(),
+        unlisted: Default::default(),
         placement: PlacementSpec::default(),
         services: [(mail(), service_on(box_volume()))].into(),
         volumes: [(box_volume(), volume)].into(),

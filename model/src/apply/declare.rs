@@ -82,7 +82,6 @@ impl State {
         self.overrides
             .holds
             .retain(|_, hold| spec.services.get(&hold.app).is_some_and(|it| it.app.is_some()));
-        self.overrides.heat_off.retain(|radiator| spec.radiators.contains_key(radiator));
         if !keep_overrides {
             for room in self.targets_ended_by(spec) {
                 self.overrides.targets_c.remove(&room);
@@ -91,6 +90,7 @@ impl State {
         }
         let changes = changed_services(self.spec(), spec);
         self.declared = Some(Declared { revision: revision + 1, text: text.to_string(), spec: spec.clone() });
+        self.fit_declaration_to_members();
         self.replace_made_mail_accounts(|_, settings, account| settings.features.reopened.contains(account));
         self.forget_removed_mail_accounts();
         self.memory.forget_replica_removals();

@@ -47,16 +47,18 @@ mod tests {
     }
 
     #[test]
-    fn it_stays_off_for_as_long_as_home_yaml_names_the_radiator() {
+    fn it_stays_off_for_as_long_as_the_machine_is_a_radiator() {
         let mut state = home_of(2);
         done(&mut state, set("bureau", false));
         let mut without = home_spec(2);
         without.radiators.remove("bureau");
-        for (spec, left) in [(home_spec(2), 1), (without, 0)] {
-            let applied = declare(&state, spec);
-            done(&mut state, applied);
-            assert_eq!(state.overrides.heat_off.len(), left);
-        }
+        let applied = declare(&state, without);
+        done(&mut state, applied);
+        assert_eq!(state.overrides.heat_off.len(), 1);
+
+        let node = state.node(&"bureau".parse().unwrap()).unwrap();
+        done(&mut state, Command::Leave { node });
+        assert!(state.overrides.heat_off.is_empty());
     }
 
     #[test]

@@ -35,6 +35,7 @@ mod spread;
 mod stopped_parts;
 mod superseded;
 mod tie_breaker;
+mod unlisted_radiators;
 mod update;
 mod volume_deletion;
 

@@ -26,8 +26,11 @@ pub struct HomeSpec {
     /// `router: forward`: the home keeps those forwards itself.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub router_forwards: bool,
-    /// `radiators:`
+    /// `radiators:`, and the members that it does not list.
     pub radiators: BTreeMap<RadiatorName, RadiatorSpec>,
+    /// Those members.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub unlisted: BTreeSet<RadiatorName>,
     /// `placement:`
     pub placement: PlacementSpec,
     /// `services:`
@@ -123,6 +126,14 @@ pub struct RadiatorSpec {
 }
 
 impl HomeSpec {
+    /// Whether the household has set up anything for heating: a sensor, filler or an element. Until then, heat and
+    /// watts are not shown.
+    pub fn heats(&self) -> bool {
+        !self.sensors().is_empty()
+            || !self.heating.filler.is_empty()
+            || self.radiators.values().any(|radiator| radiator.heating.element.is_some())
+    }
+
     /// Whether a radiator of this home can make heat on demand: with its element, or with filler that may run there.
     pub fn makes_heat(&self, radiator: &RadiatorSpec) -> bool {
         radiator.heating.element.is_some()
@@ -513,6 +524,12 @@ pub struct VolumeSpec {
     pub replicas: u32,
     /// With fewer replicas in sync than this the volume is degraded.
     pub durability: u32,
+    /// Whether home.yaml has `replicas:`. Otherwise their number follows that of the radiators.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_replicas_given: bool,
+    /// The same for `durability:`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_durability_given: bool,
     /// What to do while fewer than `durability` replicas are in sync.
     pub on_degraded: OnDegraded,
     pub driver: VolumeDriver,

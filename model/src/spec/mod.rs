@@ -11,6 +11,7 @@ mod heating;
 pub mod mail_sites;
 mod mail_types;
 pub mod masks;
+mod membership;
 mod mount_places;
 mod nas_volumes;
 mod notify;
@@ -52,6 +53,7 @@ pub use mail_types::{
     is_account_name, is_host, mail_domain,
 };
 pub use masks::ValueMask;
+pub use membership::GUESSED_POWER_W;
 pub use nas_volumes::NAS_TYPES;
 pub use notify::{NotifySpec, NotifyUrl, PAGE_NTFY_SECRET, Reminder, SmtpSpec};
 pub use page::{PAGE_PORT, PageSpec};

@@ -1,16 +1,29 @@
 //! Checks across sections: unknown names, and things that are used twice.
 
 use super::diagnostics::{Findings, Place};
-use super::home::Drafts;
+use super::home::{Drafts, RadiatorCount};
 use super::service::Draft;
 use std::collections::{BTreeMap, BTreeSet};
 use thermidor_model::gateway::PASSED_PORT;
 use thermidor_model::spec::nearest;
 use thermidor_model::{ServiceName, VolumeName};
 
-pub(super) fn check(drafts: &Drafts<'_>, findings: &mut Findings) {
-    radiators(drafts, findings);
+pub(super) fn check(drafts: &Drafts<'_>, count: RadiatorCount, findings: &mut Findings) {
+    if count.may_be_more {
+        note_unlisted_radiators(drafts, findings);
+    } else {
+        radiators(drafts, findings);
+    }
     volumes(drafts, findings);
+}
+
+/// Only the home knows whether these names are its members'.
+fn note_unlisted_radiators(drafts: &Drafts<'_>, findings: &mut Findings) {
+    let named = drafts.services.values().flat_map(|draft| &draft.radiators);
+    for (name, place) in named.filter(|(name, _)| !drafts.radiators.contains_key(name)) {
+        findings
+            .notice(*place, format!("`radiators:` does not list `{name}`, so it must have joined the home"));
+    }
 }
 
 fn radiators(drafts: &Drafts<'_>, findings: &mut Findings) {
@@ -20,7 +33,7 @@ fn radiators(drafts: &Drafts<'_>, findings: &mut Findings) {
     {
         findings
             .error(first, "services are declared, but no radiator to run them")
-            .help("declare one: `radiators: { salon: { heats: room, power: 250 } }`");
+            .help("list one: `radiators: { salon: {} }`");
         return;
     }
     for (service, draft) in &drafts.services {

@@ -24,7 +24,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use thermidor_model::backup::{BackupSpec, RETRY_DEFAULT_MS};
 use thermidor_model::spec::units::{duration_text, size_text, span_text};
-use thermidor_model::{ServiceName, State};
+use thermidor_model::{RadiatorName, ServiceName, State};
 
 /// Compares the present declaration with a new one, and with the home's state.
 pub fn difference(old: Option<&HomeSpec>, new: &HomeSpec, state: &State) -> Difference {
@@ -125,6 +125,9 @@ fn radiators(old: Option<&HomeSpec>, new: &HomeSpec, state: &State, out: &mut Di
     let before = old.map_or(&none, |o| &o.radiators);
     for (name, radiator) in &new.radiators {
         match before.get(name) {
+            // Its membership has made it one, and not this file.
+            None if new.unlisted.contains(name) && old.is_none() => {}
+            Some(_) if is_listed(old, name) && new.unlisted.contains(name) => {}
             None => {
                 let joined = state.node(name).is_some();
                 let consequence =
@@ -149,7 +152,8 @@ fn radiators(old: Option<&HomeSpec>, new: &HomeSpec, state: &State, out: &mut Di
             }
         }
     }
-    for (name, radiator) in before.iter().filter(|(n, _)| !new.radiators.contains_key(*n)) {
+    let removed = before.iter().filter(|(name, _)| is_listed(old, name) && !is_listed(Some(new), name));
+    for (name, radiator) in removed {
         let consequence = if state.node(name).is_some() {
             heating::of_removed_member(old, radiator)
         } else {
@@ -159,16 +163,19 @@ fn radiators(old: Option<&HomeSpec>, new: &HomeSpec, state: &State, out: &mut Di
     }
 }
 
+fn is_listed(spec: Option<&HomeSpec>, name: &RadiatorName) -> bool {
+    spec.is_some_and(|spec| spec.radiators.contains_key(name) && !spec.unlisted.contains(name))
+}
+
 fn radiator_text(radiator: &RadiatorSpec) -> String {
+    if radiator.heating.is_power_guessed {
+        return String::new();
+    }
     format!("{}, {}", heats_text(&radiator.heats), power_text(radiator))
 }
 
 fn power_text(radiator: &RadiatorSpec) -> String {
-    if radiator.heating.is_power_guessed {
-        "unknown watts".to_owned()
-    } else {
-        format!("{} W", radiator.power_w)
-    }
+    if radiator.heating.is_power_guessed { String::new() } else { format!("{} W", radiator.power_w) }
 }
 
 fn heats_text(heats: &Heats) -> String {

@@ -37,14 +37,22 @@ pub fn parse_with_variables(
     env: &BTreeMap<String, String>,
     files: ReadFile<'_>,
 ) -> Result<(HomeSpec, Vec<Notice>, thermidor_model::spec::UsedVariables), SpecErrors> {
-    parse_for(Destination { state: None, is_file: &|_| false }, content, file_name, env, files)
+    parse_for(
+        Destination { state: None, is_home_unknown: false, is_file: &|_| false },
+        content,
+        file_name,
+        env,
+        files,
+    )
 }
 
 /// What the reader knows of the home and the machine for which it reads a file.
 #[derive(Clone, Copy)]
 pub struct Destination<'a> {
-    /// With it, apps keep the folders that they have, and an app with a new caveat is refused.
+    /// With it, all members are radiators, apps keep the folders that they have, and an app with a new caveat is refused.
     pub state: Option<&'a thermidor_model::State>,
+    /// Whether the home may have radiators that neither the file nor `state` names.
+    pub is_home_unknown: bool,
     /// Whether an absolute path is a file, and not a folder.
     pub is_file: &'a dyn Fn(&str) -> bool,
 }
@@ -82,6 +90,14 @@ fn is_compose_file(root: &Node) -> bool {
     has("services") && !has("home") && !has("radiators") && !has("apps")
 }
 
+/// How many radiators the file and the home's members make together.
+#[derive(Clone, Copy)]
+pub(crate) struct RadiatorCount {
+    pub known: usize,
+    /// The file is read without its home.
+    pub may_be_more: bool,
+}
+
 /// All sections as read, with positions for the checks across sections.
 pub(super) struct Drafts<'n> {
     pub radiators: BTreeMap<RadiatorName, Option<RadiatorSpec>>,
@@ -107,14 +123,17 @@ fn read(root: &Node, outside: &SpecInputs<'_>, findings: &mut Findings) -> Optio
     let address = fields.take("address").and_then(|n| address(n, findings));
     let router_forwards = fields.take("router").is_some_and(|n| super::router::read(n, address, findings));
     let placement = fields.take("placement").map_or_else(PlacementSpec::default, |n| placement(n, findings));
-    let radiators: BTreeMap<RadiatorName, _> = fields
+    let mut radiators: BTreeMap<RadiatorName, _> = fields
         .take_entries("radiators", findings)
         .into_iter()
         .filter_map(|(key, node)| {
             Some((name(&key.text, key.place, findings)?, radiator::read(key, node, findings)))
         })
         .collect();
-    let count = u32::try_from(radiators.len()).unwrap_or(u32::MAX);
+    let mut unlisted = outside.destination.state.map(|state| state.radiator_names()).unwrap_or_default();
+    unlisted.retain(|name| !radiators.contains_key(name));
+    radiators.extend(unlisted.iter().map(|name| (name.clone(), Some(RadiatorSpec::undescribed()))));
+    let count = RadiatorCount { known: radiators.len(), may_be_more: outside.destination.is_home_unknown };
     let mut volumes: BTreeMap<VolumeName, _> = fields
         .take_entries("volumes", findings)
         .into_iter()
@@ -162,7 +181,7 @@ fn read(root: &Node, outside: &SpecInputs<'_>, findings: &mut Findings) -> Optio
     let gateway = fields.take_entry("gateway");
     compose::report_unread_top_keys(fields, findings);
     let drafts = Drafts { radiators, services, volumes };
-    cross_checks::check(&drafts, findings);
+    cross_checks::check(&drafts, count, findings);
     let mut services = drafts.services;
     let mut spec = HomeSpec {
         home: home?,
@@ -171,6 +190,7 @@ fn read(root: &Node, outside: &SpecInputs<'_>, findings: &mut Findings) -> Optio
         address,
         router_forwards,
         radiators: drafts.radiators.into_iter().filter_map(|(n, r)| Some((n, r?))).collect(),
+        unlisted,
         placement,
         services: services.iter().map(|(n, d)| (n.clone(), d.spec.clone())).collect(),
         volumes: drafts.volumes.into_iter().filter_map(|(n, (_, v))| Some((n, v?))).collect(),

@@ -5,7 +5,7 @@ use super::fields::{Fields, choice, number, temperature, text};
 use super::sensor::SensorUse;
 use super::yaml_tree::{Key, Node};
 use super::{air, comfort, day_spans, element, room, sensor};
-use thermidor_model::spec::{Heats, RadiatorHeating, RadiatorSpec};
+use thermidor_model::spec::{GUESSED_POWER_W, Heats, RadiatorHeating, RadiatorSpec};
 
 /// The highest power that may be written, W.
 const POWER_MAX_W: f64 = 20_000.0;
@@ -29,15 +29,21 @@ const KEYS: &[&str] = &[
     "room",
 ];
 
-/// What the planner assumes of a radiator without `power:`.
-const GUESSED_POWER_W: f64 = 250.0;
-
 pub(super) fn read(key: &Key, node: &Node, findings: &mut Findings) -> Option<RadiatorSpec> {
     let path = format!("radiators.{}", key.text);
     let mut fields = Fields::of(node, key.place, &path, findings)?;
-    let heats_node = fields.need("heats", "room", findings);
+    let heats_node = fields.take("heats");
     let tank = fields.take_entry("tank");
-    let heats = heats_node.and_then(|n| heats(n, tank, &fields, findings));
+    let heats = match (heats_node, tank) {
+        (Some(node), _) => heats(node, tank, &fields, findings),
+        (None, None) => Some(Heats::Room),
+        (None, Some((key, _))) => {
+            findings
+                .error(key.place, format!("`{path}` has a tank, but no `heats:`"))
+                .help("write `heats: water`, or leave `tank:` out");
+            None
+        }
+    };
     // Every other key is about heat, which can't be planned from a guess.
     let is_power_guessed =
         heats == Some(Heats::Room) && KEYS.iter().all(|key| fields.place_of(key).is_none());

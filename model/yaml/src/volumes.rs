@@ -4,6 +4,7 @@ use super::compose::AS_APP;
 use super::compose_syntax::{WrittenMount, subpath};
 use super::diagnostics::{Findings, Place};
 use super::fields::{Fields, boolean, items, name, one_of, size, text, unknown, whole};
+use super::home::RadiatorCount;
 use super::recipe::Defaults;
 use super::yaml_tree::{Key, Node, Value};
 use std::path::{Component, Path};
@@ -188,7 +189,7 @@ const VOLUME_KEYS: &[&str] =
 pub(super) fn read_volume(
     key: &Key,
     node: &Node,
-    radiators: u32,
+    radiators: RadiatorCount,
     findings: &mut Findings,
 ) -> Option<VolumeSpec> {
     let path = format!("volumes.{}", key.text);
@@ -208,7 +209,7 @@ pub(super) fn take_volume(
     key: &Key,
     fields: &mut Fields<'_>,
     default_bytes: u64,
-    radiators: u32,
+    radiators: RadiatorCount,
     findings: &mut Findings,
 ) -> Option<VolumeSpec> {
     let size_node = fields.take("size");
@@ -230,16 +231,28 @@ pub(super) fn take_volume(
         let answers = [("continue", OnDegraded::Continue), ("stop", OnDegraded::Stop)];
         one_of(n, &fields.at("on_degraded"), &answers, findings)
     });
+    let is_replicas_given = fields.place_of("replicas").is_some();
+    let is_durability_given = fields.place_of("durability").is_some();
     let (replicas, durability) = counts(fields, &driver, radiators, findings)?;
-    Some(VolumeSpec { size_bytes: size_bytes?, replicas, durability, on_degraded: on_degraded?, driver })
+    Some(VolumeSpec {
+        size_bytes: size_bytes?,
+        replicas,
+        durability,
+        is_replicas_given,
+        is_durability_given,
+        on_degraded: on_degraded?,
+        driver,
+    })
 }
 
 fn counts(
     fields: &mut Fields<'_>,
     driver: &VolumeDriver,
-    radiators: u32,
+    radiators: RadiatorCount,
     findings: &mut Findings,
 ) -> Option<(u32, u32)> {
+    let RadiatorCount { known: radiators, may_be_more } = radiators;
+    let default_replicas = VolumeSpec::default_replicas(driver, radiators);
     let replicas_node = fields.take("replicas");
     let durability_node = fields.take("durability");
     if driver.is_folder() {
@@ -252,15 +265,17 @@ fn counts(
                 )
                 .help("keep one of them");
         }
-        let everywhere = if *driver == VolumeDriver::Local { 1 } else { radiators.max(1) };
-        return (replicas_node.is_none() && durability_node.is_none()).then_some((everywhere, 1));
+        return (replicas_node.is_none() && durability_node.is_none()).then_some((default_replicas, 1));
     }
     let replicas = match replicas_node {
         Some(node) => whole(node, &fields.at("replicas"), 1..=64, findings)?,
-        None => radiators.clamp(1, 3),
+        // A file that is read without its home may rely on three radiators.
+        None if may_be_more && durability_node.is_some() => 3,
+        None => default_replicas,
     };
     if let Some(node) = replicas_node
-        && replicas > radiators
+        && replicas as usize > radiators
+        && !may_be_more
     {
         let are = if radiators == 1 { "radiator is" } else { "radiators are" };
         let problem = findings.error(
@@ -268,7 +283,7 @@ fn counts(
             format!("`{}` is {replicas}, but {radiators} {are} declared", fields.at("replicas")),
         );
         if radiators > 0 {
-            problem.help(format!("write `replicas: {radiators}`, or declare more radiators"));
+            problem.help(format!("write `replicas: {radiators}`, or add radiators with `thermidor invite`"));
         } else {
             problem.help("declare the radiators under `radiators:`");
         }
@@ -276,7 +291,7 @@ fn counts(
     }
     let durability = match durability_node {
         Some(node) => whole(node, &fields.at("durability"), 1..=64, findings)?,
-        None => replicas.min(2),
+        None => VolumeSpec::default_durability(driver, replicas),
     };
     if let Some(node) = durability_node
         && durability > replicas

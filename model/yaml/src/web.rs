@@ -206,11 +206,13 @@ fn complete_server(
     }
     let path = WEB_DATA.to_string();
     server.volumes.push(MountSpec { volume: volume.clone(), path, read_only: false, subpath: None });
-    let replicas = u32::try_from(spec.radiators.len().clamp(1, 3)).unwrap_or(1);
+    let replicas = VolumeSpec::default_replicas(&VolumeDriver::Replicated, spec.radiators.len());
     let small = VolumeSpec {
         size_bytes: VOLUME_BYTES,
         replicas,
-        durability: replicas.min(2),
+        durability: VolumeSpec::default_durability(&VolumeDriver::Replicated, replicas),
+        is_replicas_given: false,
+        is_durability_given: false,
         on_degraded: OnDegraded::Continue,
         driver: VolumeDriver::Replicated,
     };

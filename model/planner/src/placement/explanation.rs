@@ -21,9 +21,15 @@ pub(super) fn heat_text(view: &View<'_>, service: &ServiceName, node: NodeId) ->
     }
 }
 
+/// Whether heat has no part in a decision, so that its reason should not speak of it.
+pub(super) fn is_without_heat(view: &View<'_>, node: NodeId) -> bool {
+    view.wanted_w(node).is_none() && !view.spec.heats()
+}
+
 /// All that decides a radiator's rank, for `explain`.
 pub(super) fn rank_text(view: &View<'_>, service: &ServiceName, node: NodeId) -> String {
-    let mut words = heat_text(view, service, node);
+    let mut words =
+        if is_without_heat(view, node) { "can run it".to_owned() } else { heat_text(view, service, node) };
     if let Some((wanted_w, now_w)) = view.wanted_w(node).zip(view.report(node).and_then(|r| r.demand_w))
         && wanted_w.round() != now_w.round()
     {

@@ -237,8 +237,11 @@ fn decide_start(case: &ServiceCase<'_>) -> ServiceDecision {
     let going =
         case.service.moving.and_then(|m| m.to).filter(|to| case.feasible(*to) && !case.must_leave(*to));
     let start = |to: NodeId, why: ActivationReason| {
-        let heat = explanation::heat_text(case.view, name, to);
-        case.activate(to, why, format!("{name} starts on {}, which {heat}", case.view.name(to)))
+        let mut sentence = format!("{name} starts on {}", case.view.name(to));
+        if !explanation::is_without_heat(case.view, to) {
+            sentence += &format!(", which {}", explanation::heat_text(case.view, name, to));
+        }
+        case.activate(to, why, sentence)
     };
     let (mut commands, sentence) = match (going, case.ranks.first().filter(|r| r.rank.is_some())) {
         (Some(to), _) => start(to, why_moving(case)),
@@ -492,11 +495,16 @@ pub(super) fn move_for_heat(
             member.map(|member| format!(" and is reached at {}", member.address.ip())).unwrap_or_default();
         return (None, format!("it {tie}{at}, so it moves only after a failure or by command"));
     }
+    let is_without_heat = explanation::is_without_heat(view, active);
     if let Some(tie) = layer_ties::tie_to(view, name, active) {
-        return (None, format!("it {tie}, so heat does not move it"));
+        let effect = if is_without_heat { "" } else { ", so heat does not move it" };
+        return (None, format!("it {tie}{effect}"));
     }
     if let Some(voter) = only_voter::place_of(view, name) {
         return follow_the_vote(case, active, voter, moving);
+    }
+    if is_without_heat {
+        return (None, "nothing calls for a move".into());
     }
     let Some(here_w) = worth_on(view, name, active) else {
         return (

@@ -86,7 +86,7 @@ const KEYS: &[&str] = &[
 /// What reading an app needs from the rest of home.yaml.
 pub(super) struct HomeFacts<'a> {
     pub inputs: &'a SpecInputs<'a>,
-    pub radiators: u32,
+    pub radiators: crate::home::RadiatorCount,
     /// The floating address.
     pub address: Option<AddressSpec>,
 }

@@ -55,9 +55,9 @@ pub(super) fn of_radiator(
 /// What follows when the file no longer names a member.
 pub(super) fn of_removed_member(old: Option<&HomeSpec>, radiator: &RadiatorSpec) -> &'static str {
     if radiator.sensor.is_some() && old.is_some_and(|old| old.makes_heat(radiator)) {
-        "stays a member, but runs no services; its heating and frost protection end"
+        "stays a member, and runs services until `thermidor leave`; its heating and frost protection end"
     } else {
-        "stays a member, but runs no services"
+        "stays a member, and runs services until `thermidor leave`"
     }
 }
 

@@ -8,8 +8,8 @@ use std::collections::BTreeMap;
 #[derive(JsonSchema)]
 #[schemars(deny_unknown_fields)]
 pub(super) struct Radiator {
-    /// What it heats: `room` or `water`.
-    heats: Heats,
+    /// What it heats: `room` or `water`. Default: `room`.
+    heats: Option<Heats>,
     /// Size of the tank in litres, with `heats: water`.
     tank: Option<f64>,
     /// Electric power at full load, in watts. The other keys need it, and so does `energy` unless the machine measures it.

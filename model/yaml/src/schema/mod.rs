@@ -46,7 +46,7 @@ struct Home {
     /// `forward`: the home asks the router to forward the ports of mail, web and vault to `address`, by NAT-PMP or
     /// UPnP. Default: `manual`.
     router: Option<Router>,
-    /// The radiators, by name.
+    /// How the radiators heat, by name. A machine that has joined is a radiator without an entry too.
     radiators: Option<BTreeMap<String, Radiator>>,
     /// When a service may move for heat.
     placement: Option<Placement>,

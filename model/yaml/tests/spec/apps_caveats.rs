@@ -16,8 +16,11 @@ fn read_for(state: &State, apps: &str, files: Files<'_>) -> Result<(HomeSpec, St
         let found = files.iter().find(|(name, _)| *name == path);
         found.map(|(_, text)| text.to_string()).ok_or_else(|| FileError::Missing("it is not there".into()))
     };
-    let destination =
-        Destination { state: Some(state), is_file: &|path| path.ends_with(".conf") || path.ends_with(".db") };
+    let destination = Destination {
+        state: Some(state),
+        is_home_unknown: false,
+        is_file: &|path| path.ends_with(".conf") || path.ends_with(".db"),
+    };
     let (spec, notices, _) =
         parse_for(destination, &text, "home.yaml", &env, &file).map_err(|e| e.to_string())?;
     Ok((spec, notices.iter().map(|notice| notice.message.as_str()).collect()))
@@ -224,7 +227,7 @@ fn a_new_site_of_a_service_is_refused_while_its_labels_have_a_login() {
             "home: maison\nradiators: {{ salon: {{ heats: room, power: 250 }} }}\n\
              services: {{ wiki: {{ image: x, ports: [ '8080:80' ], {keys} }} }}\n"
         );
-        let destination = Destination { state: Some(state), is_file: &|_| false };
+        let destination = Destination { state: Some(state), is_home_unknown: false, is_file: &|_| false };
         parse_for(destination, &text, "home.yaml", &BTreeMap::new(), &thermidor_yaml::no_files)
     };
     let listed = "labels: [ traefik.http.routers.a.middlewares=login@file ]";

@@ -128,7 +128,7 @@ fn addresses() {
 #[test]
 fn radiators() {
     let salon = |fields: &str| home(&format!("radiators:\n  salon: {{ {fields} }}\n"));
-    one(&salon("power: 250"), "2:3", &["`radiators.salon` needs `heats:`", "heats: room"]);
+    one(&salon("power: 250, tank: 9"), "2:24", &["has a tank, but no `heats:`", "heats: water"]);
     one(&salon("heats: rom, power: 250"), "2:19", &["room or water, not `rom`", "did you mean `room`?"]);
     one(&salon("heats: water, power: 250"), "2:19", &["has no `tank:`", "tank: 200"]);
     one(&salon("heats: room, power: 250, tank: 9"), "2:37", &["has no tank"]);

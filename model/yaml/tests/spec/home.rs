@@ -100,12 +100,19 @@ fn the_example_home_yaml_is_read() {
         size_bytes: size_g << 30,
         replicas,
         durability,
+        is_replicas_given: false,
+        is_durability_given: false,
         on_degraded: OnDegraded::Continue,
         driver: VolumeDriver::Replicated,
     };
-    assert_eq!(spec.volumes["mail"], volume(50, 3, 2));
-    assert_eq!(spec.volumes["index"], volume(100, 2, 2));
-    assert_eq!(spec.volumes["notes"], volume(5, 3, 2));
+    let read = |name: &str| VolumeSpec {
+        is_replicas_given: false,
+        is_durability_given: false,
+        ..spec.volumes[name].clone()
+    };
+    assert_eq!(read("mail"), volume(50, 3, 2));
+    assert_eq!(read("index"), volume(100, 2, 2));
+    assert_eq!(read("notes"), volume(5, 3, 2));
     let smtp = spec.notify.unwrap().smtp.unwrap();
     assert_eq!((smtp.port, smtp.tls), (465, true));
     assert_eq!(smtp.password, Some(SecretName("notify".into())));

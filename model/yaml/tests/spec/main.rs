@@ -20,6 +20,7 @@ mod home;
 mod home_backup;
 mod home_name;
 mod mail;
+mod members;
 mod networks;
 mod schema;
 mod sealed_values;

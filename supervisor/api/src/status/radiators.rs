@@ -96,6 +96,7 @@ fn radiator_line(
         (Some(Role::Witness), _) => RadiatorUse::Witness,
         (_, Some(Heats::Room)) => RadiatorUse::Room,
         (_, Some(Heats::Water { .. })) => RadiatorUse::Water,
+        (_, None) if state.spec().is_none() => RadiatorUse::Room,
         (_, None) => RadiatorUse::NotDeclared,
     };
     let radiator_state = match (role, off) {

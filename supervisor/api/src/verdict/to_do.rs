@@ -98,14 +98,16 @@ fn no_address(home: &HomeStatus, spec: &HomeSpec) -> Option<Problem> {
     })
 }
 
+/// The declaration of an upgraded home lacks such members until the next one is applied.
 fn undeclared(home: &HomeStatus) -> Option<Problem> {
     let undeclared = home.radiators.iter().filter(|line| line.heats == RadiatorUse::NotDeclared);
     let names = Vec::from_iter(undeclared.map(|line| line.name.as_str()));
     let (subject, first) = (have(&names)?, names.first()?);
     let text = format!("{subject} joined, but only radiators in home.yaml run services and keep copies");
-    Some(Problem::new(ProblemCode::RadiatorUndeclared, text).with_hint(format!(
-        "add `{first}: {{ heats: room, power: WATTS }}` under `radiators:` with `thermidor edit`"
-    )))
+    Some(
+        Problem::new(ProblemCode::RadiatorUndeclared, text)
+            .with_hint(format!("add `{first}: {{}}` under `radiators:` with `thermidor edit`")),
+    )
 }
 
 /// With a sensor, services still move to where heat is wanted.

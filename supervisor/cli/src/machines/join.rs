@@ -14,8 +14,8 @@ use std::time::{Duration, Instant};
 use thermidor_api::ports::NeededPorts;
 use thermidor_api::{CommandError, client, request};
 use thermidor_host::paths::Paths;
+use thermidor_model::RadiatorName;
 use thermidor_model::state::Role;
-use thermidor_model::{RadiatorName, State};
 use thermidor_raft::{
     Identity, IdentityStatus, JoinError, JoinOptions, Token, identity_status, join_on_own_port,
     last_known_members,
@@ -186,8 +186,10 @@ fn print_arrival(paths: &Paths, radiator: &RadiatorName, listen: SocketAddr, wit
     clock::check(&peers).print();
     firewall::check(&needed, address.ip(), &peers).iter().for_each(checks::Finding::print);
     let next = match &arrived {
-        Some((state, _)) if !witness => to_declare(state, radiator),
-        _ => "see `thermidor status`".into(),
+        Some((state, _)) if !witness && state.spec().is_none() => {
+            "`thermidor add ./PROJECT` takes a Compose project into the home, and `thermidor add mail` gives it a mail server"
+        }
+        _ => "see `thermidor status`",
     };
     eprintln!("\nNext: {next}.\n");
     match arrived.is_some() || peers.iter().any(|peer| !peer.blocked.contains(&address.port())) {
@@ -195,35 +197,5 @@ fn print_arrival(paths: &Paths, radiator: &RadiatorName, listen: SocketAddr, wit
         false => print_obstacle(&format!(
             "the home has not reached {radiator} at {address} yet; it keeps trying, and `thermidor doctor` checks again"
         )),
-    }
-}
-
-/// What home.yaml lacks for a radiator to run services.
-fn to_declare(state: &State, radiator: &RadiatorName) -> String {
-    match state.spec() {
-        None => "`thermidor add mail`, here or on another radiator, gives the home a mail server, `thermidor mail setup DOMAIN` one for the internet".into(),
-        Some(spec) if spec.radiators.contains_key(radiator) => "see `thermidor status`".into(),
-        Some(_) => format!(
-            "add `{radiator}: {{ heats: room, power: WATTS }}` under `radiators:` with `thermidor edit`, so that it runs services"
-        ),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use thermidor_model::testing::serving_home;
-
-    #[test]
-    fn joining_names_what_home_yaml_lacks() {
-        let (mut state, cave) = (serving_home(3, 1), "cave".parse().unwrap());
-        assert_eq!(to_declare(&state, &cave), "see `thermidor status`");
-        assert!(
-            to_declare(&state, &"grenier".parse().unwrap())
-                .contains("`grenier: { heats: room, power: WATTS }`")
-        );
-        state.declared = None;
-        let hint = to_declare(&state, &cave);
-        assert!(hint.contains("thermidor add mail") && hint.contains("thermidor mail setup"));
     }
 }

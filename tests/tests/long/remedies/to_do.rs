@@ -23,13 +23,6 @@ fn each_to_do_ends_when_its_advice_is_followed() -> Result<()> {
 
     home.lab.add("bureau")?.engine_ready()?;
     invite(&home, "bureau")?;
-    let advice = shown(&home, RadiatorUndeclared)?;
-    advice.edit(
-        "radiators:",
-        "radiators:",
-        &format!("radiators:\n  {}", advice.code("bureau")?.replace("WATTS", "30")),
-    )?;
-    advice.is_cured()?;
     let advice = shown(&home, NoFloatingAddress)?;
     advice.edit("address:", "radiators:", &format!("address: {}/24\nradiators:", home.lab.floating()))?;
     advice.is_cured()?;

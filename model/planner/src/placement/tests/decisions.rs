@@ -133,6 +133,8 @@ fn an_unknown_heat_demand_moves_nothing() {
     home.demand_w = [(BUREAU, 200.0)].into();
     home.observe();
     assert_eq!(home.commands(), vec![]);
+    assert_eq!(home.sentence(), "mail stays on salon: nothing calls for a move");
+    home.state.declared.as_mut().unwrap().spec.heating.filler.push(thermidor_model::spec::FillerSpec::Load);
     assert_eq!(
         home.sentence(),
         "mail stays on salon: no sensor says whether salon wants heat, so heat does not move it"
@@ -152,7 +154,7 @@ fn a_start_with_unknown_heat_demand_is_explained_in_one_sentence() {
     home.apply(Command::Stopped { service: mail(), epoch_was: 1, node: SALON });
     home.demand_w.clear();
     home.observe();
-    assert_eq!(home.sentence(), "mail starts on bureau, which has no known heat demand");
+    assert_eq!(home.sentence(), "mail starts on bureau");
 }
 
 #[test]

@@ -64,6 +64,7 @@ pub fn home_spec() -> HomeSpec {
             (radiator("cave"), heats(Heats::Water { tank_l: 200.0 })),
         ]
         .into(),
+        unlisted: Default::default(),
         placement: PlacementSpec::default(),
         services: [(mail(), service_spec(Some("maildir")))].into(),
         volumes: [(maildir(), testing::volume_spec(1 << 30, 3))].into(),

@@ -85,8 +85,8 @@ impl AddressFlag {
             return Ok((text, None));
         }
         // The router may forward to the address that an old copy of the file lacks.
-        let is_needed =
-            home.radiators.len() > 1 && state.spec().is_none_or(|declared| declared.address.is_none());
+        let has_several = home.radiators.len() > 1 || state.radiators().count() > 1;
+        let is_needed = has_several && state.spec().is_none_or(|declared| declared.address.is_none());
         let chosen = match self.floating_address {
             Some(AddressChoice::Without) => None,
             Some(choice) => Some(given(choice, state)?),

@@ -91,7 +91,11 @@ impl<'a> HomeReader<'a> {
         let of_file = files(".env").map(|dotenv| thermidor_yaml::parse_env_file(&dotenv, shell));
         let mut env = of_file.ok().transpose().map_err(UnreadableHome::EnvFile)?.unwrap_or_default();
         env.extend(shell.clone());
-        let destination = Destination { state: self.state, is_file: &|path| Path::new(path).is_file() };
+        let destination = Destination {
+            state: self.state,
+            is_home_unknown: self.state.is_none(),
+            is_file: &|path| Path::new(path).is_file(),
+        };
         let parsed =
             thermidor_yaml::parse_for(destination, text, &self.file.display().to_string(), &env, files);
         let (spec, notices, variables) = parsed.map_err(UnreadableHome::Spec)?;

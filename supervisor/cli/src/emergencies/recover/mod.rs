@@ -240,15 +240,6 @@ fn move_contexts_to_files(paths: &Paths, state: &mut State) {
 fn next(state: &State, radiator: &RadiatorName, from: &HomeName) -> String {
     let home = state.home.as_ref().map(ToString::to_string).unwrap_or_default();
     let mut lines = vec![format!("{home} is recovered from {from}: {radiator} is now its only radiator.")];
-    let declared: Vec<String> =
-        state.spec().map(|s| s.radiators.keys().map(ToString::to_string).collect()).unwrap_or_default();
-    if !declared.is_empty() && !declared.contains(&radiator.to_string()) {
-        lines.push(format!(
-            "home.yaml names {} and not {radiator}, so no service can run here: add it and run \
-             `thermidor apply home.yaml`.",
-            declared.join(", ")
-        ));
-    }
     for service in state.services.keys() {
         let own =
             |(_, v): (_, &thermidor_model::state::Volume)| !matches!(v.driver, VolumeDriver::Shared { .. });
