@@ -46,6 +46,9 @@ pub struct HomeStatus {
     /// `None`: home.yaml names none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tie_breaker: Option<TieBreakerStatus>,
+    /// Whether the home has a sensor or a source of heat. Otherwise no screen shows heat or watts.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub heats: bool,
     pub radiators: Vec<RadiatorLine>,
     pub services: Vec<ServiceLine>,
     pub volumes: Vec<VolumeLine>,
@@ -289,6 +292,7 @@ impl HomeStatus {
             address,
             mode: Some(state.mode_at(unix_ms())).filter(|set| set.mode != Mode::Home),
             tie_breaker: TieBreakerStatus::of(state, leader),
+            heats: state.spec().is_some_and(|spec| spec.heats()),
             radiators: radiators::radiator_lines(state, leader),
             services,
             volumes,

@@ -55,21 +55,41 @@ pub fn print_line(text: &str) {
 }
 
 pub fn table<const N: usize>(header: [&str; N], rows: impl IntoIterator<Item = [String; N]>) -> String {
+    table_of(header.map(str::to_owned).into(), rows.into_iter().map(Vec::from))
+}
+
+fn table_of(header: Vec<String>, rows: impl Iterator<Item = Vec<String>>) -> String {
+    let longest_word = |text: &str| text.split(' ').map(|word| word.chars().count()).max().unwrap_or(0);
+    let mut least = Vec::from_iter(header.iter().map(|title| longest_word(title)));
     let mut table = Table::new();
     table
         .load_style(presets::NOTHING)
         .set_content_arrangement(ContentArrangement::Dynamic)
         .set_header(header);
-    let longest_word = |text: &str| text.split(' ').map(|word| word.chars().count()).max().unwrap_or(0);
-    let mut least = header.map(longest_word);
     for row in rows {
         least.iter_mut().zip(&row).for_each(|(least, cell)| *least = longest_word(cell).max(*least));
         table.add_row(row);
     }
     // With the padding. A narrow terminal breaks cells between words only.
-    let least = least.map(|letters| Width::Fixed(u16::try_from(letters + 2).unwrap_or(u16::MAX)));
+    let least = least.into_iter().map(|letters| Width::Fixed(u16::try_from(letters + 2).unwrap_or(u16::MAX)));
     table.set_constraints(least.map(ColumnConstraint::LowerBoundary));
     table.lines().map(|l| l.trim_end().to_string()).collect::<Vec<_>>().join("\n")
+}
+
+/// The columns that a home without heating does not show.
+const HEAT_COLUMNS: [&str; 5] = ["HEATS", "TEMP", "TARGET", "DEMAND", "POWER"];
+
+/// A table whose columns about heat are there only if the home `heats`.
+pub fn heat_table<const N: usize>(
+    heats: bool,
+    header: [&str; N],
+    rows: impl IntoIterator<Item = [String; N]>,
+) -> String {
+    let shown = header.map(|title| heats || !HEAT_COLUMNS.contains(&title));
+    let pick = |row: [String; N]| {
+        Vec::from_iter(row.into_iter().zip(shown).filter_map(|(cell, is_shown)| is_shown.then_some(cell)))
+    };
+    table_of(pick(header.map(str::to_owned)), rows.into_iter().map(pick))
 }
 
 pub fn celsius(c: Option<f64>) -> String {

@@ -70,6 +70,7 @@ pub fn service(home: &HomeStatus, s: &ServiceLine, ports: &[String]) -> String {
         ("last message", or_dash(Some(&s.detail))),
         ("why here", or_dash(Some(&s.reason))),
     ];
+    lines.retain(|(name, _)| home.heats || *name != "power");
     lines.extend((!ports.is_empty()).then(|| ("ports", ports.join(" "))));
     if let Some(app) = &s.app {
         let parts: Vec<String> =

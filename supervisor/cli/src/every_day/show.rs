@@ -3,7 +3,7 @@
 use super::details;
 use crate::apps::service_control::ServiceOrPart;
 use crate::console::output::{
-    Format, Output, celsius, local_time, print, print_line, print_list, print_rows, probe_text,
+    Format, Output, celsius, heat_table, local_time, print, print_line, print_list, print_rows, probe_text,
     replica_state, table, watts,
 };
 use crate::heat::heat_text;
@@ -57,7 +57,7 @@ pub fn status_text(home: &HomeStatus) -> String {
     }
     head.push_str(&heat_text::mode(home));
     let problems = thermidor_model::problem::sentences_of(&merged_problems(home));
-    let mut parts = vec![head, radiator_table(&home.radiators)];
+    let mut parts = vec![head, radiator_table(home.heats, &home.radiators)];
     if !home.services.is_empty() {
         parts.push(service_table(home, &without_repeated_reasons(&home.services, &problems)));
     }
@@ -94,7 +94,7 @@ fn without_repeated_reasons(services: &[ServiceLine], problems: &[String]) -> Ve
     services
 }
 
-fn radiator_table(lines: &[RadiatorLine]) -> String {
+fn radiator_table(heats: bool, lines: &[RadiatorLine]) -> String {
     let row = |r: &RadiatorLine| {
         let votes = if r.votes { "votes" } else { "-" };
         [
@@ -109,7 +109,8 @@ fn radiator_table(lines: &[RadiatorLine]) -> String {
         ]
     };
     let header = ["RADIATOR", "HEATS", "STATE", "VOTE", "TEMP", "TARGET", "DEMAND", "POWER"];
-    format!("{}{}", table(header, lines.iter().map(row)), heat_text::below_table(lines))
+    let details = if heats { heat_text::below_table(lines) } else { String::new() };
+    heat_table(heats, header, lines.iter().map(row)) + &details
 }
 
 fn service_table(home: &HomeStatus, lines: &[ServiceLine]) -> String {
@@ -173,7 +174,13 @@ pub fn radiators(paths: &Paths, name: Option<&str>, format: Format) -> Result<()
     let lines = pick(home.radiators.clone(), name, |r| &r.name, "radiator")?;
     let hint =
         lines.first().filter(|_| name.is_some() && format == Format::Table).and_then(heat_text::cold_hint);
-    show(lines, name, format, |r| details::radiator(r, &services_on(&home, &r.name)), radiator_table)?;
+    show(
+        lines,
+        name,
+        format,
+        |r| details::radiator(r, &services_on(&home, &r.name)),
+        |lines| radiator_table(home.heats, lines),
+    )?;
     if let Some(hint) = hint {
         eprintln!("\nhint: {hint}");
     }

@@ -2,7 +2,7 @@
 
 use super::show::{home, services_on};
 use super::status_screen::heat_w;
-use crate::console::output::{Format, celsius, print, print_line, probe_text, table, watts};
+use crate::console::output::{Format, celsius, heat_table, print, print_line, probe_text, watts};
 use crate::heat::heat_text;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::termios::{LocalModes, OptionalActions, Termios, tcgetattr, tcgetpgrp, tcsetattr};
@@ -52,6 +52,8 @@ fn text(home: &HomeStatus) -> String {
     let leader = home.leader.as_deref().unwrap_or("none");
     let about = if home.radiators.iter().any(RadiatorLine::is_estimated) { "about " } else { "" };
     let head = match home.quorum {
+        true if !home.heats => format!("{}: leader: {leader}", home.home),
+        false if !home.heats => format!("{}: without a majority, the other radiators are unknown", home.home),
         true => format!(
             "{}: heating with {about}{heat:.0} W, {wanted:.0} W more needed; leader: {leader}",
             home.home
@@ -70,14 +72,19 @@ fn text(home: &HomeStatus) -> String {
             if hosts.is_empty() { "-".into() } else { hosts.join(" ") },
         ]
     });
-    let radiators = table(["RADIATOR", "STATE", "TEMP", "TARGET", "DEMAND", "POWER", "SERVICES"], radiators);
+    let radiators = heat_table(
+        home.heats,
+        ["RADIATOR", "STATE", "TEMP", "TARGET", "DEMAND", "POWER", "SERVICES"],
+        radiators,
+    );
     let services = home.services.iter().map(|s| {
         let active = s.active.clone().unwrap_or("-".into());
         let health = probe_text(s.probe.as_ref());
         [s.name.clone(), active, Condition::of(home, s).word().to_owned(), watts(s.power_w), health]
     });
-    let services = table(["SERVICE", "ACTIVE", "STATE", "POWER", "PROBE"], services);
+    let services = heat_table(home.heats, ["SERVICE", "ACTIVE", "STATE", "POWER", "PROBE"], services);
     let (mode, details) = (heat_text::mode(home), heat_text::below_table(&home.radiators));
+    let details = if home.heats { details } else { String::new() };
     format!("{head}{mode}\n\n{radiators}{details}\n\n{services}")
 }
 
@@ -126,7 +133,10 @@ mod tests {
     #[test]
     fn power_is_summed_and_each_service_is_shown_with_its_radiator() {
         let state = thermidor_model::testing::serving_home(3, 1);
-        let home = HomeStatus::of(&state, None);
+        let plain = text(&HomeStatus { quorum: true, ..HomeStatus::of(&state, None) });
+        assert!(["heat", " W", "POWER", "TEMP"].iter().all(|word| !plain.contains(word)), "{plain}");
+
+        let home = HomeStatus { heats: true, ..HomeStatus::of(&state, None) };
         assert!(text(&home).contains("the heat of the other radiators is unknown"));
         let text = text(&HomeStatus { quorum: true, ..home });
         assert!(text.starts_with("maison: heating with 0 W"), "{text}");

@@ -96,7 +96,7 @@ pub(super) fn screen(scene: &Scene<'_>, name: &ServiceName) -> Html {
                     ("Radiator", line.active.as_ref().map(|active| format!("{}, since {}", scene.title(active), scene.when(Some(line.since_ms))))),
                     ("Address", url.cloned()),
                     ("Published ports", declared.and_then(|app| ports(&app.ports))),
-                    ("Power", line.power_w.map(|watts| format!("~{watts:.0} W"))),
+                    ("Power", line.power_w.filter(|_| scene.home.heats).map(|watts| format!("~{watts:.0} W"))),
                     ("Last message", Some(line.detail.clone()).filter(|detail| !detail.is_empty())),
                     ("Update", scene.home.updates.iter().find(|it| it.service == line.name).map(|update| update.text.clone())),
                 ]))

@@ -167,7 +167,7 @@ pub(super) fn today(scene: &Scene<'_>) -> Html {
     let class_wh: [f64; 4] = std::array::from_fn(|class| hours_wh.iter().map(|hour| hour[class]).sum());
     let (all_wh, most_wh) =
         (class_wh.iter().sum::<f64>(), hours_wh.iter().map(|hour| hour.iter().sum()).fold(0.0, f64::max));
-    if all_wh <= 0.0 {
+    if all_wh <= 0.0 || !scene.home.heats {
         return html! {};
     }
     let bars = |class: usize| -> String {

@@ -128,6 +128,7 @@ fn words(
             return scene.locale.fill(Word::LastHeard, &[&scene.moment(at_ms)]);
         }
         (_, None, _) => Word::NotKnownNow,
+        _ if !scene.home.heats => Word::Running,
         _ if !plan.is_some_and(|plan| plan.has_sensor) => Word::NoSensor,
         _ if line.temperature_c.is_none() => Word::SensorSilent,
         _ => {
@@ -147,7 +148,8 @@ pub(super) fn room(scene: &Scene<'_>, line: &RadiatorLine) -> Html {
     let day = scene.extras.last_day.get(&line.name).map_or(&[][..], Vec::as_slice);
     let (heat_w, is_tank, setting) = (heat_w(line), line.heats == RadiatorUse::Water, setting(scene, line));
     let most_w = line.declared_w.unwrap_or(100.0) + plan.map_or(0.0, |plan| plan.element_w);
-    let fins = (FINS as f64 * heat_w.unwrap_or(0.0) / most_w).ceil().clamp(0.0, FINS as f64) as usize;
+    let shown_w = heat_w.filter(|_| scene.home.heats);
+    let fins = (FINS as f64 * shown_w.unwrap_or(0.0) / most_w).ceil().clamp(0.0, FINS as f64) as usize;
     let celsius =
         if heat_w.is_some() { line.temperature_c } else { day.last().and_then(|point| point.temperature_c) };
     let has_sensor = plan.is_some_and(|plan| plan.has_sensor);
@@ -172,6 +174,7 @@ pub(super) fn room(scene: &Scene<'_>, line: &RadiatorLine) -> Html {
                         @let (whole, tenth) = text.split_at(text.find(['.', ',']).unwrap_or(text.len()));
                         (whole) span { (tenth) } sup { "°" }
                     }
+                    (None, _) if !scene.home.heats => {}
                     (None, Some(heat_w)) if !has_sensor => { (mark) (locale.number(heat_w, 0)) span { "\u{a0}W" } }
                     (None, _) => "–",
                 }
@@ -181,14 +184,14 @@ pub(super) fn room(scene: &Scene<'_>, line: &RadiatorLine) -> Html {
                 a.gone href="/#problems" { (icon("warn")) (scene.say(Word::NoAnswer)) }
             } @else if let Some(setting) = setting.as_ref().filter(|_| line.state == RadiatorState::On) {
                 (stepper(scene, line, setting))
-            } @else if scene.is_admin() && !has_sensor {
+            } @else if scene.is_admin() && scene.home.heats && !has_sensor {
                 a.step.offer href={ "/rooms/" (line.name) "#sensor" } { (scene.say(Word::AddSensor)) }
             }
             ul.here aria-label=[here.first().map(|_| scene.say(Word::RunsHere))] {
                 @for service in here.iter().take(CHIPS_MAX) { li { (app_icon(scene, &service.name)) span { (scene.title(&service.name)) } } }
                 @if here.len() > CHIPS_MAX { li { "+" (here.len() - CHIPS_MAX) } }
             }
-            (charts::sparkline(day, scene.view.now_ms, locale))
+            @if scene.home.heats { (charts::sparkline(day, scene.view.now_ms, locale)) }
         }
     }
 }
@@ -255,7 +258,7 @@ pub(super) fn house(scene: &Scene<'_>) -> Html {
             .house {
                 .roof {
                     (roof())
-                    @if !heats_w.is_empty() {
+                    @if scene.home.heats && !heats_w.is_empty() {
                         p {
                             b { (scene.estimate_mark()) (locale.watts(heats_w.iter().sum())) }
                             small { @if heats_w.len() == 1 { (scene.say(Word::HeatOfOne)) } @else { (locale.fill(Word::HeatOfMany, &[&heats_w.len()])) } }

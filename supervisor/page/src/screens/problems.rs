@@ -113,7 +113,9 @@ pub(super) fn for_family(scene: &Scene<'_>) -> Html {
     let card = |title: &str, lines: &[&str]| html! { section.card.warn { h2 { (icon("warn")) (title) } @for line in lines { p { (line) } } } };
     html! {
         @if !scene.home.quorum && !silent.is_empty() {
-            (card(scene.say(Word::TooFew), &[&scene.locale.fill(Word::SwitchOn, &[&names]), scene.say(Word::HeatingGoesOn)]))
+            @let switch_on = scene.locale.fill(Word::SwitchOn, &[&names]);
+            @let heating = scene.home.heats.then(|| scene.say(Word::HeatingGoesOn));
+            (card(scene.say(Word::TooFew), &Vec::from_iter([switch_on.as_str()].into_iter().chain(heating))))
         } @else if rooms.clone().next().is_some() {
             @for line in rooms { (card(&scene.locale.fill(Word::RoomIsSilent, &[&scene.title(&line.name)]), &[scene.say(Word::CheckCables), admin])) }
         } @else if scene.home.quorum && scene.verdict.needs_a_person() {

@@ -25,15 +25,17 @@ pub(super) fn screen(scene: &Scene<'_>, name: &RadiatorName, span: ChartSpan) ->
         (no_changes(scene))
         #first .column {
             #now .rooms.single { (house::room(scene, line)) }
-            section #history .card {
-                .top {
-                    h2 { (scene.say(Word::History)) }
-                    p.tabs { @for (it, query, word) in ChartSpan::ALL { a href={ "?" (query) } aria-current=[(it == span).then_some("true")] { (scene.say(word)) } } }
-                }
-                @match &scene.extras.curve {
-                    Some(Ok(points)) => (charts::history(points, span, scene)),
-                    Some(Err(error)) => (unavailable(error)),
-                    None => {}
+            @if scene.home.heats {
+                section #history .card {
+                    .top {
+                        h2 { (scene.say(Word::History)) }
+                        p.tabs { @for (it, query, word) in ChartSpan::ALL { a href={ "?" (query) } aria-current=[(it == span).then_some("true")] { (scene.say(word)) } } }
+                    }
+                    @match &scene.extras.curve {
+                        Some(Ok(points)) => (charts::history(points, span, scene)),
+                        Some(Err(error)) => (unavailable(error)),
+                        None => {}
+                    }
                 }
             }
             @if let Some(comfort) = plan.and_then(|plan| plan.comfort.as_ref()) { (schedule(scene, line, comfort)) }
@@ -48,7 +50,7 @@ pub(super) fn screen(scene: &Scene<'_>, name: &RadiatorName, span: ChartSpan) ->
             @if let Some(heat) = line.heat.as_ref().filter(|heat| heat.air != Air::default()) { (air(scene, heat.air)) }
             @if scene.is_admin() {
                 @if !plan.is_some_and(|plan| plan.has_sensor) { (how_to_add_a_sensor(name, scene.view.has_broker)) }
-                (radiator(scene, name, line))
+                @if scene.home.heats { (radiator(scene, name, line)) }
                 (power_card(scene, name, line))
             }
         }

@@ -19,7 +19,7 @@ pub(super) fn screen(scene: &Scene<'_>, site: &SiteFacts) -> Html {
         (no_changes(scene))
         #first .column {
             #problems .stack { (problems::cards(scene, |_| true)) }
-            (radiators(scene)) (events(scene)) (energy(scene))
+            (radiators(scene)) (events(scene)) @if scene.home.heats || has_counted_energy(scene) { (energy(scene)) }
         }
         #second .column {
             (people(scene)) (notifications(scene))
@@ -75,6 +75,11 @@ fn events(scene: &Scene<'_>) -> Html {
             }
         }
     }
+}
+
+/// Energy is counted without a sensor too, where `power:` is given or measured.
+fn has_counted_energy(scene: &Scene<'_>) -> bool {
+    matches!(&scene.extras.energy, Some(Ok(report)) if !report.months.is_empty())
 }
 
 fn energy(scene: &Scene<'_>) -> Html {

@@ -236,16 +236,14 @@ fn the_first_sensor_comes_with_its_broker_which_the_editor_would_refuse() {
 }
 
 #[test]
-fn a_new_home_shows_its_watts_and_the_next_steps() {
+fn a_new_home_shows_the_next_steps_and_nothing_about_heat() {
     for home in ["undeclared", "new"] {
         let words = texts(&home_screen(home, Admin), English).concat();
-        for said in [
-            "The home is ready.",
-            "41\u{a0}Wof heat, from 2 radiators",
-            "Add a sensor",
-            "Mail for the family",
-        ] {
-            assert!(words.contains(said) && !words.contains('°'), "{home}: {words}");
+        for said in ["The home is ready.", "Mail for the family"] {
+            assert!(words.contains(said), "{home}: {words}");
+        }
+        for unsaid in ["°", "\u{a0}W", "heat", "sensor", "thermometer"] {
+            assert!(!words.contains(unsaid), "{home}: {unsaid}: {words}");
         }
     }
 }

@@ -157,7 +157,7 @@ fn radiators(home: &HomeStatus, terminal: Terminal) -> String {
     let celsius = |value: Option<f64>| plain(value.map(|c| format!("{c:.1} °C")).unwrap_or_default());
     let heat = |line: &RadiatorLine| {
         let mark = if line.is_estimated() { "~" } else { "" };
-        plain(heat_w(line).map(|w| format!("{mark}{w:.0} W")).unwrap_or_default())
+        plain(heat_w(line).filter(|_| home.heats).map(|w| format!("{mark}{w:.0} W")).unwrap_or_default())
     };
     let runs = |line: &RadiatorLine| {
         let here = home.services.iter().filter(|service| place(home, service) == Some(&line.name));
@@ -266,11 +266,8 @@ fn notes(home: &HomeStatus, now: UnixMs) -> Vec<String> {
     );
     notes.extend(home.restores.iter().filter(|it| it.trouble.is_empty()).map(recovery::restore_text));
     notes.extend(home.updates.iter().map(|update| format!("update: {}", update.text)));
-    notes.extend(
-        home.radiators
-            .iter()
-            .any(RadiatorLine::is_estimated)
-            .then(|| "~ marks watts that are estimated.".to_owned()),
-    );
+    if home.heats && home.radiators.iter().any(RadiatorLine::is_estimated) {
+        notes.push("~ marks watts that are estimated.".to_owned());
+    }
     notes
 }
