@@ -3,7 +3,7 @@
 //! from a folder that has grown old.
 
 use crate::name::ServiceName;
-use crate::problem::{Problem, ProblemCode};
+use crate::problem::{Problem, ProblemCode, Severity};
 use crate::spec::{AppNetwork, AppSpec, Arrival, Content, Origin};
 use crate::state::{State, Volume};
 use std::collections::BTreeMap;
@@ -91,11 +91,16 @@ impl State {
         self.awaits_data(app) && !self.settled_contents(app).contains_key(UNNAMED)
     }
 
+    /// Whether an app is still the Compose project that `thermidor import` is to take over.
+    pub fn awaits_first_import(&self, app: &ServiceName) -> bool {
+        self.awaits_first_data(app) && needs_import(&self.awaited_contents(app))
+    }
+
     /// Whether every app on this network of `app` has yet to be imported. Compose may have its subnet until then.
     pub fn network_awaits_import(&self, app: &ServiceName, network: &AppNetwork) -> bool {
         let joins = |other: &AppSpec| other.shared_networks().any(|it| Some(it) == network.shared.as_deref());
         let others = self.services.keys().filter(|other| self.declared_app(other).is_some_and(joins));
-        others.chain([app]).all(|it| self.awaits_first_data(it) && needs_import(&self.awaited_contents(it)))
+        others.chain([app]).all(|it| self.awaits_first_import(it))
     }
 
     /// "waits for ./data: …", with the commands that end the wait.
@@ -105,11 +110,14 @@ impl State {
 
     pub fn awaited_data_problem(&self, app: &ServiceName) -> Option<Problem> {
         let (sources, hint) = self.awaited_data(app)?;
-        Some(
-            Problem::new(ProblemCode::DataAwaited, format!("{app} waits for {sources}"))
-                .about(app)
-                .advise(": ", hint),
-        )
+        let mut problem = Problem::new(ProblemCode::DataAwaited, format!("{app} waits for {sources}"))
+            .about(app)
+            .advise(": ", hint);
+        // Its project goes on serving until then.
+        if self.awaits_first_import(app) {
+            problem.severity = Severity::Notice;
+        }
+        Some(problem)
     }
 
     /// Where the data come from, and what brings them.

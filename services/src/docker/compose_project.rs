@@ -22,6 +22,8 @@ const LABEL_ONE_OFF: &str = "com.docker.compose.oneoff";
 
 /// How long a container may take to stop if it does not say, s. A database that is killed is copied as after a crash.
 const STOP_GRACE_S: u64 = 60;
+/// Docker's own limit, for a container that gives no sign of listening to the signal.
+const DEAF_STOP_GRACE_S: u64 = 10;
 
 /// Why a volume of the engine has no folder that can be read.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -291,7 +293,15 @@ fn described(id: String, found: ContainerInspectResponse) -> ProjectContainer {
     let (config, state) = (found.config.unwrap_or_default(), found.state.unwrap_or_default());
     let labels = config.labels.unwrap_or_default();
     let is_one_off = labels.get(LABEL_ONE_OFF).is_some_and(|word| word.eq_ignore_ascii_case("true"));
-    let policy = found.host_config.and_then(|host| host.restart_policy?.name);
+    let host = found.host_config.unwrap_or_default();
+    let policy = host.restart_policy.and_then(|policy| policy.name);
+
+    // An init process passes the signal on without a handler. Of a process that can't be seen, nothing is assumed.
+    let has_usual_stop = config.stop_signal.as_deref().is_none_or(str::is_empty) && host.init != Some(true);
+    let status = state.pid.and_then(|pid| std::fs::read_to_string(format!("/proc/{pid}/status")).ok());
+    let is_deaf = has_usual_stop && status.is_some_and(|status| is_deaf_to_termination(&status));
+    let default_grace_s = if is_deaf { DEAF_STOP_GRACE_S } else { STOP_GRACE_S };
+
     ProjectContainer {
         id,
         name: found.name.unwrap_or_default().trim_start_matches('/').to_owned(),
@@ -303,12 +313,27 @@ fn described(id: String, found: ContainerInspectResponse) -> ProjectContainer {
             Some(ContainerStateStatusEnum::EXITED | ContainerStateStatusEnum::STOPPED)
         ) && state.exit_code == Some(0),
         restarts: !matches!(policy, None | Some(RestartPolicyNameEnum::NO | RestartPolicyNameEnum::EMPTY)),
-        stop_grace_s: config.stop_timeout.and_then(|s| u64::try_from(s).ok()).unwrap_or(STOP_GRACE_S),
+        stop_grace_s: config.stop_timeout.and_then(|s| u64::try_from(s).ok()).unwrap_or(default_grace_s),
         mounts: found.mounts.into_iter().flatten().filter_map(mounted).collect(),
         image: config.image.unwrap_or_default(),
         image_id: found.image.unwrap_or_default(),
         image_volumes: BTreeSet::new(),
     }
+}
+
+/// Whether the process with this `/proc/PID/status` neither catches nor blocks SIGTERM. As the first process of a
+/// container it then never gets the signal, like most shell scripts.
+fn is_deaf_to_termination(status: &str) -> bool {
+    const SIGTERM_BIT: u64 = 1 << 14;
+
+    let mask = |key: &str| {
+        let hex = status.lines().find_map(|line| line.strip_prefix(key))?;
+        u64::from_str_radix(hex.trim(), 16).ok()
+    };
+    // While an init process such as tini waits for signals, its mask is empty.
+    let name = status.lines().find_map(|line| line.strip_prefix("Name:")).unwrap_or_default();
+    let is_init = ["init", "tini"].iter().any(|word| name.contains(word));
+    !is_init && ["SigCgt:", "SigBlk:"].iter().all(|key| mask(key).is_some_and(|bits| bits & SIGTERM_BIT == 0))
 }
 
 fn mounted(point: MountPoint) -> Option<(PathBuf, ProjectMount)> {
@@ -379,5 +404,19 @@ mod tests {
         assert_eq!(with(&[]), Ok(PathBuf::from("/v")));
         assert_eq!(with(&[("o", "bind"), ("device", "/srv/db")]), Ok(PathBuf::from("/srv/db")));
         assert!(with(&[("o", "addr=nas"), ("device", ":/films")]).is_err());
+    }
+
+    #[test]
+    fn only_a_process_that_shows_no_interest_in_sigterm_is_deaf() {
+        for (name, blocked, caught, is_deaf) in [
+            ("sh", "0000", "10002", true),
+            ("postgres", "0000", "4a87", false),
+            ("mysqld", "4000", "0000", false),
+            ("tini", "0000", "0000", false),
+            ("sh", "0000", "", false),
+        ] {
+            let status = format!("Name:\t{name}\nSigBlk:\t{blocked}\nSigCgt:\t{caught}\n");
+            assert_eq!(is_deaf_to_termination(&status), is_deaf, "{status}");
+        }
     }
 }

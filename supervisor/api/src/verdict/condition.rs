@@ -20,6 +20,8 @@ pub enum Condition {
     /// For its data, or for more copies of them.
     Waiting,
     Unknown,
+    /// Its Compose project still does the work.
+    AwaitingImport,
     /// It has not answered yet.
     Starting,
     Stopping,
@@ -42,6 +44,9 @@ impl Condition {
         let parts = line.app.iter().flat_map(|app| &app.parts).map(|part| &part.report);
         let has_crashing_part =
             parts.clone().any(|part| part.is_unsteady() || part.state == PartState::Crashing);
+        let awaits_import = home.problems.iter().any(|it| {
+            it.code == ProblemCode::DataAwaited && it.service() == Some(&line.name) && !it.needs_a_person()
+        });
         // A refusal is an answer.
         let refuses = line.probe.as_ref().is_some_and(|probe| probe.is_refusal);
         match if refuses && line.state == ServiceState::Sick { &ServiceState::Runs } else { &line.state } {
@@ -63,6 +68,7 @@ impl Condition {
             ServiceState::Starts => Self::Starting,
             ServiceState::Stops => Self::Stopping,
             ServiceState::Sick => Self::Unhealthy,
+            ServiceState::Waits if awaits_import => Self::AwaitingImport,
             ServiceState::Waits => Self::Waiting,
             ServiceState::Down
                 if (line.epoch == 0 || line.just_recovered)
@@ -82,7 +88,7 @@ impl Condition {
             Self::Crashing => "crashing",
             Self::Unhealthy => "unhealthy",
             Self::Unreachable => "unreachable",
-            Self::Waiting => "waiting",
+            Self::Waiting | Self::AwaitingImport => "waiting",
             Self::Unknown => "unknown",
             Self::Starting => "starting",
             Self::Stopping => "stopping",
@@ -97,6 +103,7 @@ impl Condition {
     pub fn predicate(self) -> &'static str {
         match self {
             Self::Unknown => "in an unknown state",
+            Self::AwaitingImport => "waiting to be imported",
             Self::Paused => "paused for a backup",
             _ => self.word(),
         }
@@ -106,9 +113,9 @@ impl Condition {
         self <= Self::Waiting
     }
 
-    /// Whether it turns into another one by itself.
+    /// Whether it turns into another one by itself, or with the command that is under way.
     pub fn is_passing(self) -> bool {
-        matches!(self, Self::Unknown | Self::Starting | Self::Stopping | Self::Paused)
+        matches!(self, Self::Unknown | Self::AwaitingImport | Self::Starting | Self::Stopping | Self::Paused)
     }
 }
 

@@ -41,7 +41,8 @@ impl BlockedPorts {
                 };
                 let count = named.entry(service).or_default();
                 *count += 1;
-                if *count <= NAMED_MAX {
+                // Until its import, the app's project serves on that port.
+                if *count <= NAMED_MAX && !state.awaits_first_import(service) {
                     let udp = if kind == PortKind::Udp { "/udp" } else { "" };
                     let awaits_import = needs_import(&state.awaited_contents(service));
                     let why = match awaits_import {
