@@ -27,6 +27,11 @@ impl NewFolder {
         Ok(folder)
     }
 
+    /// A folder that has the project already, and stays in any case.
+    pub fn existing(path: &Path) -> Self {
+        Self { path: path.to_owned(), is_kept: true }
+    }
+
     pub fn keep(mut self) {
         self.is_kept = true;
     }

@@ -22,6 +22,6 @@ pub use error::StoreError;
 pub use folder::NewFolder;
 pub use form::FormField;
 pub use host_access::MediaChoice;
-pub use project::{AppChoices, NewProject};
+pub use project::{AppChoices, NewProject, secret_name};
 pub use store::{DEFAULT_STORE, Store};
 pub use yaml_text::{append, quoted};

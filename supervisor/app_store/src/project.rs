@@ -1,4 +1,4 @@
-//! Makes a Compose project of an entry and a person's choices. It touches no disk.
+//! Makes a Compose project of an entry and a person's choices. It writes nothing.
 
 use crate::compose::without_runtipi;
 use crate::entry::{self, DATA, EntryFiles, StoreEntry};
@@ -36,6 +36,38 @@ pub struct AppChoices {
     pub time_zone: String,
     /// The ports that the home uses already.
     pub taken_ports: BTreeSet<u16>,
+    /// The secrets that the home has kept since the app was removed. They win over answers.
+    pub kept_secrets: BTreeSet<String>,
+}
+
+impl AppChoices {
+    /// The entry's secret variables that need no value, because the home has kept every secret that contains them.
+    pub fn kept_variables(&self, entry: &StoreEntry) -> Result<BTreeSet<String>, StoreError> {
+        if self.kept_secrets.is_empty() {
+            return Ok(BTreeSet::new());
+        }
+
+        // Which secrets there are does not depend on the values.
+        let mut trial = of_runtipi(entry, self);
+        for field in entry.fields() {
+            let set = if field.is_secret() { Substitution::set_secret } else { Substitution::set };
+            set(&mut trial, &field.env_variable, &stand_in(&field.env_variable));
+        }
+        trial.apply(&mut without_runtipi(&entry.compose, entry.main.as_ref(), false)?, &[])?;
+
+        let (mut kept, mut lacking) = (BTreeSet::new(), BTreeSet::new());
+        for (sealed, variables) in trial.sealed_from {
+            let is_kept = self.kept_secrets.contains(&secret_name(&self.name, &sealed));
+            let all = if is_kept { &mut kept } else { &mut lacking };
+            all.extend(variables);
+        }
+        Ok(&kept - &lacking)
+    }
+}
+
+/// A value for a variable whose real one only the home knows.
+fn stand_in(variable: &str) -> String {
+    format!("kept-{variable}")
 }
 
 pub struct NewProject {
@@ -46,6 +78,12 @@ pub struct NewProject {
     pub lines: Vec<String>,
     /// The values to seal, by the names of their secrets.
     pub secrets: BTreeMap<String, String>,
+    /// Those of [`AppChoices::kept_secrets`] that it uses.
+    pub kept_secrets: BTreeSet<String>,
+    /// Those of `secrets` with a value that nobody has answered: a random one, or a default.
+    pub made_up_secrets: BTreeSet<String>,
+    /// Whether a password is in its files, in clear.
+    pub has_secrets_in_files: bool,
     /// What it gets of a radiator, which needs a person's consent.
     pub demands: BTreeSet<String>,
     /// What else a person should know.
@@ -85,7 +123,17 @@ impl NewProject {
         let mounted: Vec<String> = mounted.collect();
         notes.extend(media_note(choices.media.as_ref(), &access, &mounted).map(str::to_owned));
         let (lines, secrets) = (vec![format!("compose: ./{name}")], BTreeMap::new());
-        let mut project = Self { files, mounted, lines, secrets, demands: access.demands, notes };
+        let mut project = Self {
+            files,
+            mounted,
+            lines,
+            secrets,
+            kept_secrets: BTreeSet::new(),
+            made_up_secrets: BTreeSet::new(),
+            has_secrets_in_files: !substitution.unsealed.is_empty() || substitution.has_rendered_secret,
+            demands: access.demands,
+            notes,
+        };
         project.add_site(entry, choices, &mut substitution)?;
         project.add_ports(&app, &choices.taken_ports);
         let paths = Vec::from_iter(access.paths.iter().map(|path| quoted(&path.replace('$', "$$"))));
@@ -94,8 +142,14 @@ impl NewProject {
         // An external network is among the demands, to which a person agrees.
         let has_no_vpn = app.caveats.contains(&thermidor_model::spec::Caveat::NoVpn);
         project.lines.extend(has_no_vpn.then(|| "accept: [ no-vpn ]".to_owned()));
-        project.add_secrets(name, substitution.sealed);
+        project.add_secrets(choices, substitution);
         Ok(project)
+    }
+
+    /// Whether this folder has the same project. Passwords in files are never known to be the same.
+    pub fn is_in(&self, folder: &std::path::Path) -> bool {
+        let written = std::fs::read(folder.join(COMPOSE_FILE));
+        !self.has_secrets_in_files && written.is_ok_and(|text| self.files.get(COMPOSE_FILE) == Some(&text))
     }
 
     /// Its own network `KEY` is `NAME_KEY` to other apps, one of which may have that as an external network. Only a `home`
@@ -152,14 +206,28 @@ impl NewProject {
         }
     }
 
-    fn add_secrets(&mut self, app: &ServiceName, sealed: Values) {
+    fn add_secrets(&mut self, choices: &AppChoices, substitution: Substitution) {
+        let Substitution { sealed, sealed_from, .. } = substitution;
+        let is_answered = |variable: &String| choices.answers.get(variable).is_some_and(|it| !it.is_empty());
         self.lines.extend((!sealed.is_empty()).then(|| "environment:".to_owned()));
         for (variable, value) in sealed {
-            let secret = format!("apps/{app}/{}", variable.to_lowercase());
+            let secret = secret_name(&choices.name, &variable);
             self.lines.push(format!("  {}: secret:{secret}", quoted(&variable)));
+            if choices.kept_secrets.contains(&secret) {
+                self.kept_secrets.insert(secret);
+                continue;
+            }
+            if !sealed_from[&variable].iter().all(is_answered) {
+                self.made_up_secrets.insert(secret.clone());
+            }
             self.secrets.insert(secret, value);
         }
     }
+}
+
+/// The secret that holds a variable of an app.
+pub fn secret_name(app: &ServiceName, variable: &str) -> String {
+    format!("apps/{app}/{}", variable.to_lowercase())
 }
 
 fn media_note(media: Option<&MediaChoice>, access: &HostAccess, mounted: &[String]) -> Option<&'static str> {
@@ -196,7 +264,12 @@ fn substituted(
             known: known().map(str::to_owned).collect(),
         });
     }
+    let kept = choices.kept_variables(entry)?;
     for field in entry.fields() {
+        if kept.contains(&field.env_variable) {
+            substitution.set_secret(&field.env_variable, &stand_in(&field.env_variable));
+            continue;
+        }
         match field.value(choices.answers.get(&field.env_variable).map_or("", String::as_str))?.as_str() {
             "" => {}
             value if field.is_secret() => substitution.set_secret(&field.env_variable, value),
@@ -281,7 +354,7 @@ fn env_text(values: &Values) -> String {
 /// Reads the project as `apply` will, but with no file other than its own.
 fn read(name: &ServiceName, files: &EntryFiles) -> Result<AppSpec, StoreError> {
     let home = format!(
-        "home: any\nradiators: {{ any: {{ heats: room, power: 100 }} }}\napps: {{ \"{name}\": {{ compose: ./{name}, {SOCKET_LINE} }} }}\n"
+        "home: any\nradiators: {{ any: {{}} }}\napps: {{ \"{name}\": {{ compose: ./{name}, {SOCKET_LINE} }} }}\n"
     );
     let own = |path: &str| match below(name.as_str(), path).and_then(|path| files.get(path)) {
         Some(bytes) => Ok(String::from_utf8_lossy(bytes).into_owned()),

@@ -41,6 +41,7 @@ fn choices(answers: &[(&str, &str)]) -> AppChoices {
         home_address: [192, 0, 2, 1].into(),
         time_zone: "Europe/Paris".into(),
         taken_ports: [80, 443].into(),
+        kept_secrets: Default::default(),
     }
 }
 
@@ -335,4 +336,26 @@ fn an_app_without_pages_publishes_its_port_unless_it_needs_a_web_server() {
         let port = if needs_site { service.web[0].port } else { main_part(&service).ports[0].target };
         assert_eq!(port, 6167);
     }
+}
+
+#[test]
+fn a_removed_app_gets_its_kept_secrets_and_names_those_that_are_gone() {
+    let fields = json!([
+        { "type": "random", "env_variable": "KEY" },
+        { "type": "password", "env_variable": "PASS", "required": true },
+    ]);
+    let compose = with_keys("environment: { KEY: '${KEY}', DB: 'pg://a:${KEY}@db', LOGIN: 'marie:${PASS}' }");
+    let store = store_with(fields, &[(YAML, &compose)]);
+    let first = project(&store, &choices(&[("PASS", "sesame")])).unwrap();
+    declared(&first, store.path());
+
+    let mut kept = AppChoices { kept_secrets: first.secrets.keys().cloned().collect(), ..choices(&[]) };
+    let again = project(&store, &kept).unwrap();
+    assert!(again.secrets.is_empty() && again.is_in(&store.path().join("notes")));
+    assert_eq!((&again.lines, &again.kept_secrets), (&first.lines, &kept.kept_secrets));
+
+    kept.kept_secrets.remove("apps/notes/db");
+    let lacking = project(&store, &kept).unwrap();
+    assert_eq!(Vec::from_iter(&lacking.made_up_secrets), ["apps/notes/db"]);
+    assert!(!lacking.secrets["apps/notes/db"].contains("kept-"));
 }

@@ -3,7 +3,7 @@
 
 use crate::error::StoreError;
 use serde_json::Value;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use thermidor_yaml::{TEXT_MAX_BYTES, with_variables};
 
 /// Surrounds the name of a secret within a value. Neither an entry nor an answer may contain it.
@@ -23,8 +23,12 @@ pub(crate) struct Substitution {
     secrets: Values,
     /// The variables that the result needs from sealed secrets.
     pub sealed: Values,
+    /// For each of them, the entry's secret variables that it contains.
+    pub sealed_from: BTreeMap<String, BTreeSet<String>>,
     /// Those that it needs from `.env`, because they are used where no sealed secret can be.
     pub unsealed: Values,
+    /// Whether a template has got a secret in clear.
+    pub has_rendered_secret: bool,
     written_bytes: usize,
 }
 
@@ -75,7 +79,10 @@ impl Substitution {
         for piece in pieces {
             match piece.split_once("}}").and_then(|(name, rest)| Some((self.marked.get(name)?.clone(), rest)))
             {
-                Some((value, rest)) => whole.extend([self.revealed(&value)?.as_str(), rest]),
+                Some((value, rest)) => {
+                    self.has_rendered_secret |= value.contains(MARK);
+                    whole.extend([self.revealed(&value)?.as_str(), rest]);
+                }
                 None => whole.extend(["{{", piece]),
             }
         }
@@ -119,18 +126,24 @@ impl Substitution {
         | (["services", _, "environment", name], [_, _, ..]) = (path, &pieces[..])
         {
             let value = self.revealed(marked)?;
-            return Ok(reference(&mut self.sealed, name, "", value));
+            let variable = add_value(&mut self.sealed, name, "", value);
+            let secrets = pieces.iter().skip(1).step_by(2).map(|secret| (*secret).to_owned());
+            self.sealed_from.entry(variable.clone()).or_default().extend(secrets);
+            return Ok(format!("${{{variable}}}"));
         }
         let piece = |(index, piece): (usize, &&str)| match index % 2 {
             0 => piece.replace('$', "$$"),
-            _ => reference(&mut self.unsealed, piece, "__UNSEALED", self.secrets[*piece].clone()),
+            _ => format!(
+                "${{{}}}",
+                add_value(&mut self.unsealed, piece, "__UNSEALED", self.secrets[*piece].clone())
+            ),
         };
         Ok(pieces.iter().enumerate().map(piece).collect())
     }
 }
 
-/// Adds a value under a valid name that is like `wanted`, and returns the reference to it.
-fn reference(values: &mut Values, wanted: &str, suffix: &str, value: String) -> String {
+/// Adds a value under a valid name that is like `wanted`, and returns that name.
+fn add_value(values: &mut Values, wanted: &str, suffix: &str, value: String) -> String {
     let words = wanted.split(|c: char| !c.is_ascii_alphanumeric()).filter(|word| !word.is_empty());
     let mut stem = Vec::from_iter(words).join("_").to_uppercase();
     // `COMPOSE_FILE` and its like would change how the project is read.
@@ -143,9 +156,8 @@ fn reference(values: &mut Values, wanted: &str, suffix: &str, value: String) -> 
         number += 1;
         name = format!("{stem}_{number}{suffix}");
     }
-    let reference = format!("${{{name}}}");
-    values.insert(name, value);
-    reference
+    values.insert(name.clone(), value);
+    name
 }
 
 fn refuse_controls(text: &str, allowed: &[char]) -> Result<(), StoreError> {

@@ -101,17 +101,10 @@ fn what_add_needs_to_know_is_asked_on_a_terminal() {
     let shown = typed(dir.path(), &command, "example\nexample.org\nmarie@example.org\n");
     let text = String::from_utf8(shown.stdout).unwrap();
     assert!(shown.status.success() && text.contains("`example` is not a domain"), "{text}");
-    for line in ["home: maison", "  salon:", "marie: { password: secret:mail/marie }"] {
+    for line in ["home: maison", "marie: { password: secret:mail/marie }"] {
         assert!(text.contains(line), "{text}");
     }
     assert!(!file.exists());
-
-    let shown =
-        typed(dir.path(), &format!("add jobs --no-wait --file {}", file.display()), "toaster\noffice\nn\n");
-    let text = String::from_utf8(shown.stdout).unwrap();
-    for words in ["Kind of machine of salon", "give a kind such as", "room, 45 W"] {
-        assert!(text.contains(words), "{text}");
-    }
 }
 
 #[test]

@@ -132,7 +132,7 @@ fn mailboxes_stay_closed(mail: &MailHome) -> Result<()> {
 fn energy_needs_the_watts(mail: &MailHome) -> Result<()> {
     let report = mail.run("energy", "")?;
     ensure!(report.contains("no energy was counted") && report.contains("`power:`"), "{report}");
-    mail.edit("# power: 25", "power: 25")?;
+    mail.edit("radiators:", &format!("radiators:\n  {}: {{ power: 25 }}", RADIATORS[0]))?;
     until(Duration::from_secs(120), "energy to be counted", || {
         let said = mail.home.lab.radiator(RADIATORS[0])?.thermidor(&["energy"], 30)?;
         Ok(String::from_utf8_lossy(&said.stdout).contains("kWh").then_some(()))

@@ -272,9 +272,13 @@ fn mounts(
     out: &mut Difference,
 ) {
     for gone in was.mounts.iter().filter(|gone| now.mounts.iter().all(|mount| mount.path != gone.path)) {
-        let stays =
-            if data_path(old, gone, settled).is_some() { "; its data stays in the volume" } else { "" };
-        out.remove(what, mount_text(old, gone), format!("{APP_RESTARTS}{stays}"));
+        let consequence = match data_path(old, gone, settled) {
+            Some(at) => format!(
+                "{APP_RESTARTS} without the data that it has there now: that stays at {at} in its volume"
+            ),
+            None => APP_RESTARTS.to_owned(),
+        };
+        out.remove(what, mount_text(old, gone), consequence);
     }
     for mount in now.mounts.iter().filter(|mount| !was.mounts.contains(mount)) {
         let to = mount_text(new, mount);

@@ -5,6 +5,7 @@ use super::compose_project::ProjectEngine;
 use super::data_copy::{COPY_PATIENCE, CopyConnection, say, warn_of_kept, warn_of_skipped};
 use super::update::send_order;
 use crate::arguments::{refused, until_signal};
+use crate::change::apply::Consent;
 use crate::console::output::print_line;
 use crate::console::question::ensure_confirmed;
 use anyhow::ensure;
@@ -157,6 +158,22 @@ pub fn main(paths: &Paths, args: &ImportArgs) -> Result<(), CommandError> {
     Ok(())
 }
 
+/// The import with which `thermidor add` ends.
+pub fn after_add(paths: &Paths, app: &ServiceName, consent: &Consent) -> Result<(), CommandError> {
+    let args = ImportArgs {
+        app: app.clone(),
+        start_empty: false,
+        dry_run: consent.dry_run,
+        yes: consent.yes,
+        force: false,
+    };
+    main(paths, &args).map_err(|error| {
+        let text = format!("{app} is in home.yaml, but is not imported yet: {}", error.text);
+        let hint = error.hint.clone().unwrap_or_else(|| format!("`thermidor import {app}` does that"));
+        CommandError { text, ..error }.with_hint(hint)
+    })
+}
+
 fn waiting_app<'a>(
     state: &'a State,
     name: &ServiceName,
@@ -167,7 +184,9 @@ fn waiting_app<'a>(
         let meant = nearest(name.as_str(), apps.map(ServiceName::as_str));
         return Err(CommandError::new(format!("the home has no app {name}")).with_hint(match meant {
             Some(meant) => format!("did you mean `{meant}`?"),
-            None => "add it to `apps:` and run `thermidor apply home.yaml` first, on the machine where Docker has it".into(),
+            None => {
+                "`thermidor add ./PROJECT` declares and imports it, on the machine where Docker has it".into()
+            }
         }));
     };
     let awaited = state.awaited_contents(name);
@@ -214,7 +233,10 @@ fn question(args: &ImportArgs, risks: &[&str]) -> Result<String, CommandError> {
     let risks = risks.join(", and ");
     if args.yes && !args.force && !args.dry_run {
         return Err(CommandError::new(format!("`--yes` does not import {risks}; nothing was changed"))
-            .with_hint("if the warnings above do not matter, add `--force`"));
+            .with_hint(format!(
+                "if the warnings above do not matter, run `thermidor import {} --yes --force`",
+                args.app
+            )));
     }
     Ok(format!("Import {risks}?"))
 }
@@ -344,6 +366,7 @@ impl OldContainers for DockerContainers<'_> {
     }
 
     fn stop(&self, container: &ProjectContainer) -> anyhow::Result<()> {
+        say(&format!("  {} has {} s to stop\n", container.name, container.stop_grace_s));
         Ok(self.engine.runtime.block_on(self.engine.engine.stop_project_container(container))?)
     }
 

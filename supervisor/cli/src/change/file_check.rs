@@ -158,11 +158,11 @@ fn check_project(folder: &Path, compose: &str, lines: &[String]) -> Result<(), C
 fn assumed_home(lines: &[String]) -> String {
     let named = radiators_in_entry(&lines.join("\n"));
     let names = named.iter().map(|name| name.as_str()).filter(|name| *name != "any").chain(["any"]);
-    let radiators: Vec<String> = names.map(|name| format!("{name}: {{ heats: room, power: 100 }}")).collect();
+    let radiators: Vec<String> = names.map(|name| format!("{name}: {{}}")).collect();
     format!("home: any\nradiators: {{ {} }}", radiators.join(", "))
 }
 
-fn compose_line(path: &str) -> String {
+pub(super) fn compose_line(path: &str) -> String {
     format!("compose: {}", quoted(&path.replace('$', "$$")))
 }
 
@@ -203,7 +203,7 @@ fn once_line(app: &AppSpec) -> Option<String> {
 }
 
 /// The folder's name, if an app may have it.
-fn app_name(folder: &Path) -> String {
+pub(super) fn app_name(folder: &Path) -> String {
     let whole = folder.join(".").canonicalize().unwrap_or_default();
     let name =
         whole.file_name().unwrap_or_default().to_string_lossy().to_lowercase().replace(['_', '.', ' '], "-");
@@ -230,6 +230,12 @@ fn ensure_configs_exist(folder: &Path, app: &AppSpec) -> Result<(), CommandError
             all.join(", ")
         ))
         .with_hint("create them, or correct `file:`")),
+    }
+}
+
+pub(super) fn print_differences_of(home: &HomeSpec, name: &ServiceName) {
+    if let Some((service, app)) = home.services.get(name).and_then(|it| Some((it, it.app.as_deref()?))) {
+        print_differences(name, &differences_from_compose(app, service));
     }
 }
 

@@ -140,7 +140,7 @@ fn declare(
             CommandError::new(why).with_hint(format!("{hint}, and then `thermidor add backup --to {name}`"))
         );
     }
-    let home_file = HomeFile::open(paths, file, &state, consent)?;
+    let home_file = HomeFile::complete(paths, file, &state, consent)?;
     let secret = FirstLogin { user: name.to_string(), secret: format!("backup/{name}") };
     let (old, _) = apply::validate(file, &home_file.text)?;
     let text = match (&login, old.backup_places.get(name)) {

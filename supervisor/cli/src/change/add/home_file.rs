@@ -9,21 +9,19 @@ use crate::change::home_yaml::HomeCopy;
 use crate::change::home_yaml::borrowed_files::BorrowedFiles;
 use crate::change::home_yaml::local_files::LocalFiles;
 use crate::every_day::checks::print_step;
-use std::fmt::Write as _;
 use std::path::Path;
 use thermidor_api::{CommandError, client, request};
 use thermidor_host::paths::Paths;
 use thermidor_model::ServiceName;
 use thermidor_model::spec::HomeSpec;
-use thermidor_model::state::{Role, State};
+use thermidor_model::state::State;
 use thermidor_yaml::{Addition, Entry, NewKey};
 
 pub struct HomeFile<'a> {
     pub path: &'a Path,
-    /// If there is no file: what the home has declared, or a new declaration of its radiators.
+    /// If there is no file: what the home has declared, or only its name.
     pub text: String,
     pub is_new: bool,
-    lacks_power: bool,
     /// What the file had when it was read.
     saved: String,
     /// That of the home's declaration at that time.
@@ -35,16 +33,14 @@ impl<'a> HomeFile<'a> {
     pub fn of(path: &'a Path, state: &State) -> Result<Self, CommandError> {
         let is_new = !path.try_exists().unwrap_or(true);
         let text = match is_new {
-            true => state.declared.as_ref().map_or_else(|| founded(state, &[]), |d| d.text.clone()),
+            true => state.declared.as_ref().map_or_else(|| founded(state), |d| d.text.clone()),
             false => apply::read(path)?,
         };
-        let lacks_power = is_new && state.declared.is_none();
         Ok(Self {
             path,
             saved: text.clone(),
             text,
             is_new,
-            lacks_power,
             revision: state.declared.as_ref().map_or(0, |declared| declared.revision),
             borrowed: BorrowedFiles::default(),
         })
@@ -77,21 +73,6 @@ impl<'a> HomeFile<'a> {
             None => files.merged(&file.text).unwrap_or(file.text),
         };
         Ok(Self { text, borrowed: files.borrow(|_| true)?, ..file })
-    }
-
-    /// The file to add to. For the first home.yaml of a home, a person at a terminal says what its radiators are.
-    pub fn open(
-        paths: &Paths,
-        path: &'a Path,
-        state: &State,
-        consent: &Consent,
-    ) -> Result<Self, CommandError> {
-        let mut file = Self::complete(paths, path, state, consent)?;
-        if file.lacks_power && consent.is_asked() {
-            file.text = founded(state, &super::machine_kind::asked(&radiator_names(state))?);
-            file.lacks_power = false;
-        }
-        Ok(file)
     }
 
     /// The plan for a new text of this file. Fails if the home has changed since the file was read.
@@ -148,15 +129,8 @@ impl<'a> HomeFile<'a> {
         }
         draft.save()?;
         print_step(&format!("declared, and written to {}", self.path.display()));
-        self.mention_missing_power();
         updates.follow(paths, Default::default(), || copies.run(paths))?;
         crate::mail::accounts::await_declared_changes(paths, &before)
-    }
-
-    pub fn mention_missing_power(&self) {
-        if self.lacks_power {
-            eprintln!("To count energy, give each radiator's `power:` with `thermidor edit`.");
-        }
     }
 }
 
@@ -198,28 +172,13 @@ pub fn execute_with_secrets(
     Err(refused)
 }
 
-fn radiator_names(state: &State) -> Vec<&str> {
-    let radiators = state.members.values().filter(|member| member.role == Role::Radiator);
-    radiators.map(|member| member.name.as_str()).collect()
-}
-
-/// The first home.yaml of a home. `powers_w` is empty if nobody was asked.
-fn founded(state: &State, powers_w: &[u16]) -> String {
+/// The first home.yaml of a home. It lists no radiators, so that they can join and leave without an edit.
+fn founded(state: &State) -> String {
     let home = state.home.as_ref().map(ToString::to_string).unwrap_or_default();
-    let mut text =
-        format!("# What this home runs. Change it with `thermidor edit`.\n\nhome: {home}\n\nradiators:\n");
-    for (count, name) in radiator_names(state).into_iter().enumerate() {
-        let heats =
-            if count == 0 { "    heats: room                   # or water" } else { "    heats: room" };
-        let power = match (powers_w.get(count), count) {
-            (Some(watts), 0) => format!("    power: {watts:<22} # W at full power"),
-            (Some(watts), _) => format!("    power: {watts}"),
-            (None, _) => "    # power: 25                   # W at full power".to_owned(),
-        };
-        // Writing to a string can't fail.
-        let _ = writeln!(text, "  {name}:\n{heats}\n{power}");
-    }
-    text
+    format!(
+        "# What this home runs. Change it with `thermidor edit`.\n\nhome: {home}\n\n\
+         # Every machine that joins is a radiator, also without an entry here.\nradiators:\n"
+    )
 }
 
 /// The text with the service. Exactly that must come of it.
@@ -277,35 +236,4 @@ pub fn unsafe_form(file: &Path, hint: String) -> CommandError {
     let name = file.display();
     CommandError::new(format!("{name} has a form to which lines can't be added safely; nothing was changed"))
         .with_hint(hint)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_first_file_has_the_watts_that_were_given() {
-        let text = founded(&thermidor_model::testing::joined(2), &[25, 180]);
-        assert!(text.contains("power: 25 ") && text.ends_with("power: 180\n"), "{text}");
-    }
-
-    #[test]
-    fn the_first_file_makes_no_watts_up() {
-        let text = founded(&thermidor_model::testing::joined(2), &[]);
-        let read = |text: &str| {
-            thermidor_yaml::parse(
-                text,
-                "home.yaml",
-                &std::collections::BTreeMap::new(),
-                &thermidor_yaml::no_files,
-            )
-        };
-        let is_guessed = |text: &str| {
-            let (spec, _) = read(text).unwrap();
-            Vec::from_iter(spec.radiators.values().map(|radiator| radiator.heating.is_power_guessed))
-        };
-        assert_eq!(is_guessed(&text), [true, true]);
-        assert_eq!(is_guessed(&text.replace("# power", "power")), [false, false]);
-        assert!(read(&format!("{text}    limit: 20\n")).is_err(), "heat needs the watts");
-    }
 }

@@ -7,9 +7,10 @@ pub(crate) mod draft;
 pub(crate) mod floating_address;
 mod gateway;
 pub(crate) mod home_file;
-mod machine_kind;
+mod kept_app;
 pub(crate) mod new_service;
 pub(crate) mod password;
+mod project;
 pub(crate) mod startup_wait;
 mod store_app;
 mod store_command;
@@ -39,8 +40,8 @@ use thermidor_yaml::Addition;
 
 #[derive(Debug, Args)]
 pub struct AddArgs {
-    /// What to add: mail, backup, tie-breaker (failover with two radiators), yacy (a search engine), jobs, gateway (for a
-    /// friend's closed home), or an app of a store.
+    /// What to add: the path of a Compose project, such as ./photos, an app of a store, mail, backup, tie-breaker (failover
+    /// with two radiators), yacy (a search engine), jobs, or gateway (for a friend's closed home).
     #[arg(required_unless_present = "list")]
     service: Option<String>,
     /// For a tie-breaker: the backup place or friend; asked for if omitted.
@@ -108,6 +109,7 @@ pub fn main(paths: &Paths, args: &AddArgs) -> Result<(), CommandError> {
         _ if args.answers != AddAnswers::default() => usage(format!(
             "these options are for mail, yacy or gateway, not for `{wanted}`; an app takes `--web` and `--set`"
         )),
+        _ if project::is_path(wanted) => project::add(paths, Path::new(wanted), args),
         _ => store_command::add(paths, wanted, args),
     }
 }
@@ -117,7 +119,7 @@ fn add_recipe(paths: &Paths, recipe: Recipe, args: &AddArgs) -> Result<(), Comma
     let state: State = client::ask(paths, request::State)?;
     let home: HomeStatus = client::ask(paths, request::Status)?;
     let file = &args.file;
-    let home_file = HomeFile::open(paths, file, &state, &args.consent)?;
+    let home_file = HomeFile::complete(paths, file, &state, &args.consent)?;
     let text = &home_file.text;
     let (old, _) = apply::validate(file, text)?;
     if let Some((vault, _)) = gateway::vault_in(&old).filter(|_| recipe == Recipe::Gateway) {

@@ -1,6 +1,7 @@
 //! Adds an app of a store to a home. Its folder, its secrets and its lines in home.yaml stay only if the home accepts it.
 
 use super::home_file::{HomeFile, execute_with_secrets, unsafe_form};
+use super::kept_app::KeptApp;
 use super::new_service::{remarked, size};
 use crate::arguments::refused;
 use crate::change::apply::{self, Proposal};
@@ -12,13 +13,14 @@ use thermidor_app_store::{AppChoices, NewFolder, NewProject, StoreEntry};
 use thermidor_host::paths::Paths;
 use thermidor_model::spec::web_types::published;
 use thermidor_model::spec::{HomeSpec, WEB_HTTP, WEB_HTTPS};
+use thermidor_model::state::Volume;
 use thermidor_model::{ServiceName, State};
 use thermidor_services::recipe;
 use thermidor_yaml::Entry;
 
-const SIZE_GIB: u64 = 25;
+pub(super) const SIZE_GIB: u64 = 25;
 
-/// The app's name: `given`, or else the entry's id. Nothing in the home or beside `file` may have it yet.
+/// The app's name: `given`, or else the entry's id. Only a removed app may have had it, in the home or beside `file`.
 pub fn free_name(
     given: &str,
     id: &str,
@@ -33,15 +35,15 @@ pub fn free_name(
     };
     let other = "choose another name, with `--name`";
     let name = name.map_err(|e| refused(e).with_hint(other))?;
-    let (folder, prefix) = (file.with_file_name(name.as_str()), format!("apps/{name}/"));
+    let folder = file.with_file_name(name.as_str());
+    let is_of_service =
+        |volume: &Volume| volume.service != name || volume.epoch > 0 && volume.settled.is_empty();
     let obstacle =
         if [Some(old), state.spec()].into_iter().flatten().any(|spec| spec.services.contains_key(&name)) {
             format!("this home has {name} already")
-        } else if state.volumes.contains_key(name.as_str()) {
-            format!("this home still has the volume {name}, whose data would not open with new passwords")
-        } else if let Some(secret) = state.secrets.keys().find(|secret| secret.starts_with(&prefix)) {
-            format!("this home still has the secret {secret}, which backups of an earlier app may need")
-        } else if folder.symlink_metadata().is_ok() {
+        } else if state.volumes.get(name.as_str()).is_some_and(is_of_service) {
+            format!("this home still has the volume {name}, with the data of a service")
+        } else if folder.symlink_metadata().is_ok() && KeptApp::of(&name, state).is_none() {
             format!("the folder {} exists already beside home.yaml", name.as_str())
         } else {
             return Ok(name);
@@ -82,17 +84,17 @@ pub fn choices(
         taken_ports.extend([WEB_HTTP, WEB_HTTPS]);
     }
     let https = server.and_then(|server| server.ports.iter().find(|port| port.target == WEB_HTTPS));
-    let radiator = state.members.values().find(|member| old.radiators.contains_key(&member.name));
+    let radiator = state.radiators().map(|(_, member)| member).next();
     let home_address = old.address.map(|address| address.ip).or(radiator.map(|member| member.address.ip()));
     Ok(AppChoices {
+        kept_secrets: KeptApp::of(&name, state).map(|kept| kept.secrets).unwrap_or_default(),
         name,
         site,
         keeps_port: false,
         https_port: https.map_or(WEB_HTTPS, |port| port.published),
         answers,
         media: None,
-        home_address: home_address
-            .ok_or_else(|| CommandError::new("home.yaml names no radiator of this home"))?,
+        home_address: home_address.ok_or_else(|| CommandError::new("this home has no radiator"))?,
         time_zone: thermidor_host::time_zone::variable(),
         taken_ports,
     })
@@ -111,6 +113,8 @@ pub struct NewApp {
     lines: Vec<String>,
     /// home.yaml with it.
     pub text: String,
+    /// Whether the home has kept its data or secrets since it was removed.
+    is_kept: bool,
 }
 
 impl NewApp {
@@ -122,7 +126,14 @@ impl NewApp {
         (text, old): (&str, &HomeSpec),
         state: &State,
     ) -> Result<Self, CommandError> {
-        let (mut project, name) = (NewProject::of(entry, &choices)?, choices.name);
+        let mut project = NewProject::of(entry, &choices)?;
+        let kept = KeptApp::of(&choices.name, state);
+        kept.iter().try_for_each(|kept| kept.ensure_fits(&project, &choices.name))?;
+        if !project.kept_secrets.is_empty() {
+            project.notes.push("It gets the passwords that it had when it was removed.".into());
+        }
+
+        let name = choices.name;
         let size = size(name.as_str(), state, &client::ask(paths, request::Status)?, SIZE_GIB);
         if old.backup.inherited.is_none() && old.services.values().all(|service| service.backup.is_none()) {
             project
@@ -135,12 +146,25 @@ impl NewApp {
         let hint = "write `apps:` on a line of its own, with each app below it";
         let (text, _) = thermidor_yaml::extended(text, &[Entry { section: "apps", lines: lines.clone() }])
             .ok_or_else(|| unsafe_form(Path::new("home.yaml"), hint.into()))?;
-        Ok(Self { name, project, lines, text })
+        Ok(Self { name, project, lines, text, is_kept: kept.is_some() })
     }
 
-    /// Writes its folder beside a home.yaml.
+    /// Fails if a removed app can't go on with what is beside this home.yaml.
+    pub fn ensure_folder_fits(&self, file: &Path) -> Result<(), CommandError> {
+        if !self.is_kept {
+            return Ok(());
+        }
+        KeptApp::ensure_folder_fits(&self.project, &file.with_file_name(self.name.as_str()))
+    }
+
+    /// Writes its folder beside a home.yaml, unless it has left one there.
     pub fn folder_beside(&self, file: &Path) -> Result<NewFolder, CommandError> {
-        Ok(NewFolder::create(&file.with_file_name(self.name.as_str()), &self.project)?)
+        self.ensure_folder_fits(file)?;
+        let folder = file.with_file_name(self.name.as_str());
+        if self.is_kept && folder.exists() {
+            return Ok(NewFolder::existing(&folder));
+        }
+        Ok(NewFolder::create(&folder, &self.project)?)
     }
 
     /// What it needs consent for in the home of `file`, if anything. Its folder is there for a moment.

@@ -13,7 +13,7 @@ use crate::console::secret_input::{ensure_typed_again, read_hidden};
 use crate::console::text_file;
 use crate::standard_streams::quietly;
 use clap::Args;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use thermidor_api::store::StoreQuestion;
 use thermidor_api::{CommandError, client, request};
@@ -26,7 +26,7 @@ use thermidor_model::spec::app_paths::{below, clean};
 use thermidor_yaml::Answers;
 
 #[derive(Debug, Default, PartialEq, Args)]
-#[command(next_help_heading = "Apps of a store")]
+#[command(next_help_heading = "Apps")]
 pub struct StoreFlags {
     /// List the apps, or only those that match SERVICE.
     #[arg(long)]
@@ -34,12 +34,15 @@ pub struct StoreFlags {
     /// Use this store instead of `stores:` in home.yaml: a folder, a GitHub repository, or a .tar.gz archive.
     #[arg(long, value_name = "PATH|URL")]
     pub store: Option<String>,
-    /// Name of the app and of its folder; the store's name if omitted. For a backup, the name of the new place.
+    /// Name of the app; that of its folder or in its store if omitted. For a backup, the name of the new place.
     #[arg(long)]
     pub name: Option<String>,
-    /// Host name of the app, or `none` to publish its port; NAME.local by default, and NAME.lan with `--yes`.
+    /// Host name of the app, or `none` to publish its port. An app of a store gets NAME.local, and NAME.lan with `--yes`.
     #[arg(long, value_name = "HOST")]
-    web: Option<String>,
+    pub web: Option<String>,
+    /// A further line for a Compose project's entry in home.yaml, such as 'host: [ /mnt/photos ]'; may be repeated.
+    #[arg(long, value_name = "LINE")]
+    pub with: Vec<String>,
     /// Answer one of the app's questions; may be repeated.
     #[arg(long, value_name = "VARIABLE=VALUE", value_parser = assignment)]
     set: Vec<(String, String)>,
@@ -79,10 +82,19 @@ fn media_choice(path: &str, file: &Path, home: &HomeSpec) -> Result<MediaChoice,
 
 pub fn add(paths: &Paths, id: &str, args: &AddArgs) -> Result<(), CommandError> {
     let AddArgs { app: flags, file, floating, consent, .. } = args;
+    if !flags.with.is_empty() {
+        return Err(usage_error(format!("`--with` is for a Compose project, as in `thermidor add ./{id}`")));
+    }
     let state: State = client::ask(paths, request::State)?;
-    let home_file = HomeFile::open(paths, file, &state, consent)?;
+    let home_file = HomeFile::complete(paths, file, &state, consent)?;
     let (old, _) = apply::validate(file, &home_file.text)?;
-    let entry = flags.stores(paths, &home_file)?.entry(id)?;
+    let entry = flags.stores(paths, &home_file).and_then(|stores| stores.entry(id)).map_err(|error| {
+        if Path::new(id).is_dir() {
+            return error
+                .with_hint(format!("for the Compose project in that folder, run `thermidor add ./{id}`"));
+        }
+        error
+    })?;
     let name = free_name(flags.name.as_deref().unwrap_or_default(), id, file, &old, &state)?;
     print_origin(&entry);
     let may_ask = can_ask() && !consent.yes;
@@ -94,7 +106,8 @@ pub fn add(paths: &Paths, id: &str, args: &AddArgs) -> Result<(), CommandError> 
     let site = answer("add", &format!("Host name, or `none` [{default}]"), "--web", given, |given| {
         site_of(given, &default, &entry).map_err(|error| error.text)
     })?;
-    let answers = flags.answers(&entry, may_ask)?;
+    let kept = choices(name.clone(), site.clone(), BTreeMap::new(), &old, &state)?.kept_variables(&entry)?;
+    let answers = flags.answers(&entry, may_ask, &kept)?;
     let (text, _) = floating.add_to(file, home_file.text.clone(), &state, consent)?;
     let (old, _) = apply::validate(file, &text)?;
     let media = flags.media.as_deref().map(|path| media_choice(path, file, &old)).transpose()?;
@@ -118,7 +131,6 @@ pub fn add(paths: &Paths, id: &str, args: &AddArgs) -> Result<(), CommandError> 
             .with_hint("run this again"));
     }
     app.declare(paths, proposal, Some((&home_file, folder)))?;
-    home_file.mention_missing_power();
     if let Some(site) = site {
         eprintln!("`thermidor web` shows what your devices need to open {site}.");
     }
@@ -129,6 +141,21 @@ pub fn add(paths: &Paths, id: &str, args: &AddArgs) -> Result<(), CommandError> 
 }
 
 impl StoreFlags {
+    pub fn ensure_none_for_stores(&self) -> Result<(), CommandError> {
+        let for_projects = Self {
+            name: self.name.clone(),
+            web: self.web.clone(),
+            with: self.with.clone(),
+            ..Self::default()
+        };
+        if *self == for_projects {
+            return Ok(());
+        }
+        Err(usage_error(
+            "of the options for apps, a Compose project takes `--name`, `--web` and `--with`".to_owned(),
+        ))
+    }
+
     fn stores(&self, paths: &Paths, file: &HomeFile<'_>) -> Result<Stores, CommandError> {
         match &self.store {
             Some(store) => Ok(Stores::new(paths, vec![store.clone()], Path::new(""))),
@@ -158,13 +185,19 @@ impl StoreFlags {
             .with_hint("if you trust the store and the app's images, add `--allow-root`"))
     }
 
-    /// Without `asks_all`, only the questions that have no default are asked.
-    fn answers(&self, entry: &StoreEntry, asks_all: bool) -> Result<BTreeMap<String, String>, CommandError> {
+    /// Without `asks_all`, only the questions that have no default are asked. Those whose answers are `kept` never are.
+    fn answers(
+        &self,
+        entry: &StoreEntry,
+        asks_all: bool,
+        kept: &BTreeSet<String>,
+    ) -> Result<BTreeMap<String, String>, CommandError> {
         let mut answers = self.answers_file.as_deref().map(read_answers).transpose()?.unwrap_or_default();
         answers.extend(self.set.iter().cloned());
         let mut missing = Vec::new();
         for (field, question) in entry.fields().iter().filter_map(|field| Some((field, field.question()?))) {
-            if answers.contains_key(&question.variable) || !(asks_all || question.is_required) {
+            let is_known = answers.contains_key(&question.variable) || kept.contains(&question.variable);
+            if is_known || !(asks_all || question.is_required) {
                 continue;
             }
             match can_ask() {

@@ -87,6 +87,7 @@ pub fn add(paths: &Paths, order: AppOrder, is_final: bool) -> Result<(), Command
     let media = shared_media(&order.media, &old)?;
     let choices = AppChoices { media, ..choices(name, site, order.answers, &old, &state)? };
     let mut app = NewApp::of(paths, &entry, choices, (&home_file.text, &old), &state)?;
+    own.iter().try_for_each(|own| app.ensure_folder_fits(own.path))?;
     if let Some(demands) = app.demands(&file)? {
         return Err(
             CommandError::new(format!("the page may not add this app. {demands}")).with_hint(elsewhere)
@@ -99,7 +100,6 @@ pub fn add(paths: &Paths, order: AppOrder, is_final: bool) -> Result<(), Command
         return Err(changed("home.yaml"));
     }
     app.show(paths, &proposal);
-    home_file.mention_missing_power();
     if !is_final {
         return proposal.ensure_not_refused();
     }

@@ -28,7 +28,7 @@ pub fn add(
     consent: &Consent,
 ) -> Result<(), CommandError> {
     let state: State = client::ask(paths, request::State)?;
-    let home_file = HomeFile::open(paths, file, &state, consent)?;
+    let home_file = HomeFile::complete(paths, file, &state, consent)?;
     let (old, _) = apply::validate(file, &home_file.text)?;
     eprintln!("Friends connect to this home's vault, on port 7746, and keep their backups in it.");
     let mut settings = Vec::new();

@@ -38,7 +38,7 @@ pub struct AppFolders {
     pub arriving_bytes: BTreeMap<ServiceName, u64>,
     /// What has changed in each app's archive.
     changed: BTreeMap<ServiceName, Vec<String>>,
-    changes: Vec<Change>,
+    pub changes: Vec<Change>,
     pub refusals: Vec<String>,
 }
 

@@ -4,6 +4,7 @@ mod apps;
 mod backup_sizes;
 mod changed_images;
 mod edited_folders;
+mod hidden_data;
 mod old_copy;
 mod reader;
 mod side_by_side;
@@ -229,6 +230,7 @@ pub struct Proposal {
     pub difference: Difference,
     /// To be run after [`Self::execute`].
     pub copies: PendingCopies,
+    arriving_bytes: BTreeMap<ServiceName, u64>,
     followed: Vec<FollowedApp>,
     edits: EditedFolders,
     /// The apps whose projects come from the home's copy.
@@ -278,6 +280,7 @@ impl Proposal {
         let home: HomeStatus = client::ask(paths, request::Status)?;
         let ended_targets = if keep_overrides { Vec::new() } else { state.targets_ended_by(&spec) };
         let mut difference = compared(old, &spec, &state, &home, &ended_targets);
+        folders.changes.extend(hidden_data::changes(paths, &state, &spec));
         folders.add_to(&mut difference);
         difference.changes.extend(backup_sizes::changes(&spec, &state, &home, &folders.arriving_bytes));
         let kept_variables = kept_sources.as_ref().map(|it| &it.variables);
@@ -303,11 +306,28 @@ impl Proposal {
             keep_overrides,
             difference,
             copies,
+            arriving_bytes: folders.arriving_bytes,
             followed: folders.followed,
             edits: EditedFolders::default(),
         };
         proposal.note_borrowed(&borrowed);
         Ok(proposal)
+    }
+
+    /// How much is to be copied into an app's volume.
+    pub fn arriving_bytes(&self, app: &ServiceName) -> u64 {
+        self.arriving_bytes.get(app).copied().unwrap_or(0)
+    }
+
+    /// Leaves an app's import to the caller, so that nobody is told to run it. Returns whether it needs one.
+    pub fn take_import(&mut self, app: &ServiceName) -> bool {
+        let Some(at) = self.copies.imports.iter().position(|it| it == app) else { return false };
+        self.copies.imports.remove(at);
+        let what = format!("apps.{app}.data");
+        if let Some(change) = self.difference.changes.iter_mut().rfind(|change| change.what == what) {
+            change.consequence = "imported next; the project runs until most of it is copied".into();
+        }
+        true
     }
 
     pub fn note_borrowed(&mut self, borrowed: &BorrowedFiles) {
@@ -488,8 +508,9 @@ impl Proposal {
     fn keep_sources(mut self, paths: &Paths) -> bool {
         // The paths in the declaration are of that folder.
         self.keep_folder();
-        let Self { file, text, sources, kept_sources, state, .. } = self;
-        let Some(declared) = state.declared.filter(|_| !is_witness(paths)) else { return false };
+        let Self { file, text, spec, sources, kept_sources, state, .. } = self;
+        let Some(mut declared) = state.declared.filter(|_| !is_witness(paths)) else { return false };
+        declared.spec.take_written_from(&spec);
         let mut revision = declared.revision;
         if declared.text != text || kept_sources.as_ref() != Some(&sources) {
             let again = request::Apply {

@@ -73,7 +73,7 @@ struct MailDraft<'a> {
 pub fn setup(paths: &Paths, service: ServiceName, args: SetupArgs) -> Result<(), CommandError> {
     let state: State = client::ask(paths, request::State)?;
     let home: HomeStatus = client::ask(paths, request::Status)?;
-    let home_file = HomeFile::open(paths, &args.file, &state, &args.consent)?;
+    let home_file = HomeFile::complete(paths, &args.file, &state, &args.consent)?;
     let mut draft = MailDraft::of(&home_file.text, &service, &args, &state, &home)?;
     let spec = draft.add_features(&args)?;
     (draft.settings.text, _) =
