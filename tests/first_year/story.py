@@ -33,15 +33,13 @@ def one_machine(house: House, memory: Memory) -> None:
     install(salon)
     # Without KVM a machine needs about twenty times as long for everything.
     salon.type(Section("start/first-home.md", "2. Create the home").code("thermidor init") + " --slow 20")
-    answers = [("W): ", "mini"), ("addresses: ", DOMAIN), ("account: ", ACCOUNT), ("one): ", PASSWORD), ("again: ", PASSWORD)]
+    answers = [("addresses: ", DOMAIN), ("account: ", ACCOUNT), ("one): ", PASSWORD), ("again: ", PASSWORD)]
     salon.type(Section("start/first-home.md", "3. Add mail").code("thermidor add"), answers + APPLY)
     memory.address = salon.address
 
     apps = Section("guides/apps.md", "Bring a project that runs today")
-    entry = Section("start/first-app.md", "2. Add it to home.yaml").yaml()
-    salon.run("cat >>home.yaml", entry.replace("site: ./site", "blog: { compose: ./blog, size: 512m }"))
-    salon.type(apps.code("thermidor apply"), APPLY)
-    salon.type(apps.code("thermidor import").replace("APP", "blog"), YES)
+    add = apps.code("thermidor add").replace("PROJECT", "blog")
+    salon.type(f"{add} --with 'size: 512m'", APPLY + YES)
     agree(house, memory)
 
     backups = Section("guides/backups.md", "To a USB disk")
@@ -61,8 +59,9 @@ def join(house: House, name: str, further_yaml: str = "") -> None:
     install(new)
     [code] = re.findall(r"this code: (.+)", salon.type(page.code("thermidor invite")))
     new.type(page.code("thermidor join"), [("in maison: ", code)])
-    text = salon.run("thermidor home-yaml").replace("radiators:\n", further_yaml + page.yaml().replace("bureau", name))
-    salon.edit(page.code("thermidor edit"), text, APPLY)
+    if further_yaml:
+        text = salon.run("thermidor home-yaml").replace("radiators:\n", further_yaml + "radiators:\n")
+        salon.edit(page.code("thermidor edit"), text, APPLY)
 
 
 def three_machines(house: House, memory: Memory) -> None:

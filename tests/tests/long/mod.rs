@@ -11,6 +11,7 @@ mod damage;
 mod database_restores;
 mod database_under_load;
 mod fire_drill;
+mod first_project;
 mod friends_faults;
 mod gateway;
 mod heat_defaults;

@@ -3,6 +3,6 @@
 
 mod apps;
 mod home_yaml;
-mod household;
+pub(super) mod household;
 mod machines;
 mod to_do;
