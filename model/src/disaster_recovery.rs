@@ -252,7 +252,10 @@ mod tests {
         assert_eq!(after.check(), Vec::<String>::new());
         assert_eq!(after.generation, before.generation + 1);
         assert_eq!(after.home, before.home);
-        assert_eq!(after.declared, before.declared);
+        let mut declared = before.declared.clone().unwrap();
+        declared.spec.radiators.insert(recoverer().radiator, crate::spec::RadiatorSpec::undescribed());
+        declared.spec.unlisted.insert(recoverer().radiator);
+        assert_eq!(after.declared, Some(declared));
         assert_eq!(after.secrets, before.secrets);
         assert_eq!(after.mail_accounts, before.mail_accounts);
         assert_eq!(after.authority_pem, before.authority_pem);

@@ -17,7 +17,6 @@ const ALLOWED: &[(&str, &str)] = &[
     ("apps/service_control.rs", "it shows a start or a move; a stop is always awaited"),
     ("backups/friends/mod.rs", "a script leaves the friend unconfirmed"),
     ("change/add/floating_address.rs", "it asks for a value that a flag gives too"),
-    ("change/add/home_file.rs", "it asks for the radiators' watts"),
     ("change/add/password.rs", "a script gets the random password that Enter gives"),
     ("change/add/store_command.rs", "it asks for values that flags give too, and shows the start"),
     ("change/add/vault.rs", "it shows the start"),

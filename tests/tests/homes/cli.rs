@@ -106,7 +106,7 @@ fn reading_verbs_answer_in_three_forms(home: &RecordHome, active: &str) {
     assert_eq!(json(salon, "service show record")["items"][0]["active"], active);
     let volume = out(&ask(salon, "volume show record"));
     assert_eq!(volume.matches("in sync").count(), 3, "{volume}");
-    assert!(out(&ask(salon, "top")).contains("leader: "));
+    assert!(out(&ask(salon, "top")).contains("led by "));
     let explained = json(salon, "explain record");
     assert_eq!(explained["reason"]["ranks"].as_array().unwrap().len(), 3);
     assert!(out(&ask(salon, "ps")).contains(active));

@@ -70,7 +70,7 @@ fn add_the_project(home: &Home) -> Result<()> {
 
     // The person agrees to the plan, and puts the import off.
     let declined = terminal(salon, "! thermidor add ./apps/photos", "y\nn\n")?;
-    ensure!(declined.contains("is not imported yet"), "{declined}");
+    ensure!(declined.contains("waits for `thermidor import photos`"), "{declined}");
     let between =
         verdict(home, "the app to wait", |it| it.text.contains("photos is waiting to be imported"))?;
     ensure!(!between.needs_a_person(), "{between:?}");

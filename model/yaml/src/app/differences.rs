@@ -32,8 +32,8 @@ enum Deviation {
     )]
     NamedVolume,
     #[display(
-        "may have the app's only data in memory, so the app does not move for heat. A failover loses that data, \
-         as a reboot would"
+        "may have the app's only data in memory, so the app moves only after a failure or by command. That \
+         loses the data, as a reboot would"
     )]
     MemoryStore,
     #[display(

@@ -27,8 +27,10 @@ pub(super) fn of_home(state: &State, leader: Option<&LeaderView>, home: &HomeSta
         )),
     });
     all.extend(state.spec().is_none().then(|| {
-        Problem::new(ProblemCode::NotDeclared, "no home.yaml was applied yet")
-            .advise(": ", "run `thermidor add mail` or `thermidor apply home.yaml`")
+        Problem::new(ProblemCode::NotDeclared, "no home.yaml was applied yet").advise(
+            ": ",
+            "run `thermidor add mail`, `thermidor add ./PROJECT` or `thermidor apply home.yaml`",
+        )
     }));
     all.extend(leader.and_then(|leader| older_members(state, leader)));
     all.extend(leader.and_then(|leader| tie_breaker::problem(state, leader)));

@@ -326,7 +326,8 @@ fn missing_voter(home: &HomeStatus, name: &str) -> Problem {
     let problem =
         Problem::new(ProblemCode::NoQuorum, format!("{name} has the only vote, and does not answer"));
     let meaning = match home.radiators.len() {
-        ..3 => "Services can't run without it, but heating goes on.",
+        ..3 if home.heats => "Services can't run without it, but heating goes on.",
+        ..3 => "Services can't run without it.",
         _ => {
             "If this machine was off, the vote may have moved since, so switch all radiators on before any rescue."
         }
@@ -383,10 +384,12 @@ fn no_majority(home: &HomeStatus, now: UnixMs) -> Problem {
         ),
     };
     let problem = Problem::new(ProblemCode::NoQuorum, text);
-    let meaning = "Services run only while more than half of the voting radiators reach one another, but heating goes on.";
+    let heating = if home.heats { ", but heating goes on" } else { "" };
+    let meaning =
+        format!("Services run only while more than half of the voting radiators reach one another{heating}.");
     Problem {
         since_ms,
-        meaning: (home.refused.is_none() && !silent.is_empty()).then(|| meaning.to_owned()),
+        meaning: (home.refused.is_none() && !silent.is_empty()).then_some(meaning),
         ..hint.map_or(problem.clone(), |hint| problem.with_hint(hint).without_command())
     }
 }

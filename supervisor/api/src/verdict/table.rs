@@ -33,14 +33,14 @@ macro_rules! table {
 table! {
     // The home
     NoQuorum: "The home is at a standstill", "La maison est à l’arrêt", "Das Haus steht still",
-        "Services can't run and nothing can be changed, but heating goes on.",
+        "Services can't run, and nothing can be changed.",
         "switch on what is off, and check the network";
     TieBreakerUnarmed: "The tie-breaker is not armed", "L’arbitre n’est pas prêt", "Der Schiedsrichter ist nicht bereit",
         "Only one of the two radiators votes, and the home stops if that one fails.",
         "run `thermidor add tie-breaker`, which tests the place from both radiators";
     NotDeclared: "The home is not set up yet", "La maison n’est pas encore configurée", "Das Haus ist noch nicht eingerichtet",
-        "It runs no service and heats no room.",
-        "run `thermidor add mail` or `thermidor apply home.yaml`";
+        "It runs no service.",
+        "run `thermidor add mail`, `thermidor add ./PROJECT` or `thermidor apply home.yaml`";
     FloatingAddressMissing: "The home's address does not work", "L’adresse de la maison ne fonctionne pas", "Die Adresse des Hauses funktioniert nicht",
         "Clients that use this address get no answer.",
         "set `address:` to a free address of the radiators' network with `thermidor edit`";
@@ -80,7 +80,7 @@ table! {
 
     // Radiators
     RadiatorUnreachable: "{} does not answer", "{} ne répond pas", "{} antwortet nicht",
-        "It can't take over a service, and its room may be without heat.",
+        "It can't take over a service.",
         "check its power and network. If it is off on purpose, run `thermidor off {} --power-off`";
     RadiatorStillOff: "{} is plugged in, but not in use", "{} est branché, mais inutilisé", "{} hat Strom, wird aber nicht genutzt",
         "It runs no service, and only keeps its room from freezing.",

@@ -167,10 +167,9 @@ pub fn after_add(paths: &Paths, app: &ServiceName, consent: &Consent) -> Result<
         yes: consent.yes,
         force: false,
     };
-    main(paths, &args).map_err(|error| {
-        let text = format!("{app} is in home.yaml, but is not imported yet: {}", error.text);
-        let hint = error.hint.clone().unwrap_or_else(|| format!("`thermidor import {app}` does that"));
-        CommandError { text, ..error }.with_hint(hint)
+    main(paths, &args).map_err(|error| CommandError {
+        text: format!("{app} is in home.yaml, and waits for `thermidor import {app}`: {}", error.text),
+        ..error
     })
 }
 

@@ -52,7 +52,7 @@ fn text(home: &HomeStatus) -> String {
     let leader = home.leader.as_deref().unwrap_or("none");
     let about = if home.radiators.iter().any(RadiatorLine::is_estimated) { "about " } else { "" };
     let head = match home.quorum {
-        true if !home.heats => format!("{}: leader: {leader}", home.home),
+        true if !home.heats => format!("{}, led by {leader}", home.home),
         false if !home.heats => format!("{}: without a majority, the other radiators are unknown", home.home),
         true => format!(
             "{}: heating with {about}{heat:.0} W, {wanted:.0} W more needed; leader: {leader}",

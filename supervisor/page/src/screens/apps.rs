@@ -59,7 +59,7 @@ pub(super) fn how_to_add() -> Html {
             li { div { span.tile { (icon("mail")) } span { b { "Mail for the family" } small { code { "thermidor add mail" } } } } }
             li { div {
                 span.tile { (icon("apps")) }
-                span { b { "Any Compose project" } small { "Under " code { "apps:" } ", with " code { "thermidor edit" } } }
+                span { b { "Any Compose project" } small { code { "thermidor add ./PROJECT" } } }
             } }
         }
     }

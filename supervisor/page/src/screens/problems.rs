@@ -117,7 +117,9 @@ pub(super) fn for_family(scene: &Scene<'_>) -> Html {
             @let heating = scene.home.heats.then(|| scene.say(Word::HeatingGoesOn));
             (card(scene.say(Word::TooFew), &Vec::from_iter([switch_on.as_str()].into_iter().chain(heating))))
         } @else if rooms.clone().next().is_some() {
-            @for line in rooms { (card(&scene.locale.fill(Word::RoomIsSilent, &[&scene.title(&line.name)]), &[scene.say(Word::CheckCables), admin])) }
+            @let unheated = scene.home.heats.then(|| scene.say(Word::MayBeUnheated));
+            @let lines = Vec::from_iter(unheated.into_iter().chain([scene.say(Word::CheckCables), admin]));
+            @for line in rooms { (card(&scene.locale.fill(Word::RoomIsSilent, &[&scene.title(&line.name)]), &lines)) }
         } @else if scene.home.quorum && scene.verdict.needs_a_person() {
             @for problem in urgent.iter().take(FAMILY_CARDS_MAX) { (card(&title(scene, problem, scene.locale.language), &[admin])) }
             @if urgent.is_empty() { (card(scene.say(Word::ForTheAdmin), &[admin])) }

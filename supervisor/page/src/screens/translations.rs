@@ -62,7 +62,8 @@ words! {
 
     // Problems
     RoomIsSilent: "{} does not answer", "{} ne répond pas", "{} antwortet nicht";
-    CheckCables: "The room may be without heat. Check the computer’s power and network cables.", "La pièce n’est peut-être plus chauffée. Vérifiez l’alimentation et le câble réseau de l’ordinateur.", "Der Raum wird vielleicht nicht geheizt. Prüfe Strom- und Netzwerkkabel des Computers.";
+    MayBeUnheated: "The room may be without heat.", "La pièce n’est peut-être plus chauffée.", "Der Raum wird vielleicht nicht geheizt.";
+    CheckCables: "Check the computer’s power and network cables.", "Vérifiez l’alimentation et le câble réseau de l’ordinateur.", "Prüfe Strom- und Netzwerkkabel des Computers.";
     KeepOn: "Keep {} on.", "N’éteignez pas {}.", "Lass {} eingeschaltet.";
     MaySwitchOff: "You can switch {} off.", "Vous pouvez éteindre {}.", "Du kannst {} ausschalten.";
     SwitchOneOff: "You can switch {} or {} off, but not both.", "Vous pouvez éteindre {} ou {}, mais pas les deux.", "Du kannst {} oder {} ausschalten, aber nicht beide.";

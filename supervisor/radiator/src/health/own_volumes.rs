@@ -62,7 +62,7 @@ fn unreplicated(found: &ContainerStatus, state: &State) -> Option<String> {
     let own = in_use.find(|own| !is_disposable(own.folder()))?;
     let (service, folder) = (&found.service, own.folder());
     Some(format!(
-        "{service} keeps data in {folder}, where it has no volume: heat does not move it, and a failover leaves that data behind. A new \
+        "{service} keeps data in {folder}, where it has no volume: it does not move by itself, and a failover leaves that data behind. A new \
          volume starts empty, so declare one in home.yaml, give {service} `volumes: [ \"NAME:{folder}\" ]` together with \
          `{IDLE}`, apply, wait until it runs again, run `{}` on this radiator, then take the entrypoint out",
         copy_command(service, folder)
@@ -123,7 +123,7 @@ mod tests {
     #[test]
     fn data_without_a_volume_is_named_where_its_service_runs() {
         let state = serving_home(3, 1);
-        let words = "mail keeps data in /db, where it has no volume: heat does not move it, and a failover leaves that data behind. A new \
+        let words = "mail keeps data in /db, where it has no volume: it does not move by itself, and a failover leaves that data behind. A new \
                      volume starts empty, so declare one in home.yaml, give mail `volumes: [ \"NAME:/db\" ]` together with \
                      `entrypoint: sh -c \"sleep infinity\"`, apply, wait until it runs again, run `docker exec -u 0 $(docker ps -qf \
                      label=thermidor.service=mail) cp -a /.thermidor-old/db/. /db` on this radiator, then take the \

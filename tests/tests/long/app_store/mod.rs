@@ -149,3 +149,54 @@ fn apps_of_a_store_run_share_a_name_by_paths_and_trust_the_home() -> Result<()> 
     }
     Ok(())
 }
+
+#[test]
+fn a_removed_app_is_added_again_onto_its_data_and_secrets() -> Result<()> {
+    let lab = Lab::new(&format!("again-{}", std::process::id()), &["salon"], options_with_stand_ins()?)?;
+    let home = Home::new(lab, "salon");
+    home.form_with(&["--slow=3"])?;
+    write_entry(&home, "greeter", false)?;
+    let without = "home: maison\nstores: apps/store\n";
+    home.apply(without)?;
+    let file = home.lab.radiator("salon")?.dir().join("home.yaml");
+    let path = file.to_string_lossy();
+    let add = ["add", "greeter", "--file", &path, "--yes", "--web", "none", "--set", "TITLE=Un"];
+
+    let kept =
+        || eventually("the app", || in_part(&home, "greeter", "main", "cat /state/note; printenv KEY LOGIN"));
+    let remove = || {
+        home.apply(without)?;
+        home.wait(120, "the app to end", |status| status.service("greeter").is_none()).map(drop)
+    };
+    home.run_here(&[&add[..], &["--set", "PASSWORD=sesame1"]].concat())?;
+    eventually("a note", || in_part(&home, "greeter", "main", "echo first > /state/note"))?;
+    let before = kept()?;
+    ensure!(before.contains("marie:sesame1"), "{before}");
+
+    remove()?;
+    home.run_here(&add)?;
+    ensure!(kept()? == before);
+
+    remove()?;
+    let link = link_path(&page_command(&home, &[])?, "https")?;
+    let at = home.lab.radiator("salon")?.address();
+    let admin = eventually("a login", || PageClient::secure(&home, at)?.logged_in(&link))?;
+    let send = |apply: &str| {
+        admin
+            .form("/add/greeter", &[("web", "none"), ("answer.TITLE", "Un"), ("apply", apply)])
+            .map(|it| it.body)
+    };
+    let plan = send("")?;
+    ensure!(plan.contains("the passwords that it had"), "{plan}");
+    send(&plan.split_once(r#"name="apply" value=""#).with_context(|| plan.clone())?.1[..64])?;
+    ensure!(kept()? == before);
+
+    // A folder that its owner has changed is never overwritten, and the hint leads on.
+    remove()?;
+    let compose = file.with_file_name("greeter/compose.yaml");
+    fs::write(&compose, fs::read_to_string(&compose)? + "# mine\n")?;
+    ensure!(home.expect_refusal_on("salon", &add)?.contains("`thermidor add ./greeter`"));
+    home.run_here(&["add", &file.with_file_name("greeter").to_string_lossy(), "--file", &path, "--yes"])?;
+    ensure!(kept()? == before);
+    Ok(())
+}
