@@ -276,13 +276,16 @@ impl AppRun {
 
     /// Takes what the engine lists. `is_after_gap`: the engine or the daemon was away since the last list. If nothing
     /// runs then, the engine has ended the parts, and a server's code 0 does not mean that its work is done.
+    ///
+    /// Returns the parts that have ended since the last list, although the home was not stopping them.
     pub fn observe(
         &mut self,
         app: &AppSpec,
         seen: &BTreeMap<PartName, SeenPart>,
         is_after_gap: bool,
         now_ms: u64,
-    ) {
+    ) -> Vec<PartName> {
+        let mut ended = Vec::new();
         let have_all_ended = is_after_gap && !seen.values().any(|part| part.running);
         let (missing, start_number) = (SeenPart::default(), self.starts + 1);
         for name in app.parts.keys() {
@@ -294,6 +297,10 @@ impl AppRun {
             }
             if record.stage != PartStage::Running {
                 continue;
+            }
+
+            if !seen.running && !record.is_being_stopped && !self.is_stopping {
+                ended.push(name.clone());
             }
             if seen.running {
                 if seen.healthy != record.verdict {
@@ -311,6 +318,7 @@ impl AppRun {
                 record.end(seen, now_ms);
             }
         }
+        ended
     }
 
     pub(super) fn record(&self, part: &str) -> &PartRecord {

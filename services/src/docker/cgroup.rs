@@ -1,10 +1,11 @@
-//! A container's control group. CPU time is measured through it, and [`thermidor_fence::kill`] kills through it, both
+//! A container's control group. CPU time and memory are measured through it, and [`thermidor_fence::kill`] kills through it, both
 //! without asking Docker, which may hang.
 
 use rustix::process::Pid;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 use thermidor_host::cgroup::{Membership, is_container, processes, whole};
+use thermidor_host::durable_file::read_if_there;
 
 /// A container's control group on this machine. It stays valid while the container runs, even if its first process
 /// ends.
@@ -15,6 +16,8 @@ pub enum Cgroup {
         /// The folder with `cgroup.procs` and `freezer.state`.
         freezer: PathBuf,
         cpuacct: PathBuf,
+        /// `None`: the kernel does not count memory.
+        memory: Option<PathBuf>,
     },
     /// Version 2: one folder.
     V2(PathBuf),
@@ -39,6 +42,7 @@ fn container_group(mut groups: Vec<Membership>, root: &Path) -> Option<Cgroup> {
         return Some(Cgroup::V1 {
             freezer: root.join("freezer").join(path(freezer)),
             cpuacct: root.join(folder).join(path(cpuacct)),
+            memory: with("memory").map(|memory| root.join("memory").join(path(memory))),
         });
     }
     groups.iter().find(|group| group.is_version_2()).map(|group| Cgroup::V2(root.join(path(group))))
@@ -75,6 +79,23 @@ impl Cgroup {
             }
         }
     }
+
+    /// Memory in use as `docker stats` counts it: without the cached files that the kernel would drop first, bytes. `None`:
+    /// the kernel does not count memory, as on a Raspberry Pi by default.
+    pub fn memory_bytes(&self) -> io::Result<Option<u64>> {
+        let (folder, total, idle_cache) = match self {
+            Self::V1 { memory: None, .. } => return Ok(None),
+            Self::V1 { memory: Some(folder), .. } => {
+                (folder, "memory.usage_in_bytes", "total_inactive_file ")
+            }
+            Self::V2(folder) => (folder, "memory.current", "inactive_file "),
+        };
+        let Some(total) = read_if_there(&folder.join(total))? else { return Ok(None) };
+        let total: u64 = String::from_utf8_lossy(&total).trim().parse().map_err(io::Error::other)?;
+        let counters = fs::read_to_string(folder.join("memory.stat"))?;
+        let idle_cache = counters.lines().find_map(|line| line.strip_prefix(idle_cache)?.parse().ok());
+        Ok(Some(total.saturating_sub(idle_cache.unwrap_or(0))))
+    }
 }
 
 #[cfg(test)]
@@ -93,7 +114,10 @@ mod tests {
         let v1 = format!("5:freezer:/docker/{ID}\n4:cpu,cpuacct:/docker/{ID}\n0::/\n");
         let found = parse(&v1, root).unwrap();
         let freezer = root.join("freezer/docker").join(ID);
-        assert_eq!(found, Cgroup::V1 { freezer, cpuacct: root.join("cpu,cpuacct/docker").join(ID) });
+        assert_eq!(
+            found,
+            Cgroup::V1 { freezer, cpuacct: root.join("cpu,cpuacct/docker").join(ID), memory: None }
+        );
         let v2 = format!("0::/system.slice/docker-{ID}.scope\n");
         let folder = root.join(format!("system.slice/docker-{ID}.scope"));
         assert_eq!(parse(&v2, root), Some(Cgroup::V2(folder)));
@@ -110,9 +134,26 @@ mod tests {
         let v2 = format!("0::/{slice}/libpod-{part}.scope/container\n");
         assert_eq!(parse(&v2, root), Some(Cgroup::V2(root.join(slice))));
         let app = format!("lab/thermidor.app.{ID}");
-        let v1 = format!("5:freezer:/{app}/{part}\n4:cpuacct:/{app}/{part}\n");
+        let v1 = format!("5:freezer:/{app}/{part}\n4:cpuacct:/{app}/{part}\n3:memory:/{app}/{part}\n");
         let (freezer, cpuacct) = (root.join("freezer").join(&app), root.join("cpuacct").join(&app));
-        assert_eq!(parse(&v1, root), Some(Cgroup::V1 { freezer, cpuacct }));
+        let memory = Some(root.join("memory").join(&app));
+        assert_eq!(parse(&v1, root), Some(Cgroup::V1 { freezer, cpuacct, memory }));
+    }
+
+    #[test]
+    fn memory_is_read_without_idle_cache_in_both_versions() {
+        let dir = tempfile::tempdir().unwrap();
+        let folder = || dir.path().to_owned();
+        let v1 = Cgroup::V1 { freezer: folder(), cpuacct: folder(), memory: Some(folder()) };
+        for (group, total, counters) in [
+            (v1, "memory.usage_in_bytes", "inactive_file 1\ntotal_inactive_file 300\n"),
+            (Cgroup::V2(folder()), "memory.current", "anon 600\ninactive_file 300\n"),
+        ] {
+            assert_eq!(group.memory_bytes().unwrap(), None, "without the controller");
+            fs::write(dir.path().join(total), "1000\n").unwrap();
+            fs::write(dir.path().join("memory.stat"), counters).unwrap();
+            assert_eq!(group.memory_bytes().unwrap(), Some(700));
+        }
     }
 
     #[test]

@@ -310,6 +310,7 @@ impl Engine {
     async fn remove_with(&self, service: &ServiceName, own_volumes: bool) -> Result<(), EngineError> {
         if let Some(found) = self.inspect_alone(&self.container(service)).await? {
             self.set_layer_aside(service, &found, self.epochs.read(service, &found.id)).await?;
+            self.keep_log(service, &found).await;
             self.remove_with_holder(&found, service.as_str(), own_volumes).await?;
             self.forget_layer(service, &found)?;
         }

@@ -65,21 +65,18 @@ impl Engine {
         let tail = tail.map_or_else(|| "all".to_owned(), |lines| lines.to_string());
         let options =
             LogsOptionsBuilder::default().stdout(true).stderr(true).follow(follow).tail(&tail).build();
-        self.log_lines(service, None, options).await
+        self.container_lines(service, self.container(service), options).await
     }
 
-    async fn log_lines(
+    /// The output of the service's container with this name or id.
+    pub(super) async fn container_lines(
         &self,
         service: &ServiceName,
-        part: Option<&str>,
+        name: String,
         options: LogsOptions,
     ) -> Result<impl Stream<Item = Result<LogLine, EngineError>> + Send + use<>, EngineError> {
         let client = self.client().await?;
         let what = format!("read the log of {service}");
-        let name = match part {
-            Some(part) => self.present_name(service, part).await?,
-            None => self.container(service),
-        };
         let lines = in_lines(client.logs(&name, Some(options)));
         Ok(lines.map(move |line| match line {
             Ok(out) => {
@@ -92,23 +89,15 @@ impl Engine {
         }))
     }
 
-    /// The last `tail` lines, each preceded by its time (RFC 3339) and a blank; only those after `since_s` (Unix time),
-    /// if given. An app has a log for each part.
-    pub async fn stamped_logs(
+    /// The last `tail` lines of a part's present container.
+    pub async fn part_logs(
         &self,
         service: &ServiceName,
-        part: Option<&str>,
+        part: &str,
         tail: usize,
-        since_s: Option<i32>,
     ) -> Result<impl Stream<Item = Result<LogLine, EngineError>> + Send + use<>, EngineError> {
-        let options = LogsOptionsBuilder::default()
-            .stdout(true)
-            .stderr(true)
-            .timestamps(true)
-            .since(since_s.unwrap_or(0))
-            .tail(&tail.to_string())
-            .build();
-        self.log_lines(service, part, options).await
+        let options = LogsOptionsBuilder::default().stdout(true).stderr(true).tail(&tail.to_string()).build();
+        self.container_lines(service, self.present_name(service, part).await?, options).await
     }
 
     /// The events of this home's containers since `since_s` (Unix time), and all later ones. The stream ends when the

@@ -22,12 +22,14 @@ mod image_facts;
 mod image_file;
 mod image_owners;
 mod image_program;
+mod image_sizes;
 mod image_supply;
 mod image_transfer;
 mod image_version;
 mod inspect;
 mod layer;
 mod lifecycle;
+mod log_history;
 mod logs_and_events;
 mod network;
 mod network_holder;
@@ -48,10 +50,12 @@ pub use container_spec::{BindMount, CAPABILITIES, ContainerSpec, ImageSource, PI
 pub use create::{memory_of_machine, total_memory};
 pub use engine_socket::{has_engine, podman_socket, usual_socket};
 pub use error::{EngineError, ExecError};
+pub use image_sizes::ImageSize;
 pub use image_supply::{Fetching, ImageSupply, ImageVariant, OfferedImage, RegistryLogin, WantedImage};
 pub use inspect::ignores_sigterm;
 pub use layer::{LayerFindings, LooseData, SetAside};
 pub use lifecycle::ContainerStatus;
+pub use log_history::{LOG_LINES_MAX, LogFilter, StampedLine};
 pub use logs_and_events::{ContainerEvent, LogLine};
 pub use own_volume::{OwnVolume, SET_ASIDE};
 
@@ -137,6 +141,8 @@ pub struct EngineConfig {
     pub epochs: PathBuf,
     /// The folder, in the daemon's data, with the records of containers' layers and the files that were set aside.
     pub layers: PathBuf,
+    /// The folder, in the daemon's data, with the logs of former containers.
+    pub logs: PathBuf,
     /// The run folder of the guard, which pauses containers; `None`: no guard watches them.
     pub guard_dir: Option<PathBuf>,
     /// The network for builds (`host` where containers cannot reach the internet); `None`: the engine's default.
@@ -158,6 +164,7 @@ impl EngineConfig {
             home: home.into(),
             epochs: data.join("epochs"),
             layers: data.join("layers"),
+            logs: data.join("logs"),
             guard_dir: None,
             build_network: None,
             cgroup_parent: std::env::var("THERMIDOR_CGROUP_PARENT").ok().filter(|parent| !parent.is_empty()),

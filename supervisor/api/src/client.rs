@@ -65,16 +65,19 @@ fn read_replies(
                     break;
                 }
             }
+            Reply::Warning(words) => warn(&words),
             Reply::Ok(answer) => {
-                for words in answer.warnings() {
-                    // `eprintln!` would panic if nobody reads.
-                    let _nowhere_to_report = writeln!(std::io::stderr(), "warning: {words}");
-                }
+                answer.warnings().for_each(warn);
                 return Ok(Some(answer));
             }
         }
     }
     Ok(None)
+}
+
+fn warn(words: &str) {
+    // `eprintln!` would panic if nobody reads.
+    let _nowhere_to_report = writeln!(std::io::stderr(), "warning: {words}");
 }
 
 /// Fails if this user may not look into the data folder. It would then seem to have no home.

@@ -34,6 +34,7 @@ pub mod status;
 pub mod store;
 pub mod updates;
 pub mod upgrade;
+pub mod usage;
 pub mod verdict;
 
 pub use command_error::CommandError;
@@ -54,5 +55,7 @@ pub enum Reply {
     Ok(EncodedAnswer),
     /// One line of a log, or of progress.
     Line(String),
+    /// What is missing among the lines.
+    Warning(String),
     Refused(CommandError),
 }

@@ -38,6 +38,10 @@ requests! {
     pub enum Request {
         /// The state of the whole home.
         Status -> HomeStatus,
+        /// The processor time, memory and disk space that the services use.
+        Usage -> crate::usage::HomeUsage,
+        /// What fills the disks of a radiator; `None`: of this one.
+        Disks { radiator: Option<RadiatorName> } -> crate::usage::DiskSurvey,
         /// Why a service runs where it does.
         Explain { service: ServiceName } -> Explanation,
         /// What the heat was good for and what it cost.
@@ -309,6 +313,9 @@ requests! {
             /// Only lines from this time on, Unix ms.
             #[serde(default, skip_serializing_if = "Option::is_none")]
             since_ms: Option<u64>,
+            /// Each line begins with its time.
+            #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+            timestamps: bool,
         } -> (),
         /// Events of the home, as lines of [`crate::status::EventLine`].
         Events { follow: bool } -> (),

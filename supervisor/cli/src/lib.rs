@@ -191,13 +191,13 @@ enum CliCommand {
     /// List the services and where they run.
     #[command(visible_alias = "ls")]
     Ps(Output),
-    /// Show a service's logs.
+    /// Show a service's log, from all radiators where it has run.
     Logs(every_day::show::LogsArgs),
     /// Run a command in a service, or in a part of an app.
     Exec(apps::exec::ExecArgs),
     /// Show what happened in the home.
     Events(every_day::show::EventsArgs),
-    /// Watch power, temperatures and services; `q` quits.
+    /// Watch power, temperatures, and what the services use; `q` quits.
     Top {
         /// Print them once and exit.
         #[arg(long)]
@@ -273,6 +273,10 @@ enum RadiatorCommand {
         #[command(flatten)]
         output: Output,
     },
+    /// Show what fills a radiator's disks: volumes, snapshots, images, and files that were set aside.
+    ///
+    /// A line with a dash is a part of the one above. Layers that images share count in each of them.
+    Disk(every_day::disk::DiskArgs),
     /// Tell this machine another radiator's new address, if they do not find one another.
     Readdress {
         /// Name of the other radiator.
@@ -377,6 +381,7 @@ pub fn main(
         CliCommand::Radiator(RadiatorCommand::Show { name, output }) => {
             every_day::show::radiators(paths, Some(name.as_str()), output.format)
         }
+        CliCommand::Radiator(RadiatorCommand::Disk(args)) => every_day::disk::main(paths, args),
         CliCommand::Radiator(RadiatorCommand::Readdress { name, address }) => {
             heat::radiator_control::readdress(paths, name, address)
         }

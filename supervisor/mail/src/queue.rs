@@ -11,7 +11,6 @@ use thermidor_api::{CommandError, EncodedAnswer};
 use thermidor_model::ServiceName;
 use thermidor_model::spec::mail_domain;
 use thermidor_radiator::service_logs;
-use thermidor_radiator::service_logs::{LINES_MAX, LogRequest};
 use thermidor_services::recipe::mail_routes::ADDRESS_REFUSED;
 
 /// Characters that are kept of what another server has said.
@@ -76,8 +75,7 @@ pub(super) async fn answer(
             reply.with(SentTest { token, from })
         }
         QueueRequest::FollowTest { token, reply } => {
-            let asked = LogRequest { service, part: None, tail: LINES_MAX, after: None };
-            let lines = service_logs::lines(&parts.node, &parts.engine, &asked).await?;
+            let lines = service_logs::of_active(&parts.node, service).await?;
             let lines: Vec<&str> = lines.iter().map(|line| line.text.as_str()).collect();
             reply.with(attempts(&lines, &token))
         }

@@ -33,7 +33,7 @@ fn unreachable(why: impl std::fmt::Display) -> CommandError {
 fn decoded<A: Ask>(reply: Reply) -> Result<Option<A::Answer>, CommandError> {
     match reply {
         Reply::Ok(answer) => answer.decode::<A>().map(Some).map_err(unreachable),
-        Reply::Line(_) => Ok(None),
+        Reply::Line(_) | Reply::Warning(_) => Ok(None),
         Reply::Refused(refused) => Err(refused),
     }
 }
@@ -100,6 +100,7 @@ impl Followed {
     pub async fn line(&mut self) -> Result<Option<String>, CommandError> {
         match self.reply().await? {
             Some(Reply::Line(text)) => Ok(Some(text)),
+            Some(Reply::Warning(text)) => Ok(Some(format!("thermidor: {text}"))),
             Some(Reply::Refused(refused)) => Err(refused),
             Some(Reply::Ok(_)) | None => Ok(None),
         }

@@ -70,6 +70,12 @@ pub async fn extras(visit: &Visit, screen: &Screen, view: &HomeView) -> Result<E
                 tokio::join!(energy, daemon.ask(Relayed(request::PageLogins)), events(visit));
             (extras.energy, extras.logins, extras.events) = (Some(energy), logins?, events?);
         }
+        Screen::Apps | Screen::App(_) if view.status.quorum => {
+            match optional(daemon.ask(Relayed(request::Usage))).await {
+                Ok(usage) => extras.usage = usage,
+                Err(why) => tracing::debug!("the page does not know what the apps use: {why}"),
+            }
+        }
         Screen::Apps | Screen::App(_) | Screen::Backups | Screen::Me => {}
     }
     Ok(extras)

@@ -30,6 +30,7 @@ pub mod service_logs;
 mod shared_listing;
 mod start_queue;
 pub mod thermostat_dial;
+pub mod usage;
 pub mod user_commands;
 pub mod volumes;
 

@@ -2,12 +2,14 @@
 
 mod apps;
 mod completion;
+mod crashes;
 mod lifecycle;
 mod pauses;
 mod report;
 mod service;
 
 pub use apps::{AppRuns, seen_parts, uptime_ms};
+pub use crashes::{Crash, CrashFeed};
 pub use service::{BackupHold, CopySession, FailedPreparation, ServiceRecord, ServiceRecords, StartState};
 
 use parking_lot::{Mutex, MutexGuard};
@@ -83,6 +85,7 @@ pub struct Observed {
     /// Whether services are starting, so that other work for the engine should wait.
     pub is_busy_with_starts: bool,
     pub apps: AppRuns,
+    pub crashes: CrashFeed,
     /// The data that former containers had outside their volumes.
     pub set_aside: Vec<docker::SetAside>,
     /// What the features have found wrong here.

@@ -1,202 +1,307 @@
-//! The log of a service, wherever it runs. It is requested from that radiator piece by piece, so that a reader who
-//! follows it stays with the service when it moves.
+//! The log of a service, wherever it has run. Each radiator has its own share, and the shares are merged by time.
 
-use crate::member_call::{MemberCall, call};
-use futures::StreamExt;
+use crate::containers::Containers;
+use crate::member_call::{MemberCall, MemberError, call};
 use futures::future::join_all;
 use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use thermidor_api::CommandError;
-use thermidor_model::{NodeId, ServiceName};
-use thermidor_raft::Node;
-use thermidor_services::docker::{Engine, EngineError};
+use thermidor_host::error_chain::chain;
+use thermidor_host::{slowness, time_zone};
+use thermidor_model::spec::PartName;
+use thermidor_model::{NodeId, ServiceName, State};
+use thermidor_raft::{CallError, Node};
+use thermidor_services::docker::{Engine, EngineError, LOG_LINES_MAX, LogFilter, StampedLine};
 
-/// Most lines of one piece.
-pub const LINES_MAX: u32 = 2000;
+/// The most lines that a reader who follows gets at a time. The engine reads that many at each question.
+const FOLLOWED_LINES_MAX: usize = 2000;
 
-/// Most bytes of one piece; older lines are left out.
-const BYTES_MAX: usize = 4 << 20;
+/// The most text in one radiator's answer; older lines are left out.
+const ANSWER_BYTES_MAX: usize = 8 << 20;
 
-/// Time limit for one piece.
-const PIECE_MAX: Duration = Duration::from_secs(8);
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(8);
+const EXPIRY_INTERVAL: Duration = Duration::from_hours(1);
+const NS_PER_MS: i64 = 1_000_000;
 
-/// The same for a stopped service, for which all members are asked.
-const STOPPED_MAX: Duration = Duration::from_secs(3);
-
+/// Asks a radiator for its share of a log.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub struct LogRequest {
-    pub service: ServiceName,
-    /// Of an app; `None`: all its parts.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub part: Option<String>,
-    /// Only the last so many lines.
-    pub tail: u32,
-    /// Only lines after this time, as stamped by the engine.
-    pub after: Option<String>,
+pub struct ReadLog {
+    service: ServiceName,
+    filter: LogFilter,
 }
 
-impl MemberCall for LogRequest {
+impl MemberCall for ReadLog {
     const NAME: &'static str = "logs";
-    type Answer = Vec<LogLine>;
+    type Answer = LogShare;
 }
 
-/// A line with its time (RFC 3339, UTC, nanoseconds: it sorts as text).
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct LogLine {
-    pub at: String,
-    pub text: String,
+#[derive(Debug, Serialize, Deserialize)]
+pub struct LogShare {
+    /// Oldest first.
+    lines: Vec<StampedLine>,
+    /// When the reading began, by that radiator's clock.
+    read_at_ns: i64,
+    /// Whether earlier lines were wanted, but did not fit.
+    is_cut: bool,
 }
 
-/// The lines of a service or an app on this radiator.
-pub async fn local_lines(engine: &Engine, asked: &LogRequest) -> Result<Vec<LogLine>, EngineError> {
-    let found = match asked.part {
-        Some(_) => None,
-        None => engine.find(&asked.service).await?,
-    };
-    let Some(app) = found.filter(|found| !found.parts.is_empty()) else {
-        return container_lines(engine, asked, asked.part.as_deref()).await;
-    };
-    let began = jiff::Timestamp::now();
-    let mut logs = Vec::new();
-    for part in app.parts.into_keys() {
-        let lines = container_lines(engine, asked, Some(part.as_str())).await?;
-        logs.push((part, lines));
+impl ReadLog {
+    pub async fn answer(self, engine: &Engine) -> Result<LogShare, EngineError> {
+        // What is written during the reading is left to the next one. That goes on after the last line of this one, and
+        // would miss what another part has written before that line.
+        let read_at_ns = now_ns();
+        let tail = self.filter.tail.min(LOG_LINES_MAX);
+        let filter = LogFilter { tail, until_ns: Some(read_at_ns), ..self.filter };
+        let mut lines = engine.log_history(&self.service, &filter).await?;
+        let is_at_limit = self.filter.tail > tail && lines.len() == tail;
+
+        let mut bytes = 0;
+        let too_old = lines.iter().rposition(|line| {
+            bytes += line.text.len();
+            bytes > ANSWER_BYTES_MAX
+        });
+        let lines = lines.split_off(too_old.map_or(0, |at| at + 1));
+        Ok(LogShare { lines, read_at_ns, is_cut: is_at_limit || too_old.is_some() })
     }
-    Ok(merged(logs, began, asked.tail.min(LINES_MAX) as usize))
 }
 
-/// The last lines of all parts in the order of their times, each after its part's name. Those since the reading `began`
-/// are left to the next piece: it follows the last line of this one, and would miss what another part wrote before that.
-fn merged(logs: Vec<(String, Vec<LogLine>)>, began: jiff::Timestamp, tail: usize) -> Vec<LogLine> {
-    let width = logs.iter().map(|(part, _)| part.len()).max().unwrap_or(0);
-    let is_later = |line: &LogLine| line.at.parse::<jiff::Timestamp>().is_ok_and(|at| at > began);
-    let mut all = Vec::new();
-    for (part, lines) in logs {
-        let lines = lines.into_iter().filter(|line| !is_later(line));
-        all.extend(
-            lines.map(|line| LogLine { text: format!("{part:<width$} | {}", line.text), at: line.at }),
-        );
-    }
-    all.sort_by(|a, b| a.at.cmp(&b.at));
-    let mut bytes = 0;
-    let fitting = all.iter().rev().take(tail).take_while(|line| {
-        bytes += line.at.len() + line.text.len();
-        bytes <= BYTES_MAX
-    });
-    let first = all.len() - fitting.count();
-    all.split_off(first)
+fn now_ns() -> i64 {
+    jiff::Timestamp::now().as_nanosecond().try_into().unwrap_or(i64::MAX)
 }
 
-async fn container_lines(
-    engine: &Engine,
-    asked: &LogRequest,
-    part: Option<&str>,
-) -> Result<Vec<LogLine>, EngineError> {
-    let since_s = asked.after.as_deref().and_then(seconds);
-    let tail = asked.tail.min(LINES_MAX) as usize;
-    let lines = engine.stamped_logs(&asked.service, part, tail, since_s).await?;
-    let mut lines = Box::pin(lines);
-    let mut taken: std::collections::VecDeque<LogLine> = Default::default();
-    let mut bytes = 0;
-    while let Some(line) = lines.next().await {
-        let line = line?;
-        let Some((at, text)) = line.text.split_once(' ') else { continue };
-        if asked.after.as_deref().is_some_and(|after| at <= after) {
-            continue;
+/// What a reader lacks of a log.
+#[derive(Debug, thiserror::Error)]
+pub enum LogGap {
+    #[error("{0} is switched off, so its lines are missing")]
+    PoweredOff(String),
+    #[error("no answer from {0}, so its lines are missing")]
+    Silent(String),
+    #[error("the lines of {radiator} are missing: {why}")]
+    Failed { radiator: String, why: MemberError },
+    #[error("only the newest lines of {0} are shown: its log is too long for one answer")]
+    Cut(String),
+}
+
+async fn ask(node: &Node, member: NodeId, request: ReadLog) -> Result<LogShare, LogGap> {
+    let state = node.state().borrow();
+    let radiator = state.name_of(member);
+    call(node, member, &request, slowness::stretched(ANSWER_TIMEOUT)).await.map_err(|why| match why {
+        MemberError::Call(CallError::Unreachable(_)) if state.is_powered_off(member) => {
+            LogGap::PoweredOff(radiator)
         }
-        bytes += line.text.len();
-        taken.push_back(LogLine { at: at.into(), text: text.into() });
-        while bytes > BYTES_MAX {
-            let Some(oldest) = taken.pop_front() else { break };
-            bytes -= oldest.at.len() + oldest.text.len();
-        }
-    }
-    Ok(taken.into())
+        MemberError::Call(CallError::Unreachable(_) | CallError::Lost(_)) => LogGap::Silent(radiator),
+        why => LogGap::Failed { radiator, why },
+    })
 }
 
-/// The lines from the radiator that runs the service, or ran it before it was stopped.
-pub async fn lines(node: &Node, engine: &Engine, asked: &LogRequest) -> Result<Vec<LogLine>, CommandError> {
-    let (state, name) = (node.state().borrow(), &asked.service);
-    let Some(service) = state.services.get(name) else {
-        return Err(CommandError::new(state.unknown_service(name).to_string()));
-    };
-    if let Some(part) = &asked.part {
-        let Some(app) = state.declared_app(name) else {
-            return Err(CommandError::new(format!("{name} has no parts: run `thermidor logs {name}`")));
+fn not_running(service: &ServiceName) -> CommandError {
+    CommandError::new(format!("{service} is not running on any radiator: see `thermidor explain {service}`"))
+}
+
+/// The last lines on the radiator that runs a service.
+pub async fn of_active(node: &Node, service: ServiceName) -> Result<Vec<StampedLine>, CommandError> {
+    let active = node.state().borrow().active_radiator(&service).ok_or_else(|| not_running(&service))?;
+    let filter = LogFilter { part: None, tail: FOLLOWED_LINES_MAX, after_ns: None, until_ns: None };
+    let share = ask(node, active, ReadLog { service, filter }).await;
+    share.map(|share| share.lines).map_err(|gap| CommandError::new(gap.to_string()))
+}
+
+/// Lines in the order of their times, and what is missing among them.
+#[derive(Debug, Default)]
+pub struct LogPiece {
+    pub lines: Vec<StampedLine>,
+    pub gaps: Vec<LogGap>,
+}
+
+/// Reads the log of a service: [`Self::begin`] gives its end, and each [`Self::next`] what was written since.
+pub struct LogReader {
+    node: Node,
+    service: ServiceName,
+    part: Option<PartName>,
+    /// Each radiator's log has been read up to this time of its own clock. So a clock that is behind loses no lines.
+    read_until_ns: BTreeMap<NodeId, i64>,
+    /// The epoch and the active at the last reading.
+    placement: Option<(u64, Option<NodeId>)>,
+    /// The radiators whose last question has failed.
+    failed: BTreeSet<NodeId>,
+    since_ns: Option<i64>,
+}
+
+impl LogReader {
+    pub async fn begin(
+        node: &Node,
+        service: ServiceName,
+        part: Option<PartName>,
+        tail: usize,
+        since_ms: Option<u64>,
+    ) -> Result<(Self, LogPiece), CommandError> {
+        let state = node.state().borrow();
+        ensure_declared(&state, &service, part.as_ref())?;
+        let since_ns = since_ms.map(|ms| i64::try_from(ms).unwrap_or(i64::MAX).saturating_mul(NS_PER_MS));
+        let mut reader = Self {
+            node: node.clone(),
+            placement: placement(&state, &service),
+            service,
+            part,
+            read_until_ns: BTreeMap::new(),
+            failed: BTreeSet::new(),
+            since_ns,
         };
-        if !app.parts.contains_key(part) {
-            let parts = Vec::from_iter(app.parts.keys().cloned()).join(", ");
-            return Err(CommandError::new(format!("{name} has no part `{part}`: its parts are {parts}")));
+
+        let radiators = Vec::from_iter(state.radiators().map(|(id, _)| *id));
+        let piece = reader.read(&radiators, tail).await;
+        if reader.failed.len() == radiators.len() {
+            let gaps = Vec::from_iter(piece.gaps.iter().map(LogGap::to_string)).join("; ");
+            return Err(CommandError::new(format!("can't read the log of {}: {gaps}", reader.service))
+                .with_hint("`thermidor status` shows what is wrong with the radiators"));
         }
+        let has_no_log = piece.lines.is_empty() && piece.gaps.is_empty() && tail > 0 && since_ms.is_none();
+        if has_no_log && state.active_radiator(&reader.service).is_none() {
+            return Err(not_running(&reader.service));
+        }
+        Ok((reader, piece))
     }
-    let Some(active) = service.active else {
-        // A reader who follows has these lines already, and waits for the next start.
-        if state.overrides.stopped.contains(name) && asked.after.is_none() {
-            let logs = state.members.keys().map(|member| lines_at(node, engine, *member, asked, STOPPED_MAX));
-            // Radiators that are off or have no container of it give errors.
-            if let Some(lines) = latest(join_all(logs).await.into_iter().flatten().collect()) {
-                return Ok(lines);
+
+    /// Only the active writes. But after a move the radiator before it has the service's last words, so all are asked once.
+    pub async fn next(&mut self) -> LogPiece {
+        let state = self.node.state().borrow();
+        let present = placement(&state, &self.service);
+        let radiators = if std::mem::replace(&mut self.placement, present) == present {
+            Vec::from_iter(state.active_radiator(&self.service))
+        } else {
+            Vec::from_iter(state.radiators().map(|(id, _)| *id))
+        };
+        self.read(&radiators, FOLLOWED_LINES_MAX).await
+    }
+
+    async fn read(&mut self, radiators: &[NodeId], tail: usize) -> LogPiece {
+        let asked_at_ns = now_ns();
+        let questions = radiators.iter().map(|member| {
+            let after_ns = self.read_until_ns.get(member).copied().max(self.since_ns);
+            let filter = LogFilter { part: self.part.clone(), tail, after_ns, until_ns: None };
+            ask(&self.node, *member, ReadLog { service: self.service.clone(), filter })
+        });
+        let answers = join_all(questions).await;
+
+        let mut piece = LogPiece::default();
+        for (&member, answer) in radiators.iter().zip(answers) {
+            match answer {
+                Ok(share) => {
+                    self.failed.remove(&member);
+                    let until_ns = self.read_until_ns.entry(member).or_insert(share.read_at_ns);
+                    *until_ns = share.lines.last().map_or(*until_ns, |line| line.at_ns);
+                    if share.is_cut {
+                        piece.gaps.push(LogGap::Cut(self.node.state().borrow().name_of(member)));
+                    }
+                    piece.lines.extend(share.lines);
+                }
+                Err(gap) => {
+                    // If it comes back, its old lines must not appear after newer ones.
+                    self.read_until_ns.entry(member).or_insert(asked_at_ns);
+                    if self.failed.insert(member) {
+                        piece.gaps.push(gap);
+                    }
+                }
             }
         }
-        let text = format!("{name} is not running on any radiator: see `thermidor explain {name}`");
-        return Err(CommandError::new(text));
-    };
-    lines_at(node, engine, active, asked, PIECE_MAX).await
-}
 
-/// The log that ends last: that of the radiator where the service ran last. `None`: all are empty.
-fn latest(logs: Vec<Vec<LogLine>>) -> Option<Vec<LogLine>> {
-    logs.into_iter().filter(|log| !log.is_empty()).max_by_key(|log| log.last().map(|line| line.at.clone()))
-}
-
-async fn lines_at(
-    node: &Node,
-    engine: &Engine,
-    member: NodeId,
-    asked: &LogRequest,
-    limit: Duration,
-) -> Result<Vec<LogLine>, CommandError> {
-    if member == node.id() {
-        return local_lines(engine, asked).await.map_err(|e| CommandError::new(e.to_string()));
+        piece.lines.sort_by_key(|line| line.at_ns);
+        piece.lines.drain(..piece.lines.len().saturating_sub(tail));
+        piece
     }
-    let radiator = node.state().borrow().name_of(member);
-    let answer = call(node, member, asked, limit).await;
-    answer.map_err(|why| CommandError::new(format!("{radiator} runs it but does not answer: {why}")))
+
+    /// The lines as they are printed.
+    pub fn printed(&self, lines: Vec<StampedLine>, timestamps: bool) -> impl Iterator<Item = String> + use<> {
+        let state = self.node.state().borrow();
+        let parts = state.declared_app(&self.service).into_iter().flat_map(|app| app.parts.keys());
+        let part_width = self.part.is_none().then(|| parts.map(String::len).max().unwrap_or(0));
+        let zone = timestamps.then(time_zone::get);
+        lines.into_iter().map(move |line| printed(line, part_width, zone.as_ref()))
+    }
 }
 
-/// Unix time of a stamp, whole seconds.
-fn seconds(stamp: &str) -> Option<i32> {
-    let at: jiff::Timestamp = stamp.parse().ok()?;
-    i32::try_from(at.as_second()).ok()
+/// With a width, the name of its part stands before the text; with a zone, its time stands first.
+fn printed(line: StampedLine, part_width: Option<usize>, zone: Option<&jiff::tz::TimeZone>) -> String {
+    let text = match line.part.zip(part_width) {
+        Some((part, width)) => format!("{part:<width$} | {}", line.text),
+        None => line.text,
+    };
+    match zone.zip(jiff::Timestamp::from_nanosecond(line.at_ns.into()).ok()) {
+        Some((zone, at)) => {
+            format!("{} {text}", at.to_zoned_datetime(zone.clone()).strftime("%Y-%m-%dT%H:%M:%S%.3f%:z"))
+        }
+        None => text,
+    }
+}
+
+fn placement(state: &State, service: &ServiceName) -> Option<(u64, Option<NodeId>)> {
+    state.services.get(service).map(|placed| (placed.epoch, placed.active))
+}
+
+fn ensure_declared(state: &State, name: &ServiceName, part: Option<&PartName>) -> Result<(), CommandError> {
+    if !state.services.contains_key(name) {
+        return Err(CommandError::new(state.unknown_service(name).to_string()));
+    }
+    let Some(part) = part else { return Ok(()) };
+    let Some(app) = state.declared_app(name) else {
+        return Err(CommandError::new(format!("{name} has no parts: run `thermidor logs {name}`")));
+    };
+    if !app.parts.contains_key(part) {
+        let parts = Vec::from_iter(app.parts.keys().cloned()).join(", ");
+        return Err(CommandError::new(format!("{name} has no part `{part}`: its parts are {parts}")));
+    }
+    Ok(())
+}
+
+/// Deletes the kept logs that are too old, and those of removed services. Runs for as long as the daemon lives.
+pub async fn expire(containers: Containers) {
+    let mut states = containers.node.state();
+    // The containers of a removed service go after it, and leave their logs.
+    let mut container_changes = containers.shared.containers_changed.subscribe();
+    loop {
+        let state = states.borrow_and_update();
+        let services = BTreeSet::from_iter(state.services.keys().cloned());
+        // A daemon that has just started may not know its home yet.
+        if state.spec().is_some()
+            && let Err(e) = containers.engine.expire_logs(services.clone()).await
+        {
+            tracing::warn!("old logs stay: {}", chain(&e));
+        }
+        drop(state);
+
+        tokio::select! {
+            changed = states.wait_for(|state| !state.services.keys().eq(&services)) => {
+                if changed.is_err() {
+                    return;
+                }
+            }
+            Ok(()) = container_changes.changed() => {}
+            () = tokio::time::sleep(EXPIRY_INTERVAL) => {}
+        }
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use jiff::tz::{TimeZone, offset};
 
     #[test]
-    fn the_logs_of_parts_are_merged_by_time_up_to_the_moment_of_reading() {
-        let at = |second: u32| format!("2026-11-26T04:35:{second}.000000000Z");
-        let log = |part: &str, seconds: &[u32]| {
-            let lines = seconds.iter().map(|second| LogLine { at: at(*second), text: second.to_string() });
-            (part.to_owned(), lines.collect::<Vec<_>>())
-        };
-        let lines =
-            merged(vec![log("db", &[10, 13]), log("cache", &[11, 12, 15])], at(14).parse().unwrap(), 3);
-        let texts: Vec<&str> = lines.iter().map(|line| line.text.as_str()).collect();
-        assert_eq!(texts, ["cache | 11", "cache | 12", "db    | 13"]);
-    }
-
-    #[test]
-    fn of_a_stopped_service_the_log_that_ends_last_is_shown() {
-        let log = |at: &str| vec![LogLine { at: at.into(), text: String::new() }];
-        assert_eq!(latest(vec![log("08:00"), log("09:00"), Vec::new(), log("07:00")]), Some(log("09:00")));
-        assert_eq!(latest(vec![Vec::new()]), None);
-    }
-
-    #[test]
-    fn a_stamp_gives_its_second_and_nonsense_none() {
-        assert_eq!(seconds("2026-11-26T04:35:10.123456789Z"), Some(1_795_667_710));
-        assert_eq!(seconds("yesterday"), None);
+    fn a_line_is_printed_after_its_time_and_its_part() {
+        let zone = TimeZone::fixed(offset(1));
+        for (part, width, zone, expected) in [
+            (None, Some(0), None, "up"),
+            (Some("db"), None, None, "up"),
+            (Some("db"), Some(5), None, "db    | up"),
+            (Some("db"), Some(2), Some(&zone), "2026-11-26T05:35:10.120+01:00 db | up"),
+        ] {
+            let line = StampedLine {
+                at_ns: 1_795_667_710_120_456_789,
+                part: part.map(Into::into),
+                text: "up".into(),
+            };
+            assert_eq!(printed(line, width, zone), expected);
+        }
     }
 }

@@ -16,10 +16,9 @@ use thermidor_host::paths::Paths;
 use thermidor_radiator::apps::app_files;
 use thermidor_radiator::command_support::{ApiConnection, send_reply};
 use thermidor_radiator::images::image_versions;
-use thermidor_radiator::service_logs::{LINES_MAX, LogRequest, lines};
+use thermidor_radiator::service_logs::{LogPiece, LogReader};
 use thermidor_radiator::{command_support, user_commands};
 use thermidor_raft::Node;
-use thermidor_services::docker::Engine;
 use tokio::net::{UnixListener, UnixStream};
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
@@ -101,11 +100,11 @@ async fn respond(context: Context, mut line: ApiConnection, request: Request) ->
             let answer = trial::answer(&context.node, request).await;
             send_reply(&mut line, answer.map_or_else(Reply::Refused, Reply::Ok)).await
         }
-        Request::Logs { service, part, follow, tail, since_ms, .. } => {
-            // In the form of the engine's stamps, which are compared as text.
-            let after = since_ms.and_then(thermidor_api::format::timestamp).map(|at| format!("{at:.9}"));
-            let asked = LogRequest { service, part, tail, after };
-            logs(&context.node, &context.engine, &mut line, asked, follow).await
+        Request::Logs { service, part, follow, tail, since_ms, timestamps, .. } => {
+            match LogReader::begin(&context.node, service, part, tail as usize, since_ms).await {
+                Ok((reader, piece)) => logs(&mut line, reader, piece, follow, timestamps).await,
+                Err(refused) => send_reply(&mut line, Reply::Refused(refused)).await,
+            }
         }
         Request::Attach(_) => {
             user_commands::relay(&context.node, &context.leader, &context.app_holds, line).await
@@ -144,25 +143,21 @@ async fn respond(context: Context, mut line: ApiConnection, request: Request) ->
 
 /// Sends the last lines, then new ones, even when the service moves meanwhile.
 async fn logs(
-    node: &Node,
-    engine: &Engine,
     line: &mut ApiConnection,
-    mut asked: LogRequest,
+    mut reader: LogReader,
+    mut piece: LogPiece,
     follow: bool,
+    timestamps: bool,
 ) -> anyhow::Result<()> {
     loop {
-        match lines(node, engine, &asked).await {
-            Ok(lines) => {
-                for said in lines {
-                    asked.after = Some(said.at);
-                    asked.tail = LINES_MAX;
-                    send_reply(line, Reply::Line(said.text)).await?;
-                }
-            }
-            // While the service moves no radiator has it; a reader who follows waits for the next one.
-            Err(e) if follow && asked.after.is_some() => debug!("{e}"),
-            Err(e) => return send_reply(line, Reply::Refused(e)).await,
+        for text in reader.printed(piece.lines, timestamps) {
+            send_reply(line, Reply::Line(text)).await?;
         }
+        // After the lines, where they don't scroll away.
+        for gap in piece.gaps {
+            send_reply(line, Reply::Warning(gap.to_string())).await?;
+        }
+
         if !follow {
             return Ok(());
         }
@@ -171,6 +166,7 @@ async fn logs(
             // A reader sends nothing more: this is the end of the connection.
             _ = line.next() => return Ok(()),
         }
+        piece = reader.next().await;
     }
 }
 

@@ -28,7 +28,7 @@ use thermidor_radiator::volumes::scrub::check_volume;
 use thermidor_radiator::volumes::snapshots::snapshot;
 use thermidor_radiator::volumes::trim::trim;
 use thermidor_radiator::volumes::{failed_volume, repair};
-use thermidor_radiator::{command_support, home_keys};
+use thermidor_radiator::{command_support, home_keys, usage};
 use thermidor_raft::Node;
 
 /// A radiator that was silent for longer does not count as a holder of data when another one leaves, ms.
@@ -86,6 +86,8 @@ async fn execute(context: &Context, request: Request) -> Result<EncodedAnswer, C
             reply.with(context.restores.history(&state, &subject).await?)
         }
         Request::Explain { service, reply } => reply.with(explain(node, leader, &state, service).await?),
+        Request::Usage(reply) => reply.with(usage::of_home(node, &state).await),
+        Request::Disks { radiator, reply } => reply.with(usage::survey_of(node, &state, radiator).await?),
         Request::Jobs(reply) => reply.with(thermidor_work::access::of_home(node, &state)?),
         Request::History { radiator, from_ms, until_ms, reply } => {
             reply.with(history::piece(node, &state, radiator, from_ms..until_ms).await?)

@@ -26,6 +26,7 @@ use thermidor_radiator::ingress::web_config;
 use thermidor_radiator::leader::Leader;
 use thermidor_radiator::lease_page::GuardLeasePage;
 use thermidor_radiator::observed::{AppRuns, SharedObserved};
+use thermidor_radiator::usage::UsageMeter;
 use thermidor_radiator::user_commands::CommandSessions;
 use thermidor_radiator::volumes::Volumes;
 use thermidor_raft::Node;
@@ -77,6 +78,7 @@ pub struct Context {
     pub updates: Updates,
     pub upgrades: Upgrades,
     pub command_sessions: CommandSessions,
+    pub usage: UsageMeter,
     pub logins: super::page::Logins,
     mail_configs: MailConfigs,
     mail_pauses: Arc<parking_lot::Mutex<thermidor_mail::LoginPauses>>,
@@ -169,6 +171,7 @@ impl Context {
         };
         Ok(Self {
             command_sessions: CommandSessions::new(containers.clone()),
+            usage: UsageMeter::new(containers.clone()),
             logins: super::page::Logins::new(node.clone(), leader.clone()),
             mail_pauses: Arc::default(),
             app_holds: AppHolds::new(node.clone()),

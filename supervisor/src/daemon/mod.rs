@@ -172,6 +172,8 @@ fn start_radiator(tasks: &mut JoinSet<()>, context: Context, thermostat_stop: &T
     tasks.spawn(disk_space::watch_engine_disk(containers.clone()));
     tasks.spawn(auto_update::run(containers.clone()));
     tasks.spawn(host_folders::run(containers.clone()));
+    tasks.spawn(thermidor_radiator::service_logs::expire(containers.clone()));
+    tasks.spawn(thermidor_radiator::notify::crash_events::run(containers.clone()));
     tasks.spawn(image_age::run(containers.clone()));
     tasks.spawn(image_versions::run(containers.clone()));
     tasks.spawn(routes::run(node.clone(), paths.clone(), shared.clone(), guard));
@@ -220,7 +222,8 @@ fn handlers(here: &Arc<OnceLock<Arc<Context>>>) -> BTreeMap<&'static str, Handle
     use thermidor_radiator::health::loose_data::CheckLayers;
     use thermidor_radiator::leader::ShowView;
     use thermidor_radiator::notify::lent_channels::LendChannels;
-    use thermidor_radiator::service_logs::{self, LogRequest};
+    use thermidor_radiator::service_logs::ReadLog;
+    use thermidor_radiator::usage::{MeasureUsage, SurveyDisks};
     use thermidor_radiator::volumes::{failed_volume, repair, scrub, snapshots, trim, write_back};
     use updates::{FetchImages, PreparedQuestion};
     Handlers::new(here.clone())
@@ -257,7 +260,9 @@ fn handlers(here: &Arc<OnceLock<Arc<Context>>>) -> BTreeMap<&'static str, Handle
         .with(|c, _, ask| async move { trim::answer(&c.paths, ask).await })
         .with(|c, _, ask| async move { snapshots::answer(&c.paths, ask).await })
         .with(|c, _, ask| async move { write_back::answer(&c.paths, ask).await })
-        .with(|c, _, ask: LogRequest| async move { service_logs::local_lines(&c.engine, &ask).await })
+        .with(|c, _, ask: ReadLog| async move { ask.answer(&c.engine).await })
+        .with(|c, _, _: MeasureUsage| async move { unfailing(c.usage.measure().await) })
+        .with(|c, _, ask: SurveyDisks| async move { unfailing(ask.answer(&c.usage).await) })
         .with(|c, _, ask| async move { container_names::answer(&c.engine, ask).await })
         .with(|c, _, ask| async move { c.command_sessions.answer(ask).await })
         .with(|c, _, ask| async move { scrub::answer(&c.paths, ask).await })

@@ -20,6 +20,7 @@ mod host_path_volumes;
 mod hostile_input;
 mod jobs;
 mod kept_backups;
+mod last_night;
 mod layers;
 mod lent_jobs;
 mod long_stop;

@@ -127,7 +127,7 @@ impl Engine {
         dependents_first(removals).await
     }
 
-    /// Removes a part's container, once its layer is set aside. That of a one-off command is meant to go.
+    /// Removes a part's container, once its layer is set aside and its log is kept. That of a one-off command is meant to go.
     pub(super) async fn remove_part(
         &self,
         service: &ServiceName,
@@ -141,6 +141,7 @@ impl Engine {
         let epoch =
             AppEpochs::read(&self.epochs, service).of(&self.container_status(service.clone(), container));
         self.set_layer_aside(service, container, epoch).await?;
+        self.keep_log(service, container).await;
         self.remove_with_holder(container, service.as_str(), true).await?;
         self.forget_layer(service, container)
     }

@@ -78,7 +78,8 @@ fn folders_in(folder: &Path) -> io::Result<Vec<PathBuf>> {
 }
 
 impl Engine {
-    pub(super) fn set_aside_folder(&self) -> PathBuf {
+    /// It has a folder for each service.
+    pub fn set_aside_folder(&self) -> PathBuf {
         self.config.layers.join("set-aside")
     }
 

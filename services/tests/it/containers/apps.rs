@@ -482,7 +482,7 @@ async fn a_taken_name_or_a_failing_log_driver_keeps_no_part_from_running() {
     }
     let began = Instant::now();
     loop {
-        let lines: Vec<_> = engine.stamped_logs(diary, Some("web"), 9, None).await.unwrap().collect().await;
+        let lines: Vec<_> = engine.part_logs(diary, "web", 9).await.unwrap().collect().await;
         if lines.iter().flatten().any(|line| line.text.ends_with("hello")) {
             break;
         }

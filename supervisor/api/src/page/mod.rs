@@ -203,7 +203,10 @@ impl PageRequest {
             Self::Act { deed, .. } => deed.needs(),
             Self::Relay { request } => match &**request {
                 Request::Status(_) | Request::Energy { .. } => Right::Look,
-                Request::Events { .. } | Request::Backups(_) | Request::Explain { .. } => Right::Inspect,
+                Request::Events { .. }
+                | Request::Backups(_)
+                | Request::Explain { .. }
+                | Request::Usage(_) => Right::Inspect,
                 Request::Logs { .. }
                 | Request::PageLogins(_)
                 | Request::Mail {

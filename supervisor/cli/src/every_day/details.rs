@@ -114,7 +114,7 @@ fn compared(check: Option<&ScrubStatus>) -> String {
     format!("{last}{now}{without}")
 }
 
-pub fn volume(v: &VolumeLine) -> String {
+pub fn volume(v: &VolumeLine, used_bytes: Option<u64>) -> String {
     let replica = |r: &thermidor_api::status::ReplicaLine| {
         let sync = if r.in_sync { "in sync" } else { "NOT in sync" };
         let behind =
@@ -133,6 +133,7 @@ pub fn volume(v: &VolumeLine) -> String {
         ("service", v.service.clone()),
         ("state", v.state.word()),
         ("size", size),
+        ("used", or_dash(used_bytes.map(bytes).as_deref())),
         ("durability", v.durability.to_string()),
         ("epoch", v.epoch.to_string()),
         ("active", or_dash(v.active.as_deref())),
@@ -167,7 +168,7 @@ mod tests {
     fn details_are_aligned_lines() {
         let state = thermidor_model::testing::serving_home(3, 1);
         let home = HomeStatus::of(&state, None);
-        let text = volume(&home.volumes[0]);
+        let text = volume(&home.volumes[0], None);
         assert!(text.contains("volume      box"), "{text}");
         assert!(text.contains("replicas    salon: in sync, no answer"), "{text}");
         assert!(text.contains("\n            bureau: in sync"), "one line each: {text}");

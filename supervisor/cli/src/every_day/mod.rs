@@ -2,6 +2,7 @@
 
 pub mod checks;
 pub mod details;
+pub mod disk;
 pub mod doctor;
 pub mod page;
 pub mod page_deed;

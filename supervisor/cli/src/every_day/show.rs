@@ -9,15 +9,18 @@ use crate::console::output::{
 use crate::heat::heat_text;
 use clap::Args;
 use serde::Serialize;
-use thermidor_api::format::bytes;
+use thermidor_api::format::{bytes, listed};
 use thermidor_api::page::view::AppFacts;
 use thermidor_api::status::{EventLine, Explanation, HomeStatus, RadiatorLine, ServiceLine, VolumeLine};
+use thermidor_api::usage::HomeUsage;
 use thermidor_api::verdict::{Condition, merged_problems};
 use thermidor_api::{CommandError, client, recovery, refusal, request};
 use thermidor_host::clock::unix_ms;
 use thermidor_host::paths::Paths;
 use thermidor_model::ServiceName;
 use thermidor_model::spec::unknown_name_hint;
+
+const USUAL_LOG_LINES: u32 = 100;
 
 /// Fails with exit code 3 if the home has no quorum: what was printed may be out of date.
 pub fn require_quorum(home: &HomeStatus) -> Result<(), CommandError> {
@@ -33,6 +36,11 @@ pub fn require_quorum(home: &HomeStatus) -> Result<(), CommandError> {
 
 pub fn home(paths: &Paths) -> Result<HomeStatus, CommandError> {
     client::ask(paths, request::Status)
+}
+
+/// Without a majority nobody knows where the services run.
+pub fn usage(paths: &Paths, home: &HomeStatus) -> Result<HomeUsage, CommandError> {
+    if home.quorum { client::ask(paths, request::Usage) } else { Ok(HomeUsage::default()) }
 }
 
 pub fn services_on(home: &HomeStatus, radiator: &str) -> Vec<String> {
@@ -134,25 +142,33 @@ fn part_table(lines: &[ServiceLine]) -> Option<String> {
     (!rows.is_empty()).then(|| table(["PART", "STATE"], rows))
 }
 
+fn volume_row(v: &VolumeLine) -> [String; 6] {
+    let replicas = v.replicas.iter().map(|r| {
+        let behind = if r.behind_bytes > 0 { format!(" {}", bytes(r.behind_bytes)) } else { String::new() };
+        let end = if r.in_sync { "" } else { " (not in sync)" };
+        format!("{} {}{behind}{end}", r.radiator, replica_state(&r.state))
+    });
+    let replicas = replicas.collect::<Vec<_>>().join(", ");
+    [v.name.clone(), v.service.clone(), v.state.word(), bytes(v.size_bytes), v.epoch.to_string(), replicas]
+}
+
 fn volume_table(lines: &[VolumeLine]) -> String {
-    let row = |v: &VolumeLine| {
-        let replicas = v.replicas.iter().map(|r| {
-            let behind =
-                if r.behind_bytes > 0 { format!(" {}", bytes(r.behind_bytes)) } else { String::new() };
-            let end = if r.in_sync { "" } else { " (not in sync)" };
-            format!("{} {}{behind}{end}", r.radiator, replica_state(&r.state))
-        });
-        let replicas = replicas.collect::<Vec<_>>().join(", ");
-        [
-            v.name.clone(),
-            v.service.clone(),
-            v.state.word(),
-            bytes(v.size_bytes),
-            v.epoch.to_string(),
-            replicas,
-        ]
+    table(["VOLUME", "SERVICE", "STATE", "SIZE", "EPOCH", "REPLICAS"], lines.iter().map(volume_row))
+}
+
+#[derive(Serialize)]
+struct MeasuredVolume {
+    #[serde(flatten)]
+    line: VolumeLine,
+    used_bytes: Option<u64>,
+}
+
+fn measured_volume_table(volumes: &[MeasuredVolume]) -> String {
+    let row = |volume: &MeasuredVolume| {
+        let [name, service, state, size, epoch, replicas] = volume_row(&volume.line);
+        [name, service, state, size, volume.used_bytes.map_or("-".into(), bytes), epoch, replicas]
     };
-    table(["VOLUME", "SERVICE", "STATE", "SIZE", "EPOCH", "REPLICAS"], lines.iter().map(row))
+    table(["VOLUME", "SERVICE", "STATE", "SIZE", "USED", "EPOCH", "REPLICAS"], volumes.iter().map(row))
 }
 
 fn pick<T>(
@@ -220,7 +236,20 @@ pub fn services(paths: &Paths, name: Option<&str>, format: Format) -> Result<(),
 pub fn volumes(paths: &Paths, name: Option<&str>, format: Format) -> Result<(), CommandError> {
     let home = home(paths)?;
     let lines = pick(home.volumes.clone(), name, |v| &v.name, "volume")?;
-    show(lines, name, format, details::volume, volume_table)?;
+    let usage = usage(paths, &home)?;
+    let uncounted = Vec::from_iter(lines.iter().filter_map(|line| usage.counting.get(&line.name)));
+
+    let measured = lines.into_iter().map(|line| MeasuredVolume { used_bytes: usage.used_bytes(&line), line });
+    show(
+        measured.collect(),
+        name,
+        format,
+        |it| details::volume(&it.line, it.used_bytes),
+        measured_volume_table,
+    )?;
+    if !uncounted.is_empty() {
+        eprintln!("\nhint: the files of {} are still being counted: ask again later", listed(&uncounted));
+    }
     require_quorum(&home)
 }
 
@@ -257,18 +286,22 @@ pub struct LogsArgs {
     /// Follow the log.
     #[arg(short, long)]
     follow: bool,
-    /// Number of lines to show from the end of the log.
-    #[arg(long, short = 'n', default_value_t = 100)]
-    tail: u32,
+    /// Number of lines to show from the end of the log: 100 if omitted, and all with --since.
+    #[arg(long, short = 'n')]
+    tail: Option<u32>,
+    /// Show the time of each line.
+    #[arg(long, short)]
+    timestamps: bool,
     /// Show only lines from this time on: a duration like 1h, a time like 08:00, or a date.
     #[arg(long, value_name = "TIME")]
     since: Option<String>,
 }
 
 pub fn logs(paths: &Paths, args: LogsArgs) -> Result<(), CommandError> {
-    let LogsArgs { service: ServiceOrPart { service, part }, follow, tail, since } = args;
+    let LogsArgs { service: ServiceOrPart { service, part }, follow, tail, timestamps, since } = args;
     let since_ms = since.as_deref().map(crate::arguments::past_moment_ms).transpose()?;
-    client::follow(paths, request::Logs { service, part, follow, tail, since_ms }, None, |line| {
+    let tail = tail.unwrap_or(if since.is_some() { u32::MAX } else { USUAL_LOG_LINES });
+    client::follow(paths, request::Logs { service, part, follow, tail, since_ms, timestamps }, None, |line| {
         print_line(&line);
         true
     })

@@ -1,6 +1,6 @@
-//! `thermidor top`: power, temperatures and services, drawn again every two seconds.
+//! `thermidor top`: power, temperatures and what the services use, drawn again every two seconds.
 
-use super::show::{home, services_on};
+use super::show::{home, services_on, usage};
 use super::status_screen::heat_w;
 use crate::console::output::{Format, celsius, heat_table, print, print_line, probe_text, watts};
 use crate::heat::heat_text;
@@ -10,6 +10,7 @@ use std::io::{IsTerminal, stdin};
 use std::time::Duration;
 use thermidor_api::CommandError;
 use thermidor_api::status::{HomeStatus, RadiatorLine};
+use thermidor_api::usage::{HomeUsage, UsageTexts};
 use thermidor_api::verdict::Condition;
 use thermidor_host::paths::Paths;
 
@@ -20,18 +21,27 @@ const EVERY: Duration = Duration::from_secs(2);
 const CLEAR: &str = "\x1b[2J\x1b[H";
 const CTRL_C: u8 = 3;
 
+/// What programs get.
+#[derive(serde::Serialize)]
+struct MeasuredHome<'a> {
+    #[serde(flatten)]
+    home: &'a HomeStatus,
+    usage: &'a HomeUsage,
+}
+
 /// Draws once if the output is for a program or a file, otherwise until `q` or Ctrl-C.
 pub fn main(paths: &Paths, once: bool, format: Format) -> Result<(), CommandError> {
     let once = once || format != Format::Table || !std::io::stdout().is_terminal();
     let keys = if once { None } else { Keys::open() };
     loop {
         let home = home(paths)?;
+        let usage = usage(paths, &home)?;
         match format {
             Format::Table => {
                 let head = if once { "" } else { CLEAR };
-                print_line(&format!("{head}{}", text(&home)));
+                print_line(&format!("{head}{}", text(&home, &usage)));
             }
-            format => print(&home, format)?,
+            format => print(&MeasuredHome { home: &home, usage: &usage }, format)?,
         }
         if once {
             return super::show::require_quorum(&home);
@@ -44,7 +54,7 @@ pub fn main(paths: &Paths, once: bool, format: Format) -> Result<(), CommandErro
     }
 }
 
-fn text(home: &HomeStatus) -> String {
+fn text(home: &HomeStatus, usage: &HomeUsage) -> String {
     let missing = |r: &RadiatorLine| Some(r.demand_w? - heat_w(r)?);
     let heat: f64 = home.radiators.iter().filter_map(heat_w).fold(0.0, |sum, w| sum + w);
     let wanted: f64 =
@@ -80,9 +90,13 @@ fn text(home: &HomeStatus) -> String {
     let services = home.services.iter().map(|s| {
         let active = s.active.clone().unwrap_or("-".into());
         let health = probe_text(s.probe.as_ref());
-        [s.name.clone(), active, Condition::of(home, s).word().to_owned(), watts(s.power_w), health]
+        let state = Condition::of(home, s).word().to_owned();
+        let UsageTexts { cpu, memory, disk } = usage.texts(home, &s.name);
+        let [cpu, memory, disk] = [cpu, memory, disk].map(|text| text.unwrap_or("-".into()));
+        [s.name.clone(), active, state, cpu, memory, disk, watts(s.power_w), health]
     });
-    let services = heat_table(home.heats, ["SERVICE", "ACTIVE", "STATE", "POWER", "PROBE"], services);
+    let columns = ["SERVICE", "ACTIVE", "STATE", "CPU", "MEMORY", "DISK", "POWER", "PROBE"];
+    let services = heat_table(home.heats, columns, services);
     let (mode, details) = (heat_text::mode(home), heat_text::below_table(&home.radiators));
     let details = if home.heats { details } else { String::new() };
     format!("{head}{mode}\n\n{radiators}{details}\n\n{services}")
@@ -133,12 +147,13 @@ mod tests {
     #[test]
     fn power_is_summed_and_each_service_is_shown_with_its_radiator() {
         let state = thermidor_model::testing::serving_home(3, 1);
-        let plain = text(&HomeStatus { quorum: true, ..HomeStatus::of(&state, None) });
+        let usage = HomeUsage::default();
+        let plain = text(&HomeStatus { quorum: true, ..HomeStatus::of(&state, None) }, &usage);
         assert!(["heat", " W", "POWER", "TEMP"].iter().all(|word| !plain.contains(word)), "{plain}");
 
         let home = HomeStatus { heats: true, ..HomeStatus::of(&state, None) };
-        assert!(text(&home).contains("the heat of the other radiators is unknown"));
-        let text = text(&HomeStatus { quorum: true, ..home });
+        assert!(text(&home, &usage).contains("the heat of the other radiators is unknown"));
+        let text = text(&HomeStatus { quorum: true, ..home }, &usage);
         assert!(text.starts_with("maison: heating with 0 W"), "{text}");
         let salon = text.lines().find(|l| l.trim_start().starts_with("salon")).unwrap();
         assert!(salon.ends_with("mail"), "{text}");

@@ -14,7 +14,7 @@ use thermidor_model::{RadiatorName, SnapshotName, VolumeName};
 
 #[derive(Debug, Subcommand)]
 pub enum VolumeCommand {
-    /// List all volumes.
+    /// List all volumes, with the space that they use.
     Ls(Output),
     /// Show a volume in detail.
     Show {

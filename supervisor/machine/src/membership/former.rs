@@ -21,7 +21,7 @@ use thermidor_volume::image::delete::{RemovalError, release};
 const PREFIX: &str = "former.";
 
 /// What belongs to one membership in the data folder, also with any extension. The identity goes last.
-const OF_MEMBERSHIP: [&str; 15] = [
+const OF_MEMBERSHIP: [&str; 16] = [
     "members",
     "found",
     "rescue",
@@ -34,6 +34,7 @@ const OF_MEMBERSHIP: [&str; 15] = [
     "epochs",
     "energy",
     "history",
+    "logs",
     "services",
     context_files::FOLDER,
     "identity",

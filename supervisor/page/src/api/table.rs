@@ -217,7 +217,14 @@ async fn logs(call: Call) -> Answered {
     let view = call.visit.daemon.ask(View).await?;
     load::ensure_shown(&crate::screens::Screen::App(service.clone()), &view)?;
     let ask = |tail, follow| {
-        Relayed(request::Logs { service: service.clone(), part: None, follow, tail, since_ms: None })
+        Relayed(request::Logs {
+            service: service.clone(),
+            part: None,
+            follow,
+            tail,
+            since_ms: None,
+            timestamps: false,
+        })
     };
     // A refusal must come before the answer's head.
     let present =

@@ -10,6 +10,7 @@ use thermidor_api::page::deed::Deed;
 use thermidor_api::page::view::{AppKind, Health};
 use thermidor_api::states::{RadiatorState, RadiatorUse};
 use thermidor_api::status::ServiceLine;
+use thermidor_api::usage::UsageTexts;
 use thermidor_api::verdict::{Condition, copies, is_unreachable};
 use thermidor_model::ServiceName;
 
@@ -33,6 +34,18 @@ fn state(scene: &Scene<'_>, line: &ServiceLine) -> Html {
 
 /// It leads an admin to the app's screen, and the family to the app.
 pub(super) fn row(scene: &Scene<'_>, line: &ServiceLine) -> Html {
+    row_with(scene, line, None)
+}
+
+/// "3 % CPU · 120.0 MiB memory · 2.1 GiB disk"
+fn usage(scene: &Scene<'_>, line: &ServiceLine) -> Option<String> {
+    let UsageTexts { cpu, memory, disk } = scene.extras.usage.texts(scene.home, &line.name);
+    let all = [(cpu, "CPU"), (memory, "memory"), (disk, "disk")];
+    let known = Vec::from_iter(all.into_iter().filter_map(|(text, what)| Some(format!("{} {what}", text?))));
+    (!known.is_empty()).then(|| known.join(" · "))
+}
+
+fn row_with(scene: &Scene<'_>, line: &ServiceLine, usage: Option<String>) -> Html {
     let address = match scene.kind(&line.name) {
         _ if scene.is_admin() => Some(format!("/apps/{}", line.name)),
         AppKind::Mail => Some("/mail".to_owned()),
@@ -45,7 +58,7 @@ pub(super) fn row(scene: &Scene<'_>, line: &ServiceLine) -> Html {
         span.tile { (app_icon(scene, &line.name)) }
         span {
             b { (scene.title(&line.name)) }
-            small { @if let Some(place) = &place { (place) } @if let Some(copies) = copies { span lang="en" { @if place.is_some() { " · " } (copies.text()) } } }
+            small { @if let Some(place) = &place { (place) } @if let Some(copies) = copies { span lang="en" { @if place.is_some() { " · " } (copies.text()) } } @if let Some(usage) = usage { br; (usage) } }
         }
         (state(scene, line))
     };
@@ -71,7 +84,7 @@ pub(super) fn list(scene: &Scene<'_>) -> Html {
         #first .column {
             section.card aria-label="Services and apps" {
                 @if scene.home.services.is_empty() { p.soft { (scene.say(Word::NoAppsYet)) } }
-                @else { ul.rows.alone { @for line in &scene.home.services { (row(scene, line)) } } }
+                @else { ul.rows.alone { @for line in &scene.home.services { (row_with(scene, line, usage(scene, line))) } } }
             }
         }
         #second .column { section #add .card { h2 { "Add an app" } (how_to_add()) } }
@@ -84,6 +97,7 @@ pub(super) fn screen(scene: &Scene<'_>, name: &ServiceName) -> Html {
     };
     let declared = scene.view.apps.get(&line.name);
     let url = declared.and_then(|app| app.url.as_ref());
+    let UsageTexts { cpu, memory, disk } = scene.extras.usage.texts(scene.home, &line.name);
     html! {
         h1 { (scene.title(&line.name)) " " (state(scene, line)) }
         (no_changes(scene))
@@ -96,6 +110,9 @@ pub(super) fn screen(scene: &Scene<'_>, name: &ServiceName) -> Html {
                     ("Radiator", line.active.as_ref().map(|active| format!("{}, since {}", scene.title(active), scene.when(Some(line.since_ms))))),
                     ("Address", url.cloned()),
                     ("Published ports", declared.and_then(|app| ports(&app.ports))),
+                    ("Processor", cpu.map(|percent| format!("{percent} of a core"))),
+                    ("Memory", memory),
+                    ("Disk space", disk),
                     ("Power", line.power_w.filter(|_| scene.home.heats).map(|watts| format!("~{watts:.0} W"))),
                     ("Last message", Some(line.detail.clone()).filter(|detail| !detail.is_empty())),
                     ("Update", scene.home.updates.iter().find(|it| it.service == line.name).map(|update| update.text.clone())),

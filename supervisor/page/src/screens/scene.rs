@@ -13,6 +13,7 @@ use thermidor_api::page::Right;
 use thermidor_api::page::logins::LoginList;
 use thermidor_api::page::view::{AppKind, HomeView, MailboxView};
 use thermidor_api::status::{EventLine, HomeStatus, RadiatorLine};
+use thermidor_api::usage::HomeUsage;
 use thermidor_api::verdict::Verdict;
 use thermidor_model::name::UnixMs;
 
@@ -93,6 +94,7 @@ pub struct Extras {
     /// For an admin, of each of `mailboxes`.
     pub aliases_and_queues: Vec<(Loaded<Vec<AliasLine>>, Loaded<MailQueue>)>,
     pub energy: Option<Loaded<EnergyReport>>,
+    pub usage: HomeUsage,
     pub logins: LoginList,
     pub events: Vec<EventLine>,
 }

@@ -350,6 +350,10 @@ impl StoredHome {
                     extras.aliases_and_queues.extend(is_admin.then(|| (Ok(from(aliases)), Ok(from(queue)))));
                 }
             }
+            Screen::Apps | Screen::App(_) if self.view.status.quorum => {
+                let usage = from(json!({ "cpu_percent": 3.2, "memory_bytes": 120 << 20 }));
+                extras.usage.services = self.view.apps.keys().map(|name| (name.clone(), usage)).collect();
+            }
             Screen::System => self.add_system(&mut extras),
             _ => {}
         }

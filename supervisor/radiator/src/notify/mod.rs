@@ -1,5 +1,6 @@
 //! Turns problems into events, and sends events to the household.
 
+pub mod crash_events;
 pub(crate) mod http_notifications;
 pub mod left_out;
 pub mod lent_channels;

@@ -1,4 +1,4 @@
-//! Makes an event of a service that has run out of memory or lost its network. It is running again too soon to be a problem.
+//! Makes an event of a service that has lost its network. It is running again too soon to be a problem.
 
 use crate::command_support::tell;
 use crate::observed::SharedObserved;
@@ -13,14 +13,7 @@ pub async fn run(node: Node, shared: SharedObserved) {
         let (here, mut events) = (node.state().borrow().name_of(node.id()), Vec::new());
         for (service, seen) in &shared.lock().containers {
             let found = &seen.found;
-            let (ran, was_cut_off) =
-                known.insert(service.clone(), (found.running, found.is_cut_off)).unwrap_or_default();
-            if ran && !found.running && found.oom {
-                let text = format!(
-                    "{service} has run out of memory on {here}, and was killed: raise its `mem_limit`"
-                );
-                events.push((Weight::Mail, format!("memory/{service}"), text));
-            }
+            let was_cut_off = known.insert(service.clone(), found.is_cut_off).unwrap_or_default();
             if found.is_cut_off && !was_cut_off {
                 let text = format!("{service} restarts on {here}, because its network holder was stopped");
                 events.push((Weight::Note, format!("network-holder/{service}"), text));

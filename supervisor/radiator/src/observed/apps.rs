@@ -27,7 +27,7 @@ pub struct AppRuns {
     runs: RunsByApp,
     decisions: BTreeMap<ServiceName, AppDecision>,
     /// The engine or the daemon was away since the runs were last compared with the containers.
-    has_gap: bool,
+    pub(super) has_gap: bool,
     follows_events: bool,
     /// One stream of its events has been open since then, so the engine has not restarted.
     is_same_engine: bool,
@@ -153,16 +153,19 @@ impl AppRuns {
     }
 }
 
-/// An app's parts as its run takes them.
-pub fn seen_parts(app: Option<&ContainerStatus>) -> BTreeMap<PartName, SeenPart> {
-    let part = |found: &ContainerStatus| SeenPart {
+pub(super) fn seen_part(found: &ContainerStatus) -> SeenPart {
+    SeenPart {
         started_at: found.started_at.clone(),
         running: found.running,
         exit_code: found.exit_code,
         oom: found.oom,
         healthy: found.healthy,
-    };
-    app.into_iter().flat_map(|app| &app.parts).map(|(name, found)| (name.clone(), part(found))).collect()
+    }
+}
+
+/// An app's parts as its run takes them.
+pub fn seen_parts(app: Option<&ContainerStatus>) -> BTreeMap<PartName, SeenPart> {
+    app.into_iter().flat_map(|app| &app.parts).map(|(name, found)| (name.clone(), seen_part(found))).collect()
 }
 
 impl Observed {
@@ -185,7 +188,13 @@ impl Observed {
                         || state.blocked_by_restore(name).or(state.blocked_by_update(name)).is_some());
                 let mut next =
                     run.filter(|_| !begins_again).unwrap_or_else(|| AppRun::begin(service.epoch, &seen));
-                next.observe(app, &seen, self.apps.may_be_interrupted(&spec.services[name], &seen), now_ms);
+                let is_after_gap = self.apps.may_be_interrupted(&spec.services[name], &seen);
+                let may_be_the_engine = is_after_gap && !seen.values().any(|part| part.running);
+                for part in next.observe(app, &seen, is_after_gap, now_ms) {
+                    if let Some(ended) = seen.get(&part) {
+                        self.crashes.note_end(name, Some(part), service.epoch, ended, may_be_the_engine);
+                    }
+                }
                 self.services
                     .of(name)
                     .parts_to_replace
@@ -303,6 +312,27 @@ mod tests {
             found.follow_apps(&home(), 1, 0);
             found.apps.note_list_time(RESTART_MIN);
             assert_eq!(list(&mut found, Some("08:00"), false), Some(expected));
+        }
+    }
+
+    #[test]
+    fn a_part_that_fails_is_a_crash_unless_the_home_was_stopping_it() {
+        let asks: [(fn(&mut AppRun), bool); 3] =
+            [(|_| {}, true), (AppRun::note_stop, false), (|run| run.note_part_stop("web"), false)];
+        for (ask, is_crash) in asks {
+            let mut found = Observed::default();
+            let mut crashes = found.crashes.listen();
+            list(&mut found, None, false);
+            list(&mut found, Some("08:00"), true);
+            found.apps.note(&mail(), ask);
+            let web = found.containers.get_mut(&mail()).unwrap().found.parts.get_mut("web").unwrap();
+            (web.running, web.exit_code) = (false, Some(3));
+            found.follow_apps(&home(), 1, 0);
+            found.follow_apps(&home(), 1, 0);
+
+            let told = crashes.try_recv().ok().map(|crash| (crash.part.unwrap(), crash.exit_code));
+            assert_eq!(told, is_crash.then(|| ("web".to_owned(), 3)));
+            assert!(crashes.is_empty());
         }
     }
 

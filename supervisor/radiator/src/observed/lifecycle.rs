@@ -1,5 +1,6 @@
 //! Updates the services' records when the engine lists its containers or fails, and when a container starts or ends.
 
+use super::apps::seen_part;
 use super::{Observed, ObservedContainer};
 use std::collections::BTreeMap;
 use std::time::Instant;
@@ -26,6 +27,10 @@ impl Observed {
                 let detail = after.map_or("its container was removed".into(), last_words);
                 let epoch = after.map_or(before.found.epoch, |a| a.epoch);
                 record.note_crash(epoch, detail, now);
+                if let Some(after) = after {
+                    let is_after_gap = self.engine_away_since.is_some() || self.apps.has_gap;
+                    self.crashes.note_end(service, None, epoch, &seen_part(after), is_after_gap);
+                }
             }
         }
         for (service, record) in self.services.iter_mut() {

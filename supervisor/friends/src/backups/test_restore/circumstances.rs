@@ -66,7 +66,7 @@ impl TestedContainer {
         for (part, seen) in seen_parts(engine.find(service).await?.as_ref()) {
             let is_well = if seen.running { seen.healthy == Some(true) } else { seen.exit_code == Some(0) };
             if seen.started_at.is_some() && !is_well {
-                let lines = engine.stamped_logs(service, Some(&part), LAST_LINES, None).await?;
+                let lines = engine.part_logs(service, &part, LAST_LINES).await?;
                 let last_lines = lines.map_ok(|line| line.text).try_collect().await?;
                 all.push(Self { oom: seen.oom, exit_code: seen.exit_code, last_lines });
             }
