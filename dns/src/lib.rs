@@ -27,3 +27,6 @@ pub use error::DnsError;
 pub use resolver::Resolver;
 pub use values::Kind;
 pub use writer::Writer;
+
+/// No zone has a name with this label, so an answer for one comes from a wildcard.
+pub const UNUSED_LABEL: &str = "_thermidor-unused";

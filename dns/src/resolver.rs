@@ -16,6 +16,7 @@ const ANSWER_MAX: Duration = Duration::from_secs(5);
 const REPEAT_AFTER: Duration = Duration::from_secs(1);
 const ALIASES_MAX: usize = 8;
 const SERVERS_MAX: usize = 3;
+const SOURCES_MAX: usize = 8;
 
 #[derive(Debug, Clone)]
 pub struct Resolver {
@@ -76,13 +77,29 @@ impl Resolver {
     pub(crate) async fn source(&self, name: &str, port: u16) -> Option<SocketAddr> {
         let zone = self.zone_of(name).await.ok()?;
         for host in self.values(&zone, Kind::NS).await.ok()?.iter().take(SERVERS_MAX) {
-            let Ok(address) = self.address(host).await else { continue };
-            let server = SocketAddr::new(address, port);
-            if Self::at(server).ask(&zone, RecordType::SOA).await.is_ok_and(|m| m.metadata.authoritative) {
+            if let Some(server) = self.name_server(&zone, host, port).await {
                 return Some(server);
             }
         }
         None
+    }
+
+    /// One resolver for each name server of a zone that can be reached, since they may get a change at different times.
+    /// Without any, or if a person has named this resolver, it is only this one.
+    pub async fn at_each_source(&self, zone: &str) -> Result<Vec<Self>, DnsError> {
+        let hosts = if self.is_chosen { Vec::new() } else { self.values(zone, Kind::NS).await? };
+        let mut all = Vec::new();
+        for host in hosts.iter().take(SOURCES_MAX) {
+            all.extend(self.name_server(zone, host, DNS_PORT).await.map(Self::at));
+        }
+        Ok(if all.is_empty() { vec![self.clone()] } else { all })
+    }
+
+    /// The address of a host, if it answers for the zone.
+    async fn name_server(&self, zone: &str, host: &str, port: u16) -> Option<SocketAddr> {
+        let server = SocketAddr::new(self.address(host).await.ok()?, port);
+        let answer = Self::at(server).ask(zone, RecordType::SOA).await.ok()?;
+        answer.metadata.authoritative.then_some(server)
     }
 
     /// The values at a name, or at the name for which it is an alias; none if the name does not exist.

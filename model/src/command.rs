@@ -429,6 +429,11 @@ pub enum Command {
     NoteAcmeAccount {
         url: String,
     },
+    /// What is the home's own at a name in the DNS from now on; `None`: nothing.
+    NoteSiteRecords {
+        name: String,
+        own: Option<crate::site_dns::OwnRecords>,
+    },
     /// The home's gateway says what it does for it.
     HearGateway {
         offer: crate::gateway::GatewayOffer,

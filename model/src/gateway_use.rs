@@ -89,7 +89,9 @@ impl State {
         Some(CaaBinding {
             account: self.acme_account.clone()?,
             authority: settings.acme.is_none().then_some(LETS_ENCRYPT),
-            names: names.filter(|name| !settings.is_signed_at_home(name)).collect(),
+            names: names
+                .filter(|name| !settings.is_signed_at_home(name) && !settings.is_for_lan_only(name))
+                .collect(),
         })
     }
 

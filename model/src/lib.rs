@@ -62,6 +62,7 @@ pub mod scrub;
 mod sealed;
 pub mod sentences;
 mod shared_folders;
+pub mod site_dns;
 pub mod spec;
 pub mod spread;
 mod spread_places;

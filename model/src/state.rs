@@ -107,6 +107,9 @@ pub struct State {
     /// The URL of the web server's ACME account, once the home has had a gateway.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub acme_account: Option<String>,
+    /// What the home has written into the DNS for its sites, by the records' name.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub site_records: BTreeMap<String, crate::site_dns::OwnRecords>,
     /// The home's own certificates for mail, by host name. One that is no longer used stays, in case its name returns.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub mail_certificates: BTreeMap<String, crate::mail::own_certificate::OwnCertificate>,
@@ -270,6 +273,7 @@ impl Default for State {
             friends: BTreeMap::new(),
             parted: BTreeMap::new(),
             acme_account: None,
+            site_records: BTreeMap::new(),
             mail_certificates: BTreeMap::new(),
             gateway_offer: None,
             pairing: None,

@@ -4,8 +4,8 @@ use crate::heat::{Inputs, ModeOverride, Prices};
 use crate::name::{HomeName, NodeId, RadiatorName, ReplicaId, ServiceName, VolumeName};
 use crate::restore::MAIL_DATA;
 use crate::spec::{
-    AppSpec, Arrival, BackupPlaceSpec, Content, Heats, HomeSpec, MailDnsSpec, MailSpec, MountSource,
-    MountSpec, OnDegraded, Origin, PartMount, PartSpec, PlacementSpec, RadiatorSpec, RecipeSpec, SecretName,
+    AppSpec, Arrival, BackupPlaceSpec, Content, DnsSpec, Heats, HomeSpec, MailSpec, MountSource, MountSpec,
+    OnDegraded, Origin, PartMount, PartSpec, PlacementSpec, RadiatorSpec, RecipeSpec, SecretName,
     ServiceSpec, VolumeDriver, VolumeSpec,
 };
 use crate::state::{Role, Turn, Weight};
@@ -60,7 +60,7 @@ pub fn mail_on(volume: VolumeName) -> ServiceSpec {
 }
 
 /// A home of three in which member 1 runs [`mail_on`] with these settings for DNS.
-pub fn home_with_mail_dns(dns: Option<MailDnsSpec>) -> State {
+pub fn home_with_mail_dns(dns: Option<DnsSpec>) -> State {
     let (mut state, mut service) = (serving_home(3, 1), mail_on(box_volume()));
     let Some(RecipeSpec::Mail(settings)) = &mut service.recipe else { panic!("no mail") };
     settings.features.dns = dns;

@@ -225,6 +225,13 @@ impl State {
                 self.acme_account = Some(url.clone());
                 Ok(Outcome::Done)
             }
+            Command::NoteSiteRecords { name, own } => {
+                match own {
+                    Some(own) => self.site_records.insert(name.clone(), own.clone()),
+                    None => self.site_records.remove(name),
+                };
+                Ok(Outcome::Done)
+            }
             Command::HearGateway { offer } => self.record_gateway_offer(at, offer),
             Command::HearGeneration { home, generation } => {
                 self.record_friend_generation(at, home, *generation)

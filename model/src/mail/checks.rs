@@ -160,13 +160,13 @@ impl ChecksRecord {
 mod tests {
     use super::*;
     use crate::sealed::Sealed;
-    use crate::spec::{DnsProviderSpec, MailDnsSpec};
+    use crate::spec::{DnsProviderSpec, DnsSpec};
     use crate::testing::{home_with_mail_dns, mail};
     use CheckVerdict::{Good, Problem, Unchecked};
     use std::collections::BTreeMap;
 
     fn home_with_dns(provider: Option<DnsProviderSpec>) -> State {
-        home_with_mail_dns(Some(MailDnsSpec { provider, ..MailDnsSpec::default() }))
+        home_with_mail_dns(Some(DnsSpec { provider, ..DnsSpec::default() }))
     }
 
     #[test]

@@ -3,7 +3,7 @@
 use super::*;
 use crate::State;
 use crate::mail::MailChange;
-use crate::spec::{DnsProviderSpec, MailDnsSpec, RecipeSpec};
+use crate::spec::{DnsProviderSpec, DnsSpec, RecipeSpec};
 use crate::testing::{box_volume, declare, done, home_spec, joined, mail, mail_on};
 use crate::{Command, Outcome, Proposal};
 
@@ -18,7 +18,7 @@ impl SigningHome {
         let provider = DnsProviderSpec { name: "desec".into(), values: [].into(), secrets: [].into() };
         settings.features.dkim = true;
         settings.features.dns =
-            Some(MailDnsSpec { provider: with_provider.then_some(provider), ..Default::default() });
+            Some(DnsSpec { provider: with_provider.then_some(provider), ..Default::default() });
         let (mut state, mut spec) = (joined(1), home_spec(1));
         spec.services.insert(mail(), service);
         let declared = declare(&state, spec);

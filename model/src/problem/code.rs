@@ -111,6 +111,13 @@ crate::open_enum! {
         PortClosed = "port-closed",
         /// A site answers only with server errors.
         SiteFailing = "site-failing",
+        /// A site for the LAN gets no certificate by the DNS challenge, or no new one.
+        SiteCertificate = "site-certificate",
+        SiteCertificateAwaited = "site-certificate-awaited",
+        /// The home can't make a site's name lead to it.
+        SiteRecord = "site-record",
+        /// A public site's name leads to another address, which may be that of a proxy.
+        SiteElsewhere = "site-elsewhere",
         /// Webmail does not answer, while its mail service runs.
         Webmail = "webmail",
         FriendUnreachable = "friend-unreachable",
@@ -197,10 +204,25 @@ impl ProblemCode {
             | Ingress
             | PortBlocked
             | StepFailed => Severity::Error,
-            OlderMember | NotDeclared | OwnCertificate | InheritedCertificate | DnsProviderWithdrawn
-            | NoFloatingAddress | ImageAwaited | NoBackup | NoKit | NobodyToNotify | RadiatorUndeclared
-            | TargetUnfollowed | HeatingIncomplete | AppCaveat | NoFailover | CopiesWithoutPlace
-            | RadiatorStillOff => Severity::Notice,
+            OlderMember
+            | NotDeclared
+            | OwnCertificate
+            | InheritedCertificate
+            | DnsProviderWithdrawn
+            | NoFloatingAddress
+            | ImageAwaited
+            | NoBackup
+            | NoKit
+            | NobodyToNotify
+            | RadiatorUndeclared
+            | TargetUnfollowed
+            | HeatingIncomplete
+            | AppCaveat
+            | NoFailover
+            | CopiesWithoutPlace
+            | RadiatorStillOff
+            | SiteCertificateAwaited
+            | SiteElsewhere => Severity::Notice,
             _ => Severity::Warning,
         }
     }

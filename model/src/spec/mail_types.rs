@@ -46,7 +46,7 @@ pub struct MailFeatures {
     pub relays: Vec<RelaySpec>,
     /// `None`: no record is written, and nothing is checked at night.
     #[serde(skip_serializing_if = "is_default")]
-    pub dns: Option<MailDnsSpec>,
+    pub dns: Option<DnsSpec>,
     /// Whether the recipe `web` serves the pages for mail programs, MTA-STS and passwords.
     #[serde(skip_serializing_if = "is_default")]
     pub pages: bool,
@@ -127,9 +127,10 @@ pub enum RelayUse {
     Domains(BTreeSet<String>),
 }
 
+/// `dns:` of mail, or of the web server.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct MailDnsSpec {
+pub struct DnsSpec {
     /// `None`: a person writes the records.
     pub provider: Option<DnsProviderSpec>,
     /// The home's addresses in the internet; found out if there are none.
@@ -144,6 +145,17 @@ pub struct DnsProviderSpec {
     pub name: String,
     pub values: BTreeMap<String, String>,
     pub secrets: BTreeMap<String, SecretName>,
+}
+
+impl super::ServiceSpec {
+    /// The provider that its own `dns:` names.
+    pub fn dns_provider(&self) -> Option<&DnsProviderSpec> {
+        match self.recipe.as_ref()? {
+            super::RecipeSpec::Mail(mail) => mail.features.dns.as_ref()?.provider.as_ref(),
+            super::RecipeSpec::Web(web) => web.dns.as_ref()?.provider.as_ref(),
+            _ => None,
+        }
+    }
 }
 
 impl super::MailSpec {

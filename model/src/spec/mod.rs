@@ -49,7 +49,7 @@ pub use heating::{
 };
 pub use mail_sites::{MailSite, MailSiteRole};
 pub use mail_types::{
-    DnsProviderSpec, JunkSpec, MailDnsSpec, MailFeatures, PROBE_ACCOUNT, RelayLogin, RelaySpec, RelayUse,
+    DnsProviderSpec, DnsSpec, JunkSpec, MailFeatures, PROBE_ACCOUNT, RelayLogin, RelaySpec, RelayUse,
     is_account_name, is_host, mail_domain,
 };
 pub use masks::ValueMask;

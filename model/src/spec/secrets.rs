@@ -90,15 +90,14 @@ fn of_service(service: &ServiceSpec) -> Vec<(String, &SecretName)> {
             used.extend(certificate.map(|given| ("settings.certificate.key".to_string(), &given.key)));
             let logins = mail.features.relays.iter().filter_map(|relay| relay.login.as_ref());
             used.extend(logins.map(|login| ("settings.relay.password".to_string(), &login.password)));
-            let provider = mail.features.dns.iter().filter_map(|dns| dns.provider.as_ref());
-            let of_provider = provider.flat_map(|provider| &provider.secrets);
-            used.extend(of_provider.map(|(key, secret)| (format!("settings.dns.{key}"), secret)));
         }
         Some(RecipeSpec::Yacy(yacy)) => {
             used.extend(yacy.password.iter().map(|secret| ("settings.password".to_string(), secret)));
         }
         Some(RecipeSpec::Vault(_) | RecipeSpec::Web(_) | RecipeSpec::Jobs) | None => {}
     }
+    let of_provider = service.dns_provider().into_iter().flat_map(|provider| &provider.secrets);
+    used.extend(of_provider.map(|(key, secret)| (format!("settings.dns.{key}"), secret)));
     used
 }
 

@@ -1,7 +1,7 @@
 //! The settings of the recipe `web`, and which names belong to a home's own network.
 
 use crate::name::ServiceName;
-use crate::spec::{AppPort, HomeSpec, PortSpec, RecipeSpec, ServiceSpec, WebSite};
+use crate::spec::{AppPort, DnsSpec, HomeSpec, PortSpec, RecipeSpec, ServiceSpec, WebSite};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -29,6 +29,13 @@ pub struct WebSpec {
     pub home_names: BTreeSet<String>,
     /// The sites that the home signs and that answer the internet all the same.
     pub open_names: BTreeSet<String>,
+    /// The sites with a public certificate that answer only the LAN. No authority reaches them, so the daemon obtains
+    /// their certificates by the DNS challenge.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub closed_names: BTreeSet<String>,
+    /// Where the records of sites are written: see [`HomeSpec::dns_of_site`].
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub dns: Option<Box<DnsSpec>>,
     /// `auto_update: false`. Most homes never declare the web server, so its security updates are on by default.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub auto_update_off: bool,
@@ -42,7 +49,7 @@ impl WebSpec {
 
     /// Whether a site refuses clients from the internet.
     pub fn is_for_lan_only(&self, name: &str) -> bool {
-        self.is_signed_at_home(name) && !self.open_names.contains(name)
+        self.closed_names.contains(name) || (self.is_signed_at_home(name) && !self.open_names.contains(name))
     }
 }
 

@@ -549,8 +549,11 @@ fn site_texts(spec: &HomeSpec) -> BTreeMap<(String, String), String> {
         let signed = if is_own { ", signed by the home" } else { "" };
         let is_open = spec.web_server().is_some_and(|(_, _, web)| web.open_names.contains(&site.name));
         let open = if is_open { ", open to the internet" } else { "" };
+        let is_closed = spec.web_server().is_some_and(|(_, _, web)| web.closed_names.contains(&site.name));
+        let closed = if is_closed { ", for the LAN only" } else { "" };
         let stripped = if site.strip_path { ", without the path" } else { "" };
-        let text = format!("{} at port {}{part}{tls}{stripped}{signed}{open}", site.address(), site.port);
+        let text =
+            format!("{} at port {}{part}{tls}{stripped}{signed}{open}{closed}", site.address(), site.port);
         all.insert((format!("{section}.{service}.web"), site.address()), text);
     }
     for site in spec.mail_sites() {

@@ -138,7 +138,10 @@ fn web(mut fields: Fields<'_>, outside: &SpecInputs<'_>, findings: &mut Findings
         certificate_file(node, &path, "such as the authority's root.crt", outside, findings)
     });
     let auto_update = fields.read("auto_update", boolean, findings);
-    fields.finish(&["email", "acme", "acme_root", "auto_update"], findings);
+    let dns = fields
+        .take_entry("dns")
+        .and_then(|(key, node)| mail::dns::read(key, node, &fields.at("dns"), findings));
+    fields.finish(&["email", "acme", "acme_root", "dns", "auto_update"], findings);
     WebSpec {
         email,
         acme,
@@ -146,6 +149,8 @@ fn web(mut fields: Fields<'_>, outside: &SpecInputs<'_>, findings: &mut Findings
         auto_update_off: auto_update == Some(false),
         home_names: BTreeSet::new(),
         open_names: BTreeSet::new(),
+        closed_names: BTreeSet::new(),
+        dns: dns.map(Box::new),
     }
 }
 

@@ -32,8 +32,9 @@ pub(super) fn complete(spec: &mut HomeSpec, root: &Node, findings: &mut Findings
     free_ports(spec, &server, root, findings);
     if let Some(RecipeSpec::Web(settings)) = spec.services.get_mut(&server).and_then(|s| s.recipe.as_mut()) {
         choose_authorities(settings, &drafts, findings);
-        open_to_internet(settings, &drafts, findings);
+        choose_audiences(settings, &drafts);
     }
+    check_closed_names(spec, &server, &drafts, findings);
     crate::mail_site_checks::check_authority(spec, root, findings);
     spec.keep_inner_ports(None);
     if spec.sites().any(|(_, site)| site.inner_port == 0) {
@@ -51,7 +52,8 @@ fn section(service: &ServiceSpec) -> &'static str {
 }
 
 fn audience(draft: &SiteDraft) -> (bool, bool) {
-    (draft.is_signed_at_home, draft.internet == Some(true))
+    let is_public = !draft.is_signed_at_home && !is_lan_name(&draft.name) && draft.name.contains('.');
+    (draft.is_signed_at_home, draft.internet.unwrap_or(is_public))
 }
 
 /// Proposes `web:` for apps that expect a Traefik, unless the home runs one.
@@ -277,18 +279,35 @@ fn choose_authorities(settings: &mut WebSpec, drafts: &[SiteDraft], findings: &m
     }
 }
 
-fn open_to_internet(settings: &mut WebSpec, drafts: &[SiteDraft], findings: &mut Findings) {
-    for SiteDraft { name, place, internet, .. } in drafts {
-        match (*internet, settings.is_signed_at_home(name)) {
-            (Some(true), true) => {
-                settings.open_names.insert(name.clone());
-            }
-            (Some(false), false) => {
-                findings
-                    .error(*place, format!("{name} is a public name, which can't have `internet: false`"))
-                    .help("write `authority: home`: then it answers only the LAN");
-            }
-            _ => {}
+fn choose_audiences(settings: &mut WebSpec, drafts: &[SiteDraft]) {
+    for SiteDraft { name, internet, .. } in drafts {
+        let exceptions = match (*internet, settings.is_signed_at_home(name)) {
+            (Some(true), true) => &mut settings.open_names,
+            (Some(false), false) => &mut settings.closed_names,
+            _ => continue,
+        };
+        exceptions.insert(name.clone());
+    }
+}
+
+/// A public name that answers only the LAN needs a provider, for its record and for the DNS challenge.
+fn check_closed_names(spec: &HomeSpec, server: &ServiceName, drafts: &[SiteDraft], findings: &mut Findings) {
+    let Some((.., settings)) = spec.web_server() else { return };
+    for SiteDraft { name, place, .. } in drafts.iter().filter(|it| settings.closed_names.contains(&it.name)) {
+        if spec.is_name_of_mail(name) {
+            findings
+                .error(
+                    *place,
+                    format!("{name} can't have `internet: false`: mail needs that name in the internet"),
+                )
+                .help("give this site another name");
+        } else if spec.dns_of_site(name).is_none() {
+            findings
+                .error(*place, format!("{name} answers only the LAN, so its certificate needs a DNS provider"))
+                .help(format!(
+                    "write `{server}: {{ recipe: web, settings: {{ dns: {{ provider: cloudflare, token: secret:web/dns }} }} }}` \
+                     under `services:`, or let the home sign the name with `authority: home`"
+                ));
         }
     }
 }

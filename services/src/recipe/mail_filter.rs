@@ -113,7 +113,7 @@ fn reachable(resolver: &str) -> Option<SocketAddr> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use thermidor_model::spec::{MailDnsSpec, RecipeSpec};
+    use thermidor_model::spec::{DnsSpec, RecipeSpec};
     use thermidor_model::testing::{box_volume, mail_on};
 
     fn printed() -> String {
@@ -175,7 +175,7 @@ mod tests {
             ("pi.hole", None),
         ] {
             let mut settings = settings(false, true);
-            settings.features.dns = Some(MailDnsSpec { resolver: Some(given.into()), ..Default::default() });
+            settings.features.dns = Some(DnsSpec { resolver: Some(given.into()), ..Default::default() });
             let files = files(&settings, None);
             assert_eq!(files["filter"].lines().find_map(|line| line.strip_prefix("resolver=")), passed);
         }

@@ -6,7 +6,10 @@
 //! `keeper.json` configures the Caddy that obtains certificates. The entrypoint adds the names in `once-found` to it when
 //! they are in the DNS. `signer.json` is the same for only the names that the home signs; the entrypoint runs it before
 //! `front` listens, until the files in `home-signed` are in the storage.
+//! A public name that answers only the LAN has its certificate from the daemon, in `NAME.pem`. `front` fetches that
+//! from itself for each handshake, so a renewal cuts no connection, and the key is never on the volume.
 
+use super::certificate::ChainAndKey;
 use super::web_authority::{WebAuthority, WebRoot};
 use super::{config_files, mail_pages};
 use serde::{Deserialize, Serialize};
@@ -28,10 +31,15 @@ pub const LETS_ENCRYPT: &str = "https://acme-v02.api.letsencrypt.org/directory";
 /// A wildcard stands for one label. Names with more dots than this are listed one by one.
 const DOTS_MAX: usize = 4;
 
-/// What the home's state says about its mail services.
-#[derive(Debug, Default)]
-pub struct MailFacts {
-    /// The MTA-STS policy of each.
+/// Where `front` fetches the certificates that the daemon has obtained. Only the container itself reaches it.
+const GIVEN_CERTIFICATE_URL: &str = "http://127.0.0.1:2020/certificate";
+
+/// What the home's state says about its sites and mail services.
+#[derive(Default)]
+pub struct WebFacts {
+    /// The certificates that the daemon has obtained, by site.
+    pub certificates: BTreeMap<String, ChainAndKey>,
+    /// The MTA-STS policy of each mail service.
     pub policies: BTreeMap<ServiceName, String>,
     /// Those whose first DNS records the home is about to write. An authority that is asked before fails, remembers for
     /// a while that the name does not exist, and allows few failures.
@@ -49,7 +57,7 @@ pub fn write(
     folder: &Path,
     home: &HomeSpec,
     authority: Option<&WebAuthority>,
-    facts: &MailFacts,
+    facts: &WebFacts,
     account: Option<&AcmeAccount>,
     thefts: u64,
 ) -> io::Result<bool> {
@@ -72,7 +80,7 @@ fn prefix_files(prefix: LanPrefix) -> Vec<String> {
 fn render(
     home: &HomeSpec,
     authority: Option<&WebAuthority>,
-    facts: &MailFacts,
+    facts: &WebFacts,
 ) -> io::Result<BTreeMap<String, String>> {
     let (_, server, settings) =
         home.web_server().ok_or_else(|| io::Error::other("no web server is declared"))?;
@@ -98,7 +106,11 @@ fn render(
         let policy = facts.policies.get(*service).map_or("", String::as_str);
         files.extend(of_mail.into_iter().flat_map(|site| mail_pages::files(home, site, policy)));
         let is_public = !settings.is_signed_at_home(name);
-        if is_public && of_mail.is_some_and(|site| site.role != MailSiteRole::Host) {
+        if settings.closed_names.contains(name) {
+            let given = facts.certificates.get(name);
+            files
+                .extend(given.map(|it| (format!("{name}.pem"), format!("{}\n{}", it.chain_pem, it.key_pem))));
+        } else if is_public && of_mail.is_some_and(|site| site.role != MailSiteRole::Host) {
             once_found.extend([name, "\n"]);
         } else if is_public && of_mail.is_some() && facts.awaiting_records.contains(*service) {
             continue;
@@ -159,6 +171,10 @@ fn render(
                 // Each has its own intermediate, because Caddy renews that without a lock.
                 "storage": { "module": "file_system", "root": format!("/run/thermidor/{role}") },
             });
+        }
+        if role == "front" && !settings.closed_names.is_empty() {
+            let source = json!({ "via": "http", "url": GIVEN_CERTIFICATE_URL });
+            policies.insert(0, json!({ "subjects": settings.closed_names, "get_certificate": [source] }));
         }
         config["apps"]["tls"]["automation"]["policies"] = policies.into();
         files.insert(format!("{role}.json"), config.to_string());
@@ -354,7 +370,7 @@ mod tests {
         );
         let (home, _) =
             thermidor_yaml::parse(&text, "home.yaml", &BTreeMap::new(), &thermidor_yaml::no_files).unwrap();
-        render(&home, authority, &MailFacts::default()).unwrap()
+        render(&home, authority, &WebFacts::default()).unwrap()
     }
 
     fn keeper_tls(files: &BTreeMap<String, String>) -> Value {
@@ -415,13 +431,25 @@ mod tests {
     }
 
     #[test]
+    fn a_public_name_for_the_lan_is_closed_and_left_to_the_daemon() {
+        let dns = "dns: { provider: desec, token: secret:dns }";
+        let files = files("[ { name: a.example.org, internet: false }, b.example.org ]", dns, None);
+        assert!(files.keys().any(|file| file.starts_with("a.example.org@lan@")));
+        assert_eq!(keeper_tls(&files)["certificates"]["automate"], json!(["b.example.org"]));
+        let front: Value = serde_json::from_str(&files["front.json"]).unwrap();
+        let policy = &front["apps"]["tls"]["automation"]["policies"][0];
+        assert_eq!(policy["subjects"], json!(["a.example.org"]));
+        assert_eq!(policy["get_certificate"][0]["url"], GIVEN_CERTIFICATE_URL);
+    }
+
+    #[test]
     fn only_the_host_name_of_mail_goes_to_the_authority_before_it_is_in_the_dns() {
         let text = "home: maison\nradiators: { salon: { heats: room, power: 100 } }\nvolumes: { mail: { size: 1g } }\n\
                     services: { mail: { recipe: mail, volumes: [ \"mail:/srv/mail\" ], \
                     settings: { domain: example.org, pages: true } } }\n";
         let (home, _) =
             thermidor_yaml::parse(text, "home.yaml", &BTreeMap::new(), &thermidor_yaml::no_files).unwrap();
-        let files = render(&home, None, &MailFacts::default()).unwrap();
+        let files = render(&home, None, &WebFacts::default()).unwrap();
         assert_eq!(keeper_tls(&files)["certificates"]["automate"], json!(["mail.example.org"]));
         assert_eq!(
             files["once-found"],
@@ -431,7 +459,7 @@ mod tests {
             files.contains_key("mail.example.org@mail")
                 && !files["apple_mail.example.org"].contains("CalDAV")
         );
-        let facts = MailFacts { awaiting_records: ["mail".parse().unwrap()].into(), ..MailFacts::default() };
+        let facts = WebFacts { awaiting_records: ["mail".parse().unwrap()].into(), ..WebFacts::default() };
         let early = render(&home, None, &facts).unwrap();
         assert_eq!(
             keeper_tls(&early)["certificates"]["automate"],

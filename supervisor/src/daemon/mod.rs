@@ -138,6 +138,7 @@ pub async fn run(options: RunOptions) -> anyhow::Result<()> {
 /// Starts the tasks that a witness does not have.
 fn start_radiator(tasks: &mut JoinSet<()>, context: Context, thermostat_stop: &ThermostatStop) {
     tasks.spawn(thermidor_mail::run(context.mail(), context.watch.reports.subscribe()));
+    tasks.spawn(thermidor_domain::run(context.node.clone(), context.shared.clone()));
     tasks.spawn(page::run(api_server::for_page(&context)));
     tasks.spawn(thermidor_work::run(context.work()));
     tasks.spawn(context.tie_breaker.clone().run());

@@ -7,6 +7,7 @@ use thermidor_host::ticks::within;
 use thermidor_model::mail::certificates::ACME_SECRETS;
 use thermidor_model::mail::dkim::DKIM_SECRETS;
 use thermidor_model::mail::own_certificate::OWN_SECRETS;
+use thermidor_model::site_dns::SITE_SECRETS;
 use thermidor_model::state::Role;
 use thermidor_model::{Command, NodeId, Outcome, Proposal, RadiatorName, State};
 use thermidor_radiator::command_support::{COMMAND_TIMEOUT, member};
@@ -36,8 +37,9 @@ pub(super) async fn leave_stolen(
         ));
     }
     check_steps(state, thief_has)?;
-    let is_replaced_by_home =
-        |name: &str| [DKIM_SECRETS, ACME_SECRETS, OWN_SECRETS].iter().any(|prefix| name.starts_with(prefix));
+    let is_replaced_by_home = |name: &str| {
+        [DKIM_SECRETS, ACME_SECRETS, OWN_SECRETS, SITE_SECRETS].iter().any(|prefix| name.starts_with(prefix))
+    };
     let secrets = state.secret_names().filter(|name| !is_replaced_by_home(name)).cloned().collect();
     let services = state.spec().into_iter().flat_map(|spec| &spec.services);
     let variables_of =

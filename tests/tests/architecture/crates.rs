@@ -34,8 +34,9 @@ const ARROWS: [(&str, &[&str]); 30] = [
     ("radiator", &["machine", "yaml"]),
     ("heat", &["radiator"]),
     ("friends", &["radiator"]),
+    ("domain", &["radiator", "dns"]),
     // Friends hold mail for one another.
-    ("mail", &["friends", "dns"]),
+    ("mail", &["friends", "domain"]),
     // Jobs get their cores from the thermostat, and friends work on them.
     ("work", &["heat", "friends"]),
     // It faces the network, and sees only the daemon's interface.

@@ -49,6 +49,7 @@ mod secrets_at_rest;
 mod server_trust;
 mod shrinking_home;
 mod shutdowns;
+mod site_names;
 mod spread_backup;
 mod stalled_volume;
 mod summer;

@@ -5,7 +5,7 @@ use super::{Difference, value_text};
 use std::collections::BTreeSet;
 use thermidor_model::spec::units::duration_text;
 use thermidor_model::spec::{
-    JunkSpec, MailAccountSpec, MailDnsSpec, MailFeatures, MailSpec, RelaySpec, RelayUse, exact_size_text,
+    DnsSpec, JunkSpec, MailAccountSpec, MailFeatures, MailSpec, RelaySpec, RelayUse, exact_size_text,
 };
 
 pub(super) fn compare(path: &str, was: &MailSpec, now: &MailSpec, out: &mut Difference) {
@@ -201,7 +201,7 @@ fn routes(path: &str, was: &MailFeatures, now: &MailFeatures, out: &mut Differen
     out.field(format!("{path}.relay"), relays(was), relays(now), direct);
     let records = match &now.dns {
         None => "the records stay as they are, and are no longer checked",
-        Some(MailDnsSpec { provider: None, .. }) => "`thermidor mail dns` shows the records to write",
+        Some(DnsSpec { provider: None, .. }) => "`thermidor mail dns` shows the records to write",
         Some(_) => "the home writes the records of mail there",
     };
     let text = |features: &MailFeatures| features.dns.as_ref().map_or_else(String::new, dns);
@@ -231,7 +231,7 @@ fn relay(relay: &RelaySpec) -> String {
 }
 
 /// `cloudflare, token secret:mail/dns`
-fn dns(dns: &MailDnsSpec) -> String {
+pub(super) fn dns(dns: &DnsSpec) -> String {
     let mut parts =
         vec![dns.provider.as_ref().map_or_else(|| "manual".into(), |provider| provider.name.clone())];
     if let Some(provider) = &dns.provider {

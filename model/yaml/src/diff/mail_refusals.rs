@@ -3,32 +3,32 @@
 use std::collections::BTreeMap;
 use thermidor_model::State;
 use thermidor_model::mail::dns_providers::{WITHDRAWN_ADVICE, withdrawal};
-use thermidor_model::spec::{HomeSpec, MailFeatures, MailSpec, RecipeSpec, nearest};
+use thermidor_model::spec::{HomeSpec, MailFeatures, MailSpec, RecipeSpec, ServiceSpec, nearest};
 use thermidor_model::state::MailAccount;
 
 pub(super) fn of_home(new: &HomeSpec, state: &State) -> Vec<String> {
     let mut refusals = Vec::new();
     let renamed = state.renamed(new);
     for (name, service) in &new.services {
+        let path = format!("services.{name}.settings");
+        refusals.extend(withdrawn_provider(&path, service, state));
         let Some(RecipeSpec::Mail(settings)) = &service.recipe else { continue };
         let former = renamed.iter().filter(|(_, heir)| *heir == name).map(|(was, _)| was);
         let by_command: BTreeMap<&String, &MailAccount> =
             former.chain([name]).filter_map(|name| state.mail_accounts.get(name)).flatten().collect();
-        let path = format!("services.{name}.settings");
         refusals.extend(unknown_accounts(&path, settings, &by_command));
         refusals.extend(taken_aliases(&path, settings, &by_command));
-        refusals.extend(withdrawn_provider(&path, settings, state));
         refusals.extend(strangers(&path, &settings.features, state));
     }
     refusals
 }
 
 /// A home that has such a provider already may keep its entry.
-fn withdrawn_provider(path: &str, settings: &MailSpec, state: &State) -> Option<String> {
-    let provider_of = |settings: &MailSpec| settings.features.dns.as_ref()?.provider.clone();
-    let provider = provider_of(settings)?;
+fn withdrawn_provider(path: &str, service: &ServiceSpec, state: &State) -> Option<String> {
+    let provider = service.dns_provider()?;
     let why = withdrawal(&provider.name)?;
-    let is_kept = state.mail_services().any(|(_, present)| provider_of(present).as_ref() == Some(&provider));
+    let mut present = state.spec().into_iter().flat_map(|home| home.services.values());
+    let is_kept = present.any(|service| service.dns_provider() == Some(provider));
     (!is_kept).then(|| format!("`{path}.dns.provider`: {why}: {WITHDRAWN_ADVICE}"))
 }
 

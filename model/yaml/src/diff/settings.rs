@@ -84,6 +84,10 @@ fn web(path: &str, was: &WebSpec, now: &WebSpec, out: &mut Difference) {
         let (from, to) = (from.unwrap_or_default(), to.unwrap_or_default());
         out.field(format!("{path}.{key}"), from, to, "open connections to all sites end");
     }
+    let [from, to] = [was, now].map(|web| web.dns.as_deref().map(mail::dns).unwrap_or_default());
+    let writes = now.dns.as_ref().is_some_and(|dns| dns.provider.is_some());
+    let records = if writes { "the home writes the records of sites there" } else { "" };
+    out.field(format!("{path}.dns"), from, to, records);
     let [from, to] = [was, now].map(|web| (!web.auto_update_off).to_string());
     let consequence = if now.auto_update_off { "security updates need `thermidor update`" } else { "" };
     out.field(format!("{path}.auto_update"), from, to, consequence);

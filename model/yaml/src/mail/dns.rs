@@ -9,18 +9,18 @@ use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 use thermidor_model::mail::dns_providers;
 use thermidor_model::mail::dns_providers::{PROVIDERS, Provider};
-use thermidor_model::spec::{DnsProviderSpec, MailDnsSpec, nearest};
+use thermidor_model::spec::{DnsProviderSpec, DnsSpec, nearest};
 
 const MANUAL: &str = "manual";
 
-pub(super) fn read(key: &Key, node: &Node, path: &str, findings: &mut Findings) -> Option<MailDnsSpec> {
+pub(crate) fn read(key: &Key, node: &Node, path: &str, findings: &mut Findings) -> Option<DnsSpec> {
     if let Value::Text(word) = &node.value {
         if word != MANUAL {
             findings.error(node.place, format!("`{path}` must be `manual` or a mapping, not `{word}`")).help(
                 "to have the records written, name the provider, as in `dns: { provider: cloudflare }`",
             );
         }
-        return Some(MailDnsSpec::default());
+        return Some(DnsSpec::default());
     }
     let mut fields = Fields::of(node, key.place, path, findings)?;
     let addresses = addresses(&mut fields, findings);
@@ -44,7 +44,7 @@ pub(super) fn read(key: &Key, node: &Node, path: &str, findings: &mut Findings) 
             unknown(key, path, &known, findings);
         }
     }
-    Some(MailDnsSpec { provider, addresses, resolver })
+    Some(DnsSpec { provider, addresses, resolver })
 }
 
 /// `Some(None)`: a person writes the records.

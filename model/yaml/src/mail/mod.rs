@@ -1,7 +1,7 @@
 //! The settings of the recipe `mail`.
 
 pub(crate) mod certificate;
-mod dns;
+pub(crate) mod dns;
 mod junk;
 mod people;
 pub(crate) mod relays;

@@ -162,14 +162,14 @@ struct Relay {
 
 #[derive(JsonSchema)]
 #[schemars(untagged)]
-enum MailDns {
+pub(super) enum MailDns {
     Manual(ManualDns),
     Long(#[schemars(schema_with = "dns_by_provider")] BTreeMap<String, String>),
 }
 
 #[derive(JsonSchema)]
 #[schemars(rename_all = "lowercase")]
-enum ManualDns {
+pub(super) enum ManualDns {
     Manual,
 }
 

@@ -33,7 +33,7 @@ pub(super) struct SiteLong {
     tls: Option<bool>,
     /// `home`: the home's own authority signs the name, as it does those of the LAN.
     authority: Option<SiteAuthority>,
-    /// Whether a name that the home signs answers clients outside the LAN. Default: false.
+    /// Whether it answers clients outside the LAN. `false` at a public name needs a DNS provider. Default: true, but false for a name that the home signs.
     internet: Option<bool>,
 }
 
@@ -52,6 +52,8 @@ pub(super) struct WebSettings {
     acme: Option<String>,
     /// A PEM file beside this one, with the root that is trusted for the connection to that directory.
     acme_root: Option<String>,
+    /// Who writes the DNS records of sites outside mail's domains. `manual`: a person writes those of all sites.
+    dns: Option<super::mail::MailDns>,
     /// Whether the home installs Debian's security updates by itself. Default: true.
     auto_update: Option<bool>,
 }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use thermidor_model::mail::certificates::{AcmeChange, acme_secret};
 use thermidor_model::mail::sts;
+use thermidor_model::site_dns::KeptSite;
 use thermidor_model::spec::{HomeSpec, WebSite};
 use thermidor_model::state::Sealed;
 use thermidor_model::testing::{declare, done, joined};
@@ -89,7 +90,7 @@ fn the_home_signs_the_names_of_the_lan() {
 }
 
 #[test]
-fn opening_a_name_of_the_lan_is_a_change_and_a_public_name_is_not_closed() {
+fn opening_a_name_of_the_lan_is_a_change_and_a_public_name_is_not_closed_without_a_provider() {
     let (closed, open) = (spec(&[&notes("a.lan")]), spec(&[&notes("{ name: a.lan, internet: true }")]));
     let plan = difference(Some(&closed), &open, &joined(1)).to_string();
     assert!(plan.contains("signed by the home, open to the internet"), "{plan}");
@@ -198,6 +199,30 @@ fn mail(settings: &str) -> String {
     format!(
         "mail: {{ recipe: mail, settings: {{ {settings} }}, volumes: [ \"mail:/srv/mail\" ] }}\nvolumes: {{ mail: {{ size: 1g }} }}"
     )
+}
+
+#[test]
+fn a_site_is_kept_at_the_provider_of_mails_domain_or_else_of_the_web_server() {
+    let sites = notes("[ { name: a.example.org, internet: false }, b.example.net, c.lan, mail.example.org ]");
+    let mail = mail("domain: example.org, dns: { provider: desec, token: secret:mail/dns }");
+    let kept = |services: &[&str]| {
+        let text = |site: KeptSite| format!("{} {} {}", site.name, site.dns.provider.name, site.is_for_lan);
+        Vec::from_iter(spec(services).kept_sites().into_iter().map(text))
+    };
+    let web = "web: { recipe: web, settings: { dns: { provider: gandi, token: secret:web/dns } } }";
+    assert_eq!(kept(&[&sites, &mail]), ["a.example.org desec true"]);
+    assert_eq!(kept(&[&sites, web, &mail]), ["a.example.org desec true", "b.example.net gandi false"]);
+    let manual = "web: { recipe: web, settings: { dns: manual } }";
+    assert!(kept(&[&notes("a.example.org"), manual, &mail]).is_empty());
+
+    let closed = spec(&[&notes("{ name: a.example.org, internet: false }"), web]);
+    assert!(!closed.has_public_site() && closed.secrets().contains_key("web/dns"));
+    let plan = difference(Some(&spec(&[&notes("a.example.org")])), &closed, &joined(1)).to_string();
+    assert!(plan.contains("for the LAN only") && plan.contains("gandi"), "{plan}");
+
+    assert_refused(&[&notes("{ name: mail.example.org, internet: false }"), &mail], "mail needs that name");
+    let paths = notes("[ { name: a.example.org, internet: false }, { name: a.example.org, path: /api } ]");
+    assert_refused(&[&paths, web], "differ in `authority` or `internet`");
 }
 
 #[test]

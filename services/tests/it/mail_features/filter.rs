@@ -7,7 +7,7 @@ use std::io::Write;
 use std::net::{IpAddr, SocketAddr, TcpListener, UdpSocket};
 use std::time::{Duration, Instant};
 use thermidor_model::mail::dkim::DkimPublic;
-use thermidor_model::spec::{MailDnsSpec, MailSpec, RecipeSpec};
+use thermidor_model::spec::{DnsSpec, MailSpec, RecipeSpec};
 use thermidor_model::testing::{box_volume, mail_on};
 use thermidor_services::recipe::mail::write_config;
 use thermidor_services::recipe::mail_filter::{MAKE_KEYS, SigningKey, files};
@@ -81,7 +81,7 @@ async fn own_mail_is_signed_and_other_mail_is_checked_and_what_was_learned_survi
     settings.features.spam_filter = true;
     settings.features.junk.allow =
         ["club.net", "club.github.io", "club.xn--55qx5d.cn", "strict.net"].map(String::from).into();
-    settings.features.dns = Some(MailDnsSpec { resolver: Some(names.to_string()), ..Default::default() });
+    settings.features.dns = Some(DnsSpec { resolver: Some(names.to_string()), ..Default::default() });
     config.files = files(&settings, Some(&key));
     config.files.extend(relay_files(relay));
     config.files.insert("held-mailboxes".into(), "0 alpes\n".into());

@@ -116,7 +116,7 @@ impl WebServer {
 
     fn configure(&self, home: &HomeSpec) {
         let policies = BTreeMap::from([(name("mail"), "mode: testing\r\n".to_owned())]);
-        let facts = web_config::MailFacts { policies, ..Default::default() };
+        let facts = web_config::WebFacts { policies, ..Default::default() };
         assert!(
             web_config::write(&self.stage.folder("config"), home, Some(&self.authority), &facts, None, 0)
                 .unwrap()

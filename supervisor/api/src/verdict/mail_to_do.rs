@@ -23,7 +23,7 @@ pub(super) fn withdrawn_provider(state: &State) -> Option<Problem> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use thermidor_model::spec::{DnsProviderSpec, MailDnsSpec};
+    use thermidor_model::spec::{DnsProviderSpec, DnsSpec};
     use thermidor_model::testing::home_with_mail_dns;
 
     #[test]
@@ -34,7 +34,7 @@ mod tests {
                 values: Default::default(),
                 secrets: Default::default(),
             };
-            let dns = MailDnsSpec { provider: Some(provider), ..MailDnsSpec::default() };
+            let dns = DnsSpec { provider: Some(provider), ..DnsSpec::default() };
             withdrawn_provider(&home_with_mail_dns(Some(dns))).map(|problem| problem.code)
         };
         assert_eq!([at("infomaniak"), at("netcup")], [Some(ProblemCode::DnsProviderWithdrawn), None]);

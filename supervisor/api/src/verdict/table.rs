@@ -170,6 +170,18 @@ table! {
     SiteFailing: "{} shows only an error page", "{} n’affiche qu’une page d’erreur", "{} zeigt nur eine Fehlerseite",
         "It runs, but nobody can use its site.",
         "read `thermidor logs {}`, and correct what it complains about";
+    SiteCertificate: "A site of {} gets no certificate", "Un site de {} n’obtient pas de certificat", "Eine Website von {} erhält kein Zertifikat",
+        "Browsers and apps refuse a site that has no valid certificate.",
+        "correct the web server's `dns:` or `acme:` as `thermidor status` says";
+    SiteCertificateAwaited: "A site of {} waits for its certificate", "Un site de {} attend son certificat", "Eine Website von {} wartet auf ihr Zertifikat",
+        "It can't be opened until then.",
+        "wait: with some DNS providers it takes a quarter of an hour";
+    SiteRecord: "A site's DNS record is not right", "L’enregistrement DNS d’un site est incorrect", "Der DNS-Eintrag einer Website stimmt nicht",
+        "Devices may not find the site.",
+        "correct the record or `dns:` as `thermidor status` says";
+    SiteElsewhere: "A name of {} leads to another address", "Un nom de {} mène à une autre adresse", "Ein Name von {} führt zu einer anderen Adresse",
+        "The home leaves that record alone, so visitors arrive only if that address passes them on.",
+        "give the name the home's address, or write `dns: manual` in the web server's settings";
     Webmail: "Webmail is not working", "Le webmail ne fonctionne pas", "Webmail funktioniert nicht",
         "Mail still arrives, and mail programs can read it.",
         "read `thermidor logs {}`, then run `thermidor restart {}`";

@@ -44,6 +44,11 @@ struct SiteReport {
     name: String,
     service: ServiceName,
     signed_at_home: bool,
+    #[serde(skip)]
+    is_for_lan_only: bool,
+    /// Whether the home writes its DNS record.
+    #[serde(skip)]
+    is_kept: bool,
     certificate: Option<SiteCertificate>,
     trouble: Option<String>,
 }
@@ -96,6 +101,7 @@ fn report(paths: &Paths) -> Result<WebReport, CommandError> {
         return Ok(report);
     };
     let names = home.web_names();
+    let kept = home.kept_sites();
     let asked = names.iter().map(|(_, name)| certificate(address, name, HANDSHAKE_MAX));
     let shown = runtime()?.block_on(futures::future::join_all(asked));
     for ((service, name), shown) in names.iter().zip(shown) {
@@ -107,6 +113,8 @@ fn report(paths: &Paths) -> Result<WebReport, CommandError> {
             name: name.clone(),
             service: (*service).clone(),
             signed_at_home: settings.is_signed_at_home(name),
+            is_for_lan_only: settings.is_for_lan_only(name),
+            is_kept: kept.iter().any(|site| site.name == *name),
             certificate: shown.ok().flatten(),
             trouble,
         });
@@ -148,14 +156,19 @@ fn site_lines(report: &WebReport) -> Vec<String> {
     }
     let (own, public): (Vec<_>, Vec<_>) = report.sites.iter().partition(|site| site.signed_at_home);
     let kind = if ip.is_ipv4() { "A" } else { "AAAA" };
-    if let Some(gateway) = report.gateway.as_ref().filter(|_| !public.is_empty()) {
+    if !public.is_empty() {
         lines.push("\nIn the public DNS:".into());
-        lines.extend(
-            public.iter().map(|site| format!("  {}  A  the address of the gateway {gateway}", site.name)),
-        );
-    } else if !public.is_empty() {
-        lines.push("\nIn the public DNS:".into());
-        lines.extend(public.iter().map(|site| format!("  {}  {kind}  your public address", site.name)));
+    }
+    for site in &public {
+        let record = match &report.gateway {
+            _ if site.is_for_lan_only => format!("{kind}  the home's address in the LAN"),
+            Some(gateway) => format!("A  the address of the gateway {gateway}"),
+            None => format!("{kind}  your public address"),
+        };
+        let kept = if site.is_kept { " (the home writes it)" } else { "" };
+        lines.push(format!("  {}  {record}{kept}", site.name));
+    }
+    if report.gateway.is_none() && public.iter().any(|site| !site.is_for_lan_only) {
         lines.push(match report.router_forwards {
             true => {
                 "The home asks the router for these forwards; `thermidor status` names any that it refuses:"
@@ -214,6 +227,8 @@ mod tests {
             name: name.into(),
             service: ServiceName::new("notes").unwrap(),
             signed_at_home,
+            is_for_lan_only: signed_at_home,
+            is_kept: false,
             certificate: None,
             trouble: fault(None, 0),
         };
@@ -254,6 +269,15 @@ SHA-256: AB CD
 Install it from "
         );
         assert_eq!(code, qr_code("http://192.168.1.50/").unwrap());
+        let closed = SiteReport { is_for_lan_only: true, is_kept: true, ..site("vault.example.org", false) };
+        let (address, https_port) = (report.address, report.https_port);
+        let shown =
+            text(&WebReport { address, https_port, sites: vec![closed], ..WebReport::default() }).unwrap();
+        assert!(
+            shown.ends_with("vault.example.org  A  the home's address in the LAN (the home writes it)"),
+            "{shown}"
+        );
+
         let asking = text(&WebReport { router_forwards: true, ..report }).unwrap();
         assert!(asking.contains("asks the router for these forwards") && !asking.contains("In the router"));
         assert!(text(&WebReport::default()).unwrap().starts_with("The home has no sites"));

@@ -4,30 +4,15 @@ use crate::daemon_parts::MailParts;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use thermidor_backup::gateway::Dialer;
-use thermidor_backup::transport::WithPort;
-use thermidor_dns::{DnsError, Kind, Resolver, greeting};
+use thermidor_dns::{DnsError, Resolver, greeting};
+use thermidor_domain::addresses::of_gateway;
 use thermidor_friends::friends::gateway::access;
-use thermidor_model::gateway::{MailGateway, is_public};
+use thermidor_model::gateway::MailGateway;
 use thermidor_model::spec::MailSpec;
 
 /// Its public IPv4 addresses, as the internet sees them.
 pub(super) async fn addresses(gateway: &MailGateway, resolver: &Resolver) -> Result<Vec<IpAddr>, String> {
-    let (mut all, name) = (Vec::new(), &gateway.name);
-    for address in &gateway.addresses {
-        let dialled = WithPort(address).to_string();
-        match (dialled.parse::<SocketAddr>(), dialled.rsplit_once(':')) {
-            (Ok(at), _) => all.push(at.ip()),
-            (Err(_), host) => {
-                let values =
-                    resolver.values(host.unwrap_or_default().0, Kind::A).await.map_err(|e| e.to_string())?;
-                all.extend(values.iter().filter_map(|value| value.parse::<IpAddr>().ok()));
-            }
-        }
-    }
-    all.retain(|ip| ip.is_ipv4() && is_public(*ip));
-    all.sort();
-    all.dedup();
-    if all.is_empty() { Err(format!("the gateway {name} has no public IPv4 address")) } else { Ok(all) }
+    of_gateway(gateway, resolver).await.map_err(|e| e.to_string())
 }
 
 /// Whether mail is to arrive at the gateway. Addresses that a person has given may be another machine's.

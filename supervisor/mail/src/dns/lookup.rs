@@ -2,7 +2,8 @@
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
-use thermidor_dns::{DnsError, Kind, Resolver, public_address, router};
+use thermidor_dns::{DnsError, Kind, Resolver};
+use thermidor_domain::addresses;
 use thermidor_model::gateway::MailGateway;
 use thermidor_model::mail::dns_plan::{is_first_mx, mx_parts};
 use thermidor_model::spec::MailSpec;
@@ -16,59 +17,18 @@ pub(super) fn given_addresses(settings: &MailSpec) -> &[IpAddr] {
     settings.features.dns.as_ref().map(|dns| dns.addresses.as_slice()).unwrap_or_default()
 }
 
-/// The addresses at which mail arrives. No IPv6 address is found out: a radiator's own is not the home's.
+/// The addresses at which mail arrives.
 pub(super) async fn addresses(
     settings: &MailSpec,
     gateway: Option<&MailGateway>,
     resolver: &Resolver,
 ) -> Result<Vec<IpAddr>, String> {
-    let given = given_addresses(settings);
-    if !given.is_empty() {
-        return Ok(given.to_vec());
-    }
-    match gateway {
-        // The line's own address may be one that no mail reaches.
-        Some(MailGateway { name, receives: None, .. }) => {
-            Err(format!("the gateway {name} has not answered yet"))
-        }
-        Some(gateway @ MailGateway { receives: Some(true), .. }) => {
-            super::gateway::addresses(gateway, resolver).await
-        }
-        _ => public_address::ipv4(resolver).await.map(|address| vec![address]).map_err(|e| e.to_string()),
-    }
+    addresses::seen(given_addresses(settings), gateway, resolver).await.map_err(|e| e.to_string())
 }
 
 /// Whether mail arrives at the home's own router.
 pub(super) fn is_at_router(settings: &MailSpec, gateway: Option<&MailGateway>) -> bool {
-    given_addresses(settings).is_empty() && gateway.is_none_or(|gateway| gateway.receives == Some(false))
-}
-
-/// The addresses for the records. Connections may leave by a VPN, so the router is asked about one that is new.
-pub(super) async fn arriving(
-    is_at_router: bool,
-    seen: Vec<IpAddr>,
-    known: &[IpAddr],
-) -> Result<Vec<IpAddr>, UnknownAddress> {
-    if seen == known || !is_at_router {
-        return Ok(seen);
-    }
-    choose(router::outer_address().await.ok(), router::is_bypassed()?, seen)
-}
-
-#[derive(Debug, PartialEq, thiserror::Error)]
-pub(super) enum UnknownAddress {
-    #[error("this radiator reaches the internet through a VPN, and the router does not tell its own address")]
-    BehindVpn,
-    #[error(transparent)]
-    Routes(#[from] DnsError),
-}
-
-fn choose(outer: Option<IpAddr>, is_in_vpn: bool, seen: Vec<IpAddr>) -> Result<Vec<IpAddr>, UnknownAddress> {
-    match outer {
-        Some(outer) if outer.is_ipv4() && !public_address::is_private(outer) => Ok(vec![outer]),
-        _ if is_in_vpn => Err(UnknownAddress::BehindVpn),
-        _ => Ok(seen),
-    }
+    addresses::is_at_router(given_addresses(settings), gateway)
 }
 
 pub(super) async fn published(resolver: &Resolver, name: &str, kind: Kind) -> Result<Vec<String>, DnsError> {
@@ -111,19 +71,4 @@ pub(crate) async fn mx_has_turned(
 /// As a list, for a task can't keep the iterator while it waits.
 pub(crate) fn domains(settings: &MailSpec) -> Vec<String> {
     settings.all_domains().map(String::from).collect()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_routers_address_comes_first_and_a_vpns_is_never_taken() {
-        let [seen, public, private] = [[198, 51, 100, 1], [192, 0, 2, 1], [192, 168, 0, 2]].map(IpAddr::from);
-        let chosen = |is_in_vpn| {
-            [Some(public), Some(private), None].map(|outer| choose(outer, is_in_vpn, vec![seen]).ok())
-        };
-        assert_eq!(chosen(false), [Some(vec![public]), Some(vec![seen]), Some(vec![seen])]);
-        assert_eq!(chosen(true), [Some(vec![public]), None, None]);
-    }
 }

@@ -7,6 +7,8 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 use thermidor_api::CommandError;
 use thermidor_dns::{Resolver, Writer};
+use thermidor_domain::addresses::arriving;
+use thermidor_domain::provider::{self, ProviderError};
 use thermidor_host::ticks::within;
 use thermidor_model::mail::checks::{ChecksChange, ChecksRecord};
 use thermidor_model::mail::dns_plan::{PlannedRecord, RecordStanding, plan};
@@ -92,7 +94,7 @@ impl<'a> ServiceDns<'a> {
             state.mail.get(service).map(|records| records.checks.addresses.clone()).unwrap_or_default();
         let is_at_router = lookup::is_at_router(&settings, inputs.gateway.as_ref());
         if let Ok(seen) = addresses.clone() {
-            match lookup::arriving(is_at_router, seen, &known).await {
+            match arriving(is_at_router, seen, &known).await {
                 Ok(arriving) => inputs.addresses = arriving,
                 Err(why) => addresses = Err(why.to_string()),
             }
@@ -354,15 +356,12 @@ impl<'a> ServiceDns<'a> {
     async fn writer(&self) -> Result<Option<Writer>, CommandError> {
         let Some(provider) = self.provider() else { return Ok(None) };
         let state = self.parts.node.state().borrow();
-        let mut keys = provider.values.clone();
-        for (key, name) in &provider.secrets {
-            let value = self.parts.configs.secret(&state, name).ok_or_else(|| {
-                CommandError::new(format!("the secret {} for {} is not set", name.0, provider.name))
-                    .with_hint(format!("run `thermidor secret set {}`", name.0))
-            })?;
-            keys.insert(key.clone(), value);
-        }
-        let writer = Writer::new(&provider.name, &keys, &self.resolver).await;
-        writer.map(Some).map_err(|e| CommandError::new(format!("`dns:` of {}: {e}", self.service)))
+        let writer = provider::writer(&self.parts.node, &state, provider, &self.resolver).await;
+        writer.map(Some).map_err(|why| match &why {
+            ProviderError::SecretMissing { secret, .. } => {
+                CommandError::new(why.to_string()).with_hint(format!("run `thermidor secret set {secret}`"))
+            }
+            ProviderError::Dns(_) => CommandError::new(format!("`dns:` of {}: {why}", self.service)),
+        })
     }
 }

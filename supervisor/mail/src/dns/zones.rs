@@ -2,15 +2,12 @@
 
 use super::lookup;
 use std::collections::{BTreeMap, BTreeSet};
-use thermidor_dns::{DnsError, Kind, Resolver, Writer};
+use thermidor_dns::{DnsError, Kind, Resolver, UNUSED_LABEL, Writer};
 use thermidor_model::mail::Unseen;
 use thermidor_model::mail::dns_plan::{FoundRecords, PlannedRecord, ZoneSurvey, mx_parts, questions};
 use thermidor_model::mail::dns_records::{RecordKind, RecordPurpose, WantedRecord, domain_of};
 use thermidor_model::mail::spf;
 use thermidor_model::spec::MailSpec;
-
-/// No zone has this name, so an answer for it comes from a wildcard.
-const UNUSED_LABEL: &str = "_thermidor-unused";
 
 /// How many SPF records of others are read.
 const INCLUDED_MAX: usize = 40;

@@ -3,7 +3,7 @@
 use crate::command_support::{COMMAND_TIMEOUT, record};
 use crate::home_keys;
 use anyhow::Context as _;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 use thermidor_api::CommandError;
@@ -11,10 +11,13 @@ use thermidor_host::paths::Paths;
 use thermidor_host::ticks::within;
 use thermidor_model::mail::caa::ACCOUNT_SECRET;
 use thermidor_model::mail::{checks, sts};
+use thermidor_model::site_dns::certificate_secret;
+use thermidor_model::spec::SecretName;
 use thermidor_model::state::{Sealed, Weight};
 use thermidor_model::{Command, Outcome, Refusal, State};
 use thermidor_raft::Node;
 use thermidor_services::docker::trust::write_trusted_roots;
+use thermidor_services::recipe::certificate::ChainAndKey;
 use thermidor_services::recipe::web_authority::{AUTHORITY_SECRET, WebAuthority};
 use thermidor_services::recipe::web_config;
 use thermidor_services::recipe::web_config::AcmeAccount;
@@ -27,7 +30,8 @@ pub fn write(node: &Node, state: &State, folder: &Path) -> anyhow::Result<()> {
     let home = state.spec().context("no home.yaml was applied")?;
     let awaiting = state.mail_services().filter(|(name, _)| checks::certificate_awaits_records(state, name));
     let way_in = state.gateway_offer.as_ref().filter(|_| state.gateway_passes_web() == Some(true));
-    let facts = web_config::MailFacts {
+    let facts = web_config::WebFacts {
+        certificates: site_certificates(node, state),
         policies: state.mail_services().map(|(name, _)| (name.clone(), sts::policy(state, name))).collect(),
         awaiting_records: awaiting.map(|(name, _)| name.clone()).collect(),
         way_in: way_in.map(|offer| (offer.via.clone(), offer.generation)),
@@ -51,6 +55,16 @@ pub fn write(node: &Node, state: &State, folder: &Path) -> anyhow::Result<()> {
         info!("the sites of the web server have changed");
     }
     Ok(())
+}
+
+/// A secret that is no certificate is left out. The daemon then obtains a new one.
+fn site_certificates(node: &Node, state: &State) -> BTreeMap<String, ChainAndKey> {
+    let server = state.spec().and_then(|home| home.web_server());
+    let certificate = |site: &String| {
+        let secret = home_keys::open_if_set(node, state, &SecretName(certificate_secret(site)))?;
+        Some((site.clone(), ChainAndKey::from_secret(&secret)?))
+    };
+    server.into_iter().flat_map(|(.., web)| &web.closed_names).filter_map(certificate).collect()
 }
 
 /// The home's copy of the web server's ACME account.

@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 use thermidor_host::clock::unix_ms;
 use thermidor_host::slowness;
+use thermidor_model::site_dns::certificate_secret;
 use thermidor_model::spec::{MailSiteRole, WebSpec};
 use thermidor_model::{ServiceName, State};
 use thermidor_services::docker::Engine;
@@ -33,6 +34,12 @@ pub(super) async fn probe(
         match web::certificate(address, &name, slowness::stretched_less(HANDSHAKE_MAX)).await {
             // Mail works without these names, and they may never get their records.
             Ok(None) if role(&name).is_some_and(|role| role != MailSiteRole::Host) => {}
+            // The daemon obtains and renews these itself, and reports its own failures.
+            Ok(shown) if settings.closed_names.contains(&name) => {
+                if shown.is_none() && state.secrets.contains_key(&certificate_secret(&name)) {
+                    faults.push((name, web::NO_CERTIFICATE.into()));
+                }
+            }
             Ok(shown) => faults.extend(web::fault(shown.as_ref(), unix_ms()).map(|fault| (name, fault))),
             Err(e) => return Probed::of(vec![], Some(format!("{name}: {e}"))),
         }
@@ -47,7 +54,7 @@ pub(super) async fn probe(
         !(may_wait && is_unknown())
     });
     let told = |(name, fault): &(String, String)| {
-        let advice = match settings.is_signed_at_home(name) {
+        let advice = match settings.is_signed_at_home(name) || settings.closed_names.contains(name) {
             true => format!("see `thermidor logs {server}`"),
             false => "the internet must reach the home under this name, see `thermidor web`".to_owned(),
         };

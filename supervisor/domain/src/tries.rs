@@ -1,0 +1,64 @@
+//! When a piece of work is tried next, and when its failures become a problem.
+
+use std::time::Duration;
+use thermidor_model::Problem;
+use tokio::time::Instant;
+use tracing::warn;
+
+/// It doubles with each failure. Let's Encrypt allows five failures for a name, and then one in twelve minutes.
+const FIRST_RETRY_DELAY: Duration = Duration::from_secs(60);
+
+/// A failure that does no harm yet is a problem after this many in a row.
+const FAILURES_TOLD: u32 = 3;
+
+#[derive(Default)]
+pub(crate) struct Tries {
+    failures: u32,
+    /// `None`: at once.
+    pub next: Option<Instant>,
+    pub problem: Option<Problem>,
+}
+
+impl Tries {
+    pub(crate) fn is_due(&self) -> bool {
+        self.next.is_none_or(|next| next <= Instant::now())
+    }
+
+    pub(crate) fn succeed(&mut self, pause: Duration) {
+        *self = Self { next: Some(Instant::now() + pause), ..Self::default() };
+    }
+
+    pub(crate) fn fail(&mut self, problem: Problem, is_urgent: bool, pause_max: Duration) {
+        if self.problem.as_ref() != Some(&problem) {
+            warn!("{}", problem.text);
+        }
+        self.next = Some(Instant::now() + retry_delay(self.failures).min(pause_max));
+        self.failures = self.failures.saturating_add(1);
+        if is_urgent || self.failures >= FAILURES_TOLD || self.problem.is_some() {
+            self.problem = Some(problem);
+        }
+    }
+}
+
+fn retry_delay(earlier_failures: u32) -> Duration {
+    FIRST_RETRY_DELAY.saturating_mul(2_u32.saturating_pow(earlier_failures))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use thermidor_model::ProblemCode;
+
+    #[test]
+    fn a_harmless_failure_is_told_when_it_lasts_and_until_a_success() {
+        let mut tries = Tries::default();
+        let mut fail = || {
+            tries.fail(Problem::new(ProblemCode::SiteRecord, "refused"), false, Duration::from_secs(300));
+            (tries.problem.is_some(), (tries.next.unwrap() - Instant::now()).as_secs().div_ceil(60))
+        };
+        assert_eq!([fail(), fail(), fail(), fail()], [(false, 1), (false, 2), (true, 4), (true, 5)]);
+        assert!(!tries.is_due());
+        tries.succeed(Duration::ZERO);
+        assert!(tries.is_due() && tries.problem.is_none());
+    }
+}

@@ -1,0 +1,253 @@
+//! The daemon's task for the sites. In rounds it keeps their records, obtains the certificates that are due, and removes
+//! what no site needs.
+
+use crate::certificates::{self, PendingCertificate, Standing};
+use crate::duties::Duties;
+use crate::records::{self, RecordError};
+use crate::tries::Tries;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+use std::time::Duration;
+use thermidor_host::clock::unix_ms;
+use thermidor_model::site_dns::{KeptSite, SITE_CERTIFICATE_SECRETS};
+use thermidor_model::{Command, Problem, ProblemCode, State};
+use thermidor_radiator::command_support::{current_state, record};
+use thermidor_radiator::observed::SharedObserved;
+use thermidor_raft::Node;
+use tokio::time::{Instant, sleep_until};
+use tracing::warn;
+
+/// How often the home's address is asked for. No round is later, also because the clock may be set.
+const ADDRESS_INTERVAL: Duration = Duration::from_secs(300);
+
+/// How often a record that was right is read again at the provider.
+const RECHECK_INTERVAL: Duration = Duration::from_secs(3600);
+
+/// The longest pause after a failed order, and the shortest after one that has succeeded.
+const ORDER_RETRY_DELAY_MAX: Duration = Duration::from_secs(3600);
+const ORDER_INTERVAL_MIN: Duration = Duration::from_secs(60);
+
+/// How long name servers may take to publish a record. The slowest providers do so every quarter of an hour.
+const PUBLICATION_MAX: Duration = Duration::from_secs(20 * 60);
+
+/// The pause after a round for which the home had no majority.
+const ROUND_RETRY_DELAY: Duration = Duration::from_secs(10);
+
+const CODES: [ProblemCode; 4] = [
+    ProblemCode::SiteRecord,
+    ProblemCode::SiteElsewhere,
+    ProblemCode::SiteCertificate,
+    ProblemCode::SiteCertificateAwaited,
+];
+
+/// Runs for as long as the daemon lives, and sleeps while this radiator has no duties.
+pub async fn run(node: Node, shared: SharedObserved) {
+    let mut upkeep = Upkeep { node: &node, shared: &shared, memory: Memory::default() };
+    let mut states = node.state();
+    loop {
+        let duties = Duties::of(&states.borrow(), node.id());
+        upkeep.memory.start_over(duties.as_ref());
+        upkeep.report();
+
+        // An order that is cut short here is placed again.
+        let has_changed = states.wait_for(|state| Duties::of(state, node.id()) != duties);
+        tokio::select! {
+            changed = has_changed => if changed.is_err() { return },
+            () = Box::pin(upkeep.carry_out(duties.as_ref())) => {}
+        }
+    }
+}
+
+/// By name.
+#[derive(Default)]
+struct Memory {
+    records: BTreeMap<String, Tries>,
+    /// The addresses with which a record was found right, and when.
+    right: BTreeMap<String, (BTreeSet<IpAddr>, Instant)>,
+    certificates: BTreeMap<String, Tries>,
+    removals: BTreeMap<String, Tries>,
+}
+
+impl Memory {
+    /// Makes everything due. The problem of a site that is still there stays until a try has disproved it.
+    fn start_over(&mut self, duties: Option<&Duties>) {
+        let Some(duties) = duties else {
+            *self = Self::default();
+            return;
+        };
+        self.right.clear();
+        self.records.retain(|name, _| duties.sites.iter().any(|site| site.name == *name));
+        self.certificates.retain(|name, _| duties.lan_sites().any(|site| site.name == *name));
+        for tries in
+            self.records.values_mut().chain(self.certificates.values_mut()).chain(self.removals.values_mut())
+        {
+            tries.next = None;
+        }
+    }
+
+    fn all(&self) -> impl Iterator<Item = &Tries> {
+        self.records.values().chain(self.certificates.values()).chain(self.removals.values())
+    }
+}
+
+struct Upkeep<'a> {
+    node: &'a Node,
+    shared: &'a SharedObserved,
+    memory: Memory,
+}
+
+impl Upkeep<'_> {
+    fn report(&self) {
+        let problems = Vec::from_iter(self.memory.all().filter_map(|tries| tries.problem.as_ref()));
+        let mut shared = self.shared.lock();
+        for code in CODES {
+            let of_code = problems.iter().filter(|it| it.code == code).map(|it| (*it).clone()).collect();
+            shared.set_problems(code, of_code);
+        }
+    }
+
+    /// Never returns.
+    async fn carry_out(&mut self, duties: Option<&Duties>) {
+        let Some(duties) = duties else { return std::future::pending().await };
+        let mut states = self.node.state();
+        loop {
+            let before = states.borrow();
+            let next = self.round(duties).await.unwrap_or_else(|why| {
+                warn!("can't look after the names of the sites yet: {why:#}");
+                Instant::now() + ROUND_RETRY_DELAY
+            });
+            self.report();
+
+            // A person may remove a certificate, to get a new one.
+            tokio::select! {
+                Ok(_) = states.wait_for(|state| state.secrets != before.secrets) => {}
+                () = sleep_until(next) => {}
+            }
+        }
+    }
+
+    /// Returns when the next one is due.
+    async fn round(&mut self, duties: &Duties) -> anyhow::Result<Instant> {
+        let node = self.node;
+        let began = Instant::now();
+        let state = current_state(node).await.map_err(|why| anyhow::Error::msg(why.text))?;
+        // Otherwise a record that was added a moment ago would look like one that no site needs.
+        anyhow::ensure!(
+            Duties::of(&state, node.id()).as_ref() == Some(duties),
+            "the sites have just changed"
+        );
+
+        for site in &duties.sites {
+            self.keep_record(&state, duties, site).await;
+        }
+        let renewal = self.keep_certificates(&state, duties).await;
+        let state = current_state(node).await.map_err(|why| anyhow::Error::msg(why.text))?;
+        self.clear_up(&state, duties).await?;
+
+        let retries = self.memory.all().filter_map(|tries| tries.next).filter(|next| *next > began);
+        Ok(retries.chain(renewal).fold(began + ADDRESS_INTERVAL, Instant::min))
+    }
+
+    async fn keep_record(&mut self, state: &State, duties: &Duties, site: &KeptSite) {
+        let tries = self.memory.records.entry(site.name.clone()).or_default();
+        if !tries.is_due() {
+            return;
+        }
+
+        let (node, right) = (self.node, &mut self.memory.right);
+        let keeping = async {
+            let wanted = records::wanted(state, duties, site).await?;
+            right.retain(|name, (was, at)| {
+                *name != site.name || (*was == wanted && at.elapsed() < RECHECK_INTERVAL)
+            });
+            if !right.contains_key(&site.name) {
+                records::keep(node, state, site, &wanted).await?;
+                right.insert(site.name.clone(), (wanted, Instant::now()));
+            }
+            Ok::<(), RecordError>(())
+        };
+        match keeping.await {
+            Ok(()) => tries.succeed(ADDRESS_INTERVAL),
+            Err(why) => {
+                tries.fail(why.problem(site), matches!(why, RecordError::Foreign { .. }), ADDRESS_INTERVAL)
+            }
+        }
+    }
+
+    /// Returns when the first of the good certificates is to be renewed.
+    async fn keep_certificates(&mut self, state: &State, duties: &Duties) -> Option<Instant> {
+        let (mut due, mut renewals) = (Vec::new(), Vec::new());
+        for site in duties.lan_sites() {
+            let tries = self.memory.certificates.entry(site.name.clone()).or_default();
+            match certificates::standing(self.node, state, duties, site) {
+                Standing::GoodUntil(at_ms) => {
+                    tries.problem = None;
+                    renewals.push(Instant::now() + Duration::from_millis(at_ms.saturating_sub(unix_ms())));
+                }
+                standing if tries.is_due() => {
+                    if standing == Standing::Missing {
+                        tries.problem.get_or_insert_with(|| awaited(site));
+                    }
+                    due.push((site, standing));
+                }
+                _ => {}
+            }
+        }
+        self.report();
+
+        // All answers are written first, so that they wait for the name servers together.
+        let mut begun = Vec::new();
+        for (site, standing) in due {
+            begun.push((site, standing, PendingCertificate::begin(self.node, state, duties, site).await));
+        }
+        let deadline = Instant::now() + PUBLICATION_MAX;
+        for (site, standing, pending) in begun {
+            let outcome = async { pending?.finish(self.node, duties, site, deadline).await }.await;
+            let tries = self.memory.certificates.entry(site.name.clone()).or_default();
+            match outcome {
+                Ok(()) => tries.succeed(ORDER_INTERVAL_MIN),
+                Err(why) => tries.fail(
+                    why.problem(site, standing),
+                    standing == Standing::Missing,
+                    ORDER_RETRY_DELAY_MAX,
+                ),
+            }
+            self.report();
+        }
+        renewals.into_iter().min()
+    }
+
+    /// Removes the answers to challenges, and the records and certificates of sites that are gone.
+    async fn clear_up(&mut self, state: &State, duties: &Duties) -> anyhow::Result<()> {
+        let mut unneeded = state.site_records.clone();
+        unneeded.retain(|name, _| duties.sites.iter().all(|site| site.name != *name));
+        self.memory.removals.retain(|name, _| unneeded.contains_key(name));
+        for (name, own) in &unneeded {
+            let tries = self.memory.removals.entry(name.clone()).or_default();
+            if !tries.is_due() {
+                continue;
+            }
+            match records::remove(self.node, state, name, own).await {
+                Ok(()) => *tries = Tries::default(),
+                Err(why) => {
+                    let text = format!("the home can't remove its DNS record of {name}: {why}");
+                    let problem = Problem::new(ProblemCode::SiteRecord, text).advise(". ", why.remedy());
+                    tries.fail(problem, false, RECHECK_INTERVAL);
+                }
+            }
+        }
+
+        for name in state.secrets.keys() {
+            let Some(of) = name.strip_prefix(SITE_CERTIFICATE_SECRETS) else { continue };
+            if duties.lan_sites().all(|site| site.name != of) {
+                record(self.node, Command::SetSecret { name: name.clone(), sealed: None }).await?;
+            }
+        }
+        Ok(())
+    }
+}
+
+fn awaited(site: &KeptSite) -> Problem {
+    let text = format!("the home is obtaining a certificate for {}", site.name);
+    Problem::new(ProblemCode::SiteCertificateAwaited, text).about(&site.service)
+}

@@ -1,0 +1,146 @@
+//! Reads and changes one name of the household's domain, at the provider and as its name servers publish it.
+
+use crate::provider::{self, ProviderError};
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+use std::time::Duration;
+use thermidor_dns::{DnsError, Kind, Resolver, UNUSED_LABEL, Writer};
+use thermidor_model::State;
+use thermidor_model::mail::dns_records::RecordKind;
+use thermidor_model::site_dns::{FoundName, SiteDns};
+use thermidor_raft::Node;
+use tokio::time::{Instant, sleep};
+
+const CHALLENGE_TTL_S: u32 = 60;
+
+/// How often the name servers are asked whether they have a new record.
+const PUBLICATION_INTERVAL: Duration = Duration::from_secs(3);
+
+pub(crate) struct ZoneName {
+    name: String,
+    origin: String,
+    writer: Writer,
+    resolver: Resolver,
+    source: Resolver,
+}
+
+pub(crate) fn kind_of(address: &IpAddr) -> Kind {
+    if address.is_ipv4() { Kind::A } else { Kind::AAAA }
+}
+
+fn parent_of(name: &str) -> &str {
+    name.split_once('.').map_or(name, |(_, parent)| parent)
+}
+
+fn parsed(values: Vec<String>) -> impl Iterator<Item = IpAddr> {
+    values.into_iter().filter_map(|value| value.parse().ok())
+}
+
+impl ZoneName {
+    pub(crate) async fn open(
+        node: &Node,
+        state: &State,
+        dns: &SiteDns,
+        name: &str,
+    ) -> Result<Self, ProviderError> {
+        let resolver = Resolver::new(dns.resolver.as_deref()).await?;
+        let writer = provider::writer(node, state, &dns.provider, &resolver).await?;
+        // The LAN's resolver is not asked for the name itself: it would remember for an hour that there is none.
+        let origin = resolver.at_source(parent_of(name)).await.zone_of(name).await?;
+        let source = resolver.at_source(&origin).await;
+        Ok(Self { name: name.to_owned(), origin, writer, resolver, source })
+    }
+
+    /// The addresses that the internet gets for it.
+    pub(crate) async fn published(&self) -> Result<BTreeSet<IpAddr>, DnsError> {
+        self.published_for(&self.name).await
+    }
+
+    async fn published_for(&self, name: &str) -> Result<BTreeSet<IpAddr>, DnsError> {
+        let mut all = BTreeSet::from_iter(parsed(self.source.values(name, Kind::A).await?));
+        all.extend(parsed(self.source.values(name, Kind::AAAA).await?));
+        Ok(all)
+    }
+
+    /// `is_known`: the home has written there before, so the name servers may still be behind the provider.
+    pub(crate) async fn find(&self, is_known: bool) -> Result<FoundName, DnsError> {
+        let published = self.published().await?;
+        if self.is_from_wildcard(&published).await? {
+            return Ok(FoundName::Wildcard(published));
+        }
+        if self.name != self.origin
+            && let Some(target) = self.listed(Kind::CNAME).await?.pop()
+        {
+            return Ok(FoundName::Alias(target, published));
+        }
+
+        let mut there = BTreeSet::from_iter(parsed(self.listed(Kind::A).await?));
+        there.extend(parsed(self.listed(Kind::AAAA).await?));
+        // A provider may publish what it does not list as an address, such as its own proxy.
+        if !is_known {
+            there.extend(published);
+        }
+        Ok(FoundName::Addresses(there))
+    }
+
+    /// A wildcard answers for the names beside this one. For those below it, it does so only if this one has no record.
+    async fn is_from_wildcard(&self, published: &BTreeSet<IpAddr>) -> Result<bool, DnsError> {
+        Ok(!published.is_empty()
+            && self.name != self.origin
+            && self.published_for(&format!("{UNUSED_LABEL}.{}", self.name)).await? == *published
+            && self.published_for(&format!("{UNUSED_LABEL}.{}", parent_of(&self.name))).await? == *published)
+    }
+
+    async fn listed(&self, kind: Kind) -> Result<Vec<String>, DnsError> {
+        self.writer.values(&self.origin, &self.name, kind).await
+    }
+
+    pub(crate) async fn change_addresses(
+        &self,
+        add: &BTreeSet<IpAddr>,
+        remove: &BTreeSet<IpAddr>,
+    ) -> Result<(), DnsError> {
+        for kind in [Kind::A, Kind::AAAA] {
+            let values = |all: &BTreeSet<IpAddr>| {
+                Vec::from_iter(all.iter().filter(|address| kind_of(address) == kind).map(IpAddr::to_string))
+            };
+            self.change(kind, RecordKind::A.ttl_s(), &values(add), &values(remove)).await?;
+        }
+        Ok(())
+    }
+
+    pub(crate) async fn change_texts(&self, add: &[String], remove: &[String]) -> Result<(), DnsError> {
+        self.change(Kind::TXT, CHALLENGE_TTL_S, add, remove).await
+    }
+
+    async fn change(
+        &self,
+        kind: Kind,
+        ttl_s: u32,
+        add: &[String],
+        remove: &[String],
+    ) -> Result<(), DnsError> {
+        if add.is_empty() && remove.is_empty() {
+            return Ok(());
+        }
+        self.writer.change((&self.origin, &self.name, kind), ttl_s, add, remove).await
+    }
+
+    /// Waits until each name server has this text, since an authority may ask any. Returns whether they do in time.
+    pub(crate) async fn await_text(&self, text: &str, deadline: Instant) -> Result<bool, DnsError> {
+        for server in self.resolver.at_each_source(&self.origin).await? {
+            // One that fails is asked again, like one that is behind.
+            while !server
+                .values(&self.name, Kind::TXT)
+                .await
+                .is_ok_and(|texts| texts.iter().any(|it| it == text))
+            {
+                if Instant::now() >= deadline {
+                    return Ok(false);
+                }
+                sleep(PUBLICATION_INTERVAL).await;
+            }
+        }
+        Ok(true)
+    }
+}
