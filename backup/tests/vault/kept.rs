@@ -28,6 +28,7 @@ async fn kept_backups_outlast_retention_and_forget_until_they_are_released() {
             by: 2,
             is_scheduled: false,
             positions: Default::default(),
+            images: &[],
             exclude: &[],
             progress: &watch::Sender::default(),
         };

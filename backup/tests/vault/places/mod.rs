@@ -68,6 +68,7 @@ impl Owner {
             by: 2,
             is_scheduled: false,
             positions: Default::default(),
+            images: &[],
             exclude: &[],
             progress: &progress,
         };

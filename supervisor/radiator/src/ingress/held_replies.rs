@@ -116,8 +116,8 @@ async fn try_to_wait(paths: &Paths, volume: &VolumeName) -> io::Result<bool> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use thermidor_model::spec::PartMount;
     use futures::FutureExt;
+    use thermidor_model::spec::PartMount;
     use thermidor_model::spec::{AppNetwork, AppPort, AppSpec, PartNetwork, PartSpec, VolumeDriver};
     use thermidor_model::testing::{box_volume, mail_on, plain_service, serving_home};
 

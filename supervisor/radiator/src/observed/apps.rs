@@ -317,7 +317,8 @@ mod tests {
 
     #[test]
     fn a_part_that_fails_is_a_crash_unless_the_home_was_stopping_it() {
-        let asks: [(fn(&mut AppRun), bool); 3] =
+        type Ask = fn(&mut AppRun);
+        let asks: [(Ask, bool); 3] =
             [(|_| {}, true), (AppRun::note_stop, false), (|run| run.note_part_stop("web"), false)];
         for (ask, is_crash) in asks {
             let mut found = Observed::default();
