@@ -91,6 +91,10 @@ pub struct Restore {
     /// that it has replaced.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub images: Vec<PartImage>,
+    /// The restore before this one, whose files still wait for `--keep` or `--undo`. It is in force again if this one
+    /// ends before its swap.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub undecided: Option<Box<Restore>>,
 }
 
 /// What a restore waits for.
@@ -129,7 +133,7 @@ pub enum RestoreStage {
 /// A command about a service's restore.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum RestoreOrder {
-    /// `thermidor restore`. Replaces a restore that has changed nothing yet.
+    /// `thermidor restore`. Replaces a restore that has changed nothing yet. One of all files also follows an undecided one.
     Begin { wish: RestoreOptions },
     /// `thermidor restore --undo`: puts the replaced files back, and keeps the restored ones instead.
     Undo,
@@ -246,6 +250,7 @@ impl Restore {
             source: None,
             replaces: None,
             images: Vec::new(),
+            undecided: None,
         }
     }
 
@@ -368,9 +373,29 @@ impl State {
     /// Keeps the restores of services that left home.yaml until they return: files may be half swapped, or still
     /// missing. A restore that has changed nothing yet is dropped.
     pub(crate) fn keep_open_restores(&mut self, is_declared: impl Fn(&ServiceName) -> bool) {
-        self.restores.retain(|name, restore| {
-            is_declared(name) || restore.stage != RestoreStage::Filling { held: false }
-        });
+        let is_dropped = |name: &&ServiceName| !is_declared(name) && self.fetching_restore(name).is_some();
+        for name in Vec::from_iter(self.restores.keys().filter(is_dropped).cloned()) {
+            self.drop_unswapped_restore(&name);
+        }
+    }
+
+    /// Ends a restore that has not exchanged any files.
+    pub(crate) fn drop_unswapped_restore(&mut self, service: &ServiceName) {
+        if let Some(undecided) = self.restores.remove(service).and_then(|restore| restore.undecided) {
+            self.restores.insert(service.clone(), *undecided);
+        }
+    }
+
+    /// A service's restore, unless that is only the undecided one which it had in an earlier state too.
+    pub fn restore_since(&self, earlier: &State, service: &ServiceName) -> Option<&Restore> {
+        let known = earlier.restores.get(service).map(|it| it.undecided.as_deref().unwrap_or(it));
+        let is_known = |restore: &Restore| {
+            restore.stage == RestoreStage::Swapped
+                && known.is_some_and(|it| {
+                    (it.number, it.turn, it.stage) == (restore.number, restore.turn, restore.stage)
+                })
+        };
+        self.restores.get(service).filter(|restore| !is_known(restore))
     }
 
     /// The restore that fetches files, or waits to, while its service goes on.

@@ -363,8 +363,8 @@ impl State {
             .filter_map(Update::of_present_version)
             .filter(|it| it.undo.keeps_old_images);
         let old = undoable.flat_map(|update| update.wish.changes.values()).map(|change| &change.old);
-        let of_restores =
-            self.restores.values().flat_map(|restore| &restore.images).map(|image| &image.version);
+        let restores = self.restores.values().flat_map(|it| [Some(it), it.undecided.as_deref()]).flatten();
+        let of_restores = restores.flat_map(|restore| &restore.images).map(|image| &image.version);
         is_agreed || old.chain(of_restores).any(|kept| kept.as_deref() == Some(version))
     }
 

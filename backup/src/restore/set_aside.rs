@@ -2,8 +2,8 @@
 
 use super::open_folder::OpenFolder;
 use super::staging::discard_restored;
-use super::swap::free_place;
-use super::volume_root::{BEFORE, JOURNAL, JOURNAL_NEW, is_folder, is_there, remove};
+use super::swap::{can_begin, free_place};
+use super::volume_root::{BEFORE, JOURNAL, JOURNAL_NEW, is_folder, remove};
 use std::fs;
 use std::io;
 use std::os::unix::fs::MetadataExt;
@@ -42,10 +42,10 @@ fn remove_shared(aside: &OpenFolder, in_use: Option<&OpenFolder>) -> io::Result<
     Ok(aside.names()?.is_empty())
 }
 
-/// Lets the exchange that follows set aside again what [`keep_only_changes`] has left, which it would delete. Does
-/// nothing once that exchange has begun.
-pub fn carry_set_aside(root: &Path) -> io::Result<()> {
-    if is_there(&root.join(JOURNAL))? || !is_folder(&root.join(BEFORE))? {
+/// Lets the exchange that follows set aside again what an earlier one has left, which it would delete. Does nothing once
+/// that exchange has begun.
+pub fn carry_set_aside(root: &Path, restore: u64, restored: &Path) -> io::Result<()> {
+    if !can_begin(root, restore, restored)? || !is_folder(&root.join(BEFORE))? {
         return Ok(());
     }
     fs::rename(root.join(BEFORE), free_place(root, EARLIER.as_ref())?)?;
@@ -64,7 +64,7 @@ mod tests {
         fs::create_dir(&staged).unwrap();
         fs::hard_link(root.join("box/old"), staged.join("old")).unwrap();
         for _ in 0..2 {
-            carry_set_aside(root).unwrap();
+            carry_set_aside(root, number, Path::new("")).unwrap();
             exchange(root, number, 0, Path::new("")).unwrap();
         }
         keep_only_changes(root).unwrap();
@@ -88,5 +88,22 @@ mod tests {
         assert_eq!([read(&aside.join(EARLIER)), read(&aside)], ["first", "second"]);
         assert!(!root.join("box/new").exists() && !root.join(EARLIER).exists());
         assert_eq!(root.join("box/old").metadata().unwrap().nlink(), 1);
+    }
+
+    #[test]
+    fn a_second_restore_keeps_what_an_undecided_one_has_set_aside() {
+        let dir = tempfile::tempdir().unwrap();
+        let (root, aside) = (dir.path(), dir.path().join(BEFORE));
+        fs::write(root.join("notes"), "newest").unwrap();
+        for (number, text) in [(1, "first"), (2, "second")] {
+            fs::write(new_staging(root).unwrap().join("notes"), text).unwrap();
+            for _ in 0..2 {
+                carry_set_aside(root, number, Path::new("")).unwrap();
+                exchange(root, number, 0, Path::new("")).unwrap();
+            }
+        }
+
+        let read = |folder: &Path| fs::read_to_string(folder.join("notes")).unwrap();
+        assert_eq!([read(&aside.join(EARLIER)), read(&aside), read(root)], ["newest", "first", "second"]);
     }
 }

@@ -82,6 +82,14 @@ impl Journal {
     }
 }
 
+/// Whether no exchange of this restore has begun, and no other is interrupted.
+pub(super) fn can_begin(root: &Path, restore: u64, restored: &Path) -> io::Result<bool> {
+    match read(root)? {
+        Some(journal) => Ok(journal.is_over() && !journal.is_of(restore, root, restored)?),
+        None => Ok(true),
+    }
+}
+
 /// Whether this restore has something to exchange: restored files, or an exchange that has started. A volume that is
 /// not in the snapshot has neither and stays unchanged.
 pub fn has_restored(root: &Path, restore: u64, restored: &Path) -> io::Result<bool> {

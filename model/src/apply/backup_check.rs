@@ -102,7 +102,7 @@ impl State {
         if !self.may_have_backups(service) {
             self.end_backup_check(at, service, false);
         } else if stage.is_some_and(RestoreStage::is_before_the_swap) {
-            self.restores.remove(service);
+            self.drop_unswapped_restore(service);
             let text = format!(
                 "the waiting restore of {service} has ended unfinished, because {service} goes on from another replica"
             );
@@ -162,7 +162,7 @@ impl State {
     /// A person lets the service go on from its replica, whatever the backups have.
     pub(super) fn waive_backup_check(&mut self, at: UnixMs, service: &ServiceName) -> Applied {
         if self.fetching_restore(service).is_some() {
-            self.restores.remove(service);
+            self.drop_unswapped_restore(service);
         }
         self.end_backup_check(at, service, false);
 

@@ -204,7 +204,7 @@ impl State {
             let service = &volume.service;
             // A restore that has changed nothing yet is given up with its service.
             let restore = self.restores.get(service)?;
-            if restore.stage == (RestoreStage::Filling { held: false }) {
+            if restore.stage == (RestoreStage::Filling { held: false }) && restore.undecided.is_none() {
                 return None;
             }
             let other = declared_service_of(spec, name).filter(|user| *user != service)?;

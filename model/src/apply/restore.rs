@@ -83,15 +83,10 @@ impl State {
             return advise(format!("an update of {service} is under way"), ": ", "see `thermidor status`");
         }
         let known = self.restores.get(service).cloned();
-        let held = match known.as_ref().map(|restore| (restore, restore.stage)) {
-            None => false,
-            Some((_, RestoreStage::Filling { held })) => held,
-            Some((restore, RestoreStage::Swapped)) => {
-                return invalid(format!(
-                    "decide about the last restore first. {}",
-                    restore.choice_text(service)
-                ));
-            }
+        let (held, undecided) = match known.as_ref().map(|restore| (restore, restore.stage)) {
+            None => (false, None),
+            Some((restore, RestoreStage::Filling { held })) => (held, restore.undecided.clone()),
+            Some((restore, RestoreStage::Swapped)) => (false, Some(Box::new(restore.clone()))),
             Some(_) => {
                 return advise(
                     format!("a restore of {service} is under way"),
@@ -100,6 +95,10 @@ impl State {
                 );
             }
         };
+        // Only an exchange of all files takes those along that are set aside.
+        if let Some(restore) = undecided.as_ref().filter(|_| wish.path.is_some()) {
+            return invalid(format!("decide about the last restore first. {}", restore.choice_text(service)));
+        }
         if held && wish.path.is_some() {
             return invalid(format!("{service} has no data yet to merge with: restore all of it first"));
         }
@@ -117,8 +116,8 @@ impl State {
         let begun_ms = known.filter(|_| held).map_or(at, |r| r.begun_ms);
         self.restores_begun += 1;
         let replaces = self.fetching_restore_of(service, wish).map(Restore::first_number);
-        let restore = Restore { replaces, ..Restore::new(self.restores_begun, wish.clone(), held, begun_ms) };
-        self.restores.insert(service.clone(), restore);
+        let restore = Restore::new(self.restores_begun, wish.clone(), held, begun_ms);
+        self.restores.insert(service.clone(), Restore { replaces, undecided, ..restore });
         let from = wish.from.as_ref().map_or_else(|| "a backup".into(), ToString::to_string);
         let text = format!("{service} is being restored from {from}");
         self.record_event(at, Weight::Note, &event_key(service), text);
@@ -146,7 +145,7 @@ impl State {
                 Ok(Outcome::Done)
             }
             Some((stage, _)) if stage.is_before_the_swap() => {
-                self.restores.remove(service);
+                self.drop_unswapped_restore(service);
                 let text = format!("the restore of {service} was cancelled; its data is unchanged");
                 self.record_event(at, Weight::Note, &event_key(service), text);
                 Ok(Outcome::Done)
@@ -171,7 +170,7 @@ impl State {
         if stage != Some(RestoreStage::Filling { held: false }) {
             return stale(format!("that restore of {service} is over, or at another stage"));
         }
-        self.restores.remove(service);
+        self.drop_unswapped_restore(service);
         Ok(Outcome::Done)
     }
 
@@ -235,6 +234,7 @@ impl State {
         let source = restore.source.as_ref().map(|source| format!(" (from {source})")).unwrap_or_default();
         restore.trouble.clear();
         restore.obstacle = None;
+        restore.undecided = None;
         restore.is_since |= stage.is_before_the_swap() && earlier;
         let (next, words) = match stage {
             RestoreStage::Filling { .. } if merges => (Some(RestoreStage::Merging), None),

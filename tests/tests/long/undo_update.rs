@@ -7,7 +7,9 @@ use std::fs;
 use std::net::SocketAddr;
 use std::process::Command;
 use std::time::Duration;
+use thermidor_api::{client, request};
 use thermidor_lab::home::Home;
+use thermidor_model::State;
 use thermidor_tests::homes::apps::{
     declare_apps, eventually, form_patient_with_examples, move_app, radiator_of, request_page,
     wait_until_whole, write_project_file,
@@ -188,6 +190,8 @@ fn after_reboots_and_a_failover_the_backup_serves(it: &Household) -> Result<()> 
     it.post("just before")?;
     expect(it.update_to("3", "--wait 2s")?, true, "notes was updated")?;
     it.post("since")?;
+    let state: State = client::ask(&home.lab.radiator(SEAT)?.paths()?, request::State)?;
+    let before_update = &state.updates[APP].backup_to_go_back_to().context("its backup")?.named.snapshot;
 
     // Only the radiators have the images from now on.
     registry.withdraw();
@@ -206,6 +210,16 @@ fn after_reboots_and_a_failover_the_backup_serves(it: &Household) -> Result<()> 
     it.shows("1 has edition 1;patient;just before;")?;
     assert_eq!(it.set_aside()?, "edition 1;patient;just before;edition 3;since;");
 
+    expect(it.run("restore notes --undo")?, true, "now has the files from before")?;
+    it.shows("3 has edition 1;patient;just before;edition 3;since;")?;
+
+    // Going back once more needs no decision about the files that are set aside.
+    expect(
+        it.run(&format!("restore notes --yes --snapshot {before_update}"))?,
+        true,
+        "now has the restored files",
+    )?;
+    it.shows("1 has edition 1;patient;just before;")?;
     expect(it.run("restore notes --undo")?, true, "now has the files from before")?;
     it.shows("3 has edition 1;patient;just before;edition 3;since;")?;
     expect(it.run("restore notes --keep --yes")?, true, "Done")

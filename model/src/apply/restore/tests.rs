@@ -40,6 +40,32 @@ fn refused(outcome: Outcome, words: &str) {
 }
 
 #[test]
+fn a_whole_restore_follows_an_undecided_one_which_is_back_if_it_ends_early() {
+    let mut state = serving_home(3, 1);
+    order(&mut state, RestoreOrder::Begin { wish: wish(None) });
+    ended(&mut state, 1, false);
+    ended(&mut state, 1, true);
+    let before = state.clone();
+
+    for end in [RestoreOrder::Cancel, RestoreOrder::Impossible { number: 5, why: "it is gone".into() }] {
+        for _ in 0..2 {
+            assert_eq!(order(&mut state, RestoreOrder::Begin { wish: wish(None) }), Outcome::Done);
+        }
+        refused(order(&mut state, RestoreOrder::Begin { wish: wish(Some("box/a")) }), "--keep");
+        assert!(state.restore_since(&before, &mail()).is_some());
+        assert_eq!(order(&mut state, end), Outcome::Done);
+        assert_eq!(state.restores, before.restores);
+        assert_eq!(state.restore_since(&before, &mail()), None);
+    }
+
+    order(&mut state, RestoreOrder::Begin { wish: wish(None) });
+    ended(&mut state, 6, false);
+    ended(&mut state, 6, true);
+    let second = state.restore_since(&before, &mail()).unwrap();
+    assert_eq!((second.stage, &second.undecided), (RestoreStage::Swapped, &None));
+}
+
+#[test]
 fn a_restore_fetches_swaps_and_waits_for_a_persons_decision() {
     let mut state = serving_home(3, 1);
     order(&mut state, RestoreOrder::Begin { wish: wish(None) });
@@ -52,7 +78,7 @@ fn a_restore_fetches_swaps_and_waits_for_a_persons_decision() {
     refused(order(&mut state, RestoreOrder::Keep), "under way");
     ended(&mut state, 1, true);
     assert_eq!((stage(&state), state.blocked_by_restore(&mail())), (Some(RestoreStage::Swapped), None));
-    refused(order(&mut state, RestoreOrder::Begin { wish: wish(None) }), "--keep");
+    refused(order(&mut state, RestoreOrder::Begin { wish: wish(Some("box/a")) }), "--keep");
     order(&mut state, RestoreOrder::Undo);
     assert!(state.blocked_by_restore(&mail()).is_some());
     assert_eq!(state.restores[&mail()].turn, 1);

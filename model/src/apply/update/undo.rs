@@ -4,19 +4,15 @@ use super::super::{Applied, advise, stale};
 use crate::backup_images::PartImage;
 use crate::command::Outcome;
 use crate::name::{ServiceName, UnixMs};
-use crate::restore::RestoreOptions;
+use crate::restore::{RestoreOptions, RestoreStage};
 use crate::state::State;
 use crate::update::{FIRST_BUILD, Update, UpdateEnd, UpdateStage};
 use crate::way_back::{UndoRecord, UpdateBackup, WayBack};
 
 impl State {
     pub(super) fn undo_update(&mut self, at: UnixMs, service: &ServiceName) -> Applied {
-        if self.restores.contains_key(service) {
-            return advise(
-                format!("a restore of {service} is under way, or waits for `--keep` or `--undo`"),
-                ": ",
-                "see `thermidor status`",
-            );
+        if self.is_restoring(service) {
+            return advise(format!("a restore of {service} is under way"), ": ", "see `thermidor status`");
         }
         let update = self.updates.get(service);
         let Some((update, way)) = update.and_then(|update| Some((update.to_undo(), update.way_back(at)?)))
@@ -172,7 +168,8 @@ impl State {
             if overtaken.contains(name) {
                 update.drop_ended_snapshots();
             }
-            update.undo.is_restoring &= self.restores.contains_key(name);
+            update.undo.is_restoring &=
+                self.restores.get(name).is_some_and(|it| it.stage != RestoreStage::Swapped);
         }
     }
 }

@@ -252,7 +252,7 @@ impl AppFacts {
         let Some(home) = state.spec() else { return BTreeMap::new() };
         let facts = |(name, service): (&ServiceName, &ServiceSpec)| {
             let way_back = state.updates.get(name).and_then(|update| update.way_back(now_ms));
-            let can_undo_update = way_back.is_some() && !state.restores.contains_key(name);
+            let can_undo_update = way_back.is_some() && !state.is_restoring(name);
             (name.to_string(), Self::of(home, service, can_undo_update))
         };
         home.services.iter().map(facts).collect()

@@ -196,7 +196,7 @@ fn undo(
     // Nobody is asked about what is refused anyway.
     let state: State = client::ask(paths, request::State)?;
     let way = state.updates.get(service).and_then(|update| update.way_back(unix_ms()));
-    if !yes && let Some(way) = way.filter(|_| !state.restores.contains_key(service)) {
+    if !yes && let Some(way) = way.filter(|_| !state.is_restoring(service)) {
         eprintln!("{}", consequence(service, way));
         if way == WayBack::Snapshot && state.updates[service].to_undo().applied.is_some() {
             eprintln!(

@@ -2,7 +2,7 @@
 
 use super::Restores;
 use super::stages::{Place, SETTLED, places};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use thermidor_backup::restore;
 use thermidor_model::restore::RestoreStage;
@@ -64,8 +64,11 @@ impl Restores {
         }
         for place in &all {
             let restored = place.in_snapshot();
-            place.run(restore::carry_set_aside).await?;
-            place.run(move |root| restore::exchange(root, number, 0, &restored)).await?;
+            let swap = move |root: &Path| {
+                restore::carry_set_aside(root, number, &restored)?;
+                restore::exchange(root, number, 0, &restored)
+            };
+            place.run(swap).await?;
         }
         Ok(true)
     }

@@ -99,7 +99,7 @@ async fn work_on_stages(restores: Restores) {
             if !same {
                 // The next attempt goes on from what this one has written, unless the code below deletes that.
                 task.handle.abort();
-                if !home.restores.contains_key(service)
+                if home.restores.get(service).is_none_or(|it| it.number < task.number)
                     && matches!(task.stage, RestoreStage::Filling { .. } | RestoreStage::Merging)
                 {
                     given_up.push(service.clone());
@@ -188,7 +188,8 @@ impl Restores {
         for (service, restore) in &earlier.restores {
             let has_left =
                 earlier.declared_service(service).is_some() && now.declared_service(service).is_none();
-            let is_dropped = restore.stage.is_before_the_swap() && !now.restores.contains_key(service);
+            let is_dropped =
+                restore.stage.is_before_the_swap() && now.restore_since(earlier, service).is_none();
             if has_left && is_dropped && self.node.leadership().borrow().is_me {
                 let part = earlier.restored_part(service, &restore.wish);
                 let text = format!(

@@ -184,7 +184,7 @@ impl Restores {
                 if let Some(part) = part {
                     return Ok(restore::exchange_part(root, number, turn, &restored, &part)?.earlier);
                 }
-                restore::carry_set_aside(root)?;
+                restore::carry_set_aside(root, number, &restored)?;
                 Ok(restore::exchange(root, number, turn, &restored)?.earlier)
             };
             earlier |= place.run(swap).await?;

@@ -203,11 +203,12 @@ pub(crate) fn follow_whole(paths: &Paths, service: &ServiceName, before: &State)
 }
 
 /// Whether a request begins a restore that takes away all data that a service is using. The home refuses one while
-/// another restore is beyond fetching its files.
+/// another restore is changing files.
 fn replaces_everything(state: &State, service: &ServiceName, ask: &RestoreRequest) -> bool {
     let RestoreRequest::Begin { wish } = ask else { return false };
     let stage = state.restores.get(service).map(|restore| restore.stage);
-    let may_begin = stage.is_none_or(|stage| stage == RestoreStage::Filling { held: false });
+    let may_begin =
+        matches!(stage, None | Some(RestoreStage::Filling { held: false } | RestoreStage::Swapped));
     let merges_mailboxes = state.mailboxes(service).is_some() && state.adds_to_new_data(service, wish);
     may_begin && wish.path.is_none() && wish.deleted_since_s.is_none() && !merges_mailboxes
 }
@@ -259,7 +260,8 @@ fn is_heard(service: &ServiceName, ask: &RestoreRequest, before: &State, now: &S
     match ask {
         // It may have ended already. A higher number alone may be that of another service's restore.
         RestoreRequest::Begin { .. } => {
-            now.restores_begun > before.restores_begun && (has_changed || stage.is_none())
+            let has_ended = now.restore_since(before, service).is_none();
+            now.restores_begun > before.restores_begun && (has_changed || has_ended)
         }
         RestoreRequest::Undo => has_changed,
         RestoreRequest::Keep => has_changed || stage != Some(RestoreStage::Swapped),
@@ -421,6 +423,11 @@ fn follow(
         }
         if line.waits_for_a_person {
             let now: State = client::ask(paths, request::State)?;
+            // This one has ended before its swap, and the one before it is still undecided.
+            if now.restore_since(before, service).is_none() {
+                eprintln!("Done. {}.", end_text(service, ask, before, &now)?);
+                return Ok(());
+            }
             if let Some(restore) = now.restores.get(service) {
                 eprintln!("{}.", swapped_text(&now, service, restore));
             }
@@ -558,7 +565,8 @@ mod tests {
             !asks(&state_with(1, RestoreStage::Filling { held: true }, 0), all()),
             "it has no data to lose"
         );
-        assert!(!asks(&state_with(1, RestoreStage::Swapped, 0), all()), "the home refuses it");
+        assert!(asks(&state_with(1, RestoreStage::Swapped, 0), all()));
+        assert!(!asks(&state_with(1, RestoreStage::Swapping, 0), all()), "the home refuses it");
     }
 
     #[test]
