@@ -13,18 +13,23 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 use thermidor_host::durable_file::{
-    entries_in, make_dir, names_in, read_if_there, remove_dir_if_there, remove_if_there, write_atomic,
+    entries_in, make_dir, names_in, read_if_there, remove_dir_if_there, remove_if_there, write_volatile,
 };
 use thermidor_host::error_chain::chain;
+use thermidor_host::slowness::stretched;
 use thermidor_host::threads::blocking;
 use thermidor_model::ServiceName;
 use thermidor_model::spec::PartName;
 
-/// The most lines that are read of one container. An update waits while they are copied.
-pub const LOG_LINES_MAX: usize = 50_000;
+/// The most lines that are read at once.
+const LOG_LINES_MAX: usize = 50_000;
 
-/// The most that is kept of the former containers of a service, or of one part of an app.
+/// The most that is read of one container. A kept log goes once the newer ones of its service or part have this much.
 const KEPT_BYTES_MAX: u64 = 8 << 20;
+
+/// How long a container's removal waits for a copy of its log. After that only this many last lines are tried.
+const COPY_TIME_MAX: Duration = Duration::from_secs(2);
+const HURRIED_LINES: usize = 1000;
 
 /// How long the log of a former container is kept.
 const KEPT_AGE_MAX: Duration = Duration::from_hours(30 * 24);
@@ -78,6 +83,23 @@ impl LogFilter {
     }
 }
 
+/// What a radiator has of a service's log.
+#[derive(Debug, Default, serde::Serialize, serde::Deserialize)]
+pub struct LogHistory {
+    /// Oldest first.
+    pub lines: Vec<StampedLine>,
+    /// Whether earlier lines were wanted, but are more than is read at once.
+    pub is_cut: bool,
+    /// Why lines of the present containers are missing.
+    pub engine_trouble: Option<String>,
+}
+
+/// A container's last lines as `TIME TEXT`.
+struct StampedTail {
+    lines: VecDeque<String>,
+    is_cut: bool,
+}
+
 /// The file with the log of a former container: `ID.log`, or `ID.PART.log`.
 #[derive(Debug)]
 struct KeptLog {
@@ -126,7 +148,9 @@ impl KeptLog {
 
         let text = String::from_utf8_lossy_owned(read_if_there(&self.path)?.unwrap_or_default());
         let newest_first = text.lines().rev().filter_map(|line| StampedLine::parse(line, self.part.as_ref()));
-        let mut lines = Vec::from_iter(newest_first.filter(|line| filter.wants(line)).take(filter.tail));
+        let mut lines = Vec::from_iter(
+            newest_first.filter(|line| filter.wants(line)).take(filter.tail.min(LOG_LINES_MAX + 1)),
+        );
         lines.reverse();
         Ok(lines)
     }
@@ -138,8 +162,9 @@ fn expired(logs: &[KeptLog], now: SystemTime) -> Vec<&KeptLog> {
     let mut bytes_by_part: BTreeMap<Option<PartName>, u64> = BTreeMap::new();
     let is_expired = |log: &&KeptLog| {
         let bytes = bytes_by_part.entry(log.part.clone()).or_default();
+        let newer_bytes = *bytes;
         *bytes += log.bytes.max(BLOCK_BYTES);
-        *bytes > KEPT_BYTES_MAX || now.duration_since(log.kept_at).is_ok_and(|age| age > KEPT_AGE_MAX)
+        newer_bytes >= KEPT_BYTES_MAX || now.duration_since(log.kept_at).is_ok_and(|age| age > KEPT_AGE_MAX)
     };
     logs.iter().filter(is_expired).collect()
 }
@@ -168,12 +193,42 @@ impl Engine {
         &self.config.logs
     }
 
-    /// The last lines of a service on this radiator, from its present and former containers, oldest first.
+    /// The last lines of a service on this radiator, from its present and former containers. The engine gets `limit` for
+    /// its share.
     pub async fn log_history(
         &self,
         service: &ServiceName,
         filter: &LogFilter,
-    ) -> Result<Vec<StampedLine>, EngineError> {
+        limit: Duration,
+    ) -> Result<LogHistory, EngineError> {
+        // The engine is asked first: a container that goes meanwhile has its file by then.
+        let mut history = LogHistory::default();
+        let mut present = Vec::new();
+        let read = self.add_present_lines(service, filter, &mut history, &mut present);
+        history.engine_trouble = within_limit(service, limit, read).await.err().map(|e| chain(&e));
+
+        let folder = self.config.logs.join(service.as_str());
+        let filter = filter.clone();
+        blocking(move || {
+            let mut lines = kept_lines(&folder, &filter, &present).map_err(|e| files("read", &folder, e))?;
+            lines.append(&mut history.lines);
+            lines.sort_by_key(|line| line.at_ns);
+
+            history.is_cut |= filter.tail > LOG_LINES_MAX && lines.len() > LOG_LINES_MAX;
+            history.lines = lines.split_off(lines.len().saturating_sub(filter.tail.min(LOG_LINES_MAX)));
+            Ok(history)
+        })
+        .await
+    }
+
+    /// `present` gets the ids of the containers that were read.
+    async fn add_present_lines(
+        &self,
+        service: &ServiceName,
+        filter: &LogFilter,
+        history: &mut LogHistory,
+        present: &mut Vec<String>,
+    ) -> Result<(), EngineError> {
         let mut containers = Vec::new();
         match self.find(service).await? {
             Some(found) if found.parts.is_empty() => containers.push((None, found)),
@@ -182,63 +237,46 @@ impl Engine {
         }
         containers.retain(|(part, found)| found.started_at.is_some() && filter.wants_part(part.as_ref()));
 
-        // The engine is asked first: a container that goes meanwhile has its file by then.
-        let mut present = Vec::new();
-        let mut recent = Vec::new();
         for (part, found) in containers {
-            let read =
-                self.stamped_tail(service, &found.id, filter.tail, filter.after_ns, self.config.limits.ask);
-            let lines = match read.await {
+            let tail = match self.stamped_tail(service, &found.id, filter.tail, filter.after_ns).await {
                 Err(e) if e.is_status(404) || e.is_status(409) => continue,
-                lines => lines?,
+                tail => tail?,
             };
-            let parsed = lines.iter().filter_map(|line| StampedLine::parse(line, part.as_ref()));
-            recent.extend(parsed.filter(|line| filter.wants(line)));
+            let parsed = tail.lines.iter().filter_map(|line| StampedLine::parse(line, part.as_ref()));
+            history.lines.extend(parsed.filter(|line| filter.wants(line)));
+            history.is_cut |= tail.is_cut;
             present.push(found.id);
         }
-
-        let folder = self.config.logs.join(service.as_str());
-        let filter = filter.clone();
-        blocking(move || {
-            let mut lines = kept_lines(&folder, &filter, &present).map_err(|e| files("read", &folder, e))?;
-            lines.extend(recent);
-            lines.sort_by_key(|line| line.at_ns);
-            Ok(lines.split_off(lines.len().saturating_sub(filter.tail)))
-        })
-        .await
+        Ok(())
     }
 
-    /// A container's last lines as `TIME TEXT`, no more than one file may hold. The engine filters by whole seconds.
+    /// No more than one file may hold. The engine filters by whole seconds.
     async fn stamped_tail(
         &self,
         service: &ServiceName,
         container: &str,
-        tail: usize,
+        wanted: usize,
         after_ns: Option<i64>,
-        limit: Duration,
-    ) -> Result<VecDeque<String>, EngineError> {
+    ) -> Result<StampedTail, EngineError> {
         let since_s = after_ns.map_or(0, |ns| (ns / NS_PER_S).clamp(0, i32::MAX.into()) as i32);
         let options = LogsOptionsBuilder::default().stdout(true).stderr(true).timestamps(true);
-        let options = options.since(since_s).tail(&tail.to_string()).build();
+        let options = options.since(since_s).tail(&wanted.min(LOG_LINES_MAX).to_string()).build();
+        let mut stream = std::pin::pin!(self.container_lines(service, container.to_owned(), options).await?);
 
-        let read = async {
-            let mut stream =
-                std::pin::pin!(self.container_lines(service, container.to_owned(), options).await?);
-            let mut lines = VecDeque::new();
-            let mut bytes = 0;
-            while let Some(line) = stream.try_next().await? {
-                bytes += line.text.len() + 1;
-                lines.push_back(line.text);
-                while bytes as u64 > KEPT_BYTES_MAX
-                    && let Some(oldest) = lines.pop_front()
-                {
-                    bytes -= oldest.len() + 1;
-                }
+        let mut tail = StampedTail { lines: VecDeque::new(), is_cut: false };
+        let mut bytes = 0;
+        while let Some(line) = stream.try_next().await? {
+            bytes += line.text.len() + 1;
+            tail.lines.push_back(line.text);
+            while bytes as u64 > KEPT_BYTES_MAX
+                && let Some(oldest) = tail.lines.pop_front()
+            {
+                bytes -= oldest.len() + 1;
+                tail.is_cut = true;
             }
-            Ok(lines)
-        };
-        let slow = |_| EngineError::Slow { what: format!("read the log of {service}"), limit };
-        tokio::time::timeout(limit, read).await.map_err(slow)?
+        }
+        tail.is_cut |= wanted > LOG_LINES_MAX && tail.lines.len() >= LOG_LINES_MAX;
+        Ok(tail)
     }
 
     /// Copies the log of a container that is about to be removed. No log is worth keeping a service from starting, so a
@@ -253,8 +291,17 @@ impl Engine {
     }
 
     async fn copy_log(&self, service: &ServiceName, container: &Inspected) -> Result<(), EngineError> {
-        let lines =
-            self.stamped_tail(service, &container.id, LOG_LINES_MAX, None, self.config.limits.act).await?;
+        let read = |count| {
+            within_limit(
+                service,
+                stretched(COPY_TIME_MAX),
+                self.stamped_tail(service, &container.id, count, None),
+            )
+        };
+        let StampedTail { lines, .. } = match read(LOG_LINES_MAX).await {
+            Err(EngineError::Slow { .. }) => read(HURRIED_LINES).await?,
+            tail => tail?,
+        };
         if lines.is_empty() {
             return Ok(());
         }
@@ -263,7 +310,7 @@ impl Engine {
         let file = folder.join(KeptLog::file_name(&container.id, container.label(LABEL_PART)));
         let write = move || {
             let text: String = lines.iter().flat_map(|line| [line.as_str(), "\n"]).collect();
-            let written = make_dir(&folder).and_then(|()| write_atomic(&file, text.as_bytes()));
+            let written = make_dir(&folder).and_then(|()| write_volatile(&file, text.as_bytes()));
             written.and_then(|()| remove_expired(&folder)).map_err(|e| files("write", &file, e))
         };
         blocking(write).await
@@ -274,6 +321,15 @@ impl Engine {
         let all = self.config.logs.clone();
         blocking(move || expire(&all, &services).map_err(|e| files("clean up", &all, e))).await
     }
+}
+
+async fn within_limit<T>(
+    service: &ServiceName,
+    limit: Duration,
+    read: impl Future<Output = Result<T, EngineError>>,
+) -> Result<T, EngineError> {
+    let slow = |_| EngineError::Slow { what: format!("read the log of {service}"), limit };
+    tokio::time::timeout(limit, read).await.map_err(slow)?
 }
 
 fn expire(all: &Path, services: &BTreeSet<ServiceName>) -> io::Result<()> {
@@ -304,9 +360,9 @@ mod tests {
     fn each_part_keeps_its_newest_logs_within_size_and_age() {
         let now = SystemTime::now();
         let table = [
-            ("web", 5, 1, false),
+            ("web", 0, 1, false),
             ("db", 5, 2, false),
-            ("web", 3, 3, false),
+            ("web", 8, 3, false),
             ("web", 0, 4, true),
             ("db", 1, 29, false),
             ("db", 1, 31, true),

@@ -55,7 +55,7 @@ pub use image_supply::{Fetching, ImageSupply, ImageVariant, OfferedImage, Regist
 pub use inspect::ignores_sigterm;
 pub use layer::{LayerFindings, LooseData, SetAside};
 pub use lifecycle::ContainerStatus;
-pub use log_history::{LOG_LINES_MAX, LogFilter, StampedLine};
+pub use log_history::{LogFilter, LogHistory, StampedLine};
 pub use logs_and_events::{ContainerEvent, LogLine};
 pub use own_volume::{OwnVolume, SET_ASIDE};
 

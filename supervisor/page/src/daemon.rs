@@ -90,20 +90,34 @@ impl Daemon {
     }
 }
 
+fn text_of(reply: Option<Reply>) -> Result<Option<String>, CommandError> {
+    match reply {
+        Some(Reply::Line(text)) => Ok(Some(text)),
+        Some(Reply::Warning(text)) => Ok(Some(format!("thermidor: {text}"))),
+        Some(Reply::Refused(refused)) => Err(refused),
+        Some(Reply::Ok(_)) | None => Ok(None),
+    }
+}
+
 impl Followed {
     async fn reply(&mut self) -> Result<Option<Reply>, CommandError> {
         let line = self.0.next_line().await.map_err(unreachable)?;
         line.map(|line| serde_json::from_str(&line).map_err(unreachable)).transpose()
     }
 
-    /// `None` at the end.
+    /// `None` at the end. Programs take each line for one of the log, so warnings are left out.
     pub async fn line(&mut self) -> Result<Option<String>, CommandError> {
-        match self.reply().await? {
-            Some(Reply::Line(text)) => Ok(Some(text)),
-            Some(Reply::Warning(text)) => Ok(Some(format!("thermidor: {text}"))),
-            Some(Reply::Refused(refused)) => Err(refused),
-            Some(Reply::Ok(_)) | None => Ok(None),
+        loop {
+            match self.reply().await? {
+                Some(Reply::Warning(_)) => {}
+                reply => return text_of(reply),
+            }
         }
+    }
+
+    /// The same with the warnings, for a person.
+    pub async fn line_or_warning(&mut self) -> Result<Option<String>, CommandError> {
+        text_of(self.reply().await?)
     }
 
     pub async fn all(mut self) -> Result<Vec<String>, CommandError> {

@@ -138,7 +138,7 @@ async fn log(visit: &Visit, service: &ServiceName, events: &Events) -> Result<In
         };
         let (mut lines, mut is_first) = (visit.daemon.follow(Relayed(ask)).await?, true);
         loop {
-            let (text, is_end) = match lines.line().await {
+            let (text, is_end) = match lines.line_or_warning().await {
                 Ok(Some(text)) => (text, false),
                 Err(why) if told.as_ref() != Some(&why.text) => (told.insert(why.text).clone(), true),
                 Ok(None) | Err(_) => break,

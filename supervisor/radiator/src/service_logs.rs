@@ -1,5 +1,6 @@
 //! The log of a service, wherever it has run. Each radiator has its own share, and the shares are merged by time.
 
+use crate::command_support::current_state;
 use crate::containers::Containers;
 use crate::member_call::{MemberCall, MemberError, call};
 use futures::future::join_all;
@@ -12,7 +13,7 @@ use thermidor_host::{slowness, time_zone};
 use thermidor_model::spec::PartName;
 use thermidor_model::{NodeId, ServiceName, State};
 use thermidor_raft::{CallError, Node};
-use thermidor_services::docker::{Engine, EngineError, LOG_LINES_MAX, LogFilter, StampedLine};
+use thermidor_services::docker::{Engine, EngineError, LogFilter, LogHistory, StampedLine};
 
 /// The most lines that a reader who follows gets at a time. The engine reads that many at each question.
 const FOLLOWED_LINES_MAX: usize = 2000;
@@ -20,7 +21,9 @@ const FOLLOWED_LINES_MAX: usize = 2000;
 /// The most text in one radiator's answer; older lines are left out.
 const ANSWER_BYTES_MAX: usize = 8 << 20;
 
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(8);
+/// How much longer than its engine a radiator may take to answer.
+const ANSWER_MARGIN: Duration = Duration::from_secs(3);
+
 const EXPIRY_INTERVAL: Duration = Duration::from_hours(1);
 const NS_PER_MS: i64 = 1_000_000;
 
@@ -38,12 +41,9 @@ impl MemberCall for ReadLog {
 
 #[derive(Debug, Serialize, Deserialize)]
 pub struct LogShare {
-    /// Oldest first.
-    lines: Vec<StampedLine>,
+    history: LogHistory,
     /// When the reading began, by that radiator's clock.
     read_at_ns: i64,
-    /// Whether earlier lines were wanted, but did not fit.
-    is_cut: bool,
 }
 
 impl ReadLog {
@@ -51,18 +51,25 @@ impl ReadLog {
         // What is written during the reading is left to the next one. That goes on after the last line of this one, and
         // would miss what another part has written before that line.
         let read_at_ns = now_ns();
-        let tail = self.filter.tail.min(LOG_LINES_MAX);
-        let filter = LogFilter { tail, until_ns: Some(read_at_ns), ..self.filter };
-        let mut lines = engine.log_history(&self.service, &filter).await?;
-        let is_at_limit = self.filter.tail > tail && lines.len() == tail;
+        let filter = LogFilter { until_ns: Some(read_at_ns), ..self.filter.clone() };
+        let mut history = engine.log_history(&self.service, &filter, self.engine_time()).await?;
 
         let mut bytes = 0;
-        let too_old = lines.iter().rposition(|line| {
+        let too_old = history.lines.iter().rposition(|line| {
             bytes += line.text.len();
             bytes > ANSWER_BYTES_MAX
         });
-        let lines = lines.split_off(too_old.map_or(0, |at| at + 1));
-        Ok(LogShare { lines, read_at_ns, is_cut: is_at_limit || too_old.is_some() })
+        if let Some(last) = too_old {
+            history.lines.drain(..=last);
+            history.is_cut = true;
+        }
+        Ok(LogShare { history, read_at_ns })
+    }
+
+    /// A small machine needs a while for a whole night's lines.
+    fn engine_time(&self) -> Duration {
+        let seconds = if self.filter.tail > FOLLOWED_LINES_MAX { 20 } else { 5 };
+        slowness::stretched(Duration::from_secs(seconds))
     }
 }
 
@@ -79,6 +86,8 @@ pub enum LogGap {
     Silent(String),
     #[error("the lines of {radiator} are missing: {why}")]
     Failed { radiator: String, why: MemberError },
+    #[error("the latest lines of {radiator} are missing: {why}")]
+    Engine { radiator: String, why: String },
     #[error("only the newest lines of {0} are shown: its log is too long for one answer")]
     Cut(String),
 }
@@ -86,13 +95,15 @@ pub enum LogGap {
 async fn ask(node: &Node, member: NodeId, request: ReadLog) -> Result<LogShare, LogGap> {
     let state = node.state().borrow();
     let radiator = state.name_of(member);
-    call(node, member, &request, slowness::stretched(ANSWER_TIMEOUT)).await.map_err(|why| match why {
-        MemberError::Call(CallError::Unreachable(_)) if state.is_powered_off(member) => {
-            LogGap::PoweredOff(radiator)
-        }
-        MemberError::Call(CallError::Unreachable(_) | CallError::Lost(_)) => LogGap::Silent(radiator),
-        why => LogGap::Failed { radiator, why },
-    })
+    call(node, member, &request, request.engine_time() + slowness::stretched(ANSWER_MARGIN)).await.map_err(
+        |why| match why {
+            MemberError::Call(CallError::Unreachable(_)) if state.is_powered_off(member) => {
+                LogGap::PoweredOff(radiator)
+            }
+            MemberError::Call(CallError::Unreachable(_) | CallError::Lost(_)) => LogGap::Silent(radiator),
+            why => LogGap::Failed { radiator, why },
+        },
+    )
 }
 
 fn not_running(service: &ServiceName) -> CommandError {
@@ -104,7 +115,8 @@ pub async fn of_active(node: &Node, service: ServiceName) -> Result<Vec<StampedL
     let active = node.state().borrow().active_radiator(&service).ok_or_else(|| not_running(&service))?;
     let filter = LogFilter { part: None, tail: FOLLOWED_LINES_MAX, after_ns: None, until_ns: None };
     let share = ask(node, active, ReadLog { service, filter }).await;
-    share.map(|share| share.lines).map_err(|gap| CommandError::new(gap.to_string()))
+    let history = share.map_err(|gap| CommandError::new(gap.to_string()))?.history;
+    history.engine_trouble.map_or(Ok(history.lines), |why| Err(CommandError::new(why)))
 }
 
 /// Lines in the order of their times, and what is missing among them.
@@ -151,7 +163,7 @@ impl LogReader {
 
         let radiators = Vec::from_iter(state.radiators().map(|(id, _)| *id));
         let piece = reader.read(&radiators, tail).await;
-        if reader.failed.len() == radiators.len() {
+        if reader.failed.len() == radiators.len() && piece.lines.is_empty() {
             let gaps = Vec::from_iter(piece.gaps.iter().map(LogGap::to_string)).join("; ");
             return Err(CommandError::new(format!("can't read the log of {}: {gaps}", reader.service))
                 .with_hint("`thermidor status` shows what is wrong with the radiators"));
@@ -187,14 +199,22 @@ impl LogReader {
         let mut piece = LogPiece::default();
         for (&member, answer) in radiators.iter().zip(answers) {
             match answer {
-                Ok(share) => {
-                    self.failed.remove(&member);
-                    let until_ns = self.read_until_ns.entry(member).or_insert(share.read_at_ns);
-                    *until_ns = share.lines.last().map_or(*until_ns, |line| line.at_ns);
-                    if share.is_cut {
-                        piece.gaps.push(LogGap::Cut(self.node.state().borrow().name_of(member)));
+                Ok(LogShare { history, read_at_ns }) => {
+                    let until_ns = self.read_until_ns.entry(member).or_insert(read_at_ns);
+                    *until_ns = history.lines.last().map_or(*until_ns, |line| line.at_ns);
+                    piece.lines.extend(history.lines);
+
+                    let radiator = self.node.state().borrow().name_of(member);
+                    if history.is_cut {
+                        piece.gaps.push(LogGap::Cut(radiator.clone()));
                     }
-                    piece.lines.extend(share.lines);
+                    match history.engine_trouble {
+                        Some(why) if self.failed.insert(member) => {
+                            piece.gaps.push(LogGap::Engine { radiator, why })
+                        }
+                        Some(_) => {}
+                        None => drop(self.failed.remove(&member)),
+                    }
                 }
                 Err(gap) => {
                     // If it comes back, its old lines must not appear after newer ones.
@@ -260,15 +280,13 @@ pub async fn expire(containers: Containers) {
     // The containers of a removed service go after it, and leave their logs.
     let mut container_changes = containers.shared.containers_changed.subscribe();
     loop {
-        let state = states.borrow_and_update();
-        let services = BTreeSet::from_iter(state.services.keys().cloned());
-        // A daemon that has just started may not know its home yet.
-        if state.spec().is_some()
-            && let Err(e) = containers.engine.expire_logs(services.clone()).await
+        let services = BTreeSet::from_iter(states.borrow_and_update().services.keys().cloned());
+        // A daemon that has just started may not know all services yet.
+        if let Ok(current) = current_state(&containers.node).await
+            && let Err(e) = containers.engine.expire_logs(current.services.keys().cloned().collect()).await
         {
             tracing::warn!("old logs stay: {}", chain(&e));
         }
-        drop(state);
 
         tokio::select! {
             changed = states.wait_for(|state| !state.services.keys().eq(&services)) => {

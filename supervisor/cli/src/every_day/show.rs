@@ -38,9 +38,15 @@ pub fn home(paths: &Paths) -> Result<HomeStatus, CommandError> {
     client::ask(paths, request::Status)
 }
 
-/// Without a majority nobody knows where the services run.
-pub fn usage(paths: &Paths, home: &HomeStatus) -> Result<HomeUsage, CommandError> {
-    if home.quorum { client::ask(paths, request::Usage) } else { Ok(HomeUsage::default()) }
+/// Without a majority nobody knows where the services run. The other columns are worth showing in any case.
+pub fn usage(paths: &Paths, home: &HomeStatus) -> HomeUsage {
+    if !home.quorum {
+        return HomeUsage::default();
+    }
+    client::ask(paths, request::Usage).unwrap_or_else(|why| {
+        eprintln!("warning: what the services use is not known: {}", why.text);
+        HomeUsage::default()
+    })
 }
 
 pub fn services_on(home: &HomeStatus, radiator: &str) -> Vec<String> {
@@ -236,7 +242,7 @@ pub fn services(paths: &Paths, name: Option<&str>, format: Format) -> Result<(),
 pub fn volumes(paths: &Paths, name: Option<&str>, format: Format) -> Result<(), CommandError> {
     let home = home(paths)?;
     let lines = pick(home.volumes.clone(), name, |v| &v.name, "volume")?;
-    let usage = usage(paths, &home)?;
+    let usage = usage(paths, &home);
     let uncounted = Vec::from_iter(lines.iter().filter_map(|line| usage.counting.get(&line.name)));
 
     let measured = lines.into_iter().map(|line| MeasuredVolume { used_bytes: usage.used_bytes(&line), line });

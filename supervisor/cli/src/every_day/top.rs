@@ -35,7 +35,7 @@ pub fn main(paths: &Paths, once: bool, format: Format) -> Result<(), CommandErro
     let keys = if once { None } else { Keys::open() };
     loop {
         let home = home(paths)?;
-        let usage = usage(paths, &home)?;
+        let usage = usage(paths, &home);
         match format {
             Format::Table => {
                 let head = if once { "" } else { CLEAR };

@@ -13,10 +13,12 @@ use thermidor_host::time_zone;
 use thermidor_model::ServiceName;
 use thermidor_model::spec::PartName;
 use thermidor_model::state::Weight;
+use thermidor_raft::Node;
 use tokio::time::{Instant, sleep_until};
 
 const SINGLE_EVENTS_MAX: u32 = 3;
 const SUMMARY_INTERVAL: Duration = Duration::from_hours(1);
+const RETRY_DELAY: Duration = Duration::from_secs(20);
 
 /// Lack of memory counts apart from other crashes, because it has a remedy that a person must hear of.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -115,6 +117,17 @@ impl SeriesKey {
     }
 }
 
+/// Tries again while the home has no majority, for as long as one series lasts.
+async fn record(node: Node, weight: Weight, key: String, text: String) {
+    let (began, at) = (Instant::now(), time_zone::now());
+    let mut is_told = tell(&node, weight, key.clone(), text.clone()).await;
+    while !is_told && began.elapsed() < SUMMARY_INTERVAL {
+        tokio::time::sleep(RETRY_DELAY).await;
+        let late = format!("{text} (noticed at {})", at.strftime("%H:%M:%S"));
+        is_told = tell(&node, weight, key.clone(), late).await;
+    }
+}
+
 /// Runs for as long as the daemon lives.
 pub async fn run(containers: Containers) {
     let node = &containers.node;
@@ -122,8 +135,7 @@ pub async fn run(containers: Containers) {
     let mut ledger = CrashLedger::default();
     // Recording may wait for a majority, and the next crash must be judged by the lease of its own moment.
     let record = |key: &SeriesKey, (weight, text)| {
-        let (node, key) = (node.clone(), key.event_key());
-        tokio::spawn(async move { tell(&node, weight, key, text).await });
+        tokio::spawn(record(node.clone(), weight, key.event_key(), text));
     };
     let here = || node.state().borrow().name_of(node.id());
 
