@@ -77,7 +77,7 @@ impl HomeSpec {
         let Some(mut dns) = of_mail else { return SiteDns::of(of_web?) };
         // Mail may arrive at the gateway while visitors don't, or the other way round.
         if self.gateway.is_some() {
-            dns.addresses.clear();
+            dns.addresses = of_web.map(|web| web.addresses.clone()).unwrap_or_default();
         }
         Some(dns)
     }
@@ -135,11 +135,11 @@ pub fn next_step(
 ) -> SiteStep {
     let there = match found {
         FoundName::Addresses(there) => there,
+        // While the answer to a DNS challenge stands below a name, no wildcard applies to that (RFC 4592).
+        FoundName::Wildcard(_) if is_for_lan => &BTreeSet::new(),
         FoundName::Alias(_, there) | FoundName::Wildcard(there) if !there.is_disjoint(wanted) => {
             return SiteStep::Follow;
         }
-        // A public site may be reached through the wildcard's server. One for the LAN can't be.
-        FoundName::Wildcard(_) if is_for_lan => &BTreeSet::new(),
         FoundName::Alias(..) | FoundName::Wildcard(_) => return SiteStep::Foreign,
     };
 
@@ -179,6 +179,7 @@ mod tests {
             (alias(""), true, SiteStep::Foreign),
             (FoundName::Wildcard(set("192.0.2.2")), false, SiteStep::Follow),
             (FoundName::Wildcard(set("192.0.2.9")), false, SiteStep::Foreign),
+            (FoundName::Wildcard(set("192.0.2.2")), true, keep("192.0.2.2", "")),
             (FoundName::Wildcard(set("192.0.2.9")), true, keep("192.0.2.2", "")),
         ] {
             assert_eq!(

@@ -9,6 +9,7 @@ use instant_acme::Account;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use std::error::Error;
+use std::time::Duration;
 use thermidor_host::clock::unix_ms;
 use thermidor_model::name::UnixMs;
 use thermidor_model::site_dns::{KeptSite, OwnRecords, SITE_ACCOUNT_SECRET, certificate_secret};
@@ -65,7 +66,7 @@ impl ObtainError {
                     Some("dns" | "unauthorized" | "incorrectResponse") => {
                         "check that `dns:` names the provider of the domain's name servers"
                     }
-                    Some("rateLimited" | "serverInternal") => "wait, since the home asks again within an hour",
+                    Some("rateLimited" | "serverInternal") => "wait, since the home asks again every hour",
                     _ => "check `acme` and `email` in the web server's settings",
                 }
                 .into()
@@ -73,7 +74,7 @@ impl ObtainError {
             Self::Authority(_) => {
                 "check the connection to the internet, and `acme` and `acme_root` in the web server's settings".into()
             }
-            Self::Unusable(_) => "run `thermidor doctor`, which checks the clocks".into(),
+            Self::Unusable(_) => "check `acme` in the web server's settings".into(),
             Self::Home(_) => "switch all radiators on".into(),
         }
     }
@@ -129,8 +130,8 @@ impl StoredCertificate {
     }
 }
 
-pub(crate) fn standing(node: &Node, state: &State, duties: &Duties, site: &KeptSite) -> Standing {
-    let stored: Option<StoredCertificate> = read(node, state, certificate_secret(&site.name));
+pub(crate) fn standing(node: &Node, state: &State, duties: &Duties, name: &str) -> Standing {
+    let stored: Option<StoredCertificate> = read(node, state, certificate_secret(name));
     stored.map_or(Standing::Missing, |it| it.standing(&duties.authority.directory, duties.thefts, unix_ms()))
 }
 
@@ -176,6 +177,12 @@ impl PendingCertificate {
         duties: &Duties,
         site: &KeptSite,
     ) -> Result<Self, ObtainError> {
+        // While the site was public, the home may have bound its name to the web server's account.
+        if let Some(other) = &state.acme_account {
+            let zone = ZoneName::open(node, state, &site.dns, &site.name).await?;
+            zone.unbind(other).await.map_err(ProviderError::from)?;
+        }
+
         let name = format!("_acme-challenge.{}", site.name);
         let zone = ZoneName::open(node, state, &site.dns, &name).await?;
         let order = DnsOrder::place(&account(node, duties).await?, &site.name).await?;
@@ -190,13 +197,14 @@ impl PendingCertificate {
         Ok(Self { order, zone })
     }
 
+    /// Returns how long the new certificate lasts.
     pub(crate) async fn finish(
         self,
         node: &Node,
         duties: &Duties,
         site: &KeptSite,
         deadline: Instant,
-    ) -> Result<(), ObtainError> {
+    ) -> Result<Duration, ObtainError> {
         let is_published = match &self.order.text {
             Some(text) => self.zone.await_text(text, deadline).await.map_err(ProviderError::from)?,
             None => true,
@@ -206,7 +214,10 @@ impl PendingCertificate {
             Err(instant_acme::Error::Api(_)) if !is_published => return Err(ObtainError::Unpublished),
             other => other?,
         };
-        certificate::check(&pair.chain_pem, &pair.key_pem, &site.name, unix_ms())?;
+        // An authority gives only a few certificates a week, so none is thrown away because the clock here is wrong.
+        let life_ms = certificate::life_ms(&pair.chain_pem)?;
+        let midlife_ms = certificate::ends_ms(&pair.chain_pem)? - life_ms / 2;
+        certificate::check(&pair.chain_pem, &pair.key_pem, &site.name, midlife_ms)?;
 
         let directory = duties.authority.directory.clone();
         let stored = StoredCertificate { pair, directory, thefts: duties.thefts };
@@ -218,7 +229,7 @@ impl PendingCertificate {
             format!("{} has a new certificate", site.name),
         )
         .await;
-        Ok(())
+        Ok(Duration::from_millis(life_ms))
     }
 }
 

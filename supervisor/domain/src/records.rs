@@ -8,8 +8,9 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 use thermidor_dns::{DnsError, Resolver};
 use thermidor_model::site_dns::{FoundName, KeptSite, OwnRecords, SiteStep, next_step};
+use thermidor_model::state::Weight;
 use thermidor_model::{Command, Problem, ProblemCode, State};
-use thermidor_radiator::command_support::record;
+use thermidor_radiator::command_support::{record, tell};
 use thermidor_raft::Node;
 use tracing::info;
 
@@ -20,7 +21,7 @@ pub(crate) enum RecordError {
     #[error(transparent)]
     Provider(#[from] ProviderError),
     #[error("{}, which is not the home's", described(.found))]
-    Foreign { found: FoundName, wanted: BTreeSet<IpAddr> },
+    Foreign { found: FoundName, wanted: BTreeSet<IpAddr>, was_own: bool },
     #[error("the provider has its record, but the domain's name servers don't")]
     Unpublished,
     #[error("it is in the DNS, but the LAN's resolver gives no address for it")]
@@ -64,7 +65,8 @@ impl RecordError {
     }
 
     pub(crate) fn problem(&self, site: &KeptSite) -> Problem {
-        let is_foreign = matches!(self, Self::Foreign { .. });
+        // After a recovery, the home may not know the last address that it has written.
+        let is_foreign = matches!(self, Self::Foreign { was_own: false, .. });
         let code =
             if is_foreign && !site.is_for_lan { ProblemCode::SiteElsewhere } else { ProblemCode::SiteRecord };
         let text = format!("{} may not lead to the home: {self}", site.name);
@@ -107,7 +109,9 @@ pub(crate) async fn keep(
     let own = known.cloned().unwrap_or(OwnRecords { is_adopted, ..OwnRecords::default() });
 
     match next_step(&found, wanted, &own.addresses, site.is_for_lan) {
-        SiteStep::Foreign => return Err(RecordError::Foreign { found, wanted: wanted.clone() }),
+        SiteStep::Foreign => {
+            return Err(RecordError::Foreign { found, wanted: wanted.clone(), was_own: known.is_some() });
+        }
         SiteStep::Follow => {}
         SiteStep::Keep { add, remove } => {
             if !add.is_empty() || !remove.is_empty() {
@@ -139,7 +143,7 @@ async fn is_hidden(name: &str, addresses: &BTreeSet<IpAddr>) -> Result<bool, Dns
     Ok(!answer.is_ok_and(|values| !values.is_empty()))
 }
 
-/// Removes the home's values at a name that no site needs. Without a provider for it, they are only forgotten.
+/// Removes the home's values at a name that no site needs. Without a provider for it, a person is told.
 pub(crate) async fn remove(
     node: &Node,
     state: &State,
@@ -153,6 +157,11 @@ pub(crate) async fn remove(
         zone.change_addresses(&BTreeSet::new(), &own.addresses).await?;
         zone.change_texts(&[], &Vec::from_iter(own.texts.iter().cloned())).await?;
         info!("the home's DNS record of {name} is removed");
+    } else if home.is_some() {
+        let text = format!(
+            "the DNS record of {name} stays, because the home has no provider for it any more: remove it yourself"
+        );
+        tell(node, Weight::Mail, format!("dns/{name}"), text).await;
     }
     note(node, name, None).await.map_err(RecordError::Home)
 }

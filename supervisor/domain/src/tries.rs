@@ -8,12 +8,10 @@ use tracing::warn;
 /// It doubles with each failure. Let's Encrypt allows five failures for a name, and then one in twelve minutes.
 const FIRST_RETRY_DELAY: Duration = Duration::from_secs(60);
 
-/// A failure that does no harm yet is a problem after this many in a row.
-const FAILURES_TOLD: u32 = 3;
-
 #[derive(Default)]
 pub(crate) struct Tries {
     failures: u32,
+    failing_since: Option<Instant>,
     /// `None`: at once.
     pub next: Option<Instant>,
     pub problem: Option<Problem>,
@@ -24,17 +22,23 @@ impl Tries {
         self.next.is_none_or(|next| next <= Instant::now())
     }
 
+    pub(crate) fn is_failing(&self) -> bool {
+        self.failing_since.is_some()
+    }
+
     pub(crate) fn succeed(&mut self, pause: Duration) {
         *self = Self { next: Some(Instant::now() + pause), ..Self::default() };
     }
 
-    pub(crate) fn fail(&mut self, problem: Problem, is_urgent: bool, pause_max: Duration) {
+    /// The problem is reported once all tries have failed for as long as `patience`.
+    pub(crate) fn fail(&mut self, problem: Problem, patience: Duration, pause_max: Duration) {
         if self.problem.as_ref() != Some(&problem) {
             warn!("{}", problem.text);
         }
         self.next = Some(Instant::now() + retry_delay(self.failures).min(pause_max));
         self.failures = self.failures.saturating_add(1);
-        if is_urgent || self.failures >= FAILURES_TOLD || self.problem.is_some() {
+        let since = self.failing_since.get_or_insert_with(Instant::now);
+        if since.elapsed() >= patience || self.problem.is_some() {
             self.problem = Some(problem);
         }
     }
@@ -52,11 +56,12 @@ mod tests {
     #[test]
     fn a_harmless_failure_is_told_when_it_lasts_and_until_a_success() {
         let mut tries = Tries::default();
-        let mut fail = || {
-            tries.fail(Problem::new(ProblemCode::SiteRecord, "refused"), false, Duration::from_secs(300));
+        let mut fail = |patience| {
+            tries.fail(Problem::new(ProblemCode::SiteRecord, "refused"), patience, Duration::from_mins(5));
             (tries.problem.is_some(), (tries.next.unwrap() - Instant::now()).as_secs().div_ceil(60))
         };
-        assert_eq!([fail(), fail(), fail(), fail()], [(false, 1), (false, 2), (true, 4), (true, 5)]);
+        let patiences = [Duration::MAX, Duration::MAX, Duration::ZERO, Duration::MAX];
+        assert_eq!(patiences.map(&mut fail), [(false, 1), (false, 2), (true, 4), (true, 5)]);
         assert!(!tries.is_due());
         tries.succeed(Duration::ZERO);
         assert!(tries.is_due() && tries.problem.is_none());

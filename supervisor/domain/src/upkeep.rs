@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::time::Duration;
 use thermidor_host::clock::unix_ms;
-use thermidor_model::site_dns::{KeptSite, SITE_CERTIFICATE_SECRETS};
+use thermidor_model::site_dns::{KeptSite, SITE_CERTIFICATE_SECRETS, certificate_secret};
 use thermidor_model::{Command, Problem, ProblemCode, State};
 use thermidor_radiator::command_support::{current_state, record};
 use thermidor_radiator::observed::SharedObserved;
@@ -23,12 +23,14 @@ const ADDRESS_INTERVAL: Duration = Duration::from_secs(300);
 /// How often a record that was right is read again at the provider.
 const RECHECK_INTERVAL: Duration = Duration::from_secs(3600);
 
-/// The longest pause after a failed order, and the shortest after one that has succeeded.
+/// The longest pause after a failed order.
 const ORDER_RETRY_DELAY_MAX: Duration = Duration::from_secs(3600);
-const ORDER_INTERVAL_MIN: Duration = Duration::from_secs(60);
 
 /// How long name servers may take to publish a record. The slowest providers do so every quarter of an hour.
 const PUBLICATION_MAX: Duration = Duration::from_secs(20 * 60);
+
+/// How long a failure that does no harm yet is no problem.
+const PATIENCE: Duration = Duration::from_secs(180);
 
 /// The pause after a round for which the home had no majority.
 const ROUND_RETRY_DELAY: Duration = Duration::from_secs(10);
@@ -118,7 +120,6 @@ impl Upkeep<'_> {
             });
             self.report();
 
-            // A person may remove a certificate, to get a new one.
             tokio::select! {
                 Ok(_) = states.wait_for(|state| state.secrets != before.secrets) => {}
                 () = sleep_until(next) => {}
@@ -169,7 +170,12 @@ impl Upkeep<'_> {
         match keeping.await {
             Ok(()) => tries.succeed(ADDRESS_INTERVAL),
             Err(why) => {
-                tries.fail(why.problem(site), matches!(why, RecordError::Foreign { .. }), ADDRESS_INTERVAL)
+                let patience = match why {
+                    RecordError::Foreign { .. } => Duration::ZERO,
+                    RecordError::Unpublished => PUBLICATION_MAX,
+                    _ => PATIENCE,
+                };
+                tries.fail(why.problem(site), patience, ADDRESS_INTERVAL);
             }
         }
     }
@@ -179,12 +185,15 @@ impl Upkeep<'_> {
         let (mut due, mut renewals) = (Vec::new(), Vec::new());
         for site in duties.lan_sites() {
             let tries = self.memory.certificates.entry(site.name.clone()).or_default();
-            match certificates::standing(self.node, state, duties, site) {
+            // A person may remove a certificate, to get a new one.
+            let is_removed =
+                !tries.is_failing() && !state.secrets.contains_key(&certificate_secret(&site.name));
+            match certificates::standing(self.node, state, duties, &site.name) {
                 Standing::GoodUntil(at_ms) => {
                     tries.problem = None;
                     renewals.push(Instant::now() + Duration::from_millis(at_ms.saturating_sub(unix_ms())));
                 }
-                standing if tries.is_due() => {
+                standing if tries.is_due() || is_removed => {
                     if standing == Standing::Missing {
                         tries.problem.get_or_insert_with(|| awaited(site));
                     }
@@ -205,12 +214,12 @@ impl Upkeep<'_> {
             let outcome = async { pending?.finish(self.node, duties, site, deadline).await }.await;
             let tries = self.memory.certificates.entry(site.name.clone()).or_default();
             match outcome {
-                Ok(()) => tries.succeed(ORDER_INTERVAL_MIN),
-                Err(why) => tries.fail(
-                    why.problem(site, standing),
-                    standing == Standing::Missing,
-                    ORDER_RETRY_DELAY_MAX,
-                ),
+                // A clock that is far ahead makes each new certificate look due.
+                Ok(life) => tries.succeed(life / 10),
+                Err(why) => {
+                    let patience = if standing == Standing::Missing { Duration::ZERO } else { PATIENCE };
+                    tries.fail(why.problem(site, standing), patience, ORDER_RETRY_DELAY_MAX);
+                }
             }
             self.report();
         }
@@ -232,14 +241,17 @@ impl Upkeep<'_> {
                 Err(why) => {
                     let text = format!("the home can't remove its DNS record of {name}: {why}");
                     let problem = Problem::new(ProblemCode::SiteRecord, text).advise(". ", why.remedy());
-                    tries.fail(problem, false, RECHECK_INTERVAL);
+                    tries.fail(problem, PATIENCE, RECHECK_INTERVAL);
                 }
             }
         }
 
         for name in state.secrets.keys() {
             let Some(of) = name.strip_prefix(SITE_CERTIFICATE_SECRETS) else { continue };
-            if duties.lan_sites().all(|site| site.name != of) {
+            // A site may come back, and an authority gives only a few certificates a week for one name.
+            let is_good =
+                matches!(certificates::standing(self.node, state, duties, of), Standing::GoodUntil(_));
+            if !is_good && duties.lan_sites().all(|site| site.name != of) {
                 record(self.node, Command::SetSecret { name: name.clone(), sealed: None }).await?;
             }
         }

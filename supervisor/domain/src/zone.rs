@@ -11,10 +11,14 @@ use thermidor_model::site_dns::{FoundName, SiteDns};
 use thermidor_raft::Node;
 use tokio::time::{Instant, sleep};
 
-const CHALLENGE_TTL_S: u32 = 60;
+/// Several providers, such as Gandi, refuse a lower one.
+const CHALLENGE_TTL_S: u32 = 300;
 
 /// How often the name servers are asked whether they have a new record.
 const PUBLICATION_INTERVAL: Duration = Duration::from_secs(3);
+
+/// One name server is often many machines, of which the authority may ask another.
+const SPREADING: Duration = Duration::from_secs(10);
 
 pub(crate) struct ZoneName {
     name: String,
@@ -113,6 +117,13 @@ impl ZoneName {
         self.change(Kind::TXT, CHALLENGE_TTL_S, add, remove).await
     }
 
+    /// Removes the CAA records that allow only this ACME account.
+    pub(crate) async fn unbind(&self, account: &str) -> Result<(), DnsError> {
+        let mut bound = self.listed(Kind::CAA).await?;
+        bound.retain(|value| value.contains(&format!("accounturi={account}\"")));
+        self.change(Kind::CAA, RecordKind::Caa.ttl_s(), &[], &bound).await
+    }
+
     async fn change(
         &self,
         kind: Kind,
@@ -141,6 +152,7 @@ impl ZoneName {
                 sleep(PUBLICATION_INTERVAL).await;
             }
         }
+        sleep(SPREADING).await;
         Ok(true)
     }
 }

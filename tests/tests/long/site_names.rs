@@ -6,7 +6,6 @@ use anyhow::{Context, Result, ensure};
 use thermidor_api::{client, request};
 use thermidor_lab::command::output;
 use thermidor_model::State;
-use thermidor_model::site_dns::certificate_secret;
 use thermidor_tests::homes::apps::{eventually, radiator_of};
 use thermidor_tests::homes::provider::{DNS_KEY, FILES, ProviderHome};
 use thermidor_tests::homes::three_radiators::RADIATORS;
@@ -162,7 +161,6 @@ impl DomainHome {
         self.await_record("notes.lan.example.org", "A", &floating)?;
         eventually("the home to forget the former sites", || {
             let state = self.state()?;
-            ensure!(!state.secrets.contains_key(&certificate_secret(VAULT)), "it has the certificate");
             ensure!(state.site_records.keys().eq(["notes.lan.example.org"]), "{:?}", state.site_records);
             Ok(())
         })?;

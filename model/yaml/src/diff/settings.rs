@@ -84,6 +84,10 @@ fn web(path: &str, was: &WebSpec, now: &WebSpec, out: &mut Difference) {
         let (from, to) = (from.unwrap_or_default(), to.unwrap_or_default());
         out.field(format!("{path}.{key}"), from, to, "open connections to all sites end");
     }
+    let [from, to] = [was, now].map(|web| Vec::from_iter(web.closed_names.iter().cloned()).join(", "));
+    let consequence =
+        "open connections to all sites end, and a name that is new here answers once it has its certificate";
+    out.field(format!("{path}: public names for the LAN only"), from, to, consequence);
     let [from, to] = [was, now].map(|web| web.dns.as_deref().map(mail::dns).unwrap_or_default());
     let writes = now.dns.as_ref().is_some_and(|dns| dns.provider.is_some());
     let records = if writes { "the home writes the records of sites there" } else { "" };
