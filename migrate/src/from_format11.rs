@@ -6,6 +6,7 @@
 mod app_caveats;
 mod heating;
 mod mail_updates;
+mod replica_counts;
 mod written;
 
 use serde_json::{Value, json};
@@ -20,6 +21,7 @@ const STEPS: &[fn(&mut Value)] = &[
     app_caveats::mark,
     heating::record_omissions,
     mail_updates::turn_on_mail_updates,
+    replica_counts::mark_given,
     set_format,
 ];
 

@@ -72,7 +72,7 @@ impl State {
         let node = self.next_node;
         self.next_node += 1;
         self.members.insert(node, Member { name: name.clone(), address, role, off: None });
-        self.fit_declaration_to_members();
+        self.follow_membership(Some(name));
         let text = match role {
             Role::Radiator => format!("{name} joined"),
             Role::Witness => format!("{name} joined as a witness"),
@@ -180,7 +180,7 @@ impl State {
             self.address.holder = None;
         }
         self.members.remove(&node);
-        self.fit_declaration_to_members();
+        self.follow_membership(None);
         self.forget_keys();
         self.forget_removals();
         self.record_event(at, Weight::Mail, "home", format!("{name} left the home"));
@@ -247,7 +247,7 @@ impl State {
                 self.address.holder = None;
             }
         }
-        self.fit_declaration_to_members();
+        self.follow_membership(None);
         self.forget_keys();
         let members = &self.members;
         self.spare_images.retain(|image| members.contains_key(&image.node));

@@ -76,6 +76,7 @@ impl State {
         let applied = self.decide(proposal.at_ms, &proposal.command);
         if applied.is_ok() {
             self.reassign_volumes();
+            self.raise_awaited_durabilities();
             self.end_overtaken_updates();
             self.review_ways_back();
             self.forget_unused_versions();

@@ -9,9 +9,34 @@ impl State {
         self.radiators().map(|(_, member)| member.name.clone()).collect()
     }
 
-    /// The text is the same afterwards, so the declaration keeps its revision.
+    /// Makes every member that can be one a radiator of the declaration.
     pub(crate) fn fit_declaration_to_members(&mut self) {
-        let members = self.radiator_names();
+        self.fit_declaration_to(self.radiator_names());
+    }
+
+    /// Follows a join or a leave. A member that an earlier release has left idle stays so until a plan has shown it.
+    pub(super) fn follow_membership(&mut self, joined: Option<&RadiatorName>) {
+        let mut members = self.radiator_names();
+        members.retain(|name| {
+            Some(name) == joined || self.spec().is_some_and(|it| it.radiators.contains_key(name))
+        });
+        self.fit_declaration_to(members);
+    }
+
+    pub(super) fn raise_awaited_durabilities(&mut self) {
+        let Some(declared) = &mut self.declared else { return };
+        for (name, wanted) in &mut declared.spec.volumes {
+            if let Some(durability) = wanted.awaited_durability()
+                && let Some(volume) = self.volumes.get_mut(name)
+                && volume.in_sync.len() >= durability as usize
+            {
+                (wanted.durability, volume.durability) = (durability, durability);
+            }
+        }
+    }
+
+    /// The text is the same afterwards, so the declaration keeps its revision.
+    fn fit_declaration_to(&mut self, members: BTreeSet<RadiatorName>) {
         let Some(declared) = &mut self.declared else { return };
         let spec = &mut declared.spec;
         spec.fit_to_members(&members);
@@ -29,6 +54,7 @@ impl State {
 #[cfg(test)]
 mod tests {
     use crate::command::Command;
+    use crate::spec::OnDegraded;
     use crate::state::{Role, State};
     use crate::testing::{box_volume, declare, done, home_spec, join, joined};
 
@@ -54,5 +80,22 @@ mod tests {
 
         done(&mut state, Command::Leave { node: bureau });
         assert_eq!(radiators_and_replicas(&state), (1, 1));
+    }
+
+    #[test]
+    fn a_volume_that_stops_without_its_copies_demands_a_second_one_once_it_has_that() {
+        let mut state = joined(1);
+        let mut spec = home_spec(1);
+        let wanted = spec.volumes.get_mut(&box_volume()).unwrap();
+        (wanted.is_replicas_given, wanted.is_durability_given) = (false, false);
+        wanted.on_degraded = OnDegraded::Stop;
+        let first = declare(&state, spec);
+        done(&mut state, first);
+
+        let bureau = join(&mut state, "bureau", Role::Radiator);
+        assert_eq!(state.volumes[&box_volume()].durability, 1);
+        state.volumes.get_mut(&box_volume()).unwrap().in_sync = [1, bureau].into();
+        state.raise_awaited_durabilities();
+        assert_eq!(state.volumes[&box_volume()].durability, 2);
     }
 }

@@ -37,23 +37,23 @@ impl VolumeSpec {
 
     /// Lets the counts that home.yaml does not give follow a change in the number of radiators.
     fn follow_radiators(&mut self, before: usize, now: usize) {
-        // Declarations from before `is_replicas_given` have only their numbers to show that these were given.
         if self.is_replicas_given || self.replicas != Self::default_replicas(&self.driver, before) {
             return;
         }
-        let has_default_durability = !self.is_durability_given
-            && self.durability == Self::default_durability(&self.driver, self.replicas);
-        let replicas = Self::default_replicas(&self.driver, now);
 
-        if has_default_durability {
-            let usual = Self::default_durability(&self.driver, replicas);
-            // A further machine must not stop a service until it has a copy.
-            self.durability = match self.on_degraded {
-                OnDegraded::Continue => usual,
-                OnDegraded::Stop => usual.min(self.durability),
-            };
+        let replicas = Self::default_replicas(&self.driver, now);
+        // With `stop`, a machine that joins must not stop the service, and one that leaves must not let it go on.
+        if !self.is_durability_given && self.on_degraded == OnDegraded::Continue {
+            self.durability = Self::default_durability(&self.driver, replicas);
         }
         self.replicas = replicas.max(self.durability);
+    }
+
+    /// The durability that it is to get once so many replicas are in sync, if it has been left lower until then.
+    pub fn awaited_durability(&self) -> Option<u32> {
+        let usual = Self::default_durability(&self.driver, self.replicas);
+        let is_awaited = self.on_degraded == OnDegraded::Stop && !self.is_durability_given;
+        (is_awaited && self.durability < usual).then_some(usual)
     }
 }
 
@@ -99,7 +99,7 @@ mod tests {
     #[test]
     fn only_default_counts_follow_the_radiators() {
         type Edit = fn(&mut VolumeSpec);
-        let cases: [(usize, usize, Edit, (u32, u32)); 8] = [
+        let cases: [(usize, usize, Edit, (u32, u32)); 9] = [
             (1, 2, |_| {}, (2, 2)),
             (3, 4, |_| {}, (3, 2)),
             (2, 1, |_| {}, (1, 1)),
@@ -107,6 +107,7 @@ mod tests {
             (1, 2, |it| it.is_durability_given = true, (2, 1)),
             (2, 1, |it| it.is_durability_given = true, (2, 2)),
             (1, 2, |it| it.on_degraded = OnDegraded::Stop, (2, 1)),
+            (2, 1, |it| it.on_degraded = OnDegraded::Stop, (2, 2)),
             (1, 2, |it| it.driver = VolumeDriver::Local, (1, 1)),
         ];
         for (number, (before, now, edit, expected)) in cases.into_iter().enumerate() {

@@ -6,9 +6,12 @@ use crate::error::StoreError;
 use crate::host_access::{HostAccess, MediaChoice};
 use crate::variables::{Substitution, Values};
 use crate::yaml_text::{append, quoted};
+use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
+use std::path::Path;
 use thermidor_model::ServiceName;
+use thermidor_model::image_name::is_same_repository;
 use thermidor_model::spec::app_paths::{below, is_rooted, resolve};
 use thermidor_model::spec::{AppSpec, HomeSpec, Origin};
 
@@ -38,6 +41,8 @@ pub struct AppChoices {
     pub taken_ports: BTreeSet<u16>,
     /// The secrets that the home has kept since the app was removed. They win over answers.
     pub kept_secrets: BTreeSet<String>,
+    /// The images that its parts had then. They win over the entry's, which might migrate the data with no way back.
+    pub kept_images: BTreeMap<String, String>,
 }
 
 impl AppChoices {
@@ -98,7 +103,8 @@ impl NewProject {
                        `thermidor add` with `--web none` publishes only its port";
             return Err(StoreError::Refused(why.to_owned()));
         }
-        let (mut substitution, compose) = substituted(entry, choices)?;
+        let (mut substitution, mut compose) = substituted(entry, choices)?;
+        let mut notes = Vec::from_iter(put_in_kept_images(&mut compose, choices)?);
         let mut text = format!(
             "# {}, from {}.\n# `thermidor add` has written this file. It is yours to change.\n",
             offer.title_and_version(),
@@ -107,7 +113,6 @@ impl NewProject {
         append(&compose, 0, &mut text);
         let mut files = data_files(entry, &mut substitution)?;
         files.insert(COMPOSE_FILE.into(), (text + "\n").into_bytes());
-        let mut notes = Vec::new();
         if !substitution.unsealed.is_empty() {
             files.insert(ENV_FILE.into(), env_text(&substitution.unsealed).into_bytes());
             notes.push(format!(
@@ -147,9 +152,15 @@ impl NewProject {
     }
 
     /// Whether this folder has the same project. Passwords in files are never known to be the same.
-    pub fn is_in(&self, folder: &std::path::Path) -> bool {
+    pub fn is_in(&self, folder: &Path) -> bool {
+        // The first line names the store's version.
+        let body = |text: &[u8]| text.splitn(2, |byte| *byte == b'\n').nth(1).map(<[u8]>::to_vec);
         let written = std::fs::read(folder.join(COMPOSE_FILE));
-        !self.has_secrets_in_files && written.is_ok_and(|text| self.files.get(COMPOSE_FILE) == Some(&text))
+        let is_same = written.is_ok_and(|text| body(&text) == body(&self.files[COMPOSE_FILE]));
+        let has_additions = [ENV_FILE, "compose.override.yaml", "compose.override.yml"]
+            .iter()
+            .any(|name| folder.join(name).exists());
+        is_same && !has_additions && !self.has_secrets_in_files
     }
 
     /// Its own network `KEY` is `NAME_KEY` to other apps, one of which may have that as an external network. Only a `home`
@@ -225,6 +236,33 @@ impl NewProject {
     }
 }
 
+/// Returns a note if the entry has other images than those with which the app was removed.
+fn put_in_kept_images(compose: &mut Value, choices: &AppChoices) -> Result<Option<String>, StoreError> {
+    let (mut is_same_app, mut newer) = (choices.kept_images.is_empty(), BTreeSet::new());
+    for (part, kept) in &choices.kept_images {
+        let Some(image) = compose["services"].get_mut(part).and_then(|part| part.get_mut("image")) else {
+            continue;
+        };
+        let offered = image.as_str().unwrap_or_default().to_owned();
+        is_same_app |= is_same_repository(&offered, kept);
+        if offered != *kept {
+            *image = kept.as_str().into();
+            newer.insert(offered);
+        }
+    }
+
+    if !is_same_app {
+        let name = &choices.name;
+        return Err(StoreError::Refused(format!(
+            "the home still has the data of another app named {name}: choose another name"
+        )));
+    }
+    let offered = Vec::from_iter(newer).join(", ");
+    Ok((!offered.is_empty()).then(|| {
+        format!("It gets the images that it had when it was removed. To update it, put {offered} into its Compose file.")
+    }))
+}
+
 /// The secret that holds a variable of an app.
 pub fn secret_name(app: &ServiceName, variable: &str) -> String {
     format!("apps/{app}/{}", variable.to_lowercase())
@@ -252,10 +290,7 @@ fn data_folder(entry: &StoreEntry) -> &'static str {
     if text.contains("${APP_DATA_DIR}:") || text.contains("${APP_DATA_DIR}/:") { "./app" } else { "." }
 }
 
-fn substituted(
-    entry: &StoreEntry,
-    choices: &AppChoices,
-) -> Result<(Substitution, serde_json::Value), StoreError> {
+fn substituted(entry: &StoreEntry, choices: &AppChoices) -> Result<(Substitution, Value), StoreError> {
     let mut substitution = of_runtipi(entry, choices);
     let known = || entry.fields().iter().map(|field| field.env_variable.as_str());
     if let Some(given) = choices.answers.keys().find(|given| known().all(|name| name != *given)) {

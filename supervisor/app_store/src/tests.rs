@@ -42,6 +42,7 @@ fn choices(answers: &[(&str, &str)]) -> AppChoices {
         time_zone: "Europe/Paris".into(),
         taken_ports: [80, 443].into(),
         kept_secrets: Default::default(),
+        kept_images: Default::default(),
     }
 }
 
@@ -358,4 +359,23 @@ fn a_removed_app_gets_its_kept_secrets_and_names_those_that_are_gone() {
     let lacking = project(&store, &kept).unwrap();
     assert_eq!(Vec::from_iter(&lacking.made_up_secrets), ["apps/notes/db"]);
     assert!(!lacking.secrets["apps/notes/db"].contains("kept-"));
+}
+
+#[test]
+fn a_removed_app_gets_its_former_images_and_another_app_does_not_get_its_data() {
+    let store = store_with(json!([]), &[(YAML, &PLAIN.replace("image: notes", "image: 'notes:2'"))]);
+    let had =
+        |image: &str| AppChoices { kept_images: [("main".into(), image.into())].into(), ..choices(&[]) };
+
+    let again = project(&store, &had("notes:1")).unwrap();
+    let compose = String::from_utf8_lossy(&again.files["compose.yaml"]);
+    assert!(compose.contains("notes:1") && !compose.contains("notes:2"), "{compose}");
+    assert!(again.notes[0].contains("put notes:2 into"), "{:?}", again.notes);
+    assert!(project(&store, &had("wiki:1")).is_err_and(|e| e.to_string().contains("another app")));
+
+    declared(&again, store.path());
+    let folder = store.path().join("notes");
+    assert!(again.is_in(&folder));
+    fs::write(folder.join("compose.override.yaml"), "").unwrap();
+    assert!(!again.is_in(&folder));
 }

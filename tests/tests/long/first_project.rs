@@ -35,6 +35,7 @@ fn a_running_project_comes_in_with_one_command_and_outlives_its_machines() -> Re
     add_the_project(&home)?;
     nothing_is_said_about_heat(&home)?;
     the_plan_names_hidden_data(&home)?;
+    it_returns_onto_kept_data_unless_docker_runs_it(&home)?;
 
     let [planned, dead, afterwards] = ["The old one still works", "The old one is dead", "Afterwards"];
     home.lab.add("bureau")?.engine_ready()?;
@@ -107,6 +108,19 @@ fn the_plan_names_hidden_data(home: &Home) -> Result<()> {
     let plan = terminal(home.lab.radiator("salon")?, "thermidor apply --dry-run", "")?;
     ensure!(plan.contains("/data of cache") && plan.contains("stays at unnamed/cache/data"), "{plan}");
     write_project_file(home, "photos/compose.yaml", COMPOSE)
+}
+
+fn it_returns_onto_kept_data_unless_docker_runs_it(home: &Home) -> Result<()> {
+    let (salon, folder) = (home.lab.radiator("salon")?, in_projects(home, "photos")?);
+    home.apply("home: maison\n")?;
+    home.wait(120, "the app to end", |status| status.service("photos").is_none())?;
+    eventually("its port to be free", || docker_compose(salon, &folder, &["up", "--detach"]))?;
+    let refused = terminal(salon, "! thermidor add ./apps/photos --yes", "")?;
+    ensure!(refused.contains("is in use under Docker Compose"), "{refused}");
+
+    docker_compose(salon, &folder, &["down", "--timeout", "1"])?;
+    terminal(salon, "thermidor add ./apps/photos --yes", "")?;
+    has_the_photo(home)
 }
 
 /// Types the commands of a section of the guide, of which `join` runs on the machine `new`. Returns the last output.

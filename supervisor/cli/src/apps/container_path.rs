@@ -40,22 +40,21 @@ pub fn part_view(
     if app.is_folder {
         return PartView::containing(app, &ImageVolumes::new(), part, path);
     }
-    PartView::containing(app, &image_volumes(paths, name), part, path)
-}
-
-/// The volumes that an app's images declare. If no radiator can tell, it warns and has none.
-pub fn image_volumes(paths: &Paths, name: &ServiceName) -> ImageVolumes {
-    let answer = LiveOrder::ImageVolumes.ask(&mut CopyConnection::waiting(paths, name, 0, PATIENCE), &[]);
-    let images = answer.and_then(|answer| match answer {
-        LiveAnswer::ImageVolumes(images) => Ok(images),
-        _ => Err(UnexpectedAnswer.into()),
-    });
-    images.unwrap_or_else(|e| {
+    let images = image_volumes(paths, name).unwrap_or_else(|e| {
         eprintln!(
             "warning: only the mounts in the Compose file are known, not the volumes of its images: {e:#}"
         );
         ImageVolumes::new()
-    })
+    });
+    PartView::containing(app, &images, part, path)
+}
+
+/// The volumes that an app's images declare.
+pub fn image_volumes(paths: &Paths, name: &ServiceName) -> anyhow::Result<ImageVolumes> {
+    match LiveOrder::ImageVolumes.ask(&mut CopyConnection::waiting(paths, name, 0, PATIENCE), &[])? {
+        LiveAnswer::ImageVolumes(images) => Ok(images),
+        _ => Err(UnexpectedAnswer.into()),
+    }
 }
 
 /// The path of the radiator that is meant, if it is in a backed-up `host:` folder. It may be given as it is, too.

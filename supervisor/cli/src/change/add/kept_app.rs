@@ -6,6 +6,12 @@ use thermidor_api::CommandError;
 use thermidor_app_store::{NewProject, secret_name};
 use thermidor_model::{ServiceName, State};
 
+/// Whether the volume of this name has data that is not that of an app.
+pub fn has_volume_of_service(name: &ServiceName, state: &State) -> bool {
+    let volume = state.volumes.get(name.as_str());
+    volume.is_some_and(|volume| volume.service != *name || (volume.epoch > 0 && volume.settled.is_empty()))
+}
+
 pub struct KeptApp {
     pub secrets: BTreeSet<String>,
     has_data: bool,

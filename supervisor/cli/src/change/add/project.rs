@@ -2,6 +2,7 @@
 
 use super::AddArgs;
 use super::home_file::{HomeFile, unsafe_form};
+use super::kept_app::has_volume_of_service;
 use super::new_service::{remarked, size};
 use super::store_app::SIZE_GIB;
 use crate::apps::import;
@@ -53,6 +54,12 @@ pub fn add(paths: &Paths, given: &Path, args: &AddArgs) -> Result<(), CommandErr
         return Err(
             CommandError::new(format!("this home has {name} already; nothing was changed")).with_hint(hint)
         );
+    }
+
+    if has_volume_of_service(&name, &state) {
+        let text =
+            format!("this home still has the volume {name}, with the data of a service; nothing was changed");
+        return Err(CommandError::new(text).with_hint("choose another name, with `--name`"));
     }
 
     let (text, _) = floating.add_to(file, home_file.text.clone(), &state, consent)?;

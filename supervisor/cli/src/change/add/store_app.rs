@@ -1,7 +1,7 @@
 //! Adds an app of a store to a home. Its folder, its secrets and its lines in home.yaml stay only if the home accepts it.
 
 use super::home_file::{HomeFile, execute_with_secrets, unsafe_form};
-use super::kept_app::KeptApp;
+use super::kept_app::{KeptApp, has_volume_of_service};
 use super::new_service::{remarked, size};
 use crate::arguments::refused;
 use crate::change::apply::{self, Proposal};
@@ -13,7 +13,6 @@ use thermidor_app_store::{AppChoices, NewFolder, NewProject, StoreEntry};
 use thermidor_host::paths::Paths;
 use thermidor_model::spec::web_types::published;
 use thermidor_model::spec::{HomeSpec, WEB_HTTP, WEB_HTTPS};
-use thermidor_model::state::Volume;
 use thermidor_model::{ServiceName, State};
 use thermidor_services::recipe;
 use thermidor_yaml::Entry;
@@ -36,12 +35,10 @@ pub fn free_name(
     let other = "choose another name, with `--name`";
     let name = name.map_err(|e| refused(e).with_hint(other))?;
     let folder = file.with_file_name(name.as_str());
-    let is_of_service =
-        |volume: &Volume| volume.service != name || volume.epoch > 0 && volume.settled.is_empty();
     let obstacle =
         if [Some(old), state.spec()].into_iter().flatten().any(|spec| spec.services.contains_key(&name)) {
             format!("this home has {name} already")
-        } else if state.volumes.get(name.as_str()).is_some_and(is_of_service) {
+        } else if has_volume_of_service(&name, state) {
             format!("this home still has the volume {name}, with the data of a service")
         } else if folder.symlink_metadata().is_ok() && KeptApp::of(&name, state).is_none() {
             format!("the folder {} exists already beside home.yaml", name.as_str())
@@ -86,8 +83,10 @@ pub fn choices(
     let https = server.and_then(|server| server.ports.iter().find(|port| port.target == WEB_HTTPS));
     let radiator = state.radiators().map(|(_, member)| member).next();
     let home_address = old.address.map(|address| address.ip).or(radiator.map(|member| member.address.ip()));
+    let kept_images = state.part_versions.get(&name).into_iter().flatten();
     Ok(AppChoices {
         kept_secrets: KeptApp::of(&name, state).map(|kept| kept.secrets).unwrap_or_default(),
+        kept_images: kept_images.map(|(part, agreed)| (part.clone(), agreed.image.clone())).collect(),
         name,
         site,
         keeps_port: false,

@@ -43,7 +43,19 @@ pub fn offer(paths: &Paths, id: &str) -> Result<(), CommandError> {
     let services = state.spec().into_iter().flat_map(|home| &home.services);
     let folders = services.filter(|(_, service)| service.app.as_ref().is_some_and(|app| app.is_folder));
     let shared_folders = folders.map(|(name, _)| name.to_string()).collect();
-    print_compact(&StoreOffer { shared_folders, ..stores(paths, &state)?.entry(id)?.offer })
+    let entry = stores(paths, &state)?.entry(id)?;
+    let mut offer = StoreOffer { shared_folders, ..entry.offer.clone() };
+
+    if let Some((home, name)) = state.spec().zip(id.parse().ok())
+        && state.declared_service(&name).is_none()
+    {
+        let kept = choices(name, None, Default::default(), home, &state)?.kept_variables(&entry)?;
+        for question in offer.questions.iter_mut().filter(|it| kept.contains(&it.variable)) {
+            question.is_required = false;
+            question.hint = "Under its former name, the app gets the one that it had.".into();
+        }
+    }
+    print_compact(&offer)
 }
 
 /// Takes no path of the radiators, which could make the app root there.

@@ -106,6 +106,9 @@ impl AppFolders {
         } else {
             ComposeProject::default()
         };
+        if is_live && !may_import && former.is_none() && !app.is_folder {
+            self.compare_with_kept_data(name, &project_of(paths, app, base)?);
+        }
         app.started_as = project.started_as(app, former);
         for volume in app.adopt_nas_volumes(&project.shares, former, settled) {
             self.show(
@@ -216,6 +219,23 @@ impl AppFolders {
             }
         }
         Ok(())
+    }
+
+    /// A removed app starts on the data that the home has kept, although Docker's may be newer.
+    fn compare_with_kept_data(&mut self, name: &ServiceName, project: &ComposeProject) {
+        let remedy =
+            format!("give it another name, or first delete the kept data with `thermidor volume rm {name}`");
+        // An import takes the restart policies away.
+        if project.containers.iter().any(|it| it.is_running || it.restarts) {
+            self.refusals.push(format!(
+                "{name} is in use under Docker Compose, but would start on the data that the home has kept since it was \
+                 removed. To import Docker's data, {remedy}. To leave that behind, run `docker compose down` in its project"
+            ));
+        } else if !project.containers.is_empty() || !project.volumes.is_empty() {
+            eprintln!(
+                "warning: {name} starts on the data that the home has kept. To import Docker's instead, {remedy}"
+            );
+        }
     }
 
     fn show(&mut self, name: &ServiceName, to: String, consequence: &str) {

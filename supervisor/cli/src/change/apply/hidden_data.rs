@@ -23,7 +23,17 @@ pub fn changes(paths: &Paths, state: &State, new: &HomeSpec) -> Vec<Change> {
             .iter()
             .any(|(part, spec)| now.parts.get(part).is_none_or(|it| it.mounts != spec.mounts));
         if has_run && changes_mounts {
-            changes.extend(hidden(was, now, &image_volumes(paths, name)).iter().map(|it| it.change(name)));
+            let images = image_volumes(paths, name).unwrap_or_else(|why| {
+                let consequence = format!(
+                    "they may hide data in a volume that an image declares, which is not known: {why:#}"
+                );
+                changes.push(Change {
+                    loses: true,
+                    ..data_change(Kind::Changed, name, "other mounts".into(), &consequence)
+                });
+                ImageVolumes::new()
+            });
+            changes.extend(hidden(was, now, &images).iter().map(|it| it.change(name)));
         }
     }
     changes

@@ -510,9 +510,10 @@ impl Proposal {
         self.keep_folder();
         let Self { file, text, spec, sources, kept_sources, state, .. } = self;
         let Some(mut declared) = state.declared.filter(|_| !is_witness(paths)) else { return false };
+        let stored = declared.spec.clone();
         declared.spec.take_written_from(&spec);
         let mut revision = declared.revision;
-        if declared.text != text || kept_sources.as_ref() != Some(&sources) {
+        if declared.text != text || declared.spec != stored || kept_sources.as_ref() != Some(&sources) {
             let again = request::Apply {
                 revision_was: declared.revision,
                 text: text.clone(),
