@@ -29,18 +29,22 @@ impl MountedShare {
         let device = self.folder.device().await?;
         let device = format!("{}:{}", rustix::fs::major(device), rustix::fs::minor(device));
         let mounts = tokio::fs::read("/proc/self/mountinfo").await.map_err(PlaceError::from)?;
-        let mounts = String::from_utf8_lossy(&mounts);
-        let options = share_options(&device, &mounts).ok_or_else(|| TieError::NoShare(self.path.clone()))?;
-        if options.contains(&"nostrictsync") {
-            return Err(TieError::Unsynced(self.path.clone()));
-        }
-        *self.addresses.lock() = server_of(&options);
+        *self.addresses.lock() = share_server(&self.path, &device, &String::from_utf8_lossy(&mounts))?;
         Ok(())
     }
 
     pub fn addresses(&self) -> Vec<IpAddr> {
         self.addresses.lock().clone()
     }
+}
+
+/// The addresses of the server behind the device of a path, if that is a share that can break a tie.
+fn share_server(path: &str, device: &str, mountinfo: &str) -> Result<Vec<IpAddr>, TieError> {
+    let options = share_options(device, mountinfo).ok_or_else(|| TieError::NoShare(path.to_owned()))?;
+    if options.contains(&"nostrictsync") {
+        return Err(TieError::Unsynced(path.to_owned()));
+    }
+    Ok(server_of(&options))
 }
 
 /// The options with which a device is mounted; `None` if it is no share.
@@ -69,14 +73,16 @@ mod tests {
             30 1 8:17 / /mnt/usb rw shared:1 - ext4 /dev/sdb1 rw\n\
             31 1 0:51 / /mnt/nfs rw shared:2 - nfs4 nas:/backups rw,clientaddr=192.0.2.1,addr=192.0.2.7\n\
             32 1 0:52 / /mnt/smb rw - cifs //NAS/backups rw,addr=fe80::7%2,soft\n\
-            33 1 0:53 / /mnt/ssh rw - fuse.sshfs nas:/backups rw\n";
-        let at = |address: &str| Some(vec![address.parse::<IpAddr>().unwrap()]);
-        let server = |device| share_options(device, mounts).map(|options| server_of(&options));
-        assert_eq!(server("0:51"), at("192.0.2.7"));
-        assert_eq!(server("0:52"), at("fe80::7"));
+            33 1 0:53 / /mnt/ssh rw - fuse.sshfs nas:/backups rw\n\
+            34 1 0:54 / /mnt/fast rw - cifs //NAS/backups rw,addr=192.0.2.7,nostrictsync\n";
+        let at = |address: &str| vec![address.parse::<IpAddr>().unwrap()];
+        let server = |device| share_server("/mnt", device, mounts);
+        assert_eq!(server("0:51").unwrap(), at("192.0.2.7"));
+        assert_eq!(server("0:52").unwrap(), at("fe80::7"));
         for device in ["8:17", "0:53", "0:5"] {
-            assert_eq!(server(device), None, "{device}");
+            assert!(matches!(server(device), Err(TieError::NoShare(_))), "{device}");
         }
+        assert!(matches!(server("0:54"), Err(TieError::Unsynced(_))));
     }
 
     #[tokio::test]
