@@ -1,5 +1,6 @@
 //! The program under test, kept away from this machine's home and engine.
 
+use rustix::process::{Pid, Signal, kill_process};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
@@ -17,6 +18,11 @@ pub struct Daemon(pub Child);
 
 impl Drop for Daemon {
     fn drop(&mut self) {
+        // Its volume processes are made to outlive it. While it is stopped, it starts no further one.
+        if self.0.try_wait().is_ok_and(|end| end.is_none()) {
+            kill_process(Pid::from_child(&self.0), Signal::STOP).ok();
+            Command::new("pkill").args(["-KILL", "--parent", &self.0.id().to_string()]).status().ok();
+        }
         self.0.kill().ok();
         self.0.wait().ok();
     }
