@@ -129,6 +129,11 @@ fn listener(paths: &Paths, identity: &Identity) -> SocketAddr {
 pub fn claim_tie_breaker(paths: &Paths) -> Result<TieOutcome, CommandError> {
     // `rescue` itself explains a machine without a home.
     let Ok(identity) = Identity::load(&paths.data) else { return Ok(TieOutcome::NoHelp) };
+    // It also says that a daemon has to be stopped, which claims for itself until then.
+    if std::os::unix::net::UnixStream::connect(paths.api_socket()).is_ok() {
+        return Ok(TieOutcome::NoHelp);
+    }
+
     match runtime(2)?.block_on(claim_without_daemon(paths, listener(paths, &identity))) {
         Ok(LastClaim::Won) => return Ok(TieOutcome::Won),
         Ok(LastClaim::Failed { place, error }) => {
