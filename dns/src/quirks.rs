@@ -24,6 +24,12 @@ pub(crate) fn follows_wildcards(provider: &str) -> bool {
     provider == "rfc2136"
 }
 
+/// A name server signs nothing if it does not know the key (RFC 8945, section 5.3.2). The library takes that for a
+/// signature that is too short, and has only its text to tell.
+pub(crate) fn is_refused_key(error: &dns_update::Error) -> bool {
+    matches!(error, dns_update::Error::Client(text) if text.contains("truncated HMACs"))
+}
+
 /// netcup lists the four fields of an SRV record in one text. The library expects three, so it takes each for the next
 /// one, and drops the host.
 pub(crate) fn shifts_fields(provider: &str, kind: Kind) -> bool {

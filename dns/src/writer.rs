@@ -262,7 +262,7 @@ impl Writer {
 
 /// Some providers take the secret in the URL, and the library's errors quote that.
 fn worded(provider: &str, secrets: &[String], error: &dns_update::Error) -> DnsError {
-    if matches!(error, dns_update::Error::Unauthorized) {
+    if matches!(error, dns_update::Error::Unauthorized) || quirks::is_refused_key(error) {
         return DnsError::new(format!("{provider} refuses the login: check the secrets under `dns:`"));
     }
     let text = secrets.iter().fold(error.to_string(), |text, secret| text.replace(secret, "***"));

@@ -154,7 +154,9 @@ async fn account(node: &Node, duties: &Duties) -> Result<Account, ObtainError> {
     let key = match stored.and_then(|it| rcgen::KeyPair::from_pem(&it.key_pem).ok()) {
         Some(key) => key,
         None => {
-            let key = rcgen::KeyPair::generate().map_err(anyhow::Error::from)?;
+            // The library signs with no other kind of key.
+            let key =
+                rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).map_err(anyhow::Error::from)?;
             let new = StoredAccount { key_pem: key.serialize_pem(), thefts: duties.thefts };
             store(node, SITE_ACCOUNT_SECRET.into(), &new).await?;
             key

@@ -122,7 +122,7 @@ impl DomainHome {
         home.set_secret("web/dns", "d3Jvbmc=")?;
         let public = ["www.example.org", "taken.example.org", "by-hand.example.org"].map(|name| (name, true));
         self.declare(&[&[(VAULT, false)][..], &public[..]].concat())?;
-        self.await_problem("site-certificate", "its secret may change records", true)?;
+        self.await_problem("site-certificate", "refuses the login", true)?;
         home.set_secret("web/dns", DNS_KEY)?;
         self.await_certificate_after("")?;
         self.await_problem("site-certificate", VAULT, false)?;
