@@ -386,15 +386,16 @@ impl State {
         }
     }
 
+    /// The restore whose files wait for `--keep` or `--undo`, also while a later one is fetching.
+    pub fn undecided_restore(&self, service: &ServiceName) -> Option<&Restore> {
+        let restore = self.restores.get(service)?;
+        Some(restore.undecided.as_deref().unwrap_or(restore)).filter(|it| it.stage == RestoreStage::Swapped)
+    }
+
     /// A service's restore, unless that is only the undecided one which it had in an earlier state too.
     pub fn restore_since(&self, earlier: &State, service: &ServiceName) -> Option<&Restore> {
-        let known = earlier.restores.get(service).map(|it| it.undecided.as_deref().unwrap_or(it));
-        let is_known = |restore: &Restore| {
-            restore.stage == RestoreStage::Swapped
-                && known.is_some_and(|it| {
-                    (it.number, it.turn, it.stage) == (restore.number, restore.turn, restore.stage)
-                })
-        };
+        let known = earlier.undecided_restore(service).map(|it| (it.number, it.turn, it.stage));
+        let is_known = |it: &Restore| known == Some((it.number, it.turn, it.stage));
         self.restores.get(service).filter(|restore| !is_known(restore))
     }
 

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 const DELETING: [&str; 5] = ["volume rm", "rm -r`", "--delete-data", "down --volumes", "system prune"];
 
 /// The files that may name them, and why.
-const ALLOWED: [(&str, &str); 13] = [
+const ALLOWED: [(&str, &str); 14] = [
     ("model/src/apply/members.rs", "it says first how to keep the data"),
     ("supervisor/api/src/status/behind.rs", "it says first how to keep the data of a removed service"),
     ("supervisor/api/src/verdict/table.rs", "it has the usual words of those problems"),
@@ -18,6 +18,7 @@ const ALLOWED: [(&str, &str); 13] = [
         "supervisor/cli/src/backups/friends/remove.rs",
         "it answers that command, or says that backups are kept",
     ),
+    ("supervisor/cli/src/change/apply/apps.rs", "it says first that another name keeps the data"),
     ("model/yaml/src/diff/mounts.rs", "it says that the data is kept until then"),
     ("model/yaml/src/diff/volumes.rs", "it says that the data is kept until then"),
     ("supervisor/page/src/screens/store.rs", "it says that the data is kept until then"),

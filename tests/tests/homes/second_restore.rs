@@ -33,8 +33,10 @@ fn a_second_restore_brings_the_files_as_the_first_one_did() {
     home.wait(60, "the notes to be gone", |s| s.service("notes").is_none()).unwrap();
     home.apply(&yaml).unwrap();
     home.wait(120, "the notes to run", |s| s.runs_on("notes").is_some()).unwrap();
-    let said = home.expect_refusal_on("salon", &["restore", "notes", "--yes"]).unwrap();
-    assert!(said.contains("--keep") && said.contains("--undo"), "{said}");
-    home.run_on("salon", &["restore", "notes", "--yes", "--keep"]).unwrap();
     spoil_and_restore(&home, &sum).expect("the second restore");
+
+    let aside = "cat /data/.thermidor-before/it /data/.thermidor-before/.thermidor-earlier/it";
+    assert_eq!(in_notes(&home, "salon", aside).unwrap().trim(), "spoilt\nspoilt");
+    home.run_on("salon", &["restore", "notes", "--yes", "--keep"]).unwrap();
+    in_notes(&home, "salon", "test ! -e /data/.thermidor-before").unwrap();
 }

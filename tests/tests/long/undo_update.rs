@@ -4,7 +4,6 @@
 use anyhow::{Context, Result, ensure};
 use serde_json::json;
 use std::fs;
-use std::net::SocketAddr;
 use std::process::Command;
 use std::time::Duration;
 use thermidor_api::{client, request};
@@ -93,20 +92,21 @@ impl Household {
         self.registry.publish_layers("latest", &[tar.as_slice()], &settings)
     }
 
-    fn address(&self) -> Result<SocketAddr> {
-        Ok((self.home.lab.radiator(SEAT)?.address(), PORT).into())
+    fn request(&self, posted: Option<&str>) -> Result<String> {
+        let to = (self.home.lab.radiator(SEAT)?.address(), PORT).into();
+        self.home.lab.as_client(|| request_page(to, "/", posted))?
     }
 
     fn shows(&self, wanted: &str) -> Result<()> {
         eventually(wanted, || {
-            let page = request_page(self.address()?, "/", None)?;
+            let page = self.request(None)?;
             ensure!(page == wanted, "it shows {page}");
             Ok(())
         })
     }
 
     fn post(&self, text: &str) -> Result<String> {
-        request_page(self.address()?, "/", Some(text))
+        self.request(Some(text))
     }
 
     fn run(&self, line: &str) -> Result<(bool, String)> {

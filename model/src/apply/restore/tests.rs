@@ -110,7 +110,7 @@ fn each_undo_says_which_files_are_in_use_and_which_would_be_deleted() {
         assert!(event.text.contains(words) && event.weight == Weight::Mail, "{event:?}");
         assert!(!keys.contains(&event.key), "it would not be mailed");
         keys.push(event.key);
-        refused(order(&mut state, RestoreOrder::Begin { wish: wish(None) }), words);
+        refused(order(&mut state, RestoreOrder::Begin { wish: wish(Some("box/a")) }), words);
     }
 }
 
@@ -303,7 +303,7 @@ fn a_service_that_returns_to_home_yaml_continues_its_restore() {
     away_and_back(&mut state);
     assert!(state.blocked_by_restore(&mail()).is_some(), "its files are half moved");
     ended(&mut state, 1, true);
-    refused(order(&mut state, RestoreOrder::Begin { wish: wish(None) }), "--keep");
+    refused(order(&mut state, RestoreOrder::Begin { wish: wish(Some("box/a")) }), "--keep");
     // The files that were replaced are still there, and nobody has decided what to do with them.
     away_and_back(&mut state);
     for path in [None, Some("box/marie")] {

@@ -179,7 +179,7 @@ table! {
     SiteRecord: "A site's DNS record is not right", "L’enregistrement DNS d’un site est incorrect", "Der DNS-Eintrag einer Website stimmt nicht",
         "Devices may not find the site.",
         "correct the record or `dns:` as `thermidor status` says";
-    SiteElsewhere: "A name of {} leads to another address", "Un nom de {} mène à une autre adresse", "Ein Name von {} führt zu einer anderen Adresse",
+    SiteElsewhere: "A name of {} leads elsewhere", "Un nom de {} mène ailleurs", "Ein Name von {} führt woandershin",
         "The home leaves that record alone, so visitors arrive only if that address passes them on.",
         "give the name the home's address, or write `dns: manual` in the web server's settings";
     Webmail: "Webmail is not working", "Le webmail ne fonctionne pas", "Webmail funktioniert nicht",

@@ -44,6 +44,7 @@ impl Restores {
         let waits_since = match state.restores.get(service).map(|restore| (restore.stage, restore.begun_ms)) {
             None | Some((RestoreStage::Filling { held: false }, _)) => None,
             Some((RestoreStage::Filling { held: true }, begun_ms)) if wish.path.is_none() => Some(begun_ms),
+            Some((RestoreStage::Swapped, _)) if wish.path.is_none() => None,
             // The home refuses the restore, and says why.
             Some(_) => return Ok(None),
         };

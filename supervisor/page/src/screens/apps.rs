@@ -58,7 +58,8 @@ fn row_with(scene: &Scene<'_>, line: &ServiceLine, usage: Option<String>) -> Htm
         span.tile { (app_icon(scene, &line.name)) }
         span {
             b { (scene.title(&line.name)) }
-            small { @if let Some(place) = &place { (place) } @if let Some(copies) = copies { span lang="en" { @if place.is_some() { " · " } (copies.text()) } } @if let Some(usage) = usage { br; (usage) } }
+            small { @if let Some(place) = &place { (place) } @if let Some(copies) = copies { span lang="en" { @if place.is_some() { " · " } (copies.text()) } } }
+            @if let Some(usage) = usage { small { (usage) } }
         }
         (state(scene, line))
     };

@@ -143,6 +143,15 @@ pub fn main(paths: &Paths, args: RestoreArgs) -> Result<(), CommandError> {
             );
         }
     }
+    if replaces_everything(&before, &service, &ask)
+        && let Some(undecided) = before.undecided_restore(&service)
+    {
+        eprintln!(
+            "The last restore has set aside {}. They stay in `.thermidor-before/.thermidor-earlier`, where only `thermidor \
+             export` reaches them. To swap them back instead, run `thermidor restore {service} --undo` first.",
+            undecided.files_used_and_aside().1
+        );
+    }
     let is_asked = !args.yes;
     if let Some(warning) = mail_devices::before_restore(&before, &service, &ask) {
         mail_devices::warn(&warning, is_asked)?;
