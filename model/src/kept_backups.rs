@@ -220,6 +220,9 @@ impl State {
                 for kept in all.filter(|kept| kept.newest.as_ref() == Some(old)) {
                     kept.newest = Some(new.clone());
                 }
+                if let Some(update) = self.updates.get_mut(service) {
+                    update.rename_backup(old, new);
+                }
             }
             KeepOrder::Release(released) => {
                 if let Some(all) = self.kept_backups.get_mut(service) {

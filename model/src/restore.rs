@@ -6,6 +6,7 @@ use crate::backup_images::PartImage;
 use crate::name::{HomeName, ServiceName, UnixMs, VolumeName};
 use crate::spec::RecipeSpec;
 use crate::state::{Event, State};
+use crate::update::FormerService;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
@@ -60,7 +61,7 @@ impl fmt::Display for RestoreSource {
 }
 
 /// A restore under way, or one whose replaced files are still kept.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Restore {
     /// Number of the restore in this home: later commands name it.
     pub number: u64,
@@ -91,6 +92,9 @@ pub struct Restore {
     /// that it has replaced.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub images: Vec<PartImage>,
+    /// The whole declaration of the files that are set aside, after going back from a changed tag.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub declaration: Option<Box<FormerService>>,
     /// The restore before this one, whose files still wait for `--keep` or `--undo`. It is in force again if this one
     /// ends before its swap.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -250,6 +254,7 @@ impl Restore {
             source: None,
             replaces: None,
             images: Vec::new(),
+            declaration: None,
             undecided: None,
         }
     }

@@ -354,7 +354,7 @@ impl State {
     pub fn is_version_in_use(&self, version: &str) -> bool {
         let of_services = self.services.values().filter_map(|service| service.image_version.as_ref());
         let of_parts = self.part_versions.values().flat_map(BTreeMap::values);
-        let former = self.updates.values().filter_map(Update::former).flat_map(|it| it.versions.values());
+        let former = self.former_services().flat_map(|(_, former)| former.versions.values());
         let is_agreed = of_services.chain(of_parts).chain(former).any(|agreed| agreed.version == version);
 
         let undoable = self

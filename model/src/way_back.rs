@@ -134,17 +134,35 @@ impl Update {
     fn as_earlier(&self) -> Box<Self> {
         let mut earlier = Box::new(self.clone());
         earlier.undo.earlier = None;
-        if earlier.applied.is_some() {
-            earlier.drop_snapshot();
+        if let Some(applied) = &mut earlier.applied {
+            applied.former = None;
+            earlier.snapshot = None;
         }
         earlier
     }
 
-    /// The snapshot itself is left to grow too old.
+    /// Whether it has ended on the new version, and its backup leads back.
+    pub(crate) fn has_backup_to_return_to(&self) -> bool {
+        self.has_stayed() && self.undo.backup.is_some()
+    }
+
+    /// The snapshot itself is left to grow too old. The former declaration stays for as long as the backup needs it.
     pub(crate) fn drop_snapshot(&mut self) {
         self.snapshot = None;
-        if let Some(applied) = &mut self.applied {
+        if !self.has_backup_to_return_to()
+            && let Some(applied) = &mut self.applied
+        {
             applied.former = None;
+        }
+    }
+
+    /// Follows a repair, after which a backup has another id.
+    pub(crate) fn rename_backup(&mut self, old: &NamedBackup, new: &NamedBackup) {
+        if let Some(backup) = self.undo.backup.as_mut().filter(|backup| backup.named == *old) {
+            backup.named = new.clone();
+        }
+        if let Some(earlier) = &mut self.undo.earlier {
+            earlier.rename_backup(old, new);
         }
     }
 

@@ -6,6 +6,7 @@ use crate::command::Outcome;
 use crate::name::{ServiceName, UnixMs};
 use crate::restore::{Restore, RestoreOptions, RestoreOrder, RestoreStage, event_key, impossible_event_key};
 use crate::state::{State, Weight};
+use crate::update::FormerService;
 
 impl State {
     pub(super) fn restore(&mut self, at: UnixMs, service: &ServiceName, order: &RestoreOrder) -> Applied {
@@ -95,8 +96,8 @@ impl State {
                 );
             }
         };
-        // Only an exchange of all files takes those along that are set aside.
-        if let Some(restore) = undecided.as_ref().filter(|_| wish.path.is_some()) {
+        // Only an exchange of all files takes those along that are set aside, and none in a `host:` folder.
+        if let Some(restore) = undecided.as_ref().filter(|it| wish.path.is_some() || it.wish.path.is_some()) {
             return invalid(format!("decide about the last restore first. {}", restore.choice_text(service)));
         }
         if held && wish.path.is_some() {
@@ -182,7 +183,8 @@ impl State {
                 if next == RestoreStage::Undoing {
                     restore.turn += 1;
                     let images = std::mem::take(&mut restore.images);
-                    self.exchange_restored_images(service, images);
+                    let declaration = restore.declaration.take();
+                    self.exchange_restored_version(service, declaration, images);
                 }
                 Ok(Outcome::Done)
             }
@@ -193,11 +195,21 @@ impl State {
         }
     }
 
-    /// Puts these images in force, and lets the restore remember the others.
-    pub(super) fn exchange_restored_images(&mut self, service: &ServiceName, images: Vec<PartImage>) {
-        let replaced = self.exchange_images(service, images);
+    /// Puts this declaration in force, or else these images, and lets the restore remember what they replace.
+    pub(super) fn exchange_restored_version(
+        &mut self,
+        service: &ServiceName,
+        declaration: Option<Box<FormerService>>,
+        images: Vec<PartImage>,
+    ) {
+        let present = self.images_of_data(service);
+        let declaration = declaration.and_then(|former| self.exchange_declaration(service, *former));
+        let images = if declaration.is_some() { present } else { self.exchange_images(service, images) };
+        if !images.is_empty() {
+            self.forget_crashes(service);
+        }
         if let Some(restore) = self.restores.get_mut(service) {
-            restore.images = replaced;
+            (restore.declaration, restore.images) = (declaration, images);
         }
     }
 
@@ -234,13 +246,14 @@ impl State {
         let source = restore.source.as_ref().map(|source| format!(" (from {source})")).unwrap_or_default();
         restore.trouble.clear();
         restore.obstacle = None;
-        restore.undecided = None;
+        // Those of the restore before may be in a volume that this one has left alone.
+        let has_followed = restore.undecided.take_if(|_| stage == RestoreStage::Swapping).is_some();
         restore.is_since |= stage.is_before_the_swap() && earlier;
         let (next, words) = match stage {
             RestoreStage::Filling { .. } if merges => (Some(RestoreStage::Merging), None),
             RestoreStage::Filling { .. } => (Some(RestoreStage::Swapping), None),
             RestoreStage::Merging => (Some(RestoreStage::Cleaning), Some(merged)),
-            RestoreStage::Swapping if earlier => (
+            RestoreStage::Swapping if earlier || has_followed => (
                 Some(RestoreStage::Swapped),
                 Some(
                     "it is restored; its earlier files, with everything newer than that backup, are kept: \

@@ -80,6 +80,9 @@ impl State {
         }
         self.follow_applied_update(service);
         if let UpdateStage::Cleaning(end) = next.stage {
+            if end == UpdateEnd::WentBack {
+                self.forget_crashes(service);
+            }
             // The script that has applied it may have ended long ago.
             let is_unnoticed = end == UpdateEnd::Unchanged && next.applied.is_some() && !is_cancelled;
             let has_failed = is_unnoticed || matches!(end, UpdateEnd::WentBack | UpdateEnd::StaysNew);
@@ -131,6 +134,13 @@ impl State {
         self.updates.insert(service.clone(), update);
         self.record_event(at, Weight::Note, &format!("update/{service}"), text);
         Ok(Outcome::Done)
+    }
+
+    /// After going back, no radiator is to blame for the crashes of the other version.
+    pub(super) fn forget_crashes(&mut self, service: &ServiceName) {
+        if let Some(placed) = self.services.get_mut(service) {
+            placed.avoid.clear();
+        }
     }
 
     /// Gives the service the versions of this stage. A container that has another image by now keeps its version.

@@ -35,8 +35,12 @@ fn a_second_restore_brings_the_files_as_the_first_one_did() {
     home.wait(120, "the notes to run", |s| s.runs_on("notes").is_some()).unwrap();
     spoil_and_restore(&home, &sum).expect("the second restore");
 
-    let aside = "cat /data/.thermidor-before/it /data/.thermidor-before/.thermidor-earlier/it";
-    assert_eq!(in_notes(&home, "salon", aside).unwrap().trim(), "spoilt\nspoilt");
+    // No container sees what is set aside.
+    let salon = home.lab.radiator("salon").unwrap();
+    let aside = salon.paths().unwrap().volume("notes").join("mnt/.thermidor-before").display().to_string();
+    let both =
+        salon.run("cat", &[&format!("{aside}/it"), &format!("{aside}/.thermidor-earlier/it")]).unwrap();
+    assert_eq!(both.trim(), "spoilt\nspoilt");
     home.run_on("salon", &["restore", "notes", "--yes", "--keep"]).unwrap();
-    in_notes(&home, "salon", "test ! -e /data/.thermidor-before").unwrap();
+    salon.run("test", &["!", "-e", &aside]).unwrap();
 }

@@ -1,11 +1,13 @@
 //! Sites in the household's own domain, in a home without mail. Knot is the DNS provider, and Pebble the authority. Its
 //! certificates last two minutes.
 
+use super::remedies::household::verdict;
 use crate::homes::web::PAGE;
 use anyhow::{Context, Result, ensure};
+use thermidor_api::verdict::Verdict;
 use thermidor_api::{client, request};
 use thermidor_lab::command::output;
-use thermidor_model::State;
+use thermidor_model::{ProblemCode, State};
 use thermidor_tests::homes::apps::{eventually, radiator_of};
 use thermidor_tests::homes::provider::{DNS_KEY, FILES, ProviderHome};
 use thermidor_tests::homes::three_radiators::RADIATORS;
@@ -97,15 +99,12 @@ impl DomainHome {
     }
 
     /// Waits until `status` has a problem with this code and these words, or has none.
-    fn await_problem(&self, code: &str, words: &str, is_there: bool) -> Result<()> {
-        eventually(&format!("the problem {code} to be there: {is_there}"), || {
-            let shown = self.0.home.lab.radiator(RADIATORS[0])?.thermidor(&["status", "-o", "json"], 30)?;
-            let status: serde_json::Value = serde_json::from_slice(&shown.stdout)?;
-            let problems = status["problems"].as_array().context("the problems")?;
-            let found = problems.iter().any(|it| it["code"] == code && it.to_string().contains(words));
-            ensure!(found == is_there, "{problems:?}");
-            Ok(())
-        })
+    fn await_problem(&self, code: ProblemCode, words: &str, is_there: bool) -> Result<()> {
+        let has_it = |verdict: &Verdict| {
+            verdict.problems.iter().any(|it| it.code == code && it.to_string().contains(words))
+        };
+        let what = format!("the problem {code} to be there: {is_there}");
+        verdict(&self.0.home, &what, |it| has_it(it) == is_there).map(drop)
     }
 
     fn state(&self) -> Result<State> {
@@ -122,15 +121,15 @@ impl DomainHome {
         home.set_secret("web/dns", "d3Jvbmc=")?;
         let public = ["www.example.org", "taken.example.org", "by-hand.example.org"].map(|name| (name, true));
         self.declare(&[&[(VAULT, false)][..], &public[..]].concat())?;
-        self.await_problem("site-certificate", "refuses the login", true)?;
+        self.await_problem(ProblemCode::SiteCertificate, "refuses the login", true)?;
         home.set_secret("web/dns", DNS_KEY)?;
         self.await_certificate_after("")?;
-        self.await_problem("site-certificate", VAULT, false)?;
+        self.await_problem(ProblemCode::SiteCertificate, VAULT, false)?;
 
         self.await_record(VAULT, "A", &floating)?;
         self.await_record("www.example.org", "A", PUBLIC_ADDRESS)?;
         self.await_record(&format!("_acme-challenge.{VAULT}"), "TXT", "")?;
-        self.await_problem("site-elsewhere", "taken.example.org", true)?;
+        self.await_problem(ProblemCode::SiteElsewhere, "taken.example.org", true)?;
         self.await_record("taken.example.org", "A", FOREIGN_ADDRESS)?;
         let (status, _) = self.visit(&["--connect-to", &format!("::{PUBLIC_ADDRESS}:")])?;
         ensure!(status == "403", "the internet gets {status}");
@@ -173,7 +172,7 @@ impl DomainHome {
         ] {
             self.await_record(&format!("{label}.example.org"), "A", address)?;
         }
-        self.await_problem("site-elsewhere", "taken.example.org", false)
+        self.await_problem(ProblemCode::SiteElsewhere, "taken.example.org", false)
     }
 }
 

@@ -99,13 +99,22 @@ impl State {
     pub fn ways_back(&self, spec: &HomeSpec) -> Vec<&ServiceSpec> {
         let changed =
             self.changed_images(spec).into_keys().filter_map(|name| self.spec()?.services.get(&name));
-        changed.chain(self.updates.values().filter_map(Update::former).map(|former| &former.spec)).collect()
+        changed.chain(self.former_services().map(|(_, former)| &former.spec)).collect()
+    }
+
+    /// The declarations that `update --undo` or `restore --undo` would put in force.
+    pub(crate) fn former_services(&self) -> impl Iterator<Item = (&ServiceName, &FormerService)> {
+        let of_updates = self.updates.iter().filter_map(|(name, update)| Some((name, update.former()?)));
+        let of_restores = self.restores.iter().filter_map(|(name, restore)| {
+            let of_undecided = restore.undecided.as_ref().and_then(|it| it.declaration.as_deref());
+            Some((name, restore.declaration.as_deref().or(of_undecided)?))
+        });
+        of_updates.chain(of_restores)
     }
 
     /// [`HomeSpec::context_hashes`] of the declarations to which an update may go back.
     pub(crate) fn former_context_hashes(&self) -> BTreeSet<(ServiceName, String)> {
-        let former =
-            self.updates.iter().filter_map(|(name, it)| Some((name.clone(), it.former()?.spec.clone())));
+        let former = self.former_services().map(|(name, former)| (name.clone(), former.spec.clone()));
         let services: BTreeMap<ServiceName, ServiceSpec> = former.collect();
         let present = self.spec().filter(|_| !services.is_empty());
         present.map(|spec| HomeSpec { services, ..spec.clone() }.context_hashes()).unwrap_or_default()
@@ -191,13 +200,29 @@ impl State {
         let Some(update) = self.updates.get_mut(name) else { return };
         let returns =
             update.stage == UpdateStage::Swapping || update.stage.end() == Some(UpdateEnd::Unchanged);
-        if !returns && (update.stage.end().is_none() || update.awaits_undo()) {
+        if !returns
+            && (update.stage.end().is_none() || update.awaits_undo() || update.has_backup_to_return_to())
+        {
             return;
         }
         let former = update.applied.as_mut().and_then(|applied| applied.former.take());
-        let (Some(former), Some(declared)) = (former.filter(|_| returns), &mut self.declared) else { return };
-        let Some(now) = declared.spec.services.remove(name) else { return };
-        let FormerService { spec, versions } = *former;
+        if let Some(former) = former.filter(|_| returns) {
+            self.exchange_declaration(name, *former);
+        }
+    }
+
+    /// Puts a service's former declaration in force, and returns the one that it replaces. It does nothing if the service
+    /// has other volumes by now.
+    pub(in crate::apply) fn exchange_declaration(
+        &mut self,
+        name: &ServiceName,
+        FormerService { spec, versions }: FormerService,
+    ) -> Option<Box<FormerService>> {
+        let now = self.declared_service(name).filter(|now| has_same_volumes(&spec, now))?.clone();
+        let replaced = FormerService { spec: now.clone(), versions: self.agreed_versions(name) };
+        let declared = self.declared.as_mut()?;
+        declared.spec.services.remove(name);
+
         let ServiceSpec {
             heat,
             place,
@@ -219,16 +244,17 @@ impl State {
         declared.spec.services.insert(name.clone(), service);
         declared.revision += 1;
         self.set_agreed_versions(name, versions);
+        Some(Box::new(replaced))
     }
 
-    /// The present declaration stays, and the way back ends. A snapshot is left to grow too old.
+    /// The present declaration stays, and only a backup leads back.
     fn end_applied_update(&mut self, name: &ServiceName, end: UpdateEnd, why: &str) {
         let Some(update) = self.updates.get_mut(name).filter(|update| update.gives_way()) else { return };
         if update.stage.end().is_none() {
             update.why = why.to_owned();
         }
         update.stage = UpdateStage::Over(update.stage.end().unwrap_or(end));
-        update.applied.iter_mut().for_each(|applied| applied.former = None);
+        update.drop_snapshot();
     }
 
     /// Ends the updates that have given way to a command which going back could not undo.

@@ -84,20 +84,26 @@ impl State {
         begun
     }
 
-    /// Gives a service the images of the files that a whole restore is about to swap in.
+    /// Gives a service the images of the files that a whole restore is about to swap in. With the backup from before a
+    /// changed tag it gets its whole former declaration, whose mounts may be others.
     pub(in crate::apply) fn take_restored_images(&mut self, at: UnixMs, service: &ServiceName) {
         let Some(restore) = self.restores.get_mut(service) else { return };
         let mut images = std::mem::take(&mut restore.images);
         let snapshot = restore.source.as_ref().map(|source| source.snapshot.clone());
 
+        let mut former = None;
         if let Some(update) = self.updates.get_mut(service).filter(|update| !update.keeps_data) {
             let backup = update.backup_to_go_back_to();
             let is_undo = backup.is_some_and(|it| Some(&it.named.snapshot) == snapshot.as_ref());
             if is_undo && let Some(undone) = update.of_present_version() {
                 images.extend(old_builds(undone));
             }
+            if is_undo && !restore.wish.keep_images {
+                former = update.applied.as_mut().and_then(|applied| applied.former.take());
+            }
             if is_undo || !images.is_empty() {
                 update.undo = UndoRecord::default();
+                update.drop_snapshot();
                 // A nightly update does not try a version again from which the service has gone back.
                 if update.has_stayed() {
                     update.stage = UpdateStage::Over(UpdateEnd::WentBack);
@@ -107,7 +113,7 @@ impl State {
             }
         }
 
-        self.exchange_restored_images(service, images);
+        self.exchange_restored_version(service, former, images);
     }
 
     /// Records the backup before an update; with `None` the update goes on without one.

@@ -196,9 +196,12 @@ fn undo(
     // Nobody is asked about what is refused anyway.
     let state: State = client::ask(paths, request::State)?;
     let way = state.updates.get(service).and_then(|update| update.way_back(unix_ms()));
+    if matches!(way, Some(WayBack::Backup(_))) {
+        restore::mention_undecided(&state, service);
+    }
     if !yes && let Some(way) = way.filter(|_| !state.is_restoring(service)) {
         eprintln!("{}", consequence(service, way));
-        if way == WayBack::Snapshot && state.updates[service].to_undo().applied.is_some() {
+        if state.updates[service].to_undo().former().is_some() {
             eprintln!(
                 "Its ports, variables and other settings go back too, also those that you have changed since."
             );

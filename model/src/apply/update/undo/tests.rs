@@ -211,6 +211,34 @@ fn a_backup_before_a_changed_tag_has_the_old_tag_and_brings_it_back() {
 }
 
 #[test]
+fn a_changed_tag_goes_back_with_its_mounts_also_by_a_repaired_backup_and_after_another_apply() {
+    let mut state = backed_up_home();
+    let (recorded, was) = (state.images_of_data(&mail()), state.declared_service(&mail()).cloned());
+    let mut spec = state.spec().unwrap().clone();
+    let service = spec.services.get_mut(&mail()).unwrap();
+    service.image = Some("example/plain:2".into());
+    service.volumes[0].path = "/moved".into();
+    let command = declare(&state, spec.clone());
+    assert!(run_at(&mut state, AT, command));
+    back_up_and_switch(&mut state);
+    report(&mut state, &[StageResult::Done, StageResult::Done]);
+    let again = declare(&state, spec.clone());
+    assert!(run_at(&mut state, NEXT_DAY, again));
+
+    let mut repaired = state.clone();
+    let new = NamedBackup::new(disk(), "c0ffee00");
+    repaired.updates.get_mut(&mail()).unwrap().rename_backup(&backup().named, &new);
+    assert!(order_at(&mut repaired, NEXT_DAY, UpdateOrder::Undo));
+    assert_eq!(repaired.restores[&mail()].wish.snapshot, Some(new.snapshot));
+
+    assert!(order_at(&mut state, NEXT_DAY, UpdateOrder::Undo));
+    restore(&mut state, &recorded);
+    assert_eq!((state.declared_service(&mail()), runs(&state)), (was.as_ref(), format!("{IMAGE}@{OLD}")));
+    restore_order(&mut state, RestoreOrder::Undo);
+    assert_eq!(state.declared_service(&mail()), spec.services.get(&mail()));
+}
+
+#[test]
 fn a_renamed_part_gets_the_image_of_its_repository_back() {
     let recorded = |image: &str| [PartImage { part: "db".into(), image: image.into(), version: None }];
     let brought = |image| backed_up_home().images_to_bring_back(&mail(), &recorded(image));

@@ -142,15 +142,7 @@ pub fn main(paths: &Paths, args: RestoreArgs) -> Result<(), CommandError> {
                 "{folder} stays as it is; `thermidor restore {service} {folder}` brings back its files."
             );
         }
-    }
-    if replaces_everything(&before, &service, &ask)
-        && let Some(undecided) = before.undecided_restore(&service)
-    {
-        eprintln!(
-            "The last restore has set aside {}. They stay in `.thermidor-before/.thermidor-earlier`, where only `thermidor \
-             export` reaches them. To swap them back instead, run `thermidor restore {service} --undo` first.",
-            undecided.files_used_and_aside().1
-        );
+        mention_undecided(&before, &service);
     }
     let is_asked = !args.yes;
     if let Some(warning) = mail_devices::before_restore(&before, &service, &ask) {
@@ -202,6 +194,17 @@ pub fn main(paths: &Paths, args: RestoreArgs) -> Result<(), CommandError> {
     }
     wait_until_heard(paths, &service, &ask, &before)?;
     follow(paths, &service, &ask, &before)
+}
+
+/// Says what a whole restore does with the files that the last one has set aside.
+pub(crate) fn mention_undecided(state: &State, service: &ServiceName) {
+    if let Some(undecided) = state.undecided_restore(service).filter(|it| it.wish.path.is_none()) {
+        eprintln!(
+            "The last restore has set aside {}. They stay in `.thermidor-before/.thermidor-earlier`, where only `thermidor \
+             export` reaches them. To swap them back instead, run `thermidor restore {service} --undo` first.",
+            undecided.files_used_and_aside().1
+        );
+    }
 }
 
 /// Follows a restore of all files that the home has begun since `before`.

@@ -7,6 +7,7 @@ use clap::Args;
 use thermidor_api::{CommandError, client, request};
 use thermidor_host::clock::unix_ms;
 use thermidor_host::paths::Paths;
+use thermidor_model::restore::RestoreStage;
 use thermidor_model::spec::HomeSpec;
 use thermidor_model::update::{Update, UpdateEnd, UpdateOrder};
 use thermidor_model::{ServiceName, State};
@@ -59,6 +60,13 @@ impl ChangedImages {
                      until this is applied"
                 ));
             }
+            // A service without data has nothing to spoil.
+            let is_restored =
+                state.restores.get(&name).is_some_and(|it| it.stage != RestoreStage::Filling { held: true });
+            if is_restored && !args.no_snapshot {
+                return Err(while_restored(&name));
+            }
+
             let hindrance = state.why_no_update(&name, &spec.services[&name]);
             // Otherwise it has no snapshots even if nothing else changes.
             let could_have_one =
@@ -137,6 +145,16 @@ pub fn renew_images(paths: &Paths) -> Result<(), CommandError> {
     }
     eprintln!("Services with a newer image restart with it. `thermidor status` shows the progress.");
     Ok(())
+}
+
+fn while_restored(name: &ServiceName) -> CommandError {
+    CommandError::new(format!(
+        "{name} would get other images with no way back, because a restore of it is under way or undecided; nothing was changed"
+    ))
+    .with_hint(format!(
+        "put the images that it runs into your files, or first end the restore with `thermidor restore {name} --keep`. \
+         `--no-snapshot` changes them anyway"
+    ))
 }
 
 fn to_apply_separately(name: &ServiceName, why: &str) -> CommandError {
