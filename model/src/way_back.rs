@@ -238,6 +238,14 @@ impl State {
         update.undo.opened_in
     }
 
+    /// Whether `update --undo` or `restore --undo` may need the images of a service's replaced containers.
+    pub fn keeps_replaced_images(&self, service: &ServiceName) -> bool {
+        let update = self.updates.get(service).and_then(Update::of_present_version);
+        self.is_update_undecided(service)
+            || update.is_some_and(|it| it.undo.keeps_old_images)
+            || self.restores.get(service).is_some_and(|it| !it.images.is_empty())
+    }
+
     /// What retention has to spare for `--undo`.
     pub(crate) fn backup_kept_for_undo(&self, service: &ServiceName) -> Option<KeptBackup> {
         self.updates.get(service)?.backup_to_go_back_to().map(UpdateBackup::kept)

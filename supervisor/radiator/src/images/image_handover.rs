@@ -350,7 +350,7 @@ impl ImageSupply for ImageHandover {
 
     fn may_go_back(&self, service: &ServiceName) -> bool {
         let state = self.node.state().borrow();
-        state.is_update_undecided(service)
+        state.keeps_replaced_images(service)
     }
 }
 

@@ -6,10 +6,13 @@ use futures::future::join_all;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::time::Duration;
+use thermidor_model::backup_images::PartImage;
+use thermidor_model::restore::Restore;
 use thermidor_model::update::{StageResult, Update, UpdateEnd};
 use thermidor_model::{NodeId, ServiceName, State};
 use thermidor_radiator::images::image_versions::images_of;
 use thermidor_radiator::member_call::{MemberCall, call};
+use thermidor_services::docker::ImageSource;
 use tracing::{debug, info};
 
 /// Has a radiator fetch the images of the update with this number.
@@ -123,6 +126,11 @@ impl Updates {
                     }
                 }
             }
+            for (service, restore) in &before.restores {
+                if !state.restores.contains_key(service) {
+                    self.remove_images_set_aside(&state, service, restore).await;
+                }
+            }
             before = state;
             if states.changed().await.is_err() {
                 return;
@@ -141,10 +149,22 @@ impl Updates {
             let Some(image) = images.remove(part).filter(|image| image.name() == change.image) else {
                 continue;
             };
-            let name = image.at_version(unused).reference();
-            if let Err(e) = self.containers.engine.remove_unused_image(&name).await {
-                info!(%service, "the image {name} stays: {e}");
+            self.remove_image(service, &image.at_version(unused).reference()).await;
+        }
+    }
+
+    async fn remove_images_set_aside(&self, state: &State, service: &ServiceName, ended: &Restore) {
+        for PartImage { image, version, .. } in ended.images.iter().cloned() {
+            if version.as_ref().is_some_and(|version| !state.is_version_in_use(version)) {
+                let source = ImageSource::Pull { reference: image, version, platform: None };
+                self.remove_image(service, &source.reference()).await;
             }
+        }
+    }
+
+    async fn remove_image(&self, service: &ServiceName, name: &str) {
+        if let Err(e) = self.containers.engine.remove_unused_image(name).await {
+            info!(%service, "the image {name} stays: {e}");
         }
     }
 }
