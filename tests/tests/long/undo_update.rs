@@ -6,6 +6,7 @@ use serde_json::json;
 use std::fs;
 use std::process::Command;
 use std::time::Duration;
+use thermidor_api::page::deed::Deed;
 use thermidor_api::{client, request};
 use thermidor_lab::home::Home;
 use thermidor_model::State;
@@ -14,7 +15,10 @@ use thermidor_tests::homes::apps::{
     wait_until_whole, write_project_file,
 };
 use thermidor_tests::homes::friends::MAISON;
-use thermidor_tests::homes::places::{BackupServer, expect, shell, typed};
+use thermidor_tests::homes::page::{PageClient, link_path, page_command};
+use thermidor_tests::homes::places::{
+    BackupServer, LOGIN_PASSWORD, expect, recover, shell, typed, write_words,
+};
 use thermidor_tests::homes::tie_breaker::add_place;
 use thermidor_tests::image_registry::{IMAGE, ImageRegistry, stdout};
 
@@ -55,14 +59,22 @@ const OWN_BOOT: &str = "cat /proc/sys/kernel/random/uuid >/run/boot-id
 struct Household {
     home: Home,
     registry: ImageRegistry,
+    /// The machine to which clients connect.
+    door: &'static str,
+    /// The address of the backup server.
+    place: String,
 }
 
 impl Household {
     fn form() -> Result<Self> {
         let mut home = form_patient_with_examples("undo", &MAISON)?;
         home.lab.add_witness("nas")?;
-        let household = Self { home, registry: ImageRegistry::default() };
-        let Self { home, registry } = &household;
+        let nas = home.lab.radiator("nas")?;
+        shell(nas, "mkdir /run/place")?;
+        let place = BackupServer::Rest.start(nas, "/run/place")?;
+
+        let household = Self { home, registry: ImageRegistry::default(), door: SEAT, place };
+        let Self { home, registry, .. } = &household;
         for name in MAISON {
             registry.serve(home.lab.radiator(name)?)?;
         }
@@ -78,10 +90,7 @@ impl Household {
         declare_apps(home, &["notes: { compose: ./apps/notes, size: 64m, web: notes.lan }"])?;
         wait_until_whole(home, APP)?;
         household.shows("1 has edition 1;")?;
-
-        let nas = home.lab.radiator("nas")?;
-        shell(nas, "mkdir /run/place")?;
-        add_place(home, &BackupServer::Rest.start(nas, "/run/place")?)?;
+        add_place(home, &household.place)?;
         Ok(household)
     }
 
@@ -93,7 +102,7 @@ impl Household {
     }
 
     fn request(&self, posted: Option<&str>) -> Result<String> {
-        let to = (self.home.lab.radiator(SEAT)?.address(), PORT).into();
+        let to = (self.home.lab.radiator(self.door)?.address(), PORT).into();
         self.home.lab.as_client(|| request_page(to, "/", posted))?
     }
 
@@ -161,6 +170,24 @@ fn a_good_update_is_undone_by_its_snapshot(it: &Household) -> Result<()> {
     expect(it.run("update notes --undo --yes")?, false, "no update that can be undone")
 }
 
+fn the_page_has_a_button_for_it(it: &Household) -> Result<()> {
+    const BUTTON: &str = "Undo the last update";
+    let link = link_path(&page_command(&it.home, &[])?, "https")?;
+    let at = it.home.lab.radiator(SEAT)?.address();
+    let admin = eventually("a login", || PageClient::secure(&it.home, at)?.logged_in(&link))?;
+    let screen = || admin.get("/apps/notes").map(|answer| answer.body);
+    ensure!(!screen()?.contains(BUTTON));
+
+    expect(it.update_to("regretted", "--wait 2s")?, true, "notes was updated")?;
+    let shown = screen()?;
+    ensure!([BUTTON, "Memory", "Disk space"].iter().all(|words| shown.contains(words)), "{shown}");
+    admin.form("/do", &[("deed", &json!(Deed::UndoUpdate { service: APP.parse()? }).to_string())])?;
+    it.shows("1 has edition 1;")?;
+    it.home.wait(60, "the update to end", |status| status.runs_on(APP).is_some())?;
+    ensure!(!screen()?.contains(BUTTON));
+    Ok(())
+}
+
 fn failing_versions_go_back_without_a_client(it: &Household) -> Result<()> {
     // The command would be ended long before that timeout.
     expect(it.update_to("crashes", "--timeout 1h")?, false, "notes went back")?;
@@ -185,7 +212,7 @@ fn a_version_with_a_clients_write_waits_for_a_person(it: &Household) -> Result<(
 }
 
 fn after_reboots_and_a_failover_the_backup_serves(it: &Household) -> Result<()> {
-    let Household { home, registry } = it;
+    let Household { home, registry, .. } = it;
     move_app(home, APP, "bureau")?;
     it.post("just before")?;
     expect(it.update_to("3", "--wait 2s")?, true, "notes was updated")?;
@@ -226,7 +253,7 @@ fn after_reboots_and_a_failover_the_backup_serves(it: &Household) -> Result<()> 
 }
 
 fn a_restore_asks_if_its_image_is_gone(it: &Household) -> Result<()> {
-    let Household { home, registry } = it;
+    let Household { home, registry, .. } = it;
     registry.serve(home.lab.radiator(SEAT)?)?;
     expect(it.run("backup run notes")?, true, "done")?;
     let listed: serde_json::Value =
@@ -255,12 +282,29 @@ fn a_restore_asks_if_its_image_is_gone(it: &Household) -> Result<()> {
     it.shows("4 has edition 1;patient;just before;edition 3;since;edition 4;")
 }
 
+fn a_recovery_takes_the_tag_if_its_image_is_gone(it: &mut Household) -> Result<()> {
+    expect(it.run("backup run")?, true, "done")?;
+    let words = write_words(&it.home)?;
+    for name in MAISON {
+        it.home.lab.radiator(name)?.power_off()?;
+    }
+
+    it.home.lab.add("neuf")?.engine_ready()?;
+    it.registry.serve(it.home.lab.radiator("neuf")?)?;
+    it.publish("5")?;
+    recover(&mut it.home, &words, &it.place, LOGIN_PASSWORD)?;
+    it.door = "neuf";
+    it.shows("5 has edition 1;patient;just before;edition 3;since;edition 4;edition 5;")
+}
+
 #[test]
 fn an_update_is_undone_by_its_snapshot_or_its_backup_and_no_write_is_taken_away_unasked() -> Result<()> {
-    let household = Household::form()?;
+    let mut household = Household::form()?;
     a_good_update_is_undone_by_its_snapshot(&household).context("a good update")?;
+    the_page_has_a_button_for_it(&household).context("the page")?;
     failing_versions_go_back_without_a_client(&household).context("failing versions")?;
     a_version_with_a_clients_write_waits_for_a_person(&household).context("a client's write")?;
     after_reboots_and_a_failover_the_backup_serves(&household).context("after reboots")?;
-    a_restore_asks_if_its_image_is_gone(&household).context("a missing image")
+    a_restore_asks_if_its_image_is_gone(&household).context("a missing image")?;
+    a_recovery_takes_the_tag_if_its_image_is_gone(&mut household).context("a recovery")
 }
