@@ -94,6 +94,11 @@ impl State {
         self.images_of_data(service).into_iter().filter_map(to_bring_back).collect()
     }
 
+    /// Whether a restore has exchanged a service's images together with its files.
+    pub fn has_restored_images(&self, service: &ServiceName) -> bool {
+        self.restores.get(service).is_some_and(|it| !it.images.is_empty() && !it.stage.is_before_the_swap())
+    }
+
     /// Puts these images in force, and returns those that they replace.
     pub(crate) fn exchange_images(
         &mut self,

@@ -40,14 +40,14 @@ pub use metadata::FileMetadata;
 pub use open_folder::{HeldEntry, OpenFolder};
 pub use pieces::FetchProgress;
 pub use selection::{PresentFiles, Selection};
-pub use set_aside::{carry_set_aside, keep_only_changes};
+pub use set_aside::{carry_set_aside, count_sets_aside, keep_only_changes};
 pub use staging::{delete_kept_files, discard_restored, new_staging, staging, sync_staging};
 pub use swap::{
     ExchangeResult, exchange, exchange_part, finish, has_data, has_restore_entries, has_restored, next_files,
     source,
 };
 pub use unchanged::link_unchanged;
-pub use volume_root::{BEFORE, STAGING, is_not_service_data, remove};
+pub use volume_root::{BEFORE, EARLIER, STAGING, is_not_service_data, remove};
 pub(crate) use volume_root::{RESTORE_ENTRIES, is_there, metadata_if_there};
 
 #[cfg(test)]

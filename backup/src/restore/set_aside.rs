@@ -3,15 +3,12 @@
 use super::open_folder::OpenFolder;
 use super::staging::discard_restored;
 use super::swap::{can_begin, free_place};
-use super::volume_root::{BEFORE, JOURNAL, JOURNAL_NEW, is_folder, remove};
+use super::volume_root::{BEFORE, EARLIER, JOURNAL, JOURNAL_NEW, is_folder, is_there, remove};
 use std::fs;
 use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
-use thermidor_host::durable_file::sync_dir;
-
-/// Among the files that are set aside: those of the time before.
-const EARLIER: &str = ".thermidor-earlier";
+use thermidor_host::durable_file::{names_in, sync_dir};
 
 /// Ends an exchange for good. Of the files that it has set aside, those stay that are not also in use.
 pub fn keep_only_changes(root: &Path) -> io::Result<()> {
@@ -24,7 +21,30 @@ pub fn keep_only_changes(root: &Path) -> io::Result<()> {
     }
     remove(&root.join(JOURNAL_NEW))?;
     remove(&root.join(JOURNAL))?;
-    sync_dir(root)
+    sync_dir(root)?;
+    move_up_earlier(root)
+}
+
+/// Lets the earlier set take the place of one that has no files. No journal may describe that one any more.
+pub(super) fn move_up_earlier(root: &Path) -> io::Result<()> {
+    let (aside, between) = (root.join(BEFORE), root.join(EARLIER));
+    let has_only_earlier = is_folder(&aside)? && names_in(&aside)? == [EARLIER];
+    if has_only_earlier && is_folder(&aside.join(EARLIER))? && !is_there(&between)? {
+        fs::rename(aside.join(EARLIER), &between)?;
+        fs::rename(&between, &aside)?;
+        sync_dir(root)?;
+    }
+    Ok(())
+}
+
+/// How many sets of files are set aside in a volume, each one inside the next newer one.
+pub fn count_sets_aside(root: &Path) -> io::Result<usize> {
+    let (mut folder, mut count) = (root.join(BEFORE), 0);
+    while is_folder(&folder)? {
+        folder.push(EARLIER);
+        count += 1;
+    }
+    Ok(count)
 }
 
 /// Removes the second names of files that are in use, and empty folders. Returns whether nothing is left.
@@ -82,6 +102,9 @@ mod tests {
             fs::write(root.join("box/new"), text).unwrap();
             go_back(root, number);
         }
+        // Nothing was written before this one, so it adds no set.
+        go_back(root, 4);
+        assert_eq!(count_sets_aside(root).unwrap(), 2);
         // As at the end of the restore of one path.
         delete_kept_files(root).unwrap();
         let read = |folder: &Path| fs::read_to_string(folder.join("box/new")).unwrap();
@@ -105,5 +128,13 @@ mod tests {
 
         let read = |folder: &Path| fs::read_to_string(folder.join("notes")).unwrap();
         assert_eq!([read(&aside.join(EARLIER)), read(&aside), read(root)], ["newest", "first", "second"]);
+
+        // The decision about the second restore is not about the files from before the first.
+        exchange(root, 2, 1, Path::new("")).unwrap();
+        assert_eq!([read(&aside.join(EARLIER)), read(&aside), read(root)], ["newest", "second", "first"]);
+        for _ in 0..2 {
+            delete_kept_files(root).unwrap();
+            assert_eq!([read(&aside), read(root)], ["newest", "first"]);
+        }
     }
 }

@@ -2,6 +2,7 @@
 //! root only.
 
 use super::claim::FolderClaim;
+use super::set_aside::move_up_earlier;
 use super::swap::{delete_set_aside, ensure_no_interrupted_exchange};
 use super::volume_root::{JOURNAL, JOURNAL_NEW, STAGING, is_folder, is_there, remove};
 use std::fs::{DirBuilder, File};
@@ -68,7 +69,8 @@ pub fn delete_kept_files(root: &Path) -> io::Result<()> {
     sync_dir(root)?;
     remove(&root.join(JOURNAL_NEW))?;
     remove(&root.join(JOURNAL))?;
-    sync_dir(root)
+    sync_dir(root)?;
+    move_up_earlier(root)
 }
 
 /// Held for reading by each merge, whose thread goes on after its restore was cancelled.

@@ -5,7 +5,8 @@
 use super::replaced_part::ReplacedPart;
 use super::staging::ensure_staging;
 use super::volume_root::{
-    BEFORE, JOURNAL, JOURNAL_NEW, REPLACED, STAGING, is_folder, is_not_service_data, is_there, remove,
+    BEFORE, EARLIER, JOURNAL, JOURNAL_NEW, REPLACED, STAGING, is_folder, is_not_service_data, is_there,
+    remove,
 };
 use serde::{Deserialize, Serialize};
 use std::ffi::{OsStr, OsString};
@@ -124,7 +125,7 @@ pub(super) fn set_aside_folder(root: &Path) -> io::Result<Option<PathBuf>> {
     read(root)?.filter(Journal::is_over).map_or(Ok(None), |journal| journal.aside_in(root))
 }
 
-/// Deletes the files that a finished exchange has set aside.
+/// Deletes the files that a finished exchange has set aside, but not those that were set aside before it.
 pub(super) fn delete_set_aside(root: &Path) -> io::Result<()> {
     let before = root.join(BEFORE);
     if read(root)?.is_some_and(|journal| journal.part.is_some()) && is_folder(&before)? {
@@ -133,7 +134,19 @@ pub(super) fn delete_set_aside(root: &Path) -> io::Result<()> {
             return sync_dir(&before);
         }
     }
-    remove(&before)
+    if !is_folder(&before)? || !data_in(&before)?.iter().any(|name| is_earlier_set(name)) {
+        return remove(&before);
+    }
+
+    for name in data_in(&before)?.iter().filter(|name| !is_earlier_set(name)) {
+        remove(&before.join(name))?;
+    }
+    sync_dir(&before)
+}
+
+/// A second one has a number after its name.
+fn is_earlier_set(name: &OsStr) -> bool {
+    name.as_encoded_bytes().starts_with(EARLIER.as_bytes())
 }
 
 /// The folder with the files that a turn of [`exchange`] will put in use; `None` if that turn has begun or can't begin.
@@ -329,9 +342,11 @@ fn move_out(root: &Path, step: Step<'_>) -> io::Result<()> {
 fn move_in(root: &Path, source: &Path, step: Step<'_>) -> io::Result<()> {
     for name in data_in(source)? {
         step()?;
-        put_in_place(&source.join(&name), root, &name)?;
+        let to = if is_earlier_set(&name) { root.join(BEFORE) } else { root.to_owned() };
+        put_in_place(&source.join(&name), &to, &name)?;
     }
     copy_owner(source, root)?;
+    sync_dir(&root.join(BEFORE))?;
     sync_dir(source)?;
     sync_dir(root)
 }

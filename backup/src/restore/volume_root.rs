@@ -9,6 +9,8 @@ use std::path::Path;
 pub const STAGING: &str = ".thermidor-restore";
 /// Holds the files that were there before a restore.
 pub const BEFORE: &str = ".thermidor-before";
+/// Among the files that are set aside: those that were set aside before.
+pub const EARLIER: &str = ".thermidor-earlier";
 /// Inside [`BEFORE`]: holds the files that were there before one path was replaced. What an update has set aside stays
 /// beside it.
 pub(super) const REPLACED: &str = ".thermidor-replaced";

@@ -164,7 +164,7 @@ fn live(home: &Home, sum: &str) -> Result<()> {
     is(sum)?;
     home.run_on("neuf", &["restore", "notes", "--yes", "--undo"])?;
     is(&changed)?;
-    let said = home.expect_refusal_on("neuf", &["restore", "notes", "--yes"])?;
+    let said = home.expect_refusal_on("neuf", &["restore", "notes", "--path", "notes/it"])?;
     ensure!(said.contains("--keep"), "{said}");
     home.run_on("neuf", &["restore", "notes", "--yes", "--keep"])?;
     is(&changed)?;

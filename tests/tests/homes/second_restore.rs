@@ -42,5 +42,5 @@ fn a_second_restore_brings_the_files_as_the_first_one_did() {
         salon.run("cat", &[&format!("{aside}/it"), &format!("{aside}/.thermidor-earlier/it")]).unwrap();
     assert_eq!(both.trim(), "spoilt\nspoilt");
     home.run_on("salon", &["restore", "notes", "--yes", "--keep"]).unwrap();
-    salon.run("test", &["!", "-e", &aside]).unwrap();
+    assert_eq!(salon.run("ls", &["-A", &aside]).unwrap().trim(), "it", "the earlier set stays");
 }

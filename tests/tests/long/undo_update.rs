@@ -1,6 +1,7 @@
 //! The monthly accident: an update spoils an app. It is undone by its snapshot, and after a reboot and a failover by its
 //! backup. A version that fails gets no client, and one that a client has written to waits for a person.
 
+use super::remedies::household::verdict;
 use anyhow::{Context, Result, ensure};
 use serde_json::json;
 use std::fs;
@@ -149,10 +150,10 @@ impl Household {
         })
     }
 
-    fn set_aside(&self) -> Result<String> {
+    fn set_aside(&self, set: u8) -> Result<String> {
         let copy = self.home.lab.dir().join("set-aside");
         expect(
-            self.run(&format!("cp --set-aside notes:/data/notes {}", copy.display()))?,
+            self.run(&format!("cp --set-aside={set} notes:/data/notes {}", copy.display()))?,
             true,
             "Copied 1 file",
         )?;
@@ -166,7 +167,7 @@ fn a_good_update_is_undone_by_its_snapshot(it: &Household) -> Result<()> {
     expect(it.run("update notes --undo")?, false, "--yes")?;
     expect(it.run("update notes --undo --yes")?, true, "notes went back")?;
     it.shows("1 has edition 1;")?;
-    assert_eq!(it.set_aside()?, "edition 1;edition 2;late;");
+    assert_eq!(it.set_aside(1)?, "edition 1;edition 2;late;");
     expect(it.run("update notes --undo --yes")?, false, "no update that can be undone")
 }
 
@@ -207,7 +208,11 @@ fn a_version_with_a_clients_write_waits_for_a_person(it: &Household) -> Result<(
 
     expect(it.run("update notes --undo --yes")?, true, "notes went back")?;
     it.shows("1 has edition 1;patient;")?;
-    assert_eq!(it.set_aside()?, "edition 1;patient;edition fragile;confirmed;");
+    assert_eq!(it.set_aside(1)?, "edition 1;patient;edition fragile;confirmed;");
+    assert_eq!(it.set_aside(5)?, "edition 1;edition 2;late;");
+    verdict(&it.home, "all sets to be named", |it| {
+        it.problems.iter().any(|it| it.to_string().contains("5 sets"))
+    })?;
     Ok(())
 }
 
@@ -235,7 +240,7 @@ fn after_reboots_and_a_failover_the_backup_serves(it: &Household) -> Result<()> 
 
     expect(it.run("update notes --undo --yes")?, true, "now has the restored files")?;
     it.shows("1 has edition 1;patient;just before;")?;
-    assert_eq!(it.set_aside()?, "edition 1;patient;just before;edition 3;since;");
+    assert_eq!(it.set_aside(1)?, "edition 1;patient;just before;edition 3;since;");
 
     expect(it.run("restore notes --undo")?, true, "now has the files from before")?;
     it.shows("3 has edition 1;patient;just before;edition 3;since;")?;

@@ -3,7 +3,7 @@
 use crate::live_orders::ImageVolumes;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Component, Path, PathBuf};
-use thermidor_backup::restore::BEFORE;
+use thermidor_backup::restore::{BEFORE, EARLIER};
 use thermidor_model::ServiceName;
 use thermidor_model::spec::sharing::FOLDER_CONTENT;
 use thermidor_model::spec::{AppSpec, MountSource, PartName};
@@ -118,10 +118,11 @@ impl PartView {
         }
     }
 
-    /// The same view of the files that are set aside in the volume.
-    pub fn set_aside(mut self) -> Self {
+    /// The same view of files that are set aside in the volume. Set 1 is the newest.
+    pub fn set_aside(mut self, set: u8) -> Self {
+        let folder = PathBuf::from_iter([BEFORE].into_iter().chain((1..set).map(|_| EARLIER)));
         for at in self.mounts.values_mut().flatten() {
-            *at = joined(Path::new(BEFORE), at);
+            *at = joined(&folder, at);
         }
         self
     }

@@ -26,6 +26,10 @@ pub(super) const DEPTH_MAX: usize = 200;
 /// How often a file is read that the app is changing.
 const ATTEMPTS: usize = 3;
 
+#[derive(Debug, thiserror::Error)]
+#[error("it has nothing at {}", .0.display())]
+pub struct NothingThere(PathBuf);
+
 /// `owner` gets the copies, unless they keep their own.
 pub fn fetch(
     line: &mut dyn Destination,
@@ -34,8 +38,7 @@ pub fn fetch(
     owner: (u32, u32),
 ) -> anyhow::Result<CopyTally> {
     let from = rooted(ends.from);
-    let top = entry_at(line, &view.place(&from)?)?
-        .with_context(|| format!("it has nothing at {}", from.display()))?;
+    let top = entry_at(line, &view.place(&from)?)?.ok_or_else(|| NothingThere(from.clone()))?;
     match &top.kind {
         ListedKind::Link(to) => {
             bail!("{} is a link to {:?}: give the real path", from.display(), to.as_path())

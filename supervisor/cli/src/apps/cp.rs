@@ -14,7 +14,7 @@ use thermidor_api::format::bytes;
 use thermidor_api::{CommandError, client, request};
 use thermidor_app_data::live::container_paths::rooted;
 use thermidor_app_data::live::copy_in::{CopyEnds, CopyTally, Outgoing, QUIET_S};
-use thermidor_app_data::live::copy_out::fetch;
+use thermidor_app_data::live::copy_out::{NothingThere, fetch};
 use thermidor_app_data::live::database_copy::DatabaseRefusal;
 use thermidor_host::clock::unix_ms;
 use thermidor_host::paths::Paths;
@@ -36,9 +36,11 @@ pub struct CpArgs {
     /// Empty an inbox into the app: take only complete files, replace none, and delete each here once the app has it.
     #[arg(long = "move")]
     moves: bool,
-    /// Copy from the files that going back from an update, or a whole restore, has set aside.
-    #[arg(long, conflicts_with = "moves")]
-    set_aside: bool,
+    /// Copy from the files that going back from an update, or a whole restore, has set aside. Set 1 is the newest, and 2 the
+    /// one before.
+    #[arg(long, value_name = "SET", num_args = 0..=1, require_equals = true, default_missing_value = "1")]
+    #[arg(value_parser = clap::value_parser!(u8).range(1..), conflicts_with = "moves")]
+    set_aside: Option<u8>,
 }
 
 #[derive(Debug, PartialEq)]
@@ -66,7 +68,9 @@ fn app_side(args: &CpArgs) -> Result<(AppPath<'_>, bool), CommandError> {
             wrong("`cp` does not read or write a stream", "run `tar` or `cat` with `thermidor exec`")
         }
         (Some(_), None) if args.moves => wrong("`--move` only moves files into an app", "leave it out"),
-        (None, Some(_)) if args.set_aside => wrong("`--set-aside` only copies out of an app", "leave it out"),
+        (None, Some(_)) if args.set_aside.is_some() => {
+            wrong("`--set-aside` only copies out of an app", "leave it out")
+        }
         (Some(from), None) => Ok((from, false)),
         (None, Some(to)) => Ok((to, true)),
         _ => wrong(
@@ -93,7 +97,10 @@ pub fn main(paths: &Paths, args: &CpArgs) -> Result<(), CommandError> {
     let state: State = client::ask(paths, request::State)?;
     let view = part_view(paths, &name, declared(&state, &name)?, side.part, &rooted(side.path))
         .map_err(|e| unplaced(e, &name, &format!("{name}/PART:PATH")))?;
-    let view = if args.set_aside { view.set_aside() } else { view };
+    let view = match args.set_aside {
+        Some(set) => view.set_aside(set),
+        None => view,
+    };
     let name = view.shared_folder.clone().unwrap_or(name);
     let failed = |e: anyhow::Error| CommandError {
         hint: e.downcast_ref().map(|refusal| database_hint(refusal, &name)),
@@ -102,7 +109,14 @@ pub fn main(paths: &Paths, args: &CpArgs) -> Result<(), CommandError> {
     if !is_inward {
         let ends = CopyEnds { from: side.path, to: &args.destination, keeps_owners: args.archive };
         let mut line = CopyConnection::waiting(paths, &name, 0, PATIENCE);
-        return report(&fetch(&mut line, &view, &ends, caller()).map_err(failed)?, args);
+        let fetched = fetch(&mut line, &view, &ends, caller()).map_err(|e| match args.set_aside {
+            Some(set) if e.is::<NothingThere>() => {
+                CommandError::new(format!("{name} has set nothing aside at {} in set {set}", side.path.display()))
+                    .with_hint("a rollback sets only changed files aside, and `thermidor status` says how many sets there are")
+            }
+            _ => failed(e),
+        });
+        return report(&fetched?, args);
     }
     if let Some(problem) = state.awaited_data_problem(&name) {
         return Err(problem.into());
@@ -203,7 +217,7 @@ mod tests {
             source: from.into(),
             destination: to.into(),
             archive: false,
-            set_aside: false,
+            set_aside: None,
             moves,
         };
         let in_db = AppPath { app: "wiki", part: Some("db"), path: Path::new("/a:b") };

@@ -21,6 +21,10 @@ impl Containers {
             Some(RecipeSpec::Mail(_) | RecipeSpec::Vault(_) | RecipeSpec::Web(_) | RecipeSpec::Jobs)
         );
         if found.plan_hash == plan.hash() {
+            // The files have gone back in time, or forth, so only the planned image fits them.
+            if state.has_restored_images(&found.service) {
+                return false;
+            }
             return is_own || was_last_to_run(state, self.node.id(), found);
         }
         let (true, Planned::Service(plan)) = (is_own, plan) else { return false };

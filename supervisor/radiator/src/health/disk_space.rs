@@ -13,7 +13,7 @@ use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
-use thermidor_backup::restore::BEFORE;
+use thermidor_backup::restore::{BEFORE, EARLIER, count_sets_aside};
 use thermidor_host::disk_space::{DiskSpace, FILES_LOW, FILES_MIN};
 use thermidor_host::paths::Paths;
 use thermidor_host::threads::blocking;
@@ -150,31 +150,36 @@ fn tell(shared: &SharedObserved, trouble: Option<Problem>) {
     found.space_trouble = trouble;
 }
 
-/// Reminds of the files that an update has set aside when it went back. Blocks.
+/// Reminds of the files that going back has set aside. Blocks.
 fn set_aside_warnings(state: &State, node: NodeId, paths: &Paths) -> Vec<Problem> {
     let mut all = Vec::new();
-    for (service, update) in &state.updates {
-        let is_here = state.is_active_on(service, node);
-        // During a restore the folder is the restore's.
-        if !is_here || !update.stage.is_over() || state.restores.contains_key(service) {
+    for service in state.services.keys().filter(|service| state.is_active_on(service, node)) {
+        // Until then the folder is the update's or the restore's.
+        if state.open_update(service).is_some() || state.restores.contains_key(service) {
             continue;
         }
+
         for (volume, _) in state.volumes_of(service) {
-            let folder = paths.volume(volume.as_str()).join("mnt").join(BEFORE);
-            if folder.symlink_metadata().is_ok_and(|about| about.is_dir()) {
-                let text = format!(
-                    "what was written to {service} during an update that went back is in {}, and in no backup",
-                    folder.display()
-                );
-                let copy = match state.declared_app(service) {
-                    Some(_) => {
-                        format!("fetch what you need with `thermidor cp --set-aside {service}:PATH .`")
-                    }
-                    None => "copy what you need".to_owned(),
-                };
-                let hint = format!("{copy}, then delete that folder with `rm -r`");
-                all.push(Problem::new(ProblemCode::FilesKept, text).about(service).advise(". ", hint));
-            }
+            let root = paths.volume(volume.as_str()).join("mnt");
+            // A volume that can't be read has a problem of its own.
+            let Ok(sets @ 1..) = count_sets_aside(&root) else { continue };
+            let text = format!(
+                "what was written to {service} before it went back is in {}, and in no backup",
+                root.join(BEFORE).display()
+            );
+            let copy = match (state.declared_app(service), sets) {
+                (Some(_), 1) => {
+                    format!("fetch what you need with `thermidor cp --set-aside {service}:PATH .`")
+                }
+                (Some(_), _) => format!(
+                    "it has {sets} sets of files, of which 1 is the newest: fetch what you need from each with \
+                     `thermidor cp --set-aside=SET {service}:PATH .`"
+                ),
+                (None, 1) => "copy what you need".to_owned(),
+                (None, _) => format!("copy what you need, also from {EARLIER} in it"),
+            };
+            let hint = format!("{copy}, then delete that folder with `rm -r`");
+            all.push(Problem::new(ProblemCode::FilesKept, text).about(service).advise(". ", hint));
         }
     }
     all

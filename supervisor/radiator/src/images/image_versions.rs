@@ -140,7 +140,7 @@ pub(crate) async fn ensure_not_outdated(
     state: &State,
     service: &ServiceName,
 ) -> anyhow::Result<()> {
-    if state.restores.get(service).is_some_and(|it| !it.images.is_empty() && !it.stage.is_before_the_swap()) {
+    if state.has_restored_images(service) {
         containers.refresh().await;
         let found = containers.shared.lock();
         let fits = found.containers.get(service).is_some_and(|seen| seen.current && !seen.awaits_image);

@@ -200,8 +200,8 @@ pub fn main(paths: &Paths, args: RestoreArgs) -> Result<(), CommandError> {
 pub(crate) fn mention_undecided(state: &State, service: &ServiceName) {
     if let Some(undecided) = state.undecided_restore(service).filter(|it| it.wish.path.is_none()) {
         eprintln!(
-            "The last restore has set aside {}. They stay in `.thermidor-before/.thermidor-earlier`, where only `thermidor \
-             export` reaches them. To swap them back instead, run `thermidor restore {service} --undo` first.",
+            "The last restore has set aside {}. They stay there as an earlier set, which `--undo` no longer swaps back. To \
+             get them back instead, run `thermidor restore {service} --undo` first.",
             undecided.files_used_and_aside().1
         );
     }
