@@ -90,6 +90,8 @@ pub struct LogHistory {
     pub lines: Vec<StampedLine>,
     /// Whether earlier lines were wanted, but are more than is read at once.
     pub is_cut: bool,
+    /// Whether a container has as many lines as the filter's `tail`, and so may have more.
+    pub has_reached_tail: bool,
     /// Why lines of the present containers are missing.
     pub engine_trouble: Option<String>,
 }
@@ -238,13 +240,14 @@ impl Engine {
         containers.retain(|(part, found)| found.started_at.is_some() && filter.wants_part(part.as_ref()));
 
         for (part, found) in containers {
-            let tail = match self.stamped_tail(service, &found.id, filter.tail, filter.after_ns).await {
+            let tail = match self.stamped_tail(service, &found.id, filter).await {
                 Err(e) if e.is_status(404) || e.is_status(409) => continue,
                 tail => tail?,
             };
             let parsed = tail.lines.iter().filter_map(|line| StampedLine::parse(line, part.as_ref()));
             history.lines.extend(parsed.filter(|line| filter.wants(line)));
             history.is_cut |= tail.is_cut;
+            history.has_reached_tail |= tail.lines.len() >= filter.tail;
             present.push(found.id);
         }
         Ok(())
@@ -255,12 +258,16 @@ impl Engine {
         &self,
         service: &ServiceName,
         container: &str,
-        wanted: usize,
-        after_ns: Option<i64>,
+        filter: &LogFilter,
     ) -> Result<StampedTail, EngineError> {
-        let since_s = after_ns.map_or(0, |ns| (ns / NS_PER_S).clamp(0, i32::MAX.into()) as i32);
+        let seconds = |ns: i64| (ns / NS_PER_S).clamp(0, i32::MAX.into()) as i32;
         let options = LogsOptionsBuilder::default().stdout(true).stderr(true).timestamps(true);
-        let options = options.since(since_s).tail(&wanted.min(LOG_LINES_MAX).to_string()).build();
+        let options = options.since(filter.after_ns.map_or(0, seconds));
+        // The engine takes the tail first, and looks at the times only then.
+        let options = match filter.until_ns.filter(|_| filter.tail > LOG_LINES_MAX) {
+            Some(until_ns) => options.until(seconds(until_ns).saturating_add(1)).tail("all").build(),
+            None => options.tail(&filter.tail.to_string()).build(),
+        };
         let mut stream = std::pin::pin!(self.container_lines(service, container.to_owned(), options).await?);
 
         let mut tail = StampedTail { lines: VecDeque::new(), is_cut: false };
@@ -268,14 +275,13 @@ impl Engine {
         while let Some(line) = stream.try_next().await? {
             bytes += line.text.len() + 1;
             tail.lines.push_back(line.text);
-            while bytes as u64 > KEPT_BYTES_MAX
+            while (bytes as u64 > KEPT_BYTES_MAX || tail.lines.len() > LOG_LINES_MAX)
                 && let Some(oldest) = tail.lines.pop_front()
             {
                 bytes -= oldest.len() + 1;
                 tail.is_cut = true;
             }
         }
-        tail.is_cut |= wanted > LOG_LINES_MAX && tail.lines.len() >= LOG_LINES_MAX;
         Ok(tail)
     }
 
@@ -291,12 +297,14 @@ impl Engine {
     }
 
     async fn copy_log(&self, service: &ServiceName, container: &Inspected) -> Result<(), EngineError> {
-        let read = |count| {
+        let read = async |tail| {
+            let filter = LogFilter { part: None, tail, after_ns: None, until_ns: None };
             within_limit(
                 service,
                 stretched(COPY_TIME_MAX),
-                self.stamped_tail(service, &container.id, count, None),
+                self.stamped_tail(service, &container.id, &filter),
             )
+            .await
         };
         let StampedTail { lines, .. } = match read(LOG_LINES_MAX).await {
             Err(EngineError::Slow { .. }) => read(HURRIED_LINES).await?,

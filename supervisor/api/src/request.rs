@@ -313,6 +313,9 @@ requests! {
             /// Only lines from this time on, Unix ms.
             #[serde(default, skip_serializing_if = "Option::is_none")]
             since_ms: Option<u64>,
+            /// Only lines up to this time. It needs a `tail` that takes all.
+            #[serde(default, skip_serializing_if = "Option::is_none")]
+            until_ms: Option<u64>,
             /// Each line begins with its time.
             #[serde(default, skip_serializing_if = "std::ops::Not::not")]
             timestamps: bool,

@@ -134,6 +134,7 @@ async fn log(visit: &Visit, service: &ServiceName, events: &Events) -> Result<In
             follow: true,
             tail: LOG_LINES,
             since_ms: None,
+            until_ms: None,
             timestamps: false,
         };
         let (mut lines, mut is_first) = (visit.daemon.follow(Relayed(ask)).await?, true);

@@ -15,7 +15,7 @@ use thermidor_model::{NodeId, ServiceName, State};
 use thermidor_raft::{CallError, Node};
 use thermidor_services::docker::{Engine, EngineError, LogFilter, LogHistory, StampedLine};
 
-/// The most lines that a reader who follows gets at a time. The engine reads that many at each question.
+/// How many lines a reader who follows asks for at first. The engine reads that many at each question.
 const FOLLOWED_LINES_MAX: usize = 2000;
 
 /// The most text in one radiator's answer; older lines are left out.
@@ -26,6 +26,9 @@ const ANSWER_MARGIN: Duration = Duration::from_secs(3);
 
 const EXPIRY_INTERVAL: Duration = Duration::from_hours(1);
 const NS_PER_MS: i64 = 1_000_000;
+
+/// How long after its time a line may become readable.
+const STAMP_LAG_NS: i64 = 5000 * NS_PER_MS;
 
 /// Asks a radiator for its share of a log.
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -51,7 +54,8 @@ impl ReadLog {
         // What is written during the reading is left to the next one. That goes on after the last line of this one, and
         // would miss what another part has written before that line.
         let read_at_ns = now_ns();
-        let filter = LogFilter { until_ns: Some(read_at_ns), ..self.filter.clone() };
+        let until_ns = self.filter.until_ns.map_or(read_at_ns, |wanted| wanted.min(read_at_ns));
+        let filter = LogFilter { until_ns: Some(until_ns), ..self.filter.clone() };
         let mut history = engine.log_history(&self.service, &filter, self.engine_time()).await?;
 
         let mut bytes = 0;
@@ -88,7 +92,9 @@ pub enum LogGap {
     Failed { radiator: String, why: MemberError },
     #[error("the latest lines of {radiator} are missing: {why}")]
     Engine { radiator: String, why: String },
-    #[error("only the newest lines of {0} are shown: its log is too long for one answer")]
+    #[error(
+        "only the newest lines of {0} are shown: its log is too long for one answer. `--since` with `--until` shows earlier ones"
+    )]
     Cut(String),
 }
 
@@ -138,6 +144,7 @@ pub struct LogReader {
     /// The radiators whose last question has failed.
     failed: BTreeSet<NodeId>,
     since_ns: Option<i64>,
+    until_ns: Option<i64>,
 }
 
 impl LogReader {
@@ -146,11 +153,11 @@ impl LogReader {
         service: ServiceName,
         part: Option<PartName>,
         tail: usize,
-        since_ms: Option<u64>,
+        (since_ms, until_ms): (Option<u64>, Option<u64>),
     ) -> Result<(Self, LogPiece), CommandError> {
         let state = node.state().borrow();
         ensure_declared(&state, &service, part.as_ref())?;
-        let since_ns = since_ms.map(|ms| i64::try_from(ms).unwrap_or(i64::MAX).saturating_mul(NS_PER_MS));
+        let in_ns = |ms: u64| i64::try_from(ms).unwrap_or(i64::MAX).saturating_mul(NS_PER_MS);
         let mut reader = Self {
             node: node.clone(),
             placement: placement(&state, &service),
@@ -158,11 +165,12 @@ impl LogReader {
             part,
             read_until_ns: BTreeMap::new(),
             failed: BTreeSet::new(),
-            since_ns,
+            since_ns: since_ms.map(in_ns),
+            until_ns: until_ms.map(in_ns),
         };
 
         let radiators = Vec::from_iter(state.radiators().map(|(id, _)| *id));
-        let piece = reader.read(&radiators, tail).await;
+        let piece = reader.read(&radiators, Some(tail)).await;
         if reader.failed.len() == radiators.len() && piece.lines.is_empty() {
             let gaps = Vec::from_iter(piece.gaps.iter().map(LogGap::to_string)).join("; ");
             return Err(CommandError::new(format!("can't read the log of {}: {gaps}", reader.service))
@@ -184,17 +192,27 @@ impl LogReader {
         } else {
             Vec::from_iter(state.radiators().map(|(id, _)| *id))
         };
-        self.read(&radiators, FOLLOWED_LINES_MAX).await
+        self.read(&radiators, None).await
     }
 
-    async fn read(&mut self, radiators: &[NodeId], tail: usize) -> LogPiece {
+    /// Without a `tail`, all new lines are wanted.
+    async fn share_of(&self, member: NodeId, tail: Option<usize>) -> Result<LogShare, LogGap> {
+        let after_ns = self.read_until_ns.get(&member).copied().max(self.since_ns);
+        let request = |tail| ReadLog {
+            service: self.service.clone(),
+            filter: LogFilter { part: self.part.clone(), tail, after_ns, until_ns: self.until_ns },
+        };
+        match ask(&self.node, member, request(tail.unwrap_or(FOLLOWED_LINES_MAX))).await {
+            Ok(share) if tail.is_none() && share.history.has_reached_tail => {
+                ask(&self.node, member, request(usize::MAX)).await
+            }
+            share => share,
+        }
+    }
+
+    async fn read(&mut self, radiators: &[NodeId], tail: Option<usize>) -> LogPiece {
         let asked_at_ns = now_ns();
-        let questions = radiators.iter().map(|member| {
-            let after_ns = self.read_until_ns.get(member).copied().max(self.since_ns);
-            let filter = LogFilter { part: self.part.clone(), tail, after_ns, until_ns: None };
-            ask(&self.node, *member, ReadLog { service: self.service.clone(), filter })
-        });
-        let answers = join_all(questions).await;
+        let answers = join_all(radiators.iter().map(|member| self.share_of(*member, tail))).await;
 
         let mut piece = LogPiece::default();
         for (&member, answer) in radiators.iter().zip(answers) {
@@ -202,6 +220,10 @@ impl LogReader {
                 Ok(LogShare { history, read_at_ns }) => {
                     let until_ns = self.read_until_ns.entry(member).or_insert(read_at_ns);
                     *until_ns = history.lines.last().map_or(*until_ns, |line| line.at_ns);
+                    // The engine filters by whole seconds, and would send the end of a burst again and again.
+                    if history.engine_trouble.is_none() {
+                        *until_ns = (*until_ns).max(read_at_ns - STAMP_LAG_NS);
+                    }
                     piece.lines.extend(history.lines);
 
                     let radiator = self.node.state().borrow().name_of(member);
@@ -227,7 +249,7 @@ impl LogReader {
         }
 
         piece.lines.sort_by_key(|line| line.at_ns);
-        piece.lines.drain(..piece.lines.len().saturating_sub(tail));
+        piece.lines.drain(..piece.lines.len().saturating_sub(tail.unwrap_or(usize::MAX)));
         piece
     }
 

@@ -100,8 +100,8 @@ async fn respond(context: Context, mut line: ApiConnection, request: Request) ->
             let answer = trial::answer(&context.node, request).await;
             send_reply(&mut line, answer.map_or_else(Reply::Refused, Reply::Ok)).await
         }
-        Request::Logs { service, part, follow, tail, since_ms, timestamps, .. } => {
-            match LogReader::begin(&context.node, service, part, tail as usize, since_ms).await {
+        Request::Logs { service, part, follow, tail, since_ms, until_ms, timestamps, .. } => {
+            match LogReader::begin(&context.node, service, part, tail as usize, (since_ms, until_ms)).await {
                 Ok((reader, piece)) => logs(&mut line, reader, piece, follow, timestamps).await,
                 Err(refused) => send_reply(&mut line, Reply::Refused(refused)).await,
             }

@@ -2,6 +2,8 @@
 
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
+use std::fs::{self, File};
+use std::time::{Duration, Instant};
 use thermidor_lab::home::Home;
 use thermidor_tests::homes::apps::{
     declare_apps, eventually, form_patient_with_examples, in_part, move_app, radiator_of, wait_until_whole,
@@ -62,6 +64,33 @@ fn usage_is_shown(home: &Home) -> Result<()> {
     Ok(())
 }
 
+/// Makes the app print many lines at once, while a reader follows.
+fn a_burst_is_followed_whole_and_earlier_lines_can_be_asked_for(home: &Home) -> Result<()> {
+    let (salon, file) = (home.lab.radiator("salon")?, home.lab.dir().join("followed"));
+    let mut follow = salon.thermidor_command(&["logs", APP, "-f", "-n", "1"], 300)?;
+    let mut reader = follow.stdout(File::create(&file)?).spawn()?;
+    let has = |count: usize| {
+        eventually("the followed lines", || {
+            let found = fs::read_to_string(&file)?.lines().count();
+            ensure!(found == count, "there are {found}");
+            Ok(())
+        })
+    };
+    let followed = has(1).and_then(|()| {
+        std::thread::sleep(Duration::from_secs(3));
+        let burst = Instant::now();
+        in_part(home, APP, "web", "seq 20000 >/proc/1/fd/1")?;
+        has(20_001).map(|()| burst)
+    });
+    reader.kill()?;
+    reader.wait()?;
+
+    let before_burst = format!("{}s", followed?.elapsed().as_secs() + 2);
+    let earlier = home.run_here(&["logs", APP, "--since", "1h", "--until", &before_burst])?;
+    ensure!(earlier.contains("start 1 ") && earlier.lines().all(|line| line.contains("start")), "{earlier}");
+    Ok(())
+}
+
 #[test]
 fn the_log_and_the_crashes_of_an_app_outlive_its_containers() -> Result<()> {
     let home = form_patient_with_examples("last-night", &RADIATORS)?;
@@ -101,6 +130,8 @@ fn the_log_and_the_crashes_of_an_app_outlive_its_containers() -> Result<()> {
     let events = home.run_here(&["events"])?;
     ensure!(events.contains("diary/web has crashed on salon with exit code 3"), "{events}");
     ensure!(events.matches("has crashed").count() == 1, "{events}");
+
+    a_burst_is_followed_whole_and_earlier_lines_can_be_asked_for(&home)?;
 
     let kept = salon.dir().join("data/logs").join(APP);
     ensure!(kept.exists());

@@ -25,7 +25,15 @@ fn requests_are_sent_as_released_versions_send_them() {
         r#"{"do":"set-secret","name":"a","value":null}"#,
     );
     assert_sent_as(
-        Logs { service: mail(), part: None, follow: true, tail: 5, since_ms: None, timestamps: false },
+        Logs {
+            service: mail(),
+            part: None,
+            follow: true,
+            tail: 5,
+            since_ms: None,
+            until_ms: None,
+            timestamps: false,
+        },
         r#"{"do":"logs","service":"mail","follow":true,"tail":5}"#,
     );
     let (subject, change) = (Subject::Service(mail()), BackupChange::ForgetBefore(7));

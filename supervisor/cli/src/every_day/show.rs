@@ -292,7 +292,7 @@ pub struct LogsArgs {
     /// Follow the log.
     #[arg(short, long)]
     follow: bool,
-    /// Number of lines to show from the end of the log: 100 if omitted, and all with --since.
+    /// Number of lines to show from the end of the log: 100 if omitted, and up to 50,000 of each radiator with --since.
     #[arg(long, short = 'n')]
     tail: Option<u32>,
     /// Show the time of each line.
@@ -301,16 +301,25 @@ pub struct LogsArgs {
     /// Show only lines from this time on: a duration like 1h, a time like 08:00, or a date.
     #[arg(long, value_name = "TIME")]
     since: Option<String>,
+    /// Show only lines up to this time.
+    #[arg(long, value_name = "TIME", requires = "since", conflicts_with_all = ["follow", "tail"])]
+    until: Option<String>,
 }
 
 pub fn logs(paths: &Paths, args: LogsArgs) -> Result<(), CommandError> {
-    let LogsArgs { service: ServiceOrPart { service, part }, follow, tail, timestamps, since } = args;
+    let LogsArgs { service: ServiceOrPart { service, part }, follow, tail, timestamps, since, until } = args;
     let since_ms = since.as_deref().map(crate::arguments::past_moment_ms).transpose()?;
+    let until_ms = until.as_deref().map(crate::arguments::past_moment_ms).transpose()?;
     let tail = tail.unwrap_or(if since.is_some() { u32::MAX } else { USUAL_LOG_LINES });
-    client::follow(paths, request::Logs { service, part, follow, tail, since_ms, timestamps }, None, |line| {
-        print_line(&line);
-        true
-    })
+    client::follow(
+        paths,
+        request::Logs { service, part, follow, tail, since_ms, until_ms, timestamps },
+        None,
+        |line| {
+            print_line(&line);
+            true
+        },
+    )
     .map(drop)
 }
 

@@ -223,6 +223,7 @@ async fn logs(call: Call) -> Answered {
             follow,
             tail,
             since_ms: None,
+            until_ms: None,
             timestamps: false,
         })
     };
