@@ -56,6 +56,9 @@ impl Condition {
             _ if line.paused => Self::Paused,
             _ if !home.quorum && home.others_may_lead => Self::Unknown,
             _ if !home.quorum => Self::Down,
+            ServiceState::Down | ServiceState::Starts | ServiceState::Waits if awaits_import => {
+                Self::AwaitingImport
+            }
             // Its guard may keep it running while its daemon is away.
             _ if active.is_some_and(|radiator| radiator.state == RadiatorState::Silent) => Self::Unknown,
             ServiceState::Runs | ServiceState::Starts if line.held_for_backup => Self::Paused,
@@ -68,7 +71,6 @@ impl Condition {
             ServiceState::Starts => Self::Starting,
             ServiceState::Stops => Self::Stopping,
             ServiceState::Sick => Self::Unhealthy,
-            ServiceState::Waits if awaits_import => Self::AwaitingImport,
             ServiceState::Waits => Self::Waiting,
             ServiceState::Down
                 if (line.epoch == 0 || line.just_recovered)

@@ -231,11 +231,10 @@ fn question(args: &ImportArgs, risks: &[&str]) -> Result<String, CommandError> {
     }
     let risks = risks.join(", and ");
     if args.yes && !args.force && !args.dry_run {
-        return Err(CommandError::new(format!("`--yes` does not import {risks}; nothing was changed"))
-            .with_hint(format!(
-                "if the warnings above do not matter, run `thermidor import {} --yes --force`",
-                args.app
-            )));
+        return Err(CommandError::new(format!("`--yes` does not import {risks}")).with_hint(format!(
+            "if the warnings above do not matter, run `thermidor import {} --yes --force`",
+            args.app
+        )));
     }
     Ok(format!("Import {risks}?"))
 }

@@ -164,7 +164,11 @@ fn actions(scene: &Scene<'_>, name: &ServiceName, line: &ServiceLine) -> Html {
             (action(scene, "Look for updates", &Deed::CheckUpdate { service: service() }))
             (action(scene, "Update", &Deed::Update { service: service() }))
             @if scene.view.apps.get(&line.name).is_some_and(|app| app.can_undo_update) {
-                (action(scene, "Undo the last update", &Deed::UndoUpdate { service: service() }))
+                @let label = match scene.kind(&line.name) {
+                    AppKind::Mail => "Undo the last update",
+                    _ => "Undo the last update, and set aside what was written since",
+                };
+                (action(scene, label, &Deed::UndoUpdate { service: service() }))
             }
             @if scene.home.quorum && scene.view.apps.get(&line.name).is_some_and(|app| app.is_project) {
                 .action { a.button href={ "/apps/" (name) "/remove" } { "Remove" } code { "thermidor edit" } }

@@ -7,12 +7,22 @@ use std::collections::{BTreeMap, BTreeSet};
 use thermidor_api::updates::{UpdateLine, UpdateOffer, UpdateRequest};
 use thermidor_api::{CommandError, EncodedAnswer};
 use thermidor_host::clock::unix_ms;
+use thermidor_model::spec::HomeSpec;
 use thermidor_model::state::Role;
 use thermidor_model::update::{UpdateOrder, VersionChange};
 use thermidor_model::{Command, ServiceName, State};
 use thermidor_radiator::command_support::{current_state, propose_command};
 use thermidor_radiator::images::image_versions::images_of;
 use thermidor_services::docker::ImageSource;
+
+/// Its images may have health checks of their own.
+fn has_no_test(home: &HomeSpec, service: &ServiceName) -> bool {
+    let Some(spec) = home.services.get(service).filter(|spec| spec.recipe.is_none()) else { return false };
+    let mut parts = spec.app.iter().flat_map(|app| app.parts.values());
+    spec.healthcheck.is_none()
+        && parts.all(|part| part.healthcheck.is_none())
+        && home.sites().all(|(name, _)| name != service)
+}
 
 impl Updates {
     pub async fn answer(&self, state: &State, request: UpdateRequest) -> Result<EncodedAnswer, CommandError> {
@@ -91,6 +101,11 @@ impl Updates {
         let mut notes = vec![state.undo_promise(service, why_no_snapshot.is_none(), skips_backup)];
         notes.extend(why_no_snapshot.map(|why| format!("it does not go back by itself: {why}")));
         notes.extend(state.outside_of_snapshots(service));
+        if state.spec().is_some_and(|home| has_no_test(home, service)) {
+            notes.push(
+                "it has no `web:` and no `healthcheck`, so a version that serves only errors may count as healthy".to_owned(),
+            );
+        }
         notes
     }
 

@@ -168,8 +168,7 @@ fn has_key(lines: &[String], key: &str) -> bool {
 }
 
 fn with_app(file: &Path, text: &str, lines: Vec<String>) -> Result<String, CommandError> {
-    let hint =
-        "write `apps:` on a line of its own, with each app below it, and give `--with` as 'KEY: VALUE'";
+    let hint = "write `apps:` on a line of its own, with nothing but apps below it; each `--with` takes one 'KEY: VALUE'";
     let extended = thermidor_yaml::extended(text, &[Entry { section: "apps", lines }]);
     extended.map(|(text, _)| text).ok_or_else(|| unsafe_form(file, hint.into()))
 }
