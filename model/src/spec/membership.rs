@@ -58,6 +58,11 @@ impl VolumeSpec {
 }
 
 impl HomeSpec {
+    /// A radiator that has an entry under `radiators:`.
+    pub fn listed_radiator(&self, name: &RadiatorName) -> Option<&RadiatorSpec> {
+        self.radiators.get(name).filter(|_| !self.unlisted.contains(name))
+    }
+
     /// Makes these members radiators, and drops the former members that home.yaml does not list.
     pub fn fit_to_members(&mut self, members: &BTreeSet<RadiatorName>) {
         let before = self.radiators.len();

@@ -164,7 +164,7 @@ fn radiators(old: Option<&HomeSpec>, new: &HomeSpec, state: &State, out: &mut Di
 }
 
 fn is_listed(spec: Option<&HomeSpec>, name: &RadiatorName) -> bool {
-    spec.is_some_and(|spec| spec.radiators.contains_key(name) && !spec.unlisted.contains(name))
+    spec.is_some_and(|spec| spec.listed_radiator(name).is_some())
 }
 
 fn radiator_text(radiator: &RadiatorSpec) -> String {

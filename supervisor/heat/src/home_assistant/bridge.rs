@@ -212,7 +212,7 @@ impl AssistantBridge {
             self.announced =
                 publish(&self.broker, &mut self.sent_home, wanted).then(|| (state.clone(), mode));
         }
-        let declared = state.spec().and_then(|spec| spec.radiators.get(&self.settings.radiator));
+        let declared = state.spec().and_then(|spec| spec.listed_radiator(&self.settings.radiator));
         let (Some(report), Some(declared)) = (report, declared) else {
             self.sent_own.clear();
             return;

@@ -10,13 +10,13 @@ use thermidor_model::state::Role;
 /// Component, name within its device, and the keys that are its own.
 type Entity = (&'static str, &'static str, Value);
 
-/// The topics of the declared radiators that have joined.
+/// The topics of the radiators that home.yaml lists, and that have joined.
 pub fn radiators<'a>(
     state: &'a State,
     home: &'a DeviceTopics,
 ) -> impl Iterator<Item = (&'a str, Heats, DeviceTopics)> {
     state.members.values().filter(|member| member.role == Role::Radiator).filter_map(move |member| {
-        let heats = state.spec()?.radiators.get(&member.name)?.heats;
+        let heats = state.spec()?.listed_radiator(&member.name)?.heats;
         Some((member.name.as_str(), heats, home.of_radiator(&member.name)))
     })
 }

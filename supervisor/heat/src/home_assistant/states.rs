@@ -126,7 +126,7 @@ pub fn of_home(mode: Mode, home: &DeviceTopics) -> RetainedPayloads {
 /// The last wills of silent radiators. A broker that died with them sent none, and comes back with a stored `online`.
 pub fn of_silent(state: &State, view: &LeaderView, home: &DeviceTopics) -> RetainedPayloads {
     let is_declared =
-        |name: &RadiatorName| state.spec().is_some_and(|spec| spec.radiators.contains_key(name));
+        |name: &RadiatorName| state.spec().is_some_and(|spec| spec.listed_radiator(name).is_some());
     let silent = state.members.iter().filter(|(id, member)| {
         member.role == Role::Radiator && is_declared(&member.name) && view.silence_ms(**id) > SILENT_MAX_MS
     });
