@@ -62,7 +62,7 @@ fn of_services(state: &State, leader: Option<&LeaderView>, lines: &[ServiceLine]
     let mut all: Vec<Problem> = lines.iter().filter_map(sick).collect();
     all.extend(lines.iter().flat_map(|line| apps::warnings(&line.name, line.app.as_ref())));
     all.extend(names().filter_map(|name| apps::lack_warning(state, leader?, name)));
-    all.extend(names().filter_map(|name| down(leader?, name)));
+    all.extend(names().filter_map(|name| down(state, leader?, name)));
     let has_completed =
         |name: &ServiceName| lines.iter().any(|line| line.completed && line.name == name.as_str());
     let unfinished = state.services.iter().filter(|(name, _)| !has_completed(name));
@@ -171,8 +171,9 @@ fn sick(service: &ServiceLine) -> Option<Problem> {
 }
 
 /// No radiator can run a service.
-fn down(leader: &LeaderView, name: &ServiceName) -> Option<Problem> {
-    let reason = leader.reasons.get(name)?;
+fn down(state: &State, leader: &LeaderView, name: &ServiceName) -> Option<Problem> {
+    // Its project serves until the import, and that wait has a problem of its own.
+    let reason = leader.reasons.get(name).filter(|it| !(it.passes && state.awaits_first_import(name)))?;
     let remedy = reason.remedy.as_ref()?;
     let code = if reason.passes { ProblemCode::ServiceWaiting } else { ProblemCode::ServiceDown };
     let problem = Problem::new(code, &reason.sentence).about(name);
