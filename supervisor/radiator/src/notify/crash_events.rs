@@ -16,7 +16,7 @@ use thermidor_model::state::Weight;
 use thermidor_raft::Node;
 use tokio::time::{Instant, sleep_until};
 
-const SINGLE_EVENTS_MAX: u32 = 3;
+const SINGLE_EVENTS_MAX: u32 = 10;
 const SUMMARY_INTERVAL: Duration = Duration::from_hours(1);
 const RETRY_DELAY: Duration = Duration::from_secs(20);
 
@@ -184,15 +184,16 @@ mod tests {
                 counts.push(1);
             }
         }
-        assert_eq!(counts, [1, 1, 1, 57, 60, 30]);
+        assert_eq!(counts, [vec![1; 10], vec![50, 60, 30]].concat());
         assert_eq!(ledger.next_summary_at(), None, "the next crash is told at once");
     }
 
     #[test]
     fn lack_of_memory_is_sent_also_among_other_crashes_and_nothing_else_is() {
         let (mut ledger, now) = (CrashLedger::default(), Instant::now());
-        let told = [1, 1, 1, 139, 3].map(|code| ledger.note(key(false), code, now, clock()));
-        assert_eq!(told, [true, true, true, false, false]);
+        let mut is_told = |code| ledger.note(key(false), code, now, clock());
+        assert!((0..SINGLE_EVENTS_MAX).all(|_| is_told(1)));
+        assert_eq!([139, 3].map(is_told), [false, false]);
         assert!(ledger.note(key(true), 137, now, clock()));
         assert_eq!(
             [false, true].map(|oom| key(oom).single_event(137, "salon").0),
