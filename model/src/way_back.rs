@@ -213,16 +213,17 @@ impl State {
         self.updates.get(service).is_some_and(|it| it.stage == UpdateStage::Fetching && it.undo.awaits_backup)
     }
 
-    /// Whether clients wait, because the new version has passed no check yet and a rollback would take their writes away.
-    /// Recipes are probed through their ports, which therefore stay open.
+    /// Whether clients wait, because a rollback would take their writes away: the new version has passed no check yet, or
+    /// is about to be stopped. Recipes are probed through their ports, which therefore stay open.
     pub fn holds_clients(&self, service: &ServiceName) -> bool {
-        let is_unproven = |update: &Update| {
-            update.stage == UpdateStage::Trying
-                && update.snapshot.is_some()
-                && update.rolls_back()
-                && update.undo.opened_in.is_none()
+        let is_closed = |update: &Update| match update.stage {
+            UpdateStage::Trying => {
+                update.snapshot.is_some() && update.rolls_back() && update.undo.opened_in.is_none()
+            }
+            UpdateStage::Copying | UpdateStage::Swapping => true,
+            _ => false,
         };
-        self.updates.get(service).is_some_and(is_unproven)
+        self.updates.get(service).is_some_and(is_closed)
             && self.declared_service(service).is_some_and(|spec| spec.recipe.is_none())
     }
 

@@ -263,6 +263,17 @@ fn clients_wait_until_the_active_has_seen_the_first_check_pass() {
 }
 
 #[test]
+fn clients_go_on_waiting_while_a_failed_version_is_stopped() {
+    let mut state = trying();
+    for result in [StageResult::Failed("it serves errors".into()), StageResult::Done] {
+        report(&mut state, &[result]);
+        assert!(state.holds_clients(&mail()), "{:?}", stage(&state));
+    }
+    report(&mut state, &[StageResult::Done]);
+    assert!(!state.holds_clients(&mail()));
+}
+
+#[test]
 fn undoing_an_update_that_keeps_its_data_changes_only_the_image() {
     let mut state = updated();
     state.updates.get_mut(&mail()).unwrap().keeps_data = true;
