@@ -70,7 +70,7 @@ async fn a_wrong_key_changes_nothing_and_is_told() {
     let (place, old) = ((ZONE, "mail.example.org", Kind::A), ["192.0.2.1".to_owned()]);
     let writer = signing(&knot, "d3Jvbmc=").await.unwrap();
     let failure = writer.change(place, 300, &["192.0.2.2".into()], &old).await.unwrap_err().to_string();
-    assert!(failure.starts_with("rfc2136: "), "{failure}");
+    assert!(failure.starts_with("rfc2136 refuses the login"), "{failure}");
     assert_eq!(knot.resolver().values(place.1, Kind::A).await.unwrap(), old);
     let failure = signing(&knot, "hmac-sha256:thermidor:abc").await.err().unwrap();
     assert_eq!(failure.to_string(), "`key` must be the TSIG secret alone, in Base64");

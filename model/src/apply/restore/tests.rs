@@ -306,9 +306,10 @@ fn a_service_that_returns_to_home_yaml_continues_its_restore() {
     refused(order(&mut state, RestoreOrder::Begin { wish: wish(Some("box/a")) }), "--keep");
     // The files that were replaced are still there, and nobody has decided what to do with them.
     away_and_back(&mut state);
-    for path in [None, Some("box/marie")] {
-        refused(order(&mut state, RestoreOrder::Begin { wish: wish(path) }), "--keep");
-    }
+    refused(order(&mut state, RestoreOrder::Begin { wish: wish(Some("box/marie")) }), "--keep");
+    order(&mut state, RestoreOrder::Begin { wish: wish(None) });
+    away_and_back(&mut state);
+    assert_eq!(stage(&state), Some(RestoreStage::Swapped), "only the second restore is dropped");
     refused(order(&mut state, RestoreOrder::Cancel), "--undo");
     order(&mut state, RestoreOrder::Undo);
     assert_eq!(stage(&state), Some(RestoreStage::Undoing));

@@ -172,8 +172,8 @@ fn set_aside_warnings(state: &State, node: NodeId, paths: &Paths) -> Vec<Problem
                     format!("fetch what you need with `thermidor cp --set-aside {service}:PATH .`")
                 }
                 (Some(_), _) => format!(
-                    "it has {sets} sets of files, of which 1 is the newest: fetch what you need from each with \
-                     `thermidor cp --set-aside=SET {service}:PATH .`"
+                    "it has {sets} sets of files, of which 1 is the newest: fetch what you need from each, as with \
+                     `thermidor cp --set-aside=2 {service}:PATH .`"
                 ),
                 (None, 1) => "copy what you need".to_owned(),
                 (None, _) => format!("copy what you need, also from {EARLIER} in it"),
