@@ -94,11 +94,13 @@ fn a_silent_voter_is_replaced_and_a_member_that_was_away_for_long_returns_by_sna
         let replaced = |s: &Status| votes(s, "grenier") && !votes(s, silent) && s.voters() == 3;
         home.home.wait(60, "the silent voter to be replaced", replaced)?;
         let snapshot = home.radiator(silent)?.dir().join("data/raft/snapshot");
-        ensure!(!snapshot.exists(), "its log alone was enough so far");
+        // A member may have an empty one, which only names its format.
+        let size = || snapshot.metadata().map_or(0, |file| file.len());
+        let size_before = size();
         fill_log(&home.radiator(&active)?.paths()?)?;
         home.radiator(silent)?.power_on()?;
         home.home.wait(60, "it to be back", |s| s.in_sync(silent))?;
-        let came = || Ok(snapshot.exists().then_some(()));
+        let came = || Ok((size() > size_before).then_some(()));
         until(Duration::from_secs(30), "the snapshot that brought it back", came)?;
         // The member gets its vote back when another voter leaves.
         home.home.run_here(&["leave", "grenier", "--yes"])?;
