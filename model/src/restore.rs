@@ -159,6 +159,13 @@ pub enum RestoreOrder {
         number: u64,
         images: Vec<PartImage>,
     },
+    /// From any radiator: the service waits for its data, and its images can't be had. It gets these at once, because no
+    /// radiator takes a service that it could not start.
+    ReplaceImages {
+        /// The restore's number.
+        number: u64,
+        images: Vec<PartImage>,
+    },
     /// From the active: this stage is complete.
     Done {
         /// The restore's number.
@@ -382,6 +389,13 @@ impl State {
         for name in Vec::from_iter(self.restores.keys().filter(is_dropped).cloned()) {
             self.drop_unswapped_restore(&name);
         }
+    }
+
+    /// The restores of services that have neither their data nor a radiator.
+    pub fn unplaced_recoveries(&self) -> impl Iterator<Item = (&ServiceName, &Restore)> {
+        self.restores.iter().filter(|(service, restore)| {
+            restore.stage == RestoreStage::Filling { held: true } && self.active_radiator(service).is_none()
+        })
     }
 
     /// Ends a restore that has not exchanged any files.

@@ -51,6 +51,16 @@ impl State {
                 }
                 _ => stale(format!("that restore of {service} is over, or at another stage")),
             },
+            RestoreOrder::ReplaceImages { number, images } => {
+                if self
+                    .unplaced_recoveries()
+                    .all(|(name, restore)| (name, restore.number) != (service, *number))
+                {
+                    return stale(format!("that restore of {service} has gone on meanwhile"));
+                }
+                self.exchange_images(service, images.clone());
+                Ok(Outcome::Done)
+            }
             RestoreOrder::Impossible { number, why } => {
                 self.end_fetching_restore(service, *number)?;
                 let text = format!("the restore of {service} ended and has changed nothing: {why}");

@@ -3,6 +3,7 @@
 use super::find_snapshot::{ChoiceNeeded, SnapshotOffer};
 use super::{AGREE_MAX, Restores};
 use anyhow::Context as _;
+use std::time::Duration;
 use thermidor_api::format::listed;
 use thermidor_host::ticks::within;
 use thermidor_model::backup_images::PartImage;
@@ -10,6 +11,9 @@ use thermidor_model::restore::{Restore, RestoreOptions, RestoreOrder};
 use thermidor_model::{Command, ServiceName, State};
 use thermidor_radiator::containers::Containers;
 use thermidor_radiator::images::image_versions::{fetch_other_image, newer_version};
+
+/// How long a recovered service may be without a radiator before its registry is asked, and asked again.
+const LOST_IMAGES_INTERVAL: Duration = Duration::from_secs(30);
 
 /// The images that this restore puts in the place of the present ones.
 pub(super) fn other_images(
@@ -66,6 +70,32 @@ impl Restores {
                 .context("can't record the backup's images")?;
         }
         Ok(remarks)
+    }
+}
+
+/// Lets a recovered service get a radiator although its pinned images are gone. Its restore then tries those of its backup,
+/// and says which it has taken. Runs for as long as the daemon lives.
+pub(super) async fn replace_lost_images(restores: Restores) {
+    let Some(containers) = &restores.containers else { return std::future::pending().await };
+    let mut states = restores.node.state();
+    while states.wait_for(|state| state.unplaced_recoveries().next().is_some()).await.is_ok() {
+        tokio::time::sleep(LOST_IMAGES_INTERVAL).await;
+        let state = states.borrow();
+        if state.radiators().all(|(id, _)| *id != restores.node.id()) {
+            continue;
+        }
+
+        for (service, restore) in state.unplaced_recoveries() {
+            let mut images = Vec::new();
+            for remark in replace_missing(containers, &state, service, &mut images).await {
+                tracing::warn!(%service, "{remark}");
+            }
+            if !images.is_empty() {
+                restores
+                    .tell_restore(service, RestoreOrder::ReplaceImages { number: restore.number, images })
+                    .await;
+            }
+        }
     }
 }
 

@@ -68,6 +68,7 @@ pub async fn run(restores: Restores) {
     tokio::select! {
         () = backup_check::run(restores.clone()) => {}
         () = backup_check::record_leader_contacts(restores.clone()) => {}
+        () = images::replace_lost_images(restores.clone()) => {}
         () = work_on_stages(restores) => {}
     }
 }
