@@ -9,7 +9,7 @@ use crate::friends::{FriendIdentity, KitClaim, KitRecord, KitSplit, PairingInvit
 use crate::mail::MailChange;
 use crate::mail::own_certificate::OwnCertificate;
 use crate::name::{HomeName, NodeId, RadiatorName, ReplicaId, ServiceName, UnixMs, VolumeName};
-use crate::problem::Problem;
+pub use crate::refusal::Refusal;
 use crate::replica::Position;
 use crate::restore::RestoreOrder;
 use crate::spec::{HomeSpec, PartName};
@@ -356,7 +356,11 @@ pub enum Command {
         /// `None`: no radiator.
         to: Option<NodeId>,
     },
-    /// Records an event for people.
+    /// Records something that a radiator has observed or done.
+    Record {
+        fact: Box<crate::event::Fact>,
+    },
+    // OLD
     Tell {
         weight: Weight,
         /// Of several events with one key within an hour only one is mailed.
@@ -613,7 +617,7 @@ pub enum ActivationReason {
     Again,
 }
 
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub enum Outcome {
     Done,
     Joined(NodeId),
@@ -638,18 +642,4 @@ impl std::fmt::Display for Proposal {
         let text = format!("{:?}", self.command.inner());
         f.write_str(text.split([' ', '{']).next().unwrap_or_default())
     }
-}
-
-/// Why a command has changed nothing.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
-pub enum Refusal {
-    /// The state from which it was computed has changed: decide again.
-    #[error("stale: {0}")]
-    Stale(String),
-    /// It can't be done; the text says what to do instead.
-    #[error("{0}")]
-    Invalid(String),
-    /// The same with a code or a hint.
-    #[error("{0}")]
-    Problem(Box<Problem>),
 }

@@ -20,7 +20,7 @@ pub const TOLD_FOR_MS: UnixMs = 30 * 24 * 3_600_000;
 /// Most removals that are remembered of one replica. The pause before the next one has stopped growing by then.
 const REMOVALS_MAX: usize = 8;
 
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Memory {
     /// When the replicas of each volume were removed since home.yaml was last applied, oldest first.

@@ -20,7 +20,8 @@ macro_rules! open_enum {
 
             fn json_schema(_: &mut ::schemars::SchemaGenerator) -> ::schemars::Schema {
                 let description = "A later version may add words.";
-                ::schemars::json_schema!({ "type": "string", "examples": [$($word),*], "description": description })
+                let words: &[&str] = &[$($word),*];
+                ::schemars::json_schema!({ "type": "string", "examples": words, "description": description })
             }
         }
 

@@ -16,6 +16,16 @@ impl State {
         self.memory.has_left(name)
     }
 
+    /// The last event whose fact matches. The list is limited, but no topic pushes out the last events of another.
+    pub fn last_event(&self, matches: impl Fn(&crate::event::Fact) -> bool) -> Option<&Event> {
+        self.events.iter().rfind(|event| matches(&event.fact))
+    }
+
+    /// Whether the household has heard of this problem or of its cause, and not of its end.
+    pub fn is_reported(&self, id: &crate::problem::ProblemId) -> bool {
+        self.problems.get(id).is_some_and(|open| open.is_reported())
+    }
+
     /// What was told under the keys that begin so, oldest first. The last event of each key is among it. `start`
     /// contains the whole topic.
     pub fn told_under(&self, start: &str) -> Vec<&Event> {

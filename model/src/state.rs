@@ -215,6 +215,12 @@ pub struct State {
     pub once: VecDeque<(u64, Outcome)>,
     #[serde(default, skip_serializing_if = "crate::spec::is_default")]
     pub memory: Memory,
+    /// When home.yaml was last applied.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub applied_ms: Option<UnixMs>,
+    /// What is wrong, and what the household has heard of it.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub problems: BTreeMap<crate::problem::ProblemId, crate::problem::OpenProblem>,
     /// For people, oldest first, at most [`EVENTS_MAX`]. No decision depends on them.
     pub events: VecDeque<Event>,
     pub next_event: u64,
@@ -289,6 +295,8 @@ impl Default for State {
             page: Default::default(),
             once: VecDeque::new(),
             memory: Memory::default(),
+            applied_ms: None,
+            problems: BTreeMap::new(),
             events: VecDeque::new(),
             next_event: 1,
             notified: 0,

@@ -182,6 +182,25 @@ pub fn done(state: &mut State, command: Command) -> Outcome {
     outcome
 }
 
+/// Records an event.
+pub fn record(state: &mut State, at_ms: u64, fact: impl Into<crate::event::Fact>) {
+    state.record(at_ms, fact);
+}
+
+/// The fact of the last event.
+pub fn last_fact(state: &State) -> &crate::event::Fact {
+    &state.events.back().expect("an event").fact
+}
+
+/// Opens a problem of which the household has been notified.
+pub fn report_problem(state: &mut State, at_ms: u64, problem: &crate::Problem) {
+    let notified = crate::problem::Notified::Sent;
+    state.problems.insert(
+        problem.id(),
+        crate::problem::OpenProblem { notified, ..crate::problem::OpenProblem::new(problem, at_ms) },
+    );
+}
+
 /// Records a mailed event with which a problem begins or ends, as the state machine does.
 pub fn tell_turn(state: &mut State, at_ms: u64, key: &str, text: &str, turn: Turn) {
     state.record_turn(at_ms, Weight::Mail, key, text.into(), Some(turn));

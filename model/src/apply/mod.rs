@@ -34,6 +34,7 @@ mod runs;
 mod spread;
 mod stopped_parts;
 mod superseded;
+mod targets;
 mod tie_breaker;
 mod unlisted_radiators;
 mod update;
@@ -57,8 +58,8 @@ fn invalid<T>(text: impl Into<String>) -> Result<T, Refusal> {
     Err(Refusal::Invalid(text.into()))
 }
 
-fn refuse<T>(problem: Problem) -> Result<T, Refusal> {
-    Err(Refusal::Problem(Box::new(problem)))
+fn refuse<T>(refusal: impl Into<Refusal>) -> Result<T, Refusal> {
+    Err(refusal.into())
 }
 
 /// A refusal without a code of its own that says what to do instead.
@@ -67,7 +68,7 @@ fn advise<T>(text: impl Into<String>, separator: &str, hint: impl Into<String>) 
 }
 
 fn no_member<T>(node: NodeId) -> Result<T, Refusal> {
-    advise(format!("there is no member {node}"), ": ", "`thermidor radiator ls` lists all radiators")
+    refuse(crate::refusal::UnknownName::Member(node))
 }
 
 impl State {
@@ -201,6 +202,10 @@ impl State {
                 self.note_host_folder(at, app, path, (was.as_ref(), now), *accepted_on)
             }
             Command::Restore { service, order } => self.restore(at, service, order),
+            Command::Record { fact } => {
+                self.record(at, (**fact).clone());
+                Ok(Outcome::Done)
+            }
             Command::Tell { weight, key, text } => {
                 self.record_event(at, *weight, key, text.clone());
                 Ok(Outcome::Done)
@@ -266,6 +271,22 @@ impl State {
         }
     }
 
+    pub(crate) fn record(&mut self, at_ms: UnixMs, fact: impl Into<crate::event::Fact>) {
+        let fact = fact.into();
+        let number = self.next_event;
+        self.next_event += 1;
+        let weight = fact.weight();
+        self.events.push_back(Event {
+            number,
+            at_ms,
+            fact,
+            weight,
+            key: String::new(),
+            text: String::new(),
+            turn: None,
+        });
+    }
+
     fn repeat_event(&mut self, at_ms: UnixMs, number: u64, text: &str) -> Applied {
         let Some(event) = self.events.iter().find(|event| event.number == number).cloned() else {
             return stale(format!("event {number} is no longer kept"));
@@ -290,7 +311,8 @@ impl State {
     ) {
         let number = self.next_event;
         self.next_event += 1;
-        let event = Event { number, at_ms, weight, key: key.to_string(), text, turn };
+        let fact = crate::event::Fact::Migrated { weight, text: text.clone() };
+        let event = Event { number, at_ms, fact, weight, key: key.to_string(), text, turn };
         self.memory.note_event(&event);
         self.events.push_back(event);
         while self.events.len() > EVENTS_MAX {

@@ -12,7 +12,9 @@ crate::open_enum! {
         LastMember = "last-member",
         OlderMember = "older-member",
         NoQuorum = "no-quorum",
-/// No other code fits.
+        /// The cause of a problem that does not matter until its service runs.
+        NotRunning = "not-running",
+        /// No other code fits.
         Unclassified = "unclassified",
         /// The home can't bear the loss of another voter.
         Voters = "voters",
@@ -89,6 +91,11 @@ crate::open_enum! {
         IngressLimited = "ingress-limited",
         Network = "network",
         Heat = "heat",
+        /// What `air.mail` asks to be notified of.
+        StaleAir = "stale-air",
+        DampAir = "damp-air",
+        WindowOpen = "window-open",
+        Presence = "presence",
         /// The price of power can't be read, or is in doubt.
         Price = "price",
         HomeAssistant = "home-assistant",
@@ -120,6 +127,16 @@ crate::open_enum! {
         SiteElsewhere = "site-elsewhere",
         /// Webmail does not answer, while its mail service runs.
         Webmail = "webmail",
+        /// Outgoing mail waits, because its relay does not take it.
+        MailRelay = "mail-relay",
+        /// The home can't make or publish a DKIM key.
+        MailSignature = "mail-signature",
+        /// A DNS record of mail is wrong, or can't be written.
+        MailRecords = "mail-records",
+        /// Mail's certificate expires soon, or has expired.
+        MailCertificate = "mail-certificate",
+        /// A friend does not hold this home's mail while it is away.
+        MailNotHeld = "mail-not-held",
         FriendUnreachable = "friend-unreachable",
         NotifyFails = "notify-fails",
         RestoreStuck = "restore-stuck",
@@ -221,6 +238,10 @@ impl ProblemCode {
             | NoFailover
             | CopiesWithoutPlace
             | RadiatorStillOff
+            | StaleAir
+            | DampAir
+            | WindowOpen
+            | Presence
             | SiteCertificateAwaited
             | SiteElsewhere => Severity::Notice,
             _ => Severity::Warning,

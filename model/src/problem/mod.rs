@@ -1,8 +1,12 @@
 //! What is wrong, or why a command was refused, as a value. Programs look at its code and subject, never at its text.
 
 mod code;
+mod id;
+mod open;
 
 pub use code::{ProblemCode, Severity};
+pub use id::ProblemId;
+pub use open::{Delays, Notified, OpenProblem, SHORT_DELAY_MS, USUAL_DELAY_MS};
 
 use crate::name::{HomeName, RadiatorName, ServiceName, UnixMs, VolumeName};
 use serde::{Deserialize, Serialize};
@@ -11,9 +15,6 @@ use std::fmt;
 /// The topics of the events that say that a problem has begun and ended. Its [`Problem::id`] follows.
 pub const BEGUN_TOPIC: &str = "problem";
 pub const ENDED_TOPIC: &str = "solved";
-
-/// The `cause` of a problem that does not matter until its service runs.
-pub const NOT_RUNNING: &str = "not-running";
 
 /// The key with which a problem ends. `None`: it ends with a note under the key with which it has begun.
 pub fn end_key(key: &str) -> Option<String> {
@@ -59,10 +60,16 @@ pub struct Problem {
     /// The problem from which it follows, as `CODE` or `CODE/KIND/NAME`; or `not-running` if it does not matter until
     /// its service runs.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub cause: Option<String>,
+    pub cause: Option<ProblemId>,
+    /// A word that tells problems with the same code and subject apart, so that each is notified.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub aspect: Option<String>,
+    /// When the household is notified, if not as usual for its code. With these a notice is notified too.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub delays: Option<Delays>,
 }
 
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(tag = "kind", rename_all = "kebab-case")]
 pub enum ProblemSubject {
     Home,
@@ -116,6 +123,8 @@ impl Problem {
             title: None,
             affects: Vec::new(),
             cause: None,
+            aspect: None,
+            delays: None,
         }
     }
 
@@ -159,21 +168,16 @@ impl Problem {
         Self { command: None, ..self }
     }
 
-    /// What stays the same while it lasts: `disk-full/radiator/cave`.
-    pub fn id(&self) -> String {
-        Self::id_of(&self.code, &self.subject)
+    pub fn with_aspect(self, aspect: impl Into<String>) -> Self {
+        Self { aspect: Some(aspect.into()), ..self }
     }
 
-    pub fn id_of(code: &ProblemCode, subject: &ProblemSubject) -> String {
-        let (kind, name) = match subject {
-            ProblemSubject::Home | ProblemSubject::Other => return code.to_string(),
-            ProblemSubject::Radiator { name } => ("radiator", name),
-            ProblemSubject::Service { name } => ("service", name),
-            ProblemSubject::Volume { name } => ("volume", name),
-            ProblemSubject::Friend { name } => ("friend", name),
-            ProblemSubject::Secret { name } => ("secret", name),
-        };
-        format!("{code}/{kind}/{name}")
+    pub fn notified_after(self, delays: Delays) -> Self {
+        Self { delays: Some(delays), ..self }
+    }
+
+    pub fn id(&self) -> ProblemId {
+        ProblemId { code: self.code.clone(), subject: self.subject.clone(), aspect: self.aspect.clone() }
     }
 
     pub fn needs_a_person(&self) -> bool {
@@ -182,7 +186,7 @@ impl Problem {
 
     /// Whether it is listed only for scripts.
     pub fn is_moot(&self) -> bool {
-        self.cause.as_deref() == Some(NOT_RUNNING)
+        self.cause.as_ref().is_some_and(|cause| cause.code == ProblemCode::NotRunning)
     }
 
     /// What is wrong, what that means and what to do, each with its full stop.

@@ -61,7 +61,7 @@ pub(crate) use sealed_values::with_same_server;
 pub use sealed_values::{
     SOURCES_SECRET, SealedValues, UnknownPlaceholder, VALUES_SECRET, is_declarations_secret, is_sealed_text,
 };
-pub use suggest::{nearest, unknown_name, unknown_name_hint};
+pub use suggest::{near_name, nearest, unknown_name, unknown_name_hint};
 pub use units::{exact_size_text, size_bytes};
 pub use used_variables::{SHELL_FILE, UsedVariable, UsedVariables};
 pub use web_types::{LAN_DOMAINS, WEB_DATA, WEB_HTTP, WEB_HTTPS, WebSpec, is_lan_name};

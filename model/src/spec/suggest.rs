@@ -19,11 +19,15 @@ pub fn nearest<'a>(given: &str, candidates: impl IntoIterator<Item = &'a str>) -
         .map(|(_, c)| c)
 }
 
+/// The same without the name itself, which may be known in another role, such as a service that is being removed.
+pub fn near_name<'a>(given: &str, known: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
+    nearest(given, known.into_iter().filter(|name| *name != given))
+}
+
 /// What to do about a name that no radiator, service or volume (the `kind`) has.
 pub fn unknown_name_hint<'a>(kind: &str, given: &str, known: impl IntoIterator<Item = &'a str>) -> String {
     let list = format!("`thermidor {kind} ls` lists all {kind}s");
-    // The name itself may be known in another role, such as a service that is being removed.
-    match nearest(given, known.into_iter().filter(|name| *name != given)) {
+    match near_name(given, known) {
         Some(near) => format!("did you mean `{near}`? {list}"),
         None => list,
     }

@@ -33,7 +33,7 @@ use thermidor_host::durable_file;
 use thermidor_model::sentences::refusal;
 use thermidor_model::state::{FORMAT, Role};
 use thermidor_model::{Command, NodeId, Outcome, RadiatorName};
-use thermidor_model::{Problem, ProblemCode, Refusal};
+use thermidor_model::{Problem, ProblemCode};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::{Instant, timeout};
 use tokio_rustls::TlsConnector;
@@ -287,8 +287,7 @@ pub(crate) async fn admit(node: &Node, body: &[u8], deadline: Instant) -> Result
     let command = Command::Join { token_hash, name: request.name, address: request.address, role };
     let joined = match node.propose_once_at(at_ms, command, deadline).await.map_err(|e| failed(&e))? {
         Outcome::Joined(joined) => joined,
-        Outcome::Refused(Refusal::Problem(refused)) => return encode(&JoinRefusal { refused }),
-        Outcome::Refused(why) => return Err(failed(&why)),
+        Outcome::Refused(refusal) => return encode(&JoinRefusal { refused: Box::new(refusal.problem()) }),
         other => return Err(RequestError::Failed(format!("unexpected outcome of the join: {other:?}"))),
     };
     // Refused: the member has left again. If this fails, the member sends its key itself.

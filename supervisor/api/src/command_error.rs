@@ -8,7 +8,7 @@ const EXIT_FAILED: u8 = 1;
 const EXIT_USAGE: u8 = 2;
 const EXIT_NO_QUORUM: u8 = 3;
 
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, thiserror::Error)]
 #[error("{text}")]
 pub struct CommandError {
     /// What happened, to what. It may end with advice.
@@ -21,11 +21,14 @@ pub struct CommandError {
     /// The problem of which `text` is the sentence, if it began as one. Ask [`Self::problem`].
     #[serde(default, rename = "problem", skip_serializing_if = "Option::is_none")]
     pub origin: Option<Box<Problem>>,
+    /// The home's refusal, if it is one. The page has its own words for it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub refusal: Option<Box<Refusal>>,
 }
 
 impl CommandError {
     pub fn new(text: impl Into<String>) -> Self {
-        Self { text: text.into(), hint: None, exit: EXIT_FAILED, origin: None }
+        Self { text: text.into(), hint: None, exit: EXIT_FAILED, origin: None, refusal: None }
     }
 
     /// An error whose sentence ends with what to do next.
@@ -66,16 +69,19 @@ impl CommandError {
 impl From<Problem> for CommandError {
     fn from(problem: Problem) -> Self {
         let hint = problem.hint.clone().filter(|_| problem.separator.is_none());
-        Self { text: problem.to_string(), hint, exit: EXIT_FAILED, origin: Some(Box::new(problem)) }
+        Self {
+            text: problem.to_string(),
+            hint,
+            exit: EXIT_FAILED,
+            origin: Some(Box::new(problem)),
+            refusal: None,
+        }
     }
 }
 
 impl From<Refusal> for CommandError {
     fn from(refusal: Refusal) -> Self {
-        match refusal {
-            Refusal::Problem(problem) => Self::from(*problem),
-            Refusal::Invalid(_) | Refusal::Stale(_) => Self::new(refusal.to_string()),
-        }
+        Self { refusal: Some(Box::new(refusal.clone())), ..Self::from(refusal.problem()) }
     }
 }
 

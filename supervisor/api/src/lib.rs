@@ -9,6 +9,7 @@ pub mod client;
 mod command_error;
 pub mod command_stream;
 pub mod energy;
+pub mod events;
 pub mod export;
 pub mod format;
 pub mod friends;

@@ -81,6 +81,17 @@ pub async fn record(node: &Node, command: Command) -> anyhow::Result<()> {
 }
 
 /// Records something that has happened, or logs why it can't. Returns whether the home has the event. What lasts and
+/// ends is reported as a [`Problem`](thermidor_model::Problem) instead.
+pub async fn record_event(node: &Node, fact: impl Into<thermidor_model::event::Fact>) -> bool {
+    let fact = fact.into();
+    let recorded = propose_command(node, Command::Record { fact: Box::new(fact.clone()) }).await;
+    if let Err(why) = &recorded {
+        tracing::warn!("can't record the event \"{}\": {why}", thermidor_api::events::Wording::of(&fact));
+    }
+    recorded.is_ok()
+}
+
+/// OLD. Records something that has happened, or logs why it can't. Returns whether the home has the event. What lasts and
 /// ends goes to [`crate::notify::problem_tracker`] instead.
 pub async fn tell(node: &Node, weight: Weight, key: String, text: String) -> bool {
     let told = propose_command(node, Command::Tell { weight, key, text: text.clone() }).await;

@@ -14,7 +14,7 @@ use thermidor_host::slowness;
 use thermidor_host::ticks::within;
 use thermidor_model::reconcile::Step;
 use thermidor_model::state::Phase;
-use thermidor_model::{Command, Outcome, Refusal, ServiceName, VolumeName};
+use thermidor_model::{Command, Outcome, ServiceName, VolumeName};
 use thermidor_raft::Node;
 use thermidor_services::docker::{EngineError, cgroup_of, ignores_sigterm};
 
@@ -298,7 +298,7 @@ async fn kill(containers: &Containers, service: &ServiceName) -> anyhow::Result<
 async fn propose(node: &Node, command: Command) -> anyhow::Result<()> {
     match node.propose(command, within(slowness::stretched(PROPOSE_MAX))).await? {
         // Reported already, or out of date: the next applied state shows which.
-        Outcome::Refused(Refusal::Stale(why)) => {
+        Outcome::Refused(why) if why.is_stale() => {
             tracing::debug!("{why}");
             Ok(())
         }

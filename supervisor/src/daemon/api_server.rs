@@ -186,7 +186,7 @@ async fn events(node: &Node, line: &mut ApiConnection, follow: bool) -> anyhow::
                 number: event.number,
                 at_ms: event.at_ms,
                 mailed,
-                text: event.text,
+                text: thermidor_api::events::Wording::of(&event.fact).to_string(),
             };
             send_reply(line, Reply::Line(serde_json::to_string(&event)?)).await?;
         }

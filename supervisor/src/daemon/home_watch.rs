@@ -24,7 +24,7 @@ use thermidor_radiator::command_support::{record, voting_members};
 use thermidor_radiator::home_keys::open_named;
 use thermidor_radiator::leader::Leader;
 use thermidor_radiator::notify::problem_tracker::{Episodes, ProblemTracker};
-use thermidor_radiator::notify::{notifier, outbox, verdict_sightings};
+use thermidor_radiator::notify::{notifier, outbox};
 use thermidor_radiator::observed::SharedObserved;
 use thermidor_radiator::pauses;
 use thermidor_radiator::sealed_declaration::SealedDeclaration;
@@ -176,7 +176,7 @@ pub async fn run(parts: HomeWatch, paths: Paths, tracker: ProblemTracker) {
         }
         let home = status(&parts, &state, Some(&view));
         let verdict = Verdict::in_status(&home, unix_ms());
-        tracker.publish(&mut events, &state, verdict_sightings::of(&state, &home, &verdict, unix_ms()));
+        tracker.publish(&mut events, &state, Default::default());
         let last_word = outbox::last_word(&state, unix_ms());
         let has_target_ended = state.overrides.target_ends_ms.values().any(|end| *end <= unix_ms());
         if verdict.level != Level::Down && beat_at <= Instant::now() {
@@ -266,7 +266,9 @@ fn have_all_returned(state: &State, since_ms: UnixMs) -> bool {
 /// `None` if the others went on: they then take services over at once, and soon miss this member.
 fn power_cut(state: &State, me: NodeId, (led_ms, restarted_ms): (UnixMs, UnixMs)) -> Option<Duration> {
     let here = ProblemSubject::Radiator { name: state.name_of(me) };
-    let missed = state.open_problem(&Problem::id_of(&ProblemCode::RadiatorUnreachable, &here));
+    let missed = state.open_problem(
+        &thermidor_model::problem::ProblemId::new(ProblemCode::RadiatorUnreachable, here).to_string(),
+    );
     let off = Duration::from_millis(restarted_ms.saturating_sub(led_ms));
     (off >= POWER_CUT_MIN && missed.is_none_or(|told| told.at_ms > restarted_ms)).then_some(off)
 }

@@ -11,7 +11,7 @@ use thermidor_lab::command::until;
 use thermidor_lab::home::Status;
 use thermidor_machine::guard::{Call, GuardClient, GuardReply};
 use thermidor_model::command::ActivationReason;
-use thermidor_model::{Command, NodeId, Outcome, Refusal, ReplicaId, ServiceName, State, VolumeName};
+use thermidor_model::{Command, NodeId, Outcome, ReplicaId, ServiceName, State, VolumeName};
 use thermidor_raft::HomeClient;
 use thermidor_tests::homes::three_radiators::{RADIATORS, RecordHome, SERVICE};
 use thermidor_volume::control::{ControlError, VolumeControl};
@@ -249,7 +249,7 @@ fn what_was_decided_in_an_epoch_that_is_over_is_refused_and_changes_nothing() {
         }
         for (command, outcome) in propose(home.radiator(&active)?, orders(&then))? {
             println!("{outcome:?}");
-            ensure!(matches!(outcome, Outcome::Refused(Refusal::Stale(_))), "{command:?}: {outcome:?}");
+            ensure!(matches!(&outcome, Outcome::Refused(why) if why.is_stale()), "{command:?}: {outcome:?}");
         }
         let after = settled(state_of(home.radiator(other)?));
         ensure!(before == after, "it changed: {before:?} {after:?}");

@@ -9,7 +9,7 @@ use thermidor_model::spec::HomeSpec;
 use thermidor_model::state::{Phase, Role};
 use thermidor_model::telemetry::{LeaseState, Observed, Report};
 use thermidor_model::timing::Timing;
-use thermidor_model::{Command, Outcome, Proposal, Refusal, State};
+use thermidor_model::{Command, Outcome, Proposal, State};
 
 /// What is not decided after so many plans in a row waits for the next reports.
 const PLANS_MAX: usize = 64;
@@ -64,7 +64,7 @@ impl SimulatedLeader {
         self.is_settled = false;
         match self.state.apply(&Proposal { at_ms, command }) {
             // As in a real home, the next plan proposes it again.
-            Outcome::Refused(Refusal::Stale(_)) => Ok(()),
+            Outcome::Refused(why) if why.is_stale() => Ok(()),
             Outcome::Refused(refusal) => Err(SimulationError::Refused(refusal)),
             _ => Ok(()),
         }

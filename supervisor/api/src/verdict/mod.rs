@@ -16,7 +16,7 @@ mod wording;
 pub use condition::{Condition, Copies, copies, is_unreachable};
 pub use merged::merged_problems;
 pub use plugs::{failover_warning, not_off_yet, unplugging_caveat};
-pub use wording::{titles, with_usual_remedy};
+pub use wording::{title, titles, with_usual_remedy};
 
 use crate::format::listed;
 use crate::states::{RadiatorState, ServiceState};
@@ -24,7 +24,7 @@ use crate::status::{HomeStatus, RadiatorLine, ServiceLine};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use thermidor_model::name::UnixMs;
-use thermidor_model::problem::{BEGUN_AFTER_MS, NOT_RUNNING, Severity};
+use thermidor_model::problem::{BEGUN_AFTER_MS, ProblemId, Severity};
 use thermidor_model::state::Weight;
 use thermidor_model::{Problem, ProblemCode, ProblemSubject, State, open_enum};
 
@@ -52,7 +52,7 @@ impl Verdict {
             let is_noted_early =
                 matches!(problem.code, ProblemCode::ServiceSick | ProblemCode::VolumeDegraded);
             let told = state
-                .and_then(|state| state.open_problem(&problem.id()))
+                .and_then(|state| state.open_problem(&problem.id().to_string()))
                 .filter(|event| !is_noted_early || event.weight == Weight::Mail)
                 .map(|event| event.at_ms.saturating_sub(BEGUN_AFTER_MS));
             problem.since_ms = problem.since_ms.into_iter().chain(told).min();
@@ -64,7 +64,7 @@ impl Verdict {
         // Scripts still find these. No screen shows them, because their cause is no problem.
         problems.extend(moot.into_iter().map(|it| Problem {
             severity: Severity::Notice,
-            cause: Some(NOT_RUNNING.into()),
+            cause: Some(ProblemId::new(ProblemCode::NotRunning, ProblemSubject::Home)),
             ..it
         }));
         problems.sort_by_key(|problem| problem.severity.clone());

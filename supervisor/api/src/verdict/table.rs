@@ -24,7 +24,7 @@ macro_rules! table {
                 Voters => words(&NoFailover),
                 // Refusals are never in a verdict.
                 Refused | Stale | Usage | UnknownName | NameTaken | LastMember | NoLogin | NotAllowed | NeedsTls
-                | Other(_) => words(&Unclassified),
+                | NotRunning                | Other(_) => words(&Unclassified),
             }
         }
     };
@@ -141,6 +141,18 @@ table! {
     HeaterUnwatched: "A heater is not under control", "Un chauffage n’est plus contrôlé", "Eine Heizung wird nicht mehr geregelt",
         "Its radiator does not answer, so the room may get too warm or too cold.",
         "check the heater in that room, and switch its radiator on";
+    StaleAir: "{} needs airing", "Il faut aérer : {}", "{} muss gelüftet werden",
+        "Its air has more CO2 than the limit that you have set.",
+        "open a window for a few minutes";
+    DampAir: "The air in {} is damp", "L’air est humide : {}", "Die Luft in {} ist feucht",
+        "Its humidity is above the limit that you have set.",
+        "open a window for a few minutes";
+    WindowOpen: "A window is open in {}", "Une fenêtre est ouverte : {}", "In {} steht ein Fenster offen",
+        "The room is losing its heat.",
+        "close the window";
+    Presence: "Somebody is in {}", "Il y a quelqu’un : {}", "Jemand ist in {}",
+        "You have asked to be told of that at this time.",
+        "find out who it is";
 
     // Services and apps
     ServiceDown: "{} can't start", "{} ne peut pas démarrer", "{} kann nicht starten",
@@ -185,6 +197,21 @@ table! {
     Webmail: "Webmail is not working", "Le webmail ne fonctionne pas", "Webmail funktioniert nicht",
         "Mail still arrives, and mail programs can read it.",
         "read `thermidor logs {}`, then run `thermidor restart {}`";
+    MailRelay: "Outgoing mail is waiting", "Le courrier sortant attend", "Ausgehende Mail wartet",
+        "The server that sends it on does not take it.",
+        "run `thermidor mail queue`, and correct `relay:` or its password as that server's answer says";
+    MailSignature: "Outgoing mail may not be signed", "Le courrier risque de ne pas être signé", "Mail wird vielleicht nicht signiert",
+        "Other servers may take it for spam.",
+        "run `thermidor mail dns`, and follow its advice";
+    MailRecords: "A DNS record of mail is not right", "Un enregistrement DNS du courrier est incorrect", "Ein DNS-Eintrag der Mail stimmt nicht",
+        "Mail may not arrive, or be taken for spam.",
+        "run `thermidor mail dns`, and follow its advice";
+    MailCertificate: "The certificate of {} is expiring", "Le certificat de {} expire", "Das Zertifikat von {} läuft ab",
+        "Mail programs refuse a certificate that has expired.",
+        "renew the certificate, then run `thermidor apply home.yaml`";
+    MailNotHeld: "{} does not hold your mail", "{} ne garde pas votre courrier", "{} bewahrt deine Mail nicht auf",
+        "While the home is off, senders have to try again later.",
+        "ask your friend to run `thermidor status`";
     Crawler: "{} is not indexing all its sites", "{} n’indexe pas tous ses sites", "{} erfasst nicht alle Websites",
         "Search results may be missing or out of date.",
         "read `thermidor logs {}`, and correct its sites with `thermidor edit`";

@@ -57,7 +57,7 @@ fn jobs_need_the_engine_but_not_the_guard() {
         let mut problems =
             [broken, ProblemCode::Jobs].map(|code| Problem::new(code, "it is so").about(cave()));
         causes::link(&mut problems, &HomeStatus::of(&healthy().0, None));
-        problems[1].cause.clone()
+        problems[1].cause.clone().map(String::from)
     };
     assert_eq!(cause_of_jobs(ProblemCode::Engine).as_deref(), Some("engine/radiator/cave"));
     assert_eq!(cause_of_jobs(ProblemCode::Guard), None);
@@ -531,7 +531,7 @@ fn one_cause_is_one_problem_and_its_consequences_keep_their_entries() {
         .extend([step("no engine"), Problem::new(ProblemCode::Engine, "it is gone").about(about_cave)]);
     let found = verdict(&state, &view, NOW);
     assert_eq!(codes(&found.problems), ["step-failed", "engine"]);
-    assert_eq!(found.problems[0].cause.as_deref(), Some("engine/radiator/cave"));
+    assert_eq!(found.problems[0].cause, Some("engine/radiator/cave".to_owned().into()));
     assert_eq!(found.text, "mail is running. One problem needs you.");
     view.reports.get_mut(&2).unwrap().problems.extend([step("no such image")]);
     assert_eq!(verdict(&state, &view, NOW).causes().len(), 2, "the engine of bureau works");

@@ -1,6 +1,7 @@
 //! Gives a problem its title, its meaning and its remedy.
 
 use super::table::words;
+use thermidor_model::problem::ProblemId;
 use thermidor_model::sentences::advice;
 use thermidor_model::{Problem, ProblemCode};
 
@@ -18,6 +19,12 @@ pub fn titles(code: &ProblemCode, name: Option<&str>) -> [String; 3] {
             false => title.replace("{}", &String::from_iter(name.chars().take(room - 1).chain(['…']))),
         }
     })
+}
+
+/// The English title of a problem.
+pub fn title(id: &ProblemId) -> String {
+    let [english, ..] = titles(&id.code, id.subject.name());
+    english
 }
 
 /// Adds the table's remedy, with the name of the problem's subject in it.

@@ -32,7 +32,7 @@ pub struct Wait {
     pub no_wait: bool,
 }
 
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Debug, PartialEq)]
 pub enum Progress {
     Waiting(String),
     Done(String),

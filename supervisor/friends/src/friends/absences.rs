@@ -26,7 +26,7 @@ impl Absences {
             let hint = format!("ask there whether the address has changed, then run `thermidor friend readdress {friend} ADDRESS`");
             let problem = Problem::new(ProblemCode::FriendUnreachable, format!("can't reach the friend {friend}: {why}"));
             let problem = problem.about(friend).with_hint(hint).without_command();
-            (now - *since >= ABSENT_MAX || state.open_problem(&problem.id()).is_some()).then_some(problem)
+            (now - *since >= ABSENT_MAX || state.is_reported(&problem.id())).then_some(problem)
         });
         problems.collect()
     }

@@ -16,7 +16,7 @@ use thermidor_host::ticks::within;
 use thermidor_model::friends::{KIT_SECRET, KitRecord, KitSplit, OLD_KIT_SECRET, PublicKey};
 use thermidor_model::name::{HomeName, UnixMs};
 use thermidor_model::state::{Role, State};
-use thermidor_model::{Command, Outcome, Refusal};
+use thermidor_model::{Command, Outcome};
 use thermidor_radiator::command_support::COMMAND_TIMEOUT;
 use thermidor_raft::{Node, ProposeError};
 use tracing::info;
@@ -88,7 +88,7 @@ pub async fn ensure_kit(node: &Node) -> Result<Kit, CommandError> {
         let command = Command::SetKit { was: None, record, sealed: sealed.map_err(|e| refused(&e))? };
         match node.propose_once(command, within(COMMAND_TIMEOUT)).await {
             // Another radiator was faster: its kit counts.
-            Ok(Outcome::Refused(Refusal::Stale(_))) => {}
+            Ok(Outcome::Refused(why)) if why.is_stale() => {}
             Ok(Outcome::Refused(why)) => return Err(refused(&why)),
             Ok(_) => info!("the home has a recovery kit: print it with `thermidor kit print`"),
             Err(e) => return Err(CommandError::no_quorum(e.to_string())),
@@ -106,7 +106,7 @@ pub async fn replace_kit(node: &Node) -> Result<KitReplaced, CommandError> {
         let command = replacement(node).await.map_err(|e| refused(&e))?;
         match node.propose_once(command, within(COMMAND_TIMEOUT)).await {
             // A friend was added, or the home's keys were replaced: try again from the present state.
-            Ok(Outcome::Refused(Refusal::Stale(_))) => {}
+            Ok(Outcome::Refused(why)) if why.is_stale() => {}
             Ok(Outcome::Refused(why)) => return Err(refused(&why)),
             Ok(_) => {
                 let state = node.state().borrow();

@@ -16,7 +16,7 @@ use thermidor_model::spec::mail_sites::WEBMAIL_PORT;
 use thermidor_model::spec::units::rounded_duration;
 use thermidor_model::spec::{PartName, RecipeSpec, Restart};
 use thermidor_model::state::Weight;
-use thermidor_model::{NodeId, Problem, ProblemCode, ServiceName, State};
+use thermidor_model::{NodeId, ProblemCode, ServiceName, State};
 use thermidor_raft::Node;
 use thermidor_services::recipe::publications::{PortKind, publications};
 use tracing::warn;
@@ -65,7 +65,7 @@ fn served(found: &Observed, state: &State, me: NodeId) -> Vec<Served> {
             continue;
         }
         let is_told =
-            state.open_problem(&Problem::id_of(&ProblemCode::PortClosed, &service.into())).is_some();
+            state.is_reported(&thermidor_model::problem::ProblemId::new(ProblemCode::PortClosed, service));
         let health = record.probe.as_ref();
         // A service may open its port long before it answers, and an app's parts start in turn.
         let is_starting = health.is_some_and(|health| !health.has_answered())

@@ -38,8 +38,8 @@ pub async fn run(node: Node, shared: SharedObserved) {
             }));
             for (app, site, answer) in join_all(asked).await {
                 let since = before.get(&site.inner_port).copied();
-                let is_open =
-                    state.open_problem(&Problem::id_of(&ProblemCode::SiteFailing, &app.into())).is_some();
+                let is_open = state
+                    .is_reported(&thermidor_model::problem::ProblemId::new(ProblemCode::SiteFailing, app));
                 let what = match answer {
                     Ok(status) if is_server_error(status) => format!("answers only with HTTP {status}"),
                     // No answer disproves nothing. The probe of the web server and the watch of the ports report that.

@@ -14,7 +14,7 @@ use thermidor_model::mail::{checks, sts};
 use thermidor_model::site_dns::certificate_secret;
 use thermidor_model::spec::SecretName;
 use thermidor_model::state::{Sealed, Weight};
-use thermidor_model::{Command, Outcome, Refusal, State};
+use thermidor_model::{Command, Outcome, State};
 use thermidor_raft::Node;
 use thermidor_services::docker::trust::write_trusted_roots;
 use thermidor_services::recipe::certificate::ChainAndKey;
@@ -176,7 +176,7 @@ pub async fn ensure_authority(node: &Node, state: &State, names: &BTreeSet<Strin
 /// Proposes a certificate that another radiator may have made first. Returns whether this one counts.
 pub async fn record_unless_stale(node: &Node, command: Command) -> anyhow::Result<bool> {
     match node.propose(command, within(COMMAND_TIMEOUT)).await? {
-        Outcome::Refused(Refusal::Stale(_)) => Ok(false),
+        Outcome::Refused(why) if why.is_stale() => Ok(false),
         Outcome::Refused(why) => anyhow::bail!("{why}"),
         _ => Ok(true),
     }

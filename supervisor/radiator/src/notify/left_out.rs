@@ -73,7 +73,7 @@ mod tests {
     fn all_images_of_one_machine_are_one_problem() {
         assert!(kept_images("cave".into(), &[]).is_none());
         let problem = kept_images("cave".into(), &["former.1/mail".into(), "former.1/wiki".into()]).unwrap();
-        assert_eq!(problem.id(), "files-kept/radiator/cave");
+        assert_eq!(problem.id().to_string(), "files-kept/radiator/cave");
         assert_eq!(problem.text, "former.1/mail and former.1/wiki may have data that the home lacks");
     }
 }

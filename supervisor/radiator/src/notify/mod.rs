@@ -10,4 +10,3 @@ pub mod outbox;
 pub mod problem_tracker;
 pub mod restart_events;
 pub(crate) mod typed_url;
-pub mod verdict_sightings;

@@ -1,6 +1,7 @@
 //! Chooses the events that are sent, and puts them into one message. The home's event list is the outbox: Raft stores which
 //! events were sent, so a new leader continues where the old one stopped.
 
+#![allow(dead_code)]
 use std::collections::{BTreeMap, BTreeSet};
 use thermidor_api::verdict::titles;
 use thermidor_model::backup::Subject;

@@ -8,7 +8,7 @@ use thermidor_host::paths::Paths;
 use thermidor_host::ticks::within;
 use thermidor_machine::membership::former::Former;
 use thermidor_model::state::{RemovedImage, Weight};
-use thermidor_model::{Command, Outcome, Refusal, VolumeName};
+use thermidor_model::{Command, Outcome, VolumeName};
 use thermidor_raft::Node;
 use thermidor_volume::control::{ControlError, VolumeControl};
 use thermidor_volume::host_path::Folder;
@@ -104,7 +104,7 @@ async fn remove_image(node: &Node, paths: &Paths, removed: &RemovedImage) -> any
     let RemovedImage { volume, node: holder, id, .. } = removed.clone();
     let told = Command::ImageRemoved { volume, node: holder, id };
     match node.propose(told, within(COMMAND_TIMEOUT)).await? {
-        Outcome::Refused(Refusal::Stale(_)) => Ok(()),
+        Outcome::Refused(why) if why.is_stale() => Ok(()),
         Outcome::Refused(refusal) => anyhow::bail!("{refusal}"),
         _ => {
             info!(volume = %removed.volume, "deleted the image of a removed volume");
