@@ -4,6 +4,7 @@
 //! JSON, so it has one form whichever release stored the state. A field with its default value may be missing.
 
 mod app_caveats;
+mod events;
 mod heating;
 mod mail_updates;
 mod replica_counts;
@@ -14,11 +15,11 @@ use thermidor_format11::OldState;
 
 /// In the order in which they run.
 const STEPS: &[fn(&mut Value)] = &[
-    classify_turns,
     classify_used_quotas,
     drop_context_pieces,
     drop_passwords_from_addresses,
     app_caveats::mark,
+    events::convert,
     heating::record_omissions,
     mail_updates::turn_on_mail_updates,
     replica_counts::mark_given,
@@ -34,22 +35,6 @@ pub(crate) fn convert(stored: &str) -> serde_json::Result<String> {
         step(&mut state);
     }
     serde_json::to_string(&state)
-}
-
-/// Only an event's text said whether a problem began or ended with it.
-fn classify_turns(state: &mut Value) {
-    const FAILURES: [&str; 3] = [" fails: ", " takes no shares of ", ", below its durability of "];
-
-    for path in ["events/*", "memory/told/*/*"] {
-        for event in find(state, path).into_iter().filter(|event| event["turn"].is_null()) {
-            let text = text(event, "text");
-            if text.ends_with(" works again") || text.contains(" is in sync on ") {
-                event["turn"] = json!("Recovery");
-            } else if FAILURES.iter().any(|words| text.contains(words)) {
-                event["turn"] = json!("Failure");
-            }
-        }
-    }
 }
 
 /// Only a failure's text said that the quota at a friend's is used up.

@@ -13,7 +13,7 @@ pub use crate::refusal::Refusal;
 use crate::replica::Position;
 use crate::restore::RestoreOrder;
 use crate::spec::{HomeSpec, PartName};
-use crate::state::{ImageVersion, MailAccount, Off, Role, Sealed, Weight};
+use crate::state::{ImageVersion, MailAccount, Off, Role, Sealed};
 use crate::timing::Timing;
 use crate::update::UpdateOrder;
 use serde::{Deserialize, Serialize};
@@ -360,21 +360,13 @@ pub enum Command {
     Record {
         fact: Box<crate::event::Fact>,
     },
-    // OLD
-    Tell {
-        weight: Weight,
-        /// Of several events with one key within an hour only one is mailed.
-        key: String,
-        text: String,
+    /// Follows the problems that the home has now, and fills the outbox.
+    Review {
+        review: Box<crate::notification::Review>,
     },
-    /// Records the event with this number once more, in these words.
-    Repeat {
-        number: u64,
-        text: String,
-    },
-    /// Events up to this number were mailed.
-    Notified {
-        up_to: u64,
+    /// A channel has taken the events of the outbox that have these numbers.
+    Delivered {
+        numbers: Vec<u64>,
     },
     /// Changes nothing: measures a write, or proves that a majority answers.
     Put {

@@ -76,6 +76,8 @@ impl State {
         }
         // After such a loss nobody needs mails about older events.
         state.notified = state.next_event - 1;
+        state.outbox.clear();
+        state.problems.clear();
         state.address.epoch += 1;
         state.address.holder = None;
         for epoch in state.retired_epochs.values_mut() {

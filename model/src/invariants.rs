@@ -14,7 +14,7 @@ impl State {
             }
         };
         claim(self.version == STATE_VERSION, format!("version {}", self.version));
-        claim(self.events.len() <= EVENTS_MAX, format!("{} events", self.events.len()));
+        claim(self.events.len() <= 2 * EVENTS_MAX, format!("{} events", self.events.len()));
         claim(self.tokens.len() <= TOKENS_MAX, format!("{} tokens", self.tokens.len()));
         for (id, member) in &self.members {
             claim(*id < self.next_node, format!("member {id} has a number that was never assigned"));

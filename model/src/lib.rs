@@ -45,6 +45,7 @@ pub mod left_out;
 pub mod mail;
 pub mod memory;
 pub mod name;
+pub mod notification;
 mod open_enum;
 mod own_channels;
 pub mod page;

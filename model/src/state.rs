@@ -21,7 +21,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-pub use crate::event::{Event, Turn, Weight};
+pub use crate::event::{Event, Weight};
 pub use crate::lease_extension::LeaseExtension;
 pub use crate::replica::PassedOver;
 pub use crate::sealed::Sealed;
@@ -29,7 +29,11 @@ pub use crate::sealed::Sealed;
 /// Above 1, so that 8816656 refuses the state too, which knows no [`FORMAT`].
 pub const STATE_VERSION: u32 = 2;
 
+/// How many routine events are kept, and how many others.
 pub const EVENTS_MAX: usize = 500;
+
+/// How many events wait while no channel takes them.
+pub const OUTBOX_MAX: usize = 500;
 
 /// The format of this release's state and commands. Each release has its own.
 pub const FORMAT: u32 = 12;
@@ -221,11 +225,17 @@ pub struct State {
     /// What is wrong, and what the household has heard of it.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub problems: BTreeMap<crate::problem::ProblemId, crate::problem::OpenProblem>,
-    /// For people, oldest first, at most [`EVENTS_MAX`]. No decision depends on them.
+    /// The last events, oldest first: see [`EVENTS_MAX`].
     pub events: VecDeque<Event>,
     pub next_event: u64,
-    /// Events up to this number were mailed, or need no mail.
+    /// Events up to this number have gone into the outbox, or need no message.
     pub notified: u64,
+    /// The events of the next message.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub outbox: Vec<Event>,
+    /// The number of [reviews](crate::notification::review) that were applied.
+    #[serde(default, skip_serializing_if = "crate::spec::is_default")]
+    pub reviews: u64,
 }
 
 impl Default for State {
@@ -300,6 +310,8 @@ impl Default for State {
             events: VecDeque::new(),
             next_event: 1,
             notified: 0,
+            outbox: Vec::new(),
+            reviews: 0,
         }
     }
 }

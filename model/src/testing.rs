@@ -8,7 +8,7 @@ use crate::spec::{
     OnDegraded, Origin, PartMount, PartSpec, PlacementSpec, RadiatorSpec, RecipeSpec, SecretName,
     ServiceSpec, VolumeDriver, VolumeSpec,
 };
-use crate::state::{Role, Turn, Weight};
+use crate::state::{Role, Weight};
 use crate::timing::Timing;
 use crate::{Command, Outcome, Proposal, State};
 use std::collections::BTreeMap;
@@ -201,11 +201,6 @@ pub fn report_problem(state: &mut State, at_ms: u64, problem: &crate::Problem) {
     );
 }
 
-/// Records a mailed event with which a problem begins or ends, as the state machine does.
-pub fn tell_turn(state: &mut State, at_ms: u64, key: &str, text: &str, turn: Turn) {
-    state.record_turn(at_ms, Weight::Mail, key, text.into(), Some(turn));
-}
-
 /// A home with this many radiators, members 1, 2, ..., and without a declaration.
 pub fn joined(radiators: usize) -> State {
     let mut state = State::default();
@@ -309,12 +304,10 @@ pub fn complete(state: &mut State) {
 
 /// Records so many events that the list keeps none from before.
 pub fn flood(state: &mut State) {
-    for number in 0..crate::state::EVENTS_MAX {
-        state.record_event(
+    for _ in 0..crate::state::EVENTS_MAX {
+        state.record(
             0,
-            crate::state::Weight::Note,
-            &format!("flood/{number}"),
-            "a job has ended".into(),
+            crate::event::Fact::Migrated { weight: Weight::Routine, text: "a job has ended".into() },
         );
     }
 }

@@ -4,6 +4,7 @@ use crate::old_home::{founded, raw, with_events};
 use serde_json::{Value, json};
 use thermidor_migrate::{LAST_FROZEN, MigrateError};
 use thermidor_model::State;
+use thermidor_model::event::Fact;
 
 fn converted(stored: &Value) -> State {
     thermidor_migrate::state(&raw(stored)).unwrap()
@@ -21,7 +22,7 @@ fn every_old_format_becomes_the_present_one() {
         assert_eq!(converted_json(&state), state);
 
         let mut old = founded(format);
-        for changed in ["version", "feature_level", "memory"] {
+        for changed in ["version", "feature_level", "memory", "events"] {
             state[changed] = json!(null);
             old[changed] = json!(null);
         }
@@ -45,40 +46,51 @@ fn a_state_without_a_memory_gets_one_from_its_events() {
 
     let state = converted(&old);
     assert!(state.has_left(&"cave".parse().unwrap()));
-    assert_eq!(state.last_told("late/mail").unwrap().text, "mail is late");
     assert_eq!(state.replica_removals(&"box".parse().unwrap(), 1), [2000]);
 }
 
 #[test]
-fn a_memory_keeps_what_the_events_no_longer_have() {
-    let mut old = with_events(10, &[("late/mail", "mail is late")]);
-    old["events"] = json!([]);
-    assert!(converted(&old).last_told("late/mail").is_some());
-}
+fn events_keep_their_numbers_times_and_words() {
+    for format in [0, 10, 11] {
+        let old = with_events(format, &[("late/mail", "mail is late")]);
+        let state = converted(&old);
 
-#[test]
-fn events_get_their_turns_also_in_the_memory() {
-    for (text, turn) in [
-        ("the backup of mail at alpes fails: no answer", json!("Failure")),
-        ("alpes takes no shares of mail", json!("Failure")),
-        ("box has 1 replica, below its durability of 2", json!("Failure")),
-        ("the backup of mail at alpes works again", json!("Recovery")),
-        ("box is in sync on salon (2 of 2 replicas)", json!("Recovery")),
-        ("mail was backed up", json!(null)),
-    ] {
-        for format in [0, 10, 11] {
-            let state = converted_json(&with_events(format, &[("backup/mail", text)]));
-            assert_eq!(state["events"].as_array().unwrap().last().unwrap()["turn"], turn, "{text}");
-            assert_eq!(state["memory"]["told"]["backup"][0]["turn"], turn, "{text}");
+        assert_eq!(state.events.len(), old["events"].as_array().unwrap().len());
+        for (event, old) in state.events.iter().zip(old["events"].as_array().unwrap()) {
+            let Fact::Migrated { weight, text } = &event.fact else { panic!("{event:?}") };
+            let kept = json!([event.number, event.at_ms, weight, text]);
+            assert_eq!(kept, json!([old["number"], old["at_ms"], old["weight"], old["text"]]));
         }
     }
 }
 
 #[test]
-fn a_recorded_turn_counts_more_than_the_text() {
-    let mut old = with_events(11, &[("backup/mail", "the backup fails: wait until the disk works again")]);
-    old["memory"]["told"]["backup"][0]["turn"] = json!("Failure");
-    assert_eq!(converted_json(&old)["memory"]["told"]["backup"][0]["turn"], "Failure");
+fn open_problems_stay_open_also_if_the_events_no_longer_have_them() {
+    let events = [
+        ("apply", "home.yaml was applied"),
+        ("problem/disk-full/radiator/cave", "it is full"),
+        ("problem/engine/radiator/cave", "it has no engine"),
+        ("solved/engine/radiator/cave", "solved"),
+        ("sick/mail", "it is unhealthy"),
+        ("sick/wiki", "it is unhealthy"),
+        ("well/wiki", "it works again"),
+    ];
+    let mut old = with_events(11, &events);
+    old["events"] = json!([]);
+    let state = converted(&old);
+
+    let open: Vec<String> = state.problems.keys().map(ToString::to_string).collect();
+    assert_eq!(open, ["service-sick/service/mail", "disk-full/radiator/cave"]);
+    assert!(state.problems.keys().all(|id| state.is_reported(id)));
+    assert!(state.applied_ms.is_some());
+}
+
+#[test]
+fn only_the_outcomes_of_commands_that_have_acted_are_kept() {
+    let mut old = founded(11);
+    old["once"] =
+        json!([[1, "Done"], [2, {"Refused": {"Invalid": "there is no such service"}}], [3, {"Epoch": 4}]]);
+    assert_eq!(converted_json(&old)["once"], json!([[1, "Done"], [3, {"Epoch": 4}]]));
 }
 
 #[test]
@@ -133,8 +145,7 @@ fn an_address_loses_a_password_that_had_passed_for_a_part_of_the_user() {
 
 #[test]
 fn a_state_of_the_present_format_is_only_decoded() {
-    let mut state = with_events(11, &[("backup/mail", "the backup works again")]);
-    state["feature_level"] = json!(12);
+    let state = json!(thermidor_model::testing::serving_home(3, 1));
     assert_eq!(converted_json(&state), state);
 }
 

@@ -10,6 +10,7 @@ mod certificates;
 mod declare;
 mod declared_secrets;
 mod energy;
+mod events;
 mod former_replicas;
 mod friends;
 mod heat_off;
@@ -46,25 +47,12 @@ pub use declare::{CONTEXT_MAX_BYTES, VOLUME_PORT_FIRST};
 use crate::command::{Command, Outcome, Proposal, Refusal};
 use crate::name::{NodeId, UnixMs};
 use crate::problem::{Problem, ProblemCode};
-use crate::state::{EVENTS_MAX, Event, State, Turn, Weight};
+use crate::state::State;
 
 type Applied = Result<Outcome, Refusal>;
 
-fn stale<T>(text: impl Into<String>) -> Result<T, Refusal> {
-    Err(Refusal::Stale(text.into()))
-}
-
-fn invalid<T>(text: impl Into<String>) -> Result<T, Refusal> {
-    Err(Refusal::Invalid(text.into()))
-}
-
 fn refuse<T>(refusal: impl Into<Refusal>) -> Result<T, Refusal> {
     Err(refusal.into())
-}
-
-/// A refusal without a code of its own that says what to do instead.
-fn advise<T>(text: impl Into<String>, separator: &str, hint: impl Into<String>) -> Result<T, Refusal> {
-    refuse(Problem::new(ProblemCode::Refused, text).advise(separator, hint))
 }
 
 fn no_member<T>(node: NodeId) -> Result<T, Refusal> {
@@ -206,13 +194,9 @@ impl State {
                 self.record(at, (**fact).clone());
                 Ok(Outcome::Done)
             }
-            Command::Tell { weight, key, text } => {
-                self.record_event(at, *weight, key, text.clone());
-                Ok(Outcome::Done)
-            }
-            Command::Repeat { number, text } => self.repeat_event(at, *number, text),
-            Command::Notified { up_to } => {
-                self.notified = self.notified.max((*up_to).min(self.next_event - 1));
+            Command::Review { review } => self.apply_review(at, review),
+            Command::Delivered { numbers } => {
+                self.outbox.retain(|event| !numbers.contains(&event.number));
                 Ok(Outcome::Done)
             }
             Command::Page { change } => self.change_page(at, change),
@@ -268,55 +252,6 @@ impl State {
             }
             Command::Once { number, command } => self.apply_once(at, *number, command),
             Command::Overrule { generation } => self.overrule(at, *generation),
-        }
-    }
-
-    pub(crate) fn record(&mut self, at_ms: UnixMs, fact: impl Into<crate::event::Fact>) {
-        let fact = fact.into();
-        let number = self.next_event;
-        self.next_event += 1;
-        let weight = fact.weight();
-        self.events.push_back(Event {
-            number,
-            at_ms,
-            fact,
-            weight,
-            key: String::new(),
-            text: String::new(),
-            turn: None,
-        });
-    }
-
-    fn repeat_event(&mut self, at_ms: UnixMs, number: u64, text: &str) -> Applied {
-        let Some(event) = self.events.iter().find(|event| event.number == number).cloned() else {
-            return stale(format!("event {number} is no longer kept"));
-        };
-        self.record_turn(at_ms, event.weight, &event.key, text.into(), event.turn);
-        Ok(Outcome::Done)
-    }
-
-    /// Records an event, and deletes the oldest beyond [`EVENTS_MAX`].
-    pub(crate) fn record_event(&mut self, at_ms: UnixMs, weight: Weight, key: &str, text: String) {
-        self.record_turn(at_ms, weight, key, text, None);
-    }
-
-    /// The same for an event with which a problem may begin or end.
-    pub(crate) fn record_turn(
-        &mut self,
-        at_ms: UnixMs,
-        weight: Weight,
-        key: &str,
-        text: String,
-        turn: Option<Turn>,
-    ) {
-        let number = self.next_event;
-        self.next_event += 1;
-        let fact = crate::event::Fact::Migrated { weight, text: text.clone() };
-        let event = Event { number, at_ms, fact, weight, key: key.to_string(), text, turn };
-        self.memory.note_event(&event);
-        self.events.push_back(event);
-        while self.events.len() > EVENTS_MAX {
-            self.events.pop_front();
         }
     }
 }

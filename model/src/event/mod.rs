@@ -40,19 +40,12 @@ pub struct Event {
     pub number: u64,
     pub at_ms: UnixMs,
     pub fact: Fact,
-    // OLD: these four go.
-    pub weight: Weight,
-    pub key: String,
-    pub text: String,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub turn: Option<Turn>,
 }
 
-// OLD
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Turn {
-    Failure,
-    Recovery,
+impl Event {
+    pub fn is_routine(&self) -> bool {
+        self.fact.weight() == Weight::Routine
+    }
 }
 
 /// How much an event matters to the household.

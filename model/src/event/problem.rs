@@ -12,7 +12,7 @@ pub enum ProblemEvent {
         cause: Option<ProblemId>,
         /// What was observed, as its radiator has reported it. It is quoted, and never interpreted.
         details: String,
-        /// `false`: an earlier message about its cause says enough.
+        /// `false`: the earlier message about its cause says enough.
         is_sent: bool,
     },
     Ended {

@@ -12,22 +12,6 @@ use crate::name::{HomeName, RadiatorName, ServiceName, UnixMs, VolumeName};
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
-/// The topics of the events that say that a problem has begun and ended. Its [`Problem::id`] follows.
-pub const BEGUN_TOPIC: &str = "problem";
-pub const ENDED_TOPIC: &str = "solved";
-
-/// The key with which a problem ends. `None`: it ends with a note under the key with which it has begun.
-pub fn end_key(key: &str) -> Option<String> {
-    match key.split_once('/')? {
-        (BEGUN_TOPIC, id) => Some(format!("{ENDED_TOPIC}/{id}")),
-        ("sick", service) => Some(format!("well/{service}")),
-        _ => None,
-    }
-}
-
-/// How long a problem must last before it is told, ms: a machine that restarts is back by then.
-pub const BEGUN_AFTER_MS: u64 = 120_000;
-
 /// It is displayed as the one sentence that `warnings` and `troubles` have of it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 pub struct Problem {

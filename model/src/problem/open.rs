@@ -1,6 +1,6 @@
 //! What the home remembers of a problem while it lasts.
 
-use super::{Problem, ProblemId};
+use super::{Problem, ProblemCode, ProblemId};
 use crate::name::UnixMs;
 use serde::{Deserialize, Serialize};
 
@@ -9,6 +9,9 @@ pub const USUAL_DELAY_MS: u64 = 120_000;
 
 /// The same for what must not wait, ms. It is long enough for a problem's cause to show.
 pub const SHORT_DELAY_MS: u64 = 20_000;
+
+/// The most bytes of a problem's details that are stored.
+const DETAILS_MAX_BYTES: usize = 2000;
 
 /// When the household is notified of a problem.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
@@ -22,6 +25,34 @@ pub struct Delays {
 impl Delays {
     pub const USUAL: Self = Self { begin_ms: USUAL_DELAY_MS, end_ms: 60_000 };
     pub const SHORT: Self = Self { begin_ms: SHORT_DELAY_MS, end_ms: 5_000 };
+
+    /// `None`: the household is not notified of this problem.
+    pub fn of(problem: &Problem) -> Option<Self> {
+        if problem.is_moot() {
+            return None;
+        }
+        if problem.delays.is_some() {
+            return problem.delays;
+        }
+
+        match problem.code {
+            // The radiators that watch the heater send events, because they must do so without a majority too.
+            ProblemCode::HeaterUnwatched => None,
+            // It is a notice until the household has been notified.
+            ProblemCode::TieBreakerUnarmed => Some(Self::USUAL),
+            // The copies are catching up, which should not take an hour.
+            ProblemCode::VolumeDegraded if !problem.needs_a_person() => {
+                Some(Self { begin_ms: 3_600_000, ..Self::USUAL })
+            }
+            _ if !problem.needs_a_person() => None,
+            ProblemCode::MachineReturned => Some(Self { begin_ms: 0, ..Self::USUAL }),
+            // An app that keeps crashing runs for a moment after each start.
+            ProblemCode::ServiceSick | ProblemCode::PartUnwell => {
+                Some(Self { end_ms: 15_000, ..Self::SHORT })
+            }
+            _ => Some(Self::USUAL),
+        }
+    }
 }
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -31,8 +62,9 @@ pub struct OpenProblem {
     /// What was observed, as its radiator has reported it. It is quoted, and never interpreted.
     pub details: String,
     pub notified: Notified,
-    /// How long it must stay away, ms.
-    pub end_delay_ms: u64,
+    pub delays: Delays,
+    /// When the household is to be notified, if it has not been.
+    pub due_ms: UnixMs,
     /// Since when it has stayed away.
     pub absent_since_ms: Option<UnixMs>,
 }
@@ -46,24 +78,35 @@ pub enum Notified {
     Sent,
     /// The message about its cause stands for it.
     WithCause,
-    /// That cause has ended at this time, and the problem has not.
-    Outlasts { since_ms: UnixMs },
+    /// That cause has ended and the problem has not, so it may need a message after all.
+    OutlastsCause,
 }
 
 impl OpenProblem {
     /// A problem that is seen for the first time.
     pub fn new(problem: &Problem, now_ms: UnixMs) -> Self {
+        let delays = Delays::of(problem).unwrap_or(Delays::USUAL);
         Self {
             since_ms: now_ms,
             cause: problem.cause.clone(),
-            details: problem.text.clone(),
+            details: Self::details_of(problem),
             notified: Notified::NotYet,
-            end_delay_ms: problem.delays.unwrap_or(Delays::USUAL).end_ms,
+            delays,
+            due_ms: now_ms.saturating_add(delays.begin_ms),
             absent_since_ms: None,
         }
     }
 
+    pub(crate) fn details_of(problem: &Problem) -> String {
+        problem.text[..problem.text.floor_char_boundary(DETAILS_MAX_BYTES)].to_owned()
+    }
+
     pub fn is_reported(&self) -> bool {
         self.notified != Notified::NotYet
+    }
+
+    /// Whether it will get a message if it lasts.
+    pub(crate) fn is_waiting(&self) -> bool {
+        matches!(self.notified, Notified::NotYet | Notified::OutlastsCause)
     }
 }

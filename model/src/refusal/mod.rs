@@ -37,10 +37,6 @@ macro_rules! refusals {
         #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
         pub enum Refusal {
             $($topic(Box<$refusal>),)*
-            // OLD: these three go.
-            Stale(String),
-            Invalid(String),
-            Problem(Box<Problem>),
         }
 
         impl Refusal {
@@ -48,16 +44,12 @@ macro_rules! refusals {
             pub fn is_stale(&self) -> bool {
                 match self {
                     $(Self::$topic(refusal) => refusal.is_stale(),)*
-                    Self::Stale(_) => true,
-                    Self::Invalid(_) | Self::Problem(_) => false,
                 }
             }
 
             pub fn problem(&self) -> Problem {
                 let problem = match self {
                     $(Self::$topic(refusal) => refusal.problem(),)*
-                    Self::Stale(text) | Self::Invalid(text) => Problem::new(ProblemCode::Refused, text),
-                    Self::Problem(problem) => (**problem).clone(),
                 };
                 if self.is_stale() { Problem { code: ProblemCode::Stale, ..problem } } else { problem }
             }
@@ -84,13 +76,6 @@ refusals! {
     Mail(MailRefusal),
     Setting(SettingRefusal),
     Page(PageRefusal),
-}
-
-// OLD
-impl From<Problem> for Refusal {
-    fn from(problem: Problem) -> Self {
-        Self::Problem(Box::new(problem))
-    }
 }
 
 impl fmt::Display for Refusal {

@@ -8,6 +8,7 @@ pub mod backups;
 pub mod client;
 mod command_error;
 pub mod command_stream;
+pub mod digest;
 pub mod energy;
 pub mod events;
 pub mod export;

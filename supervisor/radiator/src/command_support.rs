@@ -4,12 +4,14 @@ use anyhow::Context as _;
 use futures::SinkExt;
 use std::sync::Arc;
 use std::time::Duration;
+use thermidor_api::events::Wording;
 use thermidor_api::status::MissingVoters;
 use thermidor_api::{CommandError, Done, Reply, Request};
 use thermidor_host::clock::unix_ms;
 use thermidor_host::ticks::within;
+use thermidor_model::event::Fact;
 use thermidor_model::name::UnixMs;
-use thermidor_model::state::{Phase, Volume, Weight};
+use thermidor_model::state::{Phase, Volume};
 use thermidor_model::tie_breaker::round_of;
 use thermidor_model::timing::CLOCKS_APART_MAX_MS;
 use thermidor_model::{Command, NodeId, Outcome, RadiatorName, ServiceName, State, VolumeName};
@@ -82,20 +84,13 @@ pub async fn record(node: &Node, command: Command) -> anyhow::Result<()> {
 
 /// Records something that has happened, or logs why it can't. Returns whether the home has the event. What lasts and
 /// ends is reported as a [`Problem`](thermidor_model::Problem) instead.
-pub async fn record_event(node: &Node, fact: impl Into<thermidor_model::event::Fact>) -> bool {
+pub async fn record_event(node: &Node, fact: impl Into<Fact>) -> bool {
     let fact = fact.into();
     let recorded = propose_command(node, Command::Record { fact: Box::new(fact.clone()) }).await;
     if let Err(why) = &recorded {
-        tracing::warn!("can't record the event \"{}\": {why}", thermidor_api::events::Wording::of(&fact));
+        tracing::warn!("can't record the event \"{}\": {why}", Wording::of(&fact));
     }
     recorded.is_ok()
-}
-
-/// OLD. Records something that has happened, or logs why it can't. Returns whether the home has the event. What lasts and
-/// ends goes to [`crate::notify::problem_tracker`] instead.
-pub async fn tell(node: &Node, weight: Weight, key: String, text: String) -> bool {
-    let told = propose_command(node, Command::Tell { weight, key, text: text.clone() }).await;
-    told.inspect_err(|why| tracing::warn!("can't record the event \"{text}\": {}", why.text)).is_ok()
 }
 
 /// The connection of one command.

@@ -98,7 +98,6 @@ pub struct Observed {
 #[derive(Clone, Default)]
 pub struct SharedObserved {
     found: Arc<Mutex<Observed>>,
-    pub tracker: crate::notify::problem_tracker::ProblemTracker,
     /// Wakes the reconciler.
     pub wake: Arc<Notify>,
     /// Has a report sent now.

@@ -26,7 +26,7 @@ fn is_placed_alike(a: &State, b: &State) -> bool {
             retired_epochs, retired_versions, removed_images, spare_images, former_replicas, restores_begun, host_folders,
             part_versions, updates, unrestored, friends, parted, pairing, kit, kit_change, backup_folders, rewound,
             gateway_offer, volume_branches, backup_checks, completed_services, rescued_replicas, tie_round;
-        left_out: applied_ms, problems, events, memory, notified, once, secrets, mail_accounts, mail, contexts, backups, energy, web_auto_update,
+        left_out: applied_ms, problems, outbox, reviews, events, memory, notified, once, secrets, mail_accounts, mail, contexts, backups, energy, web_auto_update,
             backup_days, kept_backups, page, acme_account, mail_certificates, void_heads, time_zone, inherited_heating,
             has_told_of_assistant, last_runs, repeated_jobs, lease_extension, tie_rounds_opened, site_records
     }

@@ -180,7 +180,7 @@ async fn events(node: &Node, line: &mut ApiConnection, follow: bool) -> anyhow::
         };
         for event in fresh {
             seen = event.number;
-            let mailed = thermidor_radiator::notify::outbox::is_sent(&event);
+            let mailed = event.fact.weight() == thermidor_model::event::Weight::Mail;
             let event = EventLine {
                 version: VERSION,
                 number: event.number,

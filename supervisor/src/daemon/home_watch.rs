@@ -1,4 +1,4 @@
-//! Puts the home's status together, and sees to it that somebody hears what it says: the events of problems, the
+//! Puts the home's status together, and sees to it that somebody hears what it says: the review of its problems, the
 //! heartbeat, the message of a radiator that has no leader, and the record of an outage.
 
 use super::last_lead::LastLead;
@@ -7,26 +7,24 @@ use parking_lot::Mutex;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-use thermidor_api::format::listed;
 use thermidor_api::status::{HomeStatus, LeaderView};
-use thermidor_api::verdict::{Level, Verdict};
+use thermidor_api::verdict::{Level, Verdict, is_unknown};
 use thermidor_friends::backups;
 use thermidor_heat::shared::SharedHeat;
 use thermidor_host::clock::unix_ms;
 use thermidor_host::paths::Paths;
 use thermidor_host::ticks::tick;
+use thermidor_model::event::{Event, Fact, OutageCause, OutageEvent, RadiatorEvent};
 use thermidor_model::name::UnixMs;
-use thermidor_model::spec::units::rounded_duration;
-use thermidor_model::state::{Event, Weight};
+use thermidor_model::notification::review;
+use thermidor_model::problem::ProblemId;
 use thermidor_model::telemetry::Report;
 use thermidor_model::{Command, NodeId, Problem, ProblemCode, ProblemSubject, State};
 use thermidor_radiator::command_support::{record, voting_members};
 use thermidor_radiator::home_keys::open_named;
 use thermidor_radiator::leader::Leader;
-use thermidor_radiator::notify::problem_tracker::{Episodes, ProblemTracker};
-use thermidor_radiator::notify::{notifier, outbox};
+use thermidor_radiator::notify::notifier;
 use thermidor_radiator::observed::SharedObserved;
-use thermidor_radiator::pauses;
 use thermidor_radiator::sealed_declaration::SealedDeclaration;
 use thermidor_raft::Node;
 use tokio::sync::watch;
@@ -44,7 +42,6 @@ const OUTAGE_MIN: Duration = Duration::from_secs(20);
 const POWER_CUT_MIN: Duration = Duration::from_secs(90);
 /// Services have their radiators again by then.
 const SETTLED: Duration = Duration::from_secs(15);
-const OUTAGE_KEY: &str = "outage";
 
 /// Cheap to clone.
 #[derive(Clone)]
@@ -126,11 +123,11 @@ impl Solitude {
     }
 }
 
-/// Runs for as long as the daemon lives.
-pub async fn run(parts: HomeWatch, paths: Paths, tracker: ProblemTracker) {
+/// Runs for as long as the daemon lives. `seen_problems` passes the verdict on to the notifier.
+pub async fn run(parts: HomeWatch, paths: Paths, seen_problems: watch::Sender<Vec<Problem>>) {
     let (mut last_lead, off_since_ms) = LastLead::open(&paths);
     let mut solitude = off_since_ms.map(|at| Solitude::begin(Some(at)));
-    let (mut events, mut beat_at) = (Episodes::default(), Instant::now());
+    let mut beat_at = Instant::now();
     let mut past: Option<(Solitude, Instant)> = None;
     let HomeWatch { node, leader, .. } = &parts;
     loop {
@@ -148,14 +145,12 @@ pub async fn run(parts: HomeWatch, paths: Paths, tracker: ProblemTracker) {
             && past.is_none()
             && node.unreachable_voters().is_empty()
         {
-            events = Episodes::default();
             continue;
         }
         let Some(view) = leader.ask_view().await else {
             let alone = solitude.get_or_insert_with(|| Solitude::begin_or_resume(&mut past));
             *parts.leaderless.lock() = Some(alone.since);
             be_alone(&parts, &state, alone).await;
-            events = Episodes::default();
             continue;
         };
         *parts.leaderless.lock() = None;
@@ -164,31 +159,37 @@ pub async fn run(parts: HomeWatch, paths: Paths, tracker: ProblemTracker) {
             past = Some((Solitude { led_for, ..alone }, Instant::now()));
         }
         if let Some((alone, ended)) = past.take_if(|(_, ended)| ended.elapsed() >= SETTLED)
-            && let Some(event) = after_solitude(&state, node.id(), &alone, ended)
-            && let Err(e) = record(node, event).await
+            && let Some(fact) = after_solitude(&state, node.id(), &alone, ended)
+            && let Err(e) = record(node, Command::Record { fact: Box::new(fact) }).await
         {
             warn!("can't record the end of an outage yet: {e}");
             past = Some((alone, ended));
         }
         if !speaks {
-            events = Episodes::default();
             continue;
         }
+
+        let state = node.state().borrow();
         let home = status(&parts, &state, Some(&view));
         let verdict = Verdict::in_status(&home, unix_ms());
-        tracker.publish(&mut events, &state, Default::default());
-        let last_word = outbox::last_word(&state, unix_ms());
+        let review = review(&state, &verdict.problems, |id| is_unknown(&state, &home, id), unix_ms());
+        seen_problems.send_replace(verdict.problems);
+        if let Some(review) = review
+            && let Err(e) = record(node, Command::Review { review: Box::new(review) }).await
+        {
+            warn!("can't record the home's problems: {e}");
+        }
+
         let has_target_ended = state.overrides.target_ends_ms.values().any(|end| *end <= unix_ms());
+        if has_target_ended && let Err(e) = record(node, Command::EndTargets).await {
+            warn!("can't end a target: {e}");
+        }
+
         if verdict.level != Level::Down && beat_at <= Instant::now() {
             // A little early, so that it is not a tick late.
             beat_at = Instant::now() + BEAT_EVERY - LOOK_EVERY / 2;
             if let Err(why) = notifier::beat(&parts.sealed, &state).await {
                 warn!("can't send the heartbeat: {why:#}");
-            }
-        }
-        for command in last_word.into_iter().chain(has_target_ended.then_some(Command::EndTargets)) {
-            if let Err(e) = record(node, command).await {
-                warn!("can't record an event: {e}");
             }
         }
     }
@@ -216,47 +217,44 @@ async fn be_alone(parts: &HomeWatch, state: &State, alone: &mut Solitude) {
 /// The event about a time without a leader that has ended `SETTLED` ago. No lease is renewed without a majority, so
 /// it was an outage if the others had no leader either, and all services were resumed or started anew at its end.
 /// Otherwise only this member was away.
-fn after_solitude(state: &State, me: NodeId, alone: &Solitude, ended: Instant) -> Option<Command> {
+fn after_solitude(state: &State, me: NodeId, alone: &Solitude, ended: Instant) -> Option<Fact> {
     let ended_ms = unix_ms().saturating_sub((ended.elapsed() + SETTLED).as_millis() as u64);
     let restarted_ms = state.services.values().filter(|it| it.active.is_some()).map(|it| it.since_ms).min();
     let off = alone.off_since_ms.zip(restarted_ms).and_then(|times| power_cut(state, me, times));
     let away = off.unwrap_or(ended - alone.since);
     let leaderless = away.saturating_sub(alone.led_for);
     let was_outage = off.is_some() || (leaderless >= OUTAGE_MIN && have_all_returned(state, ended_ms));
-    let lasted = rounded_duration(away.as_millis() as u64);
+    let lasted_ms = away.as_millis() as u64;
     if !was_outage {
-        let name = state.name_of(me);
-        let text = format!("{name} reaches the home again, after {lasted}");
-        return alone.is_told.then(|| Command::Tell {
-            weight: Weight::Mail,
-            key: format!("{OUTAGE_KEY}/{name}"),
-            text,
-        });
+        return alone
+            .is_told
+            .then(|| OutageEvent::RadiatorIsBack { radiator: state.name_of(me), lasted_ms }.into());
     }
-    let missing = Vec::from_iter(&alone.missing);
+
     let cause = if off.is_some() {
-        "its radiators were off".to_owned()
-    } else if missing.is_empty() {
-        "no leader was elected".into()
+        OutageCause::PowerCut
+    } else if alone.missing.is_empty() {
+        OutageCause::NoLeader
     } else {
-        format!("{} did not answer", listed(&missing))
+        OutageCause::Silent(alone.missing.iter().cloned().collect())
     };
     let mut active = state.services.values().filter(|it| it.active.is_some());
-    let were = if off.is_none() && active.all(|it| it.since_ms < ended_ms) { "paused" } else { "down" };
-    let text = format!("the home has a majority again; all services were {were} for {lasted}: {cause}");
-    let weight = if away >= ALONE_MAX { Weight::Mail } else { Weight::Note };
-    let is_told = |told: &Event| told.at_ms >= ended_ms && told.weight >= weight;
-    (!state.last_told(OUTAGE_KEY).is_some_and(is_told)).then(|| Command::Tell {
-        weight,
-        key: OUTAGE_KEY.into(),
-        text,
-    })
+    let were_only_paused = off.is_none() && active.all(|it| it.since_ms < ended_ms);
+    let fact = Fact::from(OutageEvent::Ended { lasted_ms, cause, were_only_paused });
+
+    // Each member that was without a leader gets here, and the first one records it.
+    let says_as_much = |other: &Event| other.at_ms >= ended_ms && other.fact.weight() >= fact.weight();
+    let last = state.last_event(|other| matches!(other, Fact::Outage(OutageEvent::Ended { .. })));
+    if last.is_some_and(says_as_much) { None } else { Some(fact) }
 }
 
 /// Whether there are active services, and each has been started anew or gone on after a pause since then.
 fn have_all_returned(state: &State, since_ms: UnixMs) -> bool {
     let returned_ms = state.services.values().filter_map(|service| {
-        let pause = state.last_told(&pauses::event_key(&state.name_of(service.active?)));
+        let active = state.name_of(service.active?);
+        let pause = state.last_event(
+            |fact| matches!(fact, Fact::Radiator(RadiatorEvent::Paused { radiator, .. }) if *radiator == active),
+        );
         Some(service.since_ms.max(pause.map_or(0, |told| told.at_ms)))
     });
     returned_ms.min().is_some_and(|at| at >= since_ms)
@@ -266,28 +264,28 @@ fn have_all_returned(state: &State, since_ms: UnixMs) -> bool {
 /// `None` if the others went on: they then take services over at once, and soon miss this member.
 fn power_cut(state: &State, me: NodeId, (led_ms, restarted_ms): (UnixMs, UnixMs)) -> Option<Duration> {
     let here = ProblemSubject::Radiator { name: state.name_of(me) };
-    let missed = state.open_problem(
-        &thermidor_model::problem::ProblemId::new(ProblemCode::RadiatorUnreachable, here).to_string(),
-    );
+    let missed = state.problems.get(&ProblemId::new(ProblemCode::RadiatorUnreachable, here));
     let off = Duration::from_millis(restarted_ms.saturating_sub(led_ms));
-    (off >= POWER_CUT_MIN && missed.is_none_or(|told| told.at_ms > restarted_ms)).then_some(off)
+    let has_gone_on = missed.is_some_and(|it| it.is_reported() && it.due_ms <= restarted_ms);
+    (off >= POWER_CUT_MIN && !has_gone_on).then_some(off)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use thermidor_api::events::Wording;
+    use thermidor_model::testing::record;
+
+    fn pause_of(radiator: &str) -> RadiatorEvent {
+        RadiatorEvent::Paused { radiator: radiator.into() }
+    }
 
     #[test]
     fn services_that_were_only_paused_were_down_too() {
         let mut state = thermidor_model::testing::serving_home(3, 1);
         let ended_ms = unix_ms();
         for (radiator, was_outage) in [("bureau", false), ("salon", true)] {
-            let command = Command::Tell {
-                weight: Weight::Note,
-                key: pauses::event_key(radiator),
-                text: "paused".into(),
-            };
-            state.apply(&thermidor_model::Proposal { at_ms: ended_ms, command });
+            record(&mut state, ended_ms, pause_of(radiator));
             assert_eq!(have_all_returned(&state, ended_ms), was_outage, "{radiator}");
         }
     }
@@ -295,9 +293,7 @@ mod tests {
     #[test]
     fn an_outage_is_told_only_if_the_others_had_no_leader_either() {
         let mut state = thermidor_model::testing::serving_home(3, 1);
-        let command =
-            Command::Tell { weight: Weight::Note, key: pauses::event_key("salon"), text: "paused".into() };
-        state.apply(&thermidor_model::Proposal { at_ms: unix_ms(), command });
+        record(&mut state, unix_ms(), pause_of("salon"));
         for (since_ms, led_s, words) in
             [(0, 2, Some("were paused for")), (unix_ms(), 2, Some("were down for")), (unix_ms(), 33, None)]
         {
@@ -306,7 +302,7 @@ mod tests {
             let since = ended - Duration::from_secs(35);
             let alone = Solitude { since, led_for: Duration::from_secs(led_s), ..Solitude::begin(None) };
             match (after_solitude(&state, 1, &alone, ended), words) {
-                (Some(Command::Tell { text, .. }), Some(words)) => assert!(text.contains(words), "{text}"),
+                (Some(fact), Some(words)) => assert!(Wording::of(&fact).text.contains(words), "{fact:?}"),
                 (event, _) => assert!(event.is_none() && words.is_none(), "{event:?}"),
             }
         }
@@ -318,6 +314,6 @@ mod tests {
         let again = Solitude::begin_or_resume(&mut past);
         assert!(past.is_none());
         let event = after_solitude(&State::default(), 1, &again, Instant::now());
-        assert!(matches!(event, Some(Command::Tell { weight: Weight::Mail, .. })), "{event:?}");
+        assert!(matches!(event, Some(Fact::Outage(OutageEvent::RadiatorIsBack { .. }))), "{event:?}");
     }
 }

@@ -98,9 +98,10 @@ pub async fn run(options: RunOptions) -> anyhow::Result<()> {
     tasks.spawn(context.leader.clone().run());
     tasks.spawn(context.app_holds.clone().run());
     tasks.spawn(thermidor_radiator::late_sealing::run(context.watch.sealed.clone(), is_on_trial));
-    tasks.spawn(notifier::run(context.watch.sealed.clone(), context.leader.clone(), context.shared.clone()));
-    tasks.spawn(home_watch::run(context.watch.clone(), context.paths.clone(), shared.tracker.clone()));
-    tasks.spawn(shared.tracker.clone().run(node.clone()));
+    let (seen_problems, problems_to_describe) = tokio::sync::watch::channel(Vec::new());
+    let sealed = context.watch.sealed.clone();
+    tasks.spawn(notifier::run(sealed, context.leader.clone(), shared.clone(), problems_to_describe));
+    tasks.spawn(home_watch::run(context.watch.clone(), context.paths.clone(), seen_problems));
     let thermostat_stop = ThermostatStop::default();
     let is_radiator = node.identity().own.role == Role::Radiator;
     if is_radiator {

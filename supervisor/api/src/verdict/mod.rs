@@ -11,12 +11,14 @@ mod table;
 #[cfg(test)]
 mod tests;
 mod to_do;
+mod unknown;
 mod wording;
 
 pub use condition::{Condition, Copies, copies, is_unreachable};
 pub use merged::merged_problems;
 pub use plugs::{failover_warning, not_off_yet, unplugging_caveat};
-pub use wording::{title, titles, with_usual_remedy};
+pub use unknown::is_unknown;
+pub use wording::{title, titles, usual_problem, with_usual_remedy};
 
 use crate::format::listed;
 use crate::states::{RadiatorState, ServiceState};
@@ -24,8 +26,7 @@ use crate::status::{HomeStatus, RadiatorLine, ServiceLine};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use thermidor_model::name::UnixMs;
-use thermidor_model::problem::{BEGUN_AFTER_MS, ProblemId, Severity};
-use thermidor_model::state::Weight;
+use thermidor_model::problem::{Notified, ProblemId, Severity};
 use thermidor_model::{Problem, ProblemCode, ProblemSubject, State, open_enum};
 
 /// How long a service may take until it answers before that is a problem, ms.
@@ -48,15 +49,15 @@ impl Verdict {
             if problem.code == ProblemCode::ServiceWaiting && home.services.iter().any(is_retried) {
                 (problem.code, problem.hint, problem.separator) = (ProblemCode::ServiceDown, None, None);
             }
-            // These two are noted as soon as they have a cause, long before anybody is told.
-            let is_noted_early =
-                matches!(problem.code, ProblemCode::ServiceSick | ProblemCode::VolumeDegraded);
-            let told = state
-                .and_then(|state| state.open_problem(&problem.id().to_string()))
-                .filter(|event| !is_noted_early || event.weight == Weight::Mail)
-                .map(|event| event.at_ms.saturating_sub(BEGUN_AFTER_MS));
-            problem.since_ms = problem.since_ms.into_iter().chain(told).min();
-            if told.is_none() && is_in_progress(home, state, problem, now) {
+
+            let open = state.and_then(|state| state.problems.get(&problem.id()));
+            problem.since_ms = problem.since_ms.into_iter().chain(open.map(|it| it.since_ms)).min();
+            // Copies that catch up after the end of their cause need nobody yet.
+            let is_reported = open.is_some_and(|it| match problem.code {
+                ProblemCode::VolumeDegraded => it.notified == Notified::Sent,
+                _ => it.is_reported(),
+            });
+            if !is_reported && is_in_progress(home, state, problem, now) {
                 problem.severity = Severity::Notice;
             }
         }
@@ -158,14 +159,14 @@ fn is_moot(home: &HomeStatus, problem: &Problem) -> bool {
 fn is_in_progress(home: &HomeStatus, state: Option<&State>, problem: &Problem, now: UnixMs) -> bool {
     match problem.code {
         ProblemCode::ServiceWaiting => {
-            let applied = state.and_then(|state| state.last_told("apply"));
+            let applied_ms = state.and_then(|state| state.applied_ms);
             let is_recent = |at_ms: UnixMs| now.abs_diff(at_ms) < FIRST_START_MAX_MS;
             let mut waiting = home
                 .services
                 .iter()
                 .filter(|line| problem.concerns(&ProblemSubject::Service { name: line.name.clone() }));
             waiting.all(|line| match line.epoch {
-                0 => applied.is_some_and(|it| is_recent(it.at_ms)),
+                0 => applied_ms.is_some_and(is_recent),
                 _ => line.just_recovered && is_recent(line.since_ms),
             })
         }

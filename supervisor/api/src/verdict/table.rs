@@ -129,15 +129,15 @@ table! {
         "choose a free `port:` under `page:` with `thermidor edit`";
     Jobs: "Some computing jobs can't run on {}", "Des calculs sont bloqués sur {}", "Manche Rechenjobs laufen nicht auf {}",
         "Their tasks wait, or run on other radiators.",
-        "run `thermidor doctor` on {}, and provide what it or the details say is missing";
+        "run `thermidor doctor` on {}, and install what it finds missing";
 
     // Heating
     Heat: "{} may not be heated properly", "Chauffage à vérifier : {}", "{} wird vielleicht falsch geheizt",
         "The temperature there may not follow its target.",
-        "fix what the details name. For a sensor or a plug, check the battery and the connection, then run `thermidor sensor test {}`";
+        "check the battery and the connection of its sensors and its plug, then run `thermidor sensor test {}`";
     Price: "{} lacks a reliable price of power", "Prix de l’électricité à vérifier : {}", "{} fehlt ein verlässlicher Strompreis",
         "It still heats, but may miss the cheap hours, and costs may be wrong.",
-        "fix what the details name, then run `thermidor sensor test {}`";
+        "correct `energy.price` with `thermidor edit`, or start its source, then run `thermidor sensor test {}`";
     HeaterUnwatched: "A heater is not under control", "Un chauffage n’est plus contrôlé", "Eine Heizung wird nicht mehr geregelt",
         "Its radiator does not answer, so the room may get too warm or too cold.",
         "check the heater in that room, and switch its radiator on";
@@ -157,13 +157,13 @@ table! {
     // Services and apps
     ServiceDown: "{} can't start", "{} ne peut pas démarrer", "{} kann nicht starten",
         "Every radiator lacks something for it, such as its image or its data.",
-        "fix the cause in the details. If a Compose file is wrong, correct it and run `thermidor apply home.yaml`";
+        "run `thermidor explain {}`, which shows what each radiator lacks. If its image or Compose file is wrong, correct that and run `thermidor apply home.yaml`";
     ServiceWaiting: "{} is waiting to start", "{} attend de démarrer", "{} wartet auf den Start",
         "Nobody can use it yet.",
         "wait: it starts as soon as a radiator can run it. `thermidor explain {}` shows what it waits for";
     StepFailed: "{} can't be set up on a computer", "{} ne peut pas être installé", "{} lässt sich nicht einrichten",
         "That radiator keeps trying, and can't run it as declared until then.",
-        "fix the cause in the details. If a Compose file is wrong, correct it and run `thermidor apply home.yaml`";
+        "run `thermidor doctor` on that radiator. If the image or a Compose file is wrong, correct that and run `thermidor apply home.yaml`";
     ServiceEnded: "{} has stopped by itself", "{} s’est arrêté tout seul", "{} hat sich selbst beendet",
         "Nobody can use it while its program does not run.",
         "read `thermidor logs {}`, and correct what it complains about";
@@ -276,7 +276,7 @@ table! {
         "lower its `replicas:` with `thermidor edit`";
     ReplicaShort: "A copy of {} can't be kept current", "Une copie de {} reste en retard", "Eine Kopie von {} ist nicht aktuell",
         "That radiator can't take the service over, or the volume can't grow.",
-        "fix the cause in the details, such as a full disk or a port that another program has";
+        "run `thermidor doctor` on that radiator, which checks its disk and its ports";
     ReplicasDiffer: "The copies of {} don't match", "Les copies de {} diffèrent", "Die Kopien von {} sind verschieden",
         "A disk has damaged some data, and the home can't repair it by itself.",
         "follow \"Disks\" in the manual's page on troubleshooting";
@@ -293,10 +293,10 @@ table! {
         "`thermidor status` names the step for the cause, and `thermidor backup run` tries again";
     BackupUntested: "Backups can't be tested", "Les sauvegardes ne peuvent pas être testées", "Backups können nicht getestet werden",
         "Backups are still made and verified, but no test shows that the service starts on them.",
-        "fix the cause in the details, then run `thermidor backup check --drill`";
+        "run `thermidor doctor`, which checks the engine and the free space, then `thermidor backup check --drill`";
     RestoreStuck: "The restore of {} is stuck", "La restauration de {} est bloquée", "Die Wiederherstellung von {} hängt",
         "The home keeps trying.",
-        "fix the cause in the details, such as an unplugged disk or a volume that is too small";
+        "plug the backup disk in or switch its server on. If the volume is too small, raise its `size:` with `thermidor edit`";
     BackupMayBeNewer: "A backup of {} may be newer", "Sauvegarde de {} peut-être plus récente", "Ein Backup von {} ist vielleicht neuer",
         "The service stays stopped, so that it serves no old data.",
         "choose between the backup and the replica with the commands that `thermidor status` gives";

@@ -84,9 +84,8 @@ fn a_radiator_that_is_slow_is_no_problem_and_one_that_is_away_is_dated_by_the_fi
     let [away] = &found.problems[..] else { panic!("{found:?}") };
     assert_eq!((&found.level, away.since_ms), (&Level::Attention, Some(NOW - 60_000)));
     assert_eq!(away.meaning.as_deref(), Some("box has 2 of 3 copies."));
-    let key = format!("problem/{}", away.id());
-    done(&mut state, thermidor_model::Command::Tell { weight: Weight::Mail, key, text: "told".into() });
-    let told_ms = state.events.back().unwrap().at_ms.saturating_sub(BEGUN_AFTER_MS);
+    let told_ms = NOW - 600_000;
+    thermidor_model::testing::report_problem(&mut state, told_ms, away);
     assert_eq!(verdict(&state, &view, NOW).problems[0].since_ms, Some(told_ms), "a new leader knows less");
 }
 
@@ -388,8 +387,7 @@ fn a_tie_breaker_that_stays_unarmed_in_a_home_of_two_needs_a_person() {
     assert_eq!(problem.command.as_deref(), Some("thermidor add tie-breaker"));
     assert!(!found.needs_a_person(), "it may pass");
 
-    let key = format!("problem/{}", problem.id());
-    done(&mut state, thermidor_model::Command::Tell { weight: Weight::Mail, key, text: "told".into() });
+    thermidor_model::testing::report_problem(&mut state, NOW, problem);
     assert_eq!(verdict(&state, &view, NOW).level, Level::Attention);
 
     view.tie_breaker = Some(TieStatus::Disarmed(Unarmed::NotTwo));

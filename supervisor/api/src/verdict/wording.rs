@@ -2,7 +2,6 @@
 
 use super::table::words;
 use thermidor_model::problem::ProblemId;
-use thermidor_model::sentences::advice;
 use thermidor_model::{Problem, ProblemCode};
 
 const TITLE_MAX_CHARS: usize = 60;
@@ -35,39 +34,21 @@ pub fn with_usual_remedy(problem: Problem) -> Problem {
 
 /// Adds what the feature that has found the problem has left out.
 pub(super) fn complete(problem: &mut Problem) {
-    use ProblemCode::*;
     let [title, ..] = titles(&problem.code, problem.subject.name());
     problem.title.get_or_insert(title);
     problem.meaning.get_or_insert_with(|| words(&problem.code).meaning.to_owned());
     let is_in_progress = problem.severity > problem.code.severity();
-    if problem.hint.is_some() || is_in_progress {
-        return;
+    // A standstill without a hint has a cause that is a problem of its own.
+    if problem.hint.is_none() && !is_in_progress && problem.code != ProblemCode::NoQuorum {
+        *problem = with_usual_remedy(problem.clone()).without_command();
     }
-    // The text of these may end with a remedy that is more exact than the usual one.
-    let has_own = matches!(
-        problem.code,
-        NoQuorum
-            | ServiceDown
-            | BackupAtRisk
-            | RestoreStuck
-            | ReplicasDiffer
-            | DiskRolledBack
-            | DiskTooSmall
-            | FloatingAddressMissing
-            | FolderAwaited
-            | Heat
-            | Price
-            | Jobs
-            | Page
-            | Unclassified
-    );
-    *problem = match advice::split(&problem.text).filter(|_| has_own) {
-        Some((text, own)) => Problem { text, ..problem.clone().with_hint(own) },
-        // Its cause is a problem of its own, or the text says what to do.
-        None if problem.code == NoQuorum => return,
-        None => with_usual_remedy(problem.clone()),
-    }
-    .without_command();
+}
+
+/// A problem of which only the id is known.
+pub fn usual_problem(id: &ProblemId) -> Problem {
+    let mut problem = Problem::new(id.code.clone(), title(id)).about(id.subject.clone());
+    complete(&mut problem);
+    problem
 }
 
 #[cfg(test)]
@@ -85,6 +66,7 @@ mod tests {
             assert_eq!(has_name, [words.titles[0].contains("{}"); 3], "{code}");
             let jargon = ["quorum", "replica", "ingress", "guard", "volume", "container", "image", "`"];
             assert!(!jargon.iter().any(|word| words.titles[0].contains(word)), "{code}");
+            assert!(!words.remedy.starts_with("fix "), "{code}: a remedy names a step");
             assert!(words.meaning.ends_with('.') && !words.meaning.contains(". "), "{code}");
         }
         assert_eq!(titles(&ProblemCode::BackupAtRisk, None)[1], "Sauvegardes à vérifier");

@@ -19,8 +19,12 @@ use thermidor_host::clock::unix_ms;
 use thermidor_host::paths::Paths;
 use thermidor_model::ServiceName;
 use thermidor_model::spec::unknown_name_hint;
+use thermidor_model::state::EVENTS_MAX;
 
 const USUAL_LOG_LINES: u32 = 100;
+
+/// No topic's events push out so many of the last ones.
+const EVENTS_SURELY_KEPT: usize = 30;
 
 /// Fails with exit code 3 if the home has no quorum: what was printed may be out of date.
 pub fn require_quorum(home: &HomeStatus) -> Result<(), CommandError> {
@@ -358,16 +362,29 @@ pub fn events(paths: &Paths, args: EventsArgs) -> Result<(), CommandError> {
         printed.is_ok()
     };
     let mut all = Vec::new();
-    let is_other = |line: &str| {
-        name.is_some_and(|name| serde_json::from_str(line).is_ok_and(|it: EventLine| !names(&it.text, name)))
-    };
-    client::follow(paths, request::Events { follow }, None, |line| match tail {
-        _ if is_other(&line) => true,
-        None => show(line),
-        Some(_) => {
-            all.push(line);
-            true
+    let mut next_number = 1;
+    let mut is_cut = false;
+    client::follow(paths, request::Events { follow }, None, |line| {
+        if let Ok(event) = serde_json::from_str::<EventLine>(&line) {
+            if event.number > next_number && !is_cut {
+                is_cut = true;
+                // The last few events are always there.
+                if tail.is_none_or(|count| count > EVENTS_SURELY_KEPT) {
+                    eprintln!(
+                        "note: this list is cut: the home keeps its last {EVENTS_MAX} routine events, and {EVENTS_MAX} others"
+                    );
+                }
+            }
+            next_number = event.number + 1;
+            if name.is_some_and(|name| !names(&event.text, name)) {
+                return true;
+            }
         }
+        if tail.is_none() {
+            return show(line);
+        }
+        all.push(line);
+        true
     })?;
     all.split_off(all.len().saturating_sub(tail.unwrap_or(0))).into_iter().all(show);
     printed

@@ -1,6 +1,5 @@
 //! Notifications by ntfy and by a webhook, and the heartbeat. No error repeats a URL: it often contains a key.
 
-use crate::notify::outbox::Digest;
 use crate::notify::typed_url;
 use anyhow::Context as _;
 use reqwest::redirect::Policy;
@@ -8,6 +7,7 @@ use reqwest::{Client, RequestBuilder, Url};
 use serde_json::json;
 use std::net::SocketAddr;
 use std::time::Duration;
+use thermidor_api::digest::Digest;
 
 const ANSWER_MAX: Duration = Duration::from_secs(20);
 

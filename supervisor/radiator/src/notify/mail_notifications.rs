@@ -1,7 +1,6 @@
 //! Mails important events to the user, through an SMTP server outside the home, because the home's own may be what
 //! failed.
 
-use crate::notify::outbox::Digest;
 use anyhow::{anyhow, bail};
 use lettre::message::Mailbox;
 use lettre::message::header::ContentType;
@@ -9,6 +8,7 @@ use lettre::transport::smtp::authentication::Credentials;
 use lettre::transport::smtp::client::{Tls, TlsParameters};
 use lettre::{AsyncSmtpTransport, AsyncTransport, Message, Tokio1Executor};
 use std::time::Duration;
+use thermidor_api::digest::Digest;
 use thermidor_model::NodeId;
 use thermidor_model::spec::{NotifySpec, SmtpSpec};
 

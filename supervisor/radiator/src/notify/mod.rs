@@ -1,4 +1,4 @@
-//! Turns problems into events, and sends events to the household.
+//! Sends the home's outbox to the household. [`thermidor_model::notification`] decides what goes into it.
 
 pub mod crash_events;
 pub(crate) mod http_notifications;
@@ -6,7 +6,5 @@ pub mod left_out;
 pub mod lent_channels;
 pub mod mail_notifications;
 pub mod notifier;
-pub mod outbox;
-pub mod problem_tracker;
 pub mod restart_events;
 pub(crate) mod typed_url;

@@ -1,10 +1,8 @@
 //! Sends notifications: the home's events, by one member, and what a radiator has to say without a majority.
 
-use crate::command_support::tell;
 use crate::home_keys::open_named;
 use crate::leader::Leader;
 use crate::notify::http_notifications::Endpoint;
-use crate::notify::outbox::{self, Digest, SentFailures};
 use crate::notify::{mail_notifications, typed_url};
 use crate::observed::SharedObserved;
 use crate::sealed_declaration::SealedDeclaration;
@@ -13,18 +11,20 @@ use futures::future::join_all;
 use std::collections::BTreeMap;
 use std::time::Duration;
 use thermidor_api::CommandError;
+use thermidor_api::digest::Digest;
 use thermidor_api::notify::{Channel, ChannelTest};
 use thermidor_host::clock::unix_ms;
 use thermidor_host::ticks::{tick, within};
 use thermidor_model::spec::{EnvValue, NotifySpec, NotifyUrl, PAGE_NTFY_SECRET};
-use thermidor_model::state::{Role, Weight};
-use thermidor_model::{Backoff, Command, NodeId, ProblemCode, State};
+use thermidor_model::state::Role;
+use thermidor_model::{Backoff, Command, NodeId, Problem, ProblemCode, State};
 use thermidor_raft::Node;
+use tokio::sync::watch;
 use tokio::time::Instant;
 use tracing::{info, warn};
 
 /// How often the outbox is checked.
-const LOOK_EVERY: Duration = Duration::from_secs(2);
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
 /// First and longest pause after a failed delivery.
 pub const BACKOFF: Backoff = Backoff::from_secs(10, 600);
@@ -105,43 +105,55 @@ impl Backlogs {
     }
 }
 
-/// Runs for as long as the daemon lives.
-pub async fn run(sealed: SealedDeclaration, leader: Leader, shared: SharedObserved) {
+/// Runs for as long as the daemon lives. `problems` has what this member saw when it last spoke for the home.
+pub async fn run(
+    sealed: SealedDeclaration,
+    leader: Leader,
+    shared: SharedObserved,
+    problems: watch::Receiver<Vec<Problem>>,
+) {
     let node = sealed.node().clone();
     let mut backlogs = Backlogs::default();
+    let mut revision = None;
     // A leader without a majority can send, but can't record that.
-    let (mut sent_up_to, mut revision) = (None, None);
-    let mut sent_failures = SentFailures::new();
+    let mut delivered: Vec<u64> = Vec::new();
     loop {
-        tick(LOOK_EVERY).await;
+        tick(POLL_INTERVAL).await;
         let state = node.state().borrow();
+
         // A channel that has just been corrected does not wait out its backoff.
         let applied =
             state.declared.as_ref().map(|it| (it.revision, state.secrets.get(PAGE_NTFY_SECRET).cloned()));
         if std::mem::replace(&mut revision, applied.clone()) != applied {
             backlogs.0.values_mut().for_each(|backlog| backlog.retry_at = Instant::now());
         }
-        for note in outbox::late_notes(&state, &mut sent_failures) {
-            tell(&node, Weight::Mail, note.key, note.text).await;
-        }
         backlogs.retry(&sealed, &state).await;
-        match outbox::due_mail(&state, unix_ms()) {
-            Some(digest) if speaks_for_home(&node, &leader).await => {
-                let is_sent = digest.body.is_empty() || sent_up_to == Some(digest.up_to);
-                if is_sent || backlogs.deliver(&sealed, &state, &digest).await {
-                    sent_up_to = Some(digest.up_to);
-                    sent_failures.extend(digest.failures);
-                    let told = Command::Notified { up_to: digest.up_to };
-                    if let Err(e) = node.propose(told, within(Duration::from_secs(5))).await {
-                        warn!("can't record that a notification was sent, so it may be sent again: {e}");
-                        tokio::time::sleep(BACKOFF.first).await;
-                    }
-                }
+
+        delivered.retain(|number| state.outbox.iter().any(|event| event.number == *number));
+        if !state.outbox.is_empty() && speaks_for_home(&node, &leader).await {
+            let unsent: Vec<_> =
+                state.outbox.iter().filter(|it| !delivered.contains(&it.number)).cloned().collect();
+            let digest = Digest::of(&home_name(&state), &unsent, &problems.borrow());
+            if !unsent.is_empty() && backlogs.deliver(&sealed, &state, &digest).await {
+                delivered.extend(unsent.iter().map(|event| event.number));
             }
+            record_delivery(&node, &delivered).await;
+        } else {
             // Another member has sent it, or will.
-            _ => backlogs.0.retain(|_, backlog| !backlog.owed.is_empty()),
+            backlogs.0.retain(|_, backlog| !backlog.owed.is_empty());
         }
         shared.lock().set_troubles(ProblemCode::NotifyFails, backlogs.troubles());
+    }
+}
+
+async fn record_delivery(node: &Node, numbers: &[u64]) {
+    if numbers.is_empty() {
+        return;
+    }
+    let command = Command::Delivered { numbers: numbers.to_vec() };
+    if let Err(e) = node.propose(command, within(Duration::from_secs(5))).await {
+        warn!("can't record that a notification was sent, so it may be sent again: {e}");
+        tokio::time::sleep(BACKOFF.first).await;
     }
 }
 
