@@ -1,7 +1,9 @@
 //! The home's one time zone. `time_zone:` names it; otherwise the home takes that of its radiators once, and keeps it.
 
+use crate::event::HeatEvent;
 use crate::name::{RadiatorName, UnixMs};
-use crate::state::{State, Weight};
+use crate::refusal::HeatRefusal;
+use crate::state::State;
 use crate::{Outcome, Refusal};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -75,17 +77,13 @@ impl State {
             None => self.time_zone.is_none(),
         };
         if !is_wanted {
-            return Err(Refusal::Stale("the home has its time zone".into()));
+            return Err(HeatRefusal::TimeZoneIsSet.into());
         }
 
         self.time_zone = Some(zone.clone());
         for name in moved {
-            let text = format!(
-                "the schedule of {name} now follows {}, the home's time zone, and no longer that of its machine. \
-                 `time_zone:` in home.yaml sets another",
-                zone.as_str()
-            );
-            self.record_event(at, Weight::Mail, &format!("time-zone/{name}"), text);
+            let home_zone = zone.as_str().to_owned();
+            self.record(at, HeatEvent::ScheduleMoved { radiator: name.to_string(), home_zone });
         }
         Ok(Outcome::Done)
     }

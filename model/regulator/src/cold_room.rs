@@ -1,6 +1,7 @@
 //! Judges the heat by the room. A plug may accept every command while its heater is unplugged.
 
 use crate::targets::FROST_C;
+use thermidor_model::heat::HeatFault;
 
 /// A room that gets full heat is reported if it loses this much within the window, K.
 const FALL_K: f64 = 0.4;
@@ -75,14 +76,8 @@ impl ColdRoom {
         };
     }
 
-    /// In words that stay the same while they hold.
-    pub fn troubles(&self, has_element: bool) -> impl Iterator<Item = String> {
-        let cooling = self.lowest_c.map(|_| match has_element {
-            true => "the room gets full heat but keeps cooling: check the heater, its plug and the windows",
-            false => "the room gets full heat but keeps cooling: check the windows, or add a heater with `element:`",
-        });
-        let freezing =
-            format!("the room is colder than {FROST_C} °C, so its pipes may freeze: heat it another way");
-        cooling.map(str::to_owned).into_iter().chain(self.is_freezing.then_some(freezing))
+    pub fn faults(&self, has_element: bool) -> impl Iterator<Item = HeatFault> {
+        let cooling = self.lowest_c.map(|_| HeatFault::KeepsCooling { has_element });
+        cooling.into_iter().chain(self.is_freezing.then_some(HeatFault::MayFreeze))
     }
 }

@@ -1,21 +1,22 @@
-//! What the other radiators do when one that heats falls silent: they switch its heater off, and tell the household.
+//! What the other radiators do when one that heats falls silent: they switch its heater off, and warn the household.
 //! They ask one another, not a leader, so this works without a majority.
 
 use super::house_limit::Draw;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
+use thermidor_model::event::{HeatEvent, SilentHeater, SilentRadiator};
 use thermidor_model::spec::{Heats, RadiatorSpec, SensorSpec};
-use thermidor_model::state::{Role, Weight};
+use thermidor_model::state::Role;
 use thermidor_model::{NodeId, State};
 
 /// After this silence the first of the other radiators sends `off`, ms.
 const OFF_AFTER_MS: i64 = 10_000;
 /// Each further one waits this much longer, and sends it only if none has succeeded, ms.
 const NEXT_AFTER_MS: i64 = 6_000;
-/// After this silence the household is told, ms. By then a broker that is a service of the home runs elsewhere.
-const TELL_AFTER_MS: i64 = 30_000;
+/// After this silence the household is warned, ms. By then a broker that is a service of the home runs elsewhere.
+const WARN_AFTER_MS: i64 = 30_000;
 /// The same without an element, ms: nothing can have stayed on, so a reboot is not worth a mail.
-const TELL_COLD_AFTER_MS: i64 = 600_000;
+const WARN_COLD_AFTER_MS: i64 = 600_000;
 
 /// What the household is told about a radiator.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -33,25 +34,31 @@ pub enum HeaterNotice {
 /// The last time of each thing that is known about a radiator, ms.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-struct Sighting {
+struct LastKnown {
     heard_ms: Option<i64>,
     off_ms: Option<i64>,
     told: Option<(i64, HeaterNotice)>,
+    /// Whether a warning has been sent without the home, which then sends no all-clear for it. It belongs to `told`.
+    was_warned_directly: bool,
 }
 
-impl Sighting {
+impl LastKnown {
     fn shifted(self, by_ms: i64) -> Self {
         Self {
             heard_ms: self.heard_ms.map(|ms| ms.saturating_add(by_ms)),
             off_ms: self.off_ms.map(|ms| ms.saturating_add(by_ms)),
             told: self.told.map(|(ms, notice)| (ms.saturating_add(by_ms), notice)),
+            ..self
         }
     }
 
     fn merge(&mut self, other: Self) {
         self.heard_ms = self.heard_ms.max(other.heard_ms);
         self.off_ms = self.off_ms.max(other.off_ms);
-        self.told = self.told.into_iter().chain(other.told).max_by_key(|(ms, _)| *ms);
+        if other.told.map(|(ms, _)| ms) > self.told.map(|(ms, _)| ms) {
+            self.told = other.told;
+            self.was_warned_directly = other.was_warned_directly;
+        }
     }
 
     fn is_switched_off(&self) -> bool {
@@ -68,26 +75,26 @@ impl Sighting {
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct HeaterNews {
-    radiators: BTreeMap<NodeId, Sighting>,
+    radiators: BTreeMap<NodeId, LastKnown>,
     /// In a home with `energy.limit`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub draw: Option<Draw>,
 }
 
-/// An event to record, or to mail directly if the home has no majority.
-#[derive(Debug, Clone, PartialEq, Eq)]
+/// An event to record, or to send directly if the home has no majority.
+#[derive(Debug, Clone, PartialEq)]
 pub struct HeaterMessage {
     pub notice: HeaterNotice,
-    pub weight: Weight,
-    pub key: String,
-    pub text: String,
+    pub event: HeatEvent,
+    /// It ends a warning that was sent directly, so it is sent directly even if the home records it.
+    pub is_direct_all_clear: bool,
 }
 
 /// What this radiator has to do now, by the radiator that it is about.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct HeaterDuties {
     pub switch_off: BTreeSet<NodeId>,
-    pub tell: BTreeMap<NodeId, HeaterMessage>,
+    pub announce: BTreeMap<NodeId, HeaterMessage>,
 }
 
 /// What one radiator knows of the others. Times are those of a clock that never jumps and runs during a suspend, ms.
@@ -97,7 +104,7 @@ pub struct HeaterWatch {
     asking_ms: Option<(i64, i64)>,
     /// The radiators that keep this watch too, and have answered in the last round.
     fellows: BTreeSet<NodeId>,
-    known: BTreeMap<NodeId, Sighting>,
+    known: BTreeMap<NodeId, LastKnown>,
 }
 
 /// The other radiators whose silence matters: those with an element, and those that keep frost away with filler.
@@ -138,7 +145,7 @@ impl HeaterWatch {
         self.asking_ms = Some((unbroken.map_or(asked_ms, |(since_ms, _)| since_ms), asked_ms));
         self.fellows.clear();
         for (from, news) in answers {
-            self.note(from, Sighting { heard_ms: Some(asked_ms), ..Sighting::default() });
+            self.note(from, LastKnown { heard_ms: Some(asked_ms), ..LastKnown::default() });
             let Some(news) = news else { continue };
             self.fellows.insert(from);
             for (id, seen) in news.radiators {
@@ -150,19 +157,24 @@ impl HeaterWatch {
 
     /// An `off` that was sent at this time has succeeded.
     pub fn note_off(&mut self, radiator: NodeId, sent_ms: i64) {
-        self.note(radiator, Sighting { off_ms: Some(sent_ms), ..Sighting::default() });
+        self.note(radiator, LastKnown { off_ms: Some(sent_ms), ..LastKnown::default() });
     }
 
-    /// What was due at this time has been told.
-    pub fn note_told(&mut self, radiator: NodeId, due_ms: i64, notice: HeaterNotice) {
-        self.note(radiator, Sighting { told: Some((due_ms, notice)), ..Sighting::default() });
+    /// What was due at this time has been recorded, or sent directly.
+    pub fn note_announced(&mut self, radiator: NodeId, due_ms: i64, notice: HeaterNotice, is_direct: bool) {
+        let was_warned_directly =
+            notice != HeaterNotice::Back && (is_direct || self.seen(radiator).was_warned_directly);
+        self.note(
+            radiator,
+            LastKnown { told: Some((due_ms, notice)), was_warned_directly, ..LastKnown::default() },
+        );
     }
 
-    fn note(&mut self, radiator: NodeId, seen: Sighting) {
+    fn note(&mut self, radiator: NodeId, seen: LastKnown) {
         self.known.entry(radiator).or_default().merge(seen);
     }
 
-    fn seen(&self, radiator: NodeId) -> Sighting {
+    fn seen(&self, radiator: NodeId) -> LastKnown {
         self.known.get(&radiator).copied().unwrap_or_default()
     }
 
@@ -197,27 +209,30 @@ impl HeaterWatch {
             {
                 duties.switch_off.insert(id);
             }
-            let patience_ms = if notice == HeaterNotice::Cold { TELL_COLD_AFTER_MS } else { TELL_AFTER_MS };
-            let due = if self.is_silent_for(state, id, patience_ms) {
+            let delay_ms = if notice == HeaterNotice::Cold { WARN_COLD_AFTER_MS } else { WARN_AFTER_MS };
+            let due = if self.is_silent_for(state, id, delay_ms) {
                 Some(notice).filter(|notice| seen.standing_notice() != Some(*notice))
             } else {
                 let was_missed = seen.told.is_some_and(|(_, told)| told != HeaterNotice::Back);
                 (was_missed && seen.standing_notice().is_none()).then_some(HeaterNotice::Back)
             };
-            if let Some(notice) = due.filter(|_| ahead == 0) {
-                duties.tell.insert(id, message(state, id, spec, notice, seen));
+            if ahead == 0
+                && let Some(notice) = due
+            {
+                duties.announce.insert(id, message(state, id, spec, notice, seen));
             }
         }
         duties
     }
 
-    /// A sentence for `status` about each silent radiator that heats.
-    pub fn warnings(&self, state: &State, me: NodeId) -> Vec<String> {
+    /// The radiators that heat and are silent, unless that was announced and no heater can be on.
+    pub fn silent_radiators(&self, state: &State, me: NodeId) -> Vec<SilentRadiator> {
         let silent = watched(state, me).filter(|(id, _)| self.is_silent(state, *id));
         silent
-            .map(|(id, spec)| (id, spec, self.notice(id, spec)))
-            .filter(|(id, _, notice)| *notice == HeaterNotice::MayBeOn || !state.is_powered_off(*id))
-            .map(|(id, spec, notice)| sentence(&state.name_of(id), spec, notice))
+            .filter(|(id, spec)| {
+                self.notice(*id, spec) == HeaterNotice::MayBeOn || !state.is_powered_off(*id)
+            })
+            .map(|(id, spec)| silent_radiator(state.name_of(id), spec, self.seen(id)))
             .collect()
     }
 }
@@ -226,49 +241,36 @@ fn is_in_reach(spec: &RadiatorSpec) -> bool {
     spec.heating.element.as_ref().is_some_and(|element| !element.switch.is_local())
 }
 
-/// The end of a silence is mailed if its beginning was. Each silence has keys of its own, because a key is mailed only once in an hour.
+fn silent_radiator(name: String, spec: &RadiatorSpec, seen: LastKnown) -> SilentRadiator {
+    let heater = match spec.heating.element {
+        None => SilentHeater::Absent,
+        Some(_) if seen.is_switched_off() => SilentHeater::SwitchedOff,
+        Some(_) if is_in_reach(spec) => SilentHeater::PlugUnreachable,
+        Some(_) => SilentHeater::SwitchIsLocal,
+    };
+    SilentRadiator { name, is_tank: spec.heats != Heats::Room, heater }
+}
+
 fn message(
     state: &State,
     radiator: NodeId,
     spec: &RadiatorSpec,
     notice: HeaterNotice,
-    seen: Sighting,
+    seen: LastKnown,
 ) -> HeaterMessage {
     let name = state.name_of(radiator);
-    let (topic, is_mailed) = match notice {
-        HeaterNotice::MayBeOn => ("heater", true),
-        HeaterNotice::Back => {
-            let may_be_on = seen.told.is_some_and(|(_, told)| told == HeaterNotice::MayBeOn);
-            ("back", may_be_on || !state.is_powered_off(radiator))
-        }
-        HeaterNotice::Cold | HeaterNotice::SentOff => {
-            ("frost", seen.standing_notice().is_none() && !state.is_powered_off(radiator))
-        }
-    };
-    HeaterMessage {
-        notice,
-        weight: if is_mailed { Weight::Mail } else { Weight::Note },
-        key: format!("silent/{name}/{topic}/{}", seen.heard_ms.unwrap_or_default()),
-        text: sentence(&name, spec, notice),
-    }
-}
+    let is_expected = state.is_powered_off(radiator);
 
-fn sentence(name: &str, spec: &RadiatorSpec, notice: HeaterNotice) -> String {
-    let place = if spec.heats == Heats::Room { "room" } else { "tank" };
-    let cold = format!("{name} is silent, so its {place} has no frost protection");
-    match notice {
-        HeaterNotice::Back => format!("{name} answers again, and looks after its {place}"),
-        HeaterNotice::Cold => cold,
-        HeaterNotice::SentOff => format!("{cold}. Another radiator has sent `off` to its heater"),
-        HeaterNotice::MayBeOn if is_in_reach(spec) => {
-            format!(
-                "{cold}. Its heater may still be on, because no `off` has reached the plug: unplug the heater"
-            )
-        }
-        HeaterNotice::MayBeOn => {
-            format!(
-                "{cold}. Its heater may still be on, because only {name} can switch it: unplug the heater"
-            )
-        }
+    if notice == HeaterNotice::Back {
+        // The home sends an all-clear for each radiator that it has missed, but it does not miss one that is off.
+        let may_be_on = seen.told.is_some_and(|(_, told)| told == HeaterNotice::MayBeOn);
+        let is_sent = may_be_on && is_expected && !seen.was_warned_directly;
+        let event = HeatEvent::RadiatorIsBack { radiator: name, is_tank: spec.heats != Heats::Room, is_sent };
+        return HeaterMessage { notice, event, is_direct_all_clear: seen.was_warned_directly };
     }
+
+    let is_sent = notice == HeaterNotice::MayBeOn || (seen.standing_notice().is_none() && !is_expected);
+    let silent = silent_radiator(name, spec, seen);
+    let event = HeatEvent::RadiatorIsSilent { silent, heard_ms: seen.heard_ms, is_sent };
+    HeaterMessage { notice, event, is_direct_all_clear: false }
 }

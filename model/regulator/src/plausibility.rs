@@ -4,6 +4,7 @@ use super::glitch::{Glitch, NEXT_REPORT_S};
 use super::limits::TANK_STOP_C;
 use super::reckoning::Reckoning;
 use serde::{Deserialize, Serialize};
+use thermidor_model::heat::Disbelief;
 
 const HOUR_S: f64 = 3600.0;
 /// The step that a sensor is assumed to have until it shows a smaller one, K.
@@ -32,21 +33,6 @@ impl SensorDoubts {
         (self.stuck && stuck_at_c(self) != stuck_at_c(known))
             || (self.probe.loose_s.is_some() && known.probe.loose_s.is_none())
     }
-}
-
-/// Why a reading is not believed.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, derive_more::Display)]
-pub(super) enum Disbelief {
-    #[display("the sensor's temperature is impossible, and is ignored: check the sensor and its `unit`")]
-    Impossible,
-    #[display("the sensor's temperature has jumped, and is ignored until it settles: check the sensor")]
-    Jumped,
-    #[display("the sensor's temperature no longer changes, and is ignored: check the sensor and its battery")]
-    Stuck,
-    #[display(
-        "the tank's temperature does not rise with heat, and is ignored: check that the probe is in its place and that the heat arrives"
-    )]
-    Loose,
 }
 
 #[derive(Debug, Clone)]

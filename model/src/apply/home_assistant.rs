@@ -1,14 +1,13 @@
 //! Whether the home serves Home Assistant, and what it has told the household about that.
 
-use super::{Applied, stale};
+use super::{Applied, refuse};
 use crate::command::Outcome;
-use crate::heat::{InheritedHeating, Omission};
+use crate::event::HeatEvent;
+use crate::heat::InheritedHeating;
 use crate::name::UnixMs;
+use crate::refusal::HeatRefusal;
 use crate::spec::HomeSpec;
-use crate::state::{State, Weight};
-
-const FOUND: &str = "Home Assistant seems to use the MQTT broker. To show it the radiators and let it control them, \
-    add `home_assistant: true` to `mqtt` with `thermidor edit`";
+use crate::state::State;
 
 impl State {
     /// The prefix of Home Assistant's discovery; `None`: the home publishes no state by MQTT, and obeys no command.
@@ -25,15 +24,15 @@ impl State {
 
     pub(super) fn tell_of_assistant(&mut self, at: UnixMs) -> Applied {
         if !self.may_tell_of_assistant() {
-            return stale("nothing is left to tell about Home Assistant");
+            return refuse(HeatRefusal::AssistantIsKnown);
         }
 
-        let text = match self.inherited_heating.home_assistant {
-            Some(_) => format!("{}: {}", Omission::HomeAssistant.text(), Omission::HomeAssistant.hint()),
-            None => FOUND.to_owned(),
+        let event = match self.inherited_heating.home_assistant {
+            Some(_) => HeatEvent::AssistantInherited,
+            None => HeatEvent::AssistantFound,
         };
         self.has_told_of_assistant = true;
-        self.record_event(at, Weight::Mail, "home-assistant", text);
+        self.record(at, event);
         Ok(Outcome::Done)
     }
 
@@ -56,8 +55,9 @@ impl State {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::event::Fact;
     use crate::spec::{MqttSpec, PriceSpec, SealedValues, SensorSpec};
-    use crate::testing::{declare, done, home_of, home_spec};
+    use crate::testing::{declare, done, home_of, home_spec, last_fact};
     use crate::{Command, Proposal};
 
     fn declare_broker(state: &mut State, declines_home_assistant: bool) {
@@ -75,9 +75,9 @@ mod tests {
         done(state, command);
     }
 
-    fn told(state: &mut State) -> Option<String> {
+    fn told(state: &mut State) -> Option<Fact> {
         let outcome = state.apply(&Proposal { at_ms: 0, command: Command::TellOfHomeAssistant });
-        (outcome == Outcome::Done).then(|| state.events.back().unwrap().text.clone())
+        (outcome == Outcome::Done).then(|| last_fact(state).clone())
     }
 
     #[test]
@@ -88,7 +88,7 @@ mod tests {
 
         declare_broker(&mut state, false);
         assert_eq!(state.assistant_prefix(), None);
-        assert_eq!(told(&mut state).as_deref(), Some(FOUND));
+        assert_eq!(told(&mut state), Some(HeatEvent::AssistantFound.into()));
         assert_eq!(told(&mut state), None);
     }
 
@@ -121,7 +121,7 @@ mod tests {
 
         declare_broker(&mut state, false);
         assert_eq!(state.assistant_prefix(), Some("homeassistant"));
-        assert!(told(&mut state).unwrap().contains("can control the heating"));
+        assert_eq!(told(&mut state), Some(HeatEvent::AssistantInherited.into()));
 
         declare_broker(&mut state, true);
         assert_eq!(state.assistant_prefix(), None);

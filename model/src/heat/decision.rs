@@ -1,5 +1,6 @@
 //! What a radiator's regulator is told, and what it answers.
 
+use super::fault::HeatFault;
 use super::prices::Prices;
 use crate::name::UnixMs;
 use serde::{Deserialize, Serialize};
@@ -103,8 +104,8 @@ pub struct Decision {
     /// The element would be on, if the house had room for it.
     pub element_waits: bool,
     pub activity: Activity,
-    /// What a person should know, each in words that stay the same for as long as it lasts.
-    pub troubles: Vec<String>,
+    /// What a person should know.
+    pub faults: Vec<HeatFault>,
 }
 
 /// Why a radiator heats as it does.

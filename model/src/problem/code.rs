@@ -181,11 +181,6 @@ crate::open_enum! {
 }
 
 impl ProblemCode {
-    /// The code for a thermostat's trouble, by its words or its name.
-    pub fn of_thermostat(trouble: &str) -> Self {
-        if trouble.contains(crate::spec::units::PRICE_KEY) { Self::Price } else { Self::Heat }
-    }
-
     pub fn severity(&self) -> Severity {
         use ProblemCode::*;
         match self {
@@ -246,17 +241,5 @@ impl ProblemCode {
             | SiteElsewhere => Severity::Notice,
             _ => Severity::Warning,
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_trouble_with_the_price_is_none_with_the_heat() {
-        let codes =
-            ["`energy.price`: its list has no price", "`outdoor`: no answer"].map(ProblemCode::of_thermostat);
-        assert_eq!(codes, [ProblemCode::Price, ProblemCode::Heat]);
     }
 }

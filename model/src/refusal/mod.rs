@@ -4,6 +4,7 @@
 mod backup;
 mod declaration;
 mod friend;
+mod heat;
 mod mail;
 mod member;
 mod page;
@@ -17,6 +18,7 @@ mod volume;
 pub use backup::*;
 pub use declaration::*;
 pub use friend::*;
+pub use heat::*;
 pub use mail::*;
 pub use member::*;
 pub use page::*;
@@ -82,6 +84,7 @@ refusals! {
     Friend(FriendRefusal),
     Restore(RestoreRefusal),
     Mail(MailRefusal),
+    Heat(HeatRefusal),
     Setting(SettingRefusal),
     Page(PageRefusal),
 }

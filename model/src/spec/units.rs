@@ -9,9 +9,6 @@ pub const TEMPERATURE_UNITS: &[(&str, f64, f64)] =
 /// What to do about a meter of which it is not known which way it counts.
 pub const METER_SIGN_HINT: &str = "add `factor: -1` if it is positive while the house buys, else `factor: 1`";
 
-/// Begins the words of every trouble with the price.
-pub const PRICE_KEY: &str = "`energy.price`";
-
 /// What to do about prices that lack what the household pays on top.
 pub const SURCHARGE_HINT: &str = "add the fees of your bill in euros a kWh, as in `add: 0.18`, and its tax as in `factor: 1.19`; or `add: 0` if there are none";
 

@@ -1,14 +1,18 @@
-//! The mails that this radiator's `air.mail` asks for: stale or damp air, a window left open, somebody in the room.
+//! The notices that this radiator's `air.mail` asks for: stale or damp air, a window left open, somebody in the room.
 
-use std::time::{Duration, Instant};
+use std::time::Instant;
 use thermidor_model::heat::{Air, Mode};
+use thermidor_model::problem::{Delays, ProblemId};
 use thermidor_model::spec::AirMailSpec;
 use thermidor_model::telemetry::Report;
-use thermidor_model::{NodeId, State};
+use thermidor_model::{NodeId, Problem, ProblemCode, ProblemSubject, State};
 use thermidor_radiator::leader::now;
-use thermidor_radiator::notify::problem_tracker::{Episodes, ProblemTracker, Sighting, Sightings, all_gone};
+use thermidor_radiator::observed::SharedObserved;
 use thermidor_raft::Node;
 use tokio::sync::watch;
+
+const CODES: [ProblemCode; 4] =
+    [ProblemCode::StaleAir, ProblemCode::DampAir, ProblemCode::WindowOpen, ProblemCode::Presence];
 
 /// How long the air must be bad before it is mailed, s: a breath at the sensor or a kettle is not worth a mail.
 const BAD_AIR_S: u64 = 600;
@@ -22,32 +26,59 @@ const EMPTY_S: u64 = 1800;
 /// How long people may take to leave after they have set the mode, s.
 const LEAVING_S: u64 = 600;
 
+/// How long a notice must stay away, s. The first report after a restart may lack it.
+const END_DELAY_S: u64 = 10;
+
+/// How long a presence is still reported after the person has gone, s: until the household has heard of it, and in any
+/// case for long enough that the leader sees it.
+const PRESENCE_HOLD_MAX_S: u64 = 600;
+const PRESENCE_HOLD_MIN_S: u64 = 15;
+
 /// Runs for as long as the daemon lives. Without `air.mail` it only waits for a change of the state.
-pub async fn run(node: Node, tracker: ProblemTracker, mut reports: watch::Receiver<Option<Report>>) {
-    let (mut states, id, began) = (node.state(), node.id(), Instant::now());
-    let (mut episodes, mut at_home_s) = (Episodes::default(), None);
-    while states.wait_for(|state| asked_for(state, id).is_some()).await.is_ok()
-        && reports.changed().await.is_ok()
-    {
+pub async fn run(node: Node, shared: SharedObserved, mut reports: watch::Receiver<Option<Report>>) {
+    let mut states = node.state();
+    let began = Instant::now();
+    let mut watch = AirWatch::default();
+    loop {
+        let state = states.borrow();
+        let Some((name, spec)) = asked_for(&state, node.id()) else {
+            drop(state);
+            watch = AirWatch::default();
+            publish(&shared, &[]);
+            if states.wait_for(|state| asked_for(state, node.id()).is_some()).await.is_err() {
+                return;
+            }
+            continue;
+        };
+
         let air = reports.borrow().as_ref().and_then(|report| Some(report.heat.as_ref()?.air));
-        let (state, clock) = (states.borrow(), now());
-        let Some((room, spec)) = asked_for(&state, id) else { continue };
+        let clock = now();
         let moment = AirMoment {
             air: air.unwrap_or_default(),
             mode: state.mode_at(clock.unix_ms).mode,
             minute_of_day: clock.minute_of_day,
             at_s: began.elapsed().as_secs(),
         };
-        tracker.publish(&mut episodes, &state, sightings(&state, room, spec, moment, &mut at_home_s));
+        publish(&shared, &watch.problems(Room { state: &state, name }, spec, moment));
+
+        if reports.changed().await.is_err() {
+            return;
+        }
     }
 }
 
-/// What was sent is still ended after `air.mail` has been removed.
+fn publish(shared: &SharedObserved, problems: &[Problem]) {
+    let mut observed = shared.lock();
+    for code in CODES {
+        let with_code = problems.iter().filter(|problem| problem.code == code).cloned().collect();
+        observed.set_problems(code, with_code);
+    }
+}
+
 fn asked_for(state: &State, node: NodeId) -> Option<(&str, &AirMailSpec)> {
     let name = state.members.get(&node)?.name.as_str();
     let spec = &state.spec()?.radiators.get(name)?.heating.air.mail;
-    (*spec != AirMailSpec::default() || !all_gone(state, &format!("air/{name}/")).is_empty())
-        .then_some((name, spec))
+    (*spec != AirMailSpec::default()).then_some((name, spec))
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -59,80 +90,160 @@ struct AirMoment {
     at_s: u64,
 }
 
-/// `at_home_s`: when the mode last said that people are at home.
-fn sightings(
-    state: &State,
-    room: &str,
-    spec: &AirMailSpec,
-    moment: AirMoment,
-    at_home_s: &mut Option<u64>,
-) -> Sightings {
-    let AirMoment { air, mode, minute_of_day, at_s } = moment;
-    let mut all = all_gone(state, &format!("air/{room}/"));
-    let mut see = |what: &str, is_so: Option<bool>, (begun_s, begun), (ended_s, ended)| {
-        let key = format!("air/{room}/{what}");
-        match is_so {
-            Some(true) => all.insert(key, Sighting::Present(Duration::from_secs(begun_s), begun)),
-            Some(false) => all.insert(key, Sighting::Gone(Duration::from_secs(ended_s), ended)),
-            None => all.remove(&key),
+#[derive(Clone, Copy)]
+struct Room<'a> {
+    state: &'a State,
+    name: &'a str,
+}
+
+impl Room<'_> {
+    fn subject(self) -> ProblemSubject {
+        ProblemSubject::Radiator { name: self.name.to_owned() }
+    }
+
+    fn is_reported(self, code: &ProblemCode) -> bool {
+        self.state.is_reported(&ProblemId::new(code.clone(), self.subject()))
+    }
+
+    fn notice(self, code: ProblemCode, text: String, begin_s: u64) -> Problem {
+        let end_s = if code == ProblemCode::Presence { EMPTY_S } else { END_DELAY_S };
+        let delays = Delays { begin_ms: begin_s * 1000, end_ms: end_s * 1000 };
+        Problem::new(code, text).about(self.subject()).notified_after(delays)
+    }
+
+    /// Without a reading no notice begins, and none that was sent ends.
+    fn without_reading(self, code: ProblemCode, what_was: &str) -> Option<Problem> {
+        let text = format!("{what_was} in {}, and its sensor has no reading now", self.name);
+        self.is_reported(&code).then(|| self.notice(code, text, 0))
+    }
+
+    /// Air that was reported as bad stays so until it is well below the limit.
+    fn bad_air(self, code: ProblemCode, reading: f64, limit: f64, text: String) -> Option<Problem> {
+        let limit = if self.is_reported(&code) { limit * GOOD_AGAIN } else { limit };
+        (reading > limit).then(|| self.notice(code, text, BAD_AIR_S))
+    }
+
+    fn stale_air(self, ppm: Option<f64>, limit: f64) -> Option<Problem> {
+        let Some(ppm) = ppm else { return self.without_reading(ProblemCode::StaleAir, "the air was stale") };
+        self.bad_air(
+            ProblemCode::StaleAir,
+            ppm,
+            limit,
+            format!("the air in {} has {ppm:.0} ppm of CO2", self.name),
+        )
+    }
+
+    fn damp_air(self, percent: Option<f64>, limit: f64) -> Option<Problem> {
+        let Some(percent) = percent else {
+            return self.without_reading(ProblemCode::DampAir, "the air was damp");
         };
-    };
-    let is_bad = |reading: Option<f64>, limit: f64| {
-        reading.filter(|it| *it > limit || *it <= limit * GOOD_AGAIN).map(|it| it > limit)
-    };
-    if let Some(limit) = spec.co2_ppm {
-        let ppm = air.co2_ppm.unwrap_or_default();
-        let begun = (BAD_AIR_S, format!("air {room}: it has {ppm:.0} ppm of CO2"));
-        see(
-            "co2",
-            is_bad(air.co2_ppm, limit),
-            begun,
-            (0, format!("the CO2 in {room} is down to {ppm:.0} ppm")),
-        );
+        self.bad_air(
+            ProblemCode::DampAir,
+            percent,
+            limit,
+            format!("the humidity in {} is {percent:.0} %", self.name),
+        )
     }
-    if let Some(limit) = spec.humidity_percent {
-        let percent = air.humidity_percent.unwrap_or_default();
-        let begun = (BAD_AIR_S, format!("air {room}: its humidity is {percent:.0} %"));
-        let ended = (0, format!("the humidity in {room} is down to {percent:.0} %"));
-        see("humidity", is_bad(air.humidity_percent, limit), begun, ended);
+}
+
+/// Its times are those of [`AirMoment::at_s`].
+#[derive(Default)]
+struct AirWatch {
+    window_opened_s: Option<u64>,
+    /// When the mode last said that people are at home.
+    at_home_s: Option<u64>,
+    /// When somebody unexpected was last seen, and the notice about that.
+    presence: Option<(u64, Problem)>,
+}
+
+impl AirWatch {
+    fn problems(&mut self, room: Room<'_>, spec: &AirMailSpec, moment: AirMoment) -> Vec<Problem> {
+        let all = [
+            spec.co2_ppm.and_then(|limit| room.stale_air(moment.air.co2_ppm, limit)),
+            spec.humidity_percent.and_then(|limit| room.damp_air(moment.air.humidity_percent, limit)),
+            spec.window_s.and_then(|limit_s| self.open_window(room, limit_s, moment)),
+            self.presence(room, spec, moment),
+        ];
+        all.into_iter().flatten().collect()
     }
-    if let Some(open_s) = spec.window_s {
-        let begun = (open_s, format!("the window in {room} has been open for {} min", open_s.div_ceil(60)));
-        see("window", air.window_open, begun, (0, format!("the window in {room} is closed again")));
+
+    fn open_window(&mut self, room: Room<'_>, limit_s: u64, moment: AirMoment) -> Option<Problem> {
+        let Some(is_open) = moment.air.window_open else {
+            return room.without_reading(ProblemCode::WindowOpen, "the window was open");
+        };
+        if !is_open {
+            self.window_opened_s = None;
+            return None;
+        }
+
+        let opened_s = *self.window_opened_s.get_or_insert(moment.at_s);
+        let text = match (moment.at_s - opened_s) / 60 {
+            0 => format!("the window in {} is open", room.name),
+            minutes => format!("the window in {} has been open for {minutes} min", room.name),
+        };
+        Some(room.notice(ProblemCode::WindowOpen, text, limit_s))
     }
-    if matches!(mode, Mode::Home | Mode::Summer) {
-        *at_home_s = Some(at_s);
+
+    fn presence(&mut self, room: Room<'_>, spec: &AirMailSpec, moment: AirMoment) -> Option<Problem> {
+        let AirMoment { air, mode, minute_of_day, at_s } = moment;
+        if matches!(mode, Mode::Home | Mode::Summer) {
+            self.at_home_s = Some(at_s);
+        }
+        let is_away = spec.presence_away && self.at_home_s.is_none_or(|home_s| at_s - home_s > LEAVING_S);
+        let is_watched = is_away || spec.presence_hours.iter().any(|hours| hours.holds(minute_of_day));
+
+        if is_watched && air.present == Some(true) {
+            let time = format!("{:02}:{:02}", minute_of_day / 60, minute_of_day % 60);
+            let away = if is_away { format!(", and the mode is {}", mode.word()) } else { String::new() };
+            let text = format!("somebody is in {} at {time}{away}", room.name);
+            self.presence = Some((at_s, room.notice(ProblemCode::Presence, text, 0)));
+        }
+
+        let hold_s =
+            if room.is_reported(&ProblemCode::Presence) { PRESENCE_HOLD_MIN_S } else { PRESENCE_HOLD_MAX_S };
+        self.presence.take_if(|(seen_s, _)| at_s - *seen_s > hold_s);
+        match &self.presence {
+            Some((_, notice)) => Some(notice.clone()),
+            None if is_watched && air.present.is_none() => {
+                room.without_reading(ProblemCode::Presence, "somebody was")
+            }
+            None => None,
+        }
     }
-    let is_away = spec.presence_away && at_home_s.is_none_or(|home_s| at_s - home_s > LEAVING_S);
-    let is_watched = is_away || spec.presence_hours.iter().any(|hours| hours.holds(minute_of_day));
-    let away = if is_away { format!(", and the mode is {}", mode.word()) } else { String::new() };
-    let begun = format!("somebody is in {room} at {:02}:{:02}{away}", minute_of_day / 60, minute_of_day % 60);
-    let ended = format!("nobody unexpected has been in {room} for {} min", EMPTY_S / 60);
-    see("presence", if is_watched { air.present } else { Some(false) }, (0, begun), (EMPTY_S, ended));
-    all
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use thermidor_model::Command;
+    use std::collections::BTreeMap;
     use thermidor_model::backup::Window;
-    use thermidor_model::state::Weight;
-    use thermidor_model::testing::{done, home_of};
+    use thermidor_model::testing::{home_of, report_problem};
 
-    /// Lives through spans of so many minutes from midnight on, and returns the minute and the text of each mail.
+    /// Lives through spans of so many minutes from midnight on, and returns the minute and the text of each mail. It
+    /// plays the leader, which follows the delays of the notices.
     fn mails(state: &mut State, spec: &AirMailSpec, spans: &[(u16, Mode, Air)]) -> Vec<String> {
-        let (mut episodes, mut at_home_s, began) = (Episodes::default(), None, Instant::now());
-        let minutes = spans.iter().flat_map(|&(minutes, mode, air)| (0..minutes).map(move |_| (mode, air)));
+        let mut watch = AirWatch::default();
+        let mut since_ms = BTreeMap::<ProblemId, u64>::new();
         let mut mails = Vec::new();
+        let minutes = spans.iter().flat_map(|&(minutes, mode, air)| (0..minutes).map(move |_| (mode, air)));
         for ((mode, air), minute_of_day) in minutes.zip(0_u16..) {
             let moment = AirMoment { air, mode, minute_of_day, at_s: u64::from(minute_of_day) * 60 };
-            let seen = sightings(state, "salon", spec, moment, &mut at_home_s);
-            for event in episodes.due(state, seen, began + Duration::from_secs(moment.at_s)).into_values() {
-                if let Command::Tell { weight: Weight::Mail, text, .. } = &event {
-                    mails.push(format!("{minute_of_day}: {text}"));
+            let now_ms = moment.at_s * 1000;
+            let problems = watch.problems(Room { state, name: "salon" }, spec, moment);
+
+            let is_present = |id: &ProblemId| problems.iter().any(|it| it.id() == *id);
+            since_ms.retain(|id, _| is_present(id));
+            state.problems.retain(|id, open| {
+                open.absent_since_ms = (!is_present(id)).then(|| open.absent_since_ms.unwrap_or(now_ms));
+                open.absent_since_ms.is_none_or(|since_ms| now_ms - since_ms < open.end_delay_ms)
+            });
+
+            for problem in &problems {
+                let lasted_ms = now_ms - *since_ms.entry(problem.id()).or_insert(now_ms);
+                if lasted_ms >= problem.delays.unwrap().begin_ms && !state.is_reported(&problem.id()) {
+                    report_problem(state, now_ms, problem);
+                    mails.push(format!("{minute_of_day}: {}", problem.text));
                 }
-                done(state, event);
             }
         }
         mails
@@ -147,9 +258,9 @@ mod tests {
         let (mut state, spec) = (home_of(1), AirMailSpec { co2_ppm: Some(1400.0), ..Default::default() });
         let unknown = (20, Mode::Home, Air::default());
         let day = [co2(5, 3000.0), co2(5, 600.0), co2(20, 1450.0), co2(20, 1350.0), unknown, co2(20, 1500.0)];
-        assert_eq!(mails(&mut state, &spec, &day), ["20: air salon: it has 1450 ppm of CO2"]);
+        assert_eq!(mails(&mut state, &spec, &day), ["20: the air in salon has 1450 ppm of CO2"]);
         let restarted = [co2(30, 1500.0), co2(10, 800.0), co2(30, 1600.0)];
-        assert_eq!(mails(&mut state, &spec, &restarted), ["50: air salon: it has 1600 ppm of CO2"]);
+        assert_eq!(mails(&mut state, &spec, &restarted), ["50: the air in salon has 1600 ppm of CO2"]);
     }
 
     #[test]
@@ -164,7 +275,7 @@ mod tests {
         assert!(asked_for(&home_of(1), 1).is_none());
         assert!(mails(&mut home_of(1), &AirMailSpec::default(), &spans).is_empty());
         let spec = AirMailSpec { humidity_percent: Some(70.0), ..Default::default() };
-        assert_eq!(mails(&mut home_of(1), &spec, &spans), ["10: air salon: its humidity is 85 %"]);
+        assert_eq!(mails(&mut home_of(1), &spec, &spans), ["10: the humidity in salon is 85 %"]);
     }
 
     #[test]
@@ -176,6 +287,25 @@ mod tests {
             mails(&mut home_of(1), &spec, &spans),
             ["60: the window in salon has been open for 30 min"]
         );
+    }
+
+    #[test]
+    fn a_presence_of_a_second_is_held_until_the_leader_has_seen_it() {
+        let mut state = home_of(1);
+        let spec = AirMailSpec { presence_away: true, ..Default::default() };
+        let mut watch = AirWatch::default();
+        let mut notice_at = |state: &State, at_s, is_present| {
+            let air = Air { present: Some(is_present), ..Air::default() };
+            let moment = AirMoment { air, mode: Mode::Away, minute_of_day: 0, at_s };
+            watch.problems(Room { state, name: "salon" }, &spec, moment).pop()
+        };
+        let notice = notice_at(&state, 0, true).unwrap();
+        assert_eq!(notice_at(&state, 90, false).as_ref(), Some(&notice), "the home may have had no leader");
+
+        report_problem(&mut state, 0, &notice);
+        assert_eq!(notice_at(&state, 91, false), None);
+        assert!(notice_at(&state, 200, true).is_some() && notice_at(&state, 210, false).is_some());
+        assert_eq!(notice_at(&state, 220, false), None);
     }
 
     #[test]

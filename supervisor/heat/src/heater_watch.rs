@@ -1,4 +1,4 @@
-//! Asks the other radiators whether they are there, switches off the heater of one that is silent, and tells the
+//! Asks the other radiators whether they are there, switches off the heater of one that is silent, and warns the
 //! household. [`HeaterWatch`] decides. Nothing here needs a leader.
 
 use crate::element::{ForeignPlug, Switch};
@@ -8,11 +8,12 @@ use futures::future::join_all;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::time::Duration;
+use thermidor_api::events::Wording;
 use thermidor_host::clock::boottime_ns;
 use thermidor_host::slowness;
 use thermidor_host::ticks::{tick, within};
-use thermidor_model::state::Weight;
-use thermidor_model::{Command, NodeId, State};
+use thermidor_model::event::{Fact, SilentHeater, SilentRadiator, Weight};
+use thermidor_model::{Command, NodeId, Problem, ProblemCode, ProblemSubject, State};
 use thermidor_radiator::home_keys::open_named;
 use thermidor_radiator::member_call::{MemberCall, MemberError, call};
 use thermidor_radiator::notify::notifier;
@@ -30,6 +31,9 @@ impl MemberCall for ShowHeaters {
     const NAME: &'static str = "heaters";
     type Answer = HeaterNews;
 }
+
+/// The aspect of each problem for which a person should unplug the heater.
+pub const MAY_BE_ON: &str = "may-be-on";
 
 const ASK_EVERY: Duration = Duration::from_secs(2);
 
@@ -60,12 +64,33 @@ pub fn answer(shared: &SharedHeat, _: ShowHeaters) -> HeaterNews {
     news
 }
 
+/// The problem of each silent radiator that heats.
+pub fn problems(shared: &SharedHeat, state: &State, me: NodeId) -> Vec<Problem> {
+    shared.lock().heaters.silent_radiators(state, me).iter().map(problem).collect()
+}
+
+fn problem(silent: &SilentRadiator) -> Problem {
+    let aspect = match silent.heater {
+        SilentHeater::Absent => "no-heater",
+        SilentHeater::SwitchedOff => "switched-off",
+        SilentHeater::PlugUnreachable | SilentHeater::SwitchIsLocal => MAY_BE_ON,
+    };
+    let Wording { text, advice } = Wording::of_silent_radiator(silent);
+    let problem = Problem::new(ProblemCode::HeaterUnwatched, text)
+        .about(ProblemSubject::Radiator { name: silent.name.clone() })
+        .with_aspect(aspect);
+    match advice {
+        Some(advice) => problem.advise(": ", advice),
+        None => problem.with_hint(format!("switch {} on, and check its network", silent.name)),
+    }
+}
+
 /// Runs for as long as the daemon lives. While no other radiator heats, it only waits for a change of the state.
 pub async fn run(node: Node, declaration: SealedDeclaration, shared: SharedHeat) {
     let (mut states, me) = (node.state(), node.id());
     while states.wait_for(|state| !HeaterWatch::to_ask(state, me).is_empty()).await.is_ok() {
         let mut switching: BTreeMap<NodeId, Errand> = BTreeMap::new();
-        let mut telling: BTreeMap<(NodeId, HeaterNotice), Errand> = BTreeMap::new();
+        let mut announcing: BTreeMap<(NodeId, HeaterNotice), Errand> = BTreeMap::new();
         loop {
             let state = states.borrow();
             let (others, asked_ms) = (HeaterWatch::to_ask(&state, me), now_ms());
@@ -89,15 +114,15 @@ pub async fn run(node: Node, declaration: SealedDeclaration, shared: SharedHeat)
                 };
                 switching.entry(id).or_insert_with(begin);
             }
-            telling.retain(|(id, notice), errand| {
-                duties.tell.get(id).is_some_and(|due| due.notice == *notice) && !errand.0.is_finished()
+            announcing.retain(|(id, notice), errand| {
+                duties.announce.get(id).is_some_and(|due| due.notice == *notice) && !errand.0.is_finished()
             });
-            for (id, message) in duties.tell {
-                telling.entry((id, message.notice)).or_insert_with(|| {
+            for (id, message) in duties.announce {
+                announcing.entry((id, message.notice)).or_insert_with(|| {
                     let (node, declaration, shared) = (node.clone(), declaration.clone(), shared.clone());
                     Errand(tokio::spawn(async move {
-                        tell(&node, &declaration, id, &message).await;
-                        shared.lock().heaters.note_told(id, asked_ms, message.notice);
+                        let is_direct = announce(&node, &declaration, id, &message).await;
+                        shared.lock().heaters.note_announced(id, asked_ms, message.notice, is_direct);
                     }))
                 });
             }
@@ -149,35 +174,74 @@ fn switch_of(node: &Node, state: &State, radiator: NodeId) -> anyhow::Result<Swi
     Switch::of(&element.switch, home.heating.mqtt.as_ref(), |name| open_named(node, state, name))
 }
 
-/// Returns once the home has the event, or its mail has been sent from here.
-async fn tell(node: &Node, declaration: &SealedDeclaration, radiator: NodeId, message: &HeaterMessage) {
-    let HeaterMessage { notice, weight, key, text } = message;
+/// Returns once the home has the event, or it has been sent from here. Returns whether it has been sent from here.
+async fn announce(
+    node: &Node,
+    declaration: &SealedDeclaration,
+    radiator: NodeId,
+    message: &HeaterMessage,
+) -> bool {
+    let HeaterMessage { notice, event, is_direct_all_clear } = message;
+    let fact = Fact::from(event.clone());
+    let text = Wording::of(&fact).to_string();
+    let is_warning = *notice != HeaterNotice::Back;
     info!("{text}");
-    let (mut mail_at, mut pause) = (Instant::now(), notifier::BACKOFF.first);
+
+    let mut is_recorded = false;
+    let mut send_at = Instant::now();
+    let mut retry_delay = notifier::BACKOFF.first;
     loop {
-        if node.leadership().borrow().leader.is_some() {
-            let event = Command::Tell { weight: *weight, key: key.clone(), text: text.clone() };
-            match node.propose(event, within(AGAIN)).await {
-                Ok(_) => return,
-                Err(e) => debug!("can't record an event about a silent radiator: {e}"),
-            }
-        }
+        is_recorded = is_recorded || record(node, &fact).await;
+
         let state = node.state().borrow();
-        let can_mail = *weight == Weight::Mail
+        let is_unsent = *is_direct_all_clear || (!is_recorded && fact.weight() == Weight::Mail);
+        let must_send = is_unsent
             && state.spec().is_some_and(|spec| spec.notify.as_ref().is_some_and(|it| it.reaches_somebody()));
-        if can_mail && mail_at <= Instant::now() {
-            let code =
-                (*notice != HeaterNotice::Back).then_some(thermidor_model::ProblemCode::HeaterUnwatched);
-            match notifier::notify_directly(declaration, &state, code, text).await {
-                Ok(()) => return,
+        if is_recorded && !must_send {
+            return false;
+        }
+        if must_send && send_at <= Instant::now() {
+            let code = is_warning.then_some(ProblemCode::HeaterUnwatched);
+            match notifier::notify_directly(declaration, &state, code, &text).await {
+                Ok(()) => return true,
                 Err(e) => warn!("can't mail a notification, trying again later: {e:#}"),
             }
-            (mail_at, pause) = (within(pause), notifier::BACKOFF.after(pause));
+            send_at = within(retry_delay);
+            retry_delay = notifier::BACKOFF.after(retry_delay);
         }
+
         sleep(AGAIN).await;
         // A network that has come back would carry a warning that is no longer true. The next round ends this task.
-        while *notice != HeaterNotice::Back && ask(node, radiator).await.is_some() {
+        while is_warning && ask(node, radiator).await.is_some() {
             sleep(AGAIN).await;
+        }
+    }
+}
+
+/// Returns whether the home has the event. It does not wait for a leader to be elected.
+async fn record(node: &Node, fact: &Fact) -> bool {
+    if node.leadership().borrow().leader.is_none() {
+        return false;
+    }
+    let recorded = node.propose(Command::Record { fact: Box::new(fact.clone()) }, within(AGAIN)).await;
+    recorded.inspect_err(|e| debug!("can't record an event about a silent radiator: {e}")).is_ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_heater_that_may_be_on_is_to_be_unplugged() {
+        for (heater, aspect, hint) in [
+            (SilentHeater::Absent, "no-heater", "switch salon on, and check its network"),
+            (SilentHeater::SwitchedOff, "switched-off", "switch salon on, and check its network"),
+            (SilentHeater::PlugUnreachable, "may-be-on", "unplug the heater"),
+            (SilentHeater::SwitchIsLocal, "may-be-on", "unplug the heater"),
+        ] {
+            let problem = problem(&SilentRadiator { name: "salon".into(), is_tank: false, heater });
+            assert_eq!(problem.id().to_string(), format!("heater-unwatched/radiator/salon#{aspect}"));
+            assert_eq!(problem.hint.as_deref(), Some(hint));
         }
     }
 }

@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 use thermidor_host::clock::unix_ms;
 use thermidor_host::slowness;
 use thermidor_host::ticks::{next_tick, within};
-use thermidor_model::problem::{Problem, ProblemCode, ProblemSubject, Severity};
+use thermidor_model::problem::{Problem, ProblemCode, ProblemSubject};
 use thermidor_model::telemetry::{Readiness, Report};
 use thermidor_model::tie_breaker::TieReport;
 use thermidor_model::{NodeId, ServiceName, State};
@@ -96,10 +96,8 @@ fn draw(node: NodeId, found: &Observed, state: &State, climate: Measurements) ->
         own_volumes::warnings(found, state).into_iter().map(|text| own(ProblemCode::FilesKept, text)),
     );
     problems.extend(loose_data::problems(found, state, node));
-    let of_thermostat = |text: String| own(ProblemCode::of_thermostat(&text), text);
-    problems.extend(climate.troubles.into_iter().map(of_thermostat));
-    let in_progress = |text| Problem { severity: Severity::Notice, ..of_thermostat(text) };
-    problems.extend(climate.awaited.into_iter().map(in_progress));
+    problems.extend(climate.problems);
+
     let unagreed_images: BTreeMap<ServiceName, String> =
         declared().filter_map(|s| Some((s.clone(), unagreed_image(found, state, s)?))).collect();
     Report {

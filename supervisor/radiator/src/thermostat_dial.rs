@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
-use thermidor_model::heat::HeatReport;
+use thermidor_model::heat::{Diagnosis, HeatReport};
 use thermidor_model::spec::{RadiatorSpec, SensorSpec};
-use thermidor_model::{NodeId, RadiatorName, ServiceName, State};
+use thermidor_model::{NodeId, Problem, RadiatorName, ServiceName, State};
 use tokio::sync::{Notify, watch};
 
 /// What a radiator's computing takes, and what is left of its memory and cores.
@@ -23,8 +23,8 @@ pub struct Measured {
     pub service_w: BTreeMap<ServiceName, f64>,
     pub memory_free_bytes: u64,
     pub cores: u32,
-    /// What could not be measured, in words.
-    pub trouble: Option<String>,
+    /// What could not be measured.
+    pub trouble: Option<Diagnosis>,
 }
 
 /// How long a report waits for the first step with a sensor. That step waits half as long for a reading.
@@ -44,9 +44,7 @@ pub struct Measurements {
     pub machine: Measured,
     /// `None`: home.yaml does not name this radiator.
     pub heat: Option<HeatReport>,
-    pub troubles: Vec<String>,
-    /// Notices about sensors: a first reading is not overdue yet, or a value waits for home.yaml to confirm it.
-    pub awaited: Vec<String>,
+    pub problems: Vec<Problem>,
 }
 
 /// The reporter's side of the thermostat.

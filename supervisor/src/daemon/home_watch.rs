@@ -80,8 +80,7 @@ pub fn status(parts: &HomeWatch, state: &State, view: Option<&LeaderView>) -> Ho
     home.add_problems(warnings);
     home.add_problems(parts.upgrades.problem());
     home.add_problems(backups::untested_problem(state, unix_ms()));
-    let heaters = parts.heat.lock().heaters.warnings(state, node.id());
-    home.add_problems(heaters.into_iter().map(|text| Problem::new(ProblemCode::HeaterUnwatched, text)));
+    home.add_problems(thermidor_heat::heater_watch::problems(&parts.heat, state, node.id()));
     let here = || ProblemSubject::Radiator { name: state.name_of(node.id()) };
     let own = |code, text: Option<String>| text.map(|text| Problem::new(code, text).about(here()));
     home.add_problems(own(ProblemCode::AddressMissing, node.address_missing()));

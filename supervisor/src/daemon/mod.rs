@@ -208,7 +208,7 @@ fn start_radiator(tasks: &mut JoinSet<()>, context: Context, thermostat_stop: &T
     tasks.spawn(heater_watch::run(node.clone(), sealed.clone(), heat.clone()));
     tasks.spawn(history::run(node.clone(), paths.data.clone(), heat.clone()));
     let last_report = reports.subscribe();
-    tasks.spawn(air_mail::run(node.clone(), shared.tracker.clone(), last_report.clone()));
+    tasks.spawn(air_mail::run(node.clone(), shared.clone(), last_report.clone()));
     tasks.spawn(home_assistant::run(node.clone(), leader.clone(), shared.clone(), heat, last_report));
     // The two loops share a task, so a tick wakes one thread.
     let reporter = reporter::run(node, sealed.clone(), leader, paths.run, shared, thermostat.dial(), reports);

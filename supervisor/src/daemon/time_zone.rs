@@ -8,10 +8,11 @@ use std::time::{Duration, Instant};
 use thermidor_host::paths::Paths;
 use thermidor_host::slowness;
 use thermidor_host::time_zone;
-use thermidor_model::state::{Role, Weight};
+use thermidor_model::event::{Fact, HeatEvent};
+use thermidor_model::state::Role;
 use thermidor_model::time_zone::HomeTimeZone;
 use thermidor_model::{Command, RadiatorName, State};
-use thermidor_radiator::command_support::{record, tell};
+use thermidor_radiator::command_support::{record, record_event};
 use thermidor_radiator::member_call::{MemberCall, call};
 use thermidor_raft::Node;
 use tracing::{debug, warn};
@@ -89,8 +90,8 @@ pub async fn settle(node: Node) {
         }
 
         let me = state.members.get(&node.id());
-        if let Some((key, text)) = me.and_then(|me| untold_difference(&state, &me.name, &of_machine())) {
-            tell(&node, Weight::Mail, key, text).await;
+        if let Some(event) = me.and_then(|me| unreported_difference(&state, &me.name, &of_machine())) {
+            record_event(&node, event).await;
         }
         drop(state);
         let opened = states.wait_for(|state| is_open(state));
@@ -120,43 +121,51 @@ async fn propose_zone(node: &Node, state: &State, has_waited_long: bool) -> anyh
     record(node, Command::SetTimeZone { zone, moved }).await
 }
 
-/// The key and the text of an event. Whoever has set a machine's zone may expect the schedules to follow it.
-fn untold_difference(state: &State, name: &RadiatorName, machine: &HomeTimeZone) -> Option<(String, String)> {
+/// Whoever has set a machine's zone may expect the schedules to follow it.
+fn unreported_difference(state: &State, name: &RadiatorName, machine: &HomeTimeZone) -> Option<HeatEvent> {
     let home = state.time_zone.as_ref()?;
-    let key = format!("time-zone/{name}");
     let is_declared = state.spec().is_some_and(|spec| spec.time_zone.is_some());
-    if is_declared || machine.is_utc() || machine.rule == home.rule || state.last_told(&key).is_some() {
+    if is_declared || machine.is_utc() || machine.rule == home.rule {
         return None;
     }
 
-    let text = format!(
-        "{name} is set to {}, but the home's schedules follow {}: write the right one as `time_zone:` with `thermidor edit`",
-        machine.as_str(),
-        home.as_str()
-    );
-    Some((key, text))
+    let reported = state.last_event(|fact| match fact {
+        Fact::Heat(
+            HeatEvent::TimeZoneDiffers { radiator, .. } | HeatEvent::ScheduleMoved { radiator, .. },
+        ) => radiator == name.as_str(),
+        _ => false,
+    });
+    reported.is_none().then(|| HeatEvent::TimeZoneDiffers {
+        radiator: name.to_string(),
+        machine_zone: machine.as_str().to_owned(),
+        home_zone: home.as_str().to_owned(),
+    })
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use thermidor_model::testing::{done, home_of};
+    use thermidor_model::testing::{self, home_of};
 
     #[test]
     fn a_machine_that_somebody_has_set_to_another_zone_is_reported_once() {
         let [utc, paris] = ["UTC", "Europe/Paris"].map(|name| named(name).unwrap());
         let (mut state, salon) = (home_of(1), "salon".parse().unwrap());
         state.time_zone = Some(paris.clone());
-        assert_eq!([&utc, &paris].map(|machine| untold_difference(&state, &salon, machine)), [None, None]);
-
-        state.time_zone = Some(utc);
-        let (key, text) = untold_difference(&state, &salon, &paris).unwrap();
-        assert!(
-            text.starts_with("salon is set to Europe/Paris, but the home's schedules follow UTC"),
-            "{text}"
+        assert_eq!(
+            [&utc, &paris].map(|machine| unreported_difference(&state, &salon, machine)),
+            [None, None]
         );
 
-        done(&mut state, Command::Tell { weight: Weight::Mail, key, text });
-        assert_eq!(untold_difference(&state, &salon, &paris), None);
+        state.time_zone = Some(utc);
+        let event = HeatEvent::TimeZoneDiffers {
+            radiator: "salon".into(),
+            machine_zone: "Europe/Paris".into(),
+            home_zone: "UTC".into(),
+        };
+        assert_eq!(unreported_difference(&state, &salon, &paris), Some(event.clone()));
+
+        testing::record(&mut state, 0, event);
+        assert_eq!(unreported_difference(&state, &salon, &paris), None);
     }
 }

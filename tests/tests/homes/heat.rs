@@ -294,7 +294,7 @@ fn broker_fails(bureau: &Heater<'_>, broker: &mut Mosquitto) {
     };
     let told = || {
         let events = bureau.radiator.thermidor(&["events", "-o", "json"], PATIENCE_S).unwrap();
-        String::from_utf8_lossy(&events.stdout).matches("\"bureau: ").count()
+        String::from_utf8_lossy(&events.stdout).matches("bureau may not be heated properly").count()
     };
     hears(broker);
     broker.kill().unwrap();

@@ -8,7 +8,7 @@ use crate::store::HeatStore;
 use crate::targets::{FROST_C, Targets};
 use crate::tariff::PriceLevel;
 use std::sync::Arc;
-use thermidor_model::heat::{Activity, Decision, Inputs};
+use thermidor_model::heat::{Activity, Decision, HeatFault, Inputs};
 use thermidor_model::spec::ROOM_MAX_C;
 
 const BAND_K: f64 = 0.5;
@@ -67,10 +67,7 @@ impl Regulator {
         if let Some(tank) = &mut self.tank {
             tank.observe(inputs, temperature_c, targets.mode);
             if self.makes_heat && decision.target_c.is_some() && tank.disinfection.is_overdue() {
-                decision.troubles.push(
-                    "the tank's disinfection is overdue: it needs an hour at 60 °C; check its sensor, limits and element"
-                        .to_owned(),
-                );
+                decision.faults.push(HeatFault::DisinfectionOverdue);
             }
             return false;
         }

@@ -7,7 +7,7 @@ use crate::hot_water::HotWater;
 use crate::last_trusted::FREEZING_F;
 use crate::limits::{LOW_SHARE, element_w};
 use crate::targets::{FROST_C, Targets};
-use thermidor_model::heat::{Activity, Decision, Inputs, Mode};
+use thermidor_model::heat::{Activity, Decision, Doubt, Inputs, Mode};
 
 const HOUR_S: f64 = 3600.0;
 const DAY_S: f64 = 24.0 * HOUR_S;
@@ -39,24 +39,6 @@ const LIKELY_MAX_C: f64 = 40.0;
 const LIKELY_MIN_F: f64 = 25.0;
 /// A reading that is as likely to be in °C gets heat only below this: 3 °C if it is in °F.
 const AMBIGUOUS_HEATED_F: f64 = 37.4;
-
-/// Why a room's reading, which is used, may be far too high.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, derive_more::Display)]
-pub(super) enum Doubt {
-    #[display(
-        "the room's sensor reads as if it were in °F, so the room is only kept from freezing: give it `unit: F`, or check it"
-    )]
-    Fahrenheit,
-    /// Nothing tells a room just above freezing from one in a heat wave.
-    #[display(
-        "the room's sensor may be in °F, so the room gets a little heat against frost: give it `unit: F`, or run `thermidor mode summer` if it is that warm"
-    )]
-    AmbiguousUnit,
-    #[display(
-        "the room's sensor may measure a plug, so the room always gets heat against frost: `thermidor sensor test` shows the line to add"
-    )]
-    Plug,
-}
 
 impl Regulator {
     pub(super) fn doubt_of(&self, inputs: &Inputs<'_>, reading_c: f64) -> Option<Doubt> {

@@ -17,16 +17,15 @@ use super::last_trusted::LastTrusted;
 use super::limits::{Overheating, element_w};
 use super::open_window::OpenWindow;
 use super::outlook::Outlook;
-use super::plausibility::{Disbelief, Plausibility, SensorDoubts};
+use super::plausibility::{Plausibility, SensorDoubts};
 use super::preheating::{Preheating, RampLessons};
 use super::reckoning::{DROP_RESERVE_K, Reckoning};
 use super::store::HeatStore;
 use super::targets::FROST_C;
 use super::tariff::PriceComparison;
-use fallback::Doubt;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
-use thermidor_model::heat::{Activity, Decision, Inputs};
+use thermidor_model::heat::{Activity, Decision, Disbelief, Doubt, HeatFault, Inputs};
 use thermidor_model::name::UnixMs;
 use thermidor_model::spec::{Heats, RadiatorSpec, SensorSpec};
 
@@ -204,18 +203,18 @@ impl Regulator {
         Some((room.loss_w_per_k?, room.capacity_kj_per_k))
     }
 
-    /// A silent sensor is not among the troubles: whoever reads it knows why, and tells.
+    /// A silent sensor is not among the faults: whoever reads it knows why, and reports that.
     pub fn step(&mut self, inputs: &Inputs<'_>) -> Decision {
         let inputs = &self.usable(inputs);
         self.makes_heat |= inputs.reachable_w > inputs.steady_w + 0.5;
         self.absent_s = if inputs.anybody_home == Some(false) { self.absent_s + inputs.seconds } else { 0.0 };
         let mut decision = Decision::default();
-        decision.temperature_c = self.believe(inputs, &mut decision.troubles);
+        decision.temperature_c = self.believe(inputs, &mut decision.faults);
         if let Some(reading_c) = decision.temperature_c {
             self.doubt = self.doubt_of(inputs, reading_c);
             self.doubted_f = (self.doubt == Some(Doubt::Fahrenheit)).then_some(reading_c);
             self.has_ambiguous_unit = self.doubt == Some(Doubt::AmbiguousUnit);
-            decision.troubles.extend(self.doubt.map(|doubt| doubt.to_string()));
+            decision.faults.extend(self.doubt.map(HeatFault::Doubted));
         }
 
         let may_be_hot = self.plausibility.may_be_hot() && !self.is_simulated();
@@ -260,7 +259,7 @@ impl Regulator {
             let reading = (temperature_c, self.plausibility.cadence.is_fresh());
             self.cold_room.observe(reading, decision.target_c, has_full_heat, inputs.seconds);
         }
-        decision.troubles.extend(self.cold_room.troubles(has_element));
+        decision.faults.extend(self.cold_room.faults(has_element));
     }
 
     /// How far below its target a room must be before heat that is held back counts as full heat, K.
@@ -298,7 +297,7 @@ impl Regulator {
         }
     }
 
-    fn believe(&mut self, inputs: &Inputs<'_>, troubles: &mut Vec<String>) -> Option<f64> {
+    fn believe(&mut self, inputs: &Inputs<'_>, faults: &mut Vec<HeatFault>) -> Option<f64> {
         let heat_w = inputs.computer_w + inputs.element_w;
         let tank =
             self.tank.as_ref().zip(self.plausibility.last_believed()).map(|(tank, (c, _))| tank.store(c));
@@ -316,7 +315,7 @@ impl Regulator {
             _ if self.is_simulated() => inputs.temperature_c.filter(|c| c.is_finite()),
             Ok(temperature_c) => temperature_c,
             Err(why) => {
-                troubles.push(why.to_string());
+                faults.push(HeatFault::Disbelieved(why));
                 // What it has said before may have been wrong for hours.
                 self.unseen_c.take_if(|c| why == Disbelief::Stuck && *c > FROST_C + 1.0);
                 None

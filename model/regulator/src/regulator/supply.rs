@@ -4,7 +4,7 @@ use super::{HeatOrder, Regulator};
 use crate::limits::{
     Allowance, beside_element_w, case_holds_element, case_stop_c, computing_w, element_fits, strongest_w,
 };
-use thermidor_model::heat::{Activity, Decision, ElementFault, Inputs};
+use thermidor_model::heat::{Activity, Decision, ElementFault, HeatFault, Inputs};
 
 /// An element is large if all heat is this many times the computer's.
 const LARGE: f64 = 5.0;
@@ -23,11 +23,10 @@ impl Regulator {
         decision: &mut Decision,
     ) {
         if allowance.case_is_hot && self.makes_heat && order.heat_w > inputs.steady_w {
-            let what = if case_holds_element(&self.spec) { "heating" } else { "filler" };
-            decision.troubles.push(format!(
-                "the case has reached {} °C, so {what} has stopped: check fans and vents, or raise `case_limit` if its sensor is on the mainboard",
-                case_stop_c(&self.spec)
-            ));
+            decision.faults.push(HeatFault::CaseTooHot {
+                stop_c: case_stop_c(&self.spec),
+                stops_element: case_holds_element(&self.spec),
+            });
         }
         let alone_w = computing_w(inputs, allowance.computer_w);
         let both_w = strongest_w(&self.spec, inputs, allowance.computer_w);

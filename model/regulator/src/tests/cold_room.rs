@@ -2,8 +2,10 @@
 
 use super::*;
 
-fn says(rig: &Rig<'_>, words: &str) -> bool {
-    rig.decision.troubles.iter().any(|trouble| trouble.contains(words))
+const COOLING: HeatFault = HeatFault::KeepsCooling { has_element: true };
+
+fn has(rig: &Rig<'_>, fault: HeatFault) -> bool {
+    rig.decision.faults.contains(&fault)
 }
 
 /// A small computer beside a large heater, in winter, after three days.
@@ -11,7 +13,7 @@ fn winter(sensor_step_k: f64) -> Rig<'static> {
     let mut rig = Rig::new(with_element(RadiatorSpec { power_w: 35.0, ..salon() }, 1500.0), 19.0);
     (rig.around_c, rig.sensor_step_k) = (0.0, sensor_step_k);
     for _ in 0..3 * 1440 {
-        assert_eq!(rig.minute(|_| {}).troubles, Vec::<String>::new());
+        assert_eq!(rig.minute(|_| {}).faults, []);
     }
     rig
 }
@@ -28,14 +30,14 @@ fn an_unplugged_heater_is_reported_within_three_hours_and_until_the_room_warms()
         let mut rig = winter(step_k);
         let reported = (0..180).any(|_| {
             unplugged(&mut rig);
-            says(&rig, "keeps cooling: check the heater")
+            has(&rig, COOLING)
         });
         assert!(reported, "{step_k}: {:?}", rig.decision);
         for _ in 0..1440 {
             unplugged(&mut rig);
-            assert!(says(&rig, "keeps cooling"), "{:?}", rig.decision);
+            assert!(has(&rig, COOLING), "{:?}", rig.decision);
         }
-        assert!(rig.minutes_until(|_| {}, |rig| !says(rig, "keeps cooling")) < 60);
+        assert!(rig.minutes_until(|_| {}, |rig| !has(rig, COOLING)) < 60);
     }
 }
 
@@ -43,12 +45,12 @@ fn an_unplugged_heater_is_reported_within_three_hours_and_until_the_room_warms()
 fn a_room_below_frost_protection_is_reported_until_it_is_back_there() {
     let mut rig = winter(0.1);
     while rig.room.temperature_c > 6.6 {
-        assert!(!says(&rig, "may freeze"));
+        assert!(!has(&rig, HeatFault::MayFreeze));
         unplugged(&mut rig);
     }
     (0..180).for_each(|_| unplugged(&mut rig));
-    assert!(says(&rig, "may freeze"), "{:?}", rig.decision);
-    rig.minutes_until(|_| {}, |rig| !says(rig, "may freeze"));
+    assert!(has(&rig, HeatFault::MayFreeze), "{:?}", rig.decision);
+    rig.minutes_until(|_| {}, |rig| !has(rig, HeatFault::MayFreeze));
     assert!(rig.room.temperature_c > 6.9);
 }
 
@@ -60,6 +62,6 @@ fn airing_is_no_failure_of_the_heater() {
             rig.room.temperature_c -= 0.15;
         }
         rig.minute(|_| {});
-        assert!(!says(&rig, "keeps cooling"), "minute {minute}");
+        assert!(!has(&rig, COOLING), "minute {minute}");
     }
 }

@@ -25,16 +25,16 @@ fn one_bad_reading_changes_nothing_even_if_it_stands_for_an_hour() {
 }
 
 #[test]
-fn a_second_bad_reading_or_one_that_lasts_is_told_in_the_same_words() {
+fn a_second_bad_reading_or_one_that_lasts_stays_the_same_fault() {
     for (lie_c, second_c, after_minutes) in [(0.0, 0.1, 1), (85.0, 84.0, 1), (85.0, 85.0, 65)] {
         let mut rig = settled(salon());
         rig.minute(|told| told.temperature_c = Some(lie_c));
         let lie = |told: &mut Inputs<'_>| told.temperature_c = Some(second_c);
         assert_eq!(rig.minutes_until(lie, |rig| rig.decision.temperature_c.is_none()), after_minutes);
-        let told = rig.decision.troubles.clone();
+        let told = rig.decision.faults.clone();
         assert_eq!((told.len(), rig.decision.activity), (1, Activity::Fallback));
-        assert!((0..10).all(|_| rig.minute(lie).troubles == told));
-        assert_eq!(rig.minute(|_| {}).troubles, [""; 0]);
+        assert!((0..10).all(|_| rig.minute(lie).faults == told));
+        assert_eq!(rig.minute(|_| {}).faults, []);
     }
 }
 
@@ -66,11 +66,11 @@ fn a_stuck_sensor_is_found_before_the_room_is_hot_or_freezes() {
     for stuck_c in [17.0, 19.0, 21.0] {
         let mut rig = settled(with_element(salon(), 1000.0));
         let stuck = |told: &mut Inputs<'_>| told.temperature_c = Some(stuck_c);
-        assert!(rig.minutes_until(stuck, |rig| !rig.decision.troubles.is_empty()) <= 12 * 60 + 1);
+        assert!(rig.minutes_until(stuck, |rig| !rig.decision.faults.is_empty()) <= 12 * 60 + 1);
         assert!((14.0..25.0).contains(&rig.room.temperature_c), "{stuck_c}: {}", rig.room.temperature_c);
         rig.hours_with(3, stuck);
         assert_eq!(rig.decision.activity, Activity::Fallback);
-        assert!(rig.minutes_until(|_| {}, |rig| rig.decision.troubles.is_empty()) <= 60);
+        assert!(rig.minutes_until(|_| {}, |rig| rig.decision.faults.is_empty()) <= 60);
     }
 }
 
@@ -80,7 +80,7 @@ fn a_room_that_is_held_well_is_not_taken_for_a_stuck_sensor() {
         let mut rig = Rig::new(RadiatorSpec { power_w, ..salon() }, 19.0);
         rig.sensor_step_k = step_k;
         for _ in 0..5 * 1440 {
-            assert_eq!(rig.minute(|_| {}).troubles, [""; 0], "{step_k} K, {power_w} W");
+            assert_eq!(rig.minute(|_| {}).faults, [], "{step_k} K, {power_w} W");
             assert!((rig.room.temperature_c - 19.0).abs() <= 0.8, "{step_k} K, {power_w} W: {:?}", rig.room);
         }
     }

@@ -163,8 +163,11 @@ fn a_room_that_reads_in_fahrenheit_is_reported_and_kept_from_freezing() {
         };
         let mut rig = mini_pc(room_c);
         rig.around_c = -10.0;
-        let troubles = rig.minute(in_fahrenheit).troubles.clone();
-        assert!(matches!(troubles.as_slice(), [words] if words.contains("`unit: F`")), "{troubles:?}");
+        let faults = rig.minute(in_fahrenheit).faults.clone();
+        assert!(
+            matches!(faults[..], [HeatFault::Doubted(Doubt::Fahrenheit | Doubt::AmbiguousUnit)]),
+            "{faults:?}"
+        );
 
         rig.hours_with(24, in_fahrenheit);
         assert_between(rig.hours_with(72, in_fahrenheit), 6.5, 9.0);
@@ -194,8 +197,8 @@ fn a_room_in_fahrenheit_is_kept_from_freezing_if_outdoors_is_in_fahrenheit_too()
 fn a_room_just_above_32_f_gets_the_floor_without_outdoors_also_after_a_restart() {
     let mut rig = mini_pc(1.0);
     rig.around_c = -5.0;
-    let troubles = rig.minute(fahrenheit_with(None)).troubles.clone();
-    assert!(matches!(troubles.as_slice(), [words] if words.contains("may be in °F")), "{troubles:?}");
+    let faults = rig.minute(fahrenheit_with(None)).faults.clone();
+    assert_eq!(faults, [HeatFault::Doubted(Doubt::AmbiguousUnit)]);
     assert_between(rig.hours_with(120, fahrenheit_with(None)), 0.5, 4.0);
 
     rig.restart();
@@ -270,7 +273,7 @@ fn a_room_that_has_warmed_to_41_c_gets_no_heat_also_after_a_restart() {
 
     rig.restart();
     assert_eq!(mean_w(&mut rig, 3, without_outdoors), 0.0);
-    assert_eq!(rig.decision.troubles, [""; 0]);
+    assert_eq!(rig.decision.faults, []);
 }
 
 #[test]
@@ -283,7 +286,7 @@ fn the_temperature_of_a_plug_does_not_let_its_room_freeze() {
     rig.around_c = -10.0;
 
     assert!(rig.hours_with(120, in_plug).0 >= FROST_C);
-    assert!(rig.decision.troubles.iter().any(|words| words.contains("may measure a plug")));
+    assert!(rig.decision.faults.contains(&HeatFault::Doubted(Doubt::Plug)));
 }
 
 #[test]

@@ -2,7 +2,8 @@
 
 use super::*;
 use crate::heater_watch::HeaterNotice::{Back, Cold, MayBeOn, SentOff};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
+use thermidor_model::event::{Fact, SilentHeater};
 use thermidor_model::spec::FillerSpec;
 use thermidor_model::state::{Off, Weight};
 use thermidor_model::testing::home_of;
@@ -16,8 +17,9 @@ enum Deed {
     Off(NodeId),
     Mailed(NodeId, HeaterNotice),
     Noted(NodeId, HeaterNotice),
+    SentDirectly(NodeId, HeaterNotice),
 }
-use Deed::{Mailed, Noted};
+use Deed::{Mailed, Noted, SentDirectly};
 
 struct Watchers {
     state: State,
@@ -26,7 +28,8 @@ struct Watchers {
     /// Pairs that can't reach each other, the lower number first.
     cut: Vec<(NodeId, NodeId)>,
     reach_the_plug: Vec<NodeId>,
-    mailed_keys: BTreeSet<String>,
+    has_majority: bool,
+    mailed: Vec<Fact>,
 }
 
 impl Watchers {
@@ -42,7 +45,8 @@ impl Watchers {
             now_ms: 0,
             cut: Vec::new(),
             reach_the_plug: ALL.to_vec(),
-            mailed_keys: BTreeSet::new(),
+            has_majority: true,
+            mailed: Vec::new(),
         };
         assert_eq!(all.run(60, &ALL), []);
         all
@@ -79,18 +83,28 @@ impl Watchers {
                     watch.note_off(id, at_ms);
                     deeds.push(Deed::Off(me));
                 }
-                for (id, HeaterMessage { notice, weight, key, .. }) in duties.tell {
-                    assert!(weight != Weight::Mail || self.mailed_keys.insert(key), "it would be held back");
-                    watch.note_told(id, at_ms, notice);
-                    deeds.push(if weight == Weight::Mail { Mailed(me, notice) } else { Noted(me, notice) });
+                for (id, HeaterMessage { notice, event, is_direct_all_clear }) in duties.announce {
+                    let fact = Fact::from(event);
+                    let is_mail = fact.weight() == Weight::Mail;
+                    let is_direct = is_direct_all_clear || (is_mail && !self.has_majority);
+                    watch.note_announced(id, at_ms, notice, is_direct);
+                    if is_direct {
+                        deeds.push(SentDirectly(me, notice));
+                    } else if is_mail {
+                        assert!(!self.mailed.contains(&fact), "it would be held back");
+                        self.mailed.push(fact);
+                        deeds.push(Mailed(me, notice));
+                    } else {
+                        deeds.push(Noted(me, notice));
+                    }
                 }
             }
         }
         deeds
     }
 
-    fn warnings(&self) -> Vec<String> {
-        self.watches[&3].warnings(&self.state, 3)
+    fn silent_heaters(&self) -> Vec<SilentHeater> {
+        self.watches[&3].silent_radiators(&self.state, 3).iter().map(|silent| silent.heater).collect()
     }
 }
 
@@ -104,14 +118,9 @@ fn each_silence_brings_one_off_and_one_mail_and_a_restart_brings_none() {
         assert_eq!(home.run(3600, &[2, 3]), [Mailed(2, SentOff)]);
         home.watches.insert(2, HeaterWatch::default());
         assert_eq!(home.run(3600, &[2, 3]), [], "the other one remembers");
-        assert_eq!(
-            home.warnings(),
-            [
-                "salon is silent, so its room has no frost protection. Another radiator has sent `off` to its heater"
-            ]
-        );
-        assert_eq!(home.run(60, &ALL), [Mailed(2, Back)]);
-        assert_eq!(home.warnings(), Vec::<String>::new());
+        assert_eq!(home.silent_heaters(), [SilentHeater::SwitchedOff]);
+        assert_eq!(home.run(60, &ALL), [Noted(2, Back)]);
+        assert_eq!(home.silent_heaters(), []);
     }
 }
 
@@ -127,7 +136,7 @@ fn off_is_tried_by_all_until_it_has_succeeded() {
     let mut home = Watchers::with_plug("plug.lan");
     home.reach_the_plug.clear();
     assert_eq!(home.run(3600, &[2, 3]), [Mailed(2, MayBeOn)]);
-    assert!(home.warnings()[0].contains("may still be on, because no `off` has reached the plug"));
+    assert_eq!(home.silent_heaters(), [SilentHeater::PlugUnreachable]);
     home.reach_the_plug = vec![3];
     assert_eq!(home.run(3600, &[2, 3]), [Deed::Off(3), Noted(2, SentOff)]);
 }
@@ -159,7 +168,7 @@ fn a_radiator_that_has_slept_does_not_take_that_for_silence() {
 fn a_switch_on_the_radiator_itself_is_not_used_elsewhere() {
     for mut home in [Watchers::with_plug("localhost:8080"), Watchers::of(with_element(salon(), 1000.0))] {
         assert_eq!(home.run(3600, &[2, 3]), [Mailed(2, MayBeOn)]);
-        assert!(home.warnings()[0].contains("only salon can switch it"));
+        assert_eq!(home.silent_heaters(), [SilentHeater::SwitchIsLocal]);
     }
 }
 
@@ -169,7 +178,7 @@ fn a_room_that_filler_heats_is_told_of_later_and_one_that_nothing_heats_never() 
     assert_eq!(home.run(300, &[2, 3]), []);
     assert_eq!(home.run(3600, &[2, 3]), [Mailed(2, Cold)]);
     home.state.declared.as_mut().unwrap().spec.heating.filler.clear();
-    assert!(HeaterWatch::to_ask(&home.state, 2).is_empty() && home.warnings().is_empty());
+    assert!(HeaterWatch::to_ask(&home.state, 2).is_empty() && home.silent_heaters().is_empty());
 }
 
 #[test]
@@ -177,5 +186,30 @@ fn a_power_cut_that_was_announced_brings_an_off_but_no_mail() {
     let mut home = Watchers::with_plug("plug.lan");
     home.state.members.get_mut(&1).unwrap().off = Some(Off { until_ms: None, power_off: true });
     assert_eq!(home.run(3600, &[2, 3]), [Deed::Off(2), Noted(2, SentOff)]);
-    assert_eq!(home.warnings(), Vec::<String>::new());
+    assert_eq!(home.silent_heaters(), []);
+}
+
+#[test]
+fn a_heater_that_may_be_on_in_an_announced_power_cut_gets_a_mail_and_an_all_clear() {
+    let mut home = Watchers::with_plug("localhost:8080");
+    home.state.members.get_mut(&1).unwrap().off = Some(Off { until_ms: None, power_off: true });
+    assert_eq!(home.run(3600, &[2, 3]), [Mailed(2, MayBeOn)]);
+    assert_eq!(home.run(60, &ALL), [Mailed(2, Back)]);
+}
+
+#[test]
+fn only_a_warning_that_was_sent_directly_gets_a_direct_all_clear() {
+    let mut home = Watchers::with_plug("plug.lan");
+    home.reach_the_plug.clear();
+    home.has_majority = false;
+    assert_eq!(home.run(60, &[3]), [SentDirectly(3, MayBeOn)]);
+
+    home.reach_the_plug = vec![3];
+    home.has_majority = true;
+    assert_eq!(home.run(60, &[3]), [Deed::Off(3), Noted(3, SentOff)]);
+    home.watches.insert(2, HeaterWatch::default());
+    assert_eq!(home.run(60, &ALL), [SentDirectly(2, Back)]);
+
+    assert_eq!(home.run(60, &[2, 3]), [Deed::Off(3), Mailed(2, SentOff)]);
+    assert_eq!(home.run(60, &ALL), [Noted(2, Back)]);
 }

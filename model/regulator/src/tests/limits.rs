@@ -69,8 +69,12 @@ fn a_hot_case_stops_the_computer_until_it_has_cooled_and_not_the_heater_of_a_roo
         let mut rig = Rig::new(spec, 6.6);
         for (below_k, computes) in [(0.1, true), (0.0, false), (2.0, false), (3.1, true)] {
             let now = rig.minute(|told| told.case_c = Some(stop_c - below_k));
-            assert_eq!((now.computer_w > 0.0, now.troubles.is_empty()), (computes, computes), "{below_k}");
-            assert!(now.troubles.iter().all(|words| words.contains(&format!("{stop_c} °C"))));
+            assert_eq!((now.computer_w > 0.0, now.faults.is_empty()), (computes, computes), "{below_k}");
+            assert!(
+                now.faults
+                    .iter()
+                    .all(|fault| matches!(fault, HeatFault::CaseTooHot { stop_c: c, .. } if *c == stop_c))
+            );
             assert_eq!((now.element_on, now.activity), (true, Activity::FrostProtection));
         }
     }
@@ -101,12 +105,12 @@ fn a_tank_stops_at_65_degrees_whatever_its_case_may_reach() {
 }
 
 #[test]
-fn a_hot_case_is_a_trouble_only_while_it_holds_back_heat() {
-    for (room_c, steady_w, troubles) in [(30.0, 10.0, 0), (19.0, 400.0, 0), (19.0, 10.0, 1)] {
+fn a_hot_case_is_a_fault_only_while_it_holds_back_heat() {
+    for (room_c, steady_w, faults) in [(30.0, 10.0, 0), (19.0, 400.0, 0), (19.0, 10.0, 1)] {
         let mut rig = Rig::new(salon(), room_c);
         let decision = rig.minute(|told| (told.case_c, told.steady_w) = (Some(38.0), steady_w));
         assert_eq!((decision.activity, decision.limit_w), (Activity::TooHot, 0.0));
-        assert_eq!(decision.troubles.len(), troubles, "{room_c} °C, {steady_w} W");
+        assert_eq!(decision.faults.len(), faults, "{room_c} °C, {steady_w} W");
     }
 }
 

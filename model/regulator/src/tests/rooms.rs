@@ -13,7 +13,7 @@ fn a_radiator_without_filler_tells_the_demand_of_the_plain_controller() {
         let temperature_c = rig.room.temperature_c;
         let sample = Sample { temperature_c, target_c, outdoor_c: None, heat_w: 8.0, seconds: 60.0 };
         let decision = rig.minute(|told| (told.outdoor_c, told.temperature_c) = (None, Some(temperature_c)));
-        assert_eq!((decision.demand_w, decision.troubles.len()), (controller.demand_w(sample), 0));
+        assert_eq!((decision.demand_w, decision.faults.len()), (controller.demand_w(sample), 0));
     }
 }
 
@@ -100,7 +100,7 @@ fn an_open_window_pauses_heating_for_half_an_hour_at_most() {
         assert_eq!(rig.heat_w(), 0.0);
         assert_eq!(rig.minutes_until(open, |rig| rig.heat_w() > 0.0), 30);
         assert!((0..25).all(|_| rig.minute(open).activity == Activity::Heating));
-        assert_eq!(rig.decision.troubles, [""; 0]);
+        assert_eq!(rig.decision.faults, []);
     }
 }
 

@@ -27,10 +27,7 @@ fn range_c(spec: &RadiatorSpec, hours: u64, step_ms: u64, report_minutes: u64, s
         heat_w = (decision.computer_w, if decision.element_on { element_w(spec) } else { 0.0 });
         room.step(heat_w.0 + heat_w.1, 2.0, told.seconds);
         if unix_ms >= hours * HOUR_MS && decision.target_c == Some(19.0) {
-            assert!(
-                decision.activity != Activity::WindowOpen && decision.troubles.is_empty(),
-                "{decision:?}"
-            );
+            assert!(decision.activity != Activity::WindowOpen && decision.faults.is_empty(), "{decision:?}");
             range = (room.air_c().min(range.0), room.air_c().max(range.1));
         }
     }

@@ -22,7 +22,7 @@ fn next_disinfection(rig: &mut Rig<'_>) -> u64 {
     let last_ms = rig.regulator.memory().disinfected_ms;
     let mut hot_minutes = 0;
     for _ in 0..20 * 1440 {
-        assert_eq!(rig.minute(|_| {}).troubles, [""; 0]);
+        assert_eq!(rig.minute(|_| {}).faults, []);
         hot_minutes = if rig.room.temperature_c >= 59.99 { hot_minutes + 1 } else { 0 };
         assert!(rig.room.temperature_c < 65.0);
         if rig.regulator.memory().disinfected_ms != last_ms {
@@ -60,10 +60,10 @@ fn disinfection_prefers_cheap_hours() {
 }
 
 #[test]
-fn a_disinfection_that_cannot_be_done_is_a_trouble() {
+fn a_disinfection_that_cannot_be_done_is_a_fault() {
     let mut rig = clean(tank(200.0, 75.0));
-    let minutes = rig.minutes_until(|_| {}, |rig| !rig.decision.troubles.is_empty());
-    assert!((168..180).contains(&(minutes / 60)) && rig.decision.troubles[0].contains("overdue"));
+    let minutes = rig.minutes_until(|_| {}, |rig| !rig.decision.faults.is_empty());
+    assert!((168..180).contains(&(minutes / 60)) && rig.decision.faults[0] == HeatFault::DisinfectionOverdue);
 }
 
 #[test]
@@ -89,7 +89,7 @@ fn after_a_draw_the_element_restores_the_minimum_and_the_computer_the_target() {
     let mut rig = clean(with_element(tank(200.0, 400.0), 2000.0));
     rig.hours(1);
     rig.room.temperature_c = 20.0;
-    assert!(rig.minute(|_| {}).element_on && rig.decision.troubles.is_empty());
+    assert!(rig.minute(|_| {}).element_on && rig.decision.faults.is_empty());
     rig.minutes_until(|_| {}, |rig| !rig.decision.element_on);
     assert!((45.0..49.0).contains(&rig.room.temperature_c));
     assert!((0..360).all(|_| !rig.minute(|_| {}).element_on));
@@ -110,7 +110,7 @@ fn a_tank_whose_sensor_is_silent_or_stuck_does_not_boil() {
     assert!(rig.hours_with(5, |told| told.temperature_c = None).1 <= 52.0);
     rig.room.temperature_c = 42.0;
     assert!(rig.hours_with(24, |told| told.temperature_c = Some(42.0)).1 < 66.0);
-    assert_eq!((rig.heat_w(), rig.decision.troubles.len()), (40.0, 1));
+    assert_eq!((rig.heat_w(), rig.decision.faults.len()), (40.0, 1));
 }
 
 #[test]
@@ -135,13 +135,13 @@ fn a_probe_that_has_slipped_out_does_not_boil_the_tank() {
         told.temperature_c = Some(18.0 + 2.0 * (hour / 24.0 * std::f64::consts::TAU).sin());
     };
     assert!(rig.hours_with(5, air).1 < 75.0);
-    assert!(rig.decision.troubles[0].contains("probe"));
+    assert_eq!(rig.decision.faults[0], HeatFault::Disbelieved(Disbelief::Loose));
     assert!(rig.hours_with(6 * 24, air).1 < 80.0);
     assert!(rig.minutes_until(|_| {}, |rig| rig.decision.temperature_c.is_some()) <= 20);
 }
 
 #[test]
-fn a_bath_that_empties_a_small_tank_is_no_trouble_for_a_slow_sensor() {
+fn a_bath_that_empties_a_small_tank_is_no_fault_for_a_slow_sensor() {
     for report_minutes in [1, 10, 30, 60] {
         let mut rig = clean(with_element(tank(80.0, 300.0), 2000.0));
         let (mut water, mut read_c) = (crate::simulation::Tank::new(80.0, 52.0, 1.1), 52.0);
@@ -153,7 +153,7 @@ fn a_bath_that_empties_a_small_tank_is_no_trouble_for_a_slow_sensor() {
                 read_c = (water.layers_c()[0] * 10.0).round() / 10.0;
             }
             let decision = rig.minute(|told| told.temperature_c = Some(read_c));
-            assert_eq!(decision.troubles, [""; 0], "{report_minutes}: minute {minute}");
+            assert_eq!(decision.faults, [], "{report_minutes}: minute {minute}");
             water.step(rig.heat_w(), 18.0, 60.0);
             assert!(
                 water.mean_c() < 66.0 && (minute < 270 || water.mean_c() > 44.0),

@@ -4,7 +4,7 @@ mod foreign;
 mod report;
 
 pub use foreign::ForeignPlug;
-pub use report::{PlugCheck, PlugReport};
+pub use report::{PlugCheck, PlugFault, PlugReport};
 
 use crate::mqtt::{Broker, Link, Login, PublishError, Will};
 use crate::sensor::{SensorError, bearer_header, external};

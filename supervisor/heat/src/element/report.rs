@@ -26,6 +26,13 @@ impl PlugReport {
     }
 }
 
+/// What a plug keeps reporting against its orders.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum PlugFault {
+    StillHeats,
+    GivesNoHeat,
+}
+
 /// For how long the plug was told one thing and has reported the other, since its report last changed.
 #[derive(Debug, Default)]
 pub struct PlugCheck {
@@ -46,14 +53,11 @@ impl PlugCheck {
         }
     }
 
-    /// In words that stay the same while it lasts.
-    pub fn trouble(&self) -> Option<&'static str> {
+    pub fn fault(&self) -> Option<PlugFault> {
         if self.stayed_on >= DIFFERS_MAX {
-            return Some("the heater is switched off, but its plug reports that it still heats: unplug it");
+            return Some(PlugFault::StillHeats);
         }
-        (self.stayed_off >= DIFFERS_MAX).then_some(
-            "the heater is switched on, but its plug reports no heat: check its cable, its own switch and its thermostat",
-        )
+        (self.stayed_off >= DIFFERS_MAX).then_some(PlugFault::GivesNoHeat)
     }
 }
 
@@ -61,31 +65,32 @@ impl PlugCheck {
 mod tests {
     use super::*;
 
-    fn pass(check: &mut PlugCheck, minutes: u64, is_told_on: bool, report: PlugReport) -> &'static str {
+    fn pass(check: &mut PlugCheck, minutes: u64, is_told_on: bool, report: PlugReport) -> Option<PlugFault> {
         check.observe(is_told_on, report, 1000.0, Duration::from_secs(minutes * 60));
-        check.trouble().unwrap_or_default()
+        check.fault()
     }
 
     #[test]
-    fn a_plug_that_reports_late_is_no_trouble() {
+    fn a_plug_that_reports_late_is_no_fault() {
         let mut check = PlugCheck::default();
         for on in [true, false].repeat(20) {
-            assert_eq!(pass(&mut check, 5, on, PlugReport::Switched(!on)), "");
-            assert_eq!(pass(&mut check, 5, on, PlugReport::Switched(on)), "");
+            assert_eq!(pass(&mut check, 5, on, PlugReport::Switched(!on)), None);
+            assert_eq!(pass(&mut check, 5, on, PlugReport::Switched(on)), None);
         }
     }
 
     #[test]
     fn a_heater_that_is_unplugged_is_found_over_several_turns_and_one_that_sticks_too() {
         let (mut check, idle) = (PlugCheck::default(), PlugReport::Watts(0.4));
-        assert_eq!([pass(&mut check, 10, true, idle), pass(&mut check, 60, false, idle)], ["", ""]);
-        assert!(pass(&mut check, 10, true, idle).contains("reports no heat"));
-        assert!(
-            pass(&mut check, 60, false, idle).contains("reports no heat"),
+        assert_eq!([pass(&mut check, 10, true, idle), pass(&mut check, 60, false, idle)], [None, None]);
+        assert_eq!(pass(&mut check, 10, true, idle), Some(PlugFault::GivesNoHeat));
+        assert_eq!(
+            pass(&mut check, 60, false, idle),
+            Some(PlugFault::GivesNoHeat),
             "nothing has shown that it works"
         );
-        assert_eq!(pass(&mut check, 1, true, PlugReport::Watts(950.0)), "");
-        assert!(pass(&mut check, 15, false, PlugReport::Watts(950.0)).contains("still heats"));
-        assert_eq!(pass(&mut check, 1, false, idle), "");
+        assert_eq!(pass(&mut check, 1, true, PlugReport::Watts(950.0)), None);
+        assert_eq!(pass(&mut check, 15, false, PlugReport::Watts(950.0)), Some(PlugFault::StillHeats));
+        assert_eq!(pass(&mut check, 1, false, idle), None);
     }
 }

@@ -14,17 +14,21 @@ use thermidor_api::CommandError;
 use thermidor_host::clock::unix_ms;
 use thermidor_host::ticks::within;
 use thermidor_model::ProblemCode;
+use thermidor_model::event::{CommandFailure, Fact, HeatEvent};
 use thermidor_model::heat::{Mode, ModeOverride};
 use thermidor_model::spec::MqttSpec;
-use thermidor_model::state::{Off, Role, Sealed, Weight};
+use thermidor_model::state::{Off, Role, Sealed};
 use thermidor_model::telemetry::Report;
 use thermidor_model::{Command, NodeId, Outcome, RadiatorName, State};
-use thermidor_radiator::command_support::{propose_command, tell};
+use thermidor_radiator::command_support::{propose_command, record_event};
 use thermidor_radiator::leader::Leader;
 use thermidor_radiator::observed::SharedObserved;
 use thermidor_raft::Node;
 use tokio::sync::watch::{self, error::RecvError};
 use tracing::{debug, warn};
+
+/// A command that keeps failing alike is recorded again after this long, ms.
+const FAILURE_INTERVAL_MS: u64 = 30 * 24 * 3_600_000;
 
 /// Where Home Assistant says that it has started, whatever its discovery prefix.
 pub(super) const BIRTH_TOPIC: &str = "homeassistant/status";
@@ -145,8 +149,9 @@ impl AssistantBridge {
                     }
                 }
                 Ok(()) = link.changed() => {
-                    let trouble = link.borrow().trouble().map(|why| format!("Home Assistant: {why}"));
-                    self.shared.lock().set_troubles(ProblemCode::HomeAssistant, trouble);
+                    let trouble = link.borrow().trouble().cloned();
+                    let problem = trouble.map(|it| it.context("Home Assistant").problem(ProblemCode::HomeAssistant));
+                    self.shared.lock().set_problems(ProblemCode::HomeAssistant, Vec::from_iter(problem));
                     self.forget_sent();
                 }
                 Some(birth) = births.recv() => if birth.payload == ONLINE {
@@ -270,7 +275,7 @@ impl AssistantBridge {
         if let Err(refused) = self.carry_out(order).await {
             // The controls in Home Assistant go back to what is true.
             self.forget_sent();
-            self.tell(refused).await;
+            self.record_failure(refused).await;
             return;
         }
         let applied = states.wait_for(|state| order.is_in_force(state, id, unix_ms()));
@@ -318,7 +323,7 @@ impl AssistantBridge {
         }
         let command = Command::SetHeat { radiator: radiator.clone(), on: !off };
         match self.node.propose(command, within(APPLIED_MAX)).await {
-            Ok(Outcome::Refused(refusal)) => self.tell(refusal.into()).await,
+            Ok(Outcome::Refused(refusal)) => self.record_failure(refusal.into()).await,
             Ok(_) => {
                 let applied = states.wait_for(|state| state.overrides.heat_off.contains(radiator) == off);
                 if tokio::time::timeout(APPLIED_MAX, applied).await.is_err() {
@@ -334,14 +339,25 @@ impl AssistantBridge {
     }
 
     /// MQTT has no answer to a command, so a refusal becomes an event; one, however often an automation repeats it.
-    async fn tell(&self, refused: CommandError) {
-        let text = format!("a command from Home Assistant failed: {refused}");
-        warn!("{text}");
-        let key = format!("home-assistant/{}", self.settings.radiator);
+    async fn record_failure(&self, error: CommandError) {
+        warn!("a command from Home Assistant failed: {error}");
+        if error.is_no_quorum() {
+            return;
+        }
+
+        let name = self.settings.radiator.as_str();
+        let failure = match error.refusal {
+            Some(refusal) => CommandFailure::Refused(refusal),
+            None => CommandFailure::Failed { error: error.text },
+        };
+        let fact = Fact::from(HeatEvent::AssistantCommandFailed { radiator: name.to_owned(), failure });
+
         let state = self.node.state().borrow();
-        let is_told = state.last_told(&key).is_some_and(|last| last.text == text);
-        if !is_told && !refused.is_no_quorum() {
-            tell(&self.node, Weight::Note, key, text).await;
+        let last = state.last_event(
+            |fact| matches!(fact, Fact::Heat(HeatEvent::AssistantCommandFailed { radiator, .. }) if radiator == name),
+        );
+        if !last.is_some_and(|last| last.fact == fact && unix_ms() < last.at_ms + FAILURE_INTERVAL_MS) {
+            record_event(&self.node, fact).await;
         }
     }
 }

@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use std::time::Instant;
+use thermidor_model::heat::Diagnosis;
 
 /// The longest message that is sent or kept, bytes.
 pub const MESSAGE_MAX: usize = 1024 * 1024;
@@ -33,7 +34,7 @@ pub enum Link {
     /// The number of the connection, from 1.
     Up(u64),
     /// Why not, in words that stay the same while it lasts.
-    Down(String),
+    Down(Diagnosis),
 }
 
 impl Link {
@@ -41,7 +42,7 @@ impl Link {
         matches!(self, Self::Up(_))
     }
 
-    pub fn trouble(&self) -> Option<&str> {
+    pub fn trouble(&self) -> Option<&Diagnosis> {
         match self {
             Self::Down(why) => Some(why),
             _ => None,

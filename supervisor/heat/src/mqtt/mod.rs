@@ -117,7 +117,7 @@ impl Broker {
         }
         let connection = match &*self.link.borrow() {
             Link::Up(number) => *number,
-            Link::Down(why) => return Err(PublishError::Down(why.clone())),
+            Link::Down(why) => return Err(PublishError::Down(why.to_string())),
             Link::Connecting => return Err(PublishError::Silent),
         };
         let publish = Publish { retain, ..Publish::new(topic, QoS::AtMostOnce, payload) };

@@ -11,6 +11,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use thermidor_host::ticks::within;
 use thermidor_model::Backoff;
+use thermidor_model::heat::Diagnosis;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
@@ -75,7 +76,7 @@ impl Session {
                 },
                 Err(error) => error,
             };
-            let down = Link::Down(format!("{login} {error}"));
+            let down = Link::Down(Diagnosis::new(format!("{login} {error}"), error.hint()));
             if *self.link.borrow() != down {
                 tracing::warn!(error = &error as &dyn std::error::Error, "no connection to {login}");
                 self.link.send_replace(down);

@@ -18,7 +18,7 @@ async fn next(messages: &mut Receiver<Message>) -> Message {
 async fn trouble(broker: &Broker) -> String {
     let link = broker.link();
     eventually("it is down", || link.borrow().trouble().is_some()).await;
-    link.borrow().trouble().unwrap().to_owned()
+    link.borrow().trouble().unwrap().to_string()
 }
 
 async fn listening(tls: bool) -> (TcpListener, Login) {

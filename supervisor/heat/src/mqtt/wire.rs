@@ -20,16 +20,36 @@ pub(super) const KEEP_ALIVE: Duration = Duration::from_secs(15);
 /// Why there is no connection. The words follow the broker's address, and leave out what changes between attempts.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum LinkError {
-    #[error("can't be reached: check that it runs, and `host`, `port` and `tls` of `mqtt:`")]
+    #[error("can't be reached")]
     Unreachable(#[from] io::Error),
-    #[error("does not speak MQTT: check `port` and `tls` of `mqtt:`")]
+    #[error("does not speak MQTT")]
     Protocol(#[from] PacketError),
-    #[error("refuses the login: check `user` and `password` of `mqtt:`")]
+    #[error("refuses the login")]
     Login,
-    #[error("refuses the connection ({0:?})")]
+    #[error("refuses the connection, because {}", refusal_reason(*.0))]
     Refused(ConnectReturnCode),
     #[error("has a certificate that has expired, is for another name, or that this machine does not trust")]
     Certificate(#[source] io::Error),
+}
+
+impl LinkError {
+    pub(super) fn hint(&self) -> &'static str {
+        match self {
+            Self::Unreachable(_) => "check that it runs, and `host`, `port` and `tls` of `mqtt:`",
+            Self::Protocol(_) => "check `port` and `tls` of `mqtt:`",
+            Self::Login => "check `user` and `password` of `mqtt:`",
+            Self::Refused(_) => "read the broker's log",
+            Self::Certificate(_) => "check its certificate, and `host` of `mqtt:`",
+        }
+    }
+}
+
+fn refusal_reason(code: ConnectReturnCode) -> &'static str {
+    match code {
+        ConnectReturnCode::RefusedProtocolVersion => "it does not speak MQTT 3.1.1",
+        ConnectReturnCode::BadClientId => "it does not accept the client's name",
+        _ => "it is not available",
+    }
 }
 
 trait Transport: AsyncRead + AsyncWrite + Send + Unpin {}

@@ -257,7 +257,7 @@ fn the_last_reading_serves_until_it_is_stale_and_a_trouble_keeps_its_words() {
     let garbage =
         |why: &str| SensorError::Unusable { from: "it".into(), what: "one", flaw: Flaw::Garbage(why.into()) };
     let (second, twenty) = (Duration::from_secs, Some(SensorValue::Number(20.0)));
-    let words = Some("it did not return one: first".to_owned());
+    let words = Some("it did not return one: first".into());
     let mut latest = LatestReading::default();
     latest.accept(SensorValue::Number(20.0), second(60));
     latest.fail(SensorError::Slow { from: "it".into() });
@@ -386,8 +386,8 @@ fn the_temperature_of_a_plug_is_doubted_until_a_path_names_it() {
         (r#"{"state":"ON","power":900,"temperature":38}"#, "temperature"),
         (r#"{"ANALOG":{"Temperature":41},"ENERGY":{"Power":900}}"#, "ANALOG.Temperature"),
     ] {
-        let doubt = |path: &str| said(&reader(Temperature, path), text).unwrap().doubts.words(false);
-        assert!(doubt("").unwrap().ends_with(&format!("`path: {path}`")), "{text}");
+        let doubt = |path: &str| said(&reader(Temperature, path), text).unwrap().doubts.diagnosis(false);
+        assert!(doubt("").unwrap().hint.unwrap().ends_with(&format!("`path: {path}`")), "{text}");
         assert_eq!(doubt(path), None);
     }
 }
@@ -441,10 +441,10 @@ fn a_price_without_tax_or_in_crowns_is_read_with_the_doubt_until_a_factor_settle
         ("85 gr/kWh", "złoty, not euros"),
         ("70 HUF/kWh", "forints, not euros"),
     ] {
-        let words = said(&reader(Price, ""), text).unwrap().doubts.words(false).unwrap();
+        let words = said(&reader(Price, ""), text).unwrap().doubts.diagnosis(false).unwrap().to_string();
         assert!(words.contains(doubt), "{words}");
         let settled = PayloadReader { conversions: vec![(0.09, 0.0)], ..reader(Price, "") };
-        assert_eq!(said(&settled, text).unwrap().doubts.words(false), None, "{text}");
+        assert_eq!(said(&settled, text).unwrap().doubts.diagnosis(false), None, "{text}");
     }
     assert_eq!(said(&reader(Price, "prices.invoicePrice"), untaxed).unwrap().doubts.tax, None);
     assert!(said(&reader(Price, ""), &peak.replace("NOK", "EUR")).is_err());

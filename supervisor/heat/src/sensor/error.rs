@@ -2,6 +2,7 @@
 
 use super::leaves::listed;
 use std::time::Duration;
+use thermidor_model::heat::Diagnosis;
 use thermidor_model::spec::SensorSpec;
 use thermidor_model::spec::units::METER_SIGN_HINT;
 
@@ -48,7 +49,7 @@ pub(crate) enum SensorError {
     Slow { from: String },
     #[error("the answer of {from} is longer than {max_bytes} bytes")]
     Long { from: String, max_bytes: usize },
-    #[error("{from} did not return {what}: {flaw}")]
+    #[error("{from} did not return {what}: {}", flaw.diagnosis().text)]
     Unusable { from: String, what: &'static str, flaw: Flaw },
     #[error("the last reading of {from} expired after {stale_s} s")]
     Stale { from: String, stale_s: u64 },
@@ -59,15 +60,15 @@ pub(crate) enum SensorError {
 pub(crate) enum Flaw {
     /// It has no value, as many messages of a healthy device don't.
     #[error("{0}")]
-    Absent(String),
+    Absent(Diagnosis),
     #[error("{0}")]
-    Garbage(String),
+    Garbage(Diagnosis),
     /// Garbage too, most likely. But if this temperature is true, a limit must hear of it, °C.
     #[error("{1}")]
-    TooHot(f64, String),
+    TooHot(f64, Diagnosis),
     /// A `path` would settle it, most likely this one.
-    #[error("{words}")]
-    Unchosen { words: String, path: String, is_garbage: bool },
+    #[error("{diagnosis}")]
+    Unchosen { diagnosis: Diagnosis, path: String, is_garbage: bool },
 }
 
 impl Flaw {
@@ -75,7 +76,7 @@ impl Flaw {
     pub(super) fn ambiguous(lead: &str, paths: Vec<String>) -> Self {
         let path = paths.first().cloned().unwrap_or_default();
         Self::Unchosen {
-            words: format!("{lead} {}: choose one with `path`", listed(paths)),
+            diagnosis: Diagnosis::new(format!("{lead} {}", listed(paths)), "choose one with `path`"),
             path,
             is_garbage: true,
         }
@@ -83,7 +84,7 @@ impl Flaw {
 
     /// Ends an open choice with what to write for this source in home.yaml.
     pub(super) fn with_line(self, source: &SensorSpec, needs_sign: bool) -> Self {
-        let Self::Unchosen { words, path, is_garbage } = self else { return self };
+        let Self::Unchosen { mut diagnosis, path, is_garbage } = self else { return self };
         let line = match source {
             SensorSpec::Mqtt { topic, .. } => format!("as in `mqtt: {{ topic: {topic:?}, path: {path:?} }}`"),
             // Problems are mailed, and any part of a URL may be secret.
@@ -91,8 +92,17 @@ impl Flaw {
             _ => "which only `mqtt` and `http` have: let this source give nothing but that value".to_owned(),
         };
         let sign = if needs_sign { format!("; {METER_SIGN_HINT}") } else { String::new() };
-        let words = format!("{words}, {line}{sign}");
-        if is_garbage { Self::Garbage(words) } else { Self::Absent(words) }
+        diagnosis.hint = diagnosis.hint.map(|hint| format!("{hint}, {line}{sign}"));
+        if is_garbage { Self::Garbage(diagnosis) } else { Self::Absent(diagnosis) }
+    }
+
+    fn diagnosis(&self) -> &Diagnosis {
+        match self {
+            Self::Absent(it)
+            | Self::Garbage(it)
+            | Self::TooHot(_, it)
+            | Self::Unchosen { diagnosis: it, .. } => it,
+        }
     }
 }
 
@@ -111,8 +121,14 @@ impl SensorError {
         }
     }
 
-    /// With its causes.
-    pub(super) fn words(&self) -> String {
-        anyhow::Chain::new(self).map(|cause| cause.to_string()).collect::<Vec<_>>().join(": ")
+    /// With its causes, and its remedy if one is known.
+    pub(super) fn diagnosis(&self) -> Diagnosis {
+        let causes = Vec::from_iter(anyhow::Chain::new(self).map(|cause| cause.to_string()));
+        let hint = match self {
+            Self::Unusable { flaw, .. } => flaw.diagnosis().hint.clone(),
+            Self::Http { source, .. } if source.is_redirect() => Some("give `url:` the final address".into()),
+            _ => None,
+        };
+        Diagnosis { text: causes.join(": "), hint }
     }
 }

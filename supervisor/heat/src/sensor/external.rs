@@ -20,7 +20,7 @@ pub(crate) fn client(headers: &HeaderMap) -> Result<reqwest::Client, SensorError
     // Headers may be secrets, and are meant for this server alone.
     let redirects = match headers.is_empty() {
         true => Policy::default(),
-        false => Policy::custom(|attempt| attempt.error("it redirects: give `url:` the final address")),
+        false => Policy::custom(|attempt| attempt.error("it redirects")),
     };
     // dns-update switches on more features of reqwest; devices are still asked in the plainest way.
     reqwest::Client::builder()

@@ -5,6 +5,7 @@ use super::doubts::ReadingDoubts;
 use super::error::{Flaw, SensorError};
 use super::quantity::SensorValue;
 use std::time::Duration;
+use thermidor_model::heat::Diagnosis;
 
 pub(super) fn since_boot() -> Duration {
     Duration::from_nanos(thermidor_host::clock::boottime_ns())
@@ -54,7 +55,7 @@ impl LatestReading {
         let is_garbage = error.is_garbage();
         self.is_told = (is_repeated && self.is_told) || (is_garbage && was_garbage);
         if !is_repeated || (is_garbage && !was_garbage) {
-            tracing::warn!("no new reading: {}", error.words());
+            tracing::warn!("no new reading: {}", error.diagnosis());
             self.failure = Some(error);
         }
     }
@@ -77,10 +78,10 @@ impl LatestReading {
     }
 
     /// The value if it counts, and the trouble. Neither, if it has expired without a failure.
-    pub(super) fn at(&self, now: Duration) -> (Option<SensorValue>, Option<String>) {
+    pub(super) fn at(&self, now: Duration) -> (Option<SensorValue>, Option<Diagnosis>) {
         let value = self.value.as_ref().filter(|(_, until)| now <= *until).map(|(value, _)| value.clone());
         let trouble =
-            self.failure.as_ref().filter(|_| self.is_told || value.is_none()).map(SensorError::words);
+            self.failure.as_ref().filter(|_| self.is_told || value.is_none()).map(SensorError::diagnosis);
         (value, trouble)
     }
 }

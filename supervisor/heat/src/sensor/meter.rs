@@ -3,6 +3,7 @@
 use super::error::Flaw;
 use serde_json::Value;
 use std::time::Duration;
+use thermidor_model::heat::Diagnosis;
 use thermidor_model::spec::units::METER_SIGN_HINT;
 
 /// Keys and ends of topics whose makers document that bought power is positive: Shelly, Fronius and evcc.
@@ -30,7 +31,10 @@ pub(super) fn sign(key: &str, topic: &str, message: &Value, is_ours: bool) -> Re
     {
         Ok(-1.0)
     } else if is_ours && !["surplus", "value", "state"].contains(&key.to_lowercase().as_str()) {
-        Err(Flaw::Garbage(format!("it does not say which way `{key}` counts: {METER_SIGN_HINT}")))
+        Err(Flaw::Garbage(Diagnosis::new(
+            format!("it does not say which way `{key}` counts"),
+            METER_SIGN_HINT,
+        )))
     } else {
         Ok(1.0)
     }
@@ -47,13 +51,14 @@ impl NightWatch {
         surplus_w: Option<f64>,
         minute_of_day: u16,
         passed: Duration,
-    ) -> Option<String> {
+    ) -> Option<Diagnosis> {
         if let Some(surplus_w) = surplus_w.filter(|_| NIGHT.iter().any(|part| part.contains(&minute_of_day)))
         {
             self.0 = if surplus_w > 0.0 { self.0 + passed } else { Duration::ZERO };
         }
-        (self.0 >= NIGHT_SURPLUS_MAX)
-            .then(|| format!("the meter has shown a surplus all night, and is ignored: {METER_SIGN_HINT}"))
+        (self.0 >= NIGHT_SURPLUS_MAX).then(|| {
+            Diagnosis::new("the meter has shown a surplus all night, and is ignored", METER_SIGN_HINT)
+        })
     }
 }
 

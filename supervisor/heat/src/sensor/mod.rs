@@ -23,7 +23,7 @@ pub mod trial;
 pub(crate) use error::SensorError;
 pub use power::PowerMeter;
 pub(crate) use readings::bearer_header;
-pub use readings::{Readings, Sensors};
+pub use readings::{Readings, SensorRole, SensorTrouble, Sensors};
 pub use simulated::{CONTROL_FILE, Control, SimulatedRoom};
 pub(crate) use stamp::CLOCK_IS_SET_MS;
 

@@ -7,6 +7,7 @@ use super::quantity::{Conversion, Quantity, SensorValue, unit};
 use super::{meter, prices, stamp, thermometer};
 use serde_json::Value;
 use std::time::Duration;
+use thermidor_model::heat::Diagnosis;
 use thermidor_model::name::UnixMs;
 
 /// How deep a usual key is looked for.
@@ -55,7 +56,7 @@ impl PayloadReader {
             });
         }
         let json: Value =
-            serde_json::from_str(text).map_err(|e| Flaw::Garbage(format!("invalid JSON ({e})")))?;
+            serde_json::from_str(text).map_err(|e| Flaw::Garbage(format!("invalid JSON ({e})").into()))?;
         self.in_json(&json, now_ms)
     }
 
@@ -88,10 +89,10 @@ impl PayloadReader {
                 truth.to_string()
             }
             _ if steps.is_empty() => {
-                return Err(Flaw::Absent("its JSON has no value: name one with `path`".into()));
+                return Err(Flaw::Absent(Diagnosis::new("its JSON has no value", "name one with `path`")));
             }
-            Value::Null => return Err(Flaw::Absent(format!("`{}` is null", steps.join(".")))),
-            _ => return Err(Flaw::Garbage(format!("`{}` is not a number", steps.join(".")))),
+            Value::Null => return Err(Flaw::Absent(format!("`{}` is null", steps.join(".")).into())),
+            _ => return Err(Flaw::Garbage(format!("`{}` is not a number", steps.join(".")).into())),
         };
         let around = |name: &str| chain.iter().rev().find_map(|object| object[name].as_str());
         let of_price = chain.iter().rev().find_map(|object| prices::unit_stated_in(object));
@@ -129,7 +130,7 @@ impl PayloadReader {
         // Home Assistant's stamps are those of the last change, in its API even `last_reported`.
         match (age, self.unchanged_max_h(&value)) {
             (Some(age), Some(hours)) if age.as_secs() > hours * 3600 => {
-                Err(Flaw::Absent(format!("it has not changed for {hours} h")))
+                Err(Flaw::Absent(format!("it has not changed for {hours} h").into()))
             }
             _ => Ok(SaidValue { value, age: None, place, doubts }),
         }
@@ -203,8 +204,9 @@ impl PayloadReader {
                 Value::Array(items) => step.parse::<usize>().ok().and_then(|index| items.get(index)),
                 other => other.get(step),
             };
-            at =
-                next.ok_or_else(|| Flaw::Absent(format!("its JSON has no `{step}` (path `{}`)", self.path)))?;
+            at = next.ok_or_else(|| {
+                Flaw::Absent(format!("its JSON has no `{step}` (path `{}`)", self.path).into())
+            })?;
             chain.push(at);
         }
         Ok(chain)
@@ -215,11 +217,11 @@ impl PayloadReader {
         let mut words = text.trim().lines().next().unwrap_or_default().split_whitespace();
         let word = words.next().ok_or_else(|| Flaw::Absent("it is empty".into()))?;
         if ["unavailable", "unknown"].contains(&word) {
-            return Err(Flaw::Absent(format!("it is {word}")));
+            return Err(Flaw::Absent(format!("it is {word}").into()));
         }
         let is_not = |what: &str| {
             let shown: String = word.chars().filter(|c| !c.is_control()).take(40).collect();
-            Flaw::Garbage(format!("`{shown}` is {what}"))
+            Flaw::Garbage(format!("`{shown}` is {what}").into())
         };
         if self.quantity.is_truth() {
             // A person who is not at home may have the name of any other place as their state.
@@ -304,10 +306,11 @@ fn usual_place(json: &Value, quantity: Quantity) -> Result<Vec<String>, Flaw> {
         let paths = quantity.likeliest_first(all.iter().map(Leaf::path));
         let likely = paths.first().filter(|path| quantity.likeness(path) > 1).cloned();
         let has = if paths.is_empty() { String::new() } else { format!(", but {}", listed(paths)) };
-        let words = format!("its JSON has no `{}`{has}: name the key with `path`", quantity.usual_keys()[0]);
+        let text = format!("its JSON has no `{}`{has}", quantity.usual_keys()[0]);
+        let diagnosis = Diagnosis::new(text, "name the key with `path`");
         match likely {
-            Some(path) => Flaw::Unchosen { words, path, is_garbage: false },
-            None => Flaw::Absent(words),
+            Some(path) => Flaw::Unchosen { diagnosis, path, is_garbage: false },
+            None => Flaw::Absent(diagnosis),
         }
     })
 }

@@ -7,6 +7,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 use thermidor_model::ServiceName;
+use thermidor_model::heat::Diagnosis;
 use thermidor_radiator::Measured;
 
 /// Clock ticks of `/proc/stat` per second: fixed at 100 for user space on Linux.
@@ -19,7 +20,8 @@ const CORES_EVERY: Duration = Duration::from_secs(60);
 const REST_SHARE_MAX: f64 = 0.05;
 
 const COUNTERS_DOUBTED: &str = "the processor's energy counters show far less than `power` at this load, so the power \
-                                is computed from the busy cores: check `power` and `idle` with a meter at the socket";
+                                is computed from the busy cores";
+const COUNTERS_HINT: &str = "check `power` and `idle` with a meter at the socket";
 /// The counters are judged only when this much more of the cores is busy than at their quietest.
 const LOAD_MIN: f64 = 0.1;
 /// A machine that was never quieter than this is compared with 0 W: its last cores may well cost little.
@@ -233,7 +235,7 @@ impl PowerMeter {
         let mut measured = Measured { cores, ..Measured::default() };
         match memory_free_bytes(&self.procfs.join("meminfo")) {
             Ok(bytes) => measured.memory_free_bytes = bytes,
-            Err(why) => measured.trouble = Some(why.to_string()),
+            Err(why) => measured.trouble = Some(why.to_string().into()),
         }
         let before = self.last_cpu.replace((now, cpu.clone()));
         let (since, before) = before.unwrap_or((now, BTreeMap::new()));
@@ -255,7 +257,7 @@ impl PowerMeter {
         match power {
             Ok(Some(power)) => {
                 if self.rapl.is_some() && !self.shared && !power.measured {
-                    measured.trouble = Some(COUNTERS_DOUBTED.to_owned());
+                    measured.trouble = Some(Diagnosis::new(COUNTERS_DOUBTED, COUNTERS_HINT));
                 }
                 (measured.is_known, measured.is_metered) = (true, power.measured);
                 measured.power_w = power.watts;
@@ -263,7 +265,7 @@ impl PowerMeter {
                 measured.service_w = service_watts((power.watts - self.idle_w).max(0.0), power.busy, &took);
             }
             Ok(None) => measured.power_w = self.idle_w,
-            Err(why) => measured.trouble = Some(why.to_string()),
+            Err(why) => measured.trouble = Some(why.to_string().into()),
         }
         measured
     }
@@ -458,7 +460,7 @@ mod tests {
             if measured.is_known {
                 share = (share + 0.6 * (50.0 - measured.power_w) / 150.0).clamp(least_share, 1.0);
             }
-            trouble = measured.trouble;
+            trouble = measured.trouble.map(|it| it.text);
         }
         (most_w, trouble)
     }

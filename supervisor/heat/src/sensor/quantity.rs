@@ -2,6 +2,7 @@
 
 use super::error::Flaw;
 use super::leaves::{has_any, plain};
+use thermidor_model::heat::Diagnosis;
 use thermidor_model::heat::PriceSlot;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -186,7 +187,7 @@ impl Quantity {
             Some((_, (measures, conversion))) if measures == Some(self.as_number()) => {
                 declared.iter().map(|step| self.without_unit(*step)).fold(apply(number, conversion), apply)
             }
-            Some((name, _)) => return Err(Flaw::Garbage(format!("its unit is {name}"))),
+            Some((name, _)) => return Err(Flaw::Garbage(format!("its unit is {name}").into())),
         };
         let (plausible, name) = match self {
             Self::Temperature => (-60.0..=150.0, "°C"),
@@ -197,17 +198,22 @@ impl Quantity {
             Self::Price => return Ok(number),
         };
         let hint = match self {
-            Self::Temperature if (230.0..330.0).contains(&number) => ": add `unit: K` if it is in kelvins",
-            Self::Temperature if number >= 330.0 => ": add `factor: 0.01` if it is in hundredths",
-            _ => "",
+            Self::Temperature if (230.0..330.0).contains(&number) => {
+                Some("add `unit: K` if it is in kelvins")
+            }
+            Self::Temperature if number >= 330.0 => Some("add `factor: 0.01` if it is in hundredths"),
+            _ => None,
         };
-        let words = || format!("{} {name} is not plausible{hint}", (number * 1e3).round() / 1e3);
+        let diagnosis = || Diagnosis {
+            text: format!("{} {name} is not plausible", (number * 1e3).round() / 1e3),
+            hint: hint.map(String::from),
+        };
         match plausible.contains(&number) {
             true => Ok(number),
             false if self == Self::Temperature && number > 0.0 && number.is_finite() => {
-                Err(Flaw::TooHot(number, words()))
+                Err(Flaw::TooHot(number, diagnosis()))
             }
-            false => Err(Flaw::Garbage(words())),
+            false => Err(Flaw::Garbage(diagnosis())),
         }
     }
 

@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-use thermidor_model::heat::{Air, Prices};
+use thermidor_model::heat::{Air, Diagnosis, Prices};
 use thermidor_model::spec::{EnvValue, Heats, HomeHeating, PriceSpec, RadiatorSpec, SecretName, SensorSpec};
 use thermidor_radiator::leader::now;
 
@@ -50,14 +50,13 @@ pub struct Readings {
 
 #[derive(Debug, Clone, PartialEq)]
 pub struct SensorTrouble {
-    /// The sensor's key in home.yaml, in backticks.
-    pub sensor: &'static str,
-    pub words: String,
+    pub sensor: SensorRole,
+    pub diagnosis: Diagnosis,
 }
 
 /// What a sensor is declared for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum SensorRole {
+pub enum SensorRole {
     Temperature,
     Outdoor,
     Case,
@@ -96,31 +95,31 @@ impl SensorRole {
         })
     }
 
-    /// In home.yaml, in backticks.
-    pub(super) fn key(self) -> &'static str {
+    /// In home.yaml.
+    pub fn key(self) -> &'static str {
         match self {
-            Self::Temperature => "`sensor`",
-            Self::Outdoor => "`outdoor`",
-            Self::Case => "`case`",
-            Self::Co2 => "`air.co2`",
-            Self::Humidity => "`air.humidity`",
-            Self::Window => "`air.window`",
-            Self::InRoom => "`air.presence`",
-            Self::AtHome => "`presence`",
-            Self::Surplus => "`energy.surplus`",
-            Self::Plug => "`element.reports`",
-            Self::Meter => "`meter`",
-            Self::Price => thermidor_model::spec::units::PRICE_KEY,
+            Self::Temperature => "sensor",
+            Self::Outdoor => "outdoor",
+            Self::Case => "case",
+            Self::Co2 => "air.co2",
+            Self::Humidity => "air.humidity",
+            Self::Window => "air.window",
+            Self::InRoom => "air.presence",
+            Self::AtHome => "presence",
+            Self::Surplus => "energy.surplus",
+            Self::Plug => "element.reports",
+            Self::Meter => "meter",
+            Self::Price => "energy.price",
         }
     }
 
-    /// The words begin with the sensor's key, unless they are about the temperature.
-    fn trouble(self, why: String) -> SensorTrouble {
-        let sensor = self.key();
-        SensorTrouble {
-            sensor,
-            words: if self == Self::Temperature { why } else { format!("{sensor}: {why}") },
+    /// The text begins with the sensor's key, unless it is about the temperature.
+    fn trouble(self, why: impl Into<Diagnosis>) -> SensorTrouble {
+        let mut diagnosis = why.into();
+        if self != Self::Temperature {
+            diagnosis = diagnosis.context(format_args!("`{}`", self.key()));
         }
+        SensorTrouble { sensor: self, diagnosis }
     }
 }
 
@@ -249,7 +248,7 @@ impl Sensors {
             let (value, trouble) = sensor.latest();
             let doubts = sensor.doubts();
             readings.may_measure_plug |= *role == SensorRole::Temperature && doubts.in_plug.is_some();
-            if let (Some(why), Some(_)) = (doubts.words(adds_fees), &value) {
+            if let (Some(why), Some(_)) = (doubts.diagnosis(adds_fees), &value) {
                 if *role == SensorRole::Price && !self.uses_doubted_price {
                     readings.troubles.push(role.trouble(why));
                     continue;
@@ -258,7 +257,7 @@ impl Sensors {
             }
 
             let list = if sensor.is_awaited() { &mut readings.awaited } else { &mut readings.troubles };
-            list.extend(trouble.map(|why| role.trouble(why.to_string())));
+            list.extend(trouble.map(|why| role.trouble(why)));
             values.extend(value.map(|value| (*role, value)));
         }
         let number = |role: SensorRole| values.get(&role).and_then(SensorValue::number);
@@ -281,7 +280,7 @@ impl Sensors {
         if truth(SensorRole::Meter).is_some() {
             readings
                 .troubles
-                .push(SensorRole::Meter.trouble("the plug reports no watts, only whether it is on".into()));
+                .push(SensorRole::Meter.trouble("the plug reports no watts, only whether it is on"));
         }
         let passed = std::mem::replace(&mut self.collected, Instant::now()).elapsed();
         match home.energy.surplus_lacks_sign {

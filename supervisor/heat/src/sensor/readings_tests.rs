@@ -61,7 +61,10 @@ impl SensedRadiator {
     }
 
     async fn trouble(&mut self, words: &str) -> Readings {
-        self.until(|readings| readings.troubles.iter().any(|trouble| trouble.words.contains(words))).await
+        self.until(|readings| {
+            readings.troubles.iter().any(|trouble| trouble.diagnosis.to_string().contains(words))
+        })
+        .await
     }
 
     async fn temperature(&mut self, celsius: f64) -> Readings {
@@ -151,7 +154,7 @@ async fn nobody_waits_for_sensors_that_hang_and_they_are_ended() {
     assert_eq!(radiator.read().await, Readings::default());
     let readings = radiator.until(|readings| readings.troubles.len() == 2).await;
     assert!(
-        readings.troubles.iter().all(|why| why.words.contains("did not answer within 5 s")),
+        readings.troubles.iter().all(|why| why.diagnosis.to_string().contains("did not answer within 5 s")),
         "{readings:?}"
     );
     let stat = format!("/proc/{}/stat", fs::read_to_string(pid_file).unwrap().trim());
@@ -177,10 +180,13 @@ async fn a_token_is_sent_to_its_server_alone_is_in_no_error_and_counts_when_it_c
     };
     let mut radiator = SensedRadiator::new(with_login(url.clone()));
     radiator.secret = "wrong";
-    assert!(!radiator.trouble("401").await.troubles[0].words.contains("wrong"));
+    assert!(!radiator.trouble("401").await.troubles[0].diagnosis.to_string().contains("wrong"));
     radiator.secret = "two\nparts";
     assert!(
-        !radiator.trouble("the secret ha must be a single line").await.troubles[0].words.contains("parts")
+        !radiator.trouble("the secret ha must be a single line").await.troubles[0]
+            .diagnosis
+            .to_string()
+            .contains("parts")
     );
     radiator.secret = "right\n";
     radiator.temperature(19.5).await;
@@ -194,7 +200,7 @@ async fn a_password_in_a_url_is_in_no_trouble() {
         let url = answering(status, "tepid").await;
         let with_password = format!("{}/sesame?password=sesame", url.replace("://", "://ada:sesame@"));
         let readings = SensedRadiator::new(Some(http(with_password))).trouble(&url).await;
-        assert!(!readings.troubles[0].words.contains("sesame"), "{readings:?}");
+        assert!(!readings.troubles[0].diagnosis.to_string().contains("sesame"), "{readings:?}");
     }
 }
 
@@ -207,7 +213,7 @@ async fn a_command_s_arguments_are_in_no_trouble() {
         (["sh", "-c", "head -c 100000 /dev/zero # sesame"], "the answer of sh is longer"),
     ] {
         let readings = SensedRadiator::new(Some(command(&argv))).trouble(words).await;
-        assert!(!readings.troubles[0].words.contains("sesame"), "{readings:?}");
+        assert!(!readings.troubles[0].diagnosis.to_string().contains("sesame"), "{readings:?}");
     }
 }
 
@@ -259,7 +265,7 @@ async fn a_doubtful_price_is_refused_until_home_yaml_settles_it_unless_the_home_
         radiator.sensors.uses_doubted_price = false;
         let new = radiator.read().await;
         assert_eq!(new.prices == Prices::Unknown, line.is_some(), "{message}");
-        assert!(line.is_none_or(|line| new.troubles[0].words.contains(line)), "{new:?}");
+        assert!(line.is_none_or(|line| new.troubles[0].diagnosis.to_string().contains(line)), "{new:?}");
     }
 }
 
@@ -277,7 +283,7 @@ async fn the_regulator_hears_that_a_temperature_may_be_that_of_a_plug() {
 async fn only_the_test_of_a_sensor_shows_what_its_command_wrote_to_standard_error() {
     let mut radiator = SensedRadiator::new(Some(command(&["sh", "-c", "echo sesame >&2; exit 3"])));
     let readings = radiator.until(|readings| !readings.troubles.is_empty()).await;
-    assert!(!readings.troubles[0].words.contains("sesame"), "{readings:?}");
+    assert!(!readings.troubles[0].diagnosis.to_string().contains("sesame"), "{readings:?}");
     assert_eq!(radiator.sensors.list(&readings, None).tests()[0].message.as_deref(), Some("sesame\n"));
 }
 
@@ -317,8 +323,11 @@ async fn mosquitto_s_topics_survive_a_wrong_password_garbage_and_its_death() {
         "`outdoor`: the answer of the topic outdoor is longer than 1048576 bytes",
         "`case`: the last reading of the topic case expired after 600 s",
     ];
-    assert_eq!(readings.troubles.iter().map(|trouble| &trouble.words).collect::<Vec<_>>(), troubles);
-    assert_eq!(readings.troubles[0].sensor, "`sensor`");
+    assert_eq!(
+        readings.troubles.iter().map(|trouble| trouble.diagnosis.to_string()).collect::<Vec<_>>(),
+        troubles
+    );
+    assert_eq!(readings.troubles[0].sensor, super::SensorRole::Temperature);
     broker.publish("salon", "19.5", false).unwrap();
     assert_eq!(radiator.temperature(19.5).await.troubles, readings.troubles[1..]);
     for _ in 0..2 {
@@ -360,11 +369,18 @@ async fn mosquitto_s_silent_topic_is_awaited_until_its_stale_has_passed() {
     radiator.home.outdoor = Some(topic("outdoor", 1));
     radiator.spec.heating.case = Some(topic("case", 7200));
     radiator
-        .until(|readings| readings.awaited.iter().any(|why| why.words.contains("case did not return")))
+        .until(|readings| {
+            readings.awaited.iter().any(|why| why.diagnosis.to_string().contains("case did not return"))
+        })
         .await;
     let readings = radiator.trouble("`outdoor`: the topic outdoor has had no message").await;
     assert_eq!((readings.troubles.len(), readings.awaited.len()), (1, 2), "{readings:?}");
-    assert!(readings.awaited[0].words.starts_with("waiting for the first message of the topic salon"));
+    assert!(
+        readings.awaited[0]
+            .diagnosis
+            .to_string()
+            .starts_with("waiting for the first message of the topic salon")
+    );
     broker.publish("salon", "19.5", false).unwrap();
     assert_eq!(radiator.temperature(19.5).await.awaited, readings.awaited[1..]);
 }

@@ -16,6 +16,7 @@ use std::time::Duration;
 use thermidor_host::clock::unix_ms;
 use thermidor_host::ticks::tick;
 use thermidor_model::Backoff;
+use thermidor_model::heat::Diagnosis;
 use thermidor_model::spec::SensorSpec;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
@@ -113,7 +114,7 @@ impl RunningSensor {
     }
 
     /// The value and the trouble. Neither: the first reading is under way.
-    pub(super) fn latest(&self) -> (Option<SensorValue>, Option<String>) {
+    pub(super) fn latest(&self) -> (Option<SensorValue>, Option<Diagnosis>) {
         let (latest, now) = (self.latest.borrow(), since_boot());
         let (value, trouble) = latest.at(now);
         if value.is_some() {
@@ -123,12 +124,13 @@ impl RunningSensor {
         let trouble = match self.link.as_ref().map(|link| link.borrow().clone()) {
             Some(Link::Down(why)) => Some(why),
             _ if trouble.is_some() => trouble,
-            _ if latest.is_heard() => Some(SensorError::Stale { from, stale_s: stale.as_secs() }.words()),
-            Some(_) if now > self.started + stale => Some(format!(
-                "{from} has had no message: check its name, and let the device retain its messages"
+            _ if latest.is_heard() => Some(SensorError::Stale { from, stale_s: stale.as_secs() }.diagnosis()),
+            Some(_) if now > self.started + stale => Some(Diagnosis::new(
+                format!("{from} has had no message"),
+                "check its name, and let the device retain its messages",
             )),
             Some(Link::Up(_)) => {
-                Some(format!("waiting for the first message of {from}, which has no retained one"))
+                Some(format!("waiting for the first message of {from}, which has no retained one").into())
             }
             _ => None,
         };

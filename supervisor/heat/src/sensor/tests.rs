@@ -191,7 +191,7 @@ fn a_machine_is_measured_with_its_services_and_its_memory() {
     assert_eq!((next.power_w, next.service_w[&mail]), (100.0, 50.0));
     fs::remove_file(dir.path().join("stat")).unwrap();
     let lost = meter.measure_at(begun + Duration::from_secs(2), DECLARED_W, &cpu(2000));
-    assert!(lost.power_w == 0.0 && lost.trouble.unwrap().ends_with("stat"));
+    assert!(lost.power_w == 0.0 && lost.trouble.unwrap().text.ends_with("stat"));
 }
 
 #[test]

@@ -4,6 +4,7 @@ use super::error::Flaw;
 use super::leaves::{Leaf, children, has_any, leaves, listed, plain};
 use super::quantity::{Quantity, unit};
 use serde_json::Value;
+use thermidor_model::heat::Diagnosis;
 
 /// Parts of keys that are about a temperature but measure none.
 const SETTINGS: &str = "setpoint target calib offset correction unit scale precision sensitiv threshold report alarm \
@@ -130,9 +131,9 @@ pub(super) fn place(json: &Value) -> Result<Option<Vec<String>>, Flaw> {
     });
     match found.as_slice() {
         [] if own.is_empty() => Ok(None),
-        [] => Err(Flaw::Absent(format!(
-            "it only has the device's own temperature in {}: name it with `path` if you mean that",
-            listed(own.iter().map(Leaf::path))
+        [] => Err(Flaw::Absent(Diagnosis::new(
+            format!("it only has the device's own temperature in {}", listed(own.iter().map(Leaf::path))),
+            "name it with `path` if you mean that",
         ))),
         [one] => Ok(Some(one.steps.clone())),
         several => Err(Flaw::ambiguous(

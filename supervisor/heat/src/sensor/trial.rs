@@ -42,12 +42,11 @@ pub struct SensorList {
 impl SensorList {
     pub fn tests(&self) -> Vec<SensorTest> {
         let troubles = || self.readings.troubles.iter().chain(&self.readings.awaited);
-        let key = |in_backticks: &str| in_backticks.replace('`', "");
         let running = self.running.iter().map(|(role, sensor)| {
             let ((source, heard), (value, _)) = (sensor.last_message(), sensor.latest());
             let place = heard.as_ref().map(|heard| heard.place.clone());
-            let trouble = troubles().find(|trouble| trouble.sensor == role.key());
-            let doubt = self.readings.doubts.iter().find(|doubt| doubt.sensor == role.key());
+            let trouble = troubles().find(|trouble| trouble.sensor == *role);
+            let doubt = self.readings.doubts.iter().find(|doubt| doubt.sensor == *role);
             let read_c = self.readings.temperature_c.filter(|_| *role == SensorRole::Temperature);
             let doubted = read_c.filter(|_| read_c != self.believed_c).map(|c| {
                 format!(
@@ -56,22 +55,21 @@ impl SensorList {
             });
             let value = if doubted.is_some() { self.believed_c.map(SensorValue::Number) } else { value };
             SensorTest {
-                key: key(role.key()),
+                key: role.key().to_owned(),
                 source,
                 age_s: heard.as_ref().map(|heard| since_boot().saturating_sub(heard.at).as_secs()),
                 message: heard.map(|heard| heard.text),
                 value: value.map(|value| self.words(role.quantity(), &value)),
                 field: place.clone().and_then(Result::ok).filter(|place| !place.is_empty()),
                 ignored: place.and_then(Result::err).map(|flaw| flaw.to_string()).or(doubted),
-                trouble: trouble.map(|trouble| trouble.words.clone()),
-                warning: doubt.map(|doubt| doubt.words.clone()),
+                trouble: trouble.map(|trouble| trouble.diagnosis.to_string()),
+                warning: doubt.map(|doubt| doubt.diagnosis.to_string()),
             }
         });
-        let unstarted =
-            troubles().filter(|trouble| self.running.keys().all(|role| role.key() != trouble.sensor));
+        let unstarted = troubles().filter(|trouble| !self.running.contains_key(&trouble.sensor));
         let unstarted = unstarted.map(|trouble| SensorTest {
-            key: key(trouble.sensor),
-            trouble: Some(trouble.words.clone()),
+            key: trouble.sensor.key().to_owned(),
+            trouble: Some(trouble.diagnosis.to_string()),
             ..SensorTest::default()
         });
         running.chain(unstarted).collect()

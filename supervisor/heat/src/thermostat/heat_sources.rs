@@ -1,13 +1,13 @@
 //! The computer and the element: their power is measured, and they are made to follow the regulator's decision.
 
 use super::room::{GivenHeat, HeatedRoom};
-use crate::element::{Element, ElementState, PlugCheck, PlugReport};
+use crate::element::{Element, ElementState, PlugCheck, PlugFault, PlugReport};
 use crate::filler::{Filler, Filling, RunningService, Wanted};
 use crate::sensor::PowerMeter;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 use thermidor_api::status::has_filler;
-use thermidor_model::heat::{ByClass, Decision, ElementFault};
+use thermidor_model::heat::{ByClass, Decision, Diagnosis, ElementFault};
 use thermidor_model::spec::{EnvValue, FillerSpec, HomeSpec, SecretName};
 use thermidor_model::state::Phase;
 use thermidor_model::{ServiceName, State};
@@ -107,17 +107,20 @@ impl HeatSources {
         }
     }
 
-    pub fn plug_trouble(&self) -> Option<String> {
-        self.plug_check.trouble().map(str::to_owned)
+    pub fn plug_fault(&self) -> Option<PlugFault> {
+        self.plug_check.fault()
     }
 
     pub fn element_state(&self) -> ElementState {
         self.element.state()
     }
 
-    /// Of meter, filler and plug.
-    pub fn troubles(&self) -> impl Iterator<Item = String> {
-        self.measured.trouble.iter().chain(&self.filling.troubles).cloned().chain(self.plug_trouble())
+    pub fn meter_trouble(&self) -> Option<&Diagnosis> {
+        self.measured.trouble.as_ref()
+    }
+
+    pub fn filler_troubles(&self) -> &[String] {
+        &self.filling.troubles
     }
 
     /// If a round was due, returns the time over which it has measured.

@@ -4,6 +4,7 @@
 mod heat_sources;
 mod memory_file;
 mod off_marker;
+mod problems;
 mod room;
 
 use super::energy::EnergyRecorder;
@@ -15,8 +16,8 @@ use crate::shared::SharedHeat;
 use heat_sources::HeatSources;
 use memory_file::MemoryFile;
 use off_marker::OffMarker;
+use problems::Findings;
 use room::HeatedRoom;
-use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -32,9 +33,6 @@ use thermidor_model::state::Role;
 use thermidor_model::{RadiatorName, State};
 use thermidor_radiator::home_keys::open_named;
 use thermidor_radiator::leader::now;
-use thermidor_radiator::notify::problem_tracker::{
-    Episodes, ProblemTracker, Sighting, Sightings, open_under,
-};
 use thermidor_radiator::observed::SharedObserved;
 use thermidor_radiator::sealed_declaration::SealedDeclaration;
 use thermidor_radiator::thermostat_dial::{Measurements, ThermostatDial, declared};
@@ -64,10 +62,6 @@ impl ThermostatStop {
     }
 }
 
-/// How long a trouble must last, and how long it must stay away: a sensor with a weak battery comes and goes.
-const BEGUN_AFTER: Duration = Duration::from_secs(10);
-const ENDED_AFTER: Duration = Duration::from_secs(3600);
-
 pub struct Thermostat {
     node: Node,
     heat: SharedHeat,
@@ -82,8 +76,6 @@ pub struct Thermostat {
     memory_trouble: Option<String>,
     off_marker: OffMarker,
     energy: EnergyRecorder,
-    tracker: ProblemTracker,
-    episodes: Episodes,
     latest: watch::Sender<Option<Measurements>>,
     step_now: Arc<Notify>,
     /// Last, so that it closes when all else is dropped.
@@ -107,7 +99,6 @@ impl Thermostat {
             data: paths.data.clone(),
             sensors: Sensors::of_this_machine(),
             room: None,
-            tracker: shared.tracker.clone(),
             sources: HeatSources::new(
                 node.clone(),
                 shared,
@@ -118,7 +109,6 @@ impl Thermostat {
             memory: MemoryFile::open(&paths.data),
             memory_trouble: None,
             energy: EnergyRecorder::new(node.clone(), paths.data.clone(), heat.clone()),
-            episodes: Episodes::default(),
             latest: watch::channel(None).0,
             step_now: Arc::default(),
             stop: stop.0.subscribe(),
@@ -161,23 +151,24 @@ impl Thermostat {
         let unstored = self.heat.lock().unstored_heat_off;
         self.off_marker.set(unstored == Some(true)).await;
 
-        let of_sensors = readings.troubles.iter().map(|trouble| &trouble.words);
-        let mut troubles: Vec<String> = of_sensors.chain(&decision.troubles).cloned().collect();
-        troubles.extend(self.sources.element_state().trouble.into_iter().chain(self.memory_trouble.clone()));
-        troubles.extend(self.sources.troubles());
-        if let Some(room) = &self.room {
-            let sightings = self.sightings(state, room.name.as_str(), &readings, &decision);
-            self.tracker.publish(&mut self.episodes, state, sightings);
-        }
+        let findings = Findings {
+            readings: &readings,
+            faults: &decision.faults,
+            element: self.sources.element_state(),
+            plug: self.sources.plug_fault(),
+            memory_file: self.memory_trouble.as_deref(),
+            meter: self.sources.meter_trouble(),
+            filler: self.sources.filler_troubles(),
+            is_declared: self.room.is_some(),
+        };
         Measurements {
-            awaited: readings.awaited.iter().chain(&readings.doubts).map(|it| it.words.clone()).collect(),
             sensor: self.room.as_ref().and_then(|room| room.spec.sensor.clone()),
             demand_w: decision.demand_w,
             temperature_c: decision.temperature_c,
             target_c: decision.target_c,
             machine: self.sources.reported(),
             heat: self.room.as_ref().map(|room| self.heat_report(room, &readings, &decision)),
-            troubles,
+            problems: findings.problems(state, &state.name_of(self.node.id())),
         }
     }
 
@@ -273,37 +264,6 @@ impl Thermostat {
         }
     }
 
-    /// Nothing is known of a sensor whose first reading is still awaited.
-    fn sightings(&self, state: &State, room: &str, readings: &Readings, decision: &Decision) -> Sightings {
-        let start = format!("heat/{room}/");
-        let is_known = |name: &str| readings.awaited.iter().all(|it| trouble_name(it.sensor) != name);
-        let gone =
-            open_under(state, &start).into_iter().filter(|(name, _)| is_known(name)).map(|(name, event)| {
-                (
-                    event.key.clone(),
-                    Sighting::Gone(ENDED_AFTER, format!("{room}: solved an hour ago: {name}")),
-                )
-            });
-        let present = self.worth_a_mail(readings, decision).into_iter().map(|(name, words)| {
-            (format!("{start}{name}"), Sighting::Present(BEGUN_AFTER, format!("{room}: {words}")))
-        });
-        gone.chain(present).collect()
-    }
-
-    /// A sensor has one name, whichever way it fails.
-    fn worth_a_mail(&self, readings: &Readings, decision: &Decision) -> BTreeMap<String, String> {
-        let named = |what: &str, words: &String| (trouble_name(what), words.clone());
-        let of_sensors = readings.troubles.iter().map(|trouble| named(trouble.sensor, &trouble.words));
-        let mut troubles: BTreeMap<_, _> = of_sensors.collect();
-        troubles.extend(decision.troubles.iter().map(|words| (words.clone(), words.clone())));
-        let element = self.sources.element_state();
-        let what = if element.maybe_on { "an element that may be on" } else { "the element" };
-        troubles.extend(element.trouble.iter().map(|words| named(what, words)));
-        troubles.extend(self.sources.plug_trouble().map(|words| (words.clone(), words)));
-        troubles.extend(self.memory_trouble.iter().map(|words| named("the file of what was learned", words)));
-        troubles
-    }
-
     fn heat_report(&self, room: &HeatedRoom, readings: &Readings, decision: &Decision) -> HeatReport {
         let (loss_w_per_k, capacity_kj_per_k) = room.regulator.learned().unzip();
         let clock = now();
@@ -328,10 +288,6 @@ impl Thermostat {
             air: readings.air,
         }
     }
-}
-
-fn trouble_name(what: &str) -> String {
-    format!("the trouble with {what}")
 }
 
 /// This radiator's part in `energy.limit`. The news of the others come with the rounds of `heater_watch`. Whether the

@@ -69,7 +69,7 @@ impl Headline {
                 (code.to_owned().into(), event.key.splitn(4, '/').nth(3))
             }
             ["sick" | "well", name] => (ProblemCode::ServiceSick, Some(name)),
-            ["heat", name, ..] => (ProblemCode::of_thermostat(&event.key), Some(name)),
+            ["heat", name, ..] => (ProblemCode::Heat, Some(name)),
             ["away" | "backup" | "late" | "unpaired", name, ..] => {
                 (ProblemCode::BackupAtRisk, Some(name).filter(|it| *it != Subject::HomeItself.as_str()))
             }

@@ -3,6 +3,7 @@
 use crate::sensor::error::Flaw;
 use crate::sensor::leaves::has_any;
 use crate::sensor::quantity::SensorValue;
+use thermidor_model::heat::Diagnosis;
 
 /// The most that a kWh may cost, euros.
 const PRICE_MAX: f64 = 10.0;
@@ -39,10 +40,9 @@ pub(in crate::sensor) fn checked(
     let is_unusual =
         !is_euro(message) && 2 * prices.iter().filter(|price| **price > USUAL_MAX).count() > prices.len();
     match prices.into_iter().find(|price| price.is_nan() || price.abs() > PRICE_MAX * per_euro) {
-        Some(price) => Err(Flaw::Garbage(format!(
-            "{} {name} for a kWh is not plausible: add `factor: 0.001` if it is for a MWh, 0.01 if it is in cents, \
-             or what its currency is worth in euros",
-            (price * 1e3).round() / 1e3
+        Some(price) => Err(Flaw::Garbage(Diagnosis::new(
+            format!("{} {name} for a kWh is not plausible", (price * 1e3).round() / 1e3),
+            "add `factor: 0.001` if it is for a MWh, 0.01 if it is in cents, or what its currency is worth in euros",
         ))),
         None => Ok(currency.map(|(name, ..)| name).or(is_unusual.then_some("probably cents or crowns"))),
     }

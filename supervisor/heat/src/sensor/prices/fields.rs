@@ -6,6 +6,7 @@ use crate::sensor::leaves::{Leaf, has_any, leaves, listed, plain};
 use crate::sensor::quantity::Quantity;
 use crate::sensor::stamp::is_time;
 use serde_json::Value;
+use thermidor_model::heat::Diagnosis;
 
 /// The best first.
 pub(super) const PLAIN_PRICES: [&str; 5] = ["total", "price", "value", "marketprice", "price_per_kwh"];
@@ -53,7 +54,7 @@ impl EntryFields {
             _ if others.iter().any(|leaf| leaf.steps == named) => named.join("."),
             _ => {
                 let (named, has) = (named.join("."), listed(others.iter().map(|leaf| leaf.path())));
-                return Err(Flaw::Absent(format!("its entries have no `{named}`, but {has}")));
+                return Err(Flaw::Absent(format!("its entries have no `{named}`, but {has}").into()));
             }
         };
         Ok(Self { start, end: ends.first().map(|leaf| leaf.path()), price })
@@ -66,7 +67,7 @@ pub(in crate::sensor) fn tax_doubt(
     entry: &Value,
     taken: &str,
     path_of: impl Fn(&str) -> String,
-) -> Option<String> {
+) -> Option<Diagnosis> {
     let fullness = |path: &str| {
         let name = plain(path);
         (
@@ -78,10 +79,10 @@ pub(in crate::sensor) fn tax_doubt(
     fuller.retain(|leaf| number(leaf.value).is_some() && fullness(&leaf.path()) > fullness(taken));
     fuller.sort_by_key(|leaf| std::cmp::Reverse(fullness(&leaf.path())));
     let best = fuller.first()?;
-    Some(format!(
-        "the price may lack tax or fees, since the message also has {}: choose one, as in `path: {}`, or give them with `add:`",
-        listed(fuller.iter().map(|leaf| path_of(&leaf.path()))),
-        path_of(&best.path())
+    let others = listed(fuller.iter().map(|leaf| path_of(&leaf.path())));
+    Some(Diagnosis::new(
+        format!("the price may lack tax or fees, since the message also has {others}"),
+        format!("choose one, as in `path: {}`, or give them with `add:`", path_of(&best.path())),
     ))
 }
 

@@ -21,6 +21,7 @@ use shapes::PriceList;
 pub(super) use shapes::is_list;
 use std::collections::BTreeMap;
 use thermidor_host::time_zone;
+use thermidor_model::heat::Diagnosis;
 use thermidor_model::heat::PriceSlot;
 use thermidor_model::name::UnixMs;
 use thermidor_model::spec::units::SURCHARGE_HINT;
@@ -87,11 +88,12 @@ pub(super) fn slots(
         }
         let unit = units::of(list, &fields, !declared.is_empty())?;
         if doubts.tax.is_none() && is_wholesale(&fields.price, unit.as_deref()) {
-            doubts.tax = Some(format!("these are wholesale prices: {SURCHARGE_HINT}"));
+            doubts.tax = Some(Diagnosis::new("these are wholesale prices", SURCHARGE_HINT));
         }
         if doubts.tax.is_none() && is_too_cheap(&slots) {
-            doubts.tax = Some(format!(
-                "these prices are so low that they seem to lack fees and tax: {SURCHARGE_HINT}"
+            doubts.tax = Some(Diagnosis::new(
+                "these prices are so low that they seem to lack fees and tax",
+                SURCHARGE_HINT,
             ));
         }
     }
@@ -136,9 +138,10 @@ fn read(
         repeats += usize::from(*first != price);
     }
     if repeats > REPEATS_MAX.min(prices.len() / 2) {
-        return Err(Flaw::Garbage(
-            "it has several prices for the same time: ask for one area or tariff only".into(),
-        ));
+        return Err(Flaw::Garbage(Diagnosis::new(
+            "it has several prices for the same time",
+            "ask for one area or tariff only",
+        )));
     }
     Ok((prices, list.path_of(&fields.price)))
 }

@@ -137,11 +137,11 @@ fn a_list_that_is_too_cheap_for_a_household_needs_add() {
             let text = shape.replace("LIST", &entries.join(","));
             let doubts = reader.read(text.as_bytes(), 0).unwrap().doubts;
             assert_eq!(
-                doubts.clone().words(false).is_some_and(|it| it.contains("`add: 0`")),
+                doubts.clone().diagnosis(false).is_some_and(|it| it.to_string().contains("`add: 0`")),
                 is_doubted,
                 "{text}"
             );
-            assert_eq!(doubts.words(true), None);
+            assert_eq!(doubts.diagnosis(true), None);
         }
     }
 }

@@ -6,6 +6,7 @@ use crate::sensor::error::Flaw;
 use crate::sensor::leaves::{children, has_any, leaves, plain};
 use crate::sensor::quantity::{Quantity, unit};
 use serde_json::Value;
+use thermidor_model::heat::Diagnosis;
 
 const KWH: &str = "EUR/kWh";
 const CENTS: &str = "ct/kWh";
@@ -47,10 +48,10 @@ pub(super) fn of(
     let stated = in_entry.or_else(|| of_key(&fields.price).map(String::from));
     let stated = stated.or_else(|| list.around.iter().rev().find_map(|object| stated_in(object)));
     match stated.or_else(|| of_publisher(list, fields).map(String::from)) {
-        None if !has_factor => Err(Flaw::Garbage(
-            "it does not say the unit of its prices: add `factor: 1` for euros a kWh, 0.01 for cents, or 0.001 for euros a MWh"
-                .into(),
-        )),
+        None if !has_factor => Err(Flaw::Garbage(Diagnosis::new(
+            "it does not say the unit of its prices",
+            "add `factor: 1` for euros a kWh, 0.01 for cents, or 0.001 for euros a MWh",
+        ))),
         unit => Ok(unit),
     }
 }
