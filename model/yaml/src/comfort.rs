@@ -6,6 +6,7 @@ use super::yaml_tree::Node;
 use std::ops::RangeInclusive;
 use thermidor_model::spec::units::span_minutes;
 use thermidor_model::spec::{ComfortSpan, ComfortSpec, Heats, ROOM_MAX_C, RadiatorHeating, Weekdays};
+use thermidor_model::{Problem, ProblemCode};
 
 /// Allowed targets of a room, °C: from frost protection to a hot bathroom.
 const ROOM_C: RangeInclusive<f64> = 5.0..=ROOM_MAX_C;
@@ -23,7 +24,7 @@ const SPAN_HELP: &str = "write it as in `\"22:00-06:00\": 17`, `\"mon-fri 08:00-
 const HOUR_MS: u64 = 3_600_000;
 
 /// Why a target from elsewhere than a home.yaml would be refused there.
-pub fn target_refusal(heats: Heats, target_c: f64) -> Option<String> {
+pub fn target_refusal(heats: Heats, target_c: f64) -> Option<Problem> {
     let (range, place) = match heats {
         Heats::Room => (ROOM_C, "room"),
         Heats::Water { .. } => (WATER_C, "tank"),
@@ -31,10 +32,11 @@ pub fn target_refusal(heats: Heats, target_c: f64) -> Option<String> {
     if range.contains(&target_c) {
         return None;
     }
-    let why =
-        format!("{target_c} °C is out of range: give {} to {} for a {place}", range.start(), range.end());
-    let may_be_fahrenheit = range.contains(&from_fahrenheit(target_c));
-    Some(if may_be_fahrenheit { format!("{why}; {}", fahrenheit_hint(target_c)) } else { why })
+    let mut hint = format!("give {} to {} for a {place}", range.start(), range.end());
+    if range.contains(&from_fahrenheit(target_c)) {
+        hint = format!("{hint}; {}", fahrenheit_hint(target_c));
+    }
+    Some(Problem::new(ProblemCode::Refused, format!("{target_c} °C is out of range")).advise(": ", hint))
 }
 
 /// The notice for a target that a tank can't hold; `what` names it.

@@ -103,7 +103,7 @@ fn check(state: &State, radiator: &RadiatorName, target_c: f64) -> Result<Vec<St
     let Some(home) = state.spec() else { return Ok(Vec::new()) };
     let Some(spec) = home.radiators.get(radiator) else { return Ok(Vec::new()) };
     if let Some(why) = target_refusal(spec.heats, target_c) {
-        return Err(CommandError::new(why));
+        return Err(why.into());
     }
     let is_tank = matches!(spec.heats, Heats::Water { .. });
     let too_hot = tank_notice(&format!("the target of {radiator}"), target_c).filter(|_| is_tank);

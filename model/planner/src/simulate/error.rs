@@ -1,14 +1,23 @@
 //! Why a year can't be simulated.
 
-use thermidor_model::Refusal;
+use thermidor_model::{Problem, ProblemCode, Refusal};
 
 /// Why no home could be declared like that.
 #[derive(Debug, thiserror::Error)]
+#[error("{}", self.problem())]
 pub enum SimulationError {
-    #[error("it has no radiator: declare one under `radiators:`")]
     NoRadiator,
-    #[error("{0}")]
     Refused(Refusal),
+}
+
+impl SimulationError {
+    pub fn problem(&self) -> Problem {
+        match self {
+            Self::NoRadiator => Problem::new(ProblemCode::Refused, "it has no radiator")
+                .advise(": ", "declare one under `radiators:`"),
+            Self::Refused(refusal) => refusal.problem(),
+        }
+    }
 }
 
 /// Why a file of weather or of hot water can't be read.

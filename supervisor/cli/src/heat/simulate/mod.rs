@@ -73,8 +73,11 @@ pub fn main(args: &SimulateArgs) -> Result<(), CommandError> {
     };
     let scenario =
         Scenario { spec: &spec, weather: &weather, draws: draws.as_ref(), month: args.month, assumptions };
-    let refused =
-        |why: SimulationError| CommandError::new(format!("can't simulate {}: {why}", args.file.display()));
+    let refused = |why: SimulationError| {
+        let mut problem = why.problem();
+        problem.text = format!("can't simulate {}: {}", args.file.display(), problem.text);
+        CommandError::from(problem)
+    };
     let comparison = compare(&scenario).map_err(refused)?;
     warnings(&spec, draws.is_some()).iter().for_each(|words| eprintln!("warning: {words}"));
     if let Some(folder) = &args.plots {
