@@ -53,6 +53,17 @@ pub enum Distrust {
     UnknownAuthority,
 }
 
+impl Distrust {
+    pub(crate) fn of(error: &Error) -> Self {
+        use CertificateError::{ExpiredContext, NotValidForNameContext, NotValidYetContext};
+        match error {
+            Error::InvalidCertificate(ExpiredContext { .. } | NotValidYetContext { .. }) => Self::OutOfDate,
+            Error::InvalidCertificate(NotValidForNameContext { .. }) => Self::OtherName,
+            _ => Self::UnknownAuthority,
+        }
+    }
+}
+
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RefusedCertificate {
     pub certificate: CertificateDer<'static>,
@@ -134,14 +145,9 @@ impl CertificateCheck {
             verify_server_name(&certificate, name)
         });
 
-        use CertificateError::{ExpiredContext, NotValidForNameContext, NotValidYetContext};
-        verified.map_err(|error| match error {
-            _ if parsed(leaf).is_ok_and(|it| it.subject() == it.issuer()) => Distrust::SelfSigned,
-            Error::InvalidCertificate(ExpiredContext { .. } | NotValidYetContext { .. }) => {
-                Distrust::OutOfDate
-            }
-            Error::InvalidCertificate(NotValidForNameContext { .. }) => Distrust::OtherName,
-            _ => Distrust::UnknownAuthority,
+        verified.map_err(|error| {
+            let is_self_signed = parsed(leaf).is_ok_and(|it| it.subject() == it.issuer());
+            if is_self_signed { Distrust::SelfSigned } else { Distrust::of(&error) }
         })
     }
 }

@@ -7,9 +7,11 @@
 #![forbid(unsafe_code)]
 
 mod foreign_server;
+mod handshake_error;
 mod unfinished_handshakes;
 
 pub use foreign_server::{CertificateCheck, Distrust, RefusedCertificate, ServerTrust};
+pub use handshake_error::plain_handshake_error;
 pub use unfinished_handshakes::UnfinishedHandshakes;
 
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
