@@ -5,6 +5,7 @@
 
 mod app_caveats;
 mod heating;
+mod mail_records;
 mod mail_updates;
 mod replica_counts;
 mod written;
@@ -20,6 +21,7 @@ const STEPS: &[fn(&mut Value)] = &[
     drop_passwords_from_addresses,
     app_caveats::mark,
     heating::record_omissions,
+    mail_records::convert,
     mail_updates::turn_on_mail_updates,
     replica_counts::mark_given,
     set_format,

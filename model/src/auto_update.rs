@@ -2,9 +2,11 @@
 //! what has failed.
 
 use crate::command::{Command, Refusal};
+use crate::event::{NamedPackages, SecurityUpdateEvent};
 use crate::mail::MailChange;
 use crate::name::{ServiceName, UnixMs};
-use crate::state::{State, Weight};
+use crate::refusal::MailRefusal;
+use crate::state::State;
 use crate::update::{Update, UpdateEnd, VersionChange, WHOLE_SERVICE};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -51,7 +53,8 @@ pub enum AutoUpdateChange {
     /// It is prepared unless no package differs, or the same ones have failed.
     Built(PreparedImage),
     NotBuilt {
-        why: String,
+        radiator: String,
+        error: String,
     },
     /// The prepared image has been tried, or is no longer one for what runs.
     Close,
@@ -119,56 +122,51 @@ impl AutoUpdateRecord {
         at: UnixMs,
         service: &ServiceName,
         change: &AutoUpdateChange,
-    ) -> Result<Option<(Weight, String)>, Refusal> {
+    ) -> Result<Option<SecurityUpdateEvent>, Refusal> {
         let is_in_turn = match change {
             AutoUpdateChange::Begin => state.auto_updated_services().contains_key(service) && self.is_due(at),
             AutoUpdateChange::Built(_) | AutoUpdateChange::NotBuilt { .. } => self.is_building,
             AutoUpdateChange::Close => self.prepared.is_some(),
         };
         if !is_in_turn {
-            return Err(Refusal::Stale(format!("the security update of {service} has gone on meanwhile")));
+            return Err(MailRefusal::Outdated.into());
         }
         self.is_building = *change == AutoUpdateChange::Begin;
-        let missed = |why: &str| {
-            let text = format!(
-                "{service} did not get its security updates: {why}. It runs as before, and the home tries again next \
-                 week; `thermidor update {service}` does so now"
-            );
-            (Weight::Mail, text)
-        };
+
         Ok(match change {
             AutoUpdateChange::Begin => {
                 self.begun_ms = Some(at);
                 None
             }
-            AutoUpdateChange::Built(built) => {
-                Some((Weight::Note, format!("{service} {}", self.offer(built))))
+            AutoUpdateChange::Built(built) => Some(self.offer(built)),
+            AutoUpdateChange::NotBuilt { radiator, error } => {
+                Some(SecurityUpdateEvent::NotBuilt { radiator: radiator.clone(), error: error.clone() })
             }
-            AutoUpdateChange::NotBuilt { why } => Some(missed(why)),
-            AutoUpdateChange::Close => self.close(state.updates.get(service)).map(missed),
+            AutoUpdateChange::Close => self.close(state.updates.get(service)),
         })
     }
 
-    fn offer(&mut self, built: &PreparedImage) -> String {
-        let mut names: Vec<&str> = built.packages.keys().map(String::as_str).take(NAMED_MAX).collect();
-        names.extend((built.packages.len() > NAMED_MAX).then_some("and others"));
-        let names = names.join(", ");
+    fn offer(&mut self, built: &PreparedImage) -> SecurityUpdateEvent {
+        let named = NamedPackages {
+            first: built.packages.keys().take(NAMED_MAX).cloned().collect(),
+            has_more: built.packages.len() > NAMED_MAX,
+        };
         if built.packages.is_empty() {
-            "has Debian's newest packages".into()
+            SecurityUpdateEvent::UpToDate
         } else if built.packages == self.failed {
-            format!("waits for newer packages than those that have failed: {names}")
+            SecurityUpdateEvent::AwaitsNewer(named)
         } else {
             self.prepared = Some(built.clone());
-            format!("gets newer packages in the next quiet night: {names}")
+            SecurityUpdateEvent::Prepared(named)
         }
     }
 
-    /// Returns why the prepared image was not even tried. The update itself tells of one that has failed.
-    fn close<'a>(&mut self, last: Option<&'a Update>) -> Option<&'a str> {
+    /// Returns an event if the prepared image was not even tried. An update that has failed has an event of its own.
+    fn close(&mut self, last: Option<&Update>) -> Option<SecurityUpdateEvent> {
         let prepared = self.prepared.take()?;
         let update = last.filter(|update| prepared.is_of(update))?;
         match update.stage.end()? {
-            UpdateEnd::Unchanged => return Some(&update.why),
+            UpdateEnd::Unchanged => return Some(SecurityUpdateEvent::NotTried { error: update.why.clone() }),
             UpdateEnd::WentBack => self.failed = prepared.packages,
             UpdateEnd::Good | UpdateEnd::StaysNew => self.failed.clear(),
         }
@@ -206,8 +204,9 @@ pub fn changed_packages(running: &Packages, mut built: Packages) -> Packages {
 mod tests {
     use super::*;
     use crate::command::{Outcome, Proposal};
+    use crate::event::{Fact, MailEvent, MailEventKind, Weight};
     use crate::spec::{RecipeSpec, WebSpec};
-    use crate::testing::{box_volume, mail, mail_on, serving_home};
+    use crate::testing::{box_volume, last_fact, mail, mail_on, serving_home};
     use crate::update::{FIRST_BUILD, StageResult, UpdateOrder, UpdateStage, UpdateWish};
 
     const IMAGE: &str = "thermidor/mail:1";
@@ -253,8 +252,8 @@ mod tests {
         assert!(step(state, day, AutoUpdateChange::Close));
     }
 
-    fn last_event(state: &State) -> (Weight, &str) {
-        state.events.back().map(|event| (event.weight, event.text.as_str())).unwrap()
+    fn fact(event: SecurityUpdateEvent) -> Fact {
+        MailEvent::new(&mail(), MailEventKind::SecurityUpdate(event)).into()
     }
 
     #[test]
@@ -265,9 +264,11 @@ mod tests {
         assert!(step(&mut state, 17, AutoUpdateChange::Begin));
         assert!(!step(&mut state, 17, AutoUpdateChange::Begin), "another radiator builds");
         assert!(step(&mut state, 18, AutoUpdateChange::Begin), "that one has lost its power");
-        assert!(step(&mut state, 18, AutoUpdateChange::NotBuilt { why: "no route".into() }));
-        let (weight, text) = last_event(&state);
-        assert!(weight == Weight::Mail && text.contains("no route"), "{text}");
+        let failure = AutoUpdateChange::NotBuilt { radiator: "cave".into(), error: "no route".into() };
+        assert!(step(&mut state, 18, failure));
+        let expected =
+            fact(SecurityUpdateEvent::NotBuilt { radiator: "cave".into(), error: "no route".into() });
+        assert_eq!((last_fact(&state), expected.weight()), (&expected, Weight::Mail));
         assert!(!step(&mut state, 19, AutoUpdateChange::Begin));
     }
 
@@ -283,8 +284,8 @@ mod tests {
             assert_eq!(state.updates[&mail()].stage, UpdateStage::Over(UpdateEnd::WentBack));
             assert_eq!(state.agreed_version(&mail(), WHOLE_SERVICE, IMAGE), Some(FIRST_BUILD));
             assert!(!state.has_swapped_since(&before, &mail()));
-            let (weight, text) = last_event(&state);
-            assert!(weight == Weight::Mail && text.contains("with all its mail"), "{text}");
+            assert!(state.updates[&mail()].keeps_data);
+            assert_eq!(last_fact(&state).weight(), Weight::Mail);
             assert_eq!(build(&mut state, 17, &[("postfix", "2")]), None);
             assert!(build(&mut state, 24, &[("postfix", "3")]).is_some());
         }
@@ -300,8 +301,8 @@ mod tests {
             prepared,
             &[StageResult::Failed("bureau: disk full".into()), StageResult::Done],
         );
-        let (weight, text) = last_event(&state);
-        assert!(weight == Weight::Mail && text.contains("bureau: disk full"), "{text}");
+        let expected = fact(SecurityUpdateEvent::NotTried { error: "bureau: disk full".into() });
+        assert_eq!((last_fact(&state), expected.weight()), (&expected, Weight::Mail));
         assert!(build(&mut state, 17, &[("postfix", "2")]).is_some());
     }
 
@@ -320,8 +321,8 @@ mod tests {
         let (done, failed) = (StageResult::Done, StageResult::Failed("no handshake".into()));
         try_image(&mut state, 11, prepared, &[done.clone(), done.clone(), failed, done]);
         assert_eq!(state.updates[&mail()].stage, UpdateStage::Over(UpdateEnd::WentBack));
-        let (weight, text) = last_event(&state);
-        assert!(weight == Weight::Mail && text.contains("with all its certificates"), "{text}");
+        assert!(state.updates[&mail()].keeps_data);
+        assert_eq!(last_fact(&state).weight(), Weight::Mail);
         assert_eq!(build(&mut state, 17, &[("caddy", "2")]), None);
         assert!(state.mail.is_empty());
     }

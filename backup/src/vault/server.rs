@@ -306,7 +306,7 @@ async fn answer_endpoint(
         (Endpoint::Mail, &Method::POST) => {
             let offer = space.terms().hold_offer.clone().ok_or(Refusal::Forbidden(HOLDS_NO_MAIL))?;
             let request: HoldRequest = read(vault, body, HOLD_REQUEST_MAX).await?;
-            request.check().map_err(Refusal::Bad)?;
+            request.check().map_err(|why| Refusal::Bad(why.as_str()))?;
             space.state().hold_request = Some(request);
             ok(serde_json::to_vec(&offer).map_err(io::Error::from)?)
         }

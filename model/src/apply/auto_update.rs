@@ -1,9 +1,11 @@
 //! The steps of the web server's security updates. Those of mail are among the changes of its records.
 
-use super::{Applied, invalid};
+use super::{Applied, refuse};
 use crate::auto_update::AutoUpdateChange;
 use crate::command::Outcome;
+use crate::event::{MailEvent, MailEventKind};
 use crate::name::{ServiceName, UnixMs};
+use crate::refusal::MailRefusal;
 use crate::state::State;
 
 impl State {
@@ -14,13 +16,13 @@ impl State {
         change: &AutoUpdateChange,
     ) -> Applied {
         if !self.is_web_server(service) {
-            return invalid(format!("{service} is not a service with the recipe `web`"));
+            return refuse(MailRefusal::NotWebServer(service.clone()));
         }
         let mut record = self.web_auto_update.clone();
-        let told = record.change(self, at, service, change)?;
+        let event = record.change(self, at, service, change)?;
         self.web_auto_update = record;
-        if let Some((weight, text)) = told {
-            self.record_event(at, weight, &format!("web/{service}/auto-update"), text);
+        if let Some(event) = event {
+            self.record(at, MailEvent::new(service, MailEventKind::SecurityUpdate(event)));
         }
         Ok(Outcome::Done)
     }

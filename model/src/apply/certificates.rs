@@ -1,15 +1,17 @@
 //! The home's root and mail's certificates. Several radiators may make one at the same time, and only the first counts.
 
-use super::{Applied, stale};
+use super::{Applied, refuse};
 use crate::command::Outcome;
+use crate::event::SiteEvent;
 use crate::mail::own_certificate::{OwnCertificate, own_secret};
 use crate::name::UnixMs;
-use crate::state::{Sealed, State, Weight};
+use crate::refusal::MailRefusal;
+use crate::state::{Sealed, State};
 
 impl State {
     pub(super) fn replace_secret(&mut self, name: &str, was: Option<&Sealed>, sealed: &Sealed) -> Applied {
         if self.secrets.get(name) != was {
-            return stale(format!("the secret {name} has changed meanwhile"));
+            return refuse(MailRefusal::Outdated);
         }
         self.set_secret(name, Some(sealed))
     }
@@ -23,15 +25,11 @@ impl State {
         sealed: &Sealed,
     ) -> Applied {
         if self.mail_certificates.get(host).map(|recorded| recorded.issued_ms) != issued_was_ms {
-            return stale(format!("the certificate of {host} has changed meanwhile"));
+            return refuse(MailRefusal::Outdated);
         }
         self.set_secret(&own_secret(host), Some(sealed))?;
         if self.mail_certificates.insert(host.to_owned(), certificate.clone()).is_some() {
-            let text = format!(
-                "{host} has a new certificate: mail programs ask whether to trust it, unless their device has the \
-                 present root certificate from `thermidor web`"
-            );
-            self.record_event(at, Weight::Mail, &format!("mail-certificate/{host}"), text);
+            self.record(at, SiteEvent::OwnCertificateReplaced { host: host.to_owned() });
         }
         Ok(Outcome::Done)
     }
@@ -41,7 +39,7 @@ impl State {
 mod tests {
     use super::*;
     use crate::testing::{done, home_with_mail_dns};
-    use crate::{Command, Proposal, Refusal};
+    use crate::{Command, Proposal};
 
     const HOST: &str = "mail.example.org";
 
@@ -52,7 +50,7 @@ mod tests {
     fn assert_stale(state: &mut State, command: Command) {
         let before = state.clone();
         let outcome = state.apply(&Proposal { at_ms: 1_000_000, command });
-        assert!(matches!(outcome, Outcome::Refused(Refusal::Stale(_))), "{outcome:?}");
+        assert!(matches!(&outcome, Outcome::Refused(why) if why.is_stale()), "{outcome:?}");
         assert_eq!(*state, before);
     }
 
@@ -86,16 +84,16 @@ mod tests {
             }),
             sealed: sealed(issued_ms as u8),
         };
-        let key = format!("mail-certificate/{HOST}");
+        let replaced = SiteEvent::OwnCertificateReplaced { host: HOST.into() }.into();
 
         done(&mut state, set(None, None, 1));
         assert_stale(&mut state, set(None, Some("root"), 2));
         assert_eq!(state.secrets[&own_secret(HOST)], sealed(1));
         assert_eq!(state.inherited_certificates().count(), 1);
-        assert!(state.last_told(&key).is_none());
+        assert!(state.last_event(|fact| *fact == replaced).is_none());
 
         done(&mut state, set(Some(1), Some("root"), 3));
         assert_eq!(state.inherited_certificates().count(), 0);
-        assert!(state.last_told(&key).is_some());
+        assert!(state.last_event(|fact| *fact == replaced).is_some());
     }
 }

@@ -55,11 +55,13 @@ impl State {
             .into_iter()
             .chain(self.interrupted_updates(spec))
             .chain(self.services_without_complete_radiator(spec))
-            .chain(self.reused_mail_accounts(spec))
             .chain(spec.tie_breaker_refusal(self))
             .next()
         {
             return invalid(why);
+        }
+        if let Some(refusal) = self.reused_mail_accounts(spec).into_iter().next() {
+            return Err(refusal);
         }
         self.home = Some(spec.home.clone());
         self.begin_applied_updates(at, spec);

@@ -1,25 +1,27 @@
 //! Changes of a mail service's records.
 
-use super::{Applied, invalid};
+use super::{Applied, refuse};
 use crate::command::Outcome;
+use crate::event::{MailEvent, MailEventKind};
 use crate::mail::dkim::{DKIM_SECRETS, DkimChange};
 use crate::mail::imports::{IMPORT_SECRETS, ImportsChange, import_secret};
-use crate::mail::{MailChange, MailEvent, MailView};
+use crate::mail::{MailChange, MailView};
 use crate::name::{ServiceName, UnixMs};
+use crate::refusal::MailRefusal;
 use crate::spec::{HomeSpec, RecipeSpec};
 use crate::state::State;
 
 impl State {
     pub(super) fn change_mail(&mut self, at: UnixMs, service: &ServiceName, change: &MailChange) -> Applied {
         let Some(settings) = self.mail_settings(service) else {
-            return invalid(format!("{service} is not a service with the recipe `mail`"));
+            return refuse(MailRefusal::NotMail(service.clone()));
         };
         let view = MailView { at, service, settings, state: self };
         let mut records = self.mail.get(service).cloned().unwrap_or_default();
         let events = match change {
             MailChange::People(change) => records.people.change(view, change),
             MailChange::Dkim(change) => records.dkim.change(view, change),
-            MailChange::Checks(change) => records.checks.change(view, change),
+            MailChange::Checks(change) => Ok(Vec::from_iter(records.checks.change(at, change))),
             MailChange::Imports(change) => records.imports.change(view, change),
             MailChange::Holding(change) => records.holding.change(view, change),
             MailChange::Acme(change) => {
@@ -28,12 +30,8 @@ impl State {
             }
             MailChange::Relays(change) => records.relays.change(view, change),
             MailChange::AutoUpdate(change) => {
-                let event =
-                    |(weight, text)| MailEvent { weight, key: format!("mail/{service}/auto-update"), text };
-                records
-                    .auto_update
-                    .change(self, at, service, change)
-                    .map(|told| Vec::from_iter(told.map(event)))
+                let event = records.auto_update.change(self, at, service, change)?;
+                Ok(Vec::from_iter(event.map(MailEventKind::SecurityUpdate)))
             }
             MailChange::FormerHosts(change) => Ok(records.former_hosts.change(view, change)),
         }?;
@@ -48,8 +46,8 @@ impl State {
             _ => {}
         }
         self.forget_unused_mail_secrets();
-        for event in events {
-            self.record_event(at, event.weight, &event.key, event.text);
+        for kind in events {
+            self.record(at, MailEvent::new(service, kind));
         }
         Ok(Outcome::Done)
     }

@@ -1,8 +1,9 @@
 //! A new password takes an account's app passwords with it: whoever knew the old one may have made them.
 
 use super::Applied;
+use crate::event::{MailEvent, MailEventKind, PeopleEvent};
 use crate::name::{ServiceName, UnixMs};
-use crate::state::{Sealed, State, Weight};
+use crate::state::{Sealed, State};
 
 #[derive(PartialEq)]
 enum StoredPassword {
@@ -46,11 +47,10 @@ impl State {
                 continue;
             }
 
-            let change = if now.is_some() { "has a new password" } else { "has no password any more" };
             let records = self.mail.get_mut(&service);
             if records.and_then(|records| records.people.app_passwords.remove(&account)).is_some() {
-                let text = format!("{service}: {account} {change}, so its app passwords were deleted");
-                self.record_event(at, Weight::Note, &format!("mail-people/{service}"), text);
+                let event = PeopleEvent::AppPasswordsDropped { account, has_password: now.is_some() };
+                self.record(at, MailEvent::new(&service, MailEventKind::People(event)));
             }
         }
     }

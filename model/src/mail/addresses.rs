@@ -1,6 +1,7 @@
 //! Who gets the mail of which address, from home.yaml and from commands.
 
 use crate::name::ServiceName;
+use crate::refusal::{MailRefusal, Refusal};
 use crate::state::State;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -27,11 +28,11 @@ impl State {
             .collect()
     }
 
-    pub fn ensure_mail_account(&self, service: &ServiceName, account: &str) -> Result<(), MailNameError> {
+    pub fn ensure_mail_account(&self, service: &ServiceName, account: &str) -> Result<(), Refusal> {
         if self.mail_account_names(service).contains(account) {
             return Ok(());
         }
-        Err(MailNameError::NoAccount { service: service.clone(), account: account.to_owned() })
+        Err(MailRefusal::NoAccount { service: service.clone(), account: account.to_owned() }.into())
     }
 
     /// Refuses a name whose mail goes to anybody but this account.
@@ -40,14 +41,16 @@ impl State {
         service: &ServiceName,
         name: &str,
         account: &str,
-    ) -> Result<(), MailNameError> {
+    ) -> Result<(), Refusal> {
         if name != account && self.mail_account_names(service).contains(name) {
-            return Err(MailNameError::IsAccount(name.to_owned()));
+            return Err(MailRefusal::NameIsAccount(name.to_owned()).into());
         }
         let aliases = self.mail_aliases(service);
         let mut owners = aliases.iter().filter(|alias| alias.name == name).flat_map(|alias| &alias.accounts);
         match owners.find(|owner| *owner != account) {
-            Some(owner) => Err(MailNameError::IsAlias { name: name.to_owned(), owner: owner.clone() }),
+            Some(owner) => {
+                Err(MailRefusal::NameIsAlias { name: name.to_owned(), owner: owner.clone() }.into())
+            }
             None => Ok(()),
         }
     }
@@ -143,17 +146,6 @@ impl State {
             }
         }
     }
-}
-
-/// Why the name of an account or an alias is refused.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum MailNameError {
-    #[error("{service} has no account {account}: `thermidor mail account ls` lists all accounts")]
-    NoAccount { service: ServiceName, account: String },
-    #[error("{0} is an account: choose another name for the alias")]
-    IsAccount(String),
-    #[error("{name} is an alias of {owner}: see `thermidor mail alias ls`")]
-    IsAlias { name: String, owner: String },
 }
 
 #[cfg(test)]

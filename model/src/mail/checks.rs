@@ -1,14 +1,13 @@
-//! What the checks last found and which addresses the home has had, so that only changes are told.
+//! What the checks last found, which addresses the home has had, and whether its records can be written.
 
 use super::certificates::acme_secret;
+use super::faults::MailFault;
 use super::findings::{ADDRESS_FINDING, CheckFinding, CheckVerdict};
-use super::{MailEvent, MailView};
-use crate::command::Refusal;
+use crate::event::MailEventKind;
 use crate::name::{HomeName, UnixMs};
-use crate::state::Weight;
 use crate::{ServiceName, State};
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 const OWN_MAX: usize = 64;
@@ -20,17 +19,41 @@ const SETTLED_MS: u64 = 15 * 60_000;
 #[serde(default)]
 pub struct ChecksRecord {
     pub checked_ms: Option<UnixMs>,
-    /// The keys of the problems that a person has been told.
-    pub problems: BTreeSet<String>,
+    /// What is wrong, by the key of its check.
+    pub faults: BTreeMap<String, MailFault>,
+    /// The keys of the faults that a person was the first to see, and of which nobody needs to be notified.
+    pub shown: BTreeSet<String>,
     pub addresses: Vec<IpAddr>,
     pub address_changed_ms: Option<UnixMs>,
     /// The addresses and friends' hosts that the home has or had, the newest last. It may replace these in a record.
     pub own: Vec<String>,
-    /// Whether a person has been told that records can't be written.
-    pub is_unwritten: bool,
+    /// Why records can't be written, once that has lasted.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub unwritten: Option<WriteFailure>,
     /// The gateway whose address the host's record was last seen to have.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub gateway: Option<HomeName>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum WriteFailure {
+    /// Mail is to arrive at this gateway, or else at the home's own line, and a person must confirm that.
+    Unconfirmed {
+        gateway: Option<HomeName>,
+    },
+    AddressUnknown {
+        error: String,
+    },
+    Failed {
+        error: String,
+    },
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum CheckResult {
+    Good,
+    Fault(MailFault),
+    Unchecked,
 }
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -42,11 +65,11 @@ pub enum ChecksChange {
     },
     /// `is_shown`: a person reads the findings now, and gets no mail.
     Checked {
-        findings: Vec<CheckFinding>,
+        results: BTreeMap<String, CheckResult>,
         is_shown: bool,
     },
     Written {
-        trouble: Option<String>,
+        failure: Option<WriteFailure>,
     },
     /// The host's record now leads to this gateway, or to none.
     Routed {
@@ -63,20 +86,22 @@ pub fn certificate_awaits_records(state: &State, service: &ServiceName) -> bool 
         && state.mail.get(service).is_none_or(|records| records.checks.checked_ms.is_none())
 }
 
-/// An event whose key and text do not name the service yet.
-fn event(weight: Weight, key: &str, text: String) -> MailEvent {
-    MailEvent { weight, key: key.into(), text }
+impl ChecksChange {
+    pub fn checked(findings: &[CheckFinding], is_shown: bool) -> Self {
+        let result = |finding: &CheckFinding| match &finding.fault {
+            Some(fault) => CheckResult::Fault(fault.clone()),
+            None if finding.verdict == CheckVerdict::Good => CheckResult::Good,
+            None => CheckResult::Unchecked,
+        };
+        // Some records share a name and a type, and so a key. A fault comes last, so that it is the one that stays.
+        let mut findings = Vec::from_iter(findings);
+        findings.sort_by_key(|finding| finding.fault.is_some());
+        let results = findings.into_iter().map(|finding| (finding.key.clone(), result(finding))).collect();
+        Self::Checked { results, is_shown }
+    }
 }
 
 impl ChecksRecord {
-    pub fn change(&mut self, view: MailView<'_>, change: &ChecksChange) -> Result<Vec<MailEvent>, Refusal> {
-        let service = view.service;
-        let named = |e: MailEvent| {
-            event(e.weight, &format!("mail-dns/{service}/{}", e.key), format!("{service}: {}", e.text))
-        };
-        Ok(self.apply(view.at, change).into_iter().map(named).collect())
-    }
-
     /// `night_ms`: when the checks of each night were last due.
     pub fn is_due(&self, now_ms: UnixMs, night_ms: UnixMs) -> bool {
         let settled = self.address_changed_ms.map(|at| at + SETTLED_MS).filter(|at| *at <= now_ms);
@@ -84,7 +109,7 @@ impl ChecksRecord {
         self.checked_ms.is_none_or(|at| at < night_ms.max(settled.unwrap_or(0)) || at > now_ms + SETTLED_MS)
     }
 
-    fn apply(&mut self, at: UnixMs, change: &ChecksChange) -> Vec<MailEvent> {
+    pub fn change(&mut self, at: UnixMs, change: &ChecksChange) -> Option<MailEventKind> {
         match change {
             ChecksChange::Own { addresses, backup_hosts } => {
                 let present: Vec<String> =
@@ -92,67 +117,56 @@ impl ChecksRecord {
                 self.own.retain(|value| !present.contains(value));
                 self.own.extend(present);
                 self.own.drain(..self.own.len().saturating_sub(OWN_MAX));
-                Vec::from_iter(self.take_addresses(at, addresses))
+                self.take_addresses(at, addresses)
             }
-            ChecksChange::Checked { findings, is_shown } => {
+            ChecksChange::Checked { results, is_shown } => {
                 self.checked_ms = Some(at);
-                self.compare(findings, if *is_shown { Weight::Note } else { Weight::Mail })
+                self.take_results(results, *is_shown);
+                None
             }
             ChecksChange::Routed { gateway } => {
                 // Another way is no sign of a dynamic address.
                 (self.gateway, self.address_changed_ms) = (gateway.clone(), None);
-                Vec::new()
+                None
             }
-            ChecksChange::Written { trouble } => {
-                let was_unwritten = std::mem::replace(&mut self.is_unwritten, trouble.is_some());
-                match (trouble, was_unwritten) {
-                    (Some(why), false) => {
-                        let text =
-                            format!("its DNS records can't be written, and the home keeps trying: {why}");
-                        vec![event(Weight::Mail, "unwritten", text)]
-                    }
-                    (None, true) => {
-                        vec![event(Weight::Mail, "written", "its DNS records are written again".into())]
-                    }
-                    _ => Vec::new(),
-                }
+            ChecksChange::Written { failure } => {
+                self.unwritten.clone_from(failure);
+                None
             }
         }
     }
 
-    fn take_addresses(&mut self, at: UnixMs, addresses: &[IpAddr]) -> Option<MailEvent> {
+    fn take_addresses(&mut self, at: UnixMs, addresses: &[IpAddr]) -> Option<MailEventKind> {
         let now = addresses.iter().find(|address| address.is_ipv4()).or(addresses.first())?;
         let before = std::mem::replace(&mut self.addresses, addresses.to_vec());
         let gone = before.iter().find(|address| address.is_ipv4() && !addresses.contains(address))?;
         self.address_changed_ms = Some(at);
-        Some(event(
-            Weight::Note,
-            "address",
-            format!("the home's address in the internet is now {now}; it was {gone}"),
-        ))
+        Some(MailEventKind::AddressChanged { was: *gone, now: *now })
     }
 
-    /// Says what has changed. What could not be checked stays as it was.
-    fn compare(&mut self, findings: &[CheckFinding], weight: Weight) -> Vec<MailEvent> {
-        let mut events = Vec::new();
-        for CheckFinding { key, verdict, text, .. } in findings {
-            match verdict {
-                CheckVerdict::Problem if self.problems.insert(key.clone()) => {
-                    events.push(event(weight, &format!("problem/{key}"), text.clone()));
+    /// What could not be checked stays as it was.
+    fn take_results(&mut self, results: &BTreeMap<String, CheckResult>, is_shown: bool) {
+        for (key, result) in results {
+            match result {
+                CheckResult::Fault(fault) => {
+                    let is_new = self.faults.insert(key.clone(), fault.clone()).is_none();
+                    if is_new && is_shown {
+                        self.shown.insert(key.clone());
+                    }
                 }
-                CheckVerdict::Good if self.problems.remove(key) => {
-                    events.push(event(weight, &format!("good/{key}"), format!("good again: {text}")));
+                CheckResult::Good => {
+                    self.faults.remove(key);
+                    self.shown.remove(key);
                 }
-                _ => {}
+                CheckResult::Unchecked => {}
             }
         }
-        let is_partial = |finding: &CheckFinding| {
-            finding.verdict == CheckVerdict::Unchecked && finding.key == ADDRESS_FINDING
-        };
-        if !findings.iter().any(is_partial) {
-            self.problems.retain(|key| findings.iter().any(|finding| finding.key == *key));
+
+        // Without the address, the checks that depend on it have no result at all.
+        if results.get(ADDRESS_FINDING) != Some(&CheckResult::Unchecked) {
+            self.faults.retain(|key, _| results.contains_key(key));
+            self.shown.retain(|key| results.contains_key(key));
         }
-        events
     }
 }
 
@@ -162,8 +176,6 @@ mod tests {
     use crate::sealed::Sealed;
     use crate::spec::{DnsProviderSpec, DnsSpec};
     use crate::testing::{home_with_mail_dns, mail};
-    use CheckVerdict::{Good, Problem, Unchecked};
-    use std::collections::BTreeMap;
 
     fn home_with_dns(provider: Option<DnsProviderSpec>) -> State {
         home_with_mail_dns(Some(DnsSpec { provider, ..DnsSpec::default() }))
@@ -185,33 +197,26 @@ mod tests {
         );
     }
 
-    /// The keys of the events that are mailed.
-    fn mailed(record: &mut ChecksRecord, change: ChecksChange) -> String {
-        record.apply(0, &change).into_iter().filter(|e| e.weight == Weight::Mail).map(|e| e.key).collect()
-    }
-
     #[test]
-    fn only_a_change_is_mailed_and_what_is_not_checked_is_none() {
+    fn a_fault_stays_until_its_check_is_good_or_gone() {
+        use CheckResult::{Good, Unchecked};
+        let fault = || CheckResult::Fault(MailFault::NewDomain { domain: "example.org".into() });
         let mut record = ChecksRecord::default();
+        // The last two columns are the numbers of faults, and of those that were shown.
         let nights = [
-            ("list", Good, false, ""),
-            ("list", Problem, false, "problem/list"),
-            ("list", Problem, false, ""),
-            ("list", Unchecked, false, ""),
-            (ADDRESS_FINDING, Unchecked, false, ""),
-            ("list", Problem, false, ""),
-            ("list", Good, false, "good/list"),
-            ("list", Problem, true, ""),
-            ("list", Problem, false, ""),
+            ("age", Good, false, 0, 0),
+            ("age", fault(), false, 1, 0),
+            ("age", fault(), true, 1, 0),
+            ("age", Unchecked, false, 1, 0),
+            (ADDRESS_FINDING, Unchecked, false, 1, 0),
+            ("age", Good, false, 0, 0),
+            ("age", fault(), true, 1, 1),
+            ("age", fault(), false, 1, 1),
+            (ADDRESS_FINDING, Good, false, 0, 0),
         ];
-        for (night, (key, verdict, is_shown, told)) in nights.into_iter().enumerate() {
-            let findings =
-                vec![CheckFinding { key: key.into(), verdict, text: "text".into(), needs_gateway: false }];
-            assert_eq!(
-                mailed(&mut record, ChecksChange::Checked { findings, is_shown }),
-                told,
-                "night {night}"
-            );
+        for (night, (key, result, is_shown, faults, shown)) in nights.into_iter().enumerate() {
+            record.change(0, &ChecksChange::Checked { results: [(key.to_owned(), result)].into(), is_shown });
+            assert_eq!((record.faults.len(), record.shown.len()), (faults, shown), "night {night}");
         }
     }
 
@@ -222,20 +227,12 @@ mod tests {
             addresses: vec![[192, 0, 2, last].into()],
             backup_hosts: vec!["friend".into()],
         };
-        assert!(record.apply(60, &own(0)).is_empty());
+        assert!(record.change(60, &own(0)).is_none());
         assert!(!record.is_due(SETTLED_MS * 2, 50) && record.is_due(60, 51));
         for last in 1..=100 {
-            assert_eq!(record.apply(100, &own(last)).len(), 1);
+            assert!(record.change(100, &own(last)).is_some());
         }
         assert!(!record.is_due(SETTLED_MS, 0) && record.is_due(SETTLED_MS + 100, 0));
         assert_eq!(record.own[OWN_MAX - 3..], ["192.0.2.99", "192.0.2.100", "friend"]);
-    }
-
-    #[test]
-    fn a_provider_that_fails_is_told_once_and_so_is_its_return() {
-        let mut record = ChecksRecord::default();
-        let told = [None, Some("no"), Some("no"), None]
-            .map(|trouble| mailed(&mut record, ChecksChange::Written { trouble: trouble.map(String::from) }));
-        assert_eq!(told, ["", "unwritten", "", "written"]);
     }
 }

@@ -1,9 +1,11 @@
 //! The DKIM keys of a mail service: which one signs, which records belong into the DNS, and what is due next.
 
-use super::{MailEvent, MailView};
+use super::MailView;
 use crate::command::Refusal;
+use crate::event::{DkimEvent, MailEventKind};
 use crate::name::UnixMs;
-use crate::state::{Sealed, State, Weight};
+use crate::refusal::MailRefusal;
+use crate::state::{Sealed, State};
 use serde::{Deserialize, Serialize};
 
 const HOUR_MS: u64 = 3_600_000;
@@ -103,6 +105,12 @@ fn dkim_selectors(name: &str) -> [String; 2] {
     [format!("{name}-rsa"), format!("{name}-ed")]
 }
 
+/// The name of the record that each domain needs for a key.
+pub fn dkim_record_name(key: &str) -> String {
+    let [rsa, _] = dkim_selectors(key);
+    format!("{rsa}._domainkey")
+}
+
 impl DkimPublic {
     pub fn secret(&self) -> String {
         format!("{DKIM_SECRETS}{}", self.name)
@@ -119,12 +127,6 @@ impl DkimPublic {
                 && text.bytes().all(|b| b.is_ascii_alphanumeric() || others.contains(&b))
         };
         made_of(&self.name, 50, b"-") && made_of(&self.rsa, 800, b"+/=") && made_of(&self.ed25519, 44, b"+/=")
-    }
-
-    /// The name of the record that the domains need.
-    fn record_name(&self) -> String {
-        let [rsa, _] = dkim_selectors(&self.name);
-        format!("{rsa}._domainkey")
     }
 }
 
@@ -155,11 +157,6 @@ fn has_private(key: &DkimKey, state: &State) -> bool {
 
 fn is_exposed(key: &DkimKey, state: &State) -> bool {
     key.home_key < state.keys.sealed_under
-}
-
-fn event(view: MailView<'_>, weight: Weight, about: &str, text: &str) -> MailEvent {
-    let service = view.service;
-    MailEvent { weight, key: format!("dkim/{service}/{about}"), text: format!("{service}: {text}") }
 }
 
 impl DkimRecord {
@@ -218,19 +215,20 @@ impl DkimRecord {
         }
     }
 
-    pub fn change(&mut self, view: MailView<'_>, change: &DkimChange) -> Result<Vec<MailEvent>, Refusal> {
+    pub fn change(&mut self, view: MailView<'_>, change: &DkimChange) -> Result<Vec<MailEventKind>, Refusal> {
         let looks_for = |name: &str| {
             self.keys().last().is_some_and(|key| key.public.name == name && has_private(key, view.state))
         };
-        match change {
-            DkimChange::Made { public, private } => self.add(view, public, private),
-            DkimChange::Seen { name } if looks_for(name) => Ok(self.seen(view)),
-            DkimChange::Missing { name, domains } if looks_for(name) => Ok(self.missing(view, domains)),
-            DkimChange::Seen { name } | DkimChange::Missing { name, .. } => {
-                Err(Refusal::Stale(format!("{name} is not the newest DKIM key")))
+        let events = match change {
+            DkimChange::Made { public, private } => vec![self.add(view, public, private)?],
+            DkimChange::Seen { name } if looks_for(name) => Vec::from_iter(self.seen(view)),
+            DkimChange::Missing { name, domains } if looks_for(name) => {
+                Vec::from_iter(self.missing(view, domains))
             }
-            DkimChange::Retire => Ok(self.retire(view)),
-        }
+            DkimChange::Seen { .. } | DkimChange::Missing { .. } => return Err(MailRefusal::Outdated.into()),
+            DkimChange::Retire => self.retire(view),
+        };
+        Ok(events.into_iter().map(MailEventKind::Dkim).collect())
     }
 
     fn add(
@@ -238,13 +236,13 @@ impl DkimRecord {
         view: MailView<'_>,
         public: &DkimPublic,
         private: &Sealed,
-    ) -> Result<Vec<MailEvent>, Refusal> {
+    ) -> Result<DkimEvent, MailRefusal> {
         if !public.is_well_formed() || view.state.secrets.contains_key(&public.secret()) {
-            return Err(Refusal::Invalid("this is not a new DKIM key".into()));
+            return Err(MailRefusal::InvalidDkimKey);
         }
         let home_key = view.state.keys.sealed_under;
         if private.key != home_key || self.step(view) != DkimStep::Make {
-            return Err(Refusal::Stale("no DKIM key is needed, or the home key has changed".into()));
+            return Err(MailRefusal::Outdated);
         }
         let by_hand = is_written_by_hand(view);
         let told_ms = by_hand.then_some(view.at);
@@ -253,22 +251,13 @@ impl DkimRecord {
             self.remember_retired(unused.public.name);
         }
         // A signature without a record counts as none, so a key without a predecessor has nothing to wait for.
-        let meanwhile = if self.signing.as_ref().is_some_and(|key| has_private(key, view.state)) {
+        let has_predecessor = self.signing.as_ref().is_some_and(|key| has_private(key, view.state));
+        if has_predecessor {
             self.next = Some(key);
-            "The old key signs until they are seen"
         } else {
             self.sign_with(key, view);
-            "It signs already, but nobody can verify that without them"
-        };
-        let names = public.record_name();
-        let (weight, what) = match by_hand {
-            true => {
-                (Weight::Mail, format!("write the TXT records {names}, which `thermidor mail dns` shows"))
-            }
-            false => (Weight::Note, format!("the home writes the TXT records {names}")),
-        };
-        let text = format!("there is a new DKIM key: in each domain, {what}. {meanwhile}");
-        Ok(vec![event(view, weight, &public.name, &text)])
+        }
+        Ok(DkimEvent::Made { key: public.name.clone(), by_hand, is_signing: !has_predecessor })
     }
 
     fn sign_with(&mut self, key: DkimKey, view: MailView<'_>) {
@@ -283,49 +272,37 @@ impl DkimRecord {
         }
     }
 
-    fn seen(&mut self, view: MailView<'_>) -> Vec<MailEvent> {
+    fn seen(&mut self, view: MailView<'_>) -> Option<DkimEvent> {
         let is_settled =
             |next: &mut DkimKey| next.seen_ms.is_some_and(|seen| left_ms(seen, SETTLE_MS, view.at) == 0);
         if let Some(next) = self.next.take_if(is_settled) {
-            let text = format!("the DKIM key {} signs from now on", next.public.name);
+            let key = next.public.name.clone();
             self.sign_with(next, view);
-            return vec![event(view, Weight::Note, "signs", &text)];
+            return Some(DkimEvent::Signs { key });
         }
+
         let newest = self.next.as_mut().or(self.signing.as_mut());
-        let Some(key) = newest.filter(|key| key.seen_ms.is_none()) else { return Vec::new() };
+        let key = newest.filter(|key| key.seen_ms.is_none())?;
         key.seen_ms = Some(view.at);
-        let text = format!("all domains have the records of the DKIM key {}", key.public.name);
-        vec![event(view, Weight::Note, "seen", &text)]
+        Some(DkimEvent::Published { key: key.public.name.clone() })
     }
 
-    fn missing(&mut self, view: MailView<'_>, domains: &[String]) -> Vec<MailEvent> {
-        let meanwhile = match self.next {
-            Some(_) => "The old key goes on signing",
-            None => "Nobody can verify the signatures of this home's mail",
-        };
-        let Some(key) = self.next.as_mut().or(self.signing.as_mut()) else { return Vec::new() };
-        (key.seen_ms, key.told_ms) = (None, Some(view.at));
-        let text = format!(
-            "the TXT records {} are missing or wrong in {}: `thermidor mail dns` shows them. {meanwhile}",
-            key.public.record_name(),
-            domains.join(", ")
-        );
-        vec![event(view, Weight::Mail, &key.public.name, &text)]
+    fn missing(&mut self, view: MailView<'_>, domains: &[String]) -> Option<DkimEvent> {
+        let is_signing = self.next.is_none();
+        let key = self.next.as_mut().or(self.signing.as_mut())?;
+        key.seen_ms = None;
+        key.told_ms = Some(view.at);
+        Some(DkimEvent::Unpublished { key: key.public.name.clone(), domains: domains.to_vec(), is_signing })
     }
 
-    fn retire(&mut self, view: MailView<'_>) -> Vec<MailEvent> {
+    fn retire(&mut self, view: MailView<'_>) -> Vec<DkimEvent> {
         let (over, kept): (Vec<_>, Vec<_>) =
             self.former.drain(..).partition(|(_, since)| left_ms(*since, FORMER_MS, view.at) == 0);
         self.former = kept;
-        let (weight, who) = match is_written_by_hand(view) {
-            true => (Weight::Mail, "delete"),
-            false => (Weight::Note, "the home deletes"),
-        };
+
         let mut events = Vec::new();
         for (public, _) in over {
-            let names = format!("{}, and any others that begin with {}", public.record_name(), public.name);
-            let text = format!("an old DKIM key is out of use: {who} the TXT records {names}");
-            events.push(event(view, weight, &public.name, &text));
+            events.push(DkimEvent::Retired { key: public.name.clone(), by_hand: is_written_by_hand(view) });
             self.remember_retired(public.name);
         }
         events

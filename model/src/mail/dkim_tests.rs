@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::State;
+use crate::event::{Fact, MailEvent, Weight};
 use crate::mail::MailChange;
 use crate::spec::{DnsProviderSpec, DnsSpec, RecipeSpec};
 use crate::testing::{box_volume, declare, done, home_spec, joined, mail, mail_on};
@@ -44,17 +45,17 @@ impl SigningHome {
         self.record().step(MailView { at: START + after_ms, service, settings, state })
     }
 
-    /// Returns the texts that are mailed.
-    fn apply(&mut self, after_ms: u64, command: Command) -> Result<Vec<String>, Refusal> {
+    /// Returns the facts of which the household is notified.
+    fn apply(&mut self, after_ms: u64, command: Command) -> Result<Vec<Fact>, Refusal> {
         let first = self.0.next_event;
         if let Outcome::Refused(why) = self.0.apply(&Proposal { at_ms: START + after_ms, command }) {
             return Err(why);
         }
-        let mailed = self.0.events.iter().filter(|e| e.number >= first && e.weight == Weight::Mail);
-        Ok(mailed.map(|e| e.text.clone()).collect())
+        let mailed = self.0.events.iter().filter(|e| e.number >= first && e.fact.weight() == Weight::Mail);
+        Ok(mailed.map(|e| e.fact.clone()).collect())
     }
 
-    fn change(&mut self, after_ms: u64, change: DkimChange) -> Result<Vec<String>, Refusal> {
+    fn change(&mut self, after_ms: u64, change: DkimChange) -> Result<Vec<Fact>, Refusal> {
         self.apply(after_ms, Command::Mail { service: mail(), change: Box::new(MailChange::Dkim(change)) })
     }
 
@@ -95,6 +96,10 @@ fn missing(name: &str) -> DkimChange {
 
 fn look(name: &str, tell: bool, again_ms: u64) -> DkimStep {
     DkimStep::Look { public: public(name), tell, again_ms }
+}
+
+fn fact(event: DkimEvent) -> Fact {
+    MailEvent::new(&mail(), MailEventKind::Dkim(event)).into()
 }
 
 fn wait(for_ms: u64) -> DkimStep {
@@ -154,12 +159,13 @@ fn without_a_provider_a_person_is_told_at_once_and_monthly_and_the_first_key_sta
     let mut home = SigningHome::new(false);
     assert_eq!(
         home.change(0, made("a")).unwrap(),
-        ["mail: there is a new DKIM key: in each domain, write the TXT records a-rsa._domainkey, which \
-          `thermidor mail dns` shows. It signs already, but nobody can verify that without them"]
+        [fact(DkimEvent::Made { key: "a".into(), by_hand: true, is_signing: true })]
     );
     assert_eq!(home.step(29 * DAY_MS), look("a", false, HOUR_MS));
     assert_eq!(home.step(400 * DAY_MS), look("a", true, HOUR_MS));
-    assert!(home.change(400 * DAY_MS, missing("a")).unwrap()[0].contains("missing or wrong in example.net"));
+    let unpublished =
+        DkimEvent::Unpublished { key: "a".into(), domains: vec!["example.net".into()], is_signing: true };
+    assert_eq!(home.change(400 * DAY_MS, missing("a")).unwrap(), [fact(unpublished)]);
     assert_eq!(home.step(401 * DAY_MS), look("a", false, HOUR_MS));
 }
 
@@ -167,7 +173,7 @@ fn without_a_provider_a_person_is_told_at_once_and_monthly_and_the_first_key_sta
 fn a_deleted_key_is_replaced_at_once_and_none_can_be_set_by_hand() {
     let mut home = SigningHome::signing();
     let set = |sealed| Command::SetSecret { name: public("a").secret(), sealed };
-    assert!(matches!(home.apply(1, set(Some(sealed()))), Err(Refusal::Problem(_))));
+    assert!(home.apply(1, set(Some(sealed()))).is_err_and(|why| !why.is_stale()));
     home.apply(1, set(None)).unwrap();
     assert_eq!(home.step(1), DkimStep::Make);
     home.change(1, made("b")).unwrap();
@@ -179,7 +185,7 @@ fn a_new_home_key_and_a_clock_that_was_years_ahead_both_bring_a_successor() {
     let mut home = SigningHome::signing();
     home.0.keys.sealed_under += 1;
     assert_eq!(home.step(1), DkimStep::Make);
-    assert!(matches!(home.change(1, made("b")), Err(Refusal::Stale(_))), "sealed under the old home key");
+    assert!(home.change(1, made("b")).is_err_and(|why| why.is_stale()), "sealed under the old home key");
     home.change(1, DkimChange::Made { public: public("b"), private: Sealed { key: 1, ..sealed() } }).unwrap();
     home.change(1, seen("b")).unwrap();
     home.change(1 + SETTLE_MS, seen("b")).unwrap();

@@ -2,11 +2,13 @@
 
 use super::dns_plan::{PlannedRecord, RecordStanding};
 use super::dns_records::RecordKind;
+use super::faults::{
+    DynamicSign, GIVE_ADDRESS, MailFault, RecordFault, delete_policy_advice, open_port_advice, ttl_label,
+};
 use super::sts;
 use super::unseen::Unseen;
 use crate::name::HomeName;
 use serde::{Deserialize, Serialize};
-use std::fmt::Display;
 use std::net::IpAddr;
 
 const DAY_MS: u64 = 86_400_000;
@@ -15,13 +17,6 @@ const RECENT_MS: u64 = 30 * DAY_MS;
 
 /// The key of the finding without which those about the address can't be made.
 pub const ADDRESS_FINDING: &str = "address";
-
-pub const GIVE_ADDRESS: &str = "give it in mail's settings, as in `dns: { addresses: [ 203.0.113.7 ] }`";
-
-const USE_RELAY: &str = "send through your provider's mail server with `relay:` in home.yaml";
-
-const USE_GATEWAY: &str =
-    "let a friend or a small rented server with a public address be the home's `gateway:`";
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
@@ -41,25 +36,41 @@ pub struct CheckFinding {
     /// The line is closed to mail, and a gateway is a way around that.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub needs_gateway: bool,
+    /// Why the check could not be made.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unseen: Option<Unseen>,
+    /// What the home stores of a problem.
+    #[serde(skip)]
+    pub fault: Option<MailFault>,
+}
+
+impl CheckFinding {
+    pub fn new(key: &str, verdict: CheckVerdict, text: String) -> Self {
+        Self { key: key.into(), verdict, text, needs_gateway: false, unseen: None, fault: None }
+    }
+
+    /// Ends the text with what to do.
+    fn advise(self, advice: &str) -> Self {
+        Self { text: format!("{}. {advice}", self.text), ..self }
+    }
 }
 
 fn good(key: &str, text: impl Into<String>) -> CheckFinding {
-    CheckFinding { key: key.into(), verdict: CheckVerdict::Good, text: text.into(), needs_gateway: false }
+    CheckFinding::new(key, CheckVerdict::Good, text.into())
 }
 
-fn problem(key: &str, text: impl Into<String>) -> CheckFinding {
-    CheckFinding { verdict: CheckVerdict::Problem, ..good(key, text) }
+fn problem(key: &str, fault: MailFault) -> CheckFinding {
+    let finding = CheckFinding::new(key, CheckVerdict::Problem, fault.problem().to_string());
+    CheckFinding { needs_gateway: fault.needs_gateway(), fault: Some(fault), ..finding }
 }
 
-fn closed_line(key: &str, text: String) -> CheckFinding {
-    CheckFinding { needs_gateway: true, ..problem(key, format!("{text}, or {USE_GATEWAY}")) }
+/// A check that has been made, and says nothing.
+fn inconclusive(key: &str, what: &str, why: &str) -> CheckFinding {
+    CheckFinding::new(key, CheckVerdict::Unchecked, format!("{what} could not be checked: {why}"))
 }
 
-fn unchecked(key: &str, what: &str, why: impl Display) -> CheckFinding {
-    CheckFinding {
-        verdict: CheckVerdict::Unchecked,
-        ..good(key, format!("{what} could not be checked: {why}"))
-    }
+fn unchecked(key: &str, what: &str, why: &Unseen) -> CheckFinding {
+    CheckFinding { unseen: Some(why.clone()), ..inconclusive(key, what, &why.to_string()) }
 }
 
 /// Which mail goes through a relay.
@@ -136,22 +147,16 @@ pub fn of_line(line: &LineFacts) -> Vec<CheckFinding> {
             all.extend(facts.incoming.iter().map(|greeting| incoming(line, facts.address, greeting)));
             let mut sending = match gateway {
                 Some(GatewayFacts { sender: Some(Ok(sender)), .. }) => {
-                    of_sender(&line.hostname, sender, GATEWAYS_PROVIDER)
+                    of_sender(&line.hostname, sender, true)
                 }
                 Some(GatewayFacts { sender: Some(Err(why)), .. }) => {
                     vec![unchecked("reverse-name", "the gateway's reverse name", why)]
                 }
-                Some(GatewayFacts { name, receives: true, sends: false, .. }) => vec![problem(
-                    "port-25-sender",
-                    format!(
-                        "mail arrives through {name} but leaves from the home's own line, which the DNS records don't \
-                         name, so it lands in junk. Ask {name} for `sends: true`, or {USE_RELAY}"
-                    ),
-                )],
-                Some(GatewayFacts { receives: true, .. }) => {
-                    of_sender(&line.hostname, facts, GATEWAYS_PROVIDER)
+                Some(GatewayFacts { name, receives: true, sends: false, .. }) => {
+                    vec![problem("port-25-sender", MailFault::SenderUnnamed { gateway: name.clone() })]
                 }
-                _ => of_sender(&line.hostname, facts, "your internet provider"),
+                Some(GatewayFacts { receives: true, .. }) => of_sender(&line.hostname, facts, true),
+                _ => of_sender(&line.hostname, facts, false),
             };
             if line.relayed == Relayed::All {
                 sending = vec![good(
@@ -162,12 +167,9 @@ pub fn of_line(line: &LineFacts) -> Vec<CheckFinding> {
             all.extend(sending);
         }
         Err(why) => {
-            let why = format!("{why}. If the home has a fixed IPv4 address, {GIVE_ADDRESS}");
-            all.push(unchecked(
-                ADDRESS_FINDING,
-                "the home's address, its reverse name and the block lists",
-                why,
-            ));
+            let finding =
+                unchecked(ADDRESS_FINDING, "the home's address, its reverse name and the block lists", why);
+            all.push(finding.advise(&format!("If the home has a fixed IPv4 address, {GIVE_ADDRESS}")));
         }
     }
     all.push(outgoing(line));
@@ -184,12 +186,10 @@ pub fn of_line(line: &LineFacts) -> Vec<CheckFinding> {
     all
 }
 
-const GATEWAYS_PROVIDER: &str = "the gateway's hoster or internet provider";
-
-/// `provider` owns the address.
-fn of_sender(hostname: &str, facts: &AddressFacts, provider: &str) -> Vec<CheckFinding> {
+/// `is_gateways`: the address is that of the gateway.
+fn of_sender(hostname: &str, facts: &AddressFacts, is_gateways: bool) -> Vec<CheckFinding> {
     let lists = facts.lists.iter().map(|(list, entry)| listed(list, facts.address, entry));
-    [reverse_name(hostname, facts, provider), fixed_address(facts)].into_iter().chain(lists).collect()
+    [reverse_name(hostname, facts, is_gateways), fixed_address(facts)].into_iter().chain(lists).collect()
 }
 
 fn carrier_nat(address: IpAddr, router: &Result<(IpAddr, bool), Unseen>) -> CheckFinding {
@@ -197,22 +197,9 @@ fn carrier_nat(address: IpAddr, router: &Result<(IpAddr, bool), Unseen>) -> Chec
     let compare = format!("See whether the router's own page shows {address}");
     match router {
         Ok((outer, _)) if *outer == address => good(key, "the router has this address itself"),
-        Ok((outer, true)) => closed_line(
-            key,
-            format!(
-                "the router's outer address is {outer}, not {address}: there is another router before it. If that is \
-                 yours, forward the ports there too. If it is the provider's (carrier NAT), no mail can arrive: ask the \
-                 provider for a public IPv4 address"
-            ),
-        ),
-        Ok((outer, false)) => problem(
-            key,
-            format!(
-                "the router's outer address is {outer}, but connections leave from {address}, perhaps through a VPN. \
-                 The records get the router's. If mail is to arrive at another, {GIVE_ADDRESS}"
-            ),
-        ),
-        Err(why) => unchecked(key, what, format!("{why}. {compare}")),
+        Ok((outer, true)) => problem(key, MailFault::CarrierNat { outer: *outer, address }),
+        Ok((outer, false)) => problem(key, MailFault::Tunnel { outer: *outer, address }),
+        Err(why) => unchecked(key, what, why).advise(&compare),
     }
 }
 
@@ -220,12 +207,6 @@ fn incoming(line: &LineFacts, address: IpAddr, greeting: &Result<String, Unseen>
     let (key, hostname) = ("port-25-in", &line.hostname);
     let seen_from = line.gateway.as_ref().map_or(Vantage::Home, |gateway| gateway.seen_from);
     let receiver = line.gateway.as_ref().filter(|gateway| gateway.receives).map(|gateway| &gateway.name);
-    let fix = match receiver {
-        Some(name) => format!(
-            "Ask {name} to open that port in its firewall and router; `thermidor status` shows whether {name} is reached"
-        ),
-        None => "Let the router forward that port to the home's floating address".to_owned(),
-    };
     match greeting {
         Ok(line) if line.split([' ', '\t']).any(|word| word.trim_start_matches("220-") == hostname) => {
             let from = match seen_from {
@@ -238,23 +219,16 @@ fn incoming(line: &LineFacts, address: IpAddr, greeting: &Result<String, Unseen>
             good(key, format!("port 25 of {address} leads to this mail server, seen from {from}"))
         }
         Err(why) if seen_from == Vantage::Outside => {
-            problem(key, format!("port 25 of {address} does not lead to this mail server ({why}). {fix}"))
-        }
-        Err(why) if receiver.is_some() => {
-            let why = format!("{why}. Send yourself a message from elsewhere. {fix}");
-            unchecked(key, "port 25 from the internet", why)
-        }
-        Ok(line) => {
-            problem(key, format!("another server answers on port 25 of {address}: \"{line}\". {fix}"))
-        }
-        Err(why) => {
-            let why = format!(
-                "{why}. Many routers do not let the home reach its own outer address. Send yourself a message from \
-                 elsewhere; if it does not arrive, let the router forward port 25 to the home's floating address, and ask \
-                 the provider whether it blocks that port"
-            );
-            unchecked(key, "port 25 from the internet", why)
-        }
+problem(key, MailFault::Unreachable { address, gateway: receiver.cloned(), error: why.clone() })
+}
+Err(why) if receiver.is_some() => unchecked(key, "port 25 from the internet", why)
+.advise("Send yourself a message from elsewhere").advise(&open_port_advice(receiver)),
+Ok(line) => problem(key, MailFault::OtherServer { address, gateway: receiver.cloned(), greeting: line.clone() }),
+        Err(why) => unchecked(key, "port 25 from the internet", why).advise(
+            "Many routers do not let the home reach its own outer address. Send yourself a message from elsewhere; if it \
+             does not arrive, let the router forward port 25 to the home's floating address, and ask the provider whether \
+             it blocks that port",
+        ),
     }
 }
 
@@ -267,20 +241,7 @@ fn outgoing(line: &LineFacts) -> CheckFinding {
         Ok(Err(_)) if line.relayed != Relayed::Nothing => {
             good(key, "port 25 to the internet is blocked, and the relay takes the mail")
         }
-        Ok(Err(why)) if sender.is_some() => problem(
-            key,
-            format!(
-                "no mail can be sent{through} ({why}). Many hosters block port 25 until their customer asks them to open \
-                 it; otherwise {USE_RELAY}"
-            ),
-        ),
-        Ok(Err(why)) => closed_line(
-            key,
-            format!(
-                "port 25 to the internet is blocked ({why}), so no mail can be sent. Some routers and providers have a \
-                 switch for it; otherwise {USE_RELAY}"
-            ),
-        ),
+        Ok(Err(why)) => problem(key, MailFault::CannotSend { gateway: sender.cloned(), error: why.clone() }),
         Err(why) => unchecked(key, "port 25 to the internet", why),
     }
 }
@@ -295,28 +256,18 @@ impl AddressFacts {
     }
 }
 
-fn reverse_name(hostname: &str, facts: &AddressFacts, provider: &str) -> CheckFinding {
+fn reverse_name(hostname: &str, facts: &AddressFacts, is_gateways: bool) -> CheckFinding {
     let (key, address) = ("reverse-name", facts.address);
-    let wrong = match &facts.reverse {
+    match &facts.reverse {
         Ok(Some((name, true))) if name == hostname => {
-            return good(key, format!("{address} has the reverse name {name}, and they agree"));
+            good(key, format!("{address} has the reverse name {name}, and they agree"))
         }
-        Ok(Some((name, false))) if name == hostname => {
-            let text = format!(
-                "{address} has the reverse name {name}, but that does not lead back to it. `thermidor mail dns` shows its record"
-            );
-            return problem(key, text);
+        Ok(found) => {
+            let hostname = hostname.to_owned();
+            problem(key, MailFault::ReverseName { address, hostname, found: found.clone(), is_gateways })
         }
-        Ok(Some((name, true))) => {
-            format!("the reverse name of {address} is {name}, so mail from here often lands in junk")
-        }
-        Ok(Some((name, false))) => format!(
-            "the reverse name of {address} is {name}, which does not lead back to it, so large providers refuse mail from here"
-        ),
-        Ok(None) => format!("{address} has no reverse name, so large providers refuse mail from here"),
-        Err(why) => return unchecked(key, "the reverse name", why),
-    };
-    problem(key, format!("{wrong}. Ask {provider} to set it to {hostname}, or {USE_RELAY}"))
+        Err(why) => unchecked(key, "the reverse name", why),
+    }
 }
 
 fn fixed_address(facts: &AddressFacts) -> CheckFinding {
@@ -326,13 +277,13 @@ fn fixed_address(facts: &AddressFacts) -> CheckFinding {
         words.any(|word| ["dyn", "dynamic", "dynip", "dhcp", "pool", "dialup"].contains(&word))
     };
     let sign = if facts.changed_ago_ms.is_some_and(|ago| ago < RECENT_MS) {
-        "it has changed in the last 30 days"
+        DynamicSign::Changed
     } else if facts.lists.iter().any(|(_, entry)| *entry == Ok(ListEntry::HomeLine)) {
-        "Spamhaus knows it as that of a home line"
+        DynamicSign::ListedAsHomeLine
     } else if matches!(&facts.reverse, Ok(Some((name, _))) if is_pooled(name)) {
-        "its reverse name says so"
+        DynamicSign::ReverseName
     } else if facts.reverse.is_err() && facts.lists.iter().all(|(_, entry)| entry.is_err()) {
-        return unchecked(
+        return inconclusive(
             key,
             "whether the address is dynamic",
             "neither its reverse name nor a block list could be read",
@@ -340,10 +291,7 @@ fn fixed_address(facts: &AddressFacts) -> CheckFinding {
     } else {
         return good(key, "nothing says that the address is dynamic");
     };
-    let text = format!(
-        "the address seems to be dynamic: {sign}. Many servers refuse mail from such an address. Ask for a fixed one, or {USE_RELAY}"
-    );
-    problem(key, text)
+    problem(key, MailFault::DynamicAddress(sign))
 }
 
 fn listed(list: &str, address: IpAddr, entry: &Result<ListEntry, Unseen>) -> CheckFinding {
@@ -353,35 +301,22 @@ fn listed(list: &str, address: IpAddr, entry: &Result<ListEntry, Unseen>) -> Che
         Ok(ListEntry::HomeLine) => {
             good(key, format!("{address} is on {list} only as a home line, not for spam"))
         }
-        Ok(ListEntry::Listed) => problem(
-            key,
-            format!(
-                "{address} is on the block list {list}, so many servers refuse mail from here. See whether a device or \
-                 an account of the home sends spam (`thermidor mail queue`), then ask for removal on the list's web site. \
-                 Until then {USE_RELAY}"
-            ),
-        ),
+        Ok(ListEntry::Listed) => problem(key, MailFault::AddressListed { address, list: list.to_owned() }),
         Err(why) => list_unchecked(key, list, why),
     }
 }
 
 fn list_unchecked(key: &str, list: &str, why: &Unseen) -> CheckFinding {
-    let why = format!(
-        "{why}. Lists refuse large public resolvers; name another with `resolver` under `dns:`, or use the list's web site"
-    );
-    unchecked(key, &format!("the block list {list}"), why)
+    unchecked(key, &format!("the block list {list}"), why).advise(
+        "Lists refuse large public resolvers; name another with `resolver` under `dns:`, or use the list's web site",
+    )
 }
 
 pub fn of_domain_list(domain: &str, list: &str, entry: &Result<ListEntry, Unseen>) -> CheckFinding {
     let key = &format!("block-list/{list}/{domain}");
     match entry {
         Ok(ListEntry::Clean) => good(key, format!("{domain} is not on {list}")),
-        Ok(_) => problem(
-            key,
-            format!(
-                "{domain} is on the block list {list}, so many servers refuse its mail, also through a relay. Ask for removal on the list's web site"
-            ),
-        ),
+        Ok(_) => problem(key, MailFault::DomainListed { domain: domain.to_owned(), list: list.to_owned() }),
         Err(why) => list_unchecked(key, &format!("{list} for {domain}"), why),
     }
 }
@@ -394,19 +329,16 @@ pub fn of_registration(
 ) -> Vec<CheckFinding> {
     let (key, what) = (&format!("age/{domain}"), format!("the age of {domain}"));
     let age = match dates {
-        Ok((Some(since), _)) if now_ms.saturating_sub(*since) < RECENT_MS => problem(
-            key,
-            format!(
-                "{domain} is less than 30 days old, and mail from new domains often lands in junk. That passes; until then send little, and to people who expect it"
-            ),
-        ),
+        Ok((Some(since), _)) if now_ms.saturating_sub(*since) < RECENT_MS => {
+            problem(key, MailFault::NewDomain { domain: domain.to_owned() })
+        }
         Ok((Some(_), _)) => good(key, format!("{domain} is more than 30 days old")),
-        Ok((None, _)) => unchecked(key, &what, "its registry does not publish it"),
+        Ok((None, _)) => inconclusive(key, &what, "its registry does not publish it"),
         Err(why) => unchecked(key, &what, why),
     };
     let key = &format!("expiry/{domain}");
     let expiry = dates.iter().filter_map(|(_, end)| *end).map(|end| match end.saturating_sub(now_ms) {
-        ..RECENT_MS => problem(key, format!("{domain} expires within 30 days, and all of its mail stops then. See at your registrar that it is renewed")),
+        ..RECENT_MS => problem(key, MailFault::DomainExpires { domain: domain.to_owned() }),
         _ => good(key, format!("{domain} does not expire within 30 days")),
     });
     // Without a finding, a problem that was told would be forgotten, and be mailed again.
@@ -423,26 +355,19 @@ pub enum OtherPolicy {
 
 pub fn of_other_policy(domain: &str, hostname: &str, found: &Result<OtherPolicy, Unseen>) -> CheckFinding {
     let (key, what) = (&format!("old-mta-sts/{domain}"), format!("an old MTA-STS policy of {domain}"));
-    let delete = format!("delete the records _mta-sts.{domain} and mta-sts.{domain}");
     let policy = match found {
         Ok(OtherPolicy::Absent) => return good(key, format!("{domain} has no old MTA-STS policy")),
         Ok(OtherPolicy::Announced(Ok(policy))) => policy,
         Ok(OtherPolicy::Announced(Err(why))) => {
-            let why = format!("a record announces one, but {why}. If it is the old provider's, {delete}");
-            return unchecked(key, &what, why);
+            let advice = format!("If it is the old provider's, {}", delete_policy_advice(domain));
+            return inconclusive(key, &what, &format!("a record announces one, but {why}")).advise(&advice);
         }
         Err(why) => return unchecked(key, &what, why),
     };
     let Some(kept_s) = sts::forbids_for_s(policy, hostname) else {
         return good(key, format!("the MTA-STS policy of {domain} does not forbid {hostname}"));
     };
-    let text = format!(
-        "the MTA-STS policy of {domain} does not name {hostname}, so large providers deliver nothing here. If it is the \
-         old provider's, {delete}; otherwise add the name to it. Senders may keep it for {} hours more, so wait that long \
-         before you turn the MX",
-        kept_s.div_ceil(3600)
-    );
-    problem(key, text)
+    problem(key, MailFault::OldPolicy { domain: domain.to_owned(), hostname: hostname.to_owned(), kept_s })
 }
 
 /// `found`: the TLSA records for port 25 of the host. Who brings his own certificate may have made them for it.
@@ -455,18 +380,12 @@ pub fn of_tlsa(
     let what = format!("the TLSA record of {name}");
     match found {
         Ok(values) if values.is_empty() => good(key, format!("{hostname} has no old TLSA record")),
-        Ok(_) if has_own_certificate => unchecked(
+        Ok(_) if has_own_certificate => inconclusive(
             key,
             &what,
             "it is not compared with your certificate. If it is the old provider's, delete it",
         ),
-        Ok(_) => problem(
-            key,
-            format!(
-                "{name} has a TLSA record, which the home does not keep in step with its certificate. Senders that use \
-                 DANE deliver nothing here unless the two agree: delete it before {hostname} leads to this home"
-            ),
-        ),
+        Ok(_) => problem(key, MailFault::OldTlsa { hostname: hostname.to_owned() }),
         Err(why) => unchecked(key, &what, why),
     }
 }
@@ -474,23 +393,28 @@ pub fn of_tlsa(
 /// `can_write`: whether `dns:` names a provider. What should not be there, and is not, gives no finding.
 pub fn of_records(records: &[PlannedRecord], can_write: bool) -> Vec<CheckFinding> {
     let one = |planned: &PlannedRecord| {
-        let (record, why) = (&planned.record, planned.why.as_deref().unwrap_or_default());
+        let PlannedRecord { record, standing, why, .. } = planned;
         let key = &format!("record/{}/{}", record.name, record.kind.as_str());
-        let what =
-            format!("the {} record of {} ({})", record.kind.as_str(), record.name, record.purpose.describe());
-        let by_hand = "`thermidor mail dns` shows what to enter at your DNS provider";
-        let fix = if can_write { "Run `thermidor mail dns --write`" } else { by_hand };
-        let turn = if can_write { "run `thermidor mail dns --write --turn-mx`" } else { by_hand };
-        Some(match planned.standing {
+        let fault = RecordFault {
+            name: record.name.clone(),
+            kind: record.kind,
+            purpose: record.purpose,
+            standing: *standing,
+            can_write,
+        };
+        Some(match standing {
             RecordStanding::Right if record.values.is_empty() => return None,
-            RecordStanding::Right => good(key, format!("{what} is right")),
-            RecordStanding::Missing => problem(key, format!("{what} is missing. {fix}")),
-            RecordStanding::Differs => problem(key, format!("{what} is not what it should be. {fix}")),
-            RecordStanding::Waits => {
-                problem(key, format!("{what} waits: {why}. When mail is to come here, {turn}"))
+            RecordStanding::Right => good(key, format!("{} is right", fault.label())),
+            RecordStanding::Unknown => {
+                unchecked(key, &fault.label(), &Unseen::failed(why.as_deref().unwrap_or_default()))
             }
-            RecordStanding::ByHand => problem(key, format!("{what} needs you: {why}. {by_hand}")),
-            RecordStanding::Unknown => unchecked(key, &what, why),
+            RecordStanding::Missing
+            | RecordStanding::Differs
+            | RecordStanding::Waits
+            | RecordStanding::ByHand => {
+                let text = fault.problem(why.as_deref()).to_string();
+                CheckFinding { text, ..problem(key, MailFault::Record(fault)) }
+            }
         })
     };
     records.iter().filter_map(one).collect()
@@ -503,18 +427,11 @@ pub fn of_ttl(
     published_s: Result<Option<u32>, Unseen>,
 ) -> Option<CheckFinding> {
     let key = &format!("ttl/{hostname}/{}", kind.as_str());
-    let what = format!("the TTL of the {} record of {hostname}", kind.as_str());
+    let what = ttl_label(hostname, kind);
     Some(match published_s.transpose()? {
         Ok(ttl_s) if ttl_s <= kind.ttl_max_s() => good(key, format!("{what} is {ttl_s} s")),
-        Ok(ttl_s) => problem(
-            key,
-            format!(
-                "{what} is {ttl_s} s, so mail would go to an old address for that long. At your DNS provider, set the \
-                 TTL of the record or of its zone to {} s",
-                kind.ttl_s()
-            ),
-        ),
-        Err(why) => unchecked(key, &what, why),
+        Ok(ttl_s) => problem(key, MailFault::LongTtl { hostname: hostname.to_owned(), kind, ttl_s }),
+        Err(why) => unchecked(key, &what, &why),
     })
 }
 

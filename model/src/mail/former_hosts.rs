@@ -1,8 +1,8 @@
 //! The host names that a mail service had before. Senders deliver to such a name for as long as an MX record has it, so
 //! it stays in the MTA-STS policy and keeps its certificate until then.
 
-use super::{MailEvent, MailView};
-use crate::event::Weight;
+use super::MailView;
+use crate::event::MailEventKind;
 use crate::name::UnixMs;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -49,16 +49,11 @@ impl FormerHostsRecord {
         Self { unused_since_ms: self.unused_since_ms.iter().filter_map(next).collect() }
     }
 
-    pub fn change(&mut self, view: MailView<'_>, look: &FormerHostsChange) -> Vec<MailEvent> {
-        let (before, service) = (self.clone(), view.service);
+    pub fn change(&mut self, view: MailView<'_>, look: &FormerHostsChange) -> Vec<MailEventKind> {
+        let before = self.clone();
         *self = before.after(look, view.at);
         let gone = before.names().filter(|name| !self.unused_since_ms.contains_key(*name));
-        gone.map(|name| MailEvent {
-            weight: Weight::Note,
-            key: format!("former-host/{service}/{name}"),
-            text: format!("{service} has given up its former name {name}, which no MX record has any more"),
-        })
-        .collect()
+        gone.map(|name| MailEventKind::FormerHostDropped { host: name.clone() }).collect()
     }
 }
 

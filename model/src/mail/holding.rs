@@ -1,10 +1,11 @@
 //! Which friends hold this home's mail while it is off the net, and for which friends this home does so.
 
-use super::{MailEvent, MailView};
+use super::MailView;
 use crate::command::Refusal;
+use crate::event::MailEventKind;
 use crate::name::HomeName;
+use crate::refusal::MailRefusal;
 use crate::spec::{MailSpec, mail_domain};
-use crate::state::Weight;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
@@ -47,15 +48,34 @@ impl HoldOrder {
     }
 
     /// Its words go into configuration files and commands.
-    pub fn check(&self) -> Result<(), &'static str> {
+    pub fn check(&self) -> Result<(), HoldRequestError> {
         if self.domains.len() > DOMAINS_MAX || self.recipients.len() > RECIPIENTS_MAX {
-            return Err("a friend holds mail for at most 50 domains and 2000 addresses");
+            return Err(HoldRequestError::TooLarge);
         }
         let is_sound = self.domains.iter().chain([&self.hostname]).all(|name| is_plain_name(name))
             && is_hex(&self.mailbox, 32)
             && self.recipients.iter().all(|hash| is_hex(hash, 64))
             && PIECE_BYTES.contains(&self.piece_bytes);
-        if is_sound { Ok(()) } else { Err("the request to hold mail is malformed") }
+        if is_sound { Ok(()) } else { Err(HoldRequestError::Malformed) }
+    }
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
+#[error("{}", self.as_str())]
+pub enum HoldRequestError {
+    TooLarge,
+    Malformed,
+    MalformedKey,
+}
+
+impl HoldRequestError {
+    /// A vault answers with these words.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::TooLarge => "a friend holds mail for at most 50 domains and 2000 addresses",
+            Self::Malformed => "the request to hold mail is malformed",
+            Self::MalformedKey => "the key in the request to hold mail is malformed",
+        }
     }
 }
 
@@ -82,12 +102,12 @@ impl std::fmt::Debug for HoldRequest {
 }
 
 impl HoldRequest {
-    pub fn check(&self) -> Result<(), &'static str> {
+    pub fn check(&self) -> Result<(), HoldRequestError> {
         // A second `1` would name a plug-in, which `age` runs.
         let is_bech32 = |b: u8| b"qpzry9x8gf2tvdw0s3jn54khce6mua7l".contains(&b);
         match self.key.strip_prefix("age1") {
             Some(rest) if rest.len() == 58 && rest.bytes().all(is_bech32) => self.order.check(),
-            _ => Err("the key in the request to hold mail is malformed"),
+            _ => Err(HoldRequestError::MalformedKey),
         }
     }
 }
@@ -118,8 +138,29 @@ pub struct HoldingRecord {
 pub struct MailHolder {
     /// Its mail server, while MX records are to name it.
     pub host: Option<String>,
-    /// Why it holds nothing, or not everything.
-    pub trouble: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub obstacle: Option<HoldObstacle>,
+}
+
+/// Why a friend holds nothing, or not everything.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum HoldObstacle {
+    /// It is no confirmed friend, or has no vault.
+    NoVault,
+    /// Another mail service names the same friend.
+    OtherService,
+    InvalidRequest(HoldRequestError),
+    /// It has not acted on the request for a long time.
+    Silent,
+    /// Its `holds_for` lacks this name, by which it knows the home.
+    NotAgreed {
+        home: String,
+    },
+    InvalidHost,
+    /// The MX records of these domains do not name its server yet.
+    AwaitsRecords {
+        domains: Vec<String>,
+    },
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -163,44 +204,35 @@ impl HoldingRecord {
         })
     }
 
-    pub fn change(&mut self, view: MailView<'_>, change: &HoldingChange) -> Result<Vec<MailEvent>, Refusal> {
-        let service = view.service;
+    pub fn change(
+        &mut self,
+        view: MailView<'_>,
+        change: &HoldingChange,
+    ) -> Result<Vec<MailEventKind>, Refusal> {
         match change {
             HoldingChange::HeldBy { friend, holder } => {
                 if holder.host.as_deref().is_some_and(|host| !is_plain_name(host)) {
-                    return Err(Refusal::Invalid(format!("{friend} names no valid mail server")));
+                    return Err(MailRefusal::InvalidHolder(friend.clone()).into());
                 }
-                if self.held_by.insert(friend.clone(), holder.clone()).as_ref() == Some(holder) {
+                let before = self.held_by.insert(friend.clone(), holder.clone());
+                // An obstacle is a problem of the home, and no event.
+                if before.as_ref() == Some(holder) || holder.obstacle.is_some() {
                     return Ok(Vec::new());
                 }
-                let (weight, text) = match (&holder.trouble, &holder.host) {
-                    (Some(why), _) => (Weight::Mail, format!("does not hold this home's mail: {why}")),
-                    (None, Some(host)) => {
-                        (Weight::Note, format!("takes this home's mail in at {host} while it is off the net"))
-                    }
-                    (None, None) => (Weight::Note, "is no longer asked to hold this home's mail".to_owned()),
-                };
-                let key = format!("held-by/{service}/{friend}");
-                Ok(vec![MailEvent { weight, key, text: format!("{service}: {friend} {text}") }])
+                Ok(vec![MailEventKind::HeldBy { friend: friend.clone(), host: holder.host.clone() }])
             }
             HoldingChange::HoldsFor { friend, held } => {
-                held.order.check().map_err(|why| Refusal::Invalid(why.to_owned()))?;
+                held.order.check().map_err(MailRefusal::InvalidHoldOrder)?;
                 if !held.proved.is_subset(&held.order.domains) {
-                    return Err(Refusal::Invalid(format!("{friend} has not asked for that domain")));
+                    return Err(MailRefusal::DomainNotRequested(friend.clone()).into());
                 }
                 let before = self.held_domains(view.settings, friend);
                 self.holds_for.insert(friend.clone(), held.clone());
-                let domains = Vec::from_iter(self.held_domains(view.settings, friend));
-                if domains.iter().eq(&before) {
+                let domains = self.held_domains(view.settings, friend);
+                if domains == before {
                     return Ok(Vec::new());
                 }
-                let what = if domains.is_empty() { "no domain".to_owned() } else { domains.join(", ") };
-                let text = format!("{service}: holds the mail of {what} for {friend}");
-                Ok(vec![MailEvent {
-                    weight: Weight::Note,
-                    key: format!("holds-for/{service}/{friend}"),
-                    text,
-                }])
+                Ok(vec![MailEventKind::HoldsFor { friend: friend.clone(), domains }])
             }
         }
     }

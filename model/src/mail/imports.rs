@@ -1,9 +1,11 @@
 //! Old mailboxes that are being copied into accounts. Which messages have come is noted on the volume, not here.
 
-use super::{MailEvent, MailView};
+use super::MailView;
 use crate::command::Refusal;
+use crate::event::{ImportEvent, MailEventKind};
 use crate::name::UnixMs;
-use crate::state::{Sealed, Weight};
+use crate::refusal::MailRefusal;
+use crate::state::Sealed;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -11,7 +13,7 @@ use std::collections::BTreeMap;
 pub const IMPORT_SECRETS: &str = "mail-import/";
 /// How many messages that were left behind are named.
 pub const NAMED_MAX: usize = 100;
-const JOBS_MAX: usize = 64;
+pub const IMPORTS_MAX: usize = 64;
 const DAY_MS: u64 = 86_400_000;
 /// Other servers remember the old MX record for a while, and try again for days.
 pub const DAYS_AFTER_MX: u64 = 4;
@@ -33,8 +35,32 @@ pub struct ImportJob {
     pub source: ImportSource,
     pub started_ms: UnixMs,
     pub progress: ImportProgress,
-    /// Why it has ended.
-    pub ended: Option<String>,
+    pub ended: Option<ImportEnd>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ImportEnd {
+    pub reason: ImportEndReason,
+    /// It had not caught up, so mail may be missing.
+    pub was_behind: bool,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ImportEndReason {
+    Stopped,
+    AccountGone,
+    /// The MX record has named this home for [`DAYS_AFTER_MX`] days.
+    MxTurned,
+    /// It began [`DAYS_MAX`] days ago.
+    TooOld,
+}
+
+/// The numbers of [`ImportCounts`] that an event has.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ImportTotals {
+    pub copied: u64,
+    pub known: u64,
+    pub left_behind: u64,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -63,7 +89,7 @@ pub struct ImportProgress {
     pub counts: ImportCounts,
     /// Drawn at each step, and noted on the volume too. If it is missing there, so is mail that counts as copied.
     pub last_step: Option<u64>,
-    /// Why it does not go on at present.
+    /// The error of the last attempt, while it does not go on.
     pub paused: Option<String>,
     /// Since when the MX record names this home.
     pub mx_turned_ms: Option<UnixMs>,
@@ -110,7 +136,7 @@ pub enum ImportsChange {
     },
     End {
         id: u32,
-        why: String,
+        reason: ImportEndReason,
     },
 }
 
@@ -138,47 +164,46 @@ impl ImportCounts {
         }
     }
 
-    pub fn summary(&self) -> String {
-        format!("{} copied, {} here before, {} left behind", self.copied, self.known, self.left_behind)
+    pub fn totals(&self) -> ImportTotals {
+        ImportTotals { copied: self.copied, known: self.known, left_behind: self.left_behind }
+    }
+}
+
+impl std::fmt::Display for ImportTotals {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{} copied, {} here before, {} left behind", self.copied, self.known, self.left_behind)
     }
 }
 
 impl ImportJob {
-    pub fn title(&self) -> String {
-        format!("the import of {} at {} into {}", self.source.user, self.source.host, self.account)
-    }
-
     /// Why it ends after a round that began at this time, if it does.
-    pub fn reason_to_end(&self, began_ms: UnixMs) -> Option<String> {
+    pub fn reason_to_end(&self, began_ms: UnixMs) -> Option<ImportEndReason> {
         let has_passed = |since: UnixMs, days: u64| began_ms.saturating_sub(since) >= days * DAY_MS;
         let progress = &self.progress;
         if progress.paused.is_none() && progress.mx_turned_ms.is_some_and(|at| has_passed(at, DAYS_AFTER_MX))
         {
-            return Some(format!("the MX record has named this home for {DAYS_AFTER_MX} days"));
+            return Some(ImportEndReason::MxTurned);
         }
-        has_passed(self.started_ms, DAYS_MAX).then(|| format!("it began {DAYS_MAX} days ago"))
+        has_passed(self.started_ms, DAYS_MAX).then_some(ImportEndReason::TooOld)
     }
 
-    fn event(&self, weight: Weight, kind: &str, what: &str) -> MailEvent {
-        MailEvent {
-            weight,
-            key: format!("import-{kind}/{}", self.id),
-            text: format!("{} {what}", self.title()),
-        }
+    fn event(&self, step: ImportEvent) -> MailEventKind {
+        let ImportSource { user, host, .. } = &self.source;
+        MailEventKind::Import { account: self.account.clone(), user: user.clone(), host: host.clone(), step }
     }
 
-    fn advance(&mut self, progress: &ImportProgress) -> Vec<MailEvent> {
+    fn advance(&mut self, progress: &ImportProgress) -> Vec<MailEventKind> {
         let before = std::mem::replace(&mut self.progress, progress.clone());
-        let (counts, mut events) = (&progress.counts, Vec::new());
-        let see = format!("see `thermidor mail import {} --status`", self.account);
+        let counts = &progress.counts;
+
+        let mut events = Vec::new();
         if before.rounds == 0 && progress.rounds > 0 {
-            let what = format!("has been through all folders: {}; {see}", counts.summary());
-            events.push(self.event(Weight::Mail, "done", &what));
+            events.push(self.event(ImportEvent::CaughtUp(counts.totals())));
         } else if before.rounds > 0 && counts.left_behind > before.counts.left_behind {
-            events.push(self.event(Weight::Mail, "left", &format!("has left a message behind: {see}")));
+            events.push(self.event(ImportEvent::LeftMessageBehind));
         }
-        if let (None, Some(why)) = (&before.paused, &progress.paused) {
-            events.push(self.event(Weight::Mail, "paused", &format!("pauses, and will try again: {why}")));
+        if let (None, Some(error)) = (&before.paused, &progress.paused) {
+            events.push(self.event(ImportEvent::Paused { error: error.clone() }));
         }
         events
     }
@@ -189,26 +214,26 @@ impl ImportsRecord {
         self.jobs.iter().filter(|job| job.ended.is_none())
     }
 
-    pub fn change(&mut self, view: MailView<'_>, change: &ImportsChange) -> Result<Vec<MailEvent>, Refusal> {
+    pub fn change(
+        &mut self,
+        view: MailView<'_>,
+        change: &ImportsChange,
+    ) -> Result<Vec<MailEventKind>, Refusal> {
         match change {
             ImportsChange::Start { id, account, source, password } => {
                 if password.key != view.state.keys.sealed_under
                     || view.state.secrets.contains_key(&import_secret(*id))
                     || self.jobs.iter().any(|job| job.id == *id)
                 {
-                    return Err(Refusal::Stale(
-                        "the home has changed meanwhile: run the command again".into(),
-                    ));
+                    return Err(MailRefusal::Outdated.into());
                 }
                 self.jobs.retain(|job| {
                     (&job.account, &job.source.host, &job.source.user)
                         != (account, &source.host, &source.user)
                 });
-                if self.jobs.len() >= JOBS_MAX {
+                if self.jobs.len() >= IMPORTS_MAX {
                     let Some(oldest) = self.jobs.iter().position(|job| job.ended.is_some()) else {
-                        return Err(Refusal::Invalid(format!(
-                            "{JOBS_MAX} imports are running: end one with `thermidor mail import ACCOUNT --stop`"
-                        )));
+                        return Err(MailRefusal::TooManyImports.into());
                     };
                     self.jobs.remove(oldest);
                 }
@@ -220,33 +245,27 @@ impl ImportsRecord {
                     progress: ImportProgress::default(),
                     ended: None,
                 };
-                let event = job.event(Weight::Note, "begun", "has begun");
+                let event = job.event(ImportEvent::Begun);
                 self.jobs.push(job);
                 Ok(vec![event])
             }
             ImportsChange::Advance { id, progress } => Ok(self.running_job(*id)?.advance(progress)),
-            ImportsChange::End { id, why } => {
+            ImportsChange::End { id, reason } => {
                 let job = self.running_job(*id)?;
                 let progress = &job.progress;
-                let is_behind = progress.rounds == 0 || progress.has_work() || progress.paused.is_some();
-                let why = if is_behind {
-                    format!("{why}, before it had caught up: mail may be missing")
-                } else {
-                    why.clone()
-                };
-                job.ended = Some(why.clone());
+                let was_behind = progress.rounds == 0 || progress.has_work() || progress.paused.is_some();
+                let end = ImportEnd { reason: *reason, was_behind };
+                job.ended = Some(end);
                 job.progress.folders.clear();
                 job.source.root_pem = None;
-                let counts = job.progress.counts.summary();
-                let what = format!("has ended, and its password is deleted: {why} ({counts})");
-                Ok(vec![job.event(Weight::Mail, "ended", &what)])
+                Ok(vec![job.event(ImportEvent::Ended { end, totals: job.progress.counts.totals() })])
             }
         }
     }
 
     fn running_job(&mut self, id: u32) -> Result<&mut ImportJob, Refusal> {
         let job = self.jobs.iter_mut().find(|job| job.id == id && job.ended.is_none());
-        job.ok_or_else(|| Refusal::Stale("this import has ended".into()))
+        job.ok_or_else(|| MailRefusal::ImportEnded.into())
     }
 }
 

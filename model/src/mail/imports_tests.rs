@@ -1,6 +1,7 @@
 //! An import's life in the home's state.
 
 use super::*;
+use crate::event::{Fact, MailEvent};
 use crate::mail::MailChange;
 use crate::testing::{box_volume, declare, done, home_spec, joined, mail, mail_on};
 use crate::{Command, State};
@@ -21,6 +22,14 @@ fn start(state: &mut State, id: u32) {
     change(state, ImportsChange::Start { id, account: "marie".into(), source, password });
 }
 
+fn steps(state: &State) -> Vec<&ImportEvent> {
+    let steps = state.events.iter().filter_map(|event| match &event.fact {
+        Fact::Mail(MailEvent { kind: MailEventKind::Import { step, .. }, .. }) => Some(step),
+        _ => None,
+    });
+    steps.collect()
+}
+
 fn importing() -> State {
     let (mut state, mut spec) = (joined(3), home_spec(3));
     spec.services.insert(mail(), mail_on(box_volume()));
@@ -37,7 +46,7 @@ fn the_password_is_kept_for_as_long_as_its_import_runs() {
     start(&mut state, 2);
     assert_eq!(Vec::from_iter(state.secrets.keys()), ["mail-import/2"]);
     assert_eq!(state.mail[&mail()].imports.jobs.len(), 1);
-    change(&mut state, ImportsChange::End { id: 2, why: "it was stopped".into() });
+    change(&mut state, ImportsChange::End { id: 2, reason: ImportEndReason::Stopped });
     assert!(state.secrets.is_empty());
     assert_eq!(state.mail[&mail()].imports.running().count(), 0);
 }
@@ -46,7 +55,7 @@ fn the_password_is_kept_for_as_long_as_its_import_runs() {
 fn an_end_before_all_is_copied_says_so() {
     let half = FolderPosition { done: 1, until: 2, ..FolderPosition::default() };
     let following = ImportProgress { rounds: 1, ..ImportProgress::default() };
-    for (progress, is_behind) in [
+    for (progress, was_behind) in [
         (ImportProgress::default(), true),
         (ImportProgress { folders: [("INBOX".to_owned(), half)].into(), ..following.clone() }, true),
         (ImportProgress { paused: Some("no answer".into()), ..following.clone() }, true),
@@ -54,9 +63,10 @@ fn an_end_before_all_is_copied_says_so() {
     ] {
         let mut state = importing();
         change(&mut state, ImportsChange::Advance { id: 1, progress });
-        change(&mut state, ImportsChange::End { id: 1, why: "it was stopped".into() });
-        let told = &state.events.back().unwrap().text;
-        assert_eq!(told.contains("mail may be missing"), is_behind, "{told}");
+        change(&mut state, ImportsChange::End { id: 1, reason: ImportEndReason::Stopped });
+        let end = ImportEnd { reason: ImportEndReason::Stopped, was_behind };
+        let totals = ImportCounts::default().totals();
+        assert_eq!(steps(&state).pop(), Some(&ImportEvent::Ended { end, totals }));
     }
 }
 
@@ -67,7 +77,10 @@ fn a_pause_is_told_once() {
         let progress = ImportProgress { paused: Some(why.into()), ..ImportProgress::default() };
         change(&mut state, ImportsChange::Advance { id: 1, progress });
     }
-    assert_eq!(state.events.iter().filter(|event| event.key == "import-paused/1").count(), 1);
+    assert_eq!(
+        steps(&state),
+        [&ImportEvent::Begun, &ImportEvent::Paused { error: "the mailbox is full".into() }]
+    );
 }
 
 #[test]
@@ -78,8 +91,8 @@ fn it_ends_days_after_the_mx_has_turned_unless_mail_is_still_to_come() {
     assert_eq!(job.reason_to_end(day(30)), None);
     job.progress.mx_turned_ms = Some(day(30));
     assert_eq!(job.reason_to_end(day(33)), None);
-    assert_eq!(job.reason_to_end(day(34)).unwrap(), "the MX record has named this home for 4 days");
+    assert_eq!(job.reason_to_end(day(34)), Some(ImportEndReason::MxTurned));
     job.progress.paused = Some("the mailbox is full".into());
     assert_eq!(job.reason_to_end(day(34)), None);
-    assert_eq!(job.reason_to_end(day(90)).unwrap(), "it began 90 days ago");
+    assert_eq!(job.reason_to_end(day(90)), Some(ImportEndReason::TooOld));
 }

@@ -1,8 +1,8 @@
-//! Mail's settings and keys in the home's state, what a change of one of mail's records may look at, and what it returns.
+//! Mail's settings and keys in the home's state, and what a change of one of mail's records may look at.
 
 use crate::name::{ServiceName, UnixMs};
 use crate::spec::{MailSpec, RecipeSpec};
-use crate::state::{State, Weight};
+use crate::state::State;
 
 #[derive(Clone, Copy)]
 pub struct MailView<'a> {
@@ -11,14 +11,6 @@ pub struct MailView<'a> {
     pub settings: &'a MailSpec,
     /// As it was before the change.
     pub state: &'a State,
-}
-
-/// An event that a change causes.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct MailEvent {
-    pub weight: Weight,
-    pub key: String,
-    pub text: String,
 }
 
 impl State {

@@ -8,6 +8,7 @@ pub mod dkim;
 pub mod dns_plan;
 pub mod dns_providers;
 pub mod dns_records;
+pub mod faults;
 pub mod findings;
 pub mod former_hosts;
 pub mod holding;
@@ -23,8 +24,7 @@ pub mod spf;
 pub mod sts;
 mod unseen;
 
-pub use addresses::MailNameError;
-pub use in_state::{MailEvent, MailView};
+pub use in_state::MailView;
 pub use unseen::Unseen;
 
 use crate::auto_update;

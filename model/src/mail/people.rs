@@ -1,11 +1,11 @@
 //! What commands add to a mail service's accounts: aliases, quotas and app passwords.
 
-use super::addresses::MailNameError;
-use super::{MailEvent, MailView};
+use super::MailView;
 use crate::command::Refusal;
+use crate::event::{MailEventKind, PeopleEvent};
 use crate::name::UnixMs;
+use crate::refusal::MailRefusal;
 use crate::spec::{PROBE_ACCOUNT, is_account_name, is_default};
-use crate::state::Weight;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -39,7 +39,7 @@ pub fn is_guessable(password: &str) -> bool {
         || std::collections::BTreeSet::from_iter(lower.chars()).len() < DISTINCT_MIN
 }
 /// Length of an app password's label, characters.
-const LABEL_MAX: usize = 40;
+pub const LABEL_MAX: usize = 40;
 /// A smaller quota is a number without its unit.
 const QUOTA_MIN_BYTES: u64 = 1 << 20;
 /// How long an import from files may log in after it has asked. Its sessions last longer.
@@ -110,8 +110,12 @@ pub enum PeopleChange {
 }
 
 impl PeopleRecord {
-    pub fn change(&mut self, view: MailView<'_>, change: &PeopleChange) -> Result<Vec<MailEvent>, Refusal> {
-        let done = match change {
+    pub fn change(
+        &mut self,
+        view: MailView<'_>,
+        change: &PeopleChange,
+    ) -> Result<Vec<MailEventKind>, Refusal> {
+        let event = match change {
             PeopleChange::AddAlias { alias, accounts } => self.add_alias(view, alias, accounts),
             PeopleChange::RemoveAlias { alias, accounts } => self.remove_alias(view, alias, accounts),
             PeopleChange::SetQuota { account, bytes } => self.set_quota(view, account, *bytes),
@@ -123,7 +127,7 @@ impl PeopleRecord {
             }
             PeopleChange::AdmitImporter { address } => {
                 self.importers.insert(*address, view.at.saturating_add(IMPORTER_MS));
-                Ok(format!("an import from files may log in from {address}"))
+                Ok(PeopleEvent::ImporterAdmitted { address: *address })
             }
             PeopleChange::DismissImporters => {
                 self.importers.retain(|_, until_ms| *until_ms > view.at);
@@ -133,9 +137,8 @@ impl PeopleRecord {
                 self.removed.extend(names.difference(&view.state.mail_account_names(view.service)).cloned());
                 return Ok(Vec::new());
             }
-        };
-        let text = format!("{}: {}", view.service, done.map_err(Refusal::Invalid)?);
-        Ok(vec![MailEvent { weight: Weight::Note, key: format!("mail-people/{}", view.service), text }])
+        }?;
+        Ok(vec![MailEventKind::People(event)])
     }
 
     /// Forgets all other accounts, so that a reopened one has no former password and no alias.
@@ -154,28 +157,29 @@ impl PeopleRecord {
         view: MailView<'_>,
         alias: &str,
         to: &BTreeSet<String>,
-    ) -> Result<String, String> {
+    ) -> Result<PeopleEvent, Refusal> {
         let (name, domain) = alias.split_once('@').unwrap_or((alias, view.settings.domain.as_str()));
         if !is_account_name(name) || name == PROBE_ACCOUNT {
-            return Err(format!("`{alias}` is not a valid alias: use a-z, 0-9, `.`, `_` and `-`"));
+            return Err(MailRefusal::InvalidAlias(alias.to_owned()).into());
         }
         if !view.settings.all_domains().any(|own| own == domain) {
-            return Err(format!(
-                "{domain} is not a domain of {}: add it to `domains` in home.yaml",
-                view.service
-            ));
+            return Err(MailRefusal::ForeignDomain {
+                service: view.service.clone(),
+                domain: domain.to_owned(),
+            }
+            .into());
         }
         if domain == view.settings.domain && view.state.mail_account_names(view.service).contains(name) {
-            return Err(MailNameError::IsAccount(name.to_owned()).to_string());
+            return Err(MailRefusal::NameIsAccount(name.to_owned()).into());
         }
         ensure_undeclared(view, alias)?;
         if to.is_empty() {
-            return Err(format!("name an account that gets the mail of {alias}"));
+            return Err(MailRefusal::AliasWithoutAccount(alias.to_owned()).into());
         }
-        to.iter().try_for_each(|account| ensure_account(view, account))?;
+        to.iter().try_for_each(|account| view.state.ensure_mail_account(view.service, account))?;
         let all = self.aliases.entry(alias.to_owned()).or_default();
         all.extend(to.iter().cloned());
-        Ok(format!("the alias {alias} leads to {}", Vec::from_iter(all.iter().cloned()).join(", ")))
+        Ok(PeopleEvent::AliasChanged { alias: alias.to_owned(), accounts: all.clone() })
     }
 
     fn remove_alias(
@@ -183,36 +187,37 @@ impl PeopleRecord {
         view: MailView<'_>,
         alias: &str,
         leaving: &BTreeSet<String>,
-    ) -> Result<String, String> {
+    ) -> Result<PeopleEvent, Refusal> {
         let Some(all) = self.aliases.get_mut(alias) else {
             ensure_undeclared(view, alias)?;
-            return Err(format!(
-                "{} has no alias {alias}: `thermidor mail alias ls` lists all",
-                view.service
-            ));
+            return Err(
+                MailRefusal::NoAlias { service: view.service.clone(), alias: alias.to_owned() }.into()
+            );
         };
         all.retain(|account| !leaving.is_empty() && !leaving.contains(account));
-        if !all.is_empty() {
-            return Ok(format!(
-                "the alias {alias} leads to {}",
-                Vec::from_iter(all.iter().cloned()).join(", ")
-            ));
+        let accounts = all.clone();
+        if accounts.is_empty() {
+            self.aliases.remove(alias);
         }
-        self.aliases.remove(alias);
-        Ok(format!("the alias {alias} was deleted"))
+        Ok(PeopleEvent::AliasChanged { alias: alias.to_owned(), accounts })
     }
 
-    fn set_quota(&mut self, view: MailView<'_>, account: &str, bytes: Option<u64>) -> Result<String, String> {
-        ensure_account(view, account)?;
+    fn set_quota(
+        &mut self,
+        view: MailView<'_>,
+        account: &str,
+        bytes: Option<u64>,
+    ) -> Result<PeopleEvent, Refusal> {
+        view.state.ensure_mail_account(view.service, account)?;
         if view.settings.accounts.contains_key(account) {
-            return Err(declared(account));
+            return Err(MailRefusal::Declared(account.to_owned()).into());
         }
         match bytes {
-            Some(..QUOTA_MIN_BYTES) => return Err("a quota is at least 1m: write it like `10g`".to_owned()),
+            Some(..QUOTA_MIN_BYTES) => return Err(MailRefusal::QuotaTooSmall.into()),
             Some(bytes) => self.quotas.insert(account.to_owned(), bytes),
             None => self.quotas.remove(account),
         };
-        Ok(format!("the quota of {account} was changed"))
+        Ok(PeopleEvent::QuotaChanged { account: account.to_owned() })
     }
 
     fn add_app_password(
@@ -221,23 +226,25 @@ impl PeopleRecord {
         account: &str,
         label: &str,
         hash: &str,
-    ) -> Result<String, String> {
-        ensure_account(view, account)?;
+    ) -> Result<PeopleEvent, Refusal> {
+        view.state.ensure_mail_account(view.service, account)?;
         if label.contains(char::is_control)
             || label.trim() != label
             || !(1..=LABEL_MAX).contains(&label.chars().count())
         {
-            return Err(format!("a label has 1 to {LABEL_MAX} letters, digits and spaces, like `phone`"));
+            return Err(MailRefusal::InvalidLabel.into());
         }
         let own = self.app_passwords.entry(account.to_owned()).or_default();
         if own.contains_key(label) {
-            return Err(format!("{account} has an app password `{label}` already: choose another label"));
+            return Err(
+                MailRefusal::LabelTaken { account: account.to_owned(), label: label.to_owned() }.into()
+            );
         }
         if own.len() >= APP_PASSWORDS_MAX {
-            return Err(format!("{account} has {APP_PASSWORDS_MAX} app passwords: delete one first"));
+            return Err(MailRefusal::TooManyAppPasswords { account: account.to_owned() }.into());
         }
         own.insert(label.to_owned(), AppPassword { hash: hash.to_owned(), made_ms: view.at });
-        Ok(format!("{account} has the new app password `{label}`"))
+        Ok(PeopleEvent::AppPasswordAdded { account: account.to_owned(), label: label.to_owned() })
     }
 
     fn remove_app_password(
@@ -245,28 +252,18 @@ impl PeopleRecord {
         view: MailView<'_>,
         account: &str,
         label: &str,
-    ) -> Result<String, String> {
-        ensure_account(view, account)?;
+    ) -> Result<PeopleEvent, Refusal> {
+        view.state.ensure_mail_account(view.service, account)?;
         if self.app_passwords.get_mut(account).and_then(|own| own.remove(label)).is_none() {
-            return Err(format!(
-                "{account} has no such app password: `thermidor mail app-password ls` lists all"
-            ));
+            return Err(MailRefusal::NoAppPassword { account: account.to_owned() }.into());
         }
         self.app_passwords.retain(|_, own| !own.is_empty());
-        Ok(format!("the app password `{label}` of {account} was deleted"))
+        Ok(PeopleEvent::AppPasswordRemoved { account: account.to_owned(), label: label.to_owned() })
     }
 }
 
-fn ensure_account(view: MailView<'_>, account: &str) -> Result<(), String> {
-    view.state.ensure_mail_account(view.service, account).map_err(|e| e.to_string())
-}
-
-fn ensure_undeclared(view: MailView<'_>, alias: &str) -> Result<(), String> {
+fn ensure_undeclared(view: MailView<'_>, alias: &str) -> Result<(), MailRefusal> {
     let is_declared =
         view.state.mail_aliases(view.service).iter().any(|known| known.is_declared && known.name == alias);
-    if is_declared { Err(declared(alias)) } else { Ok(()) }
-}
-
-fn declared(name: &str) -> String {
-    format!("{name} is declared in home.yaml: change it there and run `thermidor apply home.yaml`")
+    if is_declared { Err(MailRefusal::Declared(alias.to_owned())) } else { Ok(()) }
 }

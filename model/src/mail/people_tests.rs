@@ -2,6 +2,7 @@
 
 use crate::mail::MailChange;
 use crate::mail::people::{APP_PASSWORDS_MAX, PeopleChange, PeopleRecord};
+use crate::refusal::{MailRefusal, Refusal};
 use crate::spec::{MailAccountSpec, MailSpec, RecipeSpec, SecretName};
 use crate::state::{MailAccount, Sealed};
 use crate::testing::{box_volume, declare, done, home_spec, joined, mail_on};
@@ -40,10 +41,10 @@ fn home(edit: fn(&mut MailSpec)) -> State {
     state
 }
 
-fn change(state: &mut State, change: PeopleChange) -> Result<(), String> {
+fn change(state: &mut State, change: PeopleChange) -> Result<(), Refusal> {
     let command = Command::Mail { service: mail(), change: Box::new(MailChange::People(change)) };
     match state.apply(&Proposal { at_ms: 1_000_000, command }) {
-        Outcome::Refused(why) => Err(why.to_string()),
+        Outcome::Refused(why) => Err(why),
         _ => Ok(()),
     }
 }
@@ -96,21 +97,29 @@ fn bad_changes_are_refused_with_their_reason() {
     }
     let quota = |account: &str, bytes| PeopleChange::SetQuota { account: account.into(), bytes: Some(bytes) };
     let before = state.mail.clone();
-    for (bad, words) in [
-        (alias("a b", &["paul"]), "not a valid alias"),
-        (alias("x@elsewhere.example", &["paul"]), "not a domain of mail"),
-        (alias("marie", &["paul"]), "is an account"),
-        (alias("contact", &["paul"]), "declared in home.yaml"),
-        (alias("x", &["pol"]), "has no account pol"),
-        (PeopleChange::RemoveAlias { alias: "x".into(), accounts: [].into() }, "has no alias x"),
-        (quota("marie", 1 << 30), "declared in home.yaml"),
-        (quota("paul", 10), "at least 1m"),
-        (app_password("marie", "a\nb"), "a label has"),
-        (app_password("paul", "phone 0"), "already"),
-        (app_password("paul", "tablet"), "delete one first"),
+    for (bad, expected) in [
+        (alias("a b", &["paul"]), MailRefusal::InvalidAlias("a b".into())),
+        (
+            alias("x@elsewhere.example", &["paul"]),
+            MailRefusal::ForeignDomain { service: mail(), domain: "elsewhere.example".into() },
+        ),
+        (alias("marie", &["paul"]), MailRefusal::NameIsAccount("marie".into())),
+        (alias("contact", &["paul"]), MailRefusal::Declared("contact".into())),
+        (alias("x", &["pol"]), MailRefusal::NoAccount { service: mail(), account: "pol".into() }),
+        (
+            PeopleChange::RemoveAlias { alias: "x".into(), accounts: [].into() },
+            MailRefusal::NoAlias { service: mail(), alias: "x".into() },
+        ),
+        (quota("marie", 1 << 30), MailRefusal::Declared("marie".into())),
+        (quota("paul", 10), MailRefusal::QuotaTooSmall),
+        (app_password("marie", "a\nb"), MailRefusal::InvalidLabel),
+        (
+            app_password("paul", "phone 0"),
+            MailRefusal::LabelTaken { account: "paul".into(), label: "phone 0".into() },
+        ),
+        (app_password("paul", "tablet"), MailRefusal::TooManyAppPasswords { account: "paul".into() }),
     ] {
-        let refused = change(&mut state, bad).unwrap_err();
-        assert!(refused.contains(words), "{refused}");
+        assert_eq!(change(&mut state, bad), Err(expected.into()));
     }
     assert_eq!(state.mail, before);
     let is_free = |name: &str| state.ensure_mail_name_is_free(&mail(), name, "paul").is_ok();

@@ -1,10 +1,11 @@
 //! The domains that have refused this home's address, and whether a relay refuses its mail.
 
-use super::{MailEvent, MailView};
+use super::MailView;
 use crate::command::Refusal;
+use crate::event::MailEventKind;
 use crate::name::UnixMs;
+use crate::refusal::MailRefusal;
 use crate::spec::{RelayUse, mail_domain};
-use crate::state::Weight;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -19,14 +20,23 @@ const REFUSING_MAX: usize = 1000;
 pub struct RelaysRecord {
     /// Since when each domain's mail goes to the relay. `None`: it is tried directly again, and a person was told once.
     pub refusing: BTreeMap<String, Option<UnixMs>>,
-    pub is_failing: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub failure: Option<RelayFailure>,
+}
+
+/// Mail waits, because the relay does not take it.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct RelayFailure {
+    pub since_ms: UnixMs,
+    /// That of the last attempt.
+    pub error: String,
 }
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub enum RelaysChange {
-    Refused { domain: String, why: String },
+    Refused { domain: String, error: String },
     TryDirectly,
-    Fails { why: String },
+    Fails { error: String },
     Works,
 }
 
@@ -40,20 +50,16 @@ impl RelaysRecord {
         self.refusing.values().any(|since| is_expired(*since, now))
     }
 
-    pub fn change(&mut self, view: MailView<'_>, change: &RelaysChange) -> Result<Vec<MailEvent>, Refusal> {
-        let service = view.service;
-        let event = |weight, key: &str, text: String| {
-            vec![MailEvent {
-                weight,
-                key: format!("relay/{service}/{key}"),
-                text: format!("{service}: {text}"),
-            }]
-        };
+    pub fn change(
+        &mut self,
+        view: MailView<'_>,
+        change: &RelaysChange,
+    ) -> Result<Vec<MailEventKind>, Refusal> {
         match change {
-            RelaysChange::Refused { domain, why } => {
+            RelaysChange::Refused { domain, error } => {
                 let relay = view.settings.features.relays.iter().find(|r| r.used_for == RelayUse::Refused);
                 let Some(relay) = relay.filter(|_| mail_domain(domain).as_ref() == Some(domain)) else {
-                    return Err(Refusal::Invalid(format!("no relay is declared for {domain:?}")));
+                    return Err(MailRefusal::NoRelay { domain: domain.clone() }.into());
                 };
                 if self.refusing.len() >= REFUSING_MAX && !self.refusing.contains_key(domain) {
                     let oldest =
@@ -63,11 +69,11 @@ impl RelaysRecord {
                 if self.refusing.insert(domain.clone(), Some(view.at)).is_some() {
                     return Ok(Vec::new());
                 }
-                let text = format!(
-                    "mail for {domain} now goes through {}, since it is not taken from this home's address: {why}",
-                    relay.host
-                );
-                Ok(event(Weight::Mail, domain, text))
+                Ok(vec![MailEventKind::Relayed {
+                    domain: domain.clone(),
+                    relay: relay.host.clone(),
+                    error: error.clone(),
+                }])
             }
             RelaysChange::TryDirectly => {
                 for since in self.refusing.values_mut().filter(|since| is_expired(**since, view.at)) {
@@ -75,19 +81,15 @@ impl RelaysRecord {
                 }
                 Ok(Vec::new())
             }
-            RelaysChange::Fails { why } if !self.is_failing => {
-                self.is_failing = true;
-                let text = format!(
-                    "mail waits, since the relay does not take it: {why}. Check `relay:` in home.yaml and its \
-                     password, then run `thermidor mail queue retry`"
-                );
-                Ok(event(Weight::Mail, "fails", text))
+            RelaysChange::Fails { error } => {
+                let since_ms = self.failure.as_ref().map_or(view.at, |failure| failure.since_ms);
+                self.failure = Some(RelayFailure { since_ms, error: error.clone() });
+                Ok(Vec::new())
             }
-            RelaysChange::Works if self.is_failing => {
-                self.is_failing = false;
-                Ok(event(Weight::Note, "works", "no mail waits for the relay any more".to_owned()))
+            RelaysChange::Works => {
+                self.failure = None;
+                Ok(Vec::new())
             }
-            RelaysChange::Fails { .. } | RelaysChange::Works => Ok(Vec::new()),
         }
     }
 }
@@ -116,7 +118,7 @@ mod tests {
         });
         let (state, service) = (State::default(), mail());
         let view = |at| MailView { at, service: &service, settings: &settings, state: &state };
-        let refused = |domain: &str| RelaysChange::Refused { domain: domain.into(), why: "550".into() };
+        let refused = |domain: &str| RelaysChange::Refused { domain: domain.into(), error: "550".into() };
         let mut record = RelaysRecord::default();
         assert_eq!(record.change(view(1), &refused("big.example")).unwrap().len(), 1);
         assert!(record.change(view(1), &refused("a b.example")).is_err());

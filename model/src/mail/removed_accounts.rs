@@ -2,6 +2,7 @@
 //! only if somebody asks to reopen the mailbox.
 
 use crate::name::ServiceName;
+use crate::refusal::{MailRefusal, Refusal};
 use crate::spec::{HomeSpec, MailSpec, RecipeSpec, SecretName};
 use crate::state::State;
 use std::collections::BTreeSet;
@@ -15,8 +16,8 @@ fn mail_services(spec: &HomeSpec) -> impl Iterator<Item = (&ServiceName, &MailSp
 
 /// An account that a declaration adds, or to which it gives another secret.
 pub struct ChangedLogin<'a> {
-    /// Its place in home.yaml.
-    pub path: String,
+    /// The name that its service has in the declaration.
+    pub declared_in: &'a ServiceName,
     /// The name that its service has before the declaration.
     pub service: ServiceName,
     pub account: &'a str,
@@ -42,7 +43,7 @@ impl State {
                     continue;
                 }
                 changed.push(ChangedLogin {
-                    path: format!("services.{service}.settings.accounts.{account}"),
+                    declared_in: service,
                     service: former.clone(),
                     account,
                     secret: &declared.password,
@@ -55,22 +56,27 @@ impl State {
     }
 
     /// One refusal for each account of `new` that would get the mailbox of another without `reopen: true`.
-    pub fn reused_mail_accounts(&self, new: &HomeSpec) -> Vec<String> {
+    pub fn reused_mail_accounts(&self, new: &HomeSpec) -> Vec<Refusal> {
         let mut refusals = Vec::new();
-        for ChangedLogin { path, service, account, is_new, reopens, .. } in self.changed_mail_logins(new) {
+        for ChangedLogin { declared_in, service, account, is_new, reopens, .. } in
+            self.changed_mail_logins(new)
+        {
             if !is_new || reopens {
                 continue;
             }
             if self.is_removed_mail_account(&service, account) {
-                refusals.push(format!(
-                    "`{path}`: a removed account {account} still has its mailbox: choose another name, or add \
-                     `reopen: true` to give that mail to this account"
-                ));
+                refusals.push(
+                    MailRefusal::MailboxLeft { service: declared_in.clone(), account: account.to_owned() }
+                        .into(),
+                );
             } else if self.is_made_mail_account(&service, account) {
-                refusals.push(format!(
-                    "`{path}`: the account {account} was made by command: choose another name, or add `reopen: true` \
-                     to declare it with its mail, aliases and filters"
-                ));
+                refusals.push(
+                    MailRefusal::AccountMadeByCommand {
+                        service: declared_in.clone(),
+                        account: account.to_owned(),
+                    }
+                    .into(),
+                );
             }
         }
         refusals

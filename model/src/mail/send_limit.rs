@@ -1,9 +1,9 @@
-//! How many recipients in other domains an account may write to in an hour, and what a person is told about a refusal.
+//! How many recipients in other domains an account may write to in an hour, and the refusals beyond that.
 //! The mail container counts; see `services/mail/features/people/send-limit.sh`.
 
-use super::MailEvent;
-use crate::event::Weight;
+use crate::event::{MailEvent, MailEventKind};
 use crate::name::{ServiceName, UnixMs};
+use serde::{Deserialize, Serialize};
 use std::net::IpAddr;
 
 /// Enough for an invitation to a club, and too few to be worth a spammer's while.
@@ -13,7 +13,7 @@ pub const SEND_LIMIT_DEFAULT: u32 = 200;
 const REPORTED_FOR_MS: u64 = 24 * 3_600_000;
 
 /// The first message in an hour that the limit has refused to an account.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LimitRefusal {
     pub account: String,
     pub at_ms: UnixMs,
@@ -34,23 +34,10 @@ impl LimitRefusal {
         })
     }
 
-    /// The event, unless it is too late for one. Its key is the same on every radiator, and no other refusal has it.
+    /// The event, unless it is too late for one. It is the same on every radiator, and no other refusal has it.
     pub fn event(&self, service: &ServiceName, now_ms: UnixMs) -> Option<MailEvent> {
-        let Self { account, at_ms, limit, client } = self;
-        let text = match client {
-            Some(client) => format!(
-                "{service}: a message of {account} from {client} was refused, because the account may write to only \
-                 {limit} recipients an hour. If its owner did not send that much, the password is stolen: change it, and \
-                 look through `thermidor mail queue`. Otherwise raise `send_limit` in home.yaml"
-            ),
-            None => format!(
-                "{service}: the Sieve script of {account} has forwarded or answered {limit} messages in an hour, so \
-                 further ones wait in `thermidor mail queue`. If its owner did not write that script, the password is \
-                 stolen: change both, and remove them. Otherwise raise `send_limit` in home.yaml"
-            ),
-        };
-        let key = format!("send-limit/{service}/{account}/{at_ms}");
-        (now_ms.abs_diff(*at_ms) < REPORTED_FOR_MS).then_some(MailEvent { weight: Weight::Mail, key, text })
+        let is_recent = now_ms.abs_diff(self.at_ms) < REPORTED_FOR_MS;
+        is_recent.then(|| MailEvent::new(service, MailEventKind::SendLimitReached(self.clone())))
     }
 }
 
@@ -63,11 +50,13 @@ mod tests {
     fn each_refusal_has_its_own_event_for_a_day() {
         let event = |line: &str, now_ms| LimitRefusal::read("lea", line)?.event(&mail(), now_ms);
         let first = event("7 200 2001:db8::1\n", 9000).unwrap();
-        assert!(first.text.contains("of lea from 2001:db8::1") && first.text.contains("200 recipients"));
+        let client = "2001:db8::1".parse().ok();
+        let refusal = LimitRefusal { account: "lea".into(), at_ms: 7000, limit: 200, client };
+        assert_eq!(first.kind, MailEventKind::SendLimitReached(refusal));
         assert_eq!(event("7 200 2001:db8::1\n", 0).as_ref(), Some(&first), "by a clock that is behind");
-        assert_ne!(event("3607 200 2001:db8::1", 9000).unwrap().key, first.key);
+        assert_ne!(event("3607 200 2001:db8::1", 9000).unwrap(), first);
         assert_eq!(event("7 200 192.0.2.1", 7000 + REPORTED_FOR_MS), None);
-        assert!(event("7 200 sieve", 9000).unwrap().text.contains("the Sieve script of lea"));
+        assert_eq!(LimitRefusal::read("lea", "7 200 sieve").unwrap().client, None);
         for damaged in ["", "7 200", "7 200 call-us.example", "99999999999999999 200 192.0.2.1"] {
             assert_eq!(LimitRefusal::read("lea", damaged), None, "{damaged}");
         }

@@ -1,6 +1,9 @@
 //! Why a fact about the home's line or its domains could not be seen.
 
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+use serde::{Deserialize, Serialize};
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
+#[serde(rename_all = "kebab-case")]
 pub enum Unseen {
     /// A name server, a router or another server was asked, and this is how that failed.
     #[error("{0}")]

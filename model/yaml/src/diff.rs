@@ -76,7 +76,7 @@ pub fn difference(old: Option<&HomeSpec>, new: &HomeSpec, state: &State) -> Diff
     overrides(new, state, &mut out);
     out.refusals.extend(new.places_refusal(state));
     out.refusals.extend(mail_refusals::of_home(new, state));
-    out.refusals.extend(state.reused_mail_accounts(new));
+    out.refusals.extend(state.reused_mail_accounts(new).iter().map(ToString::to_string));
     out.refusals.extend(hidden_files(old, new, state));
     out.refusals.extend(state.interrupted_restores(new).into_iter().chain(state.interrupted_updates(new)));
     out.refusals.extend(state.services_without_complete_radiator(new));

@@ -5,6 +5,4 @@ mod folders;
 mod session;
 
 pub use folders::{FolderExtent, ListedFolder, OpenedFolder};
-pub use session::{
-    AuthorityError, ImapAnswer, ImapError, ImapSession, MESSAGE_MAX, TAKES_NO_PASSWORD, client_config, quoted,
-};
+pub use session::{AuthorityError, ImapAnswer, ImapError, ImapSession, MESSAGE_MAX, client_config, quoted};

@@ -9,6 +9,7 @@ use rustls::pki_types::{CertificateDer, ServerName};
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
+use thermidor_tls::plain_handshake_error;
 use tokio::io::{AsyncBufRead, AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufStream};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
@@ -46,8 +47,6 @@ const PASSING: [&str; 10] = [
 /// message, to which it adds that one should try again.
 const LASTING: [&str; 5] =
     ["[trycreate]", "[alreadyexists]", "[nonexistent]", "[cannot]", "fetch server error"];
-/// How the refusal ends if a server offers only OAuth.
-pub const TAKES_NO_PASSWORD: &str = "offers no login with a password";
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ImapError {
@@ -119,7 +118,7 @@ impl ImapSession {
             if port == STARTTLS_PORT {
                 tcp = start_tls(tcp).await?;
             }
-            TlsConnector::from(tls).connect(name, tcp).await
+            TlsConnector::from(tls).connect(name, tcp).await.map_err(plain_handshake_error)
         };
         let stream = limited(CONNECT_MAX, connecting).await;
         let stream = stream.map_err(|e| ImapError::Broken(format!("can't connect to {host}:{port}: {e}")))?;
@@ -138,7 +137,7 @@ impl ImapSession {
         name: ServerName<'static>,
         tls: Arc<ClientConfig>,
     ) -> Result<Self, ImapError> {
-        let stream = TlsConnector::from(tls).connect(name, tcp).await;
+        let stream = TlsConnector::from(tls).connect(name, tcp).await.map_err(plain_handshake_error);
         let stream = stream.map_err(|e| ImapError::Broken(format!("IMAP: {e}")))?;
         let mut session = Self::new(stream, "IMAP", Duration::MAX);
         session.read_greeting(Duration::MAX).await?;
@@ -167,6 +166,11 @@ impl ImapSession {
         Ok(())
     }
 
+    pub fn takes_only_oauth(&self) -> bool {
+        let has_oauth = self.can("AUTH=XOAUTH2") || self.can("AUTH=OAUTHBEARER");
+        has_oauth && self.can("LOGINDISABLED") && !self.can("AUTH=PLAIN")
+    }
+
     pub async fn log_in(&mut self, user: &str, password: &str) -> Result<(), ImapError> {
         let is_plain = |text: &str| text.bytes().all(|byte| (b' '..=b'~').contains(&byte));
         if is_plain(user) && is_plain(password) && !self.can("LOGINDISABLED") {
@@ -174,8 +178,8 @@ impl ImapSession {
         } else if self.can("AUTH=PLAIN") {
             let login = STANDARD.encode(format!("\0{user}\0{password}"));
             self.exchange("AUTHENTICATE PLAIN", &[(login.as_bytes(), "")]).await?;
-        } else if self.can("LOGINDISABLED") && (self.can("AUTH=XOAUTH2") || self.can("AUTH=OAUTHBEARER")) {
-            return Err(ImapError::Refused(format!("{} {TAKES_NO_PASSWORD}", self.name)));
+        } else if self.takes_only_oauth() {
+            return Err(ImapError::Refused(format!("{} offers no login with a password", self.name)));
         } else {
             let command = format!("LOGIN {} {{{}}}", quoted(user), password.len());
             self.exchange(&command, &[(password.as_bytes(), "")]).await?;

@@ -11,12 +11,12 @@ use serde::{Deserialize, Serialize};
 use std::error::Error;
 use std::time::Duration;
 use thermidor_host::clock::unix_ms;
+use thermidor_model::event::SiteEvent;
 use thermidor_model::name::UnixMs;
 use thermidor_model::site_dns::{KeptSite, OwnRecords, SITE_ACCOUNT_SECRET, certificate_secret};
 use thermidor_model::spec::SecretName;
-use thermidor_model::state::Weight;
 use thermidor_model::{Command, Problem, ProblemCode, State};
-use thermidor_radiator::command_support::{current_state, record, tell};
+use thermidor_radiator::command_support::{current_state, record, record_event};
 use thermidor_radiator::home_keys;
 use thermidor_raft::Node;
 use thermidor_services::recipe::certificate::{self, CertificateError, ChainAndKey};
@@ -148,7 +148,7 @@ async fn store(node: &Node, name: String, value: &(impl Serialize + Sync)) -> an
 /// The web server has another account. It faces the internet, and gets neither this key nor the provider's.
 async fn account(node: &Node, duties: &Duties) -> Result<Account, ObtainError> {
     // An order before this one may just have made the key.
-    let state = current_state(node).await.map_err(|why| anyhow::Error::msg(why.text))?;
+    let state = current_state(node).await.map_err(anyhow::Error::from)?;
     let stored: Option<StoredAccount> = read(node, &state, SITE_ACCOUNT_SECRET.into());
     let stored = stored.filter(|it| it.thefts == duties.thefts);
     let key = match stored.and_then(|it| rcgen::KeyPair::from_pem(&it.key_pem).ok()) {
@@ -224,13 +224,7 @@ impl PendingCertificate {
         let directory = duties.authority.directory.clone();
         let stored = StoredCertificate { pair, directory, thefts: duties.thefts };
         store(node, certificate_secret(&site.name), &stored).await?;
-        tell(
-            node,
-            Weight::Note,
-            format!("acme/{}", site.name),
-            format!("{} has a new certificate", site.name),
-        )
-        .await;
+        record_event(node, SiteEvent::CertificateObtained { site: site.name.clone() }).await;
         Ok(Duration::from_millis(life_ms))
     }
 }

@@ -6,11 +6,12 @@ use crate::provider::ProviderError;
 use crate::zone::{ZoneName, kind_of};
 use std::collections::BTreeSet;
 use std::net::IpAddr;
+use thermidor_api::format::listed;
 use thermidor_dns::{DnsError, Resolver};
+use thermidor_model::event::SiteEvent;
 use thermidor_model::site_dns::{FoundName, KeptSite, OwnRecords, SiteStep, next_step};
-use thermidor_model::state::Weight;
 use thermidor_model::{Command, Problem, ProblemCode, State};
-use thermidor_radiator::command_support::{record, tell};
+use thermidor_radiator::command_support::{record, record_event};
 use thermidor_raft::Node;
 use tracing::info;
 
@@ -36,15 +37,15 @@ impl From<DnsError> for RecordError {
     }
 }
 
-fn listed(addresses: &BTreeSet<IpAddr>) -> String {
-    Vec::from_iter(addresses.iter().map(IpAddr::to_string)).join(" and ")
+fn texts(addresses: &BTreeSet<IpAddr>) -> Vec<String> {
+    addresses.iter().map(IpAddr::to_string).collect()
 }
 
 fn described(found: &FoundName) -> String {
     match found {
-        FoundName::Addresses(there) => format!("it has a record with {}", listed(there)),
+        FoundName::Addresses(there) => format!("it has a record with {}", listed(&texts(there))),
         FoundName::Alias(target, _) => format!("it is an alias of {target}"),
-        FoundName::Wildcard(there) => format!("a wildcard gives it {}", listed(there)),
+        FoundName::Wildcard(there) => format!("a wildcard gives it {}", listed(&texts(there))),
     }
 }
 
@@ -56,7 +57,7 @@ impl RecordError {
             Self::Foreign { wanted, .. } => format!(
                 "give the site another name, or make {} the name's only address at your DNS provider. The home \
                  then keeps it current",
-                listed(wanted)
+                listed(&texts(wanted))
             ),
             Self::Unpublished => "check that `dns:` names the provider of the domain's name servers".into(),
             Self::Hidden => "allow the name in the router's protection against DNS rebinding".into(),
@@ -143,7 +144,7 @@ async fn is_hidden(name: &str, addresses: &BTreeSet<IpAddr>) -> Result<bool, Dns
     Ok(!answer.is_ok_and(|values| !values.is_empty()))
 }
 
-/// Removes the home's values at a name that no site needs. Without a provider for it, a person is told.
+/// Removes the home's values at a name that no site needs. Without a provider for it, the household is notified.
 pub(crate) async fn remove(
     node: &Node,
     state: &State,
@@ -158,10 +159,7 @@ pub(crate) async fn remove(
         zone.change_texts(&[], &Vec::from_iter(own.texts.iter().cloned())).await?;
         info!("the home's DNS record of {name} is removed");
     } else if home.is_some() {
-        let text = format!(
-            "the DNS record of {name} stays, because the home has no provider for it any more: remove it yourself"
-        );
-        tell(node, Weight::Mail, format!("dns/{name}"), text).await;
+        record_event(node, SiteEvent::RecordLeft { name: name.to_owned() }).await;
     }
     note(node, name, None).await.map_err(RecordError::Home)
 }

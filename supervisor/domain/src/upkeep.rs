@@ -131,7 +131,7 @@ impl Upkeep<'_> {
     async fn round(&mut self, duties: &Duties) -> anyhow::Result<Instant> {
         let node = self.node;
         let began = Instant::now();
-        let state = current_state(node).await.map_err(|why| anyhow::Error::msg(why.text))?;
+        let state = current_state(node).await?;
         // Otherwise a record that was added a moment ago would look like one that no site needs.
         anyhow::ensure!(
             Duties::of(&state, node.id()).as_ref() == Some(duties),
@@ -142,7 +142,7 @@ impl Upkeep<'_> {
             self.keep_record(&state, duties, site).await;
         }
         let renewal = self.keep_certificates(&state, duties).await;
-        let state = current_state(node).await.map_err(|why| anyhow::Error::msg(why.text))?;
+        let state = current_state(node).await?;
         self.clear_up(&state, duties).await?;
 
         let retries = self.memory.all().filter_map(|tries| tries.next).filter(|next| *next > began);

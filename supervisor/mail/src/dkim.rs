@@ -3,7 +3,6 @@
 use super::daemon_parts::MailParts;
 use super::dns::lookup;
 use super::in_container::{Tool, run_in};
-use super::turns::propose;
 use anyhow::Context as _;
 use std::collections::BTreeMap;
 use std::mem::{Discriminant, discriminant};
@@ -14,9 +13,10 @@ use thermidor_host::clock::unix_ms;
 use thermidor_host::ticks::within;
 use thermidor_model::mail::dkim::{DkimChange, DkimPublic, DkimStep};
 use thermidor_model::mail::{MailChange, MailView};
+use thermidor_model::problem::Delays;
 use thermidor_model::spec::MailSpec;
-use thermidor_model::state::{State, Weight};
-use thermidor_model::{Command, Outcome, ServiceName};
+use thermidor_model::state::State;
+use thermidor_model::{Command, Outcome, Problem, ProblemCode, ServiceName};
 use thermidor_radiator::home_keys;
 use thermidor_services::recipe::mail_filter::SigningKey;
 use tokio::time::Instant;
@@ -26,8 +26,8 @@ use tracing::warn;
 const RECORD_MAX: Duration = Duration::from_secs(5);
 /// The pause after a change or a failure. Mail waits for the first key, which fails until the container runs.
 const STEP_PAUSE: Duration = Duration::from_secs(2);
-/// A person is told of a step that has failed for this long while the container ran. It is then tried less often.
-const FAILURE_TOLD: Duration = Duration::from_secs(300);
+/// A step that has failed for this long while the container ran is a problem. It is then tried less often.
+const FAILURE_REPORT_DELAY: Duration = Duration::from_secs(300);
 const FAILED_PAUSE: Duration = Duration::from_secs(60);
 /// The wall clock may be set meanwhile.
 const SLEEP_MAX: Duration = Duration::from_secs(24 * 3600);
@@ -42,19 +42,20 @@ struct TakenDkimStep {
 struct DkimFailure {
     why: String,
     since: Instant,
-    is_told: bool,
+    /// It stays a problem until the step succeeds, also while the container restarts.
+    is_reported: bool,
 }
 
 impl DkimFailure {
     /// A container that does not run is shown by `status`, and may be on its way.
     fn after(before: Option<Self>, why: String, container_runs: bool, now: Instant) -> Self {
-        let is_told = before.as_ref().is_some_and(|before| before.is_told);
+        let was_reported = before.as_ref().is_some_and(|before| before.is_reported);
         let since = before.filter(|_| container_runs).map_or(now, |before| before.since);
-        Self { why, since, is_told }
+        Self { why, since, is_reported: was_reported || now.duration_since(since) >= FAILURE_REPORT_DELAY }
     }
 
     fn lasts(&self, now: Instant) -> bool {
-        now.duration_since(self.since) >= FAILURE_TOLD
+        now.duration_since(self.since) >= FAILURE_REPORT_DELAY
     }
 }
 
@@ -64,6 +65,7 @@ pub(super) async fn run(parts: &MailParts) {
     loop {
         let state = applied.borrow_and_update();
         let mut wakes = Vec::new();
+        let mut problems = Vec::new();
         for (service, settings, step) in steps_here(parts, &state) {
             let last = taken.remove(service).filter(|last| last.kind == discriminant(&step));
             let newest = match last {
@@ -71,8 +73,13 @@ pub(super) async fn run(parts: &MailParts) {
                 last => take(parts, service, settings, step, last.and_then(|last| last.failure)).await,
             };
             wakes.push(newest.again);
+            if let Some(failure) = newest.failure.as_ref().filter(|failure| failure.is_reported) {
+                problems.push(problem(&state, service, &failure.why));
+            }
             taken.insert(service.clone(), newest);
         }
+        parts.shared.lock().set_problems(ProblemCode::MailSignature, problems);
+
         let wake = wakes.into_iter().min();
         tokio::select! {
             Ok(()) = applied.changed() => {}
@@ -111,27 +118,20 @@ async fn take(
     }
     let runs = parts.shared.lock().is_running(service);
     let now = Instant::now();
-    let mut failure = DkimFailure::after(failure_before, why, runs, now);
-    if failure.lasts(now) && !failure.is_told {
-        let tell = failure_event(&parts.node.state().borrow(), service, &failure.why);
-        failure.is_told = propose(parts, tell)
-            .await
-            .inspect_err(|e| warn!(%service, "can't tell of that yet: {e:#}"))
-            .is_ok();
-    }
+    let failure = DkimFailure::after(failure_before, why, runs, now);
     let pause = if failure.lasts(now) { FAILED_PAUSE } else { STEP_PAUSE };
     TakenDkimStep { kind, again: within(pause), failure: Some(failure) }
 }
 
-fn failure_event(state: &State, service: &ServiceName, why: &str) -> Command {
+fn problem(state: &State, service: &ServiceName, why: &str) -> Problem {
     let key = state.mail.get(service).and_then(|records| records.dkim.signing.as_ref());
     let meanwhile = if key.is_some_and(|key| state.secrets.contains_key(&key.public.secret())) {
         "The old key goes on signing"
     } else {
-        "No account can send without a key; with `dkim: false` they send without a signature"
+        "No account can send without a key"
     };
     let text = format!("{service}: can't make or change its DKIM key, and keeps trying: {why}. {meanwhile}");
-    Command::Tell { weight: Weight::Mail, key: format!("dkim/{service}/failure"), text }
+    Problem::new(ProblemCode::MailSignature, text).about(service).notified_after(Delays::SHORT)
 }
 
 /// Returns how long to pause.
@@ -190,20 +190,16 @@ mod tests {
     use thermidor_model::testing::{mail, serving_home};
 
     #[test]
-    fn a_failure_is_mailed_once_it_has_lasted_while_the_container_ran() {
+    fn a_failure_is_a_problem_once_it_has_lasted_while_the_container_ran() {
         let began = Instant::now();
-        let later = began + FAILURE_TOLD;
+        let later = began + FAILURE_REPORT_DELAY;
         let lasts = |runs: bool| {
             let first = DkimFailure::after(None, "one".into(), runs, began);
-            assert!(!first.lasts(began));
-            DkimFailure::after(Some(first), "another".into(), runs, later).lasts(later)
+            assert!(!first.is_reported);
+            DkimFailure::after(Some(first), "another".into(), runs, later).is_reported
         };
         assert_eq!([true, false].map(lasts), [true, false]);
-        let Command::Tell { weight, text, .. } = failure_event(&serving_home(1, 1), &mail(), "no entropy")
-        else {
-            panic!("no event")
-        };
-        assert_eq!(weight, Weight::Mail);
+        let text = problem(&serving_home(1, 1), &mail(), "no entropy").text;
         assert!(text.contains("no entropy. No account can send"), "{text}");
     }
 }

@@ -51,7 +51,7 @@ pub(super) async fn admit_this_radiator(
         .map_err(|e| CommandError::new(format!("this radiator has no route to {server}: {e}")))?
         .to_canonical();
     parts.change(service, MailChange::People(PeopleChange::AdmitImporter { address })).await?;
-    until_admitted(parts, service, ImportClient::Radiator(address)).await.map_err(CommandError::new)
+    until_admitted(parts, service, ImportClient::Radiator(address)).await
 }
 
 /// A login that came earlier would count as one with a wrong password.
@@ -59,17 +59,16 @@ pub(super) async fn until_admitted(
     parts: &MailParts,
     service: &ServiceName,
     client: ImportClient,
-) -> Result<(), String> {
+) -> Result<(), CommandError> {
     let end = Instant::now() + TAKEN_MAX;
     loop {
         match run_in(parts, service, Tool::ListImportClients).await {
             Ok(listed) if listed.lines().any(|line| line == client.to_string()) => return Ok(()),
             Ok(_) if Instant::now() >= end => {
-                return Err(format!(
-                    "{service} has not opened its login for imports: see `thermidor logs {service}`"
-                ));
+                let text = format!("{service} has not opened its login for imports");
+                return Err(CommandError::advised(text, ": ", format!("see `thermidor logs {service}`")));
             }
-            Err(why) if Instant::now() >= end => return Err(why.to_string()),
+            Err(why) if Instant::now() >= end => return Err(why.into()),
             _ => sleep(ASK_EVERY).await,
         }
     }

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use std::net::IpAddr;
 use std::time::Duration;
 use thermidor_api::CommandError;
-use thermidor_model::ServiceName;
+use thermidor_model::{Refusal, ServiceName};
 use thermidor_radiator::member_call::{MemberCall, MemberError, call};
 use thermidor_services::docker::ExecError;
 use thermidor_services::recipe::mail_filter::MAKE_KEYS;
@@ -105,30 +105,30 @@ impl MemberCall for ToolRequest {
     type Answer = Result<String, ToolFailure>;
 }
 
-/// Why a command has failed where the service runs. It travels as its text.
+/// Why a command has failed where the service runs.
 #[derive(Debug, Serialize, Deserialize, thiserror::Error)]
-#[error("{0}")]
-pub struct ToolFailure(String);
+#[serde(untagged)]
+pub enum ToolFailure {
+    #[error("{service} has not answered within {limit_s} s, perhaps because its radiator is busy")]
+    Late { service: ServiceName, limit_s: u64 },
+    #[error("{0}")]
+    Other(String),
+}
 
 impl ToolFailure {
     fn of(service: &ServiceName, error: &ExecError) -> Self {
-        Self(match error {
-            ExecError::Late(limit) => format!(
-                "{service} has not answered within {} s, perhaps because its radiator is busy: try again, or see \
-                 `thermidor logs {service}`",
-                limit.as_secs()
-            ),
-            other => other.to_string(),
-        })
+        match error {
+            ExecError::Late(limit) => Self::Late { service: service.clone(), limit_s: limit.as_secs() },
+            other => Self::Other(other.to_string()),
+        }
     }
 }
 
 #[derive(Debug, thiserror::Error)]
 pub(super) enum ToolError {
-    /// The text names the services that exist.
-    #[error("{0}")]
-    UnknownService(String),
-    #[error("{0} is not running on any radiator: see `thermidor explain {0}`")]
+    #[error(transparent)]
+    UnknownService(Refusal),
+    #[error("{0} is not running on any radiator")]
     NotRunning(ServiceName),
     #[error("{radiator} runs it but does not answer: {why}")]
     Silent { radiator: String, why: MemberError },
@@ -138,7 +138,17 @@ pub(super) enum ToolError {
 
 impl From<ToolError> for CommandError {
     fn from(error: ToolError) -> Self {
-        Self::new(error.to_string())
+        let text = error.to_string();
+        match error {
+            ToolError::UnknownService(refusal) => refusal.into(),
+            ToolError::NotRunning(service) => {
+                Self::advised(text, ": ", format!("see `thermidor explain {service}`"))
+            }
+            ToolError::Failed(ToolFailure::Late { service, .. }) => {
+                Self::advised(text, ": ", format!("try again, or see `thermidor logs {service}`"))
+            }
+            ToolError::Silent { .. } | ToolError::Failed(ToolFailure::Other(_)) => Self::new(text),
+        }
     }
 }
 
@@ -152,7 +162,7 @@ pub(super) async fn run_in(
     let known = state
         .services
         .get(service)
-        .ok_or_else(|| ToolError::UnknownService(state.unknown_service(service).to_string()))?;
+        .ok_or_else(|| ToolError::UnknownService(state.unknown_service(service)))?;
     let active = known.active.ok_or_else(|| ToolError::NotRunning(service.clone()))?;
     let asked = ToolRequest { service: service.clone(), tool };
     if active == parts.node.id() {
@@ -167,7 +177,7 @@ pub async fn answer_member(parts: &MailParts, asked: ToolRequest) -> Result<Stri
     let ToolRequest { service, tool } = asked;
     let is_mail = parts.node.state().borrow().mail_settings(&service).is_some();
     if !is_mail {
-        return Err(ToolFailure(format!("{service} is not a service with the recipe `mail`")));
+        return Err(ToolFailure::Other(format!("{service} is not a service with the recipe `mail`")));
     }
     parts.engine.run_tool(&service, tool.command(), RUN_MAX).await.map_err(|e| ToolFailure::of(&service, &e))
 }
@@ -180,7 +190,7 @@ mod tests {
     #[test]
     fn a_late_command_names_the_service_and_what_to_do() {
         assert_eq!(
-            ToolFailure::of(&mail(), &ExecError::Late(RUN_MAX)).to_string(),
+            CommandError::from(ToolError::from(ToolFailure::of(&mail(), &ExecError::Late(RUN_MAX)))).text,
             "mail has not answered within 20 s, perhaps because its radiator is busy: try again, or see \
              `thermidor logs mail`"
         );

@@ -20,6 +20,7 @@ mod own_certificate;
 mod own_mailbox;
 pub(crate) mod pages;
 mod people;
+mod problems;
 mod queue;
 mod relays;
 mod search_index;
@@ -34,6 +35,7 @@ pub use in_container::{ToolRequest, answer_member};
 pub use login_pauses::LoginPauses;
 pub use new_logins::{check_declared_logins, check_reopening};
 pub use own_mailbox::change_own_mailbox;
+pub use problems::problems;
 
 use thermidor_api::mail::MailRequest;
 use thermidor_api::{CommandError, EncodedAnswer};

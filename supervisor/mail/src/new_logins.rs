@@ -5,6 +5,7 @@ use super::daemon_parts::MailParts;
 use thermidor_api::CommandError;
 use thermidor_model::mail::people::{GUESSABLE_PASSWORD, PASSWORD_MIN, is_guessable};
 use thermidor_model::mail::removed_accounts::ChangedLogin;
+use thermidor_model::refusal::account_path;
 use thermidor_model::spec::HomeSpec;
 use thermidor_model::{ServiceName, State};
 
@@ -63,7 +64,8 @@ fn ensure_followed(
 }
 
 fn ensure_strong_enough(login: &ChangedLogin<'_>, password: &str) -> Result<(), CommandError> {
-    let (path, secret) = (&login.path, &login.secret.0);
+    let path = account_path(login.declared_in, login.account);
+    let secret = &login.secret.0;
     let why = if password.chars().count() < PASSWORD_MIN {
         format!("a password must have at least {PASSWORD_MIN} characters, and the secret {secret} has fewer")
     } else if is_guessable(password) {

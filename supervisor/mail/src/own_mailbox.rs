@@ -1,9 +1,10 @@
 //! A person changes their own password or gets an app password, on mail's page or on the home's.
 
 use crate::daemon_parts::MailParts;
-use crate::people::{PasswordRefusal, change_own_password, new_own_app_password, tell_of_deed};
+use crate::people::{PasswordRefusal, change_own_password, new_own_app_password, notify_of_change};
 use std::time::{Duration, Instant};
-use thermidor_api::mail::people::{MailboxChange, MailboxForm, MailboxOutcome};
+use thermidor_api::mail::people::{MailboxChange, MailboxForm, MailboxOutcome, deed};
+use thermidor_model::event::PageChange;
 use tracing::{info, warn};
 
 /// A wrong login is answered this long after it began, so that the time does not tell whether the account exists.
@@ -19,14 +20,17 @@ pub async fn change_own_mailbox(parts: &MailParts, form: MailboxForm) -> Mailbox
     }
     let login = login.trim().to_ascii_lowercase();
     let account = settings.account_in(&login).unwrap_or_default();
-    let (done, deed) = match &change {
+    let (done, change) = match &change {
         MailboxChange::Password { new } => {
             let done = change_own_password(parts, &service, account, &password, new).await;
-            (done.map(|()| MailboxOutcome::Changed), "changed the password".to_owned())
+            (done.map(|()| MailboxOutcome::Changed), PageChange::Password)
         }
         MailboxChange::AppPassword { label } => {
             let done = new_own_app_password(parts, &service, account, &password, label).await;
-            (done.map(MailboxOutcome::AppPassword), format!("made the app password `{}`", label.trim()))
+            (
+                done.map(MailboxOutcome::AppPassword),
+                PageChange::AppPassword { label: label.trim().to_owned() },
+            )
         }
     };
     if !matches!(done, Err(PasswordRefusal::Wrong)) {
@@ -34,10 +38,10 @@ pub async fn change_own_mailbox(parts: &MailParts, form: MailboxForm) -> Mailbox
     }
     match done {
         Ok(outcome) => {
-            info!(%service, account, %client, "somebody {deed} on the page");
+            info!(%service, account, %client, "somebody {} on the page", deed(&change));
             let (parts, address) = (parts.clone(), format!("{account}@{}", settings.domain));
             // The answer must not wait for a mail server that is moving.
-            tokio::spawn(async move { tell_of_deed(&parts, &service, address, client, deed).await });
+            tokio::spawn(async move { notify_of_change(&parts, &service, address, client, change).await });
             outcome
         }
         Err(PasswordRefusal::Wrong) => {

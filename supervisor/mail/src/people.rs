@@ -6,14 +6,15 @@ use super::in_container::{Tool, run_in};
 use rand::RngExt;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
-use thermidor_api::mail::people::{AliasLine, AppPasswordLine, PeopleRequest};
+use thermidor_api::mail::people::{AliasLine, AppPasswordLine, PeopleRequest, deed};
 use thermidor_api::{CommandError, Done, EncodedAnswer};
+use thermidor_model::event::{MailEvent, MailEventKind, PageChange};
 use thermidor_model::mail::MailChange;
 use thermidor_model::mail::people::{GUESSABLE_PASSWORD, PASSWORD_MIN, PeopleChange, is_guessable};
 use thermidor_model::spec::HomeSpec;
-use thermidor_model::state::{MailAccount, Weight};
+use thermidor_model::state::MailAccount;
 use thermidor_model::{Command, ServiceName, State};
-use thermidor_radiator::command_support::{propose_command, tell};
+use thermidor_radiator::command_support::{propose_command, record_event};
 use thermidor_radiator::home_keys;
 use thermidor_services::recipe::mail::{hash_password, is_password_of};
 use tracing::warn;
@@ -140,21 +141,20 @@ pub(super) async fn new_own_app_password(
 ) -> Result<String, PasswordRefusal> {
     check_password(parts, service, account, password).await?;
     let added = add_app_password(parts, service, account.to_owned(), label.trim().to_owned()).await;
-    // The state refuses with exit code 1; a missing majority has another.
-    added.map_err(|e| if e.exit == 1 { PasswordRefusal::Unfit(e.text) } else { failed(e) })
+    added.map_err(|e| if e.refusal.is_some() { PasswordRefusal::Unfit(e.text) } else { failed(e) })
 }
 
-/// Tells of what was done on the page: the account, and also the home, because a thief can delete the account's mail.
-pub(super) async fn tell_of_deed(
+/// Notifies the account of what was done on the page, and also the household, because a thief can delete the account's mail.
+pub(super) async fn notify_of_change(
     parts: &MailParts,
     service: &ServiceName,
     address: String,
     client: IpAddr,
-    deed: String,
+    change: PageChange,
 ) {
-    let text = format!("{service}: on the page, somebody at {client} {deed} for {address}");
-    tell(&parts.node, Weight::Mail, format!("mail-page/{address}"), text).await;
-    let notice = Tool::SendPasswordNotice { to: address.clone(), client, deed };
+    let notice = Tool::SendPasswordNotice { to: address.clone(), client, deed: deed(&change) };
+    let event = MailEventKind::ChangedOnPage { address: address.clone(), client, change };
+    record_event(&parts.node, MailEvent::new(service, event)).await;
     if let Err(why) = run_in(parts, service, notice).await {
         warn!(%service, "can't tell {address} what was done on the page: {why}");
     }

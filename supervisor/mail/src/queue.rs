@@ -41,9 +41,7 @@ pub(super) async fn answer(
             .with_hint("name one with `--service`"));
     };
     match ask {
-        QueueRequest::List(reply) => {
-            reply.with(read_queue(parts, &service).await.map_err(CommandError::new)?)
-        }
+        QueueRequest::List(reply) => reply.with(read_queue(parts, &service).await?),
         QueueRequest::Retry { ids, reply } => {
             ensure_queued(parts, &service, &ids).await?;
             reply.with(run_in(parts, &service, Tool::RetryQueued { ids }).await?)
@@ -82,8 +80,8 @@ pub(super) async fn answer(
     }
 }
 
-pub(super) async fn read_queue(parts: &MailParts, service: &ServiceName) -> Result<MailQueue, String> {
-    parse_queue(&run_in(parts, service, Tool::ListQueue).await.map_err(|e| e.to_string())?)
+pub(super) async fn read_queue(parts: &MailParts, service: &ServiceName) -> Result<MailQueue, CommandError> {
+    parse_queue(&run_in(parts, service, Tool::ListQueue).await?).map_err(CommandError::new)
 }
 
 /// Lines without JSON are Postfix' warnings.
@@ -117,7 +115,7 @@ fn printable(text: &str) -> String {
 
 /// Also keeps `ALL` from Postfix, for which it names every message.
 async fn ensure_queued(parts: &MailParts, service: &ServiceName, ids: &[String]) -> Result<(), CommandError> {
-    let queue = read_queue(parts, service).await.map_err(CommandError::new)?;
+    let queue = read_queue(parts, service).await?;
     match ids.iter().find(|id| queue.messages.iter().all(|message| message.id != **id)) {
         Some(id) => Err(CommandError::new(format!("no message {id} is in the queue"))
             .with_hint("`thermidor mail queue` lists the messages")),

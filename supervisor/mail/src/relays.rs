@@ -62,12 +62,13 @@ fn changes(known: &RelaysRecord, queue: &MailQueue, reroutes: bool, now: UnixMs)
     let mut changes = Vec::new();
     for (domain, why) in refusing {
         if reroutes && known.relayed().all(|relayed| relayed != domain) {
-            changes.push(RelaysChange::Refused { domain, why: why.to_owned() });
+            changes.push(RelaysChange::Refused { domain, error: why.to_owned() });
         }
     }
+    let known_error = known.failure.as_ref().map(|failure| failure.error.as_str());
     match failure {
-        Some(why) if !known.is_failing => changes.push(RelaysChange::Fails { why: why.to_owned() }),
-        None if known.is_failing && !is_being_tried => changes.push(RelaysChange::Works),
+        Some(why) if known_error != Some(why) => changes.push(RelaysChange::Fails { error: why.to_owned() }),
+        None if known_error.is_some() && !is_being_tried => changes.push(RelaysChange::Works),
         _ => {}
     }
     if known.has_expired(now) {
@@ -80,6 +81,7 @@ fn changes(known: &RelaysRecord, queue: &MailQueue, reroutes: bool, now: UnixMs)
 mod tests {
     use super::*;
     use thermidor_api::mail::queue::{QueuedMessage, QueuedRecipient};
+    use thermidor_model::mail::relays::RelayFailure;
 
     fn queue(waiting: &[(&str, Option<&str>)]) -> MailQueue {
         let to = |(address, reason): &(&str, Option<&str>)| QueuedRecipient {
@@ -101,10 +103,13 @@ mod tests {
             ("d@other.example", Some("delivery temporarily suspended: the relay does not take it: 535")),
         ]);
         let mut known =
-            RelaysRecord { refusing: [("known.example".to_owned(), Some(1))].into(), is_failing: false };
-        let refused = RelaysChange::Refused { domain: "big.example".into(), why: "550".into() };
-        assert_eq!(changes(&known, &waiting, true, 2), [refused, RelaysChange::Fails { why: "535".into() }]);
-        known.is_failing = true;
+            RelaysRecord { refusing: [("known.example".to_owned(), Some(1))].into(), failure: None };
+        let refused = RelaysChange::Refused { domain: "big.example".into(), error: "550".into() };
+        assert_eq!(
+            changes(&known, &waiting, true, 2),
+            [refused, RelaysChange::Fails { error: "535".into() }]
+        );
+        known.failure = Some(RelayFailure { since_ms: 1, error: "535".into() });
         assert!(changes(&known, &waiting, false, 2).is_empty());
         assert!(changes(&known, &queue(&[("d@other.example", None)]), true, 2).is_empty());
         assert_eq!(changes(&known, &MailQueue::default(), true, 2), [RelaysChange::Works]);

@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 use thermidor_backup::restore::OpenFolder;
 use thermidor_host::clock::unix_ms;
-use thermidor_model::mail::MailEvent;
+use thermidor_model::event::Fact;
 use thermidor_model::mail::send_limit::LimitRefusal;
 use thermidor_model::{Command, ServiceName, State};
 use thermidor_services::recipe::mail::{DATA, refusal_file};
@@ -44,11 +44,11 @@ async fn report(parts: &MailParts, state: &State, service: &ServiceName) -> anyh
     let below = mount.subpath.as_ref().map(PathBuf::from).unwrap_or_default();
     let accounts = state.mail_account_names(service);
     let refusals = tokio::task::spawn_blocking(move || read(&volume, &below, &accounts)).await??;
-    let events: Vec<MailEvent> =
-        refusals.iter().filter_map(|refusal| refusal.event(service, unix_ms())).collect();
-    for MailEvent { weight, key, text } in events {
-        if state.last_told(&key).is_none() {
-            propose(parts, Command::Tell { weight, key, text }).await?;
+
+    for refusal in refusals {
+        let Some(fact) = refusal.event(service, unix_ms()).map(Fact::from) else { continue };
+        if state.last_event(|known| *known == fact).is_none() {
+            propose(parts, Command::Record { fact: Box::new(fact) }).await?;
         }
     }
     Ok(())

@@ -4,7 +4,6 @@ use super::daemon_parts::MailParts;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
-use thermidor_api::{CommandError, Done};
 use thermidor_host::ticks::tick;
 use thermidor_model::mail::MailChange;
 use thermidor_model::spec::MailSpec;
@@ -40,7 +39,8 @@ pub(super) async fn next_turn(
 }
 
 pub(super) async fn propose(parts: &MailParts, command: Command) -> anyhow::Result<()> {
-    for_the_log(propose_command(&parts.node, command).await)
+    propose_command(&parts.node, command).await?;
+    Ok(())
 }
 
 pub(super) async fn record(
@@ -48,7 +48,8 @@ pub(super) async fn record(
     service: &ServiceName,
     change: MailChange,
 ) -> anyhow::Result<()> {
-    for_the_log(parts.change(service, change).await)
+    parts.change(service, change).await?;
+    Ok(())
 }
 
 /// Sets a secret, unless it has this value already. Returns whether it was set.
@@ -65,10 +66,6 @@ pub(super) async fn keep_secret(
     }
     let sealed = Some(home_keys::seal(&parts.node, &name, value.as_bytes())?);
     propose(parts, Command::SetSecret { name, sealed }).await.map(|()| true)
-}
-
-fn for_the_log(answer: Result<Done, CommandError>) -> anyhow::Result<()> {
-    answer.map(drop).map_err(|e| anyhow::anyhow!(e.text))
 }
 
 /// For work that is tried every few seconds: its failure is logged once, and again when it changes or comes back.

@@ -52,8 +52,8 @@ pub(super) const QUIET_HOURS: Range<i8> = 3..5;
 /// How long the new image may take to become healthy, s.
 const TIMEOUT_S: u64 = 300;
 
-/// How much of a failed build's output is told, characters.
-const WHY_MAX: usize = 1000;
+/// How much of a failed build's output is recorded, characters.
+const ERROR_MAX: usize = 1000;
 
 /// What this radiator remembers of a service between two looks.
 #[derive(Default)]
@@ -129,10 +129,10 @@ async fn attend(
                 packages,
             })
         }
-        Err(why) => {
-            let why = format!("{}: {why}", state.name_of(containers.node.id()));
-            AutoUpdateChange::NotBuilt { why: why.chars().take(WHY_MAX).collect() }
-        }
+        Err(error) => AutoUpdateChange::NotBuilt {
+            radiator: state.name_of(containers.node.id()),
+            error: error.to_string().chars().take(ERROR_MAX).collect(),
+        },
     };
     change(containers, service, outcome).await
 }

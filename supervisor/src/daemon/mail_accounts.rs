@@ -56,10 +56,7 @@ pub(super) fn mail_account(
         return Err(no_such_account(state, &service, &account));
     }
     if aliases.is_some() {
-        names
-            .clone()
-            .try_for_each(|name| state.ensure_mail_name_is_free(&service, name, &account))
-            .map_err(|e| CommandError::new(e.to_string()))?;
+        names.clone().try_for_each(|name| state.ensure_mail_name_is_free(&service, name, &account))?;
     }
     let password_hash = match (password, known) {
         (Some(password), Some(known))

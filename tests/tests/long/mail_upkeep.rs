@@ -5,10 +5,11 @@ use std::cell::Cell;
 use thermidor_api::states::RadiatorState;
 use thermidor_api::{client, request};
 use thermidor_lab::command::output;
-use thermidor_model::State;
+use thermidor_model::event::{Fact, ProblemEvent};
 use thermidor_model::mail::MailRecords;
-use thermidor_model::mail::imports::{ImportJob, import_secret};
-use thermidor_model::state::Weight;
+use thermidor_model::mail::imports::{ImportEnd, ImportEndReason, ImportJob, import_secret};
+use thermidor_model::problem::ProblemId;
+use thermidor_model::{ProblemCode, ProblemSubject, State};
 use thermidor_tests::homes::apps::{eventually, move_app, radiator_of};
 use thermidor_tests::homes::provider::{MAIL, ProviderHome, TestSteps};
 use thermidor_tests::homes::three_radiators::RADIATORS;
@@ -136,25 +137,40 @@ impl AgeingHome {
         })
     }
 
-    /// The keys of the events that the next night's checks have mailed.
-    fn night(&self) -> Result<Vec<String>> {
-        let (first, checked_ms) = (self.state()?.next_event, self.records()?.checks.checked_ms);
+    /// Lets a night's checks run, and waits until the household has heard of the fault, or of its end.
+    fn night(&self, fault: &ProblemId, is_there: bool) -> Result<()> {
+        let checked_ms = self.records()?.checks.checked_ms;
         self.pass(DAY_S)?;
         self.wait("the night's checks", |now| now.checks.checked_ms > checked_ms)?;
-        let events = self.state()?.events;
-        let mailed = events.iter().filter(|event| event.number >= first && event.weight == Weight::Mail);
-        Ok(mailed.filter_map(|event| event.key.strip_prefix("mail-dns/mail/")).map(String::from).collect())
+        eventually("the household to hear of the night's checks", || {
+            let state = self.state()?;
+            ensure!(state.is_reported(fault) == is_there, "{:?}", state.problems);
+            Ok(())
+        })
     }
 
     fn nights(&self) -> Result<()> {
-        let record = format!("record/{DMARC}.example.org/TXT");
+        let subject = ProblemSubject::Service { name: MAIL.into() };
+        let aspect = Some(format!("record/{DMARC}.example.org/TXT"));
+        let fault = ProblemId { code: ProblemCode::MailRecords, subject, aspect };
         self.provider.run(&["mail", "check"], "")?;
         self.edit_zone("zone-unset", &[DMARC, "TXT"])?;
-        let (first, second) = (self.night()?, self.night()?);
-        ensure!(first == [format!("problem/{record}")] && second.is_empty(), "{first:?}, then {second:?}");
+        let first = self.state()?.next_event;
+
+        self.night(&fault, true)?;
+        self.night(&fault, true)?;
         self.provider.run(&["mail", "dns", "--write"], "")?;
-        let third = self.night()?;
-        ensure!(third == [format!("good/{record}")], "{third:?}");
+        self.night(&fault, false)?;
+
+        // One message says that the record is missing, and one that it is back.
+        let mut events = self.state()?.events;
+        events.retain(|event| match &event.fact {
+            Fact::Problem(
+                ProblemEvent::Began { id, is_sent, .. } | ProblemEvent::Ended { id, is_sent, .. },
+            ) => event.number >= first && *is_sent && id.code == ProblemCode::MailRecords,
+            _ => false,
+        });
+        ensure!(events.len() == 2, "{events:?}");
         Ok(())
     }
 
@@ -187,8 +203,8 @@ impl AgeingHome {
 
         self.pass(4 * DAY_S + 60)?;
         let job = self.import_after_message(3)?;
-        let why = "the MX record has named this home for 4 days";
-        ensure!(job.ended.as_deref() == Some(why), "four days after the turn: {job:#?}");
+        let end = ImportEnd { reason: ImportEndReason::MxTurned, was_behind: false };
+        ensure!(job.ended == Some(end), "four days after the turn: {job:#?}");
         ensure!(!self.state()?.secrets.contains_key(&import_secret(job.id)), "the old password is kept");
         self.provider.run(&["mail", "import", "marie", "--stop"], "").map(drop)
     }

@@ -106,7 +106,7 @@ async fn after_an_earlier_release(folder: &Path, ip: IpAddr, paper: &TestCertifi
         std::fs::write(folder.join(file), mbox).unwrap();
     }
     let counts = from_files(folder, &access(ip, paper, "paul")).await.unwrap();
-    assert_eq!(counts.summary(), "1 copied, 3 here before, 0 left behind");
+    assert_eq!(counts.totals().to_string(), "1 copied, 3 here before, 0 left behind");
 }
 
 async fn from_a_server(old_ip: IpAddr, ip: IpAddr, paper: &TestCertificate) {
@@ -125,7 +125,7 @@ async fn from_a_server(old_ip: IpAddr, ip: IpAddr, paper: &TestCertificate) {
 
     let mut progress = ImportProgress::default();
     round(from, &to, 1, &mut progress).await.unwrap();
-    assert_eq!(progress.counts.summary(), "4 copied, 1 here before, 0 left behind");
+    assert_eq!(progress.counts.totals().to_string(), "4 copied, 1 here before, 0 left behind");
     assert_eq!((progress.total, progress.rounds), (5, 1));
     let first = ask(&mut here, &["SELECT INBOX", "FETCH 1 (FLAGS INTERNALDATE)"]).await;
     for part in ["\\Flagged", "$Work", "08-Feb-1994 05:52:25 +0000"] {
@@ -149,11 +149,11 @@ async fn from_a_server(old_ip: IpAddr, ip: IpAddr, paper: &TestCertificate) {
     put(&mut there, "\"Sent Items\"", "five").await;
     put(&mut there, "\"Sent Items\"", "three").await;
     round(from, &to, 1, &mut progress).await.unwrap();
-    assert_eq!(progress.counts.summary(), "5 copied, 3 here before, 0 left behind");
+    assert_eq!(progress.counts.totals().to_string(), "5 copied, 3 here before, 0 left behind");
 
     let mut again = ImportProgress::default();
     round(from, &to, 2, &mut again).await.unwrap();
-    assert_eq!(again.counts.summary(), "0 copied, 6 here before, 0 left behind");
+    assert_eq!(again.counts.totals().to_string(), "0 copied, 6 here before, 0 left behind");
     assert_eq!(count(&mut here).await.unwrap(), 5);
     assert_eq!(ask(&mut here, &["LIST \"\" Empty"]).await, "");
 
@@ -167,7 +167,7 @@ async fn from_a_server(old_ip: IpAddr, ip: IpAddr, paper: &TestCertificate) {
     let restored = round(from, &to, 1, &mut progress).await.unwrap_err();
     assert!(restored.to_string().contains("begins again"), "{restored}");
     round(from, &to, 1, &mut progress).await.unwrap();
-    assert_eq!(progress.counts.summary(), "1 copied, 6 here before, 0 left behind");
+    assert_eq!(progress.counts.totals().to_string(), "1 copied, 6 here before, 0 left behind");
 }
 
 /// Message 1 is in the inbox, 2 has a label, 4 is only archived, and at the text of 3 the server hangs up. The first
@@ -303,7 +303,7 @@ async fn from_gmail(ip: IpAddr, paper: &TestCertificate) {
         failures += 1;
         assert!(matches!(e, ImportError::Broken(_)) && failures < 10, "{e}");
     }
-    assert_eq!(progress.counts.summary(), "3 copied, 3 here before, 1 left behind");
+    assert_eq!(progress.counts.totals().to_string(), "3 copied, 3 here before, 1 left behind");
     assert_eq!(
         progress.counts.named,
         ["[Gmail]/Alle, UID 3: the old server hangs up when it is asked for it"]
@@ -318,7 +318,7 @@ async fn from_a_server_that_holds_back(ip: IpAddr, paper: &TestCertificate) {
     let (from, mut progress) = (provider(paper, sparing_answer).await, ImportProgress::default());
     round(from, &access(ip, paper, "marie"), 5, &mut progress).await.unwrap();
     let counts = progress.counts;
-    assert_eq!(counts.summary(), "1 copied, 0 here before, 4 left behind");
+    assert_eq!(counts.totals().to_string(), "1 copied, 0 here before, 4 left behind");
     let starts = [
         "the folder All Mail: Gmail hides it",
         "the folder Big: the old server shows exactly 10000",
@@ -339,7 +339,7 @@ async fn from_an_mbox_into_a_small_mailbox(folder: &Path, ip: IpAddr, paper: &Te
     let mbox = [message("small", 1), message("huge", 20_000), message("large", 8000), message("more", 800)];
     std::fs::write(&file, mbox[..3].concat()).unwrap();
     let counts = from_files(&file, &to).await.unwrap();
-    assert_eq!(counts.summary(), "2 copied, 0 here before, 1 left behind");
+    assert_eq!(counts.totals().to_string(), "2 copied, 0 here before, 1 left behind");
     assert!(
         counts.named[0].ends_with("line 6 (Subject: huge): it is larger than what is left of the quota"),
         "{counts:?}"
@@ -350,7 +350,10 @@ async fn from_an_mbox_into_a_small_mailbox(folder: &Path, ip: IpAddr, paper: &Te
     assert!(matches!(&full, ImportError::Later(why) if why.starts_with("the mailbox is full")), "{full}");
     let mut here = inbox(ip, paper, "paul", "open it").await.unwrap();
     ask(&mut here, &["SELECT Temporary", "STORE 2 +FLAGS (\\Deleted)", "CLOSE"]).await;
-    assert_eq!(from_files(&file, &to).await.unwrap().summary(), "1 copied, 2 here before, 0 left behind");
+    assert_eq!(
+        from_files(&file, &to).await.unwrap().totals().to_string(),
+        "1 copied, 2 here before, 0 left behind"
+    );
 }
 
 /// More messages than a group has, each text twice in a row, from a file and from a server.
@@ -369,9 +372,12 @@ async fn in_groups(folder: &Path, old_ip: IpAddr, ip: IpAddr, paper: &TestCertif
     let began = Instant::now();
     let counts = from_files(&file, &to).await.unwrap();
     println!("the import of {MESSAGES} messages from a file took {:.2?}", began.elapsed());
-    assert_eq!(counts.summary(), "60 copied, 60 here before, 1 left behind");
+    assert_eq!(counts.totals().to_string(), "60 copied, 60 here before, 1 left behind");
     assert!(counts.named[0].ends_with("it is empty"), "{counts:?}");
-    assert_eq!(from_files(&file, &to).await.unwrap().summary(), "0 copied, 120 here before, 1 left behind");
+    assert_eq!(
+        from_files(&file, &to).await.unwrap().totals().to_string(),
+        "0 copied, 120 here before, 1 left behind"
+    );
 
     let mut there = inbox(old_ip, paper, "marie", "sesame").await.unwrap();
     let literal = |text: String| format!(" (\\Flagged) {{{}+}}\r\n{text}", text.len());

@@ -2,7 +2,9 @@
 
 use crate::answer::requests;
 use serde::{Deserialize, Serialize};
-use thermidor_model::mail::imports::{ImportJob, ImportSource};
+use thermidor_model::mail::imports::{
+    DAYS_AFTER_MX, DAYS_MAX, ImportEnd, ImportEndReason, ImportJob, ImportSource,
+};
 use thermidor_services::mail_import::MailboxAccess;
 
 requests! {
@@ -65,7 +67,7 @@ impl From<&ImportJob> for ImportView {
             host: job.source.host.clone(),
             user: job.source.user.clone(),
             state,
-            reason: job.ended.clone().or_else(|| progress.paused.clone()),
+            reason: job.ended.map(end_reason).or_else(|| progress.paused.clone()),
             started_ms: job.started_ms,
             mx_turned_ms: progress.mx_turned_ms,
             total: progress.total,
@@ -76,4 +78,19 @@ impl From<&ImportJob> for ImportView {
             named: counts.named.clone(),
         }
     }
+}
+
+/// How a sentence names an import.
+pub fn import_title(user: &str, host: &str, account: &str) -> String {
+    format!("the import of {user} at {host} into {account}")
+}
+
+pub(crate) fn end_reason(end: ImportEnd) -> String {
+    let reason = match end.reason {
+        ImportEndReason::Stopped => "it was stopped".to_owned(),
+        ImportEndReason::AccountGone => "its account is gone".to_owned(),
+        ImportEndReason::MxTurned => format!("the MX record has named this home for {DAYS_AFTER_MX} days"),
+        ImportEndReason::TooOld => format!("it began {DAYS_MAX} days ago"),
+    };
+    if end.was_behind { format!("{reason}, before it had caught up: mail may be missing") } else { reason }
 }

@@ -3,6 +3,7 @@
 use crate::answer::{Done, requests};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
+use thermidor_model::event::PageChange;
 
 requests! {
     pub enum PeopleRequest {
@@ -80,4 +81,12 @@ pub enum MailboxOutcome {
     Unfit(String),
     /// The home can't do it now.
     Failed,
+}
+
+/// What somebody has done on the page, as it follows "somebody".
+pub fn deed(change: &PageChange) -> String {
+    match change {
+        PageChange::Password => "changed the password".to_owned(),
+        PageChange::AppPassword { label } => format!("made the app password `{label}`"),
+    }
 }

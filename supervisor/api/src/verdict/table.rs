@@ -199,19 +199,19 @@ table! {
         "read `thermidor logs {}`, then run `thermidor restart {}`";
     MailRelay: "Outgoing mail is waiting", "Le courrier sortant attend", "Ausgehende Mail wartet",
         "The server that sends it on does not take it.",
-        "run `thermidor mail queue`, and correct `relay:` or its password as that server's answer says";
-    MailSignature: "Outgoing mail may not be signed", "Le courrier risque de ne pas être signé", "Mail wird vielleicht nicht signiert",
-        "Other servers may take it for spam.",
-        "run `thermidor mail dns`, and follow its advice";
-    MailRecords: "A DNS record of mail is not right", "Un enregistrement DNS du courrier est incorrect", "Ein DNS-Eintrag der Mail stimmt nicht",
+        "check `relay:` in home.yaml and its password, then run `thermidor mail queue retry`";
+    MailSignature: "Mail gets no new key for its signatures", "Le courrier n’a pas de nouvelle clé de signature", "Mail bekommt keinen neuen Signaturschlüssel",
+        "An older key goes on signing. Without one, no account can send.",
+        "read `thermidor logs {}`. With `dkim: false`, mail is sent without a signature";
+    MailRecords: "Mail has a problem with its DNS or its line", "Le courrier a un problème de DNS ou de connexion", "Mail hat ein Problem mit DNS oder Anschluss",
         "Mail may not arrive, or be taken for spam.",
-        "run `thermidor mail dns`, and follow its advice";
-    MailCertificate: "The certificate of {} is expiring", "Le certificat de {} expire", "Das Zertifikat von {} läuft ab",
+        "run `thermidor mail check`, and follow its advice";
+    MailCertificate: "The certificate of {} needs renewing", "Le certificat de {} est à renouveler", "Das Zertifikat von {} muss erneuert werden",
         "Mail programs refuse a certificate that has expired.",
-        "renew the certificate, then run `thermidor apply home.yaml`";
-    MailNotHeld: "{} does not hold your mail", "{} ne garde pas votre courrier", "{} bewahrt deine Mail nicht auf",
-        "While the home is off, senders have to try again later.",
-        "ask your friend to run `thermidor status`";
+        "put the renewed files in place, and run `thermidor apply home.yaml`";
+    MailNotHeld: "Holding mail does not work with {}", "La garde du courrier avec {} ne marche pas", "Mail-Aufbewahrung mit {} klappt nicht",
+        "While a home is off, senders have to try again later.",
+        "see `thermidor friend ls`, and compare `held_by` and `holds_for` in the two homes";
     Crawler: "{} is not indexing all its sites", "{} n’indexe pas tous ses sites", "{} erfasst nicht alle Websites",
         "Search results may be missing or out of date.",
         "read `thermidor logs {}`, and correct its sites with `thermidor edit`";

@@ -4,17 +4,17 @@ use crate::console::output::{Format, Output, print, print_line, print_list};
 use crate::console::question::confirmed;
 use crate::every_day::checks::{print_obstacle, print_step};
 use clap::Args;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 use thermidor_api::mail::dns::{Check, CheckBefore, DnsReport, DnsRequest, Show, Write};
 use thermidor_api::status::VERSION;
 use thermidor_api::{Ask, CommandError, client, request};
 use thermidor_host::paths::Paths;
 use thermidor_model::ServiceName;
+use thermidor_model::mail::Unseen;
 use thermidor_model::mail::dns_plan::{PlannedRecord, RecordStanding};
 use thermidor_model::mail::dns_records::RecordKind;
 use thermidor_model::mail::findings::{ADDRESS_FINDING, CheckFinding, CheckVerdict};
-use thermidor_model::sentences::reasons::why_unchecked;
 use thermidor_model::spec::MailSpec;
 
 const PARAGRAPH_WIDTH: usize = 100;
@@ -201,13 +201,11 @@ fn show_as_steps(findings: &[CheckFinding]) {
 /// Of the checks that failed for one reason, such as a dead resolver, the first is shown and the others are counted.
 fn paragraphs(findings: &[CheckFinding]) -> Vec<String> {
     let mut groups: Vec<(&CheckFinding, usize)> = Vec::new();
-    let mut group_of: BTreeMap<&str, usize> = BTreeMap::new();
     for finding in findings {
-        // That of the address has advice of its own.
-        let may_repeat = finding.verdict == CheckVerdict::Unchecked && finding.key != ADDRESS_FINDING;
-        let reason = why_unchecked(&finding.text).filter(|_| may_repeat);
-        let group = reason.map_or(groups.len(), |reason| *group_of.entry(reason).or_insert(groups.len()));
-        match groups.get_mut(group) {
+        let same = groups
+            .iter_mut()
+            .find(|(first, _)| shared_reason(first).is_some_and(|why| Some(why) == shared_reason(finding)));
+        match same {
             Some((_, more)) => *more += 1,
             None => groups.push((finding, 0)),
         }
@@ -217,6 +215,11 @@ fn paragraphs(findings: &[CheckFinding]) -> Vec<String> {
         _ => format!("{}\n  ({more} more could not be checked for the same reason)", paragraph(first)),
     });
     shown.collect()
+}
+
+/// The finding about the address stands alone, because it has advice of its own.
+fn shared_reason(finding: &CheckFinding) -> Option<&Unseen> {
+    if finding.key == ADDRESS_FINDING { None } else { finding.unseen.as_ref() }
 }
 
 /// A line with a tick, or a paragraph.
@@ -273,14 +276,7 @@ mail.example.org. 300 IN A 192.0.2.1
     #[test]
     fn a_tick_has_one_line_and_advice_is_wrapped() {
         let (a, b) = ("a".repeat(60), "b".repeat(60));
-        let shown = |verdict| {
-            paragraph(&CheckFinding {
-                key: "key".into(),
-                verdict,
-                text: format!("{a} {b} c"),
-                needs_gateway: false,
-            })
-        };
+        let shown = |verdict| paragraph(&CheckFinding::new("key", verdict, format!("{a} {b} c")));
         assert_eq!(shown(CheckVerdict::Good), format!("✓ {a} {b} c"));
         assert_eq!(shown(CheckVerdict::Problem), format!("! {a}\n  {b} c"));
         assert_eq!(shown(CheckVerdict::Unchecked), format!("? {a}\n  {b} c"));
@@ -288,7 +284,6 @@ mail.example.org. 300 IN A 192.0.2.1
 
     #[test]
     fn a_dead_resolver_is_named_once_and_nothing_counts_as_checked() {
-        use thermidor_model::mail::Unseen;
         use thermidor_model::mail::findings::{of_domain_list, of_registration};
         let why = "the name server is silent";
         let mut all = of_registration("example.org", &Err(Unseen::failed(why)), 0);

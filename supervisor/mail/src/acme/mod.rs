@@ -11,10 +11,10 @@ use std::path::PathBuf;
 use std::time::Duration;
 use thermidor_host::clock::unix_ms;
 use thermidor_host::ticks::tick;
+use thermidor_model::event::{MailEvent, MailEventKind};
 use thermidor_model::mail::MailChange;
 use thermidor_model::mail::certificates::{ACME_SECRETS, AcmeChange, acme_secret};
 use thermidor_model::spec::{WEB_DATA, WebSpec};
-use thermidor_model::state::Weight;
 use thermidor_model::{Command, NodeId, ServiceName, State};
 use tracing::warn;
 
@@ -111,6 +111,6 @@ async fn carry_over(
     if !keep_secret(parts, state, acme_secret(host), &found.to_secret()).await? {
         return Ok(());
     }
-    let text = format!("{service} has a new certificate for {host}");
-    propose(parts, Command::Tell { weight: Weight::Note, key: format!("acme/{service}"), text }).await
+    let event = MailEvent::new(service, MailEventKind::CertificateObtained { host: host.to_owned() });
+    propose(parts, Command::Record { fact: Box::new(event.into()) }).await
 }

@@ -68,7 +68,9 @@ fn import_clients(records: &MailRecords) -> Vec<ImportClient> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use thermidor_model::mail::imports::{ImportJob, ImportProgress, ImportSource};
+    use thermidor_model::mail::imports::{
+        ImportEnd, ImportEndReason, ImportJob, ImportProgress, ImportSource,
+    };
 
     #[test]
     fn the_login_for_imports_has_a_client_only_while_one_needs_it() {
@@ -88,7 +90,8 @@ mod tests {
             ended: None,
         });
         assert_eq!(import_clients(&records), [ImportClient::Host]);
-        records.imports.jobs[0].ended = Some("it was stopped".into());
+        records.imports.jobs[0].ended =
+            Some(ImportEnd { reason: ImportEndReason::Stopped, was_behind: false });
         assert!(import_clients(&records).is_empty());
         let address = [192, 0, 2, 1].into();
         records.people.importers.insert(address, 1);

@@ -10,10 +10,11 @@ use thermidor_dns::{Resolver, Writer};
 use thermidor_domain::addresses::arriving;
 use thermidor_domain::provider::{self, ProviderError};
 use thermidor_host::ticks::within;
-use thermidor_model::mail::checks::{ChecksChange, ChecksRecord};
+use thermidor_model::mail::checks::{ChecksChange, ChecksRecord, WriteFailure};
 use thermidor_model::mail::dns_plan::{PlannedRecord, RecordStanding, plan};
 use thermidor_model::mail::dns_records::{RecordInputs, RecordKind, RecordPurpose, WantedRecord, wanted};
-use thermidor_model::mail::findings::{self, CheckFinding, GIVE_ADDRESS};
+use thermidor_model::mail::faults::GIVE_ADDRESS;
+use thermidor_model::mail::findings::{self, CheckFinding};
 use thermidor_model::mail::{MailChange, Unseen, sts};
 use thermidor_model::name::HomeName;
 use thermidor_model::spec::{DnsProviderSpec, MailSpec};
@@ -38,6 +39,8 @@ pub(super) struct ZonesOutcome {
     pub records: Vec<PlannedRecord>,
     pub written: Vec<String>,
     pub failures: Vec<String>,
+    /// The host's address was left alone, because a person must confirm that mail takes another way.
+    pub awaits_confirmation: bool,
 }
 
 fn is_ipv4_address(planned: &PlannedRecord) -> bool {
@@ -118,14 +121,23 @@ impl<'a> ServiceDns<'a> {
         state.mail.get(self.service).map(|records| records.checks.clone()).unwrap_or_default()
     }
 
-    pub(super) fn address_trouble(&self) -> Option<String> {
-        let why = self.addresses.as_ref().err()?;
-        Some(format!("the home's address in the internet is not known ({why}): {GIVE_ADDRESS}"))
+    /// Why an automatic write has left records as they were.
+    pub(super) fn write_failure(&self, outcome: ZonesOutcome) -> Option<WriteFailure> {
+        if outcome.awaits_confirmation {
+            return Some(WriteFailure::Unconfirmed { gateway: self.receiver.clone() });
+        }
+        match outcome.failures.into_iter().next() {
+            Some(error) => Some(WriteFailure::Failed { error }),
+            None => self.addresses.clone().err().map(|error| WriteFailure::AddressUnknown { error }),
+        }
     }
 
     /// Which records are left out.
     pub(super) fn warnings(&self) -> Vec<String> {
-        let mut warnings = Vec::from_iter(self.address_trouble());
+        let mut warnings = Vec::new();
+        if let Err(why) = &self.addresses {
+            warnings.push(format!("the home's address in the internet is not known ({why}): {GIVE_ADDRESS}"));
+        }
         if self.settings.features.dkim && self.inputs.dkim.is_empty() {
             warnings.push("the DKIM keys are not made yet: run this again once mail runs".into());
         }
@@ -218,7 +230,7 @@ impl<'a> ServiceDns<'a> {
         self.note_way(&records).await?;
         all.extend(findings::of_records(&records, self.provider().is_some()));
         all.extend(self.ttl_findings(&records).await);
-        self.note(ChecksChange::Checked { findings: all.clone(), is_shown }).await?;
+        self.note(ChecksChange::checked(&all, is_shown)).await?;
         Ok(all)
     }
 
@@ -263,20 +275,22 @@ impl<'a> ServiceDns<'a> {
             let planned = self.plan(&zones, &records, false).await;
             if planned.iter().any(|it| is_ipv4_address(it) && it.standing == RecordStanding::Differs) {
                 records.retain(|record| record.purpose != RecordPurpose::Address);
-                let way = self
-                    .receiver
-                    .as_ref()
-                    .map_or("the home's own line".into(), |name| format!("the gateway {name}"));
-                outcome.failures.push(format!(
-                    "mail is to arrive at {way} from now on: `thermidor mail dns --write` confirms that"
-                ));
+                outcome.awaits_confirmation = true;
             }
         }
-        if self.write_round(&zones, &records, scope, &mut outcome).await && outcome.failures.is_empty() {
+        let has_made_room = self.write_round(&zones, &records, scope, &mut outcome).await;
+        if has_made_room && outcome.failures.is_empty() && !outcome.awaits_confirmation {
             self.write_round(&zones, &records, scope, &mut outcome).await;
         }
         self.limit_ttls(&zones, scope, &mut outcome).await;
         self.note_way(&outcome.records).await?;
+
+        // A command that has succeeded ends the problem at once.
+        let has_succeeded =
+            scope != WriteScope::Automatic && outcome.failures.is_empty() && self.addresses.is_ok();
+        if has_succeeded && self.record().unwritten.is_some() {
+            self.note(ChecksChange::Written { failure: None }).await?;
+        }
         Ok(outcome)
     }
 

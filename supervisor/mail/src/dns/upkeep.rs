@@ -9,7 +9,7 @@ use thermidor_api::CommandError;
 use thermidor_api::format::timestamp;
 use thermidor_host::clock::unix_ms;
 use thermidor_host::ticks::within;
-use thermidor_model::mail::checks::{ChecksChange, certificate_awaits_records};
+use thermidor_model::mail::checks::{ChecksChange, WriteFailure, certificate_awaits_records};
 use thermidor_model::mail::dns_records::RecordInputs;
 use thermidor_model::name::UnixMs;
 use thermidor_model::spec::MailSpec;
@@ -23,8 +23,8 @@ const EVERY: Duration = Duration::from_secs(300);
 /// Time until the first check, if the certificate of the host name waits for it.
 const FIRST: Duration = Duration::from_secs(60);
 
-/// A person is told after this many failed writes in a row.
-const FAILURES_TOLD: u32 = 3;
+/// So many failed writes in a row are a problem.
+const FAILURES_REPORTED: u32 = 3;
 
 const NIGHT_HOUR: i8 = 3;
 
@@ -93,20 +93,21 @@ async fn tend(
         may_check && record.is_due(now_ms, last_night_ms(now_ms, thermidor_host::time_zone::get()));
     let goal = |dns: &ServiceDns<'_>| Some((dns.settings.clone(), dns.inputs.clone()));
     if dns.provider().is_some() && (is_check_due || memory.written != goal(&dns)) {
-        let trouble = match dns.write(WriteScope::Automatic).await {
-            Ok(outcome) => outcome.failures.into_iter().next().or_else(|| dns.address_trouble()),
-            Err(e) => Some(e.text),
+        let failure = match dns.write(WriteScope::Automatic).await {
+            Ok(outcome) => dns.write_failure(outcome),
+            Err(e) => Some(WriteFailure::Failed { error: e.text }),
         };
-        *memory = match &trouble {
+        *memory = match &failure {
             Some(why) => {
-                warn!(%service, "can't write its DNS records: {why}");
+                warn!(%service, ?why, "can't write its DNS records");
                 WriteMemory { written: None, failures: memory.failures.saturating_add(1) }
             }
             None => WriteMemory { written: goal(&dns), failures: 0 },
         };
-        let is_news = if record.is_unwritten { trouble.is_none() } else { memory.failures >= FAILURES_TOLD };
-        if is_news {
-            dns.note(ChecksChange::Written { trouble }).await?;
+
+        let has_lasted = record.unwritten.is_some() || memory.failures >= FAILURES_REPORTED;
+        if has_lasted && failure != record.unwritten {
+            dns.note(ChecksChange::Written { failure }).await?;
         }
     }
     if is_check_due {

@@ -12,7 +12,7 @@ use thermidor_friends::friends::vault_connection::connect_to_vault;
 use thermidor_model::friends::Friend;
 use thermidor_model::mail::MailChange;
 use thermidor_model::mail::holding::{
-    HoldOffer, HoldOrder, HoldRequest, HoldingChange, MailHolder, opening_key,
+    HoldObstacle, HoldOffer, HoldOrder, HoldRequest, HoldingChange, MailHolder, opening_key,
 };
 use thermidor_model::name::HomeName;
 use thermidor_model::spec::{MailSpec, mail_domain};
@@ -24,7 +24,7 @@ use tracing::{info, warn};
 
 const PATIENCE: Duration = Duration::from_secs(15);
 
-/// After so many tries, about 40 minutes, a friend's silence is told.
+/// After so many tries, about 40 minutes, a friend's silence is a problem.
 const SILENT_TRIES: u32 = 30;
 
 pub(super) async fn run(parts: &MailParts) {
@@ -68,9 +68,9 @@ async fn tend(
         MailHolder::default()
     } else if !state.friends.get(&friend).is_some_and(Friend::lends) {
         pace.forget(&whose);
-        troubled(None, "it is no confirmed friend with a vault; see `thermidor friend ls`")
+        hindered(None, HoldObstacle::NoVault)
     } else if first.is_some_and(|(other, _)| *other != service) {
-        troubled(None, "a friend holds the mail of one service, and another one names it in `held_by`")
+        hindered(None, HoldObstacle::OtherService)
     } else {
         let name = opening_key(&friend);
         let Some(sealed) = state.secrets.get(&name) else {
@@ -90,12 +90,12 @@ async fn tend(
             None
         });
         // An answer that is not recorded yet is fetched again soon.
-        let is_settled = heard.as_ref().is_some_and(|heard| heard.trouble.is_none() && Some(heard) == known);
+        let is_settled = heard.as_ref().is_some_and(|heard| heard.obstacle.is_none() && Some(heard) == known);
         let tries = pace.looked(whose, request.order, is_settled);
         match heard {
             Some(heard) => heard,
             None if tries < SILENT_TRIES => return Ok(()),
-            None => troubled(host, "it does not confirm this home's addresses; see `thermidor friend ls`"),
+            None => hindered(host, HoldObstacle::Silent),
         }
     };
     if known == Some(&holder) {
@@ -104,8 +104,8 @@ async fn tend(
     record(parts, &service, MailChange::Holding(HoldingChange::HeldBy { friend, holder })).await
 }
 
-fn troubled(host: Option<String>, why: &str) -> MailHolder {
-    MailHolder { host, trouble: Some(why.to_owned()) }
+fn hindered(host: Option<String>, obstacle: HoldObstacle) -> MailHolder {
+    MailHolder { host, obstacle: Some(obstacle) }
 }
 
 /// `None`: the friend has the request, and has not acted on it yet.
@@ -116,7 +116,7 @@ async fn ask(
     host: Option<String>,
 ) -> anyhow::Result<Option<MailHolder>> {
     if let Err(why) = request.check() {
-        return Ok(Some(troubled(host, why)));
+        return Ok(Some(hindered(host, HoldObstacle::InvalidRequest(why))));
     }
     let connection = connect_to_vault(&parts.node, friend).await?;
     let stream = TcpStream::connect(connection.local_address()).await?;
@@ -125,9 +125,7 @@ async fn ask(
     match client.ask_to_hold(request).await {
         Ok(offer) => Ok(holder_of(&request.order, &offer)),
         Err(VaultClientError::Refused { status, .. }) if status.as_u16() == 403 && !connection.read_only => {
-            let why =
-                format!("it has not agreed. Its mail service needs `holds_for: [ {} ]`", connection.home);
-            Ok(Some(troubled(None, &why)))
+            Ok(Some(hindered(None, HoldObstacle::NotAgreed { home: connection.home.to_string() })))
         }
         Err(e) => Err(e.into()),
     }
@@ -139,17 +137,11 @@ fn holder_of(order: &HoldOrder, offer: &HoldOffer) -> Option<MailHolder> {
         return None;
     }
     let Some(host) = mail_domain(&offer.host).filter(|host| *host != order.hostname) else {
-        return Some(troubled(None, "it names no valid mail server"));
+        return Some(hindered(None, HoldObstacle::InvalidHost));
     };
-    let missing: Vec<&str> = order.domains.difference(&offer.domains).map(String::as_str).collect();
-    let trouble = (!missing.is_empty()).then(|| {
-        format!(
-            "it waits until the MX records of {} name {} and after it {host}. `thermidor mail dns` shows them",
-            missing.join(", "),
-            order.hostname
-        )
-    });
-    Some(MailHolder { host: Some(host), trouble })
+    let domains = Vec::from_iter(order.domains.difference(&offer.domains).cloned());
+    let obstacle = (!domains.is_empty()).then_some(HoldObstacle::AwaitsRecords { domains });
+    Some(MailHolder { host: Some(host), obstacle })
 }
 
 #[cfg(test)]
@@ -169,9 +161,13 @@ mod tests {
         assert_eq!(holder_of(&order, &offer), None);
         offer.order = Some(order.fingerprint());
         let waiting = holder_of(&order, &offer).unwrap();
-        assert!(waiting.host.is_some() && waiting.trouble.is_some_and(|why| why.contains("MX records")));
+        assert!(waiting.host.is_some());
+        assert_eq!(
+            waiting.obstacle,
+            Some(HoldObstacle::AwaitsRecords { domains: vec!["example.org".into()] })
+        );
         offer.domains = order.domains.clone();
-        assert_eq!(holder_of(&order, &offer).unwrap().trouble, None);
+        assert_eq!(holder_of(&order, &offer).unwrap().obstacle, None);
         offer.host = "two words.example".into();
         assert_eq!(holder_of(&order, &offer).unwrap().host, None);
     }

@@ -3,8 +3,7 @@
 use super::{OrderPace, TURN};
 use crate::daemon_parts::MailParts;
 use crate::dns::lookup;
-use crate::turns::{LastTroubles, keep_secret, next_turn, propose, record};
-use anyhow::Context as _;
+use crate::turns::{LastTroubles, keep_secret, next_turn, record};
 use std::collections::BTreeSet;
 use thermidor_dns::Kind;
 use thermidor_friends::friends::vault_status;
@@ -12,8 +11,7 @@ use thermidor_model::mail::MailChange;
 use thermidor_model::mail::holding::{HeldHome, HoldOrder, HoldRequest, HoldingChange, sealing_key};
 use thermidor_model::name::HomeName;
 use thermidor_model::spec::MailSpec;
-use thermidor_model::state::Weight;
-use thermidor_model::{Command, ServiceName, State};
+use thermidor_model::{ServiceName, State};
 use tracing::{debug, info, warn};
 
 pub(super) async fn run(parts: &MailParts) {
@@ -27,12 +25,8 @@ pub(super) async fn run(parts: &MailParts) {
                 debug!("can't read the requests to hold mail: {e}");
                 Default::default()
             }
-            None => {
-                if let Some(why) = troubles.news(None, tell_of_missing_vault(parts, &state).await) {
-                    warn!("{why}");
-                }
-                continue;
-            }
+            // That the home has no vault is among its problems.
+            None => continue,
         };
         for (service, settings) in &services {
             for friend in &settings.features.holds_for {
@@ -44,22 +38,12 @@ pub(super) async fn run(parts: &MailParts) {
                 let request = friends.remove(friend).and_then(|status| status.hold_request);
                 let whose = (service.clone(), friend.clone());
                 let outcome = tend(parts, &state, &mut pace, whose.clone(), settings, request).await;
-                if let Some(why) = troubles.news(Some(whose), outcome) {
+                if let Some(why) = troubles.news(whose, outcome) {
                     warn!(%service, %friend, "can't take this friend's request to hold mail: {why}");
                 }
             }
         }
     }
-}
-
-async fn tell_of_missing_vault(parts: &MailParts, state: &State) -> anyhow::Result<()> {
-    const KEY: &str = "holds-for/vault";
-    if state.last_told(KEY).is_some() {
-        return Ok(());
-    }
-    let text = "`holds_for` has no effect: friends ask through this home's vault. Declare a service with `recipe: vault`";
-    let tell = Command::Tell { weight: Weight::Mail, key: KEY.to_owned(), text: text.to_owned() };
-    propose(parts, tell).await.context(text)
 }
 
 async fn tend(
@@ -76,7 +60,7 @@ async fn tend(
     let order = request.as_ref().map(|request| &request.order).or(known.map(|known| &known.order));
     let Some(order) = order.filter(|order| pace.is_due(&whose, order)).cloned() else { return Ok(()) };
     if let Some(request) = &request {
-        request.check().map_err(anyhow::Error::msg)?;
+        request.check()?;
         keep_secret(parts, state, sealing_key(&friend), &request.key).await?;
     }
     let mut proved = BTreeSet::new();

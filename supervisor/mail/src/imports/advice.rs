@@ -1,6 +1,6 @@
 //! What to do when the old provider does not let an import in.
 
-use thermidor_services::imap::TAKES_NO_PASSWORD;
+use super::logins::LoginError;
 use thermidor_services::mail_import::ImportError;
 
 const MICROSOFT: [&str; 4] = ["outlook.com", "office365.com", "hotmail.com", "live.com"];
@@ -30,26 +30,33 @@ const OTHERS: &str = "check the password, and that IMAP is turned on in the prov
                       make an app password there and enter that";
 const USER: &str = "The name for logging in, usually the old address, goes in `--user`";
 
-pub fn after_failed_login(host: &str, account: &str, error: &ImportError) -> String {
+pub fn after_failed_login(host: &str, account: &str, error: &LoginError) -> String {
     let is_at = |domains: &[&str]| {
         domains.iter().any(|domain| host == *domain || host.ends_with(&format!(".{domain}")))
     };
     let known = APP_PASSWORDS.iter().find(|(domains, _)| is_at(domains)).map(|(_, advice)| *advice);
-    match (error, known) {
-        (ImportError::Refused(said), _) if is_at(&MICROSOFT) || said.ends_with(TAKES_NO_PASSWORD) => format!(
+    let only_oauth = || {
+        format!(
             "{host} takes only OAuth, which the import lacks; an app password does not help. Add the old account to \
              Thunderbird, have it download all folders (File, Offline, Download/Sync Now), and close it. Copy the \
              account's folder below `ImapMail` in its profile to this machine, and run \
              `thermidor mail import {account} --from FOLDER`. Have the provider forward what arrives later"
-        ),
-        (ImportError::Refused(_), _) => format!("{}. {USER}", known.unwrap_or(OTHERS)),
-        (ImportError::Later(_), Some(advice)) => format!("try again later. {advice}"),
-        (ImportError::Later(_), None) => "try again later".into(),
-        (ImportError::Broken(why), _) if why.contains("certificate") => {
-            "on the server, `openssl x509 -noout -fingerprint -sha256 -in FILE` shows the right one".into()
-        }
-        (ImportError::Broken(_), _) => {
+        )
+    };
+
+    match error {
+        LoginError::OnlyOauth(_) => only_oauth(),
+        LoginError::Imap(ImportError::Refused(_)) if is_at(&MICROSOFT) => only_oauth(),
+        LoginError::Imap(ImportError::Refused(_)) => format!("{}. {USER}", known.unwrap_or(OTHERS)),
+        LoginError::Imap(ImportError::Later(_)) => match known {
+            Some(advice) => format!("try again later. {advice}"),
+            None => "try again later".into(),
+        },
+        LoginError::Imap(ImportError::Broken(_)) => {
             "check the name of the provider's IMAP server; another port is `--from HOST:PORT`".into()
+        }
+        LoginError::Untrusted { .. } => {
+            "on the server, `openssl x509 -noout -fingerprint -sha256 -in FILE` shows the right one".into()
         }
     }
 }
@@ -60,20 +67,20 @@ mod tests {
 
     #[test]
     fn a_refusal_says_what_this_provider_takes() {
-        let (refused, oauth) = ("NO LOGIN failed.", format!("it {TAKES_NO_PASSWORD}"));
-        for (host, said, words) in [
-            ("imap.gmail.com", refused, "myaccount.google.com/apppasswords"),
-            ("imap.mail.me.com", refused, "App-Specific Passwords"),
-            ("export.imap.mail.yahoo.com", refused, "login.yahoo.com"),
-            ("outlook.office365.com", refused, "`thermidor mail import marie --from FOLDER`"),
-            ("imap.example.net", oauth.as_str(), "only OAuth"),
-            ("imap.home.com", refused, "check the password"),
+        let refusal = || ImportError::Refused("NO LOGIN failed.".into());
+        for (host, error, words) in [
+            ("imap.gmail.com", refusal().into(), "myaccount.google.com/apppasswords"),
+            ("imap.mail.me.com", refusal().into(), "App-Specific Passwords"),
+            ("export.imap.mail.yahoo.com", refusal().into(), "login.yahoo.com"),
+            ("outlook.office365.com", refusal().into(), "`thermidor mail import marie --from FOLDER`"),
+            ("imap.example.net", LoginError::OnlyOauth(refusal()), "only OAuth"),
+            ("imap.home.com", refusal().into(), "check the password"),
         ] {
-            let advice = after_failed_login(host, "marie", &ImportError::Refused(said.into()));
+            let advice = after_failed_login(host, "marie", &error);
             assert!(advice.contains(words), "{host}: {advice}");
         }
         let unreached =
-            after_failed_login("imap.gmail.com", "marie", &ImportError::Broken("no answer".into()));
+            after_failed_login("imap.gmail.com", "marie", &ImportError::Broken("no answer".into()).into());
         assert!(unreached.starts_with("check the name"), "{unreached}");
     }
 }

@@ -1,6 +1,7 @@
 //! Carries imports out: a round every few minutes, longer pauses after failures, and the end.
 
-use super::logins::{self, IMAP_PORT};
+use super::logins::{self, IMAP_PORT, LoginError};
+use super::title;
 use crate::daemon_parts::MailParts;
 use crate::dns;
 use crate::import_login::until_admitted;
@@ -10,7 +11,9 @@ use std::sync::Arc;
 use std::time::Duration;
 use thermidor_host::clock::unix_ms;
 use thermidor_model::mail::MailChange;
-use thermidor_model::mail::imports::{ImportJob, ImportProgress, ImportsChange, import_secret};
+use thermidor_model::mail::imports::{
+    ImportEndReason, ImportJob, ImportProgress, ImportsChange, import_secret,
+};
 use thermidor_model::{Backoff, Command, ServiceName, State};
 use thermidor_radiator::{command_support, home_keys};
 use thermidor_services::mail_import::{ImapCopy, ImportError};
@@ -74,7 +77,7 @@ impl RunningImport {
         if !self.state().mail_account_names(&self.service).contains(&self.job.account) {
             self.due = Instant::now() + pause;
             return self
-                .propose(ImportsChange::End { id: self.job.id, why: "its account is gone".into() })
+                .propose(ImportsChange::End { id: self.job.id, reason: ImportEndReason::AccountGone })
                 .await;
         }
         match self.round(address).await {
@@ -89,7 +92,7 @@ impl RunningImport {
                     self.failures = self.failures.max(FAILURES_TOLD);
                 }
                 pause = BACKOFF.delay(self.failures);
-                info!(service = %self.service, "{} pauses for {} s: {e:#}", self.job.title(), pause.as_secs());
+                info!(service = %self.service, "{} pauses for {} s: {e:#}", title(&self.job), pause.as_secs());
                 if self.failures >= FAILURES_TOLD {
                     self.job.progress.paused = Some(format!("{e:#}"));
                 }
@@ -99,7 +102,7 @@ impl RunningImport {
         self.due = Instant::now() + pause;
         let may_end = self.failures == 0 || self.job.progress.paused.is_some();
         match self.job.reason_to_end(began_ms).filter(|_| may_end) {
-            Some(why) => self.propose(ImportsChange::End { id: self.job.id, why }).await,
+            Some(reason) => self.propose(ImportsChange::End { id: self.job.id, reason }).await,
             None => false,
         }
     }
@@ -117,7 +120,7 @@ impl RunningImport {
     }
 
     async fn round(&mut self, address: SocketAddr) -> anyhow::Result<()> {
-        until_admitted(&self.parts, &self.service, ImportClient::Host).await.map_err(anyhow::Error::msg)?;
+        until_admitted(&self.parts, &self.service, ImportClient::Host).await?;
         let (password, access) = {
             let (node, state, name) = (&self.parts.node, self.state(), import_secret(self.job.id));
             let sealed = state.secrets.get(&name).context("its password was deleted: start it again")?;
@@ -125,10 +128,12 @@ impl RunningImport {
             (home_keys::open(node, &name, sealed)?, access)
         };
         let source = logins::log_in(&self.job.source, &password).await.map_err(|e| match e {
-            ImportError::Refused(said) => {
+            LoginError::Imap(ImportError::Refused(said)) => {
                 ImportError::Later(format!("{said}; if the password has changed, start the import again"))
             }
-            other => other,
+            LoginError::Imap(other) => other,
+            LoginError::OnlyOauth(why) => ImportError::Later(why.to_string()),
+            untrusted @ LoginError::Untrusted { .. } => ImportError::Broken(untrusted.to_string()),
         })?;
         let Some(mut copy) = ImapCopy::begin(source, &access, self.job.id, &mut self.job.progress).await?
         else {
@@ -176,7 +181,7 @@ impl RunningImport {
         let command =
             Command::Mail { service: self.service.clone(), change: Box::new(MailChange::Imports(change)) };
         let Err(why) = command_support::record(&self.parts.node, command).await else { return true };
-        warn!(service = %self.service, "can't record how far {} is: {why}", self.job.title());
+        warn!(service = %self.service, "can't record how far {} is: {why}", title(&self.job));
         false
     }
 }

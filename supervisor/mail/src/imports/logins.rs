@@ -9,7 +9,7 @@ use thermidor_raft::Node;
 use thermidor_services::imap::ImapSession;
 use thermidor_services::mail_import::{ImportError, MailboxAccess};
 use thermidor_services::recipe::mail::{IMPORT_LOGIN, mail_authority};
-use thermidor_tls::{CertificateCheck, ServerTrust};
+use thermidor_tls::{CertificateCheck, Distrust, ServerTrust};
 
 pub const IMAP_PORT: u16 = 993;
 
@@ -32,8 +32,20 @@ pub fn access(
     })
 }
 
-/// [`ImportError::Refused`]: the server does not take user and password.
-pub async fn log_in(source: &ImportSource, password: &str) -> Result<ImapSession, ImportError> {
+#[derive(Debug, thiserror::Error)]
+pub enum LoginError {
+    #[error(
+        "the certificate of {host} {why}; starting the import again, without `--certificate`, shows it and asks about it"
+    )]
+    Untrusted { host: String, why: Distrust },
+    #[error(transparent)]
+    OnlyOauth(ImportError),
+    /// [`ImportError::Refused`]: the server does not take user and password.
+    #[error(transparent)]
+    Imap(#[from] ImportError),
+}
+
+pub async fn log_in(source: &ImportSource, password: &str) -> Result<ImapSession, LoginError> {
     let ImportSource { host, port, user, root_pem, certificate } = source;
     let broken = |error: &dyn std::error::Error| ImportError::Broken(format!("can't set TLS up: {error}"));
     let trust = match (certificate, root_pem) {
@@ -46,12 +58,12 @@ pub async fn log_in(source: &ImportSource, password: &str) -> Result<ImapSession
 
     let connected = ImapSession::connect(host, *port, host, tls.into()).await;
     let mut session = connected.map_err(|error| match check.refused() {
-        Some(refused) => ImportError::Broken(format!(
-            "the certificate of {host} {}; starting the import again, without `--certificate`, shows it and asks about it",
-            refused.why
-        )),
-        None => error,
+        Some(refused) => LoginError::Untrusted { host: host.clone(), why: refused.why },
+        None => error.into(),
     })?;
-    session.log_in(user, password).await?;
-    Ok(session)
+    match session.log_in(user, password).await {
+        Ok(()) => Ok(session),
+        Err(error) if session.takes_only_oauth() => Err(LoginError::OnlyOauth(error)),
+        Err(error) => Err(error.into()),
+    }
 }

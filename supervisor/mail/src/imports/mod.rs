@@ -9,6 +9,8 @@ pub(super) use requests::answer;
 
 use super::daemon_parts::MailParts;
 use std::collections::{BTreeMap, BTreeSet};
+use thermidor_api::mail::imports::import_title;
+use thermidor_model::mail::imports::ImportJob;
 use thermidor_model::{NodeId, ServiceName, State};
 use tokio::task::{AbortHandle, JoinSet};
 use tracing::error;
@@ -19,6 +21,10 @@ struct AccountImports {
     service: ServiceName,
     epoch: u64,
     jobs: Vec<u32>,
+}
+
+fn title(job: &ImportJob) -> String {
+    import_title(&job.source.user, &job.source.host, &job.account)
 }
 
 fn wanted(state: &State, me: NodeId) -> BTreeSet<AccountImports> {

@@ -1,14 +1,16 @@
 //! Answers `thermidor mail import`, on any radiator.
 
-use super::advice;
 use super::logins::{self, IMAP_PORT};
+use super::{advice, title};
 use crate::daemon_parts::MailParts;
 use crate::import_login::admit_this_radiator;
 use std::time::Duration;
 use thermidor_api::mail::imports::{ImportView, ImportsRequest};
 use thermidor_api::{CommandError, EncodedAnswer};
 use thermidor_model::mail::MailChange;
-use thermidor_model::mail::imports::{ImportJob, ImportSource, ImportsChange, import_secret};
+use thermidor_model::mail::imports::{
+    ImportEndReason, ImportJob, ImportSource, ImportsChange, import_secret,
+};
 use thermidor_model::{ServiceName, State};
 use thermidor_radiator::home_keys;
 use thermidor_radiator::ingress::routes::client_address;
@@ -62,7 +64,7 @@ pub async fn answer(
                 return Err(CommandError::new(format!("no import into {account} is running")));
             }
             for id in ids {
-                let end = ImportsChange::End { id, why: "it was stopped".into() };
+                let end = ImportsChange::End { id, reason: ImportEndReason::Stopped };
                 parts.change(service, MailChange::Imports(end)).await?;
             }
             reply.with(())
@@ -71,7 +73,7 @@ pub async fn answer(
             ensure_account(&state, service, &account)?;
             if let Some(job) = running(&state, service, &account).iter().find(|job| job.progress.rounds == 0)
             {
-                return Err(CommandError::new(format!("{} is still copying", job.title())).with_hint(format!(
+                return Err(CommandError::new(format!("{} is still copying", title(job))).with_hint(format!(
                     "wait until `thermidor mail import {account} --status` says `following`, or end it with `--stop`"
                 )));
             }

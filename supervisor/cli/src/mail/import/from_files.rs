@@ -73,7 +73,7 @@ pub(super) fn import(
     };
     counts.known = counts.known.saturating_sub(copied);
     counts.copied += copied;
-    print_line(&format!("{} ({})", counts.summary(), bytes(counts.copied_bytes + copied_bytes)));
+    print_line(&format!("{} ({})", counts.totals(), bytes(counts.copied_bytes + copied_bytes)));
     if deleted > 0 {
         print_line(&format!("{deleted} left out, which the mail program had deleted"));
     }
@@ -133,7 +133,7 @@ async fn attempt(
         FileReport::Note(what) => eprintln!("note: {what}"),
         FileReport::Progress(so_far) if shown.elapsed() >= SHOW_EVERY => {
             let dealt_with = so_far.dealt_with();
-            eprintln!("{dealt_with} of {} messages: {}", total.max(dealt_with), so_far.summary());
+            eprintln!("{dealt_with} of {} messages: {}", total.max(dealt_with), so_far.totals());
             shown = Instant::now();
         }
         FileReport::Progress(_) => {}

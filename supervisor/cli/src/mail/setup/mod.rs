@@ -381,14 +381,7 @@ mod tests {
 
     #[test]
     fn a_relay_is_offered_only_for_what_it_cures() {
-        let hinders = |key: &str, verdict| {
-            hinders_sending(&CheckFinding {
-                key: key.into(),
-                verdict,
-                text: String::new(),
-                needs_gateway: false,
-            })
-        };
+        let hinders = |key: &str, verdict| hinders_sending(&CheckFinding::new(key, verdict, String::new()));
         assert!(
             hinders("port-25-out", CheckVerdict::Problem)
                 && hinders("block-list/a.example", CheckVerdict::Problem)
