@@ -84,22 +84,27 @@ fn optional(
     if given.is_none() && !asks {
         return Ok(None);
     }
-    answer(COMMAND, question, flag, given, |text| Ok(Some(text.to_owned()).filter(|text| !text.is_empty())))
+    answer(COMMAND, question, flag, given, |text| {
+        Ok::<_, CommandError>(Some(text.to_owned()).filter(|text| !text.is_empty()))
+    })
 }
 
-fn provider_of(given: &str) -> Result<Option<&'static Provider>, String> {
+fn provider_of(given: &str) -> Result<Option<&'static Provider>, CommandError> {
     let given = given.to_ascii_lowercase();
     if let Some(why) = dns_providers::withdrawal(&given) {
-        return Err(format!("{why}: move the domain's DNS to another provider, or answer `{MANUAL}`"));
+        return Err(CommandError::new(format!(
+            "{why}: move the domain's DNS to another provider, or answer `{MANUAL}`"
+        )));
     }
     let found = dns_providers::provider(&given);
     if found.is_some() || given == MANUAL {
         return Ok(found);
     }
-    Err(match nearest(&given, PROVIDERS.iter().map(|provider| provider.name).chain([MANUAL])) {
-        Some(near) => format!("`{given}` is no known provider: did you mean `{near}`?"),
-        None => format!("`{given}` is no known provider: write `{MANUAL}`, or one of {}", provider_names()),
-    })
+    let hint = match nearest(&given, PROVIDERS.iter().map(|provider| provider.name).chain([MANUAL])) {
+        Some(near) => format!("did you mean `{near}`?"),
+        None => format!("write `{MANUAL}`, or one of {}", provider_names()),
+    };
+    Err(CommandError::advised(format!("`{given}` is no known provider"), ": ", hint))
 }
 
 fn provider_names() -> String {
@@ -134,7 +139,7 @@ impl DnsFlags {
                     value.map(str::to_owned)
                 } else if key.required {
                     Some(answer(COMMAND, &question, &flag, given, |text| match text {
-                        "" => Err("it is empty".into()),
+                        "" => Err(CommandError::new("it is empty")),
                         text => Ok(text.to_owned()),
                     })?)
                 } else {
@@ -200,9 +205,9 @@ impl RelayFlags {
         let question = "The relay, such as smtp.example.net:587 (Enter for none)";
         let address = answer(COMMAND, question, "--relay", self.relay.as_deref(), |text| match text {
             "" if asks => Ok(None),
-            text => relay_address(text)
-                .map(Some)
-                .ok_or_else(|| "this is not a host: write it as in smtp.example.net:587".to_owned()),
+            text => relay_address(text).map(Some).ok_or_else(|| {
+                CommandError::advised("this is not a host", ": ", "write it as in smtp.example.net:587")
+            }),
         })?;
         let Some((host, port)) = address else { return Ok(None) };
         let (mut pairs, mut secrets) = (vec![format!("host: \"{host}:{port}\"")], Vec::new());
