@@ -6,6 +6,7 @@
 mod app_caveats;
 mod events;
 mod heating;
+mod mail_records;
 mod mail_updates;
 mod replica_counts;
 mod written;
@@ -21,6 +22,7 @@ const STEPS: &[fn(&mut Value)] = &[
     app_caveats::mark,
     events::convert,
     heating::record_omissions,
+    mail_records::convert,
     mail_updates::turn_on_mail_updates,
     replica_counts::mark_given,
     set_format,
