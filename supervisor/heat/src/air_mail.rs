@@ -235,7 +235,7 @@ mod tests {
             since_ms.retain(|id, _| is_present(id));
             state.problems.retain(|id, open| {
                 open.absent_since_ms = (!is_present(id)).then(|| open.absent_since_ms.unwrap_or(now_ms));
-                open.absent_since_ms.is_none_or(|since_ms| now_ms - since_ms < open.end_delay_ms)
+                open.absent_since_ms.is_none_or(|since_ms| now_ms - since_ms < open.delays.end_ms)
             });
 
             for problem in &problems {

@@ -75,6 +75,7 @@ pub fn status(parts: &HomeWatch, state: &State, view: Option<&LeaderView>) -> Ho
     let (statuses, warnings) = backups::backup_statuses(state);
     home.backups = statuses;
     home.add_problems(warnings);
+    home.add_problems(thermidor_mail::problems(state, unix_ms()));
     home.add_problems(parts.upgrades.problem());
     home.add_problems(backups::untested_problem(state, unix_ms()));
     home.add_problems(thermidor_heat::heater_watch::problems(&parts.heat, state, node.id()));

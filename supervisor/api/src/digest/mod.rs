@@ -151,6 +151,8 @@ impl<'a> Outbox<'a> {
             text: Wording::of(fact).to_string(),
             headline: Headline { urgency: Urgency::AllClear, title: Some(format!("{} (ended)", title(id))) },
         }));
+        // The aspects of one problem often end together.
+        paragraphs.dedup_by(|a, b| a.text == b.text);
         paragraphs
     }
 

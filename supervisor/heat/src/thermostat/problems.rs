@@ -12,8 +12,8 @@ use thermidor_regulator::FROST_C;
 /// The all-clear is late, because a sensor with a weak battery comes and goes.
 const FAULT_DELAYS: Delays = Delays { begin_ms: 10_000, end_ms: 3_600_000 };
 
-/// For what `status` shows, but is not worth a message: nothing lasts for a century.
-const NEVER_SENT: Delays = Delays { begin_ms: 100 * 365 * 24 * 3_600_000, end_ms: 0 };
+/// For what leaves no room cold or hot, and often passes by itself.
+const MINOR_DELAYS: Delays = Delays { begin_ms: 24 * 3_600_000, ..FAULT_DELAYS };
 
 /// All that one step of the thermostat has found wrong.
 pub struct Findings<'a> {
@@ -35,10 +35,10 @@ impl Findings<'_> {
         let here = |problem: Problem| {
             problem.about(ProblemSubject::Radiator { name: radiator.to_owned() }).without_command()
         };
-        let delays = if self.is_declared { FAULT_DELAYS } else { NEVER_SENT };
+        let delays = if self.is_declared { FAULT_DELAYS } else { MINOR_DELAYS };
         let mut all =
             Vec::from_iter(self.failures(radiator).into_iter().map(|it| here(it).notified_after(delays)));
-        all.extend(self.shortcomings().map(|it| here(it).notified_after(NEVER_SENT)));
+        all.extend(self.shortcomings().map(|it| here(it).notified_after(MINOR_DELAYS)));
 
         let notice =
             |trouble: &SensorTrouble| Problem { severity: Severity::Notice, ..here(of_sensor(trouble)) };
@@ -235,7 +235,7 @@ mod tests {
             ("heat/radiator/salon#frost", FAULT_DELAYS),
             ("heat/radiator/salon#may-be-on", FAULT_DELAYS),
             ("heat/radiator/salon#no-heat", FAULT_DELAYS),
-            ("heat/radiator/salon#filler", NEVER_SENT),
+            ("heat/radiator/salon#filler", MINOR_DELAYS),
         ];
         assert_eq!(
             Vec::from_iter(problems.iter().map(|it| (it.id().to_string(), it.delays))),
