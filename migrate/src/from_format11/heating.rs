@@ -8,9 +8,7 @@ const TIMERS: [&str; 5] = ["timer", "toggle_after", "on_time", "pulsetime", "tim
 
 pub(super) fn record_omissions(state: &mut Value) {
     // A sealed text may be empty. Every key then counts as left out, which keeps all behaviour and at worst adds a to-do.
-    let text = state["declared"]["text"].as_str().unwrap_or_default();
-    let options = serde_saphyr::options! { strict_booleans: true };
-    let written = super::written::read(text, options);
+    let written = super::written::home_yaml(state);
 
     if let Some(radiators) = state.pointer_mut("/declared/spec/radiators").and_then(Value::as_object_mut) {
         for (name, radiator) in radiators {

@@ -3,8 +3,7 @@
 use serde_json::{Value, json};
 
 pub(super) fn mark_given(state: &mut Value) {
-    let text = state["declared"]["text"].as_str().unwrap_or_default();
-    let written = super::written::read(text, serde_saphyr::Options::default());
+    let written = super::written::home_yaml(state);
     let Some(volumes) = state.pointer_mut("/declared/spec/volumes").and_then(Value::as_object_mut) else {
         return;
     };

@@ -1,11 +1,15 @@
 //! Reads the stored text of home.yaml, for what the stored declaration does not say.
 
 use serde_json::Value;
+use serde_saphyr::from_str;
 use serde_saphyr::granit_parser::{Event, Parser};
-use serde_saphyr::{Options, from_str};
 
-/// Null if the text can't be read.
-pub(super) fn read(text: &str, options: Options) -> Value {
+/// The applied home.yaml of a state. Null if its text is sealed, or can't be read.
+pub(super) fn home_yaml(state: &Value) -> Value {
+    read(state["declared"]["text"].as_str().unwrap_or_default())
+}
+
+fn read(text: &str) -> Value {
     // JSON has no whole number beyond 64 bits, and one such password would make the whole text unreadable.
     let mut quoted = text.to_string();
     let events = Vec::from_iter(Parser::new_from_str(text).map_while(Result::ok));
@@ -18,6 +22,9 @@ pub(super) fn read(text: &str, options: Options) -> Value {
             quoted.replace_range(bytes, &format!("'{value}'"));
         }
     }
+
+    // `on` and `no` are words in home.yaml, not booleans.
+    let options = serde_saphyr::options! { strict_booleans: true };
     serde_saphyr::from_str_with_options(&quoted, options).unwrap_or_default()
 }
 
@@ -36,7 +43,7 @@ mod tests {
         for long in ["123456789012345678901234", "-123456789012345678901234", "0x123456789abcdef012"] {
             let text = format!("é: {long}\nb: [{long}, 1]\nauto_update: false\n");
             let expected = json!({"é": long, "b": [long, 1], "auto_update": false});
-            assert_eq!(read(&text, Options::default()), expected);
+            assert_eq!(read(&text), expected);
         }
     }
 }
