@@ -9,8 +9,9 @@ impl HomeSpec {
     /// Whether a message can arrive while the home's services are down. `own_secrets` are the
     /// [`Self::own_secret_channels`].
     pub fn notifies_from_outside(&self, state: &State, own_secrets: &[&str]) -> bool {
-        self.channel_hosts().iter().any(|(key, host)| {
-            !own_secrets.contains(key) && !host.as_ref().is_some_and(|host| self.is_own_host(state, host))
+        let mut channels = self.channel_hosts().into_iter();
+        channels.any(|(key, host)| {
+            !own_secrets.contains(&key) && self.own_channel_warning(state, key, host).is_none()
         })
     }
 
@@ -29,13 +30,33 @@ impl HomeSpec {
     }
 
     pub fn own_channel_warnings(&self, state: &State) -> Vec<String> {
-        let warning = |(key, host): (&str, Option<String>)| {
-            let host = host.filter(|host| self.is_own_host(state, host))?;
-            Some(format!(
+        let channels = self.channel_hosts().into_iter();
+        channels.filter_map(|(key, host)| self.own_channel_warning(state, key, host)).collect()
+    }
+
+    fn own_channel_warning(&self, state: &State, key: &str, host: Option<String>) -> Option<String> {
+        if let Some(host) = host.filter(|host| self.is_own_host(state, host)) {
+            return Some(format!(
                 "`notify.{key}` can't report that this home is down, because {host} is the home itself"
-            ))
-        };
-        self.channel_hosts().into_iter().filter_map(warning).collect()
+            ));
+        }
+
+        let recipients = &self.notify.as_ref()?.to;
+        if key != "smtp" || recipients.is_empty() || !recipients.iter().all(|it| self.is_own_mailbox(it)) {
+            return None;
+        }
+        Some(format!(
+            "`notify.to` can't report that this home is down, because the home itself receives the mail for {}",
+            recipients.join(", ")
+        ))
+    }
+
+    fn is_own_mailbox(&self, address: &str) -> bool {
+        let Some((_, domain)) = address.rsplit_once('@') else { return false };
+        self.services.values().any(|service| match &service.recipe {
+            Some(RecipeSpec::Mail(mail)) => mail.all_domains().any(|own| own.eq_ignore_ascii_case(domain)),
+            _ => false,
+        })
     }
 
     /// The key of each channel that carries messages, with its host unless that is a secret.

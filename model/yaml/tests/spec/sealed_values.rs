@@ -303,3 +303,34 @@ fn sealed_wholesale_prices_keep_their_to_do() {
         );
     }
 }
+
+#[test]
+fn mail_to_the_homes_own_mailboxes_does_not_say_that_it_is_down() {
+    let notifying = |to: &str| {
+        let text = format!(
+            "home: maison
+radiators:
+  salon: {{ heats: room, power: 250 }}
+services:
+  mail:
+    recipe: mail
+    settings: {{ domain: example.org, accounts: {{ marie: {{ password: \"secret:mail/marie\" }} }} }}
+    volumes: [ \"mail:/srv/mail\" ]
+volumes:
+  mail: {{ size: 32g }}
+notify: {{ to: {to}, smtp: {{ host: smtp.elsewhere.example }} }}
+"
+        );
+        let read = thermidor_yaml::parse(&text, "home.yaml", &BTreeMap::new(), &no_files);
+        read.unwrap_or_else(|errors| panic!("{}", errors.render(false))).0
+    };
+    let state = State::default();
+
+    let own = notifying("[ marie@Example.org, paul@example.org ]");
+    let warnings = own.own_channel_warnings(&state);
+    assert!(matches!(&warnings[..], [only] if only.contains("`notify.to`")), "{warnings:?}");
+    assert!(!own.notifies_from_outside(&state, &[]));
+
+    let mixed = notifying("[ marie@example.org, marie@elsewhere.example ]");
+    assert!(mixed.own_channel_warnings(&state).is_empty() && mixed.notifies_from_outside(&state, &[]));
+}
