@@ -2,6 +2,7 @@
 
 #![forbid(unsafe_code)]
 
+pub mod advised;
 pub mod cgroup;
 pub mod clock;
 pub mod confinement;

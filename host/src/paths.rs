@@ -1,5 +1,6 @@
 //! The folders, sockets and ports of a radiator.
 
+use crate::advised::Advised;
 use crate::durable_file;
 use anyhow::Context as _;
 use std::fs::{self, Permissions};
@@ -91,22 +92,25 @@ impl Paths {
 /// Makes sure that a folder belongs to a user, and closes it to all others.
 fn claim(dir: &Path, user: u32) -> io::Result<()> {
     let shown = dir.display();
-    let refused = |why: String| Err(io::Error::new(io::ErrorKind::PermissionDenied, why));
+    let refused = |text: String, hint: String| {
+        Err(io::Error::new(io::ErrorKind::PermissionDenied, Advised::new(text, hint)))
+    };
     // Without a slash at its end, which would follow a link.
     let (entry, folder) = (fs::symlink_metadata(dir.components().as_path())?, fs::metadata(dir)?);
     // The owner of a link can point it elsewhere at any time.
     let link_owner = Some(entry.uid()).filter(|owner| entry.is_symlink() && *owner != 0);
     if let Some(owner) = link_owner.into_iter().chain([folder.uid()]).find(|owner| *owner != user) {
-        return refused(format!(
-            "{shown} belongs to user {owner}, not to user {user}, who runs thermidor. If you made it, run `chown -hR \
-             {user} {shown}`; otherwise remove it"
-        ));
+        return refused(
+            format!("{shown} belongs to user {owner}, not to user {user}, who runs thermidor"),
+            format!("if you made it, run `chown -hR {user} {shown}`; otherwise remove it"),
+        );
     }
     let is_own_group = folder.gid() == rustix::process::getegid().as_raw();
     if folder.mode() & if is_own_group { 0o002 } else { 0o022 } != 0 {
-        return refused(format!(
-            "other users can write to {shown}. Make sure that they have left nothing there, then run `chmod 700 {shown}`"
-        ));
+        return refused(
+            format!("other users can write to {shown}"),
+            format!("make sure that they have left nothing there, then run `chmod 700 {shown}`"),
+        );
     }
     // Nobody else could change anything so far, so it is enough to close it.
     if folder.mode() & 0o077 != 0 {

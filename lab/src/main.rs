@@ -27,7 +27,7 @@ fn main() -> ExitCode {
     let arguments = Arguments::parse();
     program::begin();
     let result = thermidor_lab::commands::run(arguments.command, arguments.thermidor);
-    program::end(result.map_err(|error| CommandError::new(format!("{error:#}"))))
+    program::end(result.map_err(CommandError::from))
 }
 
 #[cfg(test)]

@@ -51,6 +51,7 @@ pub mod page;
 pub mod place_address;
 pub mod place_fault;
 mod principal;
+pub mod printable;
 pub mod problem;
 mod recall;
 pub mod reconcile;

@@ -10,12 +10,21 @@ pub type NodeId = u64;
 pub type UnixMs = u64;
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("`{given}` is not a valid {what}: use 1 to 40 of a-z, 0-9 and `-`, beginning with a letter")]
+#[error("{}: {}", self.text(), Self::HINT)]
 pub struct BadName {
     /// What kind of name was expected.
     pub what: &'static str,
     /// The invalid text.
     pub given: String,
+}
+
+impl BadName {
+    pub const HINT: &str = "use 1 to 40 of a-z, 0-9 and `-`, beginning with a letter";
+
+    /// What is wrong, without the hint.
+    pub fn text(&self) -> String {
+        format!("`{}` is not a valid {}", self.given, self.what)
+    }
 }
 
 fn is_name(text: &str) -> bool {

@@ -68,8 +68,8 @@ pub fn run(paths: &Paths, process: ProcessCommand) -> Result<(), CommandError> {
 
 /// Loads this member's identity, and fits the process to the speed of the home's machines.
 fn identity(paths: &Paths) -> Result<Identity, CommandError> {
-    paths.create().map_err(refused)?;
-    let identity = Identity::load(&paths.data).map_err(refused)?;
+    paths.create().map_err(anyhow::Error::new)?;
+    let identity = Identity::load(&paths.data)?;
     slowness::set(identity.own.timing.slowness());
     Ok(identity)
 }
@@ -168,7 +168,7 @@ fn run_daemon(paths: &Paths, args: RunArgs) -> Result<(), CommandError> {
     let listen = args.listen.unwrap_or_else(|| listener(paths, &identity));
     let advertise = args.listen.filter(|given| !given.ip().is_unspecified());
     let options = RunOptions { paths: paths.clone(), listen, advertise, engine_socket };
-    runtime(2)?.block_on(daemon::run(options)).map_err(refused)
+    runtime(2)?.block_on(daemon::run(options)).map_err(CommandError::from)
 }
 
 /// A client of the home, once the daemon has stored the members' addresses.

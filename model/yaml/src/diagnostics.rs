@@ -4,6 +4,7 @@ use miette::{Diagnostic, GraphicalReportHandler, GraphicalTheme, LabeledSpan, Na
 use std::collections::BTreeSet;
 use std::fmt;
 use std::path::Path;
+use thermidor_model::printable::printable;
 
 /// A position in the text of a `home.yaml`, or of a file that it leads to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -132,7 +133,8 @@ impl SpecErrors {
         format!("{}:{line}:{column}: {}{help}", self.sources[file].name, problem.message)
     }
 
-    /// Shows every error with its line, a caret and how to fix it; `colour` is for terminals.
+    /// Shows every error with its line, a caret and how to fix it; `colour` is for terminals. No control character
+    /// of the file is left.
     pub fn render(&self, colour: bool) -> String {
         let theme = if colour { GraphicalTheme::unicode() } else { GraphicalTheme::unicode_nocolor() };
         let handler = GraphicalReportHandler::new_themed(theme)
@@ -143,11 +145,11 @@ impl SpecErrors {
         let mut out = String::new();
         for problem in &self.problems {
             let file = &self.sources[problem.place.file];
-            let source = NamedSource::new(&file.name, file.text.clone());
+            let source = NamedSource::new(printable(&file.name), printable(&file.text));
             let shown = Shown { problem, source: &source };
             let is_wide = file.text.lines().any(|line| line.len() > SHOWN_LINE_MAX_BYTES);
             if is_wide || handler.render_report(&mut out, &shown).is_err() {
-                out.push_str(&self.in_one_line(problem));
+                out.push_str(&printable(&self.in_one_line(problem)));
             }
             out.push('\n');
         }
@@ -159,7 +161,7 @@ impl SpecErrors {
 const SHOWN_LINE_MAX_BYTES: usize = 16_000;
 
 #[derive(Debug, derive_more::Display)]
-#[display("{}", problem.message)]
+#[display("{}", printable(&problem.message))]
 struct Shown<'a> {
     problem: &'a Problem,
     source: &'a NamedSource<String>,
@@ -175,14 +177,14 @@ impl Diagnostic for Shown<'_> {
     fn labels(&self) -> Option<Box<dyn Iterator<Item = LabeledSpan> + '_>> {
         let own = if self.problem.also.is_empty() { "here" } else { "and here" };
         let label = |place: &Place, text: &str| {
-            LabeledSpan::new(Some(text.to_string()), place.offset, place.len.max(1))
+            LabeledSpan::new(Some(printable(text)), place.offset, place.len.max(1))
         };
         let others = self.problem.also.iter().map(move |(place, text)| label(place, text));
         Some(Box::new(others.chain(std::iter::once(label(&self.problem.place, own)))))
     }
 
     fn help<'a>(&'a self) -> Option<Box<dyn fmt::Display + 'a>> {
-        self.problem.help.as_ref().map(|h| Box::new(h) as Box<dyn fmt::Display>)
+        self.problem.help.as_ref().map(|help| Box::new(printable(help)) as Box<dyn fmt::Display>)
     }
 }
 

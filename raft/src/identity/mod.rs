@@ -278,7 +278,7 @@ pub(crate) use tests::testing;
 /// Why an identity can't be created, read or used.
 #[derive(Debug, thiserror::Error)]
 pub enum IdentityError {
-    #[error("{0} does not belong to a home yet: run `thermidor init` or `thermidor join`")]
+    #[error("{0} does not belong to a home yet")]
     Missing(PathBuf),
     #[error("{0}")]
     Io(String, #[source] io::Error),
@@ -298,6 +298,16 @@ pub enum IdentityError {
     Sealed(String),
     #[error("the system's random number generator failed")]
     Random,
+}
+
+impl IdentityError {
+    /// What to do next.
+    pub fn hint(&self) -> Option<&'static str> {
+        match self {
+            Self::Missing(_) => Some("run `thermidor init` or `thermidor join`"),
+            _ => None,
+        }
+    }
 }
 
 /// Signatures of a member outside of TLS. The state has only the hash of each member's key, so a signature comes with

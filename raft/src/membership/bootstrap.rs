@@ -33,15 +33,17 @@ pub struct InitOptions {
     pub timing: Timing,
 }
 
+pub(super) const ALREADY_HINT: &str =
+    "`thermidor status` shows it, `thermidor leave` removes this machine from it";
+pub(super) const ADDRESS_HINT: &str = "name it with --listen IP";
+
 /// Why a home was not created.
 #[derive(Debug, thiserror::Error)]
 pub enum InitError {
-    #[error(
-        "{0} belongs to a home already: `thermidor status` shows it, `thermidor leave` removes this machine from it"
-    )]
+    #[error("{0} belongs to a home already")]
     Already(PathBuf),
     /// It listens on all addresses, and none was given to reach it at.
-    #[error("other radiators need one address to reach this one: name it with --listen IP")]
+    #[error("other radiators need one address to reach this one")]
     Address,
     #[error("the home's timing is invalid: {0}")]
     Timing(UnsafeTiming),
@@ -49,6 +51,18 @@ pub enum InitError {
     Identity(#[from] IdentityError),
     #[error("can't write {0}")]
     Io(PathBuf, #[source] std::io::Error),
+}
+
+impl InitError {
+    /// What to do next.
+    pub fn hint(&self) -> Option<&'static str> {
+        match self {
+            Self::Already(_) => Some(ALREADY_HINT),
+            Self::Address => Some(ADDRESS_HINT),
+            Self::Identity(error) => error.hint(),
+            _ => None,
+        }
+    }
 }
 
 /// What the first start proposes.

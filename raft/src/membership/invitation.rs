@@ -9,7 +9,7 @@ use std::time::Duration;
 use thermidor_host::clock::{boottime_ns, unix_ms};
 use thermidor_model::name::UnixMs;
 use thermidor_model::state::Role;
-use thermidor_model::{Command, Outcome, State};
+use thermidor_model::{Command, Outcome, Problem, ProblemCode, State};
 use tokio::time::Instant;
 
 const SECRET_BYTES: usize = 20;
@@ -73,8 +73,7 @@ impl Node {
     async fn invite_as(&self, role: Role, ttl: Duration) -> Result<Token, TokenError> {
         let identity = self.identity();
         if identity.own.keys != self.state().borrow().keys.number {
-            let why = "the home's keys are being replaced and this member does not have the new ones yet: try again in a moment";
-            return Err(TokenError::Refused(why.into()));
+            return Err(TokenError::OldKeys);
         }
         let mut bytes = [0; SECRET_BYTES];
         SystemRandom::new().fill(&mut bytes).map_err(|_| IdentityError::Random)?;
@@ -87,7 +86,7 @@ impl Node {
             Command::Invite { token_hash: token_hash.clone(), expires_ms: now_ms.saturating_add(ttl_ms) };
         let outcome = self.propose_once_at(now_ms, command, Instant::now() + INVITE_MAX).await?;
         if let Outcome::Refused(why) = outcome {
-            return Err(TokenError::Refused(why.to_string()));
+            return Err(TokenError::Refused(why));
         }
         let state = self.state().borrow();
         {
@@ -116,7 +115,7 @@ impl Node {
         &self,
         secret: &str,
         wanted: Role,
-    ) -> Result<ShownInvitation, &'static str> {
+    ) -> Result<ShownInvitation, Box<Problem>> {
         let mut state = self.state().borrow();
         if invited_role(&state, secret).is_none() {
             // Without a leader the join fails too, and says why.
@@ -124,9 +123,10 @@ impl Node {
         }
         let role = invited_role(&state, secret).unwrap_or(Role::Radiator);
         if role == Role::Witness && wanted == Role::Radiator {
-            return Err(
-                "this token is for a witness: add `--witness`, or ask for another one with `thermidor invite`",
-            );
+            let problem = Problem::new(ProblemCode::Refused, "this token is for a witness");
+            return Err(Box::new(
+                problem.advise(": ", "add `--witness`, or ask for another one with `thermidor invite`"),
+            ));
         }
         let token_hash = hash_of(secret, role);
         let expires_ms = state.tokens.get(&token_hash).map(|invitation| invitation.expires_ms);

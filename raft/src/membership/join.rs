@@ -7,7 +7,7 @@ use crate::identity::{
     server_name,
 };
 use crate::members_file;
-use crate::membership::bootstrap::advertised;
+use crate::membership::bootstrap::{ADDRESS_HINT, ALREADY_HINT, advertised};
 use crate::membership::invitation::ShownInvitation;
 use crate::membership::join_token::{Token, TokenError};
 use crate::membership::rescue::raft_dir;
@@ -30,7 +30,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use thermidor_host::clock::boottime_ns;
 use thermidor_host::durable_file;
-use thermidor_model::sentences::refusal;
+
 use thermidor_model::state::{FORMAT, Role};
 use thermidor_model::{Command, NodeId, Outcome, RadiatorName};
 use thermidor_model::{Problem, ProblemCode};
@@ -66,20 +66,15 @@ pub struct JoinOptions {
 /// Why a machine did not join.
 #[derive(Debug, thiserror::Error)]
 pub enum JoinError {
-    #[error(
-        "{0} belongs to a home already: `thermidor status` shows it, `thermidor leave` removes this machine from it"
-    )]
+    #[error("{0} belongs to a home already")]
     Already(PathBuf),
     /// It listens on all addresses, and none was given to reach it at.
-    #[error("other radiators need one address to reach this one: name it with --listen IP")]
+    #[error("other radiators need one address to reach this one")]
     Address,
     #[error(transparent)]
     Token(#[from] TokenError),
-    #[error("the home refused to admit this machine: {0}")]
-    Refused(String),
-    /// A member has that name already.
-    #[error("the home refused to admit this machine: {0}")]
-    NameTaken(String),
+    #[error("the home refused to admit this machine: {}", .0.text)]
+    Refused(Box<Problem>),
     #[error("can't reach any member of the home: {0}")]
     Unreachable(String),
     /// Something answers at the token's last address, but does not have the home's key.
@@ -93,8 +88,25 @@ pub enum JoinError {
 }
 
 impl JoinError {
-    fn refused(code: &ProblemCode, why: String) -> Self {
-        if *code == ProblemCode::NameTaken { Self::NameTaken(why) } else { Self::Refused(why) }
+    /// What to do next.
+    pub fn hint(&self) -> Option<&str> {
+        match self {
+            Self::Already(_) => Some(ALREADY_HINT),
+            Self::Address => Some(ADDRESS_HINT),
+            Self::Token(error) => error.hint(),
+            Self::Refused(problem) => problem.hint.as_deref(),
+            Self::Identity(error) => error.hint(),
+            _ => None,
+        }
+    }
+
+    /// Whether a member has the name that this machine wanted.
+    pub fn is_name_taken(&self) -> bool {
+        matches!(self, Self::Refused(problem) if problem.code == ProblemCode::NameTaken)
+    }
+
+    fn failed(error: impl std::fmt::Display) -> Self {
+        Self::Refused(Box::new(Problem::new(ProblemCode::Refused, error.to_string())))
     }
 }
 
@@ -202,18 +214,18 @@ pub(super) async fn ask_anyone<T: DeserializeOwned>(
     verb: &str,
     request: &impl Serialize,
 ) -> Result<T, JoinError> {
-    let body = encode(request).map_err(|e| JoinError::Refused(e.to_string()))?;
+    let body = encode(request).map_err(JoinError::failed)?;
     let mut last = JoinError::Unreachable("the token names no member".into());
     for address in &token.addresses {
         match timeout(ASK_MAX, ask(token, *address, verb, body.clone())).await {
             Ok(Ok(bytes)) => {
                 if let Ok(JoinRefusal { refused }) = codec::decode(&bytes) {
-                    return Err(JoinError::refused(&refused.code, refused.to_string()));
+                    return Err(JoinError::Refused(refused));
                 }
-                return codec::decode(&bytes).map_err(|e| JoinError::Refused(e.to_string()));
+                return codec::decode(&bytes).map_err(JoinError::failed);
             }
             Ok(Err(AskError::Request(RequestError::Failed(why)))) => {
-                return Err(JoinError::refused(&refusal::problem(&why).code, why));
+                return Err(JoinError::failed(why));
             }
             Ok(Err(e @ AskError::Stranger(_))) => last = JoinError::Stranger(format!("{address}: {e}")),
             Ok(Err(e)) => last = JoinError::Unreachable(format!("{address}: {e}")),
@@ -268,14 +280,17 @@ pub(crate) async fn admit(node: &Node, body: &[u8], deadline: Instant) -> Result
     }
     if request.format != FORMAT {
         let age = if request.format < FORMAT { "an older" } else { "a newer" };
-        return Err(RequestError::Failed(format!(
-            "it runs {age} version of thermidor than the home: install the home's version on it first"
-        )));
+        let problem =
+            Problem::new(ProblemCode::Refused, format!("it runs {age} version of thermidor than the home"));
+        let refused = Box::new(problem.advise(": ", "install the home's version on it first"));
+        return encode(&JoinRefusal { refused });
     }
     let authority = identity.authority().map_err(|e| failed(&e))?;
     let role = if request.witness { Role::Witness } else { Role::Radiator };
-    let ShownInvitation { token_hash, is_known, at_ms } =
-        node.invitation(&request.secret, role).await.map_err(|e| failed(&e))?;
+    let ShownInvitation { token_hash, is_known, at_ms } = match node.invitation(&request.secret, role).await {
+        Ok(invitation) => invitation,
+        Err(refused) => return encode(&JoinRefusal { refused }),
+    };
     let state = node.state();
     if is_known && state.borrow().node(&request.name).is_some() {
         // An earlier join of this machine may have been interrupted. On an error the proposal below returns the reason.

@@ -16,19 +16,31 @@ const FOR_WITNESS: &str = "-witness";
 /// Why a token is invalid, or could not be created.
 #[derive(Debug, thiserror::Error)]
 pub enum TokenError {
-    #[error(
-        "this is not a join token, which begins with `{PREFIX}/`: copy the whole line that `thermidor invite` printed"
-    )]
+    #[error("this is not a join token, which begins with `{PREFIX}/`")]
     Form,
     /// The checksum at its end is wrong.
-    #[error("this token was not copied whole: copy the whole line that `thermidor invite` printed")]
+    #[error("this token was not copied whole")]
     Damaged,
     #[error(transparent)]
     Propose(#[from] ProposeError),
-    #[error("{0}")]
-    Refused(String),
+    #[error("the home's keys are being replaced and this member does not have the new ones yet")]
+    OldKeys,
+    #[error(transparent)]
+    Refused(thermidor_model::Refusal),
     #[error(transparent)]
     Identity(#[from] IdentityError),
+}
+
+impl TokenError {
+    /// What to do next.
+    pub fn hint(&self) -> Option<&'static str> {
+        match self {
+            Self::Form | Self::Damaged => Some("copy the whole line that `thermidor invite` printed"),
+            Self::OldKeys => Some("try again in a moment"),
+            Self::Identity(error) => error.hint(),
+            _ => None,
+        }
+    }
 }
 
 /// A join token: home, fingerprint of its authority, one-time secret, and addresses of members.

@@ -34,18 +34,30 @@ pub struct RecoverOptions {
 /// Why the home was not recovered.
 #[derive(Debug, thiserror::Error)]
 pub enum RecoverError {
-    #[error("{0} belongs to a home already: run this on an empty machine, or with another --data")]
+    #[error("{0} belongs to a home already")]
     Already(PathBuf),
     #[error("the export contains no home")]
     NoHome,
     /// It listens on all addresses, and none was given to reach it at.
-    #[error("other radiators need one address to reach this one: name it with --listen IP")]
+    #[error("other radiators need one address to reach this one")]
     Address,
     /// The keys do not belong to that state, or can't be stored.
     #[error(transparent)]
     Identity(#[from] IdentityError),
     #[error("can't write the home's log")]
     Io(#[from] io::Error),
+}
+
+impl RecoverError {
+    /// What to do next.
+    pub fn hint(&self) -> Option<&'static str> {
+        match self {
+            Self::Already(_) => Some("run this on an empty machine, or with another --data"),
+            Self::Address => Some(super::bootstrap::ADDRESS_HINT),
+            Self::Identity(error) => error.hint(),
+            _ => None,
+        }
+    }
 }
 
 /// Makes this radiator a home of its own from an export. The last step makes the folder a member's, so after an

@@ -68,10 +68,21 @@ pub enum RescueError {
     Unconfirmed(String),
     #[error(transparent)]
     Identity(#[from] IdentityError),
-    #[error("can't read or write the home's log: check that the daemon (`thermidor run`) is stopped")]
+    #[error("can't read or write the home's log")]
     Io(#[from] io::Error),
     #[error("{0}")]
     Refused(String),
+}
+
+impl RescueError {
+    /// What to do next.
+    pub fn hint(&self) -> Option<&'static str> {
+        match self {
+            Self::Io(_) => Some("check that the daemon (`thermidor run`) is stopped"),
+            Self::Identity(error) => error.hint(),
+            _ => None,
+        }
+    }
 }
 
 /// Written when the new folders are complete: they then replace the old ones.

@@ -14,6 +14,7 @@ use std::time::Duration;
 use thermidor_host::slowness::stretched;
 use thermidor_model::state::Role;
 use thermidor_model::{Command, NodeId, Outcome, Proposal};
+use thermidor_model::{Problem, ProblemCode};
 use tokio::time::{Instant, sleep, timeout_at};
 
 /// A learner may become a voter when its log is at most this many entries behind the leader's.
@@ -48,7 +49,7 @@ pub enum MembershipError {
     #[error("the change was not confirmed in time")]
     Late,
     #[error("{0}")]
-    Refused(String),
+    Refused(Box<Problem>),
     /// The proposal failed.
     #[error(transparent)]
     Propose(#[from] ProposeError),
@@ -269,15 +270,16 @@ impl Node {
         deadline: Instant,
     ) -> Result<(), MembershipError> {
         if voters.contains(&node) {
-            return Err(MembershipError::Refused(format!(
-                "{} can't leave, because no other radiator that answers can take its vote: see `thermidor status`",
-                self.state().borrow().name_of(node)
-            )));
+            let name = self.state().borrow().name_of(node);
+            let text =
+                format!("{name} can't leave, because no other radiator that answers can take its vote");
+            let problem = Problem::new(ProblemCode::Refused, text).advise(": ", "see `thermidor status`");
+            return Err(MembershipError::Refused(Box::new(problem)));
         }
         let mut rehearsal = self.state().borrow().as_ref().clone();
         let proposal = Proposal { at_ms: 0, command: Command::Leave { node } };
         if let Outcome::Refused(refusal) = rehearsal.apply(&proposal) {
-            return Err(MembershipError::Refused(refusal.to_string()));
+            return Err(MembershipError::Refused(Box::new(refusal.problem())));
         }
         self.set_voters(voters, deadline).await?;
         let command = Command::Leave { node };
@@ -287,7 +289,7 @@ impl Node {
             false => self.propose_once(command, deadline).await,
         };
         match outcome? {
-            Outcome::Refused(refusal) => Err(MembershipError::Refused(refusal.to_string())),
+            Outcome::Refused(refusal) => Err(MembershipError::Refused(Box::new(refusal.problem()))),
             _ => Ok(()),
         }
     }

@@ -23,7 +23,7 @@ pub enum CallError {
     #[error("this member is not the leader")]
     NotLeader(Option<NodeId>),
     /// This member leads, but no majority answers it.
-    #[error("the home has no quorum: {0}")]
+    #[error("the home has no majority: {0}")]
     NoQuorum(String),
     /// The member was not reached, or there is no leader: the request was certainly not handled.
     #[error("unreachable: {0}")]

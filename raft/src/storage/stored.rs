@@ -13,6 +13,7 @@ use serde_json::value::{RawValue, to_raw_value};
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
+use thermidor_host::advised::Advised;
 use thermidor_host::durable_file;
 use thermidor_migrate::OldProposal;
 use thermidor_model::state::FORMAT;
@@ -56,10 +57,10 @@ fn refuse_newer(home: Version, program: Version) -> io::Result<()> {
     if home <= program {
         return Ok(());
     }
-    Err(io::Error::other(format!(
-        "the home has switched to a newer program than this one (format {home} instead of {program}): install the newer \
-         thermidor"
-    )))
+    let text = format!(
+        "the home has switched to a newer program than this one (format {home} instead of {program})"
+    );
+    Err(io::Error::other(Advised::new(text, "install the newer thermidor")))
 }
 
 fn migrated(old: &RawValue) -> io::Result<State> {

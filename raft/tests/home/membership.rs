@@ -25,12 +25,12 @@ async fn a_token_admits_one_machine_once() {
     let (dir, _) = try_join(&token.text(), "bureau", false).await.unwrap();
 
     let reused = try_join(&token.text(), "chambre", false).await.unwrap_err();
-    assert!(matches!(&reused, JoinError::Refused(why) if why.contains("used")), "{reused}");
+    assert!(matches!(&reused, JoinError::Refused(why) if why.text.contains("used")), "{reused}");
 
     let short = home.node.invite(Duration::from_millis(1)).await.unwrap();
     tokio::time::sleep(Duration::from_millis(50)).await;
     let expired = try_join(&short.text(), "chambre", false).await.unwrap_err();
-    assert!(matches!(&expired, JoinError::Refused(why) if why.contains("expired")), "{expired}");
+    assert!(matches!(&expired, JoinError::Refused(why) if why.text.contains("expired")), "{expired}");
 
     // A made-up secret with the right fingerprint.
     let forged = home.node.invite(Duration::from_secs(600)).await.unwrap().text();
@@ -38,7 +38,7 @@ async fn a_token_admits_one_machine_once() {
     let body = format!("{}/{}/{}/{}/{}", fields[0], fields[1], fields[2], "0".repeat(40), fields[4]);
     let check = blake3::hash(body.as_bytes()).to_hex()[..8].to_string();
     let error = try_join(&format!("{body}/{check}"), "chambre", false).await.unwrap_err();
-    assert!(matches!(&error, JoinError::Refused(why) if why.contains("not known")), "{error}");
+    assert!(matches!(&error, JoinError::Refused(why) if why.text.contains("not known")), "{error}");
 
     // A token of another home that names our address.
     let elsewhere = new_home(None).await;
@@ -92,7 +92,7 @@ async fn an_interrupted_join_is_repeated_with_a_new_token() {
     // A running member is not replaced by a new machine of the same name.
     let token = home.node.invite(Duration::from_secs(600)).await.unwrap();
     let error = try_join(&token.text(), "bureau", false).await.unwrap_err();
-    assert!(matches!(&error, JoinError::NameTaken(why) if why.contains("named bureau already")), "{error}");
+    assert!(error.is_name_taken() && error.to_string().contains("named bureau already"), "{error}");
     shut_all(vec![machine, home]).await;
 }
 

@@ -5,6 +5,7 @@ use std::io::{BufRead, BufReader, IsTerminal, Write};
 use std::os::unix::net::UnixStream;
 use std::time::Duration;
 use thermidor_host::paths::Paths;
+use thermidor_model::printable::printable;
 
 /// How long the daemon may take to answer. A request that it has accepted continues after that.
 const ANSWER_MAX: Duration = Duration::from_secs(60);
@@ -21,7 +22,7 @@ pub fn wait_for<A: Ask<Table = Request>>(paths: &Paths, request: A) -> Result<A:
 
 fn show_wait(words: String) -> bool {
     if std::io::stderr().is_terminal() {
-        let _nowhere_to_report = writeln!(std::io::stderr(), "{words}");
+        let _nowhere_to_report = writeln!(std::io::stderr(), "{}", printable(&words));
     }
     true
 }
@@ -77,7 +78,7 @@ fn read_replies(
 
 fn warn(words: &str) {
     // `eprintln!` would panic if nobody reads.
-    let _nowhere_to_report = writeln!(std::io::stderr(), "warning: {words}");
+    let _nowhere_to_report = writeln!(std::io::stderr(), "warning: {}", printable(words));
 }
 
 /// Fails if this user may not look into the data folder. It would then seem to have no home.

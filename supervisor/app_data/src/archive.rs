@@ -7,6 +7,7 @@ use anyhow::{Context as _, ensure};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
+use thermidor_host::advised::Advised;
 use thermidor_model::base64_bytes::SharedBytes;
 
 const VERSION: u32 = 1;
@@ -117,7 +118,7 @@ impl FileArchive {
             serde_json::from_slice(bytes).context("its archive of files is unreadable")?;
         ensure!(
             packed.version == VERSION,
-            "its archive of files is from a newer version: upgrade the radiator"
+            Advised::new("its archive of files is from a newer version", "upgrade the radiator")
         );
         Ok(Self(packed.entries.into_iter().map(|(path, entry)| (path.as_path().to_owned(), entry)).collect()))
     }

@@ -10,6 +10,7 @@ use anyhow::{bail, ensure};
 use std::collections::BTreeSet;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
+use thermidor_host::advised::Advised;
 use thermidor_model::app_data::{UNNAMED, is_within, needs_import};
 use thermidor_model::apply::CONTEXT_MAX_BYTES;
 use thermidor_model::spec::app_paths::is_rooted;
@@ -341,12 +342,20 @@ impl ArchivePacker<'_> {
         };
         match it.kind {
             OriginKind::Missing if is_required => {
-                bail!("{name} is missing, and a config or secret needs it: create it, or correct `file:`")
+                bail!(Advised::new(
+                    format!("{name} is missing, and a config or secret needs it"),
+                    "create it, or correct `file:`"
+                ))
             }
             OriginKind::Special => {
-                bail!("{name} is a socket or a device, and can't be copied: add it to `host:`")
+                bail!(Advised::new(
+                    format!("{name} is a socket or a device, and can't be copied"),
+                    "add it to `host:`"
+                ))
             }
-            _ if holds(self.around.data) => bail!("{name} contains Thermidor's own data: add it to `host:`"),
+            _ if holds(self.around.data) => {
+                bail!(Advised::new(format!("{name} contains Thermidor's own data"), "add it to `host:`"))
+            }
             OriginKind::Missing | OriginKind::EmptyFolder | OriginKind::Folder
                 if self.around.is_in_data(&it.source.at) =>
             {
@@ -371,7 +380,13 @@ impl ArchivePacker<'_> {
         if may_travel && self.pack(it, if is_required { usize::MAX } else { TRAVELS_MAX })? {
             return Ok(small);
         }
-        ensure!(!is_required, "{name} is too large for a config or secret: make it a mount under `volumes:`");
+        ensure!(
+            !is_required,
+            Advised::new(
+                format!("{name} is too large for a config or secret"),
+                "make it a mount under `volumes:`"
+            )
+        );
         if it.kind == OriginKind::EmptyFolder && it.was.is_none() {
             self.out.empty.push(name.clone());
         }
@@ -434,9 +449,10 @@ impl ArchivePacker<'_> {
         };
         ensure!(
             !lacks_archive,
-            "{} {why}, and this machine lacks the files that were applied last: put it back, or run `apply` on \
-             another radiator",
-            it.name()
+            Advised::new(
+                format!("{} {why}, and this machine lacks the files that were applied last", it.name()),
+                "put it back, or run `apply` on another radiator"
+            )
         );
         self.out.warnings.push(format!("{} {why}: the app keeps what it has", it.name()));
         self.add(former)

@@ -7,6 +7,7 @@ use anyhow::{bail, ensure};
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 use thermidor_api::format::bytes;
+use thermidor_host::advised::Advised;
 use thermidor_host::clock::unix_ms;
 use thermidor_model::ServiceName;
 
@@ -142,7 +143,10 @@ impl DataCopy {
             return Ok(false);
         }
         self.is_undecided = false;
-        ensure!(self.contents.is_subset(&awaited), "the app was changed meanwhile: run the command again");
+        ensure!(
+            self.contents.is_subset(&awaited),
+            Advised::new("the app was changed meanwhile", "run the command again")
+        );
         work(self, to).map(|()| true)
     }
 }

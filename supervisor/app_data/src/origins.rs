@@ -6,6 +6,7 @@ use anyhow::{Context as _, anyhow, ensure};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
+use thermidor_host::advised::Advised;
 use thermidor_model::app_data::{UNNAMED, is_within};
 use thermidor_model::spec::{AppSpec, Arrival, Content, MountSource, Origin, PartSpec};
 use thermidor_services::docker::compose_project::{ComposeProject, ProjectContainer, ProjectMount};
@@ -136,9 +137,14 @@ impl AppOrigins<'_> {
             let is_optional = kind == OriginKind::Missing && !awaited.contains_key(at.as_str());
             ensure!(
                 is_there || is_optional,
-                "{} is no {} on this machine: run the command where the project has its data",
-                content.source_text(at),
-                if content.arrival.is_file() { "file" } else { "folder" }
+                Advised::new(
+                    format!(
+                        "{} is no {} on this machine",
+                        content.source_text(at),
+                        if content.arrival.is_file() { "file" } else { "folder" }
+                    ),
+                    "run the command where the project has its data"
+                )
             );
             origins.extend(origin.filter(|_| is_there).map(|origin| (at.clone(), origin)));
         }

@@ -3,6 +3,7 @@
 use std::io;
 use std::path::PathBuf;
 use thermidor_api::CommandError;
+use thermidor_model::ProblemCode;
 use thermidor_yaml::{SpecErrors, VariableError};
 
 #[derive(Debug, thiserror::Error)]
@@ -13,6 +14,12 @@ pub enum StoreError {
     Malformed { file: String, why: String },
     #[error("the entry is refused, because {0}")]
     Refused(String),
+    #[error(
+        "the entry is refused, because its site relies on a login or filter in Traefik's labels, which the home's web server lacks"
+    )]
+    LoginInLabels,
+    #[error("the entry is refused, because the home still has the data of another app named {0}")]
+    NameHasData(String),
     #[error("the entry's Compose file has errors:\n{0}")]
     Compose(#[from] SpecErrors),
     #[error("in the entry's Compose file, {0}")]
@@ -28,12 +35,14 @@ pub enum StoreError {
 impl From<StoreError> for CommandError {
     fn from(error: StoreError) -> Self {
         let lines: Vec<String> = error.to_string().lines().map(printable).collect();
-        let refused = Self::new(format!("{}; nothing was changed", lines.join("\n")));
+        let refused = Self::new(lines.join("\n")).nothing_changed();
         match error {
             StoreError::Unreadable { .. } => refused.with_hint(
                 "`stores:` in home.yaml and `--store` take a folder, a GitHub repository, or the URL of a .tar.gz archive",
             ),
-            StoreError::Answer { .. } | StoreError::UnknownQuestion { .. } => Self { exit: 2, ..refused },
+            StoreError::LoginInLabels => refused.with_hint("`thermidor add` with `--web none` publishes only its port"),
+StoreError::NameHasData(_) => Self { code: ProblemCode::NameTaken, ..refused.with_hint("choose another name") },
+StoreError::Answer { .. } | StoreError::UnknownQuestion { .. } => Self { exit: 2, ..refused },
             _ => refused,
         }
     }

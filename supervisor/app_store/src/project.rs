@@ -99,9 +99,7 @@ impl NewProject {
     pub fn of(entry: &StoreEntry, choices: &AppChoices) -> Result<Self, StoreError> {
         let (name, offer) = (&choices.name, &entry.offer);
         if choices.site.is_some() && has_login_in_labels(entry) {
-            let why = "its site relies on a login or filter in Traefik's labels, which the home's web server lacks; \
-                       `thermidor add` with `--web none` publishes only its port";
-            return Err(StoreError::Refused(why.to_owned()));
+            return Err(StoreError::LoginInLabels);
         }
         let (mut substitution, mut compose) = substituted(entry, choices)?;
         let mut notes = Vec::from_iter(put_in_kept_images(&mut compose, choices)?);
@@ -252,10 +250,7 @@ fn put_in_kept_images(compose: &mut Value, choices: &AppChoices) -> Result<Optio
     }
 
     if !is_same_app {
-        let name = &choices.name;
-        return Err(StoreError::Refused(format!(
-            "the home still has the data of another app named {name}: choose another name"
-        )));
+        return Err(StoreError::NameHasData(choices.name.to_string()));
     }
     let offered = Vec::from_iter(newer).join(", ");
     Ok((!offered.is_empty()).then(|| {

@@ -153,8 +153,8 @@ fn an_answer_must_fit_its_question() {
 fn an_entry_whose_login_is_in_its_labels_gets_no_site() {
     let compose = with_keys("labels: { traefik.http.middlewares.in.basicAuth.users: a }");
     let store = store_with(json!([]), &[(YAML, &compose)]);
-    let refusal = project(&store, &choices(&[])).err().unwrap().to_string();
-    assert!(refusal.contains("`--web none`"), "{refusal}");
+    let refusal = thermidor_api::CommandError::from(project(&store, &choices(&[])).err().unwrap());
+    assert!(refusal.hint.as_ref().is_some_and(|hint| hint.contains("`--web none`")), "{refusal}");
     assert!(project(&store, &AppChoices { site: None, ..choices(&[]) }).is_ok());
 }
 

@@ -78,6 +78,7 @@ fn named_after(host: &str) -> Result<RadiatorName, CommandError> {
     })
 }
 
+/// For an error that is only its text. One that may have a hint is converted with `From`.
 pub fn refused(error: impl std::fmt::Display) -> CommandError {
     CommandError::new(format!("{error:#}"))
 }

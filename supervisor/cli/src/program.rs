@@ -37,10 +37,9 @@ pub fn end(result: Result<ExitCode, CommandError>) -> ExitCode {
 
 /// The error and, after an empty line, its hint.
 fn error_text(refused: &CommandError) -> String {
-    let problem = refused.problem();
-    match problem.hint {
-        Some(hint) => format!("error: {}\n\nhint: {hint}", problem.text),
-        None => format!("error: {}", problem.text),
+    match &refused.hint {
+        Some(hint) => format!("error: {}\n\nhint: {hint}", refused.text),
+        None => format!("error: {}", refused.text),
     }
 }
 
@@ -50,7 +49,7 @@ mod tests {
 
     #[test]
     fn advice_becomes_the_hint_unless_there_is_one() {
-        let refused = CommandError::new("cave is off: switch it on");
+        let refused = CommandError::advised("cave is off", ": ", "switch it on");
         assert_eq!(error_text(&refused), "error: cave is off\n\nhint: switch it on");
         let hinted = refused.with_hint("wait");
         assert_eq!(error_text(&hinted), "error: cave is off: switch it on\n\nhint: wait");

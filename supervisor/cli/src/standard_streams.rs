@@ -1,10 +1,16 @@
 //! Printing that does not panic. The standard library's macros do when the reader has gone, as with `| head`, and so
 //! would end a command between two of its steps. Those here replace them in this crate, except in its unit tests, whose
 //! output the test runner collects.
+//!
+//! They also let no control character through, because any message may quote a file or its name. Colours, progress lines
+//! and raw streams use the functions here.
 
+use crate::console::terminal::has_colour;
 use std::cell::Cell;
 use std::io::{self, Write};
 use std::sync::OnceLock;
+use thermidor_model::printable::printable;
+use thermidor_yaml::SpecErrors;
 
 static OUTPUT_ERROR: OnceLock<io::Error> = OnceLock::new();
 
@@ -20,13 +26,36 @@ pub fn quietly<T>(work: impl FnOnce() -> T) -> T {
     result
 }
 
-/// Writes to standard output.
+/// Writes to standard output, with all control characters.
 pub fn write_output(bytes: &[u8]) {
     let mut output = io::stdout().lock();
     let written = output.write_all(bytes).and_then(|()| output.flush());
     if let Some(error) = written.err().filter(|error| error.kind() != io::ErrorKind::BrokenPipe) {
         OUTPUT_ERROR.get_or_init(|| error);
     }
+}
+
+/// Writes to standard error, with all control characters.
+pub fn write_error(text: &str) {
+    let _nowhere_to_report = io::stderr().write_all(text.as_bytes());
+}
+
+/// Writes a text to standard error that may begin by going back over the current line.
+pub fn write_progress(text: &str) {
+    let start = ["\r\x1b[K", "\r"].into_iter().find(|start| text.starts_with(start)).unwrap_or_default();
+    write_error(&format!("{start}{}", printable(&text[start.len()..])));
+}
+
+/// Shows the errors of a file on standard error, with their lines.
+pub fn write_rendered(errors: &SpecErrors) {
+    if !IS_QUIET.get() {
+        write_error(&errors.render(has_colour(&io::stderr())));
+    }
+}
+
+/// Prints a line with our own colours, as [`crate::console::terminal::Terminal`] makes it.
+pub fn print_styled(line: &str) {
+    write_output(format!("{line}\n").as_bytes());
 }
 
 /// Why some of standard output is missing, although somebody wanted it.
@@ -36,7 +65,7 @@ pub fn output_error() -> Option<&'static io::Error> {
 
 #[cfg(not(test))]
 macro_rules! print {
-    ($($words:tt)*) => { $crate::standard_streams::write_output(format!($($words)*).as_bytes()) };
+    ($($words:tt)*) => { $crate::standard_streams::write_output(::thermidor_model::printable::printable(&format!($($words)*)).as_bytes()) };
 }
 
 #[cfg(not(test))]
@@ -49,7 +78,7 @@ macro_rules! println {
 macro_rules! eprint {
     ($($words:tt)*) => {{
         if !$crate::standard_streams::IS_QUIET.get() {
-            let _nowhere_to_report = ::std::io::Write::write_fmt(&mut ::std::io::stderr(), format_args!($($words)*));
+            $crate::standard_streams::write_error(&::thermidor_model::printable::printable(&format!($($words)*)));
         }
     }};
 }

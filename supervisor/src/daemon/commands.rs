@@ -105,11 +105,11 @@ async fn execute(context: &Context, request: Request) -> Result<EncodedAnswer, C
         Request::MailAccounts { service, reply } => reply.with(mail_accounts(&state, &service)?),
         Request::Invite { ttl_s, reply } => {
             let token = node.invite(Duration::from_secs(ttl_s)).await;
-            reply.with(token.map_err(|e| CommandError::new(e.to_string()))?.text())
+            reply.with(token?.text())
         }
         Request::InviteWitness { ttl_s, reply } => {
             let token = node.invite_witness(Duration::from_secs(ttl_s)).await;
-            reply.with(token.map_err(|e| CommandError::new(e.to_string()))?.text())
+            reply.with(token?.text())
         }
         Request::CheckPeers { ports, reply } => {
             reply.with(PeerReport::of(&state, node.check_peers(&ports).await))

@@ -16,6 +16,7 @@ use std::collections::HashSet;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use thermidor_api::format::bytes;
+use thermidor_host::advised::Advised;
 
 /// A file is taken from an inbox once it has not changed for so long, s.
 pub const QUIET_S: i64 = 30;
@@ -124,9 +125,10 @@ impl Outgoing {
         // Files that replace others free their space batch by batch.
         ensure!(
             self.bytes <= free_bytes || (!is_new && ends.from.is_dir()),
-            "that is {}, and its volume has {} free: raise its `size:` in home.yaml",
-            bytes(self.bytes),
-            bytes(free_bytes)
+            Advised::new(
+                format!("that is {}, and its volume has {} free", bytes(self.bytes), bytes(free_bytes)),
+                "raise its `size:` in home.yaml"
+            )
         );
         let (open, mut tally) = (self.source.open()?, CopyTally::default());
 
@@ -199,7 +201,10 @@ impl Outgoing {
             let place = view.place(path)?;
             match entry_at(line, &place)?.map(|entry| entry.kind) {
                 Some(ListedKind::Link(to)) => {
-                    bail!("{} is a link to {:?}: give the real path", path.display(), to.as_path())
+                    bail!(Advised::new(
+                        format!("{} is a link to {:?}", path.display(), to.as_path()),
+                        "give the real path"
+                    ))
                 }
                 Some(kind) => Ok(Some(kind == ListedKind::Folder)),
                 // The app's first start would create it.

@@ -19,6 +19,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Component, Path, PathBuf};
 use tempfile::NamedTempFile;
 use thermidor_backup::restore::OpenFolder;
+use thermidor_host::advised::Advised;
 
 /// Most levels of folders.
 pub(super) const DEPTH_MAX: usize = 200;
@@ -41,7 +42,10 @@ pub fn fetch(
     let top = entry_at(line, &view.place(&from)?)?.ok_or_else(|| NothingThere(from.clone()))?;
     match &top.kind {
         ListedKind::Link(to) => {
-            bail!("{} is a link to {:?}: give the real path", from.display(), to.as_path())
+            bail!(Advised::new(
+                format!("{} is a link to {:?}", from.display(), to.as_path()),
+                "give the real path"
+            ))
         }
         ListedKind::Special => bail!("{} is a socket, a pipe or a device", from.display()),
         _ => {}

@@ -93,7 +93,7 @@ fn declared<'a>(state: &'a State, name: &ServiceName) -> Result<&'a AppSpec, Com
 
 pub fn main(paths: &Paths, args: &CpArgs) -> Result<(), CommandError> {
     let (side, is_inward) = app_side(args)?;
-    let name = ServiceName::new(side.app).map_err(refused)?;
+    let name = ServiceName::new(side.app)?;
     let state: State = client::ask(paths, request::State)?;
     let view = part_view(paths, &name, declared(&state, &name)?, side.part, &rooted(side.path))
         .map_err(|e| unplaced(e, &name, &format!("{name}/PART:PATH")))?;
@@ -102,9 +102,13 @@ pub fn main(paths: &Paths, args: &CpArgs) -> Result<(), CommandError> {
         None => view,
     };
     let name = view.shared_folder.clone().unwrap_or(name);
-    let failed = |e: anyhow::Error| CommandError {
-        hint: e.downcast_ref().map(|refusal| database_hint(refusal, &name)),
-        ..refused(format!("{name}: {e:#}"))
+    let failed = |e: anyhow::Error| {
+        let hint = e.downcast_ref().map(|refusal| database_hint(refusal, &name));
+        let error = CommandError::from(e).context(&name);
+        match hint {
+            Some(hint) => error.with_hint(hint),
+            None => error,
+        }
     };
     if !is_inward {
         let ends = CopyEnds { from: side.path, to: &args.destination, keeps_owners: args.archive };
@@ -123,7 +127,7 @@ pub fn main(paths: &Paths, args: &CpArgs) -> Result<(), CommandError> {
     }
     let _alone = args.moves.then(|| lock_inbox(&args.source)).transpose()?;
     let quiet_since = args.moves.then(|| (unix_ms() / 1000) as i64 - QUIET_S);
-    let outgoing = Outgoing::of(&args.source, quiet_since).map_err(refused)?;
+    let outgoing = Outgoing::of(&args.source, quiet_since)?;
     if !outgoing.unfinished.is_empty() {
         eprintln!("Left for the next time, because they may not be complete yet: {}", outgoing.unfinished);
     }

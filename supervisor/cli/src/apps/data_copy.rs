@@ -1,6 +1,7 @@
 //! The command line's end of a copy into an app's volume: its connection to the daemon, its progress and its patience.
 
 use crate::backups::restore::progress_bar::ProgressBar;
+use crate::standard_streams::write_progress;
 use anyhow::{bail, ensure};
 use std::io::{self, IsTerminal, Read, Write};
 use std::os::unix::net::UnixStream;
@@ -32,7 +33,7 @@ const DRAW_EVERY: Duration = Duration::from_millis(250);
 
 /// Writes to standard error. A terminal that is gone must not end the command while containers are stopped.
 pub fn say(text: &str) {
-    let _gone_reader = io::stderr().write_all(text.as_bytes());
+    write_progress(text);
 }
 
 pub struct CopyConnection<'a> {

@@ -83,7 +83,8 @@ impl CommandOptions {
             Some((name, value)) => Ok((name.to_owned(), value.to_owned())),
             None => match std::env::var(text) {
                 Ok(value) => Ok((text.clone(), value)),
-                Err(_) => Err(refused(format!("the variable {text} is not set: write `--env {text}=VALUE`"))),
+                Err(_) => Err(refused(format!("the variable {text} is not set"))
+                    .with_hint(format!("write `--env {text}=VALUE`"))),
             },
         };
         Ok(UserCommand {
@@ -130,7 +131,7 @@ pub fn one_off(paths: &Paths, args: &OneOffArgs) -> Result<(), CommandError> {
 pub fn main(paths: &Paths, args: &ExecArgs) -> Result<(), CommandError> {
     let wanted = args.options.command(&args.words)?;
     let state: State = client::ask(paths, request::State)?;
-    let identity = Identity::load(&paths.data).map_err(refused)?;
+    let identity = Identity::load(&paths.data)?;
     let (service, part) = find_part(&state, &args.target, "exec")?;
     if state
         .declared_app(&service)
@@ -189,7 +190,7 @@ pub fn no_client(command: &Command, why: &std::io::Error) -> CommandError {
 /// The service and the part that are meant. An app's only part need not be named.
 fn find_part(state: &State, target: &str, verb: &str) -> Result<(ServiceName, Option<String>), CommandError> {
     let (name, part) = target.split_once('/').map_or((target, None), |(app, part)| (app, Some(part)));
-    let name = ServiceName::new(name).map_err(refused)?;
+    let name = ServiceName::new(name)?;
     if !state.services.contains_key(&name) {
         return Err(state.unknown_service(&name).into());
     }
@@ -233,7 +234,7 @@ mod tests {
     #[test]
     fn a_part_is_named_unless_it_is_the_only_one() {
         let part = |parts: &[&str], target: &str| {
-            find_part(&home(parts), target, "exec").map(|(_, part)| part).map_err(|e| e.text)
+            find_part(&home(parts), target, "exec").map(|(_, part)| part).map_err(|e| e.to_string())
         };
         assert_eq!(part(&[], "mail"), Ok(None));
         assert_eq!(part(&["web"], "mail"), Ok(Some("web".to_owned())));

@@ -167,9 +167,8 @@ pub fn after_add(paths: &Paths, app: &ServiceName, consent: &Consent) -> Result<
         yes: consent.yes,
         force: false,
     };
-    main(paths, &args).map_err(|error| CommandError {
-        text: format!("{app} is in home.yaml, and waits for `thermidor import {app}`: {}", error.text),
-        ..error
+    main(paths, &args).map_err(|error| {
+        error.context(format!("{app} is in home.yaml, and waits for `thermidor import {app}`"))
     })
 }
 
@@ -258,7 +257,7 @@ fn start_empty(paths: &Paths, args: &ImportArgs, state: &State) -> Result<(), Co
     let mut copy =
         DataCopy::of(Vec::new(), awaited.into_keys().map(str::to_owned).collect()).map_err(refused)?;
     let mut to = CopyConnection::waiting(paths, name, copy.bytes(), COPY_PATIENCE);
-    copy.at_rest(&mut to).map_err(refused)?;
+    copy.at_rest(&mut to)?;
     say(&format!("{name} starts without that data: `thermidor status` shows it.\n"));
     Ok(())
 }

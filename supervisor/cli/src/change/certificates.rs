@@ -1,6 +1,7 @@
 //! The user's own certificates: `apply` checks them, and stores their keys as secrets before it applies home.yaml.
 
-use crate::console::terminal::has_colour;
+use crate::standard_streams::write_rendered;
+
 use std::collections::BTreeMap;
 use std::path::Path;
 use thermidor_api::{CommandError, client, request};
@@ -32,7 +33,7 @@ pub fn read_keys(file: &Path, text: &str, spec: &HomeSpec) -> Result<PrivateKeys
             let path = ["services", service, "settings", "certificate", field];
             let name = file.display().to_string();
             let error = SpecErrors::at_path(&name, text, &path, message, help.map(Into::into));
-            eprint!("{}", error.render(has_colour(&std::io::stderr())));
+            write_rendered(&error);
             CommandError::new(format!("{name}: 1 error; nothing was changed"))
         };
         let Some(key_file) = &given.key_file else {
@@ -114,7 +115,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let (yaml, _) = home(dir.path(), &["www.example.org"]);
         let read = || read_keys(&dir.path().join("home.yaml"), &yaml, &spec(dir.path(), &yaml));
-        assert!(read().unwrap_err().text.contains("nothing was changed"), "another name");
+        assert!(read().unwrap_err().to_string().contains("nothing was changed"), "another name");
         let (_, _) = home(dir.path(), &["mail.example.org"]);
         assert!(read().is_ok());
         let stranger = rcgen::KeyPair::generate().unwrap().serialize_pem();

@@ -91,7 +91,7 @@ pub fn main(paths: &Paths, args: &EditArgs) -> Result<(), CommandError> {
                 let check = || own_file.iter().try_for_each(HomeFile::ensure_unchanged);
                 match apply::carry_out(paths, proposal, &consent, &Default::default(), args.wait, check, save)
                 {
-                    Err(error) if !is_applied => error.text,
+                    Err(error) if !is_applied => error.to_string(),
                     Ok(()) if !is_applied => break CommandError::new("the home does not have your text"),
                     done => return done,
                 }
@@ -102,7 +102,7 @@ pub fn main(paths: &Paths, args: &EditArgs) -> Result<(), CommandError> {
                         "Relative paths lead into the home's copy here. To add a project, run `thermidor home-yaml --update` in the folder that has it, and edit from there."
                     );
                 }
-                error.text
+                error.to_string()
             }
         };
         if !can_ask() {

@@ -51,8 +51,8 @@ pub fn main(args: &FileCheckArgs) -> Result<(), CommandError> {
         return check_project(path.parent().unwrap_or(Path::new("")), &name, &args.with);
     }
     if !args.with.is_empty() {
-        let text = format!("`--with` is for a Compose project: write the line into {}", path.display());
-        return Err(usage_error(text));
+        let hint = format!("write the line into {}", path.display());
+        return Err(usage_error("`--with` is for a Compose project").with_hint(hint));
     }
     check_home(&path, &text)
 }

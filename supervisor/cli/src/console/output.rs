@@ -12,8 +12,20 @@ use thermidor_model::telemetry::ProbeReport;
 
 pub fn print_json<T: Serialize>(value: &T) -> Result<(), CommandError> {
     let text = serde_json::to_string_pretty(value).map_err(|e| CommandError::new(e.to_string()))?;
-    print_line(&text);
+    print_line(&with_all_controls_escaped(&text));
     Ok(())
+}
+
+/// JSON may leave the control characters above U+001F as they are. Printing would replace them, and so change the data.
+fn with_all_controls_escaped(json: &str) -> String {
+    let mut escaped = String::with_capacity(json.len());
+    for letter in json.chars() {
+        match letter {
+            '\u{7f}'..='\u{9f}' => escaped += &format!("\\u{:04x}", u32::from(letter)),
+            _ => escaped.push(letter),
+        }
+    }
+    escaped
 }
 
 /// Prints JSON or YAML; the caller draws its table itself.
@@ -179,6 +191,14 @@ impl Output {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn json_keeps_the_control_characters_of_its_data() {
+        let name = "é\x1b\x7f\u{9b}";
+        let json = with_all_controls_escaped(&serde_json::to_string(name).unwrap());
+        assert!(!json.contains(char::is_control));
+        assert_eq!(serde_json::from_str::<String>(&json).unwrap(), name);
+    }
 
     #[test]
     fn a_probe_is_shown_with_its_age() {

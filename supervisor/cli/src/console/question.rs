@@ -42,16 +42,15 @@ pub fn typed_line(prompt: &str) -> std::io::Result<String> {
 }
 
 /// What a flag says, or else a person on the terminal, who may try again.
-pub fn answer<T>(
+pub fn answer<T, E: Into<CommandError>>(
     command: &str,
     question: &str,
     flag: &str,
     given: Option<&str>,
-    understood: impl Fn(&str) -> Result<T, String>,
+    understood: impl Fn(&str) -> Result<T, E>,
 ) -> Result<T, CommandError> {
     if let Some(given) = given {
-        return understood(given)
-            .map_err(|why| CommandError::new(format!("{flag}: {why}; nothing was changed")));
+        return understood(given).map_err(|why| why.into().context(flag).nothing_changed());
     }
     let missing = || {
         usage_error(format!("{flag} is missing; nothing was changed")).with_hint(format!(
@@ -68,18 +67,18 @@ pub fn answer<T>(
         }
         match understood(line.trim()) {
             Ok(answer) => return Ok(answer),
-            Err(why) => eprintln!("{why}"),
+            Err(why) => eprintln!("{}", why.into()),
         }
     }
 }
 
 /// The same for a question that has a default: a script without the flag gets what Enter gives.
-pub fn answer_or_default<T>(
+pub fn answer_or_default<T, E: Into<CommandError>>(
     command: &str,
     question: &str,
     flag: &str,
     given: Option<&str>,
-    understood: impl Fn(&str) -> Result<T, String>,
+    understood: impl Fn(&str) -> Result<T, E>,
 ) -> Result<T, CommandError> {
     let given = if can_ask() { given } else { given.or(Some("")) };
     answer(command, question, flag, given, understood)

@@ -1,6 +1,7 @@
 //! Text that fits the terminal: wrapped sentences, columns that are dropped before a cell breaks, and colour.
 
 use std::io::{IsTerminal, stdout};
+use thermidor_model::printable::printable;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Colour {
@@ -48,9 +49,10 @@ impl Terminal {
     }
 
     pub fn paint(self, text: &str, colour: Colour) -> String {
+        let text = printable(text);
         let code = match colour {
-            Colour::Plain => return text.to_owned(),
-            _ if !self.has_colour || text.is_empty() => return text.to_owned(),
+            Colour::Plain => return text,
+            _ if !self.has_colour || text.is_empty() => return text,
             Colour::Red => 31,
             Colour::Green => 32,
             Colour::Yellow => 33,
@@ -64,7 +66,7 @@ impl Terminal {
         let room = self.width.saturating_sub(INDENT.len());
         let lines = paragraphs.iter().flat_map(|text| text.lines()).flat_map(|text| wrapped(text, room));
         let text = lines.collect::<Vec<_>>().join(&format!("\n{INDENT}"));
-        format!("{} {text}", self.paint(&mark.to_string(), colour))
+        format!("{} {}", self.paint(&mark.to_string(), colour), printable(&text))
     }
 
     /// Columns without any content are left out.
@@ -124,6 +126,14 @@ mod tests {
         assert_eq!(wrapped(text, 24), ["If it is off, run", "`thermidor off cave` now"]);
         assert_eq!(wrapped(text, 14), ["If it is off,", "run `thermidor", "off cave` now"]);
         assert_eq!(wrapped(text, usize::MAX), [text]);
+    }
+
+    #[test]
+    fn only_our_own_colours_reach_the_terminal() {
+        let terminal = Terminal { width: 80, has_colour: true };
+        assert_eq!(terminal.marked('!', Colour::Red, &["a\x1b[2J".into()]), "\x1b[31m!\x1b[0m a?[2J");
+        let column = Column { title: "", spare: 0, cells: vec![("a\x1b[8m".into(), Colour::Plain)] };
+        assert_eq!(terminal.table(vec![column]), "\n  a?[8m");
     }
 
     #[test]

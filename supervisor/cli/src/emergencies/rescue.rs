@@ -70,7 +70,7 @@ pub fn rescue(
         Err(e @ thermidor_raft::RescueError::Io(_)) => {
             return Err(refused(e).with_hint("run `systemctl stop thermidor`, then this again"));
         }
-        report => report.map_err(refused)?,
+        report => report?,
     };
     runtime.block_on(end_volumes(paths));
     refusal::forget(paths);

@@ -109,7 +109,7 @@ fn compared(check: Option<&ScrubStatus>) -> String {
     let now = if check.running { format!("; running: {}", check.progress()) } else { String::new() };
     let without = match check.left_out.is_empty() {
         true => String::new(),
-        false => format!("; without {}", check.left_out.join(", ")),
+        false => format!("; not compared on {}", check.left_out.join(", ")),
     };
     format!("{last}{now}{without}")
 }

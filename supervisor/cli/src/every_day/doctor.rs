@@ -5,6 +5,7 @@ use crate::console::output::Format;
 use crate::console::terminal::Terminal;
 use crate::every_day::status_screen;
 use crate::machines::listen_address::saved_address;
+use crate::standard_streams::print_styled;
 use serde::Serialize;
 use std::collections::BTreeMap;
 use thermidor_api::ports::NeededPorts;
@@ -51,7 +52,7 @@ pub fn main(paths: &Paths, format: Format) -> Result<(), CommandError> {
             .into_iter()
             .chain(problems)
             .chain(status_screen::to_do(verdict, terminal))
-            .for_each(|part| println!("\n{part}"));
+            .for_each(|part| print_styled(&format!("\n{part}")));
     }
     match bad {
         0 => Ok(()),
@@ -106,7 +107,7 @@ fn home(paths: &Paths) -> Option<String> {
         Err(CommandError { text, hint: Some(hint), .. }) => Some(format!("{text}; {hint}")),
         Err(CommandError { text, .. }) => Some(text),
         Ok(home) if !home.quorum => {
-            Some("the home has no quorum; `thermidor status` shows which members are silent".into())
+            Some("the home has no majority; `thermidor status` shows which radiators do not answer".into())
         }
         Ok(_) => None,
     }

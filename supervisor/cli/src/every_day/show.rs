@@ -29,8 +29,8 @@ pub fn require_quorum(home: &HomeStatus) -> Result<(), CommandError> {
     }
     match home.quorum {
         true => Ok(()),
-        false => Err(CommandError::no_quorum("this may be out of date, because the home has no quorum")
-            .with_hint("switch on more radiators: more than half of those that vote must answer")),
+        false => Err(CommandError::no_quorum("this may be out of date, because the home has no majority")
+            .with_hint("`thermidor status` shows what to do")),
     }
 }
 
@@ -133,9 +133,9 @@ fn service_table(home: &HomeStatus, lines: &[ServiceLine]) -> String {
         let ready = if s.ready.is_empty() { "-".into() } else { s.ready.join(" ") };
         let probe = probe_text(s.probe.as_ref());
         let state = Condition::of(home, s).word().to_owned();
-        [s.name.clone(), active, state, s.epoch.to_string(), ready, probe, s.reason.clone()]
+        [s.name.clone(), active, state, ready, probe, s.reason.clone()]
     };
-    table(["SERVICE", "ACTIVE", "STATE", "EPOCH", "READY ON", "PROBE", "WHY"], lines.iter().map(row))
+    table(["SERVICE", "ACTIVE", "STATE", "READY ON", "PROBE", "WHY"], lines.iter().map(row))
 }
 
 /// `None` if no app is active.
@@ -148,18 +148,18 @@ fn part_table(lines: &[ServiceLine]) -> Option<String> {
     (!rows.is_empty()).then(|| table(["PART", "STATE"], rows))
 }
 
-fn volume_row(v: &VolumeLine) -> [String; 6] {
+fn volume_row(v: &VolumeLine) -> [String; 5] {
     let replicas = v.replicas.iter().map(|r| {
         let behind = if r.behind_bytes > 0 { format!(" {}", bytes(r.behind_bytes)) } else { String::new() };
         let end = if r.in_sync { "" } else { " (not in sync)" };
         format!("{} {}{behind}{end}", r.radiator, replica_state(&r.state))
     });
     let replicas = replicas.collect::<Vec<_>>().join(", ");
-    [v.name.clone(), v.service.clone(), v.state.word(), bytes(v.size_bytes), v.epoch.to_string(), replicas]
+    [v.name.clone(), v.service.clone(), v.state.word(), bytes(v.size_bytes), replicas]
 }
 
 fn volume_table(lines: &[VolumeLine]) -> String {
-    table(["VOLUME", "SERVICE", "STATE", "SIZE", "EPOCH", "REPLICAS"], lines.iter().map(volume_row))
+    table(["VOLUME", "SERVICE", "STATE", "SIZE", "REPLICAS"], lines.iter().map(volume_row))
 }
 
 #[derive(Serialize)]
@@ -171,10 +171,10 @@ struct MeasuredVolume {
 
 fn measured_volume_table(volumes: &[MeasuredVolume]) -> String {
     let row = |volume: &MeasuredVolume| {
-        let [name, service, state, size, epoch, replicas] = volume_row(&volume.line);
-        [name, service, state, size, volume.used_bytes.map_or("-".into(), bytes), epoch, replicas]
+        let [name, service, state, size, replicas] = volume_row(&volume.line);
+        [name, service, state, size, volume.used_bytes.map_or("-".into(), bytes), replicas]
     };
-    table(["VOLUME", "SERVICE", "STATE", "SIZE", "USED", "EPOCH", "REPLICAS"], volumes.iter().map(row))
+    table(["VOLUME", "SERVICE", "STATE", "SIZE", "USED", "REPLICAS"], volumes.iter().map(row))
 }
 
 fn pick<T>(
@@ -316,7 +316,8 @@ pub fn logs(paths: &Paths, args: LogsArgs) -> Result<(), CommandError> {
         request::Logs { service, part, follow, tail, since_ms, until_ms, timestamps },
         None,
         |line| {
-            print_line(&line);
+            // A log keeps its own colours.
+            crate::standard_streams::write_output(format!("{line}\n").as_bytes());
             true
         },
     )

@@ -2,8 +2,9 @@
 
 use super::show::{home, services_on, usage};
 use super::status_screen::heat_w;
-use crate::console::output::{Format, celsius, heat_table, print, print_line, probe_text, watts};
+use crate::console::output::{Format, celsius, heat_table, print, probe_text, watts};
 use crate::heat::heat_text;
+use crate::standard_streams::print_styled;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::termios::{LocalModes, OptionalActions, Termios, tcgetattr, tcgetpgrp, tcsetattr};
 use std::io::{IsTerminal, stdin};
@@ -13,6 +14,7 @@ use thermidor_api::status::{HomeStatus, RadiatorLine};
 use thermidor_api::usage::{HomeUsage, UsageTexts};
 use thermidor_api::verdict::Condition;
 use thermidor_host::paths::Paths;
+use thermidor_model::printable::printable;
 
 /// How often the screen is drawn.
 const EVERY: Duration = Duration::from_secs(2);
@@ -39,7 +41,7 @@ pub fn main(paths: &Paths, once: bool, format: Format) -> Result<(), CommandErro
         match format {
             Format::Table => {
                 let head = if once { "" } else { CLEAR };
-                print_line(&format!("{head}{}", text(&home, &usage)));
+                print_styled(&format!("{head}{}", printable(&text(&home, &usage))));
             }
             format => print(&MeasuredHome { home: &home, usage: &usage }, format)?,
         }

@@ -5,6 +5,7 @@ use super::system::stop::end_containers;
 use crate::arguments::{name_here, refused, runtime};
 use crate::console::question::ensure_confirmed;
 use crate::every_day::checks::{own_engine, print_step};
+use anyhow::Context;
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::path::Path;
@@ -120,7 +121,7 @@ pub fn take_identity(
     create: impl FnOnce(&Path) -> Result<(), CommandError>,
 ) -> Result<bool, CommandError> {
     if !has_earlier {
-        paths.create().map_err(|e| refused(format!("can't create {}: {e}", paths.data.display())))?;
+        paths.create().with_context(|| format!("can't create {}", paths.data.display()))?;
         let awaited = crate::machines::waiting_daemon::daemon_is_waiting(paths);
         save_address(&paths.data, listen)?;
         return create(&paths.data).map(|()| awaited);

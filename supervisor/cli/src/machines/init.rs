@@ -77,7 +77,7 @@ pub fn init(paths: &Paths, args: InitArgs) -> Result<(), CommandError> {
     let awaited = take_identity(paths, listen, earlier.is_some(), |data| {
         let (data, home, radiator) = (data.to_owned(), home.clone(), radiator.clone());
         let options = InitOptions { data, home, radiator, listen, advertise: Some(listen), timing };
-        thermidor_raft::init(&options).map_err(refused)
+        thermidor_raft::init(&options).map_err(CommandError::from)
     })?;
     print_step(&format!("created the home {home} with {radiator} as its first radiator, at {listen}"));
     match crate::machines::waiting_daemon::wait_for_daemon(
@@ -93,7 +93,7 @@ pub fn init(paths: &Paths, args: InitArgs) -> Result<(), CommandError> {
 
 /// A machine that others count on does not get another home.
 fn check_start_over(paths: &Paths, earlier: &EarlierHome, args: &InitArgs) -> Result<(), CommandError> {
-    let already = refused(InitError::Already(paths.data.clone()));
+    let already = CommandError::from(InitError::Already(paths.data.clone()));
     let is_alone = || last_known_members(&paths.data).map(|members| members.len() <= 1).map_err(refused);
     match (earlier.is_refused() || is_alone()?, args.start_over) {
         (true, true) => Ok(()),

@@ -97,14 +97,16 @@ pub fn join(paths: &Paths, args: JoinArgs) -> Result<(), CommandError> {
 
 fn parse_token(text: &str) -> Result<Token, CommandError> {
     let is_code = text.chars().all(|c| c.is_ascii_digit() || c == '-');
-    text.parse().map_err(|e| match is_code {
-        true => refused(e).with_hint("if this is a code, run `thermidor join` alone: it asks for one"),
-        false => refused(e),
+    text.parse::<Token>().map_err(|e| match is_code {
+        true => {
+            CommandError::from(e).with_hint("if this is a code, run `thermidor join` alone: it asks for one")
+        }
+        false => e.into(),
     })
 }
 
 fn already(paths: &Paths) -> CommandError {
-    let already = refused(JoinError::Already(paths.data.clone()));
+    let already = CommandError::from(JoinError::Already(paths.data.clone()));
     match is_alone(paths) {
         true => already.with_hint(START_OVER),
         false => already.with_hint(
@@ -150,8 +152,8 @@ fn token_for_refused_machine(
 
 fn not_joined(error: JoinError, token: &Token) -> CommandError {
     match (&error, token.addresses.first()) {
-        (JoinError::NameTaken(_), _) => {
-            refused(error).with_hint("`--radiator NAME` gives it one")
+        _ if error.is_name_taken() => {
+CommandError::from(error).with_hint("`--radiator NAME` gives it one")
         }
         (JoinError::Unreachable(_), Some(address)) => refused(error).with_hint(format!(
             "check that the radiator at {} is on, and that no firewall there blocks TCP {1}: with ufw, run `ufw allow \
@@ -159,7 +161,7 @@ fn not_joined(error: JoinError, token: &Token) -> CommandError {
             address.ip(),
             address.port()
         )),
-        _ => refused(error),
+        _ => error.into(),
     }
 }
 

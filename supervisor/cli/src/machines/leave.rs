@@ -1,6 +1,5 @@
 //! `thermidor leave`: removes a member for good, also one that was stolen.
 
-use crate::arguments::refused;
 use crate::console::question::ensure_confirmed;
 use std::collections::BTreeMap;
 use thermidor_api::status::RemovedStolenRadiator;
@@ -16,7 +15,7 @@ pub fn leave(paths: &Paths, radiator: Option<RadiatorName>, yes: bool) -> Result
     let (radiator, state) = match radiator {
         Some(radiator) => (radiator, state.ok()),
         None => {
-            let node = thermidor_raft::Identity::load(&paths.data).map_err(refused)?.node();
+            let node = thermidor_raft::Identity::load(&paths.data)?.node();
             let state = state?;
             (own_name(&state, node)?, Some(state))
         }
@@ -37,7 +36,7 @@ pub fn leave(paths: &Paths, radiator: Option<RadiatorName>, yes: bool) -> Result
         ensure_confirmed("Remove it?", Some(&hint))?;
     }
     let left = client::ask(paths, request::Leave { radiator: radiator.clone() });
-    left.map_err(|refused| match refused.problem().code == ProblemCode::LastMember {
+    left.map_err(|refused| match refused.code == ProblemCode::LastMember {
         true => refused.with_hint(
             "`thermidor init HOME --start-over` creates a new home on this machine, and `thermidor join --start-over` joins \
              another one. Both keep the old data aside",

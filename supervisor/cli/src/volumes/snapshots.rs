@@ -34,7 +34,7 @@ fn where_it_is(list: &SnapshotList) -> &str {
 
 fn name_of_now() -> Result<SnapshotName, CommandError> {
     let name = jiff::Timestamp::now().strftime("at-%Y-%m-%d-%H%M%S").to_string();
-    SnapshotName::new(name).map_err(|e| CommandError::new(e.to_string()))
+    SnapshotName::new(name).map_err(CommandError::from)
 }
 
 pub fn take(

@@ -1,5 +1,6 @@
 //! `thermidor volume check`: compares a volume's replicas, shows the progress, and reports whether they are identical.
 
+use crate::standard_streams::write_progress;
 use std::io::{IsTerminal, Write};
 use std::time::{Duration, Instant};
 use thermidor_api::scrub::{ScrubStatus, StartedCheck};
@@ -56,7 +57,7 @@ fn wait(paths: &Paths, volume: &VolumeName, pass: u64) -> Result<ScrubStatus, Co
             if done != Some(checked.done) {
                 (done, moved) = (Some(checked.done), Instant::now());
                 if on_terminal {
-                    eprint!("\r{}  ", checked.progress());
+                    write_progress(&format!("\r{}  ", checked.progress()));
                     let _ = std::io::stderr().flush();
                 }
             }
@@ -114,7 +115,7 @@ fn check_failed(
             break checked;
         }
         if on_terminal && checked.of > 0 {
-            eprint!("\r{} of {}  ", offset_text(checked.done), checked.of);
+            write_progress(&format!("\r{} of {}  ", offset_text(checked.done), checked.of));
             let _ = std::io::stderr().flush();
         }
         std::thread::sleep(LOOK);
@@ -187,10 +188,14 @@ mod tests {
         assert_eq!(verdict(&volume, &checked), Ok(()));
         checked.left_out.push("bureau".into());
         let refused = verdict(&volume, &checked).unwrap_err();
-        assert!(refused.exit == 1 && refused.text.contains("bureau") && refused.text.contains("repaired"));
+        assert!(
+            refused.exit == 1
+                && refused.to_string().contains("bureau")
+                && refused.to_string().contains("repaired")
+        );
         checked.left_out.clear();
         checked.differences.push("MiB 5 differs".into());
-        assert!(verdict(&volume, &checked).unwrap_err().text.contains("MiB 5 differs"));
+        assert!(verdict(&volume, &checked).unwrap_err().to_string().contains("MiB 5 differs"));
     }
 
     #[test]
@@ -203,11 +208,11 @@ mod tests {
         assert!(said(&checked, false).unwrap().contains("MiB 3: the disk can't read all of it"));
         checked.stage = CheckStage::Lossy;
         let refused = said(&checked, false).unwrap_err();
-        assert!(refused.exit == 1 && refused.text.contains("MiB 3"), "{refused:?}");
+        assert!(refused.exit == 1 && refused.to_string().contains("MiB 3"), "{refused:?}");
         assert!(refused.hint.unwrap().contains("`thermidor volume check box --accept-loss`"));
         let refused = said(&checked, true).unwrap_err();
         assert!(refused.hint.unwrap().contains("`thermidor volume check box --on salon --accept-loss`"));
         checked.stage = CheckStage::Failed("the image is missing".into());
-        assert!(said(&checked, false).unwrap_err().text.contains("the image is missing"));
+        assert!(said(&checked, false).unwrap_err().to_string().contains("the image is missing"));
     }
 }

@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use thermidor_api::{CommandError, client, request};
 use thermidor_host::paths::Paths;
 use thermidor_model::State;
+use thermidor_model::printable::printable;
 use thermidor_model::spec::RecipeSpec;
 use thermidor_model::telemetry::{CrawlerPause, CrawlerReport};
 use thermidor_services::recipe::{self, yacy};
@@ -47,14 +48,9 @@ struct Hit {
     description: String,
 }
 
-/// Pages are strangers' text, which must not steer the terminal.
-pub fn printable(text: &str) -> String {
-    text.replace(|letter: char| letter.is_control() && !"\n\t".contains(letter), "")
-}
-
 fn plain(html: &str) -> String {
     let unmarked = html.replace("<b>", "").replace("</b>", "");
-    printable(&html_escape::decode_html_entities(&unmarked)).replace(['\n', '\u{a0}'], " ")
+    printable(&html_escape::decode_html_entities(&unmarked)).replace(['\r', '\n', '\u{a0}'], " ")
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -150,7 +146,7 @@ mod tests {
 
     #[test]
     fn a_page_cannot_steer_the_terminal() {
-        assert_eq!(plain("<b>Tom</b> &amp;\nJerry\x1b[2J"), "Tom & Jerry[2J");
+        assert_eq!(plain("<b>Tom</b> &amp;\nJerry\x1b[2J"), "Tom & Jerry?[2J");
         assert!(!plain("&#27;[2J&#x9b;").contains(char::is_control));
     }
 

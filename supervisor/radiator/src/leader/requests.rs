@@ -53,7 +53,11 @@ pub enum LeaderError {
 
 impl From<LeaderError> for CommandError {
     fn from(error: LeaderError) -> Self {
-        Self::new(error.to_string())
+        match error {
+            LeaderError::Refused(refusal) => refusal.into(),
+            LeaderError::Membership(error) => error.into(),
+            other => Self::new(other.to_string()),
+        }
     }
 }
 

@@ -8,6 +8,7 @@ use crate::arguments::refused;
 use crate::backups::place_login::PlaceLogin;
 use crate::console::output::{Format, Output, local_time, print_line, print_list, table, time_or_dash};
 use crate::console::server_certificate::ServerConsent;
+use crate::standard_streams::write_progress;
 use clap::{Args, Subcommand};
 use std::io::{IsTerminal, Write};
 use std::path::{Path, PathBuf};
@@ -287,7 +288,7 @@ fn wait(
             .as_ref()
             .filter(|(ended, _)| *ended >= at_ms && (task.is_none() || line.state != BackupState::Runs));
         if on_terminal {
-            eprint!("\r\x1b[K");
+            write_progress("\r\x1b[K");
         }
         if let Some((_, why)) = ended {
             return Ok(own.unwrap_or_else(|| (line.clone(), why.clone())));
@@ -303,11 +304,12 @@ fn wait(
         }
         if let (Some((done, total)), true) = (line.progress, on_terminal) {
             match total {
-                0 => eprint!("\r{subject} at {friend}: working …"),
-                _ if done >= total => {
-                    eprint!("\r{subject} at {friend}: {} were read, verifying …", bytes(total))
-                }
-                _ => eprint!("\r{subject} at {friend}: {} of {}", bytes(done), bytes(total)),
+                0 => write_progress(&format!("\r{subject} at {friend}: working …")),
+                _ if done >= total => write_progress(&format!(
+                    "\r{subject} at {friend}: {} were read, verifying …",
+                    bytes(total)
+                )),
+                _ => write_progress(&format!("\r{subject} at {friend}: {} of {}", bytes(done), bytes(total))),
             }
             // The line is drawn again in half a second.
             let _ = std::io::stderr().flush();

@@ -7,6 +7,7 @@ pub(crate) mod progress_bar;
 use crate::console::output::{local_time, print_line};
 use crate::console::question::ensure_confirmed;
 use crate::every_day::show::home;
+use crate::standard_streams::write_progress;
 use clap::Args;
 use progress_bar::ProgressBar;
 use std::io::{IsTerminal, Write};
@@ -416,20 +417,20 @@ fn follow(
     loop {
         let home = home(paths)?;
         let Some(line) = home.restores.iter().find(|r| r.service == service.as_str()) else {
-            eprint!("{}", meter.clear());
+            write_progress(meter.clear());
             let now: State = client::ask(paths, request::State)?;
             eprintln!("Done. {}.", end_text(service, ask, before, &now)?);
             return Ok(());
         };
         let words = stage_text(line);
         if words != said {
-            eprintln!("{}{words}", meter.clear());
+            write_progress(&format!("{}{words}\n", meter.clear()));
             said = words;
         }
         let shown =
             line.progress.and_then(|(done, total)| meter.update(asked.elapsed(), done, total, line.left_s));
         if let Some(shown) = shown {
-            eprint!("{shown}");
+            write_progress(&shown);
             // The line is drawn again in a second.
             let _ = std::io::stderr().flush();
         }

@@ -35,7 +35,7 @@ enum AddressChoice {
     This(Ipv4Addr),
 }
 
-fn choice_of(given: &str) -> Result<AddressChoice, String> {
+fn choice_of(given: &str) -> Result<AddressChoice, CommandError> {
     match given {
         "auto" => Ok(AddressChoice::Auto),
         "none" => Ok(AddressChoice::Without),
@@ -46,7 +46,8 @@ fn choice_of(given: &str) -> Result<AddressChoice, String> {
             .parse()
             .map(AddressChoice::This)
             .map_err(|_| {
-                format!("`{given}` is no IPv4 address: write it like 192.168.1.250, or `auto` or `none`")
+                let hint = "write it like 192.168.1.250, or `auto` or `none`";
+                CommandError::advised(format!("`{given}` is no IPv4 address"), ": ", hint)
             }),
     }
 }
@@ -140,7 +141,9 @@ fn asked(state: &State) -> Result<Option<String>, CommandError> {
         match choice_of(if typed.is_empty() { "auto" } else { typed })? {
             AddressChoice::Auto => Ok(Some(proposed.clone())),
             AddressChoice::Without => Ok(None),
-            AddressChoice::This(address) => lan.checked(address).map(Some).map_err(|why| why.to_string()),
+            AddressChoice::This(address) => {
+                lan.checked(address).map(Some).map_err(|why| CommandError::new(why.to_string()))
+            }
         }
     })
 }
@@ -155,7 +158,7 @@ struct RadiatorLan {
 impl RadiatorLan {
     fn of(state: &State) -> Result<Self, UnfitAddress> {
         let ipv4 = |ip| if let IpAddr::V4(ip) = ip { Some(ip) } else { None };
-        let runtime = runtime().map_err(|e| io::Error::other(e.text))?;
+        let runtime = runtime().map_err(|e| io::Error::other(e.to_string()))?;
         let interfaces =
             runtime.block_on(async { Ok::<_, UnfitAddress>(Netlink::open()?.interfaces().await?) })?;
         let own =

@@ -54,12 +54,15 @@ impl NewPassage {
     pub fn asked(answers: &GatewayAnswers, spec: &HomeSpec, state: &State) -> Result<Self, CommandError> {
         let vault = vault_in(spec).map(|(_, settings)| settings.clone()).unwrap_or_default();
         let home = answer("add", "Name of the closed home", "--for", answers.home.as_deref(), |given| {
-            match HomeName::new(given).map_err(|e| e.to_string())? {
-                home if home == spec.home => {
-                    Err(format!("{home} is this home: run this command at its gateway"))
-                }
+            match HomeName::new(given)? {
+                home if home == spec.home => Err(CommandError::advised(
+                    format!("{home} is this home"),
+                    ": ",
+                    "run this command at its gateway",
+                )),
                 home if vault.passes.contains_key(&home) => {
-                    Err(format!("this home is the gateway of {home} already, and home.yaml has the terms"))
+                    Err(format!("this home is the gateway of {home} already, and home.yaml has the terms")
+                        .into())
                 }
                 home => Ok(home),
             }
@@ -147,9 +150,11 @@ fn public_address(given: Option<&str>, spec: &HomeSpec, state: &State) -> Result
     let own = own.filter(|ip| is_public(*ip)).map(|ip| ip.to_string());
     answer("add", "Public name or address of this gateway", "--public", given.or(own.as_deref()), |given| {
         match are_private(&[host(given)?]) {
-            true => {
-                Err(format!("the internet does not reach {given}: give the router's public name or address"))
-            }
+            true => Err(CommandError::advised(
+                format!("the internet does not reach {given}"),
+                ": ",
+                "give the router's public name or address",
+            )),
             false => Ok(given.to_owned()),
         }
     })
@@ -178,9 +183,13 @@ fn ports(given: Option<&str>, home: &HomeName, spec: &HomeSpec) -> Result<BTreeS
     })
 }
 
-pub(super) fn host(given: &str) -> Result<String, String> {
+pub(super) fn host(given: &str) -> Result<String, CommandError> {
     match !given.is_empty() && given.chars().all(|c| c.is_ascii_alphanumeric() || "-._:[]".contains(c)) {
         true => Ok(given.to_owned()),
-        false => Err(format!("`{given}` is not a host: write it as in porte.example.org")),
+        false => Err(CommandError::advised(
+            format!("`{given}` is not a host"),
+            ": ",
+            "write it as in porte.example.org",
+        )),
     }
 }

@@ -81,7 +81,8 @@ pub fn main(paths: &Paths, args: &AddArgs) -> Result<(), CommandError> {
             tie_breaker::add(paths, args)
         }
         _ if args.app == Default::default() && nearest(wanted, ["tie-breaker"]).is_some() => {
-            usage(format!("`{wanted}` can't be added; did you mean `thermidor add tie-breaker`?"))
+            Err(usage_error(format!("`{wanted}` can't be added"))
+                .with_hint("did you mean `thermidor add tie-breaker`?"))
         }
         _ if args.place.is_some() => usage(
             "only `thermidor add tie-breaker` takes a second word, and none of the options for apps".into(),

@@ -137,9 +137,7 @@ impl Recipe {
         self.ensure_own_flags(answers)?;
         let (lines, login, endpoint, wanted_gib) = match self {
             Self::Mail => {
-                let domain = answer("add", "Domain of the mail addresses", "--domain", domain, |given| {
-                    domain_of(given).map_err(|e| e.to_string())
-                })?;
+                let domain = answer("add", "Domain of the mail addresses", "--domain", domain, domain_of)?;
                 let account = first_account("add", account, &domain)?;
                 let login = FirstLogin::of_mail(&account, &domain);
                 (
@@ -170,7 +168,7 @@ impl Recipe {
             let line = remarked(&format!("{name}: {{ size: {size} }}"), "it can grow, but not shrink");
             entries.push(Entry { section: "volumes", lines: vec![line] });
         }
-        let service = ServiceName::new(name).map_err(|e| CommandError::new(e.to_string()))?;
+        let service = ServiceName::new(name)?;
         Ok(NewService { service, entries, login, endpoint })
     }
 }
@@ -241,28 +239,26 @@ pub fn first_account(command: &str, given: Option<&str>, domain: &str) -> Result
     answer(command, "Name of the first account", "--account", given, |given| account_of(given, domain))
 }
 
-#[derive(Debug, thiserror::Error)]
-pub enum DomainError {
-    #[error("`{0}` is not a domain: write it as in example.org")]
-    Malformed(String),
-    #[error("`{0}` is not a domain: write it in its `xn--` form, which your registrar shows")]
-    NotAscii(String),
+pub fn domain_of(given: &str) -> Result<String, CommandError> {
+    let hint = if given.is_ascii() {
+        "write it as in example.org"
+    } else {
+        "write it in its `xn--` form, which your registrar shows"
+    };
+    spec::mail_domain(given)
+        .ok_or_else(|| CommandError::advised(format!("`{given}` is not a domain"), ": ", hint))
 }
 
-pub fn domain_of(given: &str) -> Result<String, DomainError> {
-    let error = if given.is_ascii() { DomainError::Malformed } else { DomainError::NotAscii };
-    spec::mail_domain(given).ok_or_else(|| error(given.to_owned()))
-}
-
-fn account_of(given: &str, domain: &str) -> Result<String, String> {
+fn account_of(given: &str, domain: &str) -> Result<String, CommandError> {
     let typed = given.trim().to_ascii_lowercase();
     // Whoever types the whole address means the account.
     let name = typed.strip_suffix(domain).and_then(|rest| rest.strip_suffix('@')).unwrap_or(&typed);
     match spec::is_account_name(name) && name != PROBE_ACCOUNT {
         true => Ok(name.to_string()),
-        false => Err(format!(
-            "`{given}` is not a valid account name: write the part of the address before the @ with a-z, 0-9, `.`, `-` \
-             and `_`"
+        false => Err(CommandError::advised(
+            format!("`{given}` is not a valid account name"),
+            ": ",
+            "write the part of the address before the @ with a-z, 0-9, `.`, `-` and `_`",
         )),
     }
 }

@@ -128,7 +128,7 @@ impl StartupWait<'_> {
                 Endpoint::AfterPairing(steps) => Ok(steps.clone()),
                 Endpoint::Mail { hostname } => {
                     // The certificate is made after the service is declared.
-                    let state = client::ask(self.paths, request::State).map_err(|e| e.text)?;
+                    let state = client::ask(self.paths, request::State).map_err(|e| e.to_string())?;
                     let signers_pem = state.own_certificate_signers(hostname);
                     self.mail(ip, hostname, &signers_pem).await.map_err(|e| e.to_string())
                 }

@@ -60,7 +60,8 @@ pub fn site_of(given: &str, default: &str, entry: &StoreEntry) -> Result<Option<
         "none" => Ok(None),
         "" => Ok(entry.offer.has_site.then(|| default.to_owned())),
         _ => thermidor_yaml::host_name(given).map(Some).ok_or_else(|| {
-            CommandError::new(format!("`{given}` is not a host name: write it as in {default}, or `none`"))
+            let hint = format!("write it as in {default}, or `none`");
+            CommandError::advised(format!("`{given}` is not a host name"), ": ", hint)
         }),
     }
 }

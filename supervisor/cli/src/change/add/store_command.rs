@@ -104,7 +104,7 @@ pub fn add(paths: &Paths, id: &str, args: &AddArgs) -> Result<(), CommandError> 
     let unasked = if keeps_port { default.as_str() } else { "" };
     let given = flags.web.as_deref().or((!may_ask || !entry.offer.has_site).then_some(unasked));
     let site = answer("add", &format!("Host name, or `none` [{default}]"), "--web", given, |given| {
-        site_of(given, &default, &entry).map_err(|error| error.text)
+        site_of(given, &default, &entry)
     })?;
     let kept = choices(name.clone(), site.clone(), BTreeMap::new(), &old, &state)?.kept_variables(&entry)?;
     let answers = flags.answers(&entry, may_ask, &kept)?;

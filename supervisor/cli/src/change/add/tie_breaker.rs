@@ -210,7 +210,7 @@ mod tests {
             ("rest", "rest:https://nas.example/a"),
             ("usb", "/mnt/usb"),
         ]);
-        let refusal = |name| chosen(&offers, Some(name)).err().map(|error| error.text);
+        let refusal = |name| chosen(&offers, Some(name)).err().map(|error| error.to_string());
         assert_eq!(refusal("rest"), None);
         assert!(refusal("nas").unwrap().contains("an SFTP server may have forgotten"));
         assert!(refusal("far").unwrap().contains("no backup place or friend `far`"));

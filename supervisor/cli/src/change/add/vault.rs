@@ -57,7 +57,7 @@ pub fn add(
         let line = remarked(&format!("{NAME}: {{ size: {size}g }}"), "deleted backups stay for two weeks");
         entries.push(Entry { section: "volumes", lines: vec![line] });
     }
-    let service = ServiceName::new(NAME).map_err(|e| CommandError::new(e.to_string()))?;
+    let service = ServiceName::new(NAME)?;
     let vault = NewService { service, entries, login: None, endpoint: Endpoint::AfterPairing(String::new()) };
     let (text, _) = extended(file, &home_file.text, &old, &vault)?;
     let proposal = home_file.proposal(paths, &text, consent)?;

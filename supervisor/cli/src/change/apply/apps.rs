@@ -72,7 +72,7 @@ impl AppFolders {
             let size =
                 spec.volumes.get(name.as_str()).filter(|v| !v.driver.is_folder()).map(|v| v.size_bytes);
             let added = folders.add(paths, file, (name, app), size, state);
-            added.map_err(|e| CommandError::new(format!("{name}: {e:#}; nothing was changed")))?;
+            added.map_err(|e| CommandError::from(e).context(name).nothing_changed())?;
         }
         Ok(folders)
     }

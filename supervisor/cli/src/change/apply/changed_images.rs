@@ -218,7 +218,7 @@ mod tests {
         for (spec, why) in [(renamed, "it is renamed too"), (unmounted, "its volumes change too")] {
             let of = |line: &[&str]| ChangedImages::of(&state, &spec, &ApplyLine::parse_from(line).args);
             let refusal = of(&["apply"]).unwrap_err();
-            assert!(refusal.text.contains(why), "{refusal:?}");
+            assert!(refusal.to_string().contains(why), "{refusal:?}");
             let notes = of(&["apply", "--no-snapshot"]).unwrap().notes.concat();
             assert!(notes.contains(&format!("without a snapshot, because {why}")), "{notes}");
         }

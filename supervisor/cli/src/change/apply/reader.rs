@@ -1,7 +1,8 @@
 //! Reads a home.yaml with the files and variables that it leads to, and remembers which those were.
 
 use crate::change::home_yaml::local_files::whole;
-use crate::console::terminal::has_colour;
+use crate::standard_streams::write_rendered;
+
 use crate::console::text_file;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -110,7 +111,7 @@ impl<'a> HomeReader<'a> {
         self.parse_in(text, &self.shell, &|path| self.beside(path)).map_err(|unreadable| match unreadable {
             UnreadableHome::EnvFile(why) => CommandError::new(format!("can't read .env: {why}")),
             UnreadableHome::Spec(errors) => {
-                eprint!("{}", errors.render(has_colour(&std::io::stderr())));
+                write_rendered(&errors);
                 let (name, n) = (self.file.display(), errors.problems.len());
                 CommandError::new(format!(
                     "{name}: {n} error{}; nothing was changed",

@@ -124,7 +124,7 @@ fn tree(paths: &Paths, state: &State, sources: &SourceFiles) -> Result<SourceTre
         Some(bytes) => Some(bytes.to_vec()),
         None => ContextFiles::of(paths).read(hash),
     };
-    SourceTree::of(declared(state)?, sources, &packed).map_err(refused)
+    SourceTree::of(declared(state)?, sources, &packed).map_err(CommandError::from)
 }
 
 /// The run folder is in memory, and the home's files have passwords in clear.
@@ -231,9 +231,7 @@ fn write_out(paths: &Paths, state: &State, folder: &Path) -> Result<(), CommandE
     let file = HomeCopy::of(paths, state)?.write(folder)?;
     println!("{}", file.display());
 
-    let unfit = |why: CommandError| {
-        CommandError::new(format!("the files are written, but `apply` would not take them: {}", why.text))
-    };
+    let unfit = |why: CommandError| why.context("the files are written, but `apply` would not take them");
     let proposal = Proposal::of(paths, &file, apply::read(&file)?, true).map_err(unfit)?;
     if proposal.difference.is_empty() {
         eprintln!(

@@ -75,7 +75,7 @@ pub struct RecoverArgs {
 
 pub fn main(paths: &Paths, args: &RecoverArgs) -> Result<(), CommandError> {
     if thermidor_raft::Identity::exists(&paths.data) {
-        return Err(refused(thermidor_raft::RecoverError::Already(paths.data.clone())));
+        return Err(thermidor_raft::RecoverError::Already(paths.data.clone()).into());
     }
     let listen = listen_address(args.listen.as_deref())?;
     let as_of = args.as_of.as_deref().map(crate::backups::restore::moment_s).transpose()?;
@@ -219,7 +219,7 @@ async fn recover(paths: &Paths, wanted: RecoverGoal) -> Result<String, CommandEr
         radiator: radiator.clone(),
         address: listen,
     };
-    let begins = thermidor_raft::recover_at(options, now).await.map_err(refused)?;
+    let begins = thermidor_raft::recover_at(options, now).await?;
     Ok([vec![next(&begins, &radiator, &from)], notes].concat().join("\n"))
 }
 

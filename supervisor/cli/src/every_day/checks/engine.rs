@@ -50,7 +50,7 @@ pub fn problem(socket: &Path, podman: Option<PathBuf>, limit: Duration) -> Optio
         Ok(runtime) => {
             runtime.block_on(async { tokio::time::timeout(limit, asked).await }).unwrap_or_else(hangs)
         }
-        Err(e) => Some(e.text),
+        Err(e) => Some(e.to_string()),
     }
 }
 

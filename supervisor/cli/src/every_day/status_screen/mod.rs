@@ -6,6 +6,7 @@ mod tests;
 use crate::console::output::{Format, Output, print, print_line, time_of_day};
 use crate::console::terminal::{Colour, Column, Terminal};
 use crate::every_day::show;
+use crate::standard_streams::print_styled;
 use clap::Args;
 use thermidor_api::states::{RadiatorState, RadiatorUse};
 use thermidor_api::status::{HomeStatus, RadiatorLine, ServiceLine};
@@ -42,10 +43,12 @@ pub fn main(paths: &Paths, args: &StatusArgs) -> Result<(), CommandError> {
     let verdict = Verdict::in_status(&home, now);
     match args.output.format {
         Format::Table if args.wide => print_line(&show::status_text(&home)),
-        Format::Table => print_line(&screen(&home, &verdict, Terminal::of_output(), now)),
+        Format::Table => print_styled(&screen(&home, &verdict, Terminal::of_output(), now)),
         format => print(&home, format)?,
     }
-    show::require_quorum(&home)?;
+    // The screen has said what to do.
+    show::require_quorum(&home)
+        .map_err(|error| if home.refused.is_some() { error } else { CommandError { hint: None, ..error } })?;
     if args.check && verdict.needs_a_person() {
         return Err(CommandError::new(format!("{} needs attention", home.home)));
     }
@@ -65,7 +68,7 @@ pub fn list(paths: &Paths, format: Format) -> Result<(), CommandError> {
     let home = show::home(paths)?;
     match home.services.is_empty() {
         true => eprintln!("No service is declared yet."),
-        false => print_line(&services(&home, Terminal::of_output())),
+        false => print_styled(&services(&home, Terminal::of_output())),
     }
     show::require_quorum(&home)
 }

@@ -455,7 +455,9 @@ mod tests {
         fs::write(&program, "newer").unwrap();
         let before = tree(&root);
         let refused = install(&root, &program, false).unwrap_err();
-        assert!(refused.text.contains("thermidor.service") && refused.hint.unwrap().contains("--replace"));
+        assert!(
+            refused.to_string().contains("thermidor.service") && refused.hint.unwrap().contains("--replace")
+        );
         assert_eq!(tree(&root), before, "nothing was changed");
 
         assert_eq!(install(&root, &program, true), Ok(true));
@@ -484,7 +486,7 @@ mod tests {
         let packaged = root.join(PACKAGED_UNIT_DIR);
         fs::create_dir_all(&packaged).unwrap();
         UNITS.iter().for_each(|(name, text)| fs::write(packaged.join(name), text).unwrap());
-        assert!(install(&root, &program, false).unwrap_err().text.contains("package"));
+        assert!(install(&root, &program, false).unwrap_err().to_string().contains("package"));
         remove(&root).unwrap();
         for (name, _) in UNITS {
             let link = fs::read_link(root.join(WANTS_DIR).join(name)).unwrap();
@@ -497,8 +499,8 @@ mod tests {
     fn without_systemd_or_root_the_refusal_names_a_way() {
         assert_eq!(changeable(true, true), Ok(()));
         let refused = changeable(true, false).unwrap_err();
-        assert!(refused.text.contains("systemd") && refused.hint.unwrap().contains("thermidor guard"));
+        assert!(refused.to_string().contains("systemd") && refused.hint.unwrap().contains("thermidor guard"));
         let refused = changeable(false, true).unwrap_err();
-        assert!(refused.text.contains("root") && refused.hint.unwrap().contains("sudo "));
+        assert!(refused.to_string().contains("root") && refused.hint.unwrap().contains("sudo "));
     }
 }

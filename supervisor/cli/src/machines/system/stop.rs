@@ -29,7 +29,7 @@ pub(super) fn services(daemon: &Locations) -> Result<(), CommandError> {
             CommandError::new("the daemon still runs").with_hint("run `systemctl stop thermidor` first")
         );
     }
-    let home = Identity::load(&paths.data).map_err(refused)?.own.home.to_string();
+    let home = Identity::load(&paths.data)?.own.home.to_string();
     let socket = daemon.engine.clone();
     let volumes = volumes_in(&paths.data.join("volumes")).map_err(refused)?;
     runtime()?.block_on(async {

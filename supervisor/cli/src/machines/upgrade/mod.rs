@@ -106,7 +106,7 @@ fn survey<'a>(
     force: bool,
 ) -> Result<UpgradeSteps<'a>, CommandError> {
     if !home.quorum && !packages.is_empty() {
-        return Err(CommandError::no_quorum("the home has no quorum")
+        return Err(CommandError::no_quorum("the home has no majority")
             .with_hint("`thermidor status` shows which members are missing"));
     }
 
@@ -126,7 +126,7 @@ fn survey<'a>(
                 (UpgradeAction::UpToDate, Some(waiting)) => plan::beside_staged(&software, &waiting.release),
                 (action, _) => action,
             },
-            Err(e) => plan::without_answer(line, e.text),
+            Err(e) => plan::without_answer(line, e.to_string()),
         };
         refuse_downgrade(&line.name, &action)?;
         steps.push((member, action));
@@ -267,7 +267,7 @@ impl UpgradedMember<'_> {
         let mut offset = 0;
         while offset < package.bytes {
             let receive = || self.ask(Receive { file: package.path.clone(), offset });
-            let next = with_retries(receive).map_err(|e| stopped(e.text))?;
+            let next = with_retries(receive).map_err(|e| stopped(e.to_string()))?;
             if next == offset {
                 return Err(stopped(format!("{} was changed meanwhile", package.path.display())));
             }
@@ -275,7 +275,8 @@ impl UpgradedMember<'_> {
         }
 
         let (hash, left_out) = (package.hash.clone(), left_out.clone());
-        self.ask(Install { hash, patience_s: patience.as_secs(), left_out }).map_err(|e| stopped(e.text))?;
+        self.ask(Install { hash, patience_s: patience.as_secs(), left_out })
+            .map_err(|e| stopped(e.to_string()))?;
         let software = self.wait_for_apt().ok_or_else(|| stopped("apt does not end".into()))?;
         plan::failure(&software).map_or(Ok(()), |why| Err(stopped(why)))
     }

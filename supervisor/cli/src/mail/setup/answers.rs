@@ -84,7 +84,9 @@ fn optional(
     if given.is_none() && !asks {
         return Ok(None);
     }
-    answer(COMMAND, question, flag, given, |text| Ok(Some(text.to_owned()).filter(|text| !text.is_empty())))
+    answer(COMMAND, question, flag, given, |text| {
+        Ok::<_, CommandError>(Some(text.to_owned()).filter(|text| !text.is_empty()))
+    })
 }
 
 fn provider_of(given: &str) -> Result<Option<&'static Provider>, String> {
@@ -134,7 +136,7 @@ impl DnsFlags {
                     value.map(str::to_owned)
                 } else if key.required {
                     Some(answer(COMMAND, &question, &flag, given, |text| match text {
-                        "" => Err("it is empty".into()),
+                        "" => Err(CommandError::new("it is empty")),
                         text => Ok(text.to_owned()),
                     })?)
                 } else {

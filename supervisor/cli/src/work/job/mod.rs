@@ -7,7 +7,7 @@ mod submit;
 use crate::console::output::{Format, Output, print_line, print_list, table};
 use crate::console::question::confirmed;
 use crate::heat::energy::used;
-use crate::work::search::printable;
+
 use clap::Subcommand;
 use server::JobsServer;
 use std::io::Read;
@@ -74,9 +74,7 @@ pub fn main(paths: &Paths, verb: JobCommand) -> Result<(), CommandError> {
                 let mut bytes = Vec::new();
                 log.take(1 << 20).read_to_end(&mut bytes)?;
                 let name = if is_one { String::new() } else { format!("{task} | ") };
-                String::from_utf8_lossy(&bytes)
-                    .lines()
-                    .for_each(|line| print_line(&printable(&format!("{name}{line}"))));
+                String::from_utf8_lossy(&bytes).lines().for_each(|line| print_line(&format!("{name}{line}")));
                 Ok(())
             })?;
             if !has_any {
@@ -119,8 +117,5 @@ fn list_text(lines: &[JobLine]) -> String {
     let failures = lines.iter().filter(|line| line.failed > 0);
     let failures = failures
         .map(|line| format!("\n! job {0}, {1}. See `thermidor job logs {0}`", line.number, line.failure));
-    printable(
-        &(table(["JOB", "IMAGE", "DONE", "ENERGY", "STATE"], lines.iter().map(row))
-            + &failures.collect::<String>()),
-    )
+    table(["JOB", "IMAGE", "DONE", "ENERGY", "STATE"], lines.iter().map(row)) + &failures.collect::<String>()
 }

@@ -1,7 +1,7 @@
 //! `thermidor job get`. A result may be a friend's, so only plain files and folders are taken from it.
 
 use super::server::JobsServer;
-use crate::work::search::printable;
+
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Read, Write};
 use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
@@ -33,7 +33,7 @@ pub fn get(server: &JobsServer, job: u64, folder: &Path) -> Result<(), CommandEr
             }
             // The other results are worth having.
             Err(why) if why.kind() == io::ErrorKind::InvalidData => {
-                eprintln!("! task {task}: {}", printable(&why.to_string()));
+                eprintln!("! task {task}: {why}");
                 broken += 1;
             }
             Err(why) => return Err(why),
@@ -52,10 +52,8 @@ pub fn get(server: &JobsServer, job: u64, folder: &Path) -> Result<(), CommandEr
         (0, 0) => Ok(()),
         (0, left) => Err(CommandError::new(format!("job {job} has not ended; tasks left: {left}"))
             .with_hint("run this again later")),
-        (failed, _) => {
-            Err(CommandError::new(printable(&format!("tasks without a result: {failed}; {}", line.failure)))
-                .with_hint(format!("`thermidor job logs {job}` shows what they have printed")))
-        }
+        (failed, _) => Err(CommandError::new(format!("tasks without a result: {failed}; {}", line.failure))
+            .with_hint(format!("`thermidor job logs {job}` shows what they have printed"))),
     }
 }
 
@@ -122,7 +120,7 @@ fn take(folder: &Path, task: &str, archive: impl Read) -> io::Result<()> {
             }
             _ => eprintln!(
                 "warning: task {task}: {} is left out, because it is not a plain file",
-                printable(&name.to_string_lossy())
+                name.display()
             ),
         }
         Ok(())
