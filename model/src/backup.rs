@@ -4,6 +4,7 @@
 use crate::backup_order::BackupOrder;
 use crate::name::{HomeName, NodeId, ServiceName, UnixMs};
 use crate::place_fault::PlaceFault;
+use crate::problem::{Delays, Problem, ProblemCode};
 use crate::spread::SpreadRecord;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
@@ -263,9 +264,15 @@ pub struct BackupFailure {
     pub count: u32,
     pub passes: FailureEnds,
     pub why: String,
+    /// The error of an earlier attempt that still needs a person, although the last one has failed for another cause.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub earlier: Option<String>,
     /// This home's quota there is used up.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub quota_used: bool,
+    /// The error names the command that solves it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub names_command: bool,
     /// What has to succeed to end it.
     #[serde(default, skip_serializing_if = "crate::spec::is_default")]
     pub ended_by: Evidence,
@@ -288,7 +295,9 @@ impl BackupFailure {
             count,
             passes,
             why,
+            earlier: None,
             quota_used: false,
+            names_command: false,
             ended_by: Evidence::Backup,
             last_passes: false,
             place_fault: None,
@@ -298,12 +307,24 @@ impl BackupFailure {
     /// An earlier failure that needs a person outlasts one that passes by itself: a disk that is away says nothing about
     /// the damage that was found on it.
     pub fn keeping_graver(self, earlier: Option<&Self>) -> Self {
-        const EARLIER: &str = ". Before that: ";
         let graver =
             earlier.filter(|it| (it.passes, self.passes) == (FailureEnds::ByAPerson, FailureEnds::ByItself));
         let Some(graver) = graver else { return self };
-        let why = format!("{}{EARLIER}{}", self.why, graver.why.rsplit(EARLIER).next().unwrap_or_default());
-        Self { why, at: self.at, count: self.count, last_passes: true, ..graver.clone() }
+        let earlier = Some(graver.earlier.as_ref().unwrap_or(&graver.why).clone());
+        Self { why: self.why, earlier, at: self.at, count: self.count, last_passes: true, ..graver.clone() }
+    }
+
+    /// Whether the place or friend has no room, which fails all backups there alike.
+    pub fn lacks_room(&self) -> bool {
+        self.quota_used || self.place_fault == Some(PlaceFault::Full)
+    }
+
+    /// The last error, and an earlier one that still needs a person.
+    pub fn describe(&self) -> String {
+        match &self.earlier {
+            Some(earlier) => format!("{}. Before that: {earlier}", self.why),
+            None => self.why.clone(),
+        }
     }
 }
 
@@ -448,12 +469,12 @@ pub struct ChallengeResults {
 }
 
 impl ChallengeResults {
-    /// For people: `64 ranges, all kept`.
+    /// For people: `64 spot checks passed`.
     pub fn describe(&self) -> String {
         match (self.ranges, self.kept) {
-            (1, 1) => "1 range, kept".into(),
-            (ranges, kept) if ranges == kept => format!("{ranges} ranges, all kept"),
-            (ranges, kept) => format!("{kept} of {ranges} ranges kept"),
+            (1, 1) => "1 spot check passed".into(),
+            (ranges, kept) if ranges == kept => format!("{ranges} spot checks passed"),
+            (ranges, kept) => format!("{kept} of {ranges} spot checks passed"),
         }
     }
 }
@@ -465,18 +486,24 @@ impl BackupRecord {
         (self.made != was.made && now.is_far_less_than(before)).then_some((before, now))
     }
 
-    /// What to tell a person if old snapshots stay at that friend because of a clock.
-    pub fn clock_warning(&self, friend: &HomeName) -> Option<String> {
+    /// The problem of old snapshots that stay at that friend because of a clock.
+    pub fn clock_problem(&self, friend: &HomeName) -> Option<Problem> {
         let ahead_ms = self.clock_ahead_ms?;
         let span = match ahead_ms.unsigned_abs().saturating_add(DAY_MS / 2) / DAY_MS {
             0 | 1 => "more than a day".to_owned(),
             days => format!("{days} days"),
         };
         let side = if ahead_ms > 0 { "ahead of" } else { "behind" };
-        Some(format!(
-            "old backups at {friend} are not deleted, and will fill the space there: its clock is {span} {side} the one \
-             here. Check the clocks with `thermidor doctor`, ask its person to do the same, then run `thermidor backup run`"
-        ))
+        let text = format!(
+            "old backups at {friend} are not deleted, and will fill the space there: its clock is {span} {side} the one here"
+        );
+        let hint = "check the clocks with `thermidor doctor`, ask its person to do the same, then run `thermidor backup run`";
+        Some(
+            Problem::new(ProblemCode::FriendClock, text)
+                .about(friend)
+                .advise(". ", hint)
+                .notified_after(Delays::SHORT),
+        )
     }
 
     /// The record after a task that has failed and changed nothing else.

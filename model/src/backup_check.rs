@@ -4,7 +4,7 @@
 use crate::backup::Subject;
 use crate::backup_order::BackupOrder;
 use crate::name::{HomeName, ServiceName, VolumeName};
-use crate::problem::{Problem, ProblemCode};
+use crate::problem::{Delays, Problem, ProblemCode};
 use crate::replica::Position;
 use crate::restore::RestoreSource;
 use crate::state::State;
@@ -263,7 +263,11 @@ impl Question {
             .push(format!("`thermidor restore {service} --cancel` starts {service} on the replica as it is"));
 
         let problem = Problem::new(ProblemCode::BackupMayBeNewer, format!("{service} is held: {why}"));
-        problem.about(service).advise(". ", choices.join("; or ")).without_command()
+        problem
+            .about(service)
+            .advise(". ", choices.join("; or "))
+            .without_command()
+            .notified_after(Delays::SHORT)
     }
 }
 

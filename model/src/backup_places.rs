@@ -4,6 +4,7 @@
 use crate::ServiceName;
 use crate::friends::NotLending;
 use crate::name::{HomeName, SPREAD};
+use crate::refusal::{BackupRefusal, Refusal};
 use crate::spec::{BackupPlaceSpec, HomeSpec, RecipeSpec};
 use crate::state::State;
 
@@ -22,14 +23,12 @@ impl HomeSpec {
     }
 
     /// Why the home can't have these places.
-    pub fn places_refusal(&self, state: &State) -> Option<String> {
+    pub fn places_refusal(&self, state: &State) -> Option<Refusal> {
         let name = self
             .backup_places
             .keys()
             .find(|name| name.as_str() == SPREAD || state.friends.contains_key(*name))?;
-        Some(format!(
-            "`backup_places.{name}`: that name belongs to a friend or to spread backups, so choose another one"
-        ))
+        Some(BackupRefusal::PlaceNameTaken(name.clone()).into())
     }
 }
 

@@ -2,11 +2,12 @@
 //! the places of services do not.
 
 use crate::backup::HOME_EVERY_MS;
+use crate::event::RestoreEvent;
 use crate::name::{NodeId, RadiatorName, ServiceName, UnixMs};
 use crate::replica::Position;
 use crate::restore::{Restore, RestoreOptions};
 use crate::spec::VolumeDriver;
-use crate::state::{Member, Phase, Role, State, Weight};
+use crate::state::{Member, Phase, Role, State};
 use crate::volume_history::Branch;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -111,9 +112,7 @@ impl State {
         }
         state.reassign_volumes();
         state.hold_until_restored(at);
-        let name = state.home.as_ref().map_or_else(|| "the home".into(), ToString::to_string);
-        let text = format!("{name} was recovered by {radiator}");
-        state.record_event(at, Weight::Mail, "home", text);
+        state.record(at, RestoreEvent::HomeRecovered { home: self.home.clone(), radiator });
         (node, state)
     }
 
@@ -174,8 +173,7 @@ impl State {
             let is_unprotected =
                 self.spec().is_some_and(|spec| spec.services_without_backup().any(|it| *it == name));
             if !is_kept && !is_unprotected {
-                let text = format!("{name} was never backed up: it starts with empty volumes");
-                self.record_event(at, Weight::Mail, &format!("recovered/{name}"), text);
+                self.record(at, RestoreEvent::NeverBackedUp { service: name });
                 continue;
             }
             self.restores_begun += 1;
@@ -277,8 +275,9 @@ mod tests {
         assert_eq!((volume.epoch, volume.size_bytes), (0, before.volumes[&box_volume()].size_bytes));
         assert!(volume.set_version > before.volumes[&box_volume()].set_version);
         assert_eq!(after.restores[&mail()].stage, RestoreStage::Filling { held: true });
-        let said = &after.events.back().unwrap().text;
-        assert_eq!(said, "maison was recovered by neuf");
+        let recovered =
+            RestoreEvent::HomeRecovered { home: before.home.clone(), radiator: recoverer().radiator };
+        assert_eq!(*crate::testing::last_fact(&after), recovered.into());
         assert_eq!(after.events.len(), before.events.len() + 1, "what happened before is still told");
     }
 
@@ -372,8 +371,8 @@ mod tests {
         before.declared.as_mut().unwrap().spec.backup.declined.insert(mail());
         let (_, after) = before.recovered(5_000_000, &recoverer());
         assert!(after.restores.is_empty());
-        let told = |text: &str| after.events.iter().any(|event| event.text.contains(text));
-        assert!(told("mail was never backed up: it starts with empty volumes"));
+        let starts_empty = RestoreEvent::NeverBackedUp { service: mail() }.into();
+        assert!(after.events.iter().any(|event| event.fact == starts_empty));
     }
 
     #[test]

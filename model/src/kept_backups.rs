@@ -6,8 +6,9 @@
 use crate::backup::{BackupRecord, Subject};
 use crate::backup_order::BackupOrder;
 use crate::command::{Command, Proposal};
+use crate::event::BackupEvent;
 use crate::name::{HomeName, ServiceName, UnixMs, VolumeName};
-use crate::state::{State, Weight};
+use crate::state::State;
 use serde::{Deserialize, Serialize};
 
 /// How many characters of a snapshot's id people type.
@@ -122,13 +123,18 @@ impl KeptBackup {
 
     /// A sentence for people, without its full stop.
     pub fn describe(&self, service: &ServiceName) -> String {
-        let name = self.newest.as_ref().map(|newest| format!(", {newest},")).unwrap_or_default();
         let until = match self.reason {
             KeepReason::HomeLost => format!("{service} is restored"),
             KeepReason::Update => "a week has passed".to_owned(),
             _ => format!("you run `{}`", self.release_command(service)),
         };
-        format!("the last backup of {service} from before {}{name} is kept until {until}", self.reason)
+        format!("{} is kept until {until}", self.name(service))
+    }
+
+    /// What people call it, as the beginning of a sentence.
+    pub fn name(&self, service: &ServiceName) -> String {
+        let newest = self.newest.as_ref().map(|newest| format!(", {newest},")).unwrap_or_default();
+        format!("the last backup of {service} from before {}{newest}", self.reason)
     }
 
     /// Whether it is from before a repair of this volume.
@@ -206,7 +212,7 @@ impl State {
                     let kept = self.keep_before(at, service, reason.clone(), next);
                     // The results of a repair and of a backup have events of their own.
                     if matches!(reason, KeepReason::Promotion { .. }) {
-                        self.record_event(at, Weight::Note, &event_key(service), kept.describe(service));
+                        self.record(at, BackupEvent::Kept { service: service.clone(), kept });
                     }
                 }
             }
@@ -281,11 +287,6 @@ impl State {
     fn backup_records(&self, service: &ServiceName) -> impl Iterator<Item = (&HomeName, &BackupRecord)> {
         self.backups.get(&Subject::Service(service.clone())).into_iter().flatten()
     }
-}
-
-/// The key of the events about the kept backups of a service.
-pub fn event_key(service: &ServiceName) -> String {
-    format!("kept/{service}")
 }
 
 #[cfg(test)]
@@ -388,8 +389,10 @@ mod tests {
         state.services.get_mut(&mail()).unwrap().active = None;
         let keep = state.keeping_before(&promote).unwrap();
         done(&mut state, keep);
-        let told = &state.events.back().unwrap().text;
-        assert!(told.contains("an older replica of box, aaaaaaaa at disk, is kept"), "{told}");
+        let kept = state.releasable_backups(&mail())[0].clone();
+        assert_eq!(kept.reason, KeepReason::Promotion { volume: box_volume() });
+        assert_eq!(kept.newest, Some(NamedBackup::new("disk".parse().unwrap(), "aaaaaaaa")));
+        assert_eq!(*crate::testing::last_fact(&state), BackupEvent::Kept { service: mail(), kept }.into());
     }
 
     #[test]

@@ -3,9 +3,12 @@
 
 use crate::backup_check::BackupVerdict;
 use crate::backup_images::PartImage;
+use crate::event::{Fact, RestoreEvent, RestoreStep};
 use crate::name::{HomeName, ServiceName, UnixMs, VolumeName};
+use crate::restore_impossible::Impossible;
+use crate::restore_result::{MergeSummary, Remark, SearchSummary};
 use crate::spec::RecipeSpec;
-use crate::state::{Event, State};
+use crate::state::State;
 use crate::update::FormerService;
 use serde::{Deserialize, Serialize};
 use std::fmt;
@@ -47,9 +50,9 @@ pub struct RestoreSource {
     /// The beginning of the snapshot's id.
     pub snapshot: String,
     pub made_ms: UnixMs,
-    /// Sentences for the end of the restore, about what it may lack.
+    /// What the restore may lack, to be said at its end.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub remarks: Vec<String>,
+    pub remarks: Vec<Remark>,
 }
 
 impl fmt::Display for RestoreSource {
@@ -180,8 +183,7 @@ pub enum RestoreOrder {
     Merged {
         /// The restore's number.
         number: u64,
-        /// What has come back, for people.
-        summary: String,
+        summary: MergeSummary,
     },
     /// From the active: the restore makes no progress.
     Trouble {
@@ -199,8 +201,7 @@ pub enum RestoreOrder {
     NothingMissing {
         /// The restore's number.
         number: u64,
-        /// What was compared, for people.
-        summary: String,
+        summary: SearchSummary,
     },
     /// From the active: what the places' answers mean for a service that is held after a rescue or a promotion.
     Checked {
@@ -212,7 +213,7 @@ pub enum RestoreOrder {
     Impossible {
         /// The restore's number.
         number: u64,
-        why: String,
+        why: Impossible,
     },
 }
 
@@ -273,34 +274,11 @@ impl Restore {
 
     /// Which files are in use and which are set aside, and the commands that decide about them.
     pub fn choice_text(&self, service: &ServiceName) -> String {
-        format!("{service} runs with {}. {}", self.files_used_and_aside().0, self.aside_text(service))
+        format!("{}: {}", self.file_sets().describe(service), FileSets::hint(service))
     }
 
-    pub fn aside_text(&self, service: &ServiceName) -> String {
-        let aside = self.files_used_and_aside().1;
-        format!(
-            "Set aside are {aside}: `thermidor restore {service} --keep` deletes those for \
-             good, `--undo` swaps the two sets"
-        )
-    }
-
-    /// Names for the files that the service uses after the swap, and for those that `--keep` deletes.
-    pub fn files_used_and_aside(&self) -> (&'static str, &'static str) {
-        match self.is_undone() {
-            false => (
-                "the restored files",
-                "the files from before the restore, with everything newer than the backup",
-            ),
-            true => (
-                "the files from before the restore",
-                "the restored files, with everything that arrived while they were in use",
-            ),
-        }
-    }
-
-    /// The key of the event about excluded files that the present turn has set aside.
-    pub fn excluded_event_key(&self, service: &ServiceName) -> String {
-        format!("{}/excluded/{}.{}", event_key(service), self.number, self.turn)
+    pub fn file_sets(&self) -> FileSets {
+        FileSets::new(self.is_undone())
     }
 
     /// The number that marks the backups made since these files were first asked for.
@@ -309,14 +287,36 @@ impl Restore {
     }
 }
 
-/// The key of the events about a service's restores.
-pub(crate) fn event_key(service: &ServiceName) -> String {
-    format!("restore/{service}")
+/// What people call the files that a service uses after a swap, and those that `--keep` deletes.
+#[derive(Debug, Clone, Copy)]
+pub struct FileSets {
+    pub used: &'static str,
+    pub aside: &'static str,
 }
 
-/// The key of the event about a restore of what does not exist.
-pub(crate) fn impossible_event_key(service: &ServiceName) -> String {
-    format!("restore/{service}/impossible")
+impl FileSets {
+    pub fn new(is_undone: bool) -> Self {
+        if is_undone {
+            Self {
+                used: "the files from before the restore",
+                aside: "the restored files, with everything that arrived while they were in use",
+            }
+        } else {
+            Self {
+                used: "the restored files",
+                aside: "the files from before the restore, with everything newer than the backup",
+            }
+        }
+    }
+
+    pub fn describe(self, service: &ServiceName) -> String {
+        format!("{service} runs with {}. Set aside are {}", self.used, self.aside)
+    }
+
+    /// The commands that decide about them.
+    pub fn hint(service: &ServiceName) -> String {
+        format!("`thermidor restore {service} --keep` deletes those for good, `--undo` swaps the two sets")
+    }
 }
 
 impl State {
@@ -350,20 +350,35 @@ impl State {
     }
 
     /// Why the last restore of a service ended without restoring anything, if what was asked for did not exist.
-    pub fn impossible_restore(&self, service: &ServiceName) -> Option<&str> {
-        let last = self.last_restore_event(service)?;
-        (last.key == impossible_event_key(service)).then_some(last.text.as_str())
+    pub fn impossible_restore(&self, service: &ServiceName) -> Option<&Impossible> {
+        match self.last_restore_event(service)? {
+            Fact::Restore(RestoreEvent::Step { step: RestoreStep::Impossible(why), .. }) => Some(why),
+            _ => None,
+        }
     }
 
-    /// The sentence that names the files which `--keep` would delete although no backup has them.
-    pub fn excluded_aside_text(&self, service: &ServiceName) -> Option<&str> {
-        let key = self.restores.get(service)?.excluded_event_key(service);
-        self.last_told_of(&[key]).map(|event| event.text.as_str())
+    /// The event that names the files which `--keep` would delete although no backup has them.
+    pub fn excluded_set_aside(&self, service: &ServiceName) -> Option<&Fact> {
+        let restore = self.restores.get(service)?;
+        let event = self.last_event(|fact| {
+            matches!(fact, Fact::Restore(RestoreEvent::ExcludedSetAside { number, turn, .. })
+                if (*number, *turn) == (restore.number, restore.turn))
+        });
+        Some(&event?.fact)
     }
 
-    /// What happened last to a restore of a service.
-    pub fn last_restore_event(&self, service: &ServiceName) -> Option<&Event> {
-        self.last_told_of(&[event_key(service), impossible_event_key(service)])
+    /// How the last restore of a service has begun or ended.
+    pub fn last_restore_event(&self, service: &ServiceName) -> Option<&Fact> {
+        let event = self.last_event(
+            |fact| matches!(fact, Fact::Restore(RestoreEvent::Step { service: of, .. }) if of == service),
+        );
+        Some(&event?.fact)
+    }
+
+    /// Whether a service has no data to back up until a backup has arrived, or a person has decided.
+    pub fn waits_for_restore(&self, service: &ServiceName) -> bool {
+        let stage = self.restores.get(service).map(|restore| restore.stage);
+        stage == Some(RestoreStage::Filling { held: true }) || self.backup_check(service).is_some()
     }
 
     /// The folder with all mailboxes of a mail service, `VOLUME/PATH`: it can be merged message by message.
@@ -430,11 +445,14 @@ impl State {
 
     /// What a restore is about, as a person would say it: a mailbox, a path in the container, or all files.
     pub fn restored_part(&self, service: &ServiceName, wish: &RestoreOptions) -> String {
-        match &wish.path {
-            None => "all files".into(),
-            Some(_) if wish.path == self.mailboxes(service) => "all mailboxes".into(),
-            Some(path) => self.part_at(service, path),
-        }
+        let all = if wish.path.is_none() { "all files" } else { "all mailboxes" };
+        self.typed_part(service, wish).unwrap_or_else(|| all.into())
+    }
+
+    /// The same as a person would type it; `None` for all files or all mailboxes.
+    pub fn typed_part(&self, service: &ServiceName, wish: &RestoreOptions) -> Option<String> {
+        let path = wish.path.as_ref()?;
+        (wish.path != self.mailboxes(service)).then(|| self.part_at(service, path))
     }
 
     /// Whether its backups have plain folders, which exist only on the radiator that runs it, and have no snapshots.
@@ -487,7 +505,7 @@ impl State {
         }
         let restore = self.restores.get(service)?;
         match restore.stage {
-            RestoreStage::Filling { held: true } => Some("waits until its data is restored from a friend"),
+            RestoreStage::Filling { held: true } => Some("waits until its data is restored from a backup"),
             RestoreStage::Undoing if restore.is_undone() => {
                 Some("waits while its earlier files are put back")
             }

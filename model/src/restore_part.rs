@@ -3,6 +3,8 @@
 
 use crate::backup_sources::path_on_radiator;
 use crate::name::ServiceName;
+use crate::problem::{Problem, ProblemCode};
+use crate::refusal::{Refusal, RestoreRefusal};
 use crate::spec::{MountSource, MountSpec};
 use crate::state::State;
 use base64::Engine;
@@ -14,19 +16,36 @@ pub const MAILDIR: &str = "Maildir";
 const MESSAGES: &str = "cur";
 const INBOX: &str = "INBOX";
 
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[derive(Debug, Clone, PartialEq)]
 pub enum NoSuchPart {
-    /// The text suggests a service with a similar name.
-    #[error("{0}")]
-    UnknownService(String),
-    #[error("`{part}` is not a part of {service}: give its path without `..`")]
-    NoPath { service: ServiceName, part: String },
-    #[error("{0} has no volume: there is nothing to restore")]
-    NoVolume(ServiceName),
-    #[error("{part} is in no volume of {service}: its backups have {}", .paths.join(", "))]
-    Outside { service: ServiceName, part: String, paths: Vec<String> },
-    #[error("`{0}` does not begin with an account: give ACCOUNT or ACCOUNT/FOLDER")]
+    /// The service is unknown, or has no volume.
+    Service(Refusal),
+    NoPath {
+        service: ServiceName,
+        part: String,
+    },
+    Outside {
+        service: ServiceName,
+        part: String,
+        paths: Vec<String>,
+    },
     NoAccount(String),
+}
+
+impl NoSuchPart {
+    pub fn problem(&self) -> Problem {
+        let refused = |text| Problem::new(ProblemCode::Refused, text);
+        match self {
+            Self::Service(refusal) => refusal.problem(),
+            Self::NoPath { service, part } => refused(format!("`{part}` is not a part of {service}"))
+                .advise(": ", "give its path without `..`"),
+            Self::Outside { service, part, paths } => {
+                refused(format!("{part} is in no volume of {service}: its backups have {}", paths.join(", ")))
+            }
+            Self::NoAccount(part) => refused(format!("`{part}` does not begin with an account"))
+                .advise(": ", "give ACCOUNT or ACCOUNT/FOLDER"),
+        }
+    }
 }
 
 impl State {
@@ -34,7 +53,7 @@ impl State {
     /// `ACCOUNT/FOLDER`; for other services also `VOLUME/PATH` itself.
     pub fn path_of_part(&self, service: &ServiceName, part: &str) -> Result<String, NoSuchPart> {
         let Some(spec) = self.declared_service(service) else {
-            return Err(NoSuchPart::UnknownService(self.unknown_service(service).to_string()));
+            return Err(NoSuchPart::Service(self.unknown_service(service)));
         };
         let names = names(part);
         if part.is_empty() || names.contains(&"..") {
@@ -47,7 +66,9 @@ impl State {
             return in_volume(&spec.volumes, &names).ok_or_else(|| {
                 let (service, part) = (service.clone(), part.to_owned());
                 match Vec::from_iter(spec.volumes.iter().map(|mount| mount.path.clone())) {
-                    paths if paths.is_empty() => NoSuchPart::NoVolume(service),
+                    paths if paths.is_empty() => {
+                        NoSuchPart::Service(RestoreRefusal::NoVolume(service).into())
+                    }
                     paths => NoSuchPart::Outside { service, part, paths },
                 }
             });
@@ -272,7 +293,7 @@ mod tests {
         }
         assert_eq!(state.path_of_part(&mail(), "box/a").as_deref(), Ok("box/a"));
         assert_eq!(state.part_at(&mail(), "db/v15"), "db/v15", "the container does not see it");
-        let refused = state.path_of_part(&mail(), "/etc/passwd").unwrap_err().to_string();
+        let refused = state.path_of_part(&mail(), "/etc/passwd").unwrap_err().problem().text;
         assert_eq!(refused, "/etc/passwd is in no volume of mail: its backups have /srv, /srv/sql/");
     }
 }

@@ -102,15 +102,15 @@ impl SpreadRecord {
         self.present_holders().any(|(_, holder)| !self.is_complete(holder) || holder.trouble.is_some())
     }
 
-    /// `3 of 5 friends are needed, and the worst pack bears 2 more losses`.
+    /// `3 of 5 friends are needed, and 2 more may be lost`.
     pub fn describe(&self) -> String {
         let layout = format!("{} of {} friends are needed", self.needed, self.present_holders().count());
         match self.bears {
             None => layout,
-            Some(..0) => format!("{layout}, and some packs can't be read now"),
-            Some(0) => format!("{layout}, and the worst pack bears no more loss"),
-            Some(1) => format!("{layout}, and the worst pack bears 1 more loss"),
-            Some(bears) => format!("{layout}, and the worst pack bears {bears} more losses"),
+            Some(..0) => format!("{layout}, and a part of the backup can't be read now"),
+            Some(0) => format!("{layout}, and no more may be lost"),
+
+            Some(bears) => format!("{layout}, and {bears} more may be lost"),
         }
     }
 
@@ -159,7 +159,7 @@ mod tests {
         assert!(!record.needs_filling());
         let replaced = SpreadRecord::for_friends(Some(&record), &homes("a b c d f"));
         assert!(replaced.needs_filling());
-        assert_eq!(replaced.describe(), "3 of 5 friends are needed, and the worst pack bears 1 more loss");
+        assert_eq!(replaced.describe(), "3 of 5 friends are needed, and 1 more may be lost");
         assert_eq!(SpreadRecord::for_friends(Some(&replaced), &homes("a b c d f")), replaced);
     }
 }

@@ -3,6 +3,7 @@
 
 use crate::command::Command;
 use crate::name::{HomeName, UnixMs};
+use crate::refusal::{Refusal, RestoreRefusal};
 use crate::state::State;
 use serde::{Deserialize, Serialize};
 
@@ -22,20 +23,20 @@ pub struct NewerGeneration {
 }
 
 /// What to do next: shown wherever a message reports that services are stopped.
-const NEXT: &str = "if you did that, let this radiator join the new home (`thermidor invite` there, `thermidor join TOKEN` \
+pub const SUPERSEDED_HINT: &str = "if you did that, let this radiator join the new home (`thermidor invite` there, `thermidor join TOKEN` \
                     here); if not, somebody has your recovery kit: run `thermidor resume --kit-was-stolen`";
 
-impl NewerGeneration {
-    pub fn next(&self) -> &'static str {
-        NEXT
-    }
+/// What happened, without a date and a full stop: the caller adds the date.
+pub fn newer_copy_text(home: Option<&HomeName>, from: &HomeName) -> String {
+    let home = home.map_or("this home", HomeName::as_str);
+    format!("{home} was recovered or rescued elsewhere, as a signed notice from {from} proves")
 }
 
 impl State {
-    /// What happened, without a date and a full stop: the caller adds the date.
-    pub fn newer_copy_text(&self, newer: &NewerGeneration) -> String {
-        let home = self.home.as_ref().map_or_else(|| "this home".into(), ToString::to_string);
-        format!("{home} was recovered or rescued elsewhere, as a signed notice from {} proves", newer.from)
+    /// Why nothing may start in this home, if a newer generation exists.
+    pub fn superseded_refusal(&self) -> Option<Refusal> {
+        let from = self.superseded_by()?.from.clone();
+        Some(RestoreRefusal::Superseded { home: self.home.clone(), from }.into())
     }
 
     /// The newer generation because of which this home's services are stopped.

@@ -1,14 +1,16 @@
 //! The beginning and the end of a [`BackupCheck`].
 
-use super::{Applied, stale};
+use super::{Applied, refuse};
 use crate::backup::Subject;
 use crate::backup_check::{BackupCheck, BackupVerdict};
 use crate::command::Outcome;
 use crate::disaster_recovery::RESTORES_APART;
+use crate::event::{RestoreEvent, RestoreStep};
 use crate::name::{NodeId, ServiceName, UnixMs, VolumeName};
+use crate::refusal::RestoreRefusal;
 use crate::replica::Position;
-use crate::restore::{RestoreOptions, RestoreStage, event_key};
-use crate::state::{State, Weight};
+use crate::restore::{RestoreOptions, RestoreStage};
+use crate::state::State;
 use crate::volume_history::Branch;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -103,10 +105,7 @@ impl State {
             self.end_backup_check(at, service, false);
         } else if stage.is_some_and(RestoreStage::is_before_the_swap) {
             self.drop_unswapped_restore(service);
-            let text = format!(
-                "the waiting restore of {service} has ended unfinished, because {service} goes on from another replica"
-            );
-            self.record_event(at, Weight::Mail, &event_key(service), text);
+            self.record_restore_step(at, service, RestoreStep::Overtaken);
         }
     }
 
@@ -134,28 +133,25 @@ impl State {
     ) -> Applied {
         let index = self.backup_check_index(service).filter(|at| self.backup_checks[*at].number == number);
         let Some(index) = index.filter(|_| self.fetching_restore(service).is_none()) else {
-            return stale(format!("it is decided already on which data {service} goes on"));
+            return refuse(RestoreRefusal::Outdated(service.clone()));
         };
 
-        let (weight, text) = match verdict {
+        let event = match verdict {
             BackupVerdict::Serve => {
                 self.end_backup_check(at, service, false);
-                (Weight::Note, format!("{service} goes on from its replica, because no backup is newer"))
+                RestoreEvent::ReplicaIsNewest { service: service.clone() }
             }
             BackupVerdict::Restore(backup) => {
                 let wish = RestoreOptions { from: Some(backup.friend.clone()), ..RestoreOptions::default() };
                 self.begin_restore(at, service, &wish)?;
-                (
-                    Weight::Mail,
-                    format!("{backup} is newer than the replica of {service}, and is being restored"),
-                )
+                RestoreEvent::BackupIsNewer { service: service.clone(), backup: backup.clone() }
             }
             BackupVerdict::Ask(question) => {
                 self.backup_checks[index].question = Some(question.clone());
-                (Weight::Mail, question.problem(service).to_string())
+                RestoreEvent::Held { service: service.clone(), question: question.clone() }
             }
         };
-        self.record_event(at, weight, &format!("{}/replica", event_key(service)), text);
+        self.record(at, event);
         Ok(Outcome::Done)
     }
 
@@ -166,11 +162,7 @@ impl State {
         }
         self.end_backup_check(at, service, false);
 
-        let text = format!(
-            "{service} goes on from its replica by command, although a backup may be newer: \
-             `thermidor backup ls {service}` lists them"
-        );
-        self.record_event(at, Weight::Mail, &event_key(service), text);
+        self.record_restore_step(at, service, RestoreStep::ReplicaChosen);
         Ok(Outcome::Done)
     }
 

@@ -33,8 +33,11 @@ impl State {
                 "the home was changed meanwhile (revision {revision}): run the command again"
             ));
         }
-        if let Some(why) = self.name_refusal(spec).or_else(|| spec.places_refusal(self)) {
+        if let Some(why) = self.name_refusal(spec) {
             return invalid(why);
+        }
+        if let Some(refusal) = spec.places_refusal(self) {
+            return Err(refusal);
         }
         for (name, wanted) in &spec.volumes {
             let Some(have) = self.volumes.get(name) else { continue };

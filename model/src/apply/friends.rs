@@ -1,76 +1,69 @@
 //! Friends: pairing, confirming and removing them; the recovery kit; the results of backups.
 
-use super::tie_breaker::REMOVE_FIRST;
-use super::{Applied, advise, invalid, stale};
+use super::{Applied, refuse};
 use crate::backup::{BackupRecord, Subject};
 use crate::command::Outcome;
+use crate::event::{BackupEvent, Fact, FriendEvent};
 use crate::friends::{
     ADDRESSES_MAX, Friend, FriendIdentity, KIT_SECRET, KitRecord, KitSplit, PairingInvitation,
 };
 use crate::gateway::{GatewayOffer, PORTS_MAX};
 use crate::kept_backups::NamedBackup;
 use crate::name::{HomeName, ServiceName, UnixMs};
-use crate::state::{Sealed, State, Turn, Weight};
+use crate::refusal::{BackupRefusal, FriendRefusal};
+use crate::state::{Sealed, State};
+
+/// For how long further places that see a shrinking are not notified, ms.
+const SAME_SHRINKING_MS: u64 = 3_600_000;
 
 impl State {
     /// Why no friend can be given this name with `--as`, whoever it is.
-    pub fn given_name_refusal(&self, name: &HomeName) -> Option<String> {
-        (self.home.as_ref() == Some(name))
-            .then(|| format!("{name} is this home's own name: `--as` takes a name for the other home"))
+    pub fn given_name_refusal(&self, name: &HomeName) -> Option<FriendRefusal> {
+        (self.home.as_ref() == Some(name)).then(|| FriendRefusal::OwnName(name.clone()))
     }
 
     /// Why a home can't become a friend under the name `home`. A pairing asks before it ends, so that both homes learn
     /// of a refusal.
-    pub fn friend_refusal(&self, home: &HomeName, identity: &FriendIdentity) -> Option<String> {
+    pub fn friend_refusal(&self, home: &HomeName, identity: &FriendIdentity) -> Option<FriendRefusal> {
         if self.home.as_ref() == Some(home) {
-            return Some(format!("both homes are called {home}: pair again, with `--as NAME` in both"));
+            return Some(FriendRefusal::SameName(home.clone()));
         }
         if self.is_place(home) {
-            return Some(format!(
-                "a place for backups is called {home}: pair again, with `--as NAME` in that home"
-            ));
+            return Some(FriendRefusal::NameOfPlace(home.clone()));
         }
-        if let Some(why) = self.spread_name_refusal(home) {
-            return Some(why);
+        if self.is_name_of_spread(home) {
+            return Some(FriendRefusal::NameOfSpread);
         }
         if identity.addresses.len() > ADDRESSES_MAX {
-            return Some(format!("{home} reports more than {ADDRESSES_MAX} addresses"));
+            return Some(FriendRefusal::TooManyAddresses(home.clone()));
         }
         let twin = self.friends.iter().find(|(name, friend)| {
             *name != home
                 && (friend.identity.key == identity.key || friend.identity.transport == identity.transport)
         });
         if let Some((name, _)) = twin {
-            return Some(format!(
-                "{home} shows the key of {name}: pair again with `--as {name}`, or run `thermidor friend rm {name}` \
-                 first"
-            ));
+            return Some(FriendRefusal::KnownKey { home: home.clone(), known: name.clone() });
         }
         let known = &self.friends.get(home).filter(|known| known.is_confirmed())?.identity;
         if known.key != identity.key || known.transport != identity.transport {
-            return Some(format!(
-                "{home} is a friend already, with another key. If this is a second home of that name, pair again and \
-                 give it another one here with `--as NAME`; only if it is the same one with another kit, run \
-                 `thermidor friend rm {home}`"
-            ));
+            return Some(FriendRefusal::OtherKey(home.clone()));
         }
         // The backups of both homes are stored and encrypted under the names that they had for each other.
-        let before = self.name_at(home).filter(|_| known.calls_us != identity.calls_us)?;
-        Some(format!(
-            "{home} knew this home as {before}, and the backups depend on that name: pair again, with `--as {before}` \
-             in the other home"
-        ))
+        if known.calls_us == identity.calls_us {
+            return None;
+        }
+        Some(FriendRefusal::OtherNameThere { friend: home.clone(), before: self.name_at(home)?.clone() })
     }
 
     pub(super) fn invite_friend(&mut self, at: UnixMs, invitation: &PairingInvitation) -> Applied {
         if invitation.expires_ms <= at {
-            return invalid("the invitation has expired already");
+            return refuse(FriendRefusal::InvitationExpired);
         }
         if invitation.sealed.key != self.keys.sealed_under {
-            return stale("the home key has been changed meanwhile: run `thermidor friend invite` again");
+            return refuse(FriendRefusal::HomeKeyChanged);
         }
         if let Some(why) = invitation.name.as_ref().and_then(|name| self.given_name_refusal(name)) {
-            return invalid(why);
+            return refuse(why);
         }
         // Only one code is valid at a time, so this one replaces the last.
         self.pairing = Some(invitation.clone());
@@ -84,7 +77,7 @@ impl State {
                 open.burnt = true;
                 Ok(Outcome::Done)
             }
-            _ => stale("the code was used or replaced, or is too old"),
+            _ => refuse(FriendRefusal::CodeSpent),
         }
     }
 
@@ -96,27 +89,24 @@ impl State {
         words: &[String; 4],
     ) -> Applied {
         if let Some(why) = self.friend_refusal(home, identity) {
-            return invalid(why);
+            return refuse(why);
         }
-        let (identity, words) = (identity.clone(), words.clone());
-        let met = words.join(" ");
-        let friend = Friend { identity, words, confirmed_ms: None, claims: None, kit_claims: Vec::new() };
+        let friend = Friend {
+            identity: identity.clone(),
+            words: words.clone(),
+            confirmed_ms: None,
+            claims: None,
+            kit_claims: Vec::new(),
+        };
         self.friends.insert(home.clone(), friend);
-        self.record_event(
-            at,
-            Weight::Mail,
-            &format!("friend/{home}"),
-            format!(
-                "{home} was paired: run `thermidor friend confirm {home}` once its person sees the same words: {met}"
-            ),
-        );
+        self.record(at, FriendEvent::Paired { friend: home.clone(), words: words.clone() });
         Ok(Outcome::Done)
     }
 
     pub(super) fn confirm_friend(&mut self, at: UnixMs, home: &HomeName, words: &[String; 4]) -> Applied {
         let Some(friend) = self.friends.get_mut(home) else { return unknown_friend(home) };
         if friend.words != *words {
-            return stale(format!("{home} was paired again meanwhile, with other words"));
+            return refuse(FriendRefusal::PairedAgain(home.clone()));
         }
         if friend.is_confirmed() {
             return Ok(Outcome::Done);
@@ -124,34 +114,28 @@ impl State {
         friend.confirmed_ms = Some(at);
         // Backups from an earlier friendship that the vault has not deleted yet are kept.
         self.parted.remove(home);
-        self.record_event(at, Weight::Mail, &format!("friend/{home}"), format!("{home} is a friend now"));
+        self.record(at, FriendEvent::Confirmed { friend: home.clone() });
         Ok(Outcome::Done)
     }
 
     /// `delete_data`: the vault also deletes the backups that the home kept here.
     pub(super) fn remove_friend(&mut self, at: UnixMs, home: &HomeName, delete_data: bool) -> Applied {
         if let Some(why) = self.removal_refusal(home).filter(|_| self.friends.contains_key(home)) {
-            return invalid(why);
+            return refuse(why);
         }
         if self.is_tie_friend(home) {
-            return advise(format!("{home} is the tie-breaker"), ": ", REMOVE_FIRST);
+            return refuse(FriendRefusal::TieBreaker(home.clone()));
         }
         let was_friend = self.friends.remove(home).is_some();
         if delete_data && self.parted.insert(home.clone(), at).is_none() {
-            let text = format!("the backups that {home} kept here are being deleted, as requested");
-            self.record_event(at, Weight::Mail, &format!("parted/{home}"), text);
+            self.record(at, FriendEvent::DataDeleted { friend: home.clone() });
         }
         if !was_friend {
             return if delete_data { Ok(Outcome::Done) } else { unknown_friend(home) };
         }
         self.forget_backups_at(home);
         self.gateway_offer.take_if(|offer| offer.via == *home);
-        self.record_event(
-            at,
-            Weight::Mail,
-            &format!("friend/{home}"),
-            format!("{home} is no longer a friend"),
-        );
+        self.record(at, FriendEvent::Removed { friend: home.clone() });
         self.finish_kit_change_for(at, home);
         Ok(Outcome::Done)
     }
@@ -168,10 +152,7 @@ impl State {
         for name in names.iter().filter(|name| !spec.backup_places.contains_key(*name)) {
             self.forget_backups_at(name);
             if self.accepts_only_old_kit(name) {
-                let text = format!(
-                    "{name} was removed before it got the new recovery kit: only the old paper opens the backups there"
-                );
-                self.record_event(at, Weight::Mail, &format!("kit/{name}"), text);
+                self.record(at, FriendEvent::PlaceRemovedWithOldKit { place: name.clone() });
             }
             self.finish_kit_change_for(at, name);
         }
@@ -179,7 +160,7 @@ impl State {
 
     pub(super) fn readdress_friend(&mut self, home: &HomeName, addresses: &[String]) -> Applied {
         if addresses.len() > ADDRESSES_MAX {
-            return invalid(format!("{home} reports more than {ADDRESSES_MAX} addresses"));
+            return refuse(FriendRefusal::TooManyAddresses(home.clone()));
         }
         let Some(friend) = self.friends.get_mut(home) else { return unknown_friend(home) };
         friend.identity.addresses = addresses.to_vec();
@@ -190,20 +171,15 @@ impl State {
     pub(super) fn record_gateway_offer(&mut self, at: UnixMs, offer: &GatewayOffer) -> Applied {
         let GatewayOffer { via, passage, .. } = offer;
         if passage.ports.len() > PORTS_MAX {
-            return invalid(format!("the home can't record the offer of {via}"));
+            return refuse(FriendRefusal::TooManyPorts(via.clone()));
         }
         if !self.friends.contains_key(via) {
             return unknown_friend(via);
         }
         let before = self.gateway_offer.replace(offer.clone());
         if before.as_ref().is_none_or(|it| (&it.via, &it.passage) != (via, passage)) {
-            let weight = if before.is_some_and(|it| it.via == *via) { Weight::Mail } else { Weight::Note };
-            self.record_event(
-                at,
-                weight,
-                &format!("gateway/{via}"),
-                format!("the gateway {via} now passes on {passage}"),
-            );
+            let is_change = before.is_some_and(|it| it.via == *via);
+            self.record(at, FriendEvent::GatewayOffered { offer: Box::new(offer.clone()), is_change });
         }
         Ok(Outcome::Done)
     }
@@ -221,23 +197,18 @@ impl State {
             return Ok(Outcome::Done);
         }
         friend.claims = Some(generation);
-        let text = format!(
-            "{home} reports that it was recovered or rescued: it can read its backups here, but \
-             not write. Ask its person, but not by mail, then run `thermidor friend confirm {home}`"
-        );
-        self.record_event(at, Weight::Mail, &format!("friend/{home}"), text);
+        self.record(at, FriendEvent::RecoveryClaimed { friend: home.clone(), generation });
         Ok(Outcome::Done)
     }
 
     pub(super) fn confirm_generation(&mut self, at: UnixMs, home: &HomeName, generation: u64) -> Applied {
         let Some(friend) = self.friends.get_mut(home) else { return unknown_friend(home) };
         if friend.claims != Some(generation) {
-            return stale(format!("{home} has not reported this recovery"));
+            return refuse(FriendRefusal::RecoveryNotClaimed(home.clone()));
         }
         friend.identity.generation = generation;
         friend.claims = None;
-        let text = format!("the recovery of {home} is confirmed, so it can write backups here again");
-        self.record_event(at, Weight::Mail, &format!("friend/{home}"), text);
+        self.record(at, FriendEvent::RecoveryConfirmed { friend: home.clone() });
         Ok(Outcome::Done)
     }
 
@@ -251,19 +222,17 @@ impl State {
         sealed: &Sealed,
     ) -> Applied {
         if self.kit.as_ref().map(|kit| kit.key) != was {
-            return stale("the home has another kit by now");
+            return refuse(FriendRefusal::OtherKit);
         }
         if self.kit_change.is_some() {
-            return advise("a kit is being replaced", ": ", "see `thermidor kit show`");
+            return refuse(FriendRefusal::KitBeingReplaced);
         }
         if sealed.key != self.keys.sealed_under {
-            return stale("the home key has been changed meanwhile");
+            return refuse(FriendRefusal::HomeKeyChanged);
         }
         let is_new = was != Some(record.key);
         if is_new && was.is_some() {
-            let text =
-                "the recovery kit was changed: earlier printouts are invalid; pair with each friend again";
-            self.record_event(at, Weight::Mail, "kit", text.into());
+            self.record(at, FriendEvent::KitChanged);
         }
         self.kit = Some(record.clone());
         self.secrets.insert(KIT_SECRET.into(), sealed.clone());
@@ -276,7 +245,7 @@ impl State {
         rehearsed_ms: Option<UnixMs>,
         split: Option<KitSplit>,
     ) -> Applied {
-        let Some(kit) = &mut self.kit else { return stale("the home has no kit") };
+        let Some(kit) = &mut self.kit else { return refuse(FriendRefusal::NoKit) };
         kit.printed_ms = kit.printed_ms.max(printed_ms);
         kit.rehearsed_ms = kit.rehearsed_ms.max(rehearsed_ms);
         kit.split = [kit.split, split].into_iter().flatten().max_by_key(|split| split.at_ms);
@@ -297,52 +266,15 @@ impl State {
         }
         let known = self.backups.get(subject).and_then(|records| records.get(friend));
         if known.cloned().unwrap_or_default() != *was {
-            return stale(format!(
-                "another radiator has reported the backup of {subject} to {friend} meanwhile"
-            ));
+            return refuse(BackupRefusal::RecordChanged { subject: subject.clone(), place: friend.clone() });
         }
-        // A person gets a mail about the first failure that needs one, and when it is over.
-        let needs = |record: &BackupRecord| {
-            record.failure.as_ref().filter(|f| f.passes == crate::backup::FailureEnds::ByAPerson).cloned()
-        };
-        // A place fails for all subjects at once, so they share one mail.
-        let key = if self.is_place(friend) {
-            format!("backup/{friend}")
-        } else {
-            format!("backup/{subject}/{friend}")
-        };
-        match (needs(was), needs(record)) {
-            // Backups that were deleted have not begun to work.
-            (Some(_), None) if record.made.is_none() => {}
-            (None, Some(failure)) => {
-                let text = format!("the backup of {subject} to {friend} fails: {}", failure.why);
-                self.record_turn(at, Weight::Mail, &key, text, Some(Turn::Failure));
-            }
-            (Some(_), None) if record.failure.is_none() && !self.fails_for_others(friend, subject) => {
-                let text = format!("the backup of {subject} to {friend} works again");
-                self.record_turn(at, Weight::Mail, &key, text, Some(Turn::Recovery));
-            }
-            _ => {}
-        }
-        self.tell_about_holders(at, subject, was, record);
-        // One key for all subjects, so that they share one mail.
-        let key = format!("clock/{friend}");
-        match (was.clock_ahead_ms, record.clock_warning(friend)) {
-            (None, Some(warning)) => {
-                self.record_event(at, Weight::Mail, &key, format!("{subject}: {warning}"))
-            }
-            (Some(_), None) => {
-                let text =
-                    format!("{subject}: old backups at {friend} are no longer kept because of a clock");
-                self.record_event(at, Weight::Note, &key, text);
-            }
-            _ => {}
-        }
+
+        self.record_lost_shares(at, subject, was, record);
         if let (Subject::Service(service), Some(made)) = (subject, record.made)
             && record.made != was.made
         {
             self.redate_loss(service, made);
-            self.tell_of_shrinking(at, service, friend, was, record);
+            self.record_shrinking(at, service, friend, was, record);
         }
         if record.made.is_some() && record.made != was.made {
             self.backup_days.note(subject, friend, at);
@@ -357,7 +289,7 @@ impl State {
         Ok(Outcome::Done)
     }
 
-    fn tell_of_shrinking(
+    fn record_shrinking(
         &mut self,
         at: UnixMs,
         service: &ServiceName,
@@ -365,39 +297,28 @@ impl State {
         was: &BackupRecord,
         record: &BackupRecord,
     ) {
-        let Some((before, size)) = record.shrinking_since(was) else { return };
+        let Some((before, now)) = record.shrinking_since(was) else { return };
         let is_kept = record.order.is_some_and(|order| self.kept_between(service, was, order).is_some());
-        let advice = match was.snapshot.as_ref().filter(|_| is_kept) {
-            Some(id) => {
-                let fuller = NamedBackup::new(friend.clone(), id).snapshot;
-                format!(
-                    "`thermidor restore {service} --snapshot {fuller}` restores the fuller one. It is kept until you \
-                     run `thermidor backup release {service} {fuller}`"
-                )
-            }
-            None => format!("`thermidor backup ls {service}` lists the backups to restore it from"),
+        let fuller = match &was.snapshot {
+            Some(id) if is_kept => Some(NamedBackup::new(friend.clone(), id).snapshot),
+            _ => None,
         };
-        let text = format!(
-            "the new backup of {service} at {friend} contains far less ({size}) than the one before ({before}). If \
-             nobody meant to delete that, {advice}"
-        );
-        self.record_event(at, Weight::Mail, &format!("shrunk/{service}"), text);
-    }
 
-    /// Whether that is a place, and another subject that is still backed up there needs a person.
-    fn fails_for_others(&self, place: &HomeName, subject: &Subject) -> bool {
-        let goes_there = |other: &Subject| {
-            let Subject::Service(name) = other else { return true };
-            let backup = self.spec().and_then(|spec| spec.services.get(name)?.backup.as_ref());
-            backup.is_some_and(|backup| backup.to.contains(place))
-        };
-        let others = self.backups.iter().filter(|(other, _)| *other != subject && goes_there(other));
-        let mut failures = others.filter_map(|(_, records)| records.get(place)?.failure.as_ref());
-        self.is_place(place)
-            && failures.any(|failure| failure.passes == crate::backup::FailureEnds::ByAPerson)
+        // Each place sees the same loss, and the household needs one message about it.
+        let last = self.last_event(
+            |fact| matches!(fact, Fact::Backup(BackupEvent::Shrunk { service: of, .. }) if of == service),
+        );
+        let is_known = last.is_some_and(|event| at.abs_diff(event.at_ms) < SAME_SHRINKING_MS);
+        let service = service.clone();
+        let place = friend.clone();
+        if is_known {
+            self.record(at, BackupEvent::ShrunkToo { service, place, before, now });
+        } else {
+            self.record(at, BackupEvent::Shrunk { service, place, before, now, fuller });
+        }
     }
 }
 
 pub(super) fn unknown_friend(home: &HomeName) -> Applied {
-    advise(format!("there is no friend {home}"), ": ", "`thermidor friend ls` lists all friends")
+    refuse(FriendRefusal::Unknown(home.clone()))
 }

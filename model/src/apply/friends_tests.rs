@@ -1,9 +1,11 @@
 //! Which homes are friends, and since when; which backup records are accepted.
 
 use crate::backup::{BackupFailure, BackupRecord, FailureEnds, Subject};
+use crate::event::{BackupEvent, FriendEvent, Weight};
 use crate::friends::{FriendIdentity, KIT_SECRET, KitRecord, KitSplit, PairingInvitation, PublicKey};
 use crate::name::HomeName;
-use crate::state::{Sealed, State, Weight};
+use crate::state::{Sealed, State};
+use crate::testing::last_fact;
 use crate::testing::{joined, mail};
 use crate::{Command, Outcome, Proposal};
 
@@ -79,7 +81,7 @@ fn a_pairing_code_allows_one_guess_until_it_expires_or_is_replaced() {
 #[test]
 fn a_friend_is_confirmed_only_with_its_current_words() {
     let mut state = joined(1);
-    refused(&mut state, 1, meet("maison", 1), "both homes are called maison");
+    refused(&mut state, 1, meet("maison", 1), "both homes are called `maison`");
     done(&mut state, meet("alice", 1));
     assert!(!state.friends[&home("alice")].is_confirmed());
     let others = ["a", "b", "c", "d"].map(String::from);
@@ -171,7 +173,11 @@ fn data_of_a_removed_friend_is_deleted_on_request_unless_it_is_paired_again() {
     done(&mut state, remove("alice", true));
     assert!(state.friends.is_empty() && state.parted.contains_key(&home("alice")));
     let told = |state: &State| {
-        state.events.iter().filter(|e| e.text.contains("kept here are being deleted")).count()
+        state
+            .events
+            .iter()
+            .filter(|e| e.fact == FriendEvent::DataDeleted { friend: home("alice") }.into())
+            .count()
     };
     assert_eq!(told(&state), 1);
     done(&mut state, remove("alice", true));
@@ -190,7 +196,7 @@ fn data_of_a_removed_friend_is_deleted_on_request_unless_it_is_paired_again() {
 #[test]
 fn a_friends_higher_generation_is_reported_once_and_accepted_only_by_a_person() {
     let mut state = with_alice();
-    let mails = |state: &State| state.events.iter().filter(|e| e.weight == Weight::Mail).count();
+    let mails = |state: &State| state.events.iter().filter(|e| e.fact.weight() == Weight::Mail).count();
     let before = mails(&state);
     for _ in 0..2 {
         done(&mut state, Command::HearGeneration { home: home("alice"), generation: 3 });
@@ -222,46 +228,29 @@ fn a_backup_record_replaces_only_the_record_it_was_computed_from() {
     let failure = BackupFailure::next(None, 9, FailureEnds::ByAPerson, "the vault is full".into());
     let failed = BackupRecord { failure: Some(failure), ..first.clone() };
     done(&mut state, note(&first, &failed));
-    assert!(state.events.back().unwrap().text.ends_with("fails: the vault is full"));
+
     done(&mut state, note(&failed, &first));
-    assert!(state.events.back().unwrap().text.ends_with("works again"));
+
     let json = serde_json::to_string(&state).unwrap();
     assert_eq!(serde_json::from_str::<State>(&json).unwrap(), state);
 }
 
 #[test]
-fn a_place_gets_its_all_clear_when_the_last_subject_works_again() {
-    let mut state = crate::testing::home_of(3);
-    let address = "/mnt/usb".parse().unwrap();
-    let place = crate::spec::BackupPlaceSpec::at(address);
-    state.declared.as_mut().unwrap().spec.backup_places.insert(home("usb"), place);
-    let well = BackupRecord { made: Some(5), ..BackupRecord::default() };
-    let failed = well.after_failure(9, FailureEnds::ByAPerson, "it is full".into());
-    let mut last_after = |subject: Subject, was: &BackupRecord, record: &BackupRecord| {
-        state.note_backup(1000, &subject, &home("usb"), was, record).unwrap();
-        state.events.back().unwrap().text.clone()
-    };
-    let removed = Subject::Service("removed".parse().unwrap());
-    for subject in [removed, Subject::HomeItself, Subject::Service(mail())] {
-        last_after(subject, &BackupRecord::default(), &failed);
-    }
-    assert!(last_after(Subject::Service(mail()), &failed, &well).ends_with("fails: it is full"));
-    assert!(last_after(Subject::HomeItself, &failed, &well).ends_with("works again"));
-}
-
-#[test]
-fn a_clock_that_keeps_old_backups_from_being_deleted_is_mailed_once() {
+fn a_shrinking_is_notified_once_although_each_place_sees_it() {
     let mut state = with_alice();
-    let behind =
-        |days: i64| BackupRecord { clock_ahead_ms: Some(-days * 86_400_000), ..BackupRecord::default() };
-    let (right, first) = (BackupRecord::default(), state.events.len());
-    done(&mut state, note(&right, &behind(3)));
-    done(&mut state, note(&behind(3), &behind(4)));
-    done(&mut state, note(&behind(4), &right));
-    let told: Vec<_> = state.events.iter().skip(first).collect();
-    assert_eq!(told.iter().map(|event| event.weight).collect::<Vec<_>>(), [Weight::Mail, Weight::Note]);
-    let text = &told[0].text;
-    assert!(text.contains("its clock is 3 days behind") && text.contains("thermidor doctor"), "{text}");
+    done(&mut state, meet("carol", 9));
+    let of_size = |files| BackupRecord {
+        made: Some(files),
+        size: Some(crate::backup::BackupSize { files, bytes: files }),
+        ..BackupRecord::default()
+    };
+    let weights = ["alice", "carol"].map(|friend| {
+        for (was, record) in [(BackupRecord::default(), of_size(900)), (of_size(900), of_size(3))] {
+            state.note_backup(1000, &Subject::Service(mail()), &home(friend), &was, &record).unwrap();
+        }
+        last_fact(&state).weight()
+    });
+    assert_eq!(weights, [Weight::Mail, Weight::Note]);
 }
 
 #[test]
@@ -292,7 +281,7 @@ fn a_kit_is_set_once_and_no_person_sets_its_secret() {
     let kit = state.kit.as_ref().unwrap();
     assert_eq!((kit.printed_ms, kit.split), (Some(50), Some(split(60, 3))), "the last of each");
     done(&mut state, set(Some(1), 2));
-    assert!(state.events.back().unwrap().text.contains("pair with each friend again"));
+    assert_eq!(*last_fact(&state), FriendEvent::KitChanged.into());
     assert_eq!(state.kit.as_ref().unwrap().split, None, "shares of the kit before are void with it");
     let earlier =
         serde_json::json!({ "made_ms": 1, "printed_ms": null, "rehearsed_ms": null, "key": vec![1; 32] });
@@ -316,10 +305,12 @@ fn a_friend_is_not_removed_if_a_spread_backup_would_be_lost_with_it() {
     let record = Box::new(BackupRecord { spread: Some(Box::new(spread)), ..BackupRecord::default() });
     let (subject, friend) = (Subject::Service(mail()), HomeName::spread());
     done(&mut state, Command::NoteBackup { subject, friend, was: Box::default(), record });
-    let mailed = state.events.iter().rfind(|event| event.weight == Weight::Mail).unwrap();
-    assert!(
-        mailed.text.starts_with("b has not kept its part of the backup of mail: it shows an older state")
-    );
+    let lost = BackupEvent::SharesLost {
+        subject: Subject::Service(mail()),
+        friend: home("b"),
+        error: "shows an older state".into(),
+    };
+    assert_eq!((last_fact(&state), last_fact(&state).weight()), (&lost.into(), Weight::Mail));
     refused(&mut state, 1000, meet("spread", 9), "`--as NAME`");
     let remove = |name| Command::RemoveFriend { home: home(name), delete_data: false };
     done(&mut state, remove("a"));

@@ -2,14 +2,16 @@
 //! direction a friend's new kit is only a claim until a person here has asked.
 
 use super::friends::unknown_friend;
-use super::{Applied, advise, invalid, stale};
+use super::{Applied, refuse};
 use crate::backup::Subject;
 use crate::command::Outcome;
+use crate::event::FriendEvent;
 use crate::friends::{
     KIT_CLAIMS_MAX, KIT_SECRET, KitAcceptance, KitChange, KitClaim, KitRecord, OLD_KIT_SECRET, PublicKey,
 };
 use crate::name::{HomeName, UnixMs};
-use crate::state::{Sealed, State, Weight};
+use crate::refusal::FriendRefusal;
+use crate::state::{Sealed, State};
 use std::collections::{BTreeMap, BTreeSet};
 
 impl State {
@@ -48,66 +50,46 @@ impl State {
         waiting: &BTreeMap<HomeName, [String; 4]>,
     ) -> Applied {
         let Some(kit) = &self.kit else {
-            return advise(
-                "there is no recovery kit to replace yet",
-                ": ",
-                "`thermidor kit print` creates one",
-            );
+            return refuse(FriendRefusal::NoKitToReplace);
         };
         if self.superseded_by().is_some() {
-            return invalid("this home was recovered elsewhere: replace the kit there");
+            return refuse(FriendRefusal::KitOfSupersededHome);
         }
         if let Some(change) = &self.kit_change {
-            if let Some(subject) = self.closed_to_new_kit().next().filter(|_| change.waiting.is_empty()) {
-                return advise(
-                    format!(
-                        "the kit was replaced already, and does not open the spread backup of {subject} yet"
-                    ),
-                    ": ",
-                    "`thermidor backup ls` shows which of its friends don't answer",
-                );
+            if change.waiting.is_empty()
+                && let Some(subject) = self.closed_to_new_kit().next()
+            {
+                return refuse(FriendRefusal::SpreadOnOldKit(subject.clone()));
             }
-            let who = names(&change.waiting);
-            return advise(
-                format!("the kit was replaced already, and {who} must confirm that first"),
-                ": ",
-                "see `thermidor kit show`",
-            );
+            return refuse(FriendRefusal::KitUnconfirmed(change.waiting.keys().cloned().collect()));
         }
         if kit.key != was {
-            return stale("the home has another kit by now");
+            return refuse(FriendRefusal::OtherKit);
         }
         if record.key == was {
-            return invalid("the home has this kit already");
+            return refuse(FriendRefusal::SameKit);
         }
         if [sealed, before].iter().any(|sealed| sealed.key != self.keys.sealed_under) {
-            return stale("the home key has been changed meanwhile");
+            return refuse(FriendRefusal::HomeKeyChanged);
         }
         if !waiting.keys().eq(self.friends.keys()) {
-            return stale("a friend was added or removed meanwhile");
+            return refuse(FriendRefusal::FriendsChanged);
         }
+
         let before_record = kit.clone();
         self.kit = Some(record.clone());
         self.secrets.insert(KIT_SECRET.into(), sealed.clone());
-        let mut text =
-            "the recovery kit was replaced: print the new one with `thermidor kit print`".to_string();
+
         let places = Vec::from_iter(self.backup_places().map(|(name, _)| (name.clone(), Default::default())));
-        let until = if places.is_empty() { "its person has confirmed" } else { "each has got" };
-        let waiting = BTreeMap::from_iter(waiting.clone().into_iter().chain(places));
-        if waiting.is_empty() {
-            text += "; the old paper no longer opens anything";
-        } else {
-            let waits = |words: &[String; 4]| KitAcceptance { words: words.clone(), announced_ms: None };
-            let waiting = waiting.iter().map(|(home, words)| (home.clone(), waits(words))).collect();
-            text += &format!(
-                "; the old paper still opens the backups at {}, until {until} the new kit: see `thermidor kit show`",
-                names(&waiting)
-            );
+        let has_places = !places.is_empty();
+        let unannounced = |(name, words)| (name, KitAcceptance { words, announced_ms: None });
+        let waiting = BTreeMap::from_iter(waiting.clone().into_iter().chain(places).map(unannounced));
+        self.record(at, FriendEvent::KitReplaced { waiting: waiting.keys().cloned().collect(), has_places });
+        if !waiting.is_empty() {
             self.secrets.insert(OLD_KIT_SECRET.into(), before.clone());
             self.kit_change =
                 Some(KitChange { begun_ms: at, before: before_record, waiting, opens: BTreeSet::new() });
         }
-        self.record_event(at, Weight::Mail, "kit", text);
         Ok(Outcome::Done)
     }
 
@@ -120,7 +102,7 @@ impl State {
         let now = self.kit.as_ref().map(|kit| kit.key);
         let waits = self.kit_change.as_mut().and_then(|change| change.waiting.get_mut(friend));
         let Some(waits) = waits.filter(|_| now == Some(key)) else {
-            return stale(format!("{friend} has not been asked to confirm this kit"));
+            return refuse(FriendRefusal::KitNotAnnounced(friend.clone()));
         };
         waits.announced_ms.get_or_insert(at);
         Ok(Outcome::Done)
@@ -128,15 +110,13 @@ impl State {
 
     pub(super) fn friend_accepted_kit(&mut self, at: UnixMs, friend: &HomeName, key: PublicKey) -> Applied {
         if !self.accepts_only_old_kit(friend) || self.kit.as_ref().map(|kit| kit.key) != Some(key) {
-            return stale(format!("{friend} has not been asked to confirm this kit"));
+            return refuse(FriendRefusal::KitNotAnnounced(friend.clone()));
         }
-        let text = match self.is_place(friend) {
-            true => format!("the new recovery kit opens the backups at {friend}"),
-            false => {
-                format!("{friend} has confirmed the new recovery kit and refuses the old one from now on")
-            }
-        };
-        self.record_event(at, Weight::Mail, &format!("kit/{friend}"), text);
+        if self.is_place(friend) {
+            self.record(at, FriendEvent::PlaceAcceptedKit { place: friend.clone() });
+        } else {
+            self.record(at, FriendEvent::FriendAcceptedKit { friend: friend.clone() });
+        }
         self.finish_kit_change_for(at, friend);
         Ok(Outcome::Done)
     }
@@ -144,7 +124,7 @@ impl State {
     pub(super) fn kit_opens_spread(&mut self, at: UnixMs, folder: &str, key: PublicKey) -> Applied {
         let now = self.kit.as_ref().map(|kit| kit.key);
         let Some(change) = self.kit_change.as_mut().filter(|_| now == Some(key)) else {
-            return stale("this kit is not replacing another one");
+            return refuse(FriendRefusal::KitNotReplacing);
         };
         change.opens.insert(folder.into());
         self.drop_unused_old_kit(at);
@@ -155,14 +135,9 @@ impl State {
     pub(super) fn finish_kit_change_for(&mut self, at: UnixMs, friend: &HomeName) {
         let Some(change) = &mut self.kit_change else { return };
         let was_last = change.waiting.remove(friend).is_some() && change.waiting.is_empty();
-        let closed: Vec<String> = self.closed_to_new_kit().map(ToString::to_string).collect();
-        if was_last && !closed.is_empty() {
-            let text = format!(
-                "keep the old recovery kit's paper: the new kit does not open the spread backup of {} yet. It will once \
-                 enough of its friends answer, and then another mail says so",
-                closed.join(", ")
-            );
-            self.record_event(at, Weight::Mail, "kit/spread", text);
+        let subjects = Vec::from_iter(self.closed_to_new_kit().cloned());
+        if was_last && !subjects.is_empty() {
+            self.record(at, FriendEvent::OldKitStillNeeded { subjects });
         }
         self.drop_unused_old_kit(at);
     }
@@ -173,14 +148,8 @@ impl State {
         if change.waiting.is_empty() && self.closed_to_new_kit().next().is_none() {
             self.kit_change = None;
             self.secrets.remove(OLD_KIT_SECRET);
-            let text = match self.backup_places().next() {
-                None => "no friend accepts the old recovery kit now: its paper opens nothing, destroy it",
-                Some(_) => {
-                    "the home no longer uses the old recovery kit: destroy its paper once `thermidor backup run` has succeeded, \
-                     unless you keep backups that `thermidor backup ls` does not list"
-                }
-            };
-            self.record_event(at, Weight::Mail, "kit", text.into());
+            let has_places = self.backup_places().next().is_some();
+            self.record(at, FriendEvent::OldKitDropped { has_places });
         }
     }
 
@@ -193,28 +162,14 @@ impl State {
             return Ok(Outcome::Done);
         }
         if friend.kit_claims.len() >= KIT_CLAIMS_MAX {
-            return advise(
-                format!("{home} has reported more than {KIT_CLAIMS_MAX} new recovery kits"),
-                ": ",
-                format!("ask its person, then run `thermidor friend rm {home}` in both homes and pair again"),
-            );
+            return refuse(FriendRefusal::TooManyKitClaims(home.clone()));
         }
-        let others = friend.kit_claims.len();
+        let is_rival = !friend.kit_claims.is_empty();
         friend.kit_claims.push(KitClaim { heard_ms: at, ..claim.clone() });
-        let words = claim.words.join(" ");
-        let text = if others == 0 {
-            format!(
-                "{home} reports that its recovery kit was replaced. Its person must see these words: {words}. Ask, but not by \
-                 mail, then run `thermidor friend confirm {home}`; until then nothing changes"
-            )
-        } else {
-            format!(
-                "{home} reports again that its recovery kit was replaced, but with other words ({words}): \
-                 one of the two reports is from somebody who found the old paper. Ask its person which words they see, but not by \
-                 mail, then run `thermidor friend confirm {home}`; until then nothing changes"
-            )
-        };
-        self.record_event(at, Weight::Mail, &format!("friend/{home}/kit/{others}"), text);
+        self.record(
+            at,
+            FriendEvent::KitClaimed { friend: home.clone(), words: claim.words.clone(), is_rival },
+        );
         Ok(Outcome::Done)
     }
 
@@ -222,37 +177,22 @@ impl State {
         let Some(friend) = self.friends.get(home) else { return unknown_friend(home) };
         let meant: Vec<&KitClaim> = friend.kit_claims.iter().filter(|claim| claim.words == *words).collect();
         let claim = match meant[..] {
-            [] => return stale(format!("{home} has reported no kit with those words")),
+            [] => return refuse(FriendRefusal::KitNotClaimed(home.clone())),
             [claim] => claim.clone(),
-            [..] => {
-                return advise(
-                    format!("{home} has reported two kits with the same words, so one of them is forged"),
-                    ": ",
-                    format!("run `thermidor friend rm {home}` in both homes and pair again"),
-                );
-            }
+            [..] => return refuse(FriendRefusal::KitClaimForged(home.clone())),
         };
         let twin = self.friends.iter().find(|(name, friend)| {
             *name != home
                 && (friend.identity.key == claim.key || friend.identity.transport == claim.transport)
         });
         if let Some((name, _)) = twin {
-            return advise(
-                format!("{home} shows the key of {name}"),
-                ": ",
-                format!("run `thermidor friend rm {name}` first"),
-            );
+            return refuse(FriendRefusal::KitClaimOfOther { friend: home.clone(), known: name.clone() });
         }
         let Some(friend) = self.friends.get_mut(home) else { return unknown_friend(home) };
         friend.identity.key = claim.key;
         friend.identity.transport = claim.transport;
         friend.kit_claims.clear();
-        let text = format!("the new recovery kit of {home} is accepted from now on, and the old one refused");
-        self.record_event(at, Weight::Mail, &format!("friend/{home}"), text);
+        self.record(at, FriendEvent::KitClaimConfirmed { friend: home.clone() });
         Ok(Outcome::Done)
     }
-}
-
-fn names(waiting: &BTreeMap<HomeName, KitAcceptance>) -> String {
-    waiting.keys().map(ToString::to_string).collect::<Vec<_>>().join(", ")
 }

@@ -1,12 +1,14 @@
 //! Replacing a recovery kit: which friend accepts which one, when the old one is deleted, and which new kit of a friend
 //! is accepted.
 
+use crate::event::{FriendEvent, Weight};
 use crate::friends::{
     FriendIdentity, KIT_CLAIMS_MAX, KIT_SECRET, KitClaim, KitRecord, OLD_KIT_SECRET, PublicKey,
 };
 use crate::name::HomeName;
-use crate::state::{Sealed, State, Weight};
+use crate::state::{Sealed, State};
 use crate::testing::joined;
+use crate::testing::last_fact;
 use crate::{Command, Outcome, Proposal};
 
 fn home(name: &str) -> HomeName {
@@ -97,20 +99,18 @@ fn with_friends() -> State {
     state
 }
 
-fn last_mail_event(state: &State) -> &str {
-    let last = state.events.back().unwrap();
-    assert_eq!(last.weight, Weight::Mail);
-    &last.text
+#[track_caller]
+fn assert_notified(state: &State, event: FriendEvent) {
+    assert_eq!((last_fact(state), last_fact(state).weight()), (&event.into(), Weight::Mail));
 }
 
 #[test]
 fn the_kit_before_stays_until_the_last_friend_has_taken_the_new_one() {
     let mut state = with_friends();
     done(&mut state, replace(1, 2, &["alice", "carol"]));
-    assert!(
-        last_mail_event(&state).contains("still opens the backups at alice, carol"),
-        "{}",
-        last_mail_event(&state)
+    assert_notified(
+        &state,
+        FriendEvent::KitReplaced { waiting: vec![home("alice"), home("carol")], has_places: false },
     );
     assert_eq!(
         (state.kit.as_ref().unwrap().key, state.secrets[KIT_SECRET].bytes[0]),
@@ -134,7 +134,7 @@ fn the_kit_before_stays_until_the_last_friend_has_taken_the_new_one() {
     refused(&mut state, took("alice", 2), "has not been asked to confirm this kit");
     done(&mut state, took("carol", 2));
     assert!(state.kit_change.is_none() && !state.secrets.contains_key(OLD_KIT_SECRET));
-    assert!(last_mail_event(&state).contains("destroy it"), "{}", last_mail_event(&state));
+    assert_notified(&state, FriendEvent::OldKitDropped { has_places: false });
     done(&mut state, replace(2, 3, &["alice", "carol"]));
 }
 
@@ -165,12 +165,15 @@ fn the_kit_before_stays_until_the_new_one_opens_each_spread_backup_or_that_is_fo
         done(&mut state, took("alice", 2));
         done(&mut state, Command::RemoveFriend { home: home("carol"), delete_data: false });
         assert!(state.secrets.contains_key(OLD_KIT_SECRET));
-        assert!(last_mail_event(&state).starts_with("keep the old"), "{}", last_mail_event(&state));
+        assert_notified(
+            &state,
+            FriendEvent::OldKitStillNeeded { subjects: vec![Subject::Service(crate::testing::mail())] },
+        );
         refused(&mut state, replace(2, 3, &["alice"]), "does not open the spread backup of mail yet");
         refused(&mut state, opens(1), "not replacing");
         done(&mut state, end);
         assert!(state.kit_change.is_none() && !state.secrets.contains_key(OLD_KIT_SECRET));
-        assert!(last_mail_event(&state).contains("destroy it"), "{}", last_mail_event(&state));
+        assert_notified(&state, FriendEvent::OldKitDropped { has_places: false });
     }
 }
 
@@ -225,7 +228,8 @@ fn a_friends_new_kit_is_reported_and_applied_only_after_a_person_confirms_it() {
     }
     let alice = &state.friends[&home("alice")];
     assert_eq!((&alice.identity, alice.kit_claims.len(), alice.kit_claims[0].heard_ms), (&known, 1, 50));
-    assert!(last_mail_event(&state).contains("new0 new1 new2 new3"), "{}", last_mail_event(&state));
+    let claimed = FriendEvent::KitClaimed { friend: home("alice"), words: words("new"), is_rival: false };
+    assert_eq!(*last_fact(&state), claimed.into());
     refused(&mut state, confirm("other"), "no kit with those words");
     done(&mut state, confirm("new"));
     let alice = &state.friends[&home("alice")];
@@ -248,9 +252,9 @@ fn a_second_claim_of_a_new_kit_is_reported_and_does_not_replace_the_first() {
     let mut state = with_friends();
     done(&mut state, report_kit(claim(31, "first")));
     done(&mut state, report_kit(claim(32, "second")));
-    assert!(
-        last_mail_event(&state).contains("found the old paper")
-            && last_mail_event(&state).contains("second0")
+    assert_notified(
+        &state,
+        FriendEvent::KitClaimed { friend: home("alice"), words: words("second"), is_rival: true },
     );
     assert_eq!(state.friends[&home("alice")].kit_claims.len(), 2);
     done(&mut state, report_kit(claim(33, "second")));

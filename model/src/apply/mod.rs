@@ -88,9 +88,10 @@ impl State {
 
     /// Every handler checks first and changes afterwards, so that a refusal leaves the state as it was.
     fn decide(&mut self, at: UnixMs, command: &Command) -> Applied {
-        if let Some(outlived) = self.superseded_by().filter(|_| self.is_blocked(command)) {
-            let problem = Problem::new(ProblemCode::Superseded, self.newer_copy_text(outlived));
-            return refuse(problem.advise(": ", outlived.next()).without_command());
+        if self.is_blocked(command)
+            && let Some(refusal) = self.superseded_refusal()
+        {
+            return Err(refusal);
         }
         match command {
             Command::Found { home, radiator, address, authority_pem, timing } => {

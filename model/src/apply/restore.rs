@@ -1,11 +1,14 @@
 //! The stages of a restore: each one follows only from the one before it.
 
-use super::{Applied, advise, invalid, refuse, stale};
+use super::{Applied, refuse};
 use crate::backup_images::PartImage;
 use crate::command::Outcome;
+use crate::event::{RestoreEvent, RestoreStep};
 use crate::name::{ServiceName, UnixMs};
-use crate::restore::{Restore, RestoreOptions, RestoreOrder, RestoreStage, event_key, impossible_event_key};
-use crate::state::{State, Weight};
+use crate::refusal::RestoreRefusal;
+use crate::restore::{Restore, RestoreOptions, RestoreOrder, RestoreStage};
+use crate::restore_result::MergeSummary;
+use crate::state::State;
 use crate::update::FormerService;
 
 impl State {
@@ -15,14 +18,9 @@ impl State {
             RestoreOrder::Cancel => self.cancel_restore(at, service),
             RestoreOrder::Undo => self.keep_or_undo_restore(service, RestoreStage::Undoing),
             RestoreOrder::Keep => self.keep_or_undo_restore(service, RestoreStage::Cleaning),
-            RestoreOrder::Done { number, stage, earlier } => self.restore_stage_done(
-                at,
-                service,
-                *number,
-                *stage,
-                *earlier,
-                "the restored files are merged in",
-            ),
+            RestoreOrder::Done { number, stage, earlier } => {
+                self.restore_stage_done(at, service, *number, *stage, *earlier, &MergeSummary::default())
+            }
             RestoreOrder::Merged { number, summary } => {
                 self.restore_stage_done(at, service, *number, RestoreStage::Merging, false, summary)
             }
@@ -34,7 +32,7 @@ impl State {
                         restore.obstacle.clone_from(obstacle);
                         Ok(Outcome::Done)
                     }
-                    _ => stale(format!("that restore of {service} is over")),
+                    _ => refuse(RestoreRefusal::Outdated(service.clone())),
                 }
             }
             RestoreOrder::Chosen { number, source } => match self.restores.get_mut(service) {
@@ -42,34 +40,33 @@ impl State {
                     restore.source = Some(source.clone());
                     Ok(Outcome::Done)
                 }
-                _ => stale(format!("that restore of {service} is over, or at another stage")),
+                _ => refuse(RestoreRefusal::Outdated(service.clone())),
             },
             RestoreOrder::Images { number, images } => match self.restores.get_mut(service) {
                 Some(restore) if restore.number == *number && restore.stage.is_before_the_swap() => {
                     restore.images.clone_from(images);
                     Ok(Outcome::Done)
                 }
-                _ => stale(format!("that restore of {service} is over, or at another stage")),
+                _ => refuse(RestoreRefusal::Outdated(service.clone())),
             },
             RestoreOrder::ReplaceImages { number, images } => {
                 if self
                     .unplaced_recoveries()
                     .all(|(name, restore)| (name, restore.number) != (service, *number))
                 {
-                    return stale(format!("that restore of {service} has gone on meanwhile"));
+                    return refuse(RestoreRefusal::Outdated(service.clone()));
                 }
                 self.exchange_images(service, images.clone());
                 Ok(Outcome::Done)
             }
             RestoreOrder::Impossible { number, why } => {
                 self.end_fetching_restore(service, *number)?;
-                let text = format!("the restore of {service} ended and has changed nothing: {why}");
-                self.record_event(at, Weight::Mail, &impossible_event_key(service), text);
+                self.record_restore_step(at, service, RestoreStep::Impossible(why.clone()));
                 Ok(Outcome::Done)
             }
             RestoreOrder::NothingMissing { number, summary } => {
                 self.end_fetching_restore(service, *number)?;
-                self.record_event(at, Weight::Mail, &event_key(service), format!("{service}: {summary}"));
+                self.record_restore_step(at, service, RestoreStep::NothingMissing(summary.clone()));
                 Ok(Outcome::Done)
             }
             RestoreOrder::Checked { number, verdict } => {
@@ -88,38 +85,31 @@ impl State {
             return refuse(self.unknown_service(service));
         }
         if self.volumes_of(service).next().is_none() {
-            return invalid(format!("{service} has no volume: there is nothing to restore"));
+            return refuse(RestoreRefusal::NoVolume(service.clone()));
         }
         if self.is_update_in_the_way(service) {
-            return advise(format!("an update of {service} is under way"), ": ", "see `thermidor status`");
+            return refuse(RestoreRefusal::UpdateUnderWay(service.clone()));
         }
         let known = self.restores.get(service).cloned();
         let (held, undecided) = match known.as_ref().map(|restore| (restore, restore.stage)) {
             None => (false, None),
             Some((restore, RestoreStage::Filling { held })) => (held, restore.undecided.clone()),
             Some((restore, RestoreStage::Swapped)) => (false, Some(Box::new(restore.clone()))),
-            Some(_) => {
-                return advise(
-                    format!("a restore of {service} is under way"),
-                    ": ",
-                    "see `thermidor status`",
-                );
-            }
+            Some(_) => return refuse(RestoreRefusal::UnderWay(service.clone())),
         };
         // Only an exchange of all files takes those along that are set aside, and none in a `host:` folder.
         if let Some(restore) = undecided.as_ref().filter(|it| wish.path.is_some() || it.wish.path.is_some()) {
-            return invalid(format!("decide about the last restore first. {}", restore.choice_text(service)));
+            return refuse(RestoreRefusal::Undecided {
+                service: service.clone(),
+                is_undone: restore.is_undone(),
+            });
         }
         if held && wish.path.is_some() {
-            return invalid(format!("{service} has no data yet to merge with: restore all of it first"));
+            return refuse(RestoreRefusal::NothingToMergeWith(service.clone()));
         }
         if let Some(index) = self.backup_check_index(service) {
             if wish.path.is_some() {
-                return advise(
-                    format!("{service} is held, because a backup may be newer than its replica"),
-                    ": ",
-                    "decide that first, as `thermidor status` says",
-                );
+                return refuse(RestoreRefusal::Held(service.clone()));
             }
             self.backup_checks[index].question = None;
         }
@@ -129,9 +119,7 @@ impl State {
         let replaces = self.fetching_restore_of(service, wish).map(Restore::first_number);
         let restore = Restore::new(self.restores_begun, wish.clone(), held, begun_ms);
         self.restores.insert(service.clone(), Restore { replaces, undecided, ..restore });
-        let from = wish.from.as_ref().map_or_else(|| "a backup".into(), ToString::to_string);
-        let text = format!("{service} is being restored from {from}");
-        self.record_event(at, Weight::Note, &event_key(service), text);
+        self.record_restore_step(at, service, RestoreStep::Begun { from: wish.from.clone() });
         Ok(Outcome::Done)
     }
 
@@ -142,36 +130,24 @@ impl State {
         match self.restores.get(service).map(|r| (r.stage, (r.begun_ms, r.never_kept))) {
             Some((RestoreStage::Filling { held: true }, (lost_ms, never_kept))) => {
                 self.restores.remove(service);
-                let text = if never_kept {
-                    format!("{service} starts with empty volumes: no friend has ever kept a backup of it")
-                } else {
+                if !never_kept {
                     self.unrestored.insert(service.clone(), lost_ms);
-                    format!(
-                        "{service} starts with empty volumes, because its restore was cancelled. `thermidor restore {service}` \
-                         can still bring back its data from before the home was lost, and asks before it replaces newer \
-                         data"
-                    )
-                };
-                self.record_event(at, Weight::Mail, &event_key(service), text);
+                }
+                self.record_restore_step(at, service, RestoreStep::StartsEmpty { had_backups: !never_kept });
                 Ok(Outcome::Done)
             }
             Some((stage, _)) if stage.is_before_the_swap() => {
                 self.drop_unswapped_restore(service);
-                let text = format!("the restore of {service} was cancelled; its data is unchanged");
-                self.record_event(at, Weight::Note, &event_key(service), text);
+                self.record_restore_step(at, service, RestoreStep::Cancelled);
                 Ok(Outcome::Done)
             }
             Some((RestoreStage::Merging, _)) => {
                 self.restores.remove(service);
-                let text = format!("the restore of {service} was cancelled; the files that are back stay");
-                self.record_event(at, Weight::Note, &event_key(service), text);
+                self.record_restore_step(at, service, RestoreStep::MergeCancelled);
                 Ok(Outcome::Done)
             }
-            Some(_) => invalid(format!(
-                "the restore of {service} can no longer be cancelled: once it is done, \
-                 `thermidor restore {service} --undo` puts the earlier files back"
-            )),
-            None => invalid(format!("no restore of {service} is under way")),
+            Some(_) => refuse(RestoreRefusal::TooLateToCancel(service.clone())),
+            None => refuse(RestoreRefusal::NotUnderWay(service.clone())),
         }
     }
 
@@ -179,7 +155,7 @@ impl State {
     fn end_fetching_restore(&mut self, service: &ServiceName, number: u64) -> Applied {
         let stage = self.restores.get(service).filter(|restore| restore.number == number).map(|r| r.stage);
         if stage != Some(RestoreStage::Filling { held: false }) {
-            return stale(format!("that restore of {service} is over, or at another stage"));
+            return refuse(RestoreRefusal::Outdated(service.clone()));
         }
         self.drop_unswapped_restore(service);
         Ok(Outcome::Done)
@@ -198,10 +174,8 @@ impl State {
                 }
                 Ok(Outcome::Done)
             }
-            Some(_) => {
-                advise(format!("a restore of {service} is under way"), ": ", "watch `thermidor status`")
-            }
-            None => invalid(format!("no files from before a restore of {service} are kept")),
+            Some(_) => refuse(RestoreRefusal::UnderWay(service.clone())),
+            None => refuse(RestoreRefusal::NothingSetAside(service.clone())),
         }
     }
 
@@ -230,20 +204,18 @@ impl State {
         number: u64,
         stage: RestoreStage,
         earlier: bool,
-        merged: &str,
+        merged: &MergeSummary,
     ) -> Applied {
         let is_all_back = self.restores_everything(service);
         let Some(restore) = self.restores.get_mut(service).filter(|r| r.number == number && r.stage == stage)
         else {
-            return stale(format!("that restore of {service} is at another stage by now"));
+            return refuse(RestoreRefusal::Outdated(service.clone()));
         };
         if stage == RestoreStage::Undoing {
             restore.stage = RestoreStage::Swapped;
             restore.trouble.clear();
-            // Under the restore's key it would not be mailed within the hour, and the last mail would name the wrong files.
-            let key = format!("{}/undo/{number}.{}", event_key(service), restore.turn);
-            let text = restore.choice_text(service);
-            self.record_event(at, Weight::Mail, &key, text);
+            let turn = restore.turn;
+            self.record(at, RestoreEvent::Undone { service: service.clone(), number, turn });
             return Ok(Outcome::Done);
         }
         if stage == RestoreStage::Swapping && restore.wish.path.is_none() {
@@ -251,29 +223,27 @@ impl State {
         }
         let merges = restore.wish.merges();
         let is_whole = restore.wish.path.is_none();
-        let remarks = restore.source.iter().flat_map(|source| &source.remarks);
-        let remarks = remarks.fold(String::new(), |all, remark| all + ". " + remark);
-        let source = restore.source.as_ref().map(|source| format!(" (from {source})")).unwrap_or_default();
+        let source = restore.source.clone();
         restore.trouble.clear();
         restore.obstacle = None;
         // Those of the restore before may be in a volume that this one has left alone.
         let has_followed = restore.undecided.take_if(|_| stage == RestoreStage::Swapping).is_some();
         restore.is_since |= stage.is_before_the_swap() && earlier;
-        let (next, words) = match stage {
+        let (next, step) = match stage {
             RestoreStage::Filling { .. } if merges => (Some(RestoreStage::Merging), None),
             RestoreStage::Filling { .. } => (Some(RestoreStage::Swapping), None),
-            RestoreStage::Merging => (Some(RestoreStage::Cleaning), Some(merged)),
-            RestoreStage::Swapping if earlier || has_followed => (
-                Some(RestoreStage::Swapped),
-                Some(
-                    "it is restored; its earlier files, with everything newer than that backup, are kept: \
-                     `restore --undo` puts them back, `--keep` deletes them",
-                ),
-            ),
-            RestoreStage::Swapping => (Some(RestoreStage::Cleaning), Some("it is restored")),
+            RestoreStage::Merging => {
+                (Some(RestoreStage::Cleaning), Some(RestoreStep::Merged { source, summary: merged.clone() }))
+            }
+            RestoreStage::Swapping if earlier || has_followed => {
+                (Some(RestoreStage::Swapped), Some(RestoreStep::Swapped { source, keeps_earlier: true }))
+            }
+            RestoreStage::Swapping => {
+                (Some(RestoreStage::Cleaning), Some(RestoreStep::Swapped { source, keeps_earlier: false }))
+            }
             // An undo has ended above.
             RestoreStage::Swapped | RestoreStage::Undoing => {
-                return stale("nothing to do until a person decides");
+                return refuse(RestoreRefusal::Outdated(service.clone()));
             }
             RestoreStage::Cleaning => (None, None),
         };
@@ -293,15 +263,14 @@ impl State {
                 self.take_restored_images(at, service);
             }
         }
-        if let Some(words) = words {
-            self.record_event(
-                at,
-                Weight::Mail,
-                &event_key(service),
-                format!("{service}{source}: {words}{remarks}"),
-            );
+        if let Some(step) = step {
+            self.record_restore_step(at, service, step);
         }
         Ok(Outcome::Done)
+    }
+
+    pub(super) fn record_restore_step(&mut self, at: UnixMs, service: &ServiceName, step: RestoreStep) {
+        self.record(at, RestoreEvent::Step { service: service.clone(), step });
     }
 }
 

@@ -1,23 +1,22 @@
 //! The rules that protect a spread backup, and the events about its friends.
 
 use crate::backup::{BackupRecord, FailureEnds, Subject};
-use crate::name::{HomeName, SPREAD, UnixMs};
-use crate::spread::HolderRecord;
-use crate::state::{State, Turn, Weight};
+use crate::event::BackupEvent;
+use crate::name::{HomeName, UnixMs};
+use crate::refusal::FriendRefusal;
+use crate::state::State;
 
 impl State {
-    /// Why no friend can have this name.
-    pub(super) fn spread_name_refusal(&self, name: &HomeName) -> Option<String> {
+    /// Whether this name stands for spread backups, so that no friend can have it.
+    pub(super) fn is_name_of_spread(&self, name: &HomeName) -> bool {
         let declared = self.spec().into_iter().flat_map(|spec| spec.services.values());
         let is_used = declared.filter_map(|service| service.backup.as_ref()).any(|b| !b.spread.is_empty())
             || self.backups.keys().any(|subject| self.recorded_spread(subject).is_some());
-        (self.is_spread(name) && is_used).then(|| {
-            format!("`{SPREAD}` means this home's spread backups: pair again, and give that home another name with `--as NAME`")
-        })
+        self.is_spread(name) && is_used
     }
 
     /// Why a friend can't be removed: a spread backup would be lost with it.
-    pub fn removal_refusal(&self, friend: &HomeName) -> Option<String> {
+    pub(super) fn removal_refusal(&self, friend: &HomeName) -> Option<FriendRefusal> {
         let (subject, record) = self.backups.keys().find_map(|subject| {
             let record = self.recorded_spread(subject)?;
             let holder = record.holders.get(friend).filter(|holder| holder.head.is_some())?;
@@ -31,13 +30,12 @@ impl State {
             };
             is_needed.then_some((subject, record))
         })?;
-        Some(format!(
-            "{friend} is one of the last friends with shares of {subject}: that backup needs {}, and of the others only {} \
-             answer and have all of theirs. Name other friends in its `spread:` and wait until they are filled; or give the \
-             backup up: remove `spread:`, and run `thermidor backup forget {subject} --at {SPREAD}`",
-            record.needed,
-            self.dependable_besides(record, friend)
-        ))
+        Some(FriendRefusal::LastHolder {
+            friend: friend.clone(),
+            subject: subject.clone(),
+            needed: record.needed,
+            others: self.dependable_besides(record, friend),
+        })
     }
 
     /// When a spread backup is deleted, its heads become void, and it no longer needs an old kit.
@@ -60,34 +58,30 @@ impl State {
         self.drop_unused_old_kit(at);
     }
 
-    /// Mails about a friend that has lost or changed something, or needs a person to take its shares.
-    pub(super) fn tell_about_holders(
+    /// Records the friends that were just found to have lost or changed something.
+    pub(super) fn record_lost_shares(
         &mut self,
         at: UnixMs,
         subject: &Subject,
         was: &BackupRecord,
         record: &BackupRecord,
     ) {
-        let needs_person =
-            |holder: &HolderRecord| holder.trouble.clone().filter(|t| t.passes == FailureEnds::ByAPerson);
         for (friend, holder) in record.spread.iter().flat_map(|spread| spread.present_holders()) {
+            let Some((_, error)) = &holder.fault else { continue };
             let before = was.spread.as_ref().and_then(|spread| spread.holders.get(friend));
             let before = before.cloned().unwrap_or_default();
-            let key = format!("shares/{subject}/{friend}");
+
             // A friend that does not let itself be repaired is found out again at each attempt.
-            let is_known = needs_person(&before).is_some();
-            if let Some((_, what)) =
-                holder.fault.as_ref().filter(|_| holder.fault != before.fault && !is_known)
-            {
-                let text = format!(
-                    "{friend} has not kept its part of the backup of {subject}: it {what}. The other friends make up for \
-                     that. If it happens again, put another friend in its place in `spread:`"
+            let is_known = before.trouble.is_some_and(|failure| failure.passes == FailureEnds::ByAPerson);
+            if holder.fault != before.fault && !is_known {
+                self.record(
+                    at,
+                    BackupEvent::SharesLost {
+                        subject: subject.clone(),
+                        friend: friend.clone(),
+                        error: error.clone(),
+                    },
                 );
-                self.record_event(at, Weight::Mail, &key, text);
-            }
-            if let Some(trouble) = needs_person(holder).filter(|_| !is_known) {
-                let text = format!("{friend} takes no shares of {subject}: it {}", trouble.why);
-                self.record_turn(at, Weight::Mail, &key, text, Some(Turn::Failure));
             }
         }
     }

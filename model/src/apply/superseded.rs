@@ -1,9 +1,11 @@
 //! A newer generation of this home exists: all services stop, unless a person overrides that.
 
-use super::{Applied, invalid, stale};
+use super::{Applied, refuse};
 use crate::command::Outcome;
+use crate::event::RestoreEvent;
 use crate::name::{HomeName, UnixMs};
-use crate::state::{Phase, State, Weight};
+use crate::refusal::RestoreRefusal;
+use crate::state::{Phase, State};
 use crate::superseded::NewerGeneration;
 
 impl State {
@@ -16,7 +18,7 @@ impl State {
         from: &HomeName,
     ) -> Applied {
         if generation <= self.generation {
-            return stale(format!("this home is already generation {}", self.generation));
+            return refuse(RestoreRefusal::NoticeOutdated(self.generation));
         }
         if self.outlived.as_ref().is_some_and(|known| known.generation >= generation) {
             return Ok(Outcome::Done);
@@ -30,26 +32,22 @@ impl State {
                 service.phase = Phase::Stop { next: None };
             }
         }
-        let (what, next) = (self.newer_copy_text(&outlived), outlived.next());
-        let text = format!("{what}: its services are stopped here, its data is kept; {next}");
         self.outlived = Some(outlived);
-        self.record_event(at, Weight::Mail, "outlived", text);
+        self.record(at, RestoreEvent::Superseded { home: self.home.clone(), from: from.clone() });
         Ok(Outcome::Done)
     }
 
     /// A person declares the newer generation a thief's: services may run again.
     pub(super) fn overrule(&mut self, at: UnixMs, generation: u64) -> Applied {
         let Some(known) = &mut self.outlived else {
-            return invalid("no recovered copy of this home is known: nothing is stopped");
+            return refuse(RestoreRefusal::NotSuperseded);
         };
         if known.generation != generation {
-            return stale("the home was recovered once more meanwhile");
+            return refuse(RestoreRefusal::RecoveredAgain);
         }
         if known.overruled_ms.is_none() {
             known.overruled_ms = Some(at);
-            let text = "services run again beside the newer copy of this home: friends that accept that copy take no more \
-                        backups from here, and anyone who has the recovery kit can read every backup";
-            self.record_event(at, Weight::Mail, "outlived", text.into());
+            self.record(at, RestoreEvent::Resumed);
         }
         Ok(Outcome::Done)
     }
@@ -100,9 +98,9 @@ mod tests {
         assert_eq!((service.active, service.phase), (Some(2), Phase::Stop { next: None }));
         assert_eq!((service.wish, service.moving), (None, None));
         assert_eq!(state.volumes, volumes, "nothing of the data is touched");
-        let told = state.events.back().unwrap();
-        assert!(told.text.starts_with("maison was recovered or rescued elsewhere, as a signed"), "{told:?}");
-        assert!(told.text.contains("thermidor resume --kit-was-stolen"), "{told:?}");
+        let superseded =
+            super::RestoreEvent::Superseded { home: state.home.clone(), from: "alpes".parse().unwrap() };
+        assert_eq!(*testing::last_fact(&state), superseded.into());
         // The same notice again, from this friend or another, changes nothing.
         let before = state.clone();
         assert_eq!(apply(&mut state, word(2)), Outcome::Done);

@@ -5,6 +5,7 @@ use crate::Proposal;
 use crate::apply::Survivor;
 use crate::backup::{BackupRecord, HeadMark};
 use crate::command::{Command, Outcome};
+use crate::event::{RestoreEvent, RestoreStep};
 use crate::restore::{Restore, RestoreOptions, RestoreOrder, RestoreStage};
 use crate::spec::BackupPlaceSpec;
 use crate::state::PassedOver;
@@ -264,7 +265,8 @@ fn an_earlier_restore_is_neither_dropped_silently_nor_robbed_of_what_it_has_set_
         rescued(state, survivor())
     };
     let waited = with_restore(RestoreStage::Filling { held: false });
-    assert!(waited.last_restore_event(&mail()).unwrap().text.contains("has ended unfinished"));
+    let overtaken = RestoreEvent::Step { service: mail(), step: RestoreStep::Overtaken };
+    assert_eq!(waited.last_restore_event(&mail()), Some(&overtaken.into()));
 
     let summer = backup("disk", 8, SUMMER);
     let set_aside = BackupVerdict::Ask(Question::FilesSetAside(summer.source.clone()));

@@ -299,7 +299,7 @@ fn a_recovered_services_container_is_created_but_not_started() {
     actual.containers.clear();
     assert_eq!(next(&state, &actual), Step::Prepare);
     actual.containers = container(false, 0);
-    assert_eq!(next(&state, &actual), Step::Rest("waits until its data is restored from a friend"));
+    assert_eq!(next(&state, &actual), Step::Rest("waits until its data is restored from a backup"));
 }
 
 #[test]

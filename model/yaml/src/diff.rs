@@ -74,7 +74,7 @@ pub fn difference(old: Option<&HomeSpec>, new: &HomeSpec, state: &State) -> Diff
     compare_backup_places(old, new, &mut out);
     compare_tie_breaker(old, new, state, &mut out);
     overrides(new, state, &mut out);
-    out.refusals.extend(new.places_refusal(state));
+    out.refusals.extend(new.places_refusal(state).map(|refusal| refusal.to_string()));
     out.refusals.extend(mail_refusals::of_home(new, state));
     out.refusals.extend(state.reused_mail_accounts(new));
     out.refusals.extend(hidden_files(old, new, state));

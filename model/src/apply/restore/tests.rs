@@ -3,7 +3,9 @@
 use super::*;
 use crate::Proposal;
 use crate::command::Command;
-use crate::testing::{box_volume, declare, done, home_spec, mail, mail_on, serving_home};
+use crate::event::{Fact, Weight};
+use crate::restore_impossible::Impossible;
+use crate::testing::{box_volume, declare, done, home_spec, last_fact, mail, mail_on, serving_home};
 
 fn wish(path: Option<&str>) -> RestoreOptions {
     RestoreOptions { path: path.map(str::to_owned), ..RestoreOptions::default() }
@@ -32,6 +34,14 @@ fn ended(state: &mut State, number: u64, earlier: bool) {
     );
 }
 
+fn gone() -> Impossible {
+    Impossible::NoSnapshot { id: "0123abcd".into(), places: Vec::new() }
+}
+
+fn step(step: RestoreStep) -> Fact {
+    RestoreEvent::Step { service: mail(), step }.into()
+}
+
 fn refused(outcome: Outcome, words: &str) {
     match outcome {
         Outcome::Refused(why) => assert!(why.to_string().contains(words), "{why}"),
@@ -47,7 +57,7 @@ fn a_whole_restore_follows_an_undecided_one_which_is_back_if_it_ends_early() {
     ended(&mut state, 1, true);
     let before = state.clone();
 
-    for end in [RestoreOrder::Cancel, RestoreOrder::Impossible { number: 5, why: "it is gone".into() }] {
+    for end in [RestoreOrder::Cancel, RestoreOrder::Impossible { number: 5, why: gone() }] {
         for _ in 0..2 {
             assert_eq!(order(&mut state, RestoreOrder::Begin { wish: wish(None) }), Outcome::Done);
         }
@@ -98,18 +108,19 @@ fn each_undo_says_which_files_are_in_use_and_which_would_be_deleted() {
     order(&mut state, RestoreOrder::Begin { wish: wish(None) });
     ended(&mut state, 1, false);
     ended(&mut state, 1, true);
-    let mut keys = vec![state.events.back().unwrap().key.clone()];
-    for (waits, words) in [
-        ("earlier files", "runs with the files from before the restore. Set aside are the restored files"),
-        ("restored files", "runs with the restored files. Set aside are the files from before the restore"),
+    for (turn, waits, words) in [
+        (1, "earlier files", "runs with the files from before the restore. Set aside are the restored files"),
+        (
+            2,
+            "restored files",
+            "runs with the restored files. Set aside are the files from before the restore",
+        ),
     ] {
         order(&mut state, RestoreOrder::Undo);
         assert!(state.blocked_by_restore(&mail()).unwrap().contains(waits));
         ended(&mut state, 1, true);
-        let event = state.events.back().unwrap().clone();
-        assert!(event.text.contains(words) && event.weight == Weight::Mail, "{event:?}");
-        assert!(!keys.contains(&event.key), "it would not be mailed");
-        keys.push(event.key);
+        assert_eq!(*last_fact(&state), RestoreEvent::Undone { service: mail(), number: 1, turn }.into());
+        assert_eq!(last_fact(&state).weight(), Weight::Mail);
         refused(order(&mut state, RestoreOrder::Begin { wish: wish(Some("box/a")) }), words);
     }
 }
@@ -124,12 +135,10 @@ fn the_end_of_a_restore_names_its_friend_and_date() {
     refused(order(&mut state, RestoreOrder::Chosen { number: 2, source: source.clone() }), "is over");
     order(&mut state, RestoreOrder::Chosen { number: 1, source: source.clone() });
     ended(&mut state, 1, false);
-    refused(order(&mut state, RestoreOrder::Chosen { number: 1, source }), "another stage");
+    refused(order(&mut state, RestoreOrder::Chosen { number: 1, source: source.clone() }), "another stage");
     ended(&mut state, 1, false);
-    assert_eq!(
-        state.last_restore_event(&mail()).unwrap().text,
-        "mail (from alice's backup 0123abcd of 2026-11-25 18:00 UTC): the restored files are merged in"
-    );
+    let merged = RestoreStep::Merged { source: Some(source), summary: MergeSummary::default() };
+    assert_eq!(state.last_restore_event(&mail()), Some(&step(merged)));
 }
 
 #[test]
@@ -167,12 +176,12 @@ fn a_restore_that_has_changed_nothing_can_be_cancelled_or_replaced() {
 #[test]
 fn an_impossible_restore_ends_and_its_reason_stays_until_the_next_one() {
     let mut state = serving_home(3, 1);
-    let impossible = |number| RestoreOrder::Impossible { number, why: "no backup has box/x".into() };
+    let impossible = |number| RestoreOrder::Impossible { number, why: gone() };
     order(&mut state, RestoreOrder::Begin { wish: wish(Some("box/x")) });
     refused(order(&mut state, impossible(7)), "is over");
     order(&mut state, impossible(1));
-    let why = "the restore of mail ended and has changed nothing: no backup has box/x";
-    assert_eq!((stage(&state), state.impossible_restore(&mail())), (None, Some(why)));
+
+    assert_eq!((stage(&state), state.impossible_restore(&mail())), (None, Some(&gone())));
     order(&mut state, RestoreOrder::Begin { wish: wish(None) });
     assert_eq!(state.impossible_restore(&mail()), None);
     ended(&mut state, 2, false);
@@ -228,7 +237,7 @@ fn a_recovered_service_waits_for_its_restore_and_starts_empty_after_a_cancel() {
     assert_eq!(stage(&filled), Some(RestoreStage::Cleaning), "nothing was there before that could be kept");
     order(&mut state, RestoreOrder::Cancel);
     assert_eq!(state.blocked_by_restore(&mail()), None);
-    assert!(state.events.back().unwrap().text.contains("starts with empty volumes"));
+    assert_eq!(*last_fact(&state), step(RestoreStep::StartsEmpty { had_backups: true }));
 }
 
 /// A service that waits for its data, in a home that was recovered at 900 000.
@@ -356,7 +365,7 @@ fn a_service_that_was_never_backed_up_does_not_wait_for_a_restore() {
     order(&mut state, RestoreOrder::Trouble { number: 1, why, never_kept: true, obstacle: None });
     order(&mut state, RestoreOrder::Cancel);
     assert!(state.unrestored.is_empty() && state.blocked_by_restore(&mail()).is_none());
-    assert!(state.events.back().unwrap().text.contains("no friend has ever kept a backup of it"));
+    assert_eq!(*last_fact(&state), step(RestoreStep::StartsEmpty { had_backups: false }));
 }
 
 #[test]
