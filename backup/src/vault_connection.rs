@@ -4,6 +4,7 @@ use crate::place::{OwnPlace, PlaceError, PlaceServer};
 use crate::recovery_kit::Kit;
 use crate::spread::SpreadServer;
 use crate::transport::{Forwarder, OwnCertificate, Pin, Throttle, Welcome, dial_vault};
+use crate::vault::VaultClient;
 use crate::vault_process::RECOVERING_GENERATION;
 use anyhow::Context as _;
 use std::net::SocketAddr;
@@ -66,6 +67,19 @@ impl VaultConnection {
             Destination::Friend(_) | Destination::Place(_) => None,
             Destination::Spread { server, .. } => Some(server),
         }
+    }
+
+    /// How many more bytes this home can store there; `None`: the place does not say.
+    pub async fn free_bytes(&self) -> anyhow::Result<Option<u64>> {
+        if let Some(place) = self.place() {
+            return Ok(place.store.free_bytes().await?);
+        }
+
+        let stream = tokio::net::TcpStream::connect(self.local_address()).await?;
+        let mut client =
+            VaultClient::handshake(stream, self.home.clone(), self.vault.clone(), PATIENCE).await?;
+        let room = client.capacity().await?;
+        Ok(Some(room.free.min(room.quota.saturating_sub(room.used))))
     }
 
     /// The local address for restic.

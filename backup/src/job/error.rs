@@ -6,6 +6,7 @@ use crate::vault::{Capacity, Finding, SignatureError, VaultClientError};
 use std::path::PathBuf;
 use thermidor_model::backup::{FailureEnds, Subject};
 use thermidor_model::name::HomeName;
+use thermidor_model::place_fault::PlaceFault;
 
 #[derive(Debug, thiserror::Error)]
 pub enum JobError {
@@ -126,6 +127,21 @@ impl JobError {
     /// Whether deleting this home's old backups would help.
     pub(super) fn is_for_room(&self) -> bool {
         matches!(self, Self::QuotaUsed { .. } | Self::FileQuotaUsed { .. } | Self::PlaceFull { .. })
+    }
+
+    /// Whether its text has the command that solves it.
+    pub fn names_command(&self) -> bool {
+        match self {
+            Self::Lost { .. } | Self::Damaged { .. } | Self::LostAtPlace { .. } => true,
+            Self::QuotaUsed { old, .. } | Self::FileQuotaUsed { old, .. } | Self::PlaceFull { old, .. } => {
+                matches!(old, OldBackups::Aged(_))
+            }
+            _ => false,
+        }
+    }
+
+    pub(super) fn place_fault(&self) -> Option<PlaceFault> {
+        matches!(self, Self::DiskThere { .. } | Self::FilesThere { .. }).then_some(PlaceFault::Full)
     }
 
     pub fn passes(&self) -> FailureEnds {

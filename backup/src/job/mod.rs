@@ -485,6 +485,8 @@ pub(crate) fn complete_record(
         Ok(()) => None,
         Err(error) => Some(BackupFailure {
             quota_used: error.is_for_room(),
+            place_fault: error.place_fault(),
+            names_command: error.names_command(),
             ..BackupFailure::next(was.failure.as_ref(), now, error.passes(), error.to_string())
         }),
     };

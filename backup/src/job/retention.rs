@@ -54,7 +54,7 @@ impl VaultJob<'_> {
             return Ok(false);
         };
         record.clock_ahead_ms = far_ahead_ms(there, ms);
-        if let Some(warning) = record.clock_warning(&self.vault) {
+        if let Some(warning) = record.clock_problem(&self.vault) {
             tracing::warn!(subject = %self.subject, "{warning}");
             return Ok(false);
         }

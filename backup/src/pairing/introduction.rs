@@ -5,6 +5,7 @@ use crate::transport::TransportKey;
 use crate::vault::HomeKey;
 use serde::{Deserialize, Serialize};
 use thermidor_model::name::HomeName;
+use thermidor_model::refusal::FriendRefusal;
 
 /// Maximum number of addresses.
 const ADDRESSES_MAX: usize = 16;
@@ -38,18 +39,13 @@ pub struct Introduction {
 pub enum IntroductionError {
     #[error("can't read the friend's introduction: {0}")]
     Unreadable(String),
-    #[error(
-        "the friend's introduction has format {0}, which this home does not know: upgrade the older home"
-    )]
+    #[error("the friend's introduction has format {0}, which this home does not know")]
     Version(u8),
-    #[error(
-        "both homes are called `{0}`, so each needs another name for the other: pair again, with `thermidor friend \
-         invite --as NAME` in one home and `thermidor friend accept CODE ADDRESS --as NAME` in the other"
-    )]
+    #[error("{}", FriendRefusal::SameName(.0.clone()).problem())]
     SameName(HomeName),
-    /// The text of this home's [`Objection`](super::Objection).
-    #[error("{0}")]
-    Objected(String),
+    /// This home's [`Objection`](super::Objection).
+    #[error("{}", .0.problem())]
+    Objected(FriendRefusal),
     #[error("this is the home itself: it can't be its own friend")]
     Myself,
     #[error("the friend sent an invalid address")]

@@ -17,6 +17,9 @@ use keys::{PairingKeys, Side};
 use ring::error::Unspecified;
 use spake2::{Ed25519Group, Identity, Password, Spake2};
 use std::io;
+use thermidor_model::event::PairingFailure;
+use thermidor_model::refusal::FriendRefusal;
+use thermidor_model::{Problem, ProblemCode};
 
 /// Version of the protocol.
 const VERSION: u8 = 1;
@@ -51,19 +54,19 @@ impl FrameKind {
 #[derive(Debug, thiserror::Error)]
 pub enum PairingError {
     /// A guess was made with it.
-    #[error("this code has been used: make a new one")]
+    #[error("this code has been used")]
     Burnt,
-    #[error("this code is too old: make a new one")]
+    #[error("this code is too old")]
     Expired,
     /// The other side does not know the code, or somebody is in between.
-    #[error("the codes differ, or the connection was intercepted: create a new code")]
+    #[error("the codes differ, or the connection was intercepted")]
     WrongCode,
     /// A frame that is invalid or does not follow the one before.
     #[error("the other side sent an unexpected message: is it a Thermidor home?")]
     OutOfTurn,
-    #[error("the other home pairs with protocol version {0}, this one with {VERSION}: upgrade the older one")]
+    #[error("the other home pairs with protocol version {0}, this one with {VERSION}")]
     Version(u8),
-    #[error("the other home pairs with another version of the protocol: upgrade the older one")]
+    #[error("the other home pairs with another version of the protocol")]
     VersionRefused,
     #[error("a message from the other side was changed on its way")]
     Changed,
@@ -72,13 +75,13 @@ pub enum PairingError {
     /// The other home has an [`Objection`].
     #[error(
         "the other home can't have a friend under these names, for example because it has one of this home's name: \
-         its admin sees why. Pair again, with `--as NAME` after `thermidor friend invite` or `accept` there"
+         its admin sees why"
     )]
     NameRefused,
     /// The other home's introduction is invalid.
     #[error(transparent)]
     NotTaken(#[from] IntroductionError),
-    #[error("the connection was interrupted{}", if *.spent { ": make a new code" } else { "; the code is still good" })]
+    #[error("the connection was interrupted{}", if *.spent { "" } else { "; the code is still good" })]
     Cut {
         /// Whether the code is used up.
         spent: bool,
@@ -86,7 +89,7 @@ pub enum PairingError {
     #[error("the other side stopped answering")]
     Silent,
     /// The use of the code could not be recorded, so the guess was not checked.
-    #[error("can't record that the code is used: try again")]
+    #[error("can't record that the code is used")]
     Unwritten(#[source] io::Error),
     #[error("the system's cryptography failed")]
     Crypto,
@@ -100,9 +103,43 @@ impl From<Unspecified> for PairingError {
 
 impl PairingError {
     /// Whether it is about the homes' names. Only a home that knows the code can cause such an error in a host.
-    pub fn is_about_names(&self) -> bool {
-        use IntroductionError::{Objected, SameName};
-        matches!(self, Self::NameRefused | Self::NotTaken(SameName(_) | Objected(_)))
+    /// The error with what to do about it.
+    pub fn problem(&self) -> Problem {
+        let problem = Problem::new(ProblemCode::Refused, self.to_string());
+        let hint = match self {
+            Self::Burnt | Self::Expired => "make a new one",
+            Self::WrongCode => "create a new code",
+            Self::Cut { spent: true } => "make a new code",
+            Self::Version(_) | Self::VersionRefused => "upgrade the older one",
+            Self::NotTaken(IntroductionError::Version(_)) => "upgrade the older home",
+            Self::Unwritten(_) => "try again",
+            Self::NameRefused => {
+                return problem.advise(
+                    ". ",
+                    "pair again, with `--as NAME` after `thermidor friend invite` or `accept` there",
+                );
+            }
+            _ => match self.failure() {
+                Some(PairingFailure::RefusedHere(refusal)) => return refusal.problem(),
+                _ => return problem,
+            },
+        };
+        problem.advise(": ", hint)
+    }
+
+    /// What the person who gave out the code has to know. `None`: it is not about the code or the names.
+    pub fn failure(&self) -> Option<PairingFailure> {
+        Some(match self {
+            Self::WrongCode => PairingFailure::WrongCode,
+            Self::NameRefused => PairingFailure::RefusedThere,
+            Self::NotTaken(IntroductionError::SameName(name)) => {
+                PairingFailure::RefusedHere(FriendRefusal::SameName(name.clone()))
+            }
+            Self::NotTaken(IntroductionError::Objected(refusal)) => {
+                PairingFailure::RefusedHere(refusal.clone())
+            }
+            _ => return None,
+        })
     }
 }
 
@@ -121,7 +158,7 @@ fn reason(error: &PairingError) -> &'static [u8] {
 }
 
 /// Says why the home that has introduced itself can't become a friend, given the friends that this one has.
-pub type Objection = Box<dyn Fn(&Introduction) -> Option<String> + Send + Sync>;
+pub type Objection = Box<dyn Fn(&Introduction) -> Option<FriendRefusal> + Send + Sync>;
 
 /// Accepts every home.
 pub fn no_objection() -> Objection {

@@ -398,7 +398,7 @@ async fn two_homes_of_one_name_pair_only_if_each_has_another_name_for_the_other(
     for (guest, host) in [(&one, &other), (&naming_one, &other), (&one, &naming_other)] {
         for came in pair((guest.clone(), no_objection()), (host.clone(), no_objection())).await {
             let error = came.unwrap_err();
-            assert!(error.is_about_names() && error.to_string().contains("invite --as NAME"), "{error}");
+            assert!(error.failure().is_some() && error.to_string().contains("invite --as NAME"), "{error}");
         }
     }
     let [guest, host] =
@@ -409,16 +409,17 @@ async fn two_homes_of_one_name_pair_only_if_each_has_another_name_for_the_other(
 
 #[tokio::test]
 async fn an_objection_of_either_home_ends_the_pairing_in_both() {
-    let objection = || -> Objection { Box::new(|it: &Introduction| Some(format!("{} is taken", it.home))) };
+    let objection =
+        || -> Objection { Box::new(|it: &Introduction| Some(FriendRefusal::NameOfPlace(it.home.clone()))) };
     let [guest, host] = pair((bob(), objection()), (alice(), no_objection())).await;
-    assert_eq!(guest.unwrap_err().to_string(), "alice is taken");
+    assert_eq!(guest.unwrap_err().problem().text, "a place for backups is called alice");
     assert!(matches!(host, Err(PairingError::NameRefused)), "{host:?}");
     let [guest, host] = pair((bob(), no_objection()), (alice(), objection())).await;
-    assert_eq!(host.unwrap_err().to_string(), "bob is taken");
+    assert_eq!(host.unwrap_err().problem().text, "a place for backups is called bob");
     assert!(matches!(guest, Err(PairingError::NameRefused)), "{guest:?}");
     // Without the code nobody can report a clash to a host.
     let mut host = Pairing::host(Invitation::generate(NOW, TTL), alice());
-    assert!(!host.handle_frame(&[FrameKind::No as u8, 5, 3], NOW).unwrap_err().is_about_names());
+    assert_eq!(host.handle_frame(&[FrameKind::No as u8, 5, 3], NOW).unwrap_err().failure(), None);
 }
 
 #[test]

@@ -5,6 +5,7 @@ use super::{Kit, WORDS};
 use crate::word_list;
 use bip39::{Language, Mnemonic};
 use ring::digest::{SHA256, digest};
+use thermidor_model::{Problem, ProblemCode};
 use zeroize::Zeroizing;
 
 /// Words per row on paper. Each row has two check digits.
@@ -76,13 +77,26 @@ pub enum KitError {
     /// All words are in the list, but the checksum is wrong.
     #[error("one of the words is wrong, or their order is{}", mistakes_text(.0))]
     Checksum(Vec<LikelyMistake>),
-    #[error("this is a share of a split recovery kit: pass each share with --share")]
+    #[error("this is a share of a split recovery kit")]
     IsShare,
-    #[error("this is a whole recovery kit: pass it with --kit, no other page is needed")]
+    #[error("this is a whole recovery kit")]
     IsKit,
     /// The checksum is right, but the content of the share is not.
     #[error(transparent)]
     Split(#[from] SplitError),
+}
+
+impl KitError {
+    /// The error with what to do about it.
+    pub fn problem(&self) -> Problem {
+        let problem = Problem::new(ProblemCode::Refused, self.to_string());
+        match self {
+            Self::IsShare => problem.advise(": ", "pass each share with --share"),
+            Self::IsKit => problem.advise(": ", "pass it with --kit, no other page is needed"),
+            Self::Split(error) => error.problem(),
+            _ => problem,
+        }
+    }
 }
 
 /// A hint if the number of words fits the other kind.

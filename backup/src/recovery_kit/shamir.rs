@@ -12,6 +12,7 @@ use ring::rand::{SecureRandom, SystemRandom};
 use std::collections::BTreeMap;
 use std::fmt;
 use thermidor_model::name::HomeName;
+use thermidor_model::{Problem, ProblemCode};
 use zeroize::Zeroizing;
 
 pub const SHARE_WORDS: usize = 32;
@@ -77,15 +78,12 @@ impl SplitTerms {
 /// Why a kit can't be split, or shares can't be combined.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum SplitError {
-    #[error(
-        "a kit can't be split so that {needed} of {of} shares are needed: choose 2 to {PERSONS_MAX} shares, of which \
-         at least 2 are needed"
-    )]
+    #[error("a kit can't be split so that {needed} of {of} shares are needed")]
     Terms { needed: usize, of: usize },
     #[error(transparent)]
     Crypto(#[from] CryptoFailed),
     /// Made by a newer version.
-    #[error("share {0} has a format that this program does not know: install the newest version")]
+    #[error("share {0} has a format that this program does not know")]
     Form(SplitId),
     #[error("{} of the split {id} {}, any of {}", more(*.missing), are(*.missing), numbers(.others))]
     TooFew {
@@ -98,16 +96,13 @@ pub enum SplitError {
     },
     #[error("share {number} of the split {id} was given twice")]
     Twice { id: SplitId, number: u8 },
-    #[error("`{0}` is not a valid name of a person: use 1 to {PERSON_MAX} characters without a comma")]
+    #[error("`{0}` is not a valid name of a person")]
     Person(String),
     #[error("{0} is listed twice: each person gets one share")]
     PersonTwice(String),
     #[error("these shares belong to two homes, {0} and {1}")]
     Homes(HomeName, HomeName),
-    #[error(
-        "these shares belong to two splits, {0} and {1}: use only shares that begin with the same two words, and leave \
-         out the others"
-    )]
+    #[error("these shares belong to two splits, {0} and {1}")]
     Mixed(SplitId, SplitId),
     /// Each share is valid, but they don't match each other.
     #[error(
@@ -115,6 +110,23 @@ pub enum SplitError {
          out, or ask another person"
     )]
     Checksum(SplitId),
+}
+
+impl SplitError {
+    /// The error with what to do about it.
+    pub fn problem(&self) -> Problem {
+        let problem = Problem::new(ProblemCode::Refused, self.to_string());
+        let hint = match self {
+            Self::Terms { .. } => format!("choose 2 to {PERSONS_MAX} shares, of which at least 2 are needed"),
+            Self::Form(_) => "install the newest version".into(),
+            Self::Person(_) => format!("use 1 to {PERSON_MAX} characters without a comma"),
+            Self::Mixed(..) => {
+                "use only shares that begin with the same two words, and leave out the others".into()
+            }
+            _ => return problem,
+        };
+        problem.advise(": ", hint)
+    }
 }
 
 fn more(missing: usize) -> String {

@@ -34,29 +34,6 @@ pub struct MergeResult {
     pub left_alone: BTreeSet<NamedDatabase>,
 }
 
-impl MergeResult {
-    /// What has come back, for people. `None`: nothing.
-    pub fn summary(&self) -> Option<String> {
-        let back = match (self.messages, self.added) {
-            (_, 0) => None,
-            (0, 1) => Some("1 file is back".into()),
-            (0, count) => Some(format!("{count} files are back")),
-            (1, _) => Some("1 message is back".into()),
-            (count, _) => Some(format!("{count} messages are back")),
-        };
-        let beside = match self.beside {
-            0 => None,
-            1 => Some(
-                "1 file differs, so its version from the backup is beside it as NAME.restored-DATE".into(),
-            ),
-            count => Some(format!(
-                "{count} files differ, so their versions from the backup are beside them as NAME.restored-DATE"
-            )),
-        };
-        back.into_iter().chain(beside).reduce(|back, beside| format!("{back}; {beside}"))
-    }
-}
-
 impl std::ops::AddAssign for MergeResult {
     fn add_assign(&mut self, other: Self) {
         self.left_alone.extend(other.left_alone);

@@ -311,8 +311,8 @@ fn a_long_name_is_shortened_to_put_its_file_beside() {
     let (from, into) = (dir.path().join("from"), dir.path().join("into"));
     put(&into, &[(&name, "new")]);
     put(&from, &[(&name, "old"), ("語録", "deleted")]);
-    let summary = merge(&from, &into, DAY).unwrap().summary().unwrap();
-    assert!(summary.starts_with("1 file is back; 1 file differs"), "{summary}");
+    let merged = merge(&from, &into, DAY).unwrap();
+    assert_eq!((merged.added, merged.beside), (1, 1));
     let beside = format!("{}.restored-{DAY}", "語".repeat(78));
     assert_eq!(below(&into), alone(&[(&name, "new"), (&beside, "old"), ("語録", "deleted")]));
 }

@@ -23,7 +23,7 @@ pub fn settle(task: Task, was: &BackupRecord, mut record: BackupRecord) -> (Back
     };
     let of_test =
         record.drill.as_ref().filter(|_| task == Task::TestRestore).and_then(|it| it.failure.as_ref());
-    let why = own.as_ref().or(of_test).map(|failure| failure.why.clone());
+    let why = own.as_ref().or(of_test).map(BackupFailure::describe);
     record.failure = match own {
         None => earlier.filter(|failure| Some(failure.ended_by) > shown),
         // The person who has asked for the deletion is told, and the backups are as good as before.
@@ -81,7 +81,10 @@ mod tests {
             failed(Task::Backup, &failed(Task::Ask, &sound().after_failure(1, ByAPerson, "damaged".into())))
                 .failure
                 .unwrap();
-        assert_eq!((kept.why.as_str(), kept.passes, kept.at), ("away. Before that: damaged", ByAPerson, 2));
+        assert_eq!(
+            (kept.describe().as_str(), kept.passes, kept.at),
+            ("away. Before that: damaged", ByAPerson, 2)
+        );
         assert_eq!(last_cause_passes(&kept), ByItself);
     }
 }

@@ -7,7 +7,7 @@ use super::{
 use crate::vault::TransferLimits;
 use std::collections::BTreeMap;
 use thermidor_model::name::HomeName;
-use thermidor_model::problem::marked_command;
+
 use thermidor_model::spread::SpreadRecord;
 
 /// How long a friend of a spread backup is named after it has lost or changed something, in ms.
@@ -29,10 +29,22 @@ pub struct BackupSummary {
     pub failing: Vec<HomeName>,
     /// Whether a person has to solve a failure.
     pub person: bool,
-    /// What needs a person most, in one sentence. A first backup that is under way needs nobody.
-    pub problem: Option<String>,
+    /// The gravest failure, in one sentence.
+    pub failure: Option<String>,
+    /// The sentence about a backup that is too old. A first one that is under way is not.
+    pub too_old: Option<String>,
+    /// The sentence about a test restore that has failed, or is too long ago.
+    pub untested: Option<String>,
     /// Everything as text.
     pub text: String,
+}
+
+impl BackupSummary {
+    /// Whether anything is wrong. A first backup or a first test that is still to come is not.
+    pub fn has_problem(&self) -> bool {
+        let is_behind = self.too_old.is_some() || (self.late && self.failure.is_some());
+        is_behind || self.person || self.fragile || self.untested.is_some()
+    }
 }
 
 pub fn summarize(wish: &BackupSchedule, records: &BTreeMap<JobKey, BackupRecord>, now: u64) -> BackupSummary {
@@ -60,7 +72,7 @@ pub fn summarize(wish: &BackupSchedule, records: &BTreeMap<JobKey, BackupRecord>
     };
     let (of_age, mut of_failure, mut of_test) = (text.clone(), None, None);
     if let Some(asked) = best.and_then(|(_, friend)| of(friend)?.asked.as_ref()).filter(|a| a.ranges > 0) {
-        text += &format!("; asked about random parts: {}", asked.describe());
+        text += &format!(";  {}", asked.describe());
     }
     let (mut failing, mut person) = (Vec::new(), false);
     for friend in &wish.friends {
@@ -85,8 +97,12 @@ pub fn summarize(wish: &BackupSchedule, records: &BTreeMap<JobKey, BackupRecord>
             of_failure = Some(format!("{friend} has failed for {span}: {}", last_cause(failure, now)));
         }
         person |= failure.passes == FailureEnds::ByAPerson;
-        text += &format!("; {friend} has failed for {span} ({}): {}", times_text(failure.count), failure.why);
-        if marked_command(&failure.why).is_none() {
+        text += &format!(
+            "; {friend} has failed for {span} ({}): {}",
+            times_text(failure.count),
+            last_cause(failure, now)
+        );
+        if !failure.names_command {
             text += &format!("; {run} tries again at once");
         }
     }
@@ -107,27 +123,30 @@ pub fn summarize(wish: &BackupSchedule, records: &BTreeMap<JobKey, BackupRecord>
         };
         untried |= is_bad;
         text += &format!("; {words}");
+        if is_bad
+            && of(friend)
+                .is_some_and(|record| record.drill.as_ref().is_some_and(|test| test.failure.is_some()))
+        {
+            text +=
+                &format!("; `thermidor backup check {} --from {friend} --drill` tries again", wish.subject);
+        }
         // The first test follows the first backup.
         if is_bad && of(friend).is_some_and(|record| record.drill.is_some() || record.drilled.is_some()) {
             of_test = Some(words);
         }
     }
     let about = |words: String| format!("{}: {words}", wish.subject);
-    let problem = match of_failure {
-        Some(why) if person || late => Some(about(why)),
-        _ if late && wish.friends.iter().any(is_ahead) => Some(of_age),
-        _ if person || fragile => record
-            .map(|spread| about(format!("it is spread, and a friend lacks shares: {}", spread.describe()))),
-        _ => of_test.map(about),
-    };
-    BackupSummary { problem, age, late, untried, fragile, spread, failing, person, text }
+    let too_old = (late && wish.friends.iter().any(is_ahead)).then_some(of_age);
+    let failure = of_failure.map(about);
+    let untested = of_test.map(about);
+    BackupSummary { failure, too_old, untested, age, late, untried, fragile, spread, failing, person, text }
 }
 
 /// Why the last attempt has failed, and when that was unless it was just now: the cause may have ended since.
 pub fn last_cause(failure: &BackupFailure, now: u64) -> String {
     match now.saturating_sub(failure.at) {
-        0..MINUTE => failure.why.clone(),
-        age => format!("{} (at the last attempt, {} ago)", failure.why, duration_text(age)),
+        0..MINUTE => failure.describe(),
+        age => format!("{} (at the last attempt, {} ago)", failure.describe(), duration_text(age)),
     }
 }
 
@@ -170,12 +189,11 @@ fn test_restore_text(
         ));
     }
     if let Some(failure) = failure {
-        let again = format!("`thermidor backup check {} --from {friend} --drill` tries again", wish.subject);
         let words = format!(
-            "the last restore tried from {friend} failed {} ago ({}): {}; {again}",
+            "the last restore tried from {friend} failed {} ago ({}): {}",
             age(failure.at),
             times_text(failure.count),
-            failure.why
+            failure.describe()
         );
         return Some((true, words));
     }

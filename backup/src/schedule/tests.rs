@@ -345,7 +345,9 @@ fn each_friend_that_is_behind_is_named_with_a_command() {
         (full(OldBackups::Aged(180 * DAY)), "`thermidor backup forget mail --at alice --older-than 90d`"),
         (rotten, "`thermidor backup repair mail --at alice`"),
     ] {
-        let failure = Some(BackupFailure::next(None, NOW, error.passes(), error.to_string()));
+        let failure =
+            crate::job::complete_record(BackupRecord::default(), &BackupRecord::default(), Err(error), NOW)
+                .failure;
         let text = about(BackupRecord { failure, ..made(NOW - HOUR) });
         assert!(text.contains(way) && text.matches("`thermidor ").count() == 1, "{text}");
     }
@@ -354,7 +356,7 @@ fn each_friend_that_is_behind_is_named_with_a_command() {
 #[test]
 fn missing_and_unproved_backups_are_shown() {
     let stands = summarize(&wish(HOUR, &["alice"]), &records_of(&[]), NOW);
-    assert_eq!((stands.age, stands.late, stands.problem), (None, true, None));
+    assert_eq!((stands.age, stands.late, stands.has_problem()), (None, true, false));
     assert!(stands.text.starts_with("mail: no backup has been verified yet; "), "{}", stands.text);
     let stands = summarize(&wish(HOUR, &[]), &records_of(&[]), NOW);
     assert_eq!((stands.late, stands.text.as_str()), (false, "mail: no backups are configured"));
@@ -443,10 +445,7 @@ fn filling_starts_by_itself_and_asks_an_absent_friend_ever_less_often() {
     };
     assert_eq!([HOUR - 1, HOUR].map(|after| next(&away, after).0), [Task::Backup, Task::Fill]);
     let summary = next(&away, 0).1;
-    assert!(
-        summary.fragile && summary.text.ends_with("the worst pack bears no more loss; c is away"),
-        "{summary:?}"
-    );
+    assert!(summary.fragile && summary.text.ends_with("no more may be lost; c is away"), "{summary:?}");
     assert!(!next(&behind, 0).1.fragile);
 }
 

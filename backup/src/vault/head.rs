@@ -33,10 +33,10 @@ pub struct SpreadHead {
 #[derive(Debug, Clone, PartialEq, Eq, derive_more::Display)]
 pub enum Finding {
     /// The vault has no head although one was sent.
-    #[display("the vault has lost the head of the repository")]
+    #[display("the vault has lost its list of the backups")]
     HeadMissing,
     /// The vault's head is older than the last one that was sent: the repository was rolled back.
-    #[display("the vault shows head {shown}, but {known} was sent: it was rolled back")]
+    #[display("the vault shows an older list of backups than the last one that was sent: it was rolled back")]
     HeadOlder {
         /// Number of the statement that the vault shows.
         shown: u64,
@@ -44,7 +44,7 @@ pub enum Finding {
         known: u64,
     },
     /// Two heads have the same number: somebody else signs with this home's key.
-    #[display("the vault shows another head {_0} than the one that was sent")]
+    #[display("the vault shows another list of backups than the one that was sent")]
     HeadOther(u64),
     /// Files that were there are missing.
     #[display("files missing in {}: {}", kind.as_str(), names.len())]

@@ -68,7 +68,7 @@ async fn an_intact_vault_answers_challenges_about_every_pack() {
     assert_eq!(asked.failure, None);
     let sum = asked.asked.clone().unwrap();
     assert_eq!((sum.at, sum.ranges, sum.kept), (NOW + HOUR, drawn as u64, drawn as u64));
-    assert_eq!(sum.describe(), format!("{drawn} ranges, all kept"));
+    assert_eq!(sum.describe(), format!("{drawn} spot checks passed"));
     // None is left, and further attempts count nothing.
     let idle = bob.round().audit(&asked, || NOW + 2 * HOUR).await;
     assert_eq!((idle.failure, idle.asked.unwrap().ranges), (None, drawn as u64));

@@ -108,7 +108,7 @@ async fn nothing_is_deleted_for_its_age_by_a_clock_that_the_vault_does_not_confi
     for ahead in [72 * HOUR, 3 * YEAR] {
         let now = || clock() + ahead;
         let kept = bob.round().delete_old_snapshots(&ONE_A_DAY, &record, now).await;
-        let warning = kept.clock_warning(&home("alice")).unwrap();
+        let warning = kept.clock_problem(&home("alice")).unwrap().text;
         assert!(warning.contains(&format!("its clock is {} days behind", ahead / (24 * HOUR))), "{warning}");
         record.clock_ahead_ms = kept.clock_ahead_ms;
         assert_eq!(kept, record);

@@ -272,7 +272,7 @@ async fn another_head_with_the_recorded_number_is_detected_before_a_backup_is_se
     bob.message(8);
     let third = bob.back_up(&second, NOW + 2000).await;
     let (text, passes) = why(&third);
-    assert!(text.contains(&format!("another head {number} ")) && passes == FailureEnds::ByAPerson, "{text}");
+    assert!(text.contains("another list of backups") && passes == FailureEnds::ByAPerson, "{text}");
     assert_eq!((third.made, &third.head), (second.made, &second.head));
     assert_eq!(std::fs::read_dir(bob.kept().join("snapshots")).unwrap().count(), 2, "no snapshot was made");
 }

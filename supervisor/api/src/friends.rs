@@ -58,6 +58,9 @@ pub struct InvitationLine {
     /// Why the home that tried the code did not become a friend, if that was because of a name or a wrong code.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub refusal: Option<String>,
+    /// What to do about that.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub hint: Option<String>,
 }
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]

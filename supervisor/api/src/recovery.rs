@@ -1,11 +1,13 @@
 //! The recovery kit and restores as commands show them.
 
+use crate::events::Wording;
 use serde::{Deserialize, Serialize};
 use thermidor_model::State;
 use thermidor_model::friends::{Friend, KitAcceptance, KitSplit};
-use thermidor_model::name::{HomeName, UnixMs};
-use thermidor_model::problem::{Problem, ProblemCode};
+use thermidor_model::name::{HomeName, ServiceName, UnixMs};
+use thermidor_model::problem::{Delays, Problem, ProblemCode};
 use thermidor_model::restore::{Restore, RestoreSource, RestoreStage};
+use thermidor_model::restore_result::Remark;
 
 /// The result of `kit print`. A secret.
 #[derive(Clone, Serialize, Deserialize)]
@@ -114,6 +116,12 @@ pub struct RestoreLine {
     pub source: Option<RestoreSource>,
 }
 
+/// Scripts read the remarks as sentences.
+fn with_worded_remarks(service: &ServiceName, source: &RestoreSource) -> RestoreSource {
+    let worded = |remark| Remark::Worded(Wording::of_remark(service, source, remark).to_string());
+    RestoreSource { remarks: source.remarks.iter().map(worded).collect(), ..source.clone() }
+}
+
 pub fn kit_line(state: &State) -> Option<KitLine> {
     let kit = state.kit.as_ref()?;
     Some(KitLine {
@@ -142,15 +150,26 @@ pub fn unconfirmed_kits(state: &State) -> Vec<UnconfirmedKitLine> {
 /// Warnings about friends that report a new recovery kit. Nothing changes until the user confirms it.
 pub fn kit_claims(state: &State) -> Vec<Problem> {
     let claim = |(home, friend): (&HomeName, &Friend)| {
-        let text = match friend.kit_claims.len() {
-            0 => return None,
-            1 => format!("{home} reports that its recovery kit was replaced"),
-            count => format!(
-                "{home} reports {count} different new recovery kits, because somebody found its old one"
+        let text = match &friend.kit_claims[..] {
+            [] => return None,
+            [claim] => format!(
+                "{home} reports that its recovery kit was replaced. Its admin must see these words: {}",
+                claim.words.join(" ")
+            ),
+            claims => format!(
+                "{home} reports {} different new recovery kits, because somebody found its old one",
+                claims.len()
             ),
         };
-        let hint = format!("call its admin, then run `thermidor friend confirm {home}`");
-        Some(Problem::new(ProblemCode::FriendKit, text).about(home).advise(": ", hint))
+        let hint = format!(
+            "call its admin, but don't ask by mail, then run `thermidor friend confirm {home}`; until then nothing changes"
+        );
+        Some(
+            Problem::new(ProblemCode::FriendKit, text)
+                .about(home)
+                .advise(". ", hint)
+                .notified_after(Delays::SHORT),
+        )
     };
     state.friends.iter().filter_map(claim).collect()
 }
@@ -191,7 +210,7 @@ pub fn restore_lines(state: &State) -> Vec<RestoreLine> {
         brings: matches!(restore.stage, RestoreStage::Filling { .. }),
         progress: None,
         left_s: None,
-        source: restore.source.clone(),
+        source: restore.source.as_ref().map(|source| with_worded_remarks(service, source)),
     };
     // One whose service is out of home.yaml goes on when that comes back.
     state.restores.iter().filter(|(service, _)| state.services.contains_key(*service)).map(line).collect()

@@ -102,7 +102,7 @@ enum CliCommand {
     /// Manage friends: homes that keep one another's backups.
     #[command(subcommand)]
     Friend(backups::friends::FriendCommand),
-    /// Restore a service's data from a friend's backup.
+    /// Restore a service's data from a backup.
     Restore(backups::restore::RestoreArgs),
     /// Manage the recovery kit: words on paper that recover the home.
     #[command(subcommand)]
@@ -173,7 +173,7 @@ enum CliCommand {
     /// Manage volumes and their snapshots.
     #[command(subcommand)]
     Volume(volumes::VolumeCommand),
-    /// List, make and check backups at friends.
+    /// List, make and check backups.
     #[command(subcommand)]
     Backup(backups::backup::BackupCommand),
     /// Manage the passwords and keys that home.yaml refers to.

@@ -83,7 +83,7 @@ fn the_commands_of_problems_can_be_run() {
     let volume = state.volumes.get_mut(&box_volume()).unwrap();
     (volume.active, volume.in_sync) = (None, [1, 2].into());
     let mut problems = [&state, &joined(1)].map(|state| HomeStatus::of(state, None).problems).concat();
-    problems.push(state.unknown_volume(&"bx".parse().unwrap()));
+    problems.push(state.unknown_volume(&"bx".parse().unwrap()).problem());
     let commands: Vec<String> = problems.into_iter().filter_map(|problem| problem.command).collect();
     assert_eq!(commands, ["thermidor service start mail", "thermidor add mail", "thermidor volume ls"]);
     for command in commands {

@@ -3,6 +3,7 @@
 #![forbid(unsafe_code)]
 
 pub mod backups;
+mod command_errors;
 pub mod friends;
 pub mod places;
 pub mod recovery_kit;

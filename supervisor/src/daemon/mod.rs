@@ -202,8 +202,7 @@ fn start_radiator(tasks: &mut JoinSet<()>, context: Context, thermostat_stop: &T
     tasks.spawn(friends::gateway::run(node.clone(), paths.clone(), shared.clone()));
     tasks.spawn(friends::generations::run(node.clone(), shared.clone(), backups.refused.clone()));
     tasks.spawn(recovery_kit::rotation::run(node.clone(), paths.clone(), backups.queue.clone()));
-    tasks.spawn(backups::lateness::run(node.clone(), shared.tracker.clone()));
-    tasks.spawn(backups::run(backups));
+    tasks.spawn(backups::run(backups, shared.clone()));
     tasks.spawn(time_zone::settle(node.clone()));
     tasks.spawn(heater_watch::run(node.clone(), sealed.clone(), heat.clone()));
     tasks.spawn(history::run(node.clone(), paths.data.clone(), heat.clone()));

@@ -104,7 +104,7 @@ fn a_disk_is_moved_swapped_filled_and_given_a_new_kit() -> Result<()> {
     expect(forget("90d")?, true, "no backup is that old")?;
     expect(forget("1s")?, true, "notes at disk: deleted ")?;
     expect(typed(salon, &["backup", "check"], "")?, true, "done")?;
-    ensure!(problems(&home)?.len() == 1 && !home.run_here(&["events"])?.contains("works again"));
+    ensure!(problems(&home)?.len() == 1 && !home.run_here(&["events"])?.contains(": Backups need attention"));
     shell(bureau, &format!("rm {USB}/films"))?;
 
     home.run_here(&["kit", "replace", "--yes"])?;

@@ -138,10 +138,7 @@ fn first_backup(home: &Home) -> Result<()> {
         ensure!((1_000_000..1_050_000).contains(&stored), "{friend} stores {stored} of 3,000,000 bytes");
     }
     let said = home.run_on("salon", &["backup", "ls"])?;
-    ensure!(
-        said.contains("notes is spread: 3 of 5 friends are needed, and the worst pack bears 2 more losses."),
-        "{said}"
-    );
+    ensure!(said.contains("notes is spread: 3 of 5 friends are needed, and 2 more may be lost."), "{said}");
     let said = home.run_on("salon", &["backup", "ls", "notes"])?;
     ensure!(said.contains("spread"), "{said}");
     Ok(())
@@ -186,7 +183,7 @@ fn one_friend_is_away(home: &Home) -> Result<()> {
     write_note(home, "second")?;
     home.run_on("salon", &["backup", "run", "notes"])?;
     let status = plain_status(home)?;
-    ensure!(status.contains("the worst pack bears 1 more loss; lac is not available"), "{status}");
+    ensure!(status.contains("1 more may be lost; lac is not available"), "{status}");
     set_vault(home, "lac", "start")?;
     wait_for_spread(home, "salon", "lac to be filled by itself", is_whole)
 }

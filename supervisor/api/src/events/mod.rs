@@ -10,6 +10,7 @@ mod page;
 mod problem;
 mod radiator;
 mod restore;
+mod restore_impossible;
 mod service;
 mod setting;
 mod site;

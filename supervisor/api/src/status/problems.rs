@@ -9,7 +9,9 @@ use crate::recovery::RestoreLine;
 use crate::states::VolumeState;
 use std::collections::BTreeMap;
 use thermidor_model::mail::home_address::{lacks_floating_address, no_floating_address};
+use thermidor_model::problem::Delays;
 use thermidor_model::state::{Phase, Service, State};
+use thermidor_model::superseded::{SUPERSEDED_HINT, newer_copy_text};
 use thermidor_model::{Problem, ProblemCode, ProblemSubject, ServiceName};
 
 /// Digits of an image's id, as `docker images` shows it.
@@ -96,13 +98,14 @@ fn outlived(state: &State) -> Option<Problem> {
         format!(" ({})", time.to_zoned_datetime(thermidor_host::time_zone::get()).strftime("%Y-%m-%d %H:%M"))
     });
     let problem = |more: &str| {
-        Problem::new(ProblemCode::Superseded, format!("{}{since}{more}", state.newer_copy_text(known)))
+        let what = newer_copy_text(state.home.as_ref(), &known.from);
+        Problem::new(ProblemCode::Superseded, format!("{what}{since}{more}")).notified_after(Delays::SHORT)
     };
     let overruled = "; its services run here because somebody ran `thermidor resume`. Friends that confirmed the newer \
                      copy accept no backups from here";
     Some(match known.overruled_ms {
         None => problem(": its services are stopped here, its data is kept")
-            .advise("; ", known.next())
+            .advise("; ", SUPERSEDED_HINT)
             .without_command(),
         Some(_) => problem(overruled).advise(": ", "pair with them again"),
     })

@@ -7,15 +7,15 @@ use super::wanted::{backup_candidates, home_backup_radiator, records, wanted_bac
 use std::collections::BTreeSet;
 use thermidor_api::CommandError;
 use thermidor_api::backups::{BackupChange, ChangeRequest, StartedTasks};
-use thermidor_api::format::timestamp;
+
 use thermidor_backup::job::{Forget, Repaired};
 use thermidor_backup::restic::Snapshot;
 use thermidor_backup::schedule::JobKey;
 use thermidor_model::backup::{BackupRecord, Subject};
-use thermidor_model::name::UnixMs;
+use thermidor_model::event::{BackupEvent, DeletedBackups};
 use thermidor_model::problem::{Problem, ProblemCode};
-use thermidor_model::state::{State, Weight};
-use thermidor_radiator::command_support::{ensure_clock_agrees, tell};
+use thermidor_model::state::State;
+use thermidor_radiator::command_support::{ensure_clock_agrees, record_event};
 use thermidor_raft::Node;
 
 /// Starts the change at each friend: the [`StartedTasks`].
@@ -167,52 +167,28 @@ pub(super) fn ways_to_room(state: &State) -> Vec<Problem> {
     left.map(words).collect()
 }
 
-pub(super) fn date(at: UnixMs) -> String {
-    let local = timestamp(at).map(|at| at.to_zoned_datetime(thermidor_host::time_zone::get()));
-    local.map_or_else(|| "an unknown time".into(), |at| at.strftime("%Y-%m-%d %H:%M").to_string())
-}
-
-pub(super) async fn tell_forgotten(node: &Node, pair: &JobKey, what: Forget) {
-    let (subject, friend) = pair;
+pub(super) async fn record_deletion(node: &Node, pair: &JobKey, what: Forget) {
     let which = match what {
-        Forget::Everything if keeps_shares(&node.state().borrow(), pair) => {
-            format!("all full copies of {subject}")
-        }
-        Forget::Everything => format!("all backups of {subject}"),
-        Forget::Before(time) => {
-            format!("the backups of {subject} from before {}, except the newest and kept ones,", date(time))
-        }
+        Forget::Everything if keeps_shares(&node.state().borrow(), pair) => DeletedBackups::FullCopies,
+        Forget::Everything => DeletedBackups::All,
+        Forget::Before(time) => DeletedBackups::Before(time),
         Forget::Rest => return,
     };
-    tell_of_change(node, pair, format!("{which} at {friend} were deleted, as requested")).await;
+    let (subject, place) = pair.clone();
+    record_event(node, BackupEvent::Deleted { subject, place, which }).await;
 }
 
 /// `damaged` has the snapshots there that lack files, the oldest first.
-pub(super) async fn tell_repaired(node: &Node, pair: &JobKey, repaired: &Repaired, damaged: &[Snapshot]) {
-    let (subject, friend) = pair;
-    let damaged = Vec::from_iter(damaged.iter().map(|it| it.time.as_millisecond().try_into().ok()));
-    let text = format!(
-        "repair of {subject} at {friend}: damaged files: {}; backups that lack some files: {}; backups of which nothing \
-         is left: {}",
-        repaired.damaged_files,
-        count_with_dates(&damaged),
-        count_with_dates(&repaired.lost_snapshots)
-    );
-    tell_of_change(node, pair, text).await;
-}
-
-/// How many snapshots there are, and of when, given their times as far as these are known.
-fn count_with_dates(times: &[Option<UnixMs>]) -> String {
-    let when = match Vec::from_iter(times.iter().flatten().copied())[..] {
-        [] => String::new(),
-        [one] => format!(", of {}", date(one)),
-        [first, .., last] => format!(", from {} to {}", date(first), date(last)),
+pub(super) async fn record_repair(node: &Node, pair: &JobKey, repaired: &Repaired, damaged: &[Snapshot]) {
+    let (subject, place) = pair.clone();
+    let event = BackupEvent::Repaired {
+        subject,
+        place,
+        damaged_files: repaired.damaged_files as u64,
+        incomplete: damaged.iter().map(|it| it.time.as_millisecond().try_into().ok()).collect(),
+        lost: repaired.lost_snapshots.clone(),
     };
-    format!("{}{when}", times.len())
-}
-
-async fn tell_of_change(node: &Node, (subject, friend): &JobKey, text: String) {
-    tell(node, Weight::Note, format!("backup-change/{subject}/{friend}"), text).await;
+    record_event(node, event).await;
 }
 
 #[cfg(test)]

@@ -197,8 +197,7 @@ pub async fn list(node: &Node) -> Result<BackupList, CommandError> {
 }
 
 pub(super) fn ensure_not_superseded(state: &State) -> Result<(), CommandError> {
-    let Some(outlived) = state.superseded_by() else { return Ok(()) };
-    Err(CommandError::new(format!("{}: {}", state.newer_copy_text(outlived), outlived.next())))
+    state.superseded_refusal().map_or(Ok(()), |refusal| Err(refusal.into()))
 }
 
 /// Requests backups, proofs or test restores now: the [`StartedTasks`].
@@ -314,6 +313,10 @@ fn wanted(
                 way_to_a_backup(state, service),
             ));
         }
+        if state.waits_for_restore(service) {
+            let text = format!("{service} waits until its data is restored, so it has nothing to back up");
+            return Err(CommandError::advised(text, ": ", "`thermidor status` shows what it waits for"));
+        }
         if state.awaits_first_data(service) {
             let text = format!("{service} has never run, so it has nothing to back up");
             return Err(CommandError::advised(text, ": ", "`thermidor status` shows what it waits for"));
@@ -323,6 +326,10 @@ fn wanted(
     for wish in
         wanted_backups(state).iter().filter(|wish| subject.is_none_or(|subject| wish.subject == *subject))
     {
+        // Its task would not begin, and the command would wait for as long as the restore does.
+        if matches!(&wish.subject, Subject::Service(service) if state.waits_for_restore(service)) {
+            continue;
+        }
         let friends = wish.friends.iter().filter(|friend| to.is_none_or(|to| *friend == to));
         pairs.extend(friends.map(|friend| (wish.subject.clone(), friend.clone())));
     }
@@ -371,6 +378,19 @@ mod tests {
 
         let line = list(&home.node).await.unwrap().items.remove(0);
         assert_eq!(line.drilled_ms, Some(line.ended.unwrap().0));
+    }
+
+    #[test]
+    fn no_backup_is_requested_of_a_service_that_waits_for_its_data() {
+        let mut state = super::super::wanted::tests::state();
+        let mail = thermidor_model::testing::mail();
+        state
+            .restores
+            .insert(mail.clone(), thermidor_model::restore::Restore::new(1, Default::default(), true, 1));
+
+        assert_eq!(wanted(&state, None, None).unwrap(), [(Subject::HomeItself, "alice".parse().unwrap())]);
+        let refused = wanted(&state, Some(&Subject::Service(mail)), None).unwrap_err();
+        assert!(refused.text.starts_with("mail waits until its data is restored"), "{refused}");
     }
 
     #[test]

@@ -86,7 +86,10 @@ impl ScheduleInputs<'_> {
 
     /// Requested tasks first.
     fn waiting(&self) -> Vec<Waiting> {
-        let (wishes, records) = (wanted_backups(self.state), complete_records(self.state));
+        let wishes = wanted_backups(self.state);
+        let mut records = complete_records(self.state);
+        self.queue.ended_causes.end_pauses(self.state, &mut records, self.now);
+
         let is_first =
             |decision: &Decision| records.get(&pair_of(decision)).is_none_or(|record| record.made.is_none());
         let mut due = self.scheduled(&wishes, &records);

@@ -1,15 +1,15 @@
 //! A task's share in keeping backups: it has the one before a shrinking kept, and names the one before a rescue.
 
-use super::changes::date;
 use thermidor_backup::job::{JobError, VaultJob};
 use thermidor_backup::restic::Snapshot;
 use thermidor_model::Command;
 use thermidor_model::backup::{BackupRecord, Subject};
 use thermidor_model::backup_order::BackupOrder;
-use thermidor_model::kept_backups::{Cutoff, KeepOrder, KeepReason, KeptBackup, NamedBackup, event_key};
+use thermidor_model::event::BackupEvent;
+use thermidor_model::kept_backups::{Cutoff, KeepOrder, KeepReason, KeptBackup, NamedBackup};
 use thermidor_model::name::HomeName;
-use thermidor_model::state::{State, Weight};
-use thermidor_radiator::command_support::{record, tell};
+use thermidor_model::state::State;
+use thermidor_radiator::command_support::{record, record_event};
 use thermidor_raft::Node;
 
 /// The last backup before each of these must not be deleted.
@@ -58,15 +58,10 @@ pub(super) async fn name_backup_before_rescue(
     let rescues = state.releasable_backups(service).iter().filter(|kept| kept.reason == KeepReason::Rescue);
     for rescue in rescues.filter(|kept| is_first_after(kept.before)) {
         let Some(last) = round.kept_before(rescue.before, record).await?.into_iter().next() else { continue };
-        let named = NamedBackup::new(round.vault.clone(), last.id.as_str());
-        let text = format!(
-            "the last backup of {service} from before the rescue, {named}, is of {}. `thermidor restore {service} \
-             --snapshot {id} --to FOLDER` fetches its files. It is kept until you run `thermidor backup release \
-             {service} {id}`",
-            date(last.time.as_millisecond().try_into().unwrap_or_default()),
-            id = named.snapshot
-        );
-        tell(node, Weight::Note, event_key(service), text).await;
+        let backup = NamedBackup::new(round.vault.clone(), last.id.as_str());
+        let made_ms = last.time.as_millisecond().try_into().unwrap_or_default();
+        record_event(node, BackupEvent::FoundBeforeRescue { service: service.clone(), backup, made_ms })
+            .await;
     }
     Ok(())
 }
@@ -127,10 +122,15 @@ mod tests {
         let [cutoff] = cutoffs(&state, &subject)[..] else { panic!("{:?}", state.kept_backups) };
         let unrecorded = BackupOrder { generation: 1, number: 5, restore: 0 };
         assert!(cutoff.is_after_last(&records[2]) && !cutoff.is_after(Some(unrecorded), 0));
-        let mailed = Vec::from_iter(state.events.iter().filter(|event| event.key == "shrunk/mail"));
-        let words = "far less (12 files, 12 MiB) than the one before (900 files, 900 MiB). If nobody meant to delete \
-                     that, `thermidor restore mail --snapshot 00000002` restores the fuller one";
-        assert!(matches!(&mailed[..], [one] if one.text.contains(words)), "{mailed:?}");
+        let size = |files| BackupSize { files, bytes: files << 20 };
+        let shrunk = BackupEvent::Shrunk {
+            service: mail(),
+            place: home("alice"),
+            before: size(900),
+            now: size(12),
+            fuller: Some("00000002".into()),
+        };
+        assert_eq!(*thermidor_model::testing::last_fact(&state), shrunk.into());
 
         assert_eq!(rescued_generation(&state, &subject), None);
         done(&mut state, Command::RaiseGeneration { generation_was: 1, remain: vec![1] });

@@ -7,11 +7,12 @@ mod cleanup;
 mod commands;
 mod database_copies;
 mod due;
+mod early_retry;
+mod first_backups;
 mod folder_copy;
 mod holds;
 mod host_folders;
 mod kept;
-pub mod lateness;
 mod metered;
 #[cfg(test)]
 mod place_tests;
@@ -52,6 +53,7 @@ use thermidor_model::{NodeId, ServiceName};
 use thermidor_radiator::container_specs::ContainerSpecs;
 use thermidor_radiator::images::build_contexts::BuildContexts;
 use thermidor_radiator::leader::Leader;
+use thermidor_radiator::observed::SharedObserved;
 use thermidor_raft::Node;
 use thermidor_services::docker::Engine;
 use thermidor_services::recipe::mail::MailConfig;
@@ -65,7 +67,15 @@ const EVERY: Duration = Duration::from_secs(5);
 const GONE_MS: u64 = 10_000;
 
 /// Runs backups for as long as the daemon lives.
-pub async fn run(backups: Backups) {
+pub async fn run(backups: Backups, shared: SharedObserved) {
+    tokio::join!(
+        run_due_tasks(backups.clone()),
+        early_retry::probe(&backups),
+        first_backups::watch(&backups.node, &shared)
+    );
+}
+
+async fn run_due_tasks(backups: Backups) {
     if let Err(e) = stage::remove_leftovers(&backups.paths.data) {
         tracing::warn!("can't unmount what an earlier backup has left: {e:#}");
     }

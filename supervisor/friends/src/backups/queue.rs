@@ -1,5 +1,6 @@
 //! Backups that run on this radiator, and those that were requested.
 
+use super::early_retry::EndedCauses;
 use parking_lot::{Mutex, MutexGuard};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -38,6 +39,7 @@ pub struct QueueState {
     pub capturing: BTreeMap<ServiceName, Arc<tokio::sync::Mutex<()>>>,
     /// No test restore has left anything behind.
     pub swept: bool,
+    pub ended_causes: EndedCauses,
 }
 
 impl QueueState {

@@ -24,10 +24,11 @@ use thermidor_backup::vault_connection::VaultConnection;
 use thermidor_host::clock::unix_ms;
 use thermidor_host::ticks::within;
 use thermidor_model::backup::{BackupFailure, BackupMode, BackupRecord, FailureEnds, HOME_EVERY_MS, Subject};
+use thermidor_model::event::{BackupEvent, Fact};
 use thermidor_model::name::{HomeName, UnixMs};
-use thermidor_model::state::{State, Weight};
+use thermidor_model::state::State;
 use thermidor_model::{Command, Outcome};
-use thermidor_radiator::command_support::tell;
+use thermidor_radiator::command_support::record_event;
 use thermidor_raft::Node;
 use tokio::sync::watch;
 
@@ -40,6 +41,9 @@ const SEEN_MAX: Duration = Duration::from_secs(5);
 /// A backup whose snapshot has lasted this long goes on from a new one at once. A shorter life is a failure, so that a
 /// disk on which no snapshot lasts is reported.
 const WORTH_CONTINUING: Duration = Duration::from_secs(3600);
+
+/// How often the household is reminded of a link that restic can't store, ms.
+const LINK_REMINDER_MS: u64 = 30 * 24 * 3_600_000;
 
 /// A task for one subject at several friends.
 pub struct BackupJob {
@@ -336,7 +340,7 @@ impl JobContext<'_> {
                         .insert(pair.key(), DeletedBackups { subject, friend, begun_ms, count });
                 }
                 if record.failure.is_none() && (what == Forget::Everything || count != Some(0)) {
-                    changes::tell_forgotten(&backups.node, &pair.key(), what).await;
+                    changes::record_deletion(&backups.node, &pair.key(), what).await;
                 }
                 record
             }
@@ -410,7 +414,7 @@ impl JobContext<'_> {
             (true, Task::Forget(what)) if forgets_everything(what, was) => {
                 let record = spread::forget_everything(self, &work.subject, was).await;
                 if record.failure.is_none() {
-                    changes::tell_forgotten(&backups.node, &work.key(), what).await;
+                    changes::record_deletion(&backups.node, &work.key(), what).await;
                 }
                 return record;
             }
@@ -522,7 +526,7 @@ async fn repair(
     }
     let told = async {
         let damaged = round.damaged_snapshots().await?;
-        changes::tell_repaired(node, &(round.subject.clone(), round.vault.clone()), &repaired, &damaged)
+        changes::record_repair(node, &(round.subject.clone(), round.vault.clone()), &repaired, &damaged)
             .await;
         kept::follow_replacements(node, round, &damaged).await
     };
@@ -571,15 +575,20 @@ async fn warn_of_spoiled_links(
     subject: &Subject,
     files: &Path,
 ) -> anyhow::Result<()> {
-    let key = format!("backup-links/{subject}");
-    if node.state().borrow().last_told(&key).is_none()
-        && let Some(link) = restic.spoiled_link(files).await?
-    {
-        let text = format!(
-            "{subject} has a symbolic link to a name that is not UTF-8, {link:?}, which a restore would bring back broken. \
-             Install restic 0.17 or newer on all radiators, or rename the link's target"
-        );
-        tell(node, Weight::Mail, key, text).await;
+    let state = node.state().borrow();
+    let last = state.last_event(
+        |fact| matches!(fact, Fact::Backup(BackupEvent::LinkSpoiled { subject: of, .. }) if of == subject),
+    );
+    if last.is_some_and(|event| unix_ms().saturating_sub(event.at_ms) < LINK_REMINDER_MS) {
+        return Ok(());
+    }
+
+    if let Some(link) = restic.spoiled_link(files).await? {
+        record_event(
+            node,
+            BackupEvent::LinkSpoiled { subject: subject.clone(), link: link.display().to_string() },
+        )
+        .await;
     }
     Ok(())
 }

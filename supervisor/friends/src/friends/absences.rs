@@ -35,10 +35,10 @@ impl Absences {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use thermidor_model::Command;
+
     use thermidor_model::friends::{Friend, FriendIdentity, PublicKey};
-    use thermidor_model::state::Weight;
-    use thermidor_model::testing::{done, home_of};
+
+    use thermidor_model::testing::{home_of, report_problem};
 
     #[test]
     fn a_friend_is_a_problem_after_half_an_hour_whoever_looks_and_until_it_answers() {
@@ -56,8 +56,8 @@ mod tests {
         };
         let mut absences = Absences::default();
         assert_eq!([0, 29].map(|minutes| look(&mut absences, &state, minutes, true).len()), [0, 0]);
-        let key = format!("problem/{}", look(&mut absences, &state, 30, true)[0].id());
-        done(&mut state, Command::Tell { weight: Weight::Mail, key, text: "told".into() });
+        let problem = look(&mut absences, &state, 30, true).remove(0);
+        report_problem(&mut state, 0, &problem);
         let mut elsewhere = Absences::default();
         assert_eq!([true, false].map(|is_away| look(&mut elsewhere, &state, 31, is_away).len()), [1, 0]);
     }

@@ -65,11 +65,15 @@ pub async fn list(node: &Node, paths: &Paths, look: bool) -> Result<FriendList, 
             shares: state.spread_without(home).into_iter().map(HeldShares::from).collect(),
         }
     });
-    let invitation = state.pairing.as_ref().map(|open| InvitationLine {
-        id: open.id,
-        until_ms: open.expires_ms,
-        burnt: open.burnt,
-        refusal: super::pairing::recorded_refusal(&state, open.id),
+    let invitation = state.pairing.as_ref().map(|open| {
+        let failure = super::pairing::recorded_refusal(&state, open.id);
+        InvitationLine {
+            id: open.id,
+            until_ms: open.expires_ms,
+            burnt: open.burnt,
+            refusal: failure.as_ref().map(|it| it.text.clone()),
+            hint: failure.and_then(|it| it.advice),
+        }
     });
     let left = super::remove::left_backups(&state, status.as_ref());
     Ok(FriendList { items: lines.collect(), invitation, vault_trouble, left })

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 use thermidor_api::CommandError;
+use thermidor_api::events::Wording;
 use thermidor_api::friends::{FriendInvitation, PairedHome};
 use thermidor_backup::pairing::{
     self, Code, Introduction, IntroductionError, Invitation, Objection, Paired, PairingError,
@@ -15,11 +16,14 @@ use thermidor_backup::pairing::{
 use thermidor_backup::transport::{are_private, dial_pairing};
 use thermidor_host::clock::unix_ms;
 use thermidor_host::ticks::within;
+use thermidor_model::event::{Fact, FriendEvent};
 use thermidor_model::friends::{ADDRESSES_MAX, FriendIdentity, PairingInvitation, PublicKey};
 use thermidor_model::name::HomeName;
-use thermidor_model::state::{State, Weight};
+use thermidor_model::state::State;
 use thermidor_model::{Command, Outcome};
-use thermidor_radiator::command_support::{COMMAND_TIMEOUT, propose_command, propose_command_at, tell};
+use thermidor_radiator::command_support::{
+    COMMAND_TIMEOUT, propose_command, propose_command_at, record_event,
+};
 use thermidor_radiator::home_keys;
 use thermidor_raft::Node;
 use tokio::net::UnixStream;
@@ -40,7 +44,7 @@ fn refused(error: impl std::fmt::Display) -> CommandError {
 
 /// Refuses a name of `--as` that no friend can have.
 fn check_given_name(state: &State, name: Option<&HomeName>) -> Result<(), CommandError> {
-    name.and_then(|name| state.given_name_refusal(name)).map_or(Ok(()), |why| Err(CommandError::new(why)))
+    name.and_then(|name| state.given_name_refusal(name)).map_or(Ok(()), |why| Err(why.problem().into()))
 }
 
 /// Creates a code, if there is a vault that a friend can reach. `name` is what this home will call that friend.
@@ -124,8 +128,11 @@ pub(super) async fn receive_guest(node: &Node, stream: UnixStream) -> anyhow::Re
             Ok(paired) => paired,
             Err(error) => {
                 // Anybody can connect and claim a failure, but only one guest for each code has used its guess.
-                if let Some(text) = refusal_text(&error).filter(|_| has_guessed.load(Ordering::Relaxed)) {
-                    record_refusal(node, id, text).await;
+                // The person who gave out the code may wait on another radiator, or not at all, so the reason becomes an event.
+                if has_guessed.load(Ordering::Relaxed)
+                    && let Some(why) = error.failure()
+                {
+                    record_event(node, FriendEvent::PairingFailed { code_id: id, why }).await;
                 }
                 return Err(error.into());
             }
@@ -138,30 +145,12 @@ pub(super) async fn receive_guest(node: &Node, stream: UnixStream) -> anyhow::Re
     Ok(())
 }
 
-/// What the person who gave out the code is told about a failure.
-fn refusal_text(error: &PairingError) -> Option<String> {
-    match error {
-        PairingError::WrongCode => Some(format!(
-            "somebody tried a wrong code at {}, so the code is no longer valid. Anybody who reaches the vault can do \
-             that; `thermidor friend invite` prints a new one",
-            thermidor_host::time_zone::now().strftime("%H:%M")
-        )),
-        _ => error.is_about_names().then(|| format!("a pairing failed: {error}")),
-    }
-}
-
-fn refusal_key(code_id: u64) -> String {
-    format!("pairing/{code_id}")
-}
-
-/// The person who gave out the code may wait on another radiator, or not at all, so the reason becomes an event.
-async fn record_refusal(node: &Node, code_id: u64, text: String) {
-    tell(node, Weight::Note, refusal_key(code_id), text).await;
-}
-
 /// Why the pairing with that code failed, if that was because of a name or a wrong code.
-pub(super) fn recorded_refusal(state: &State, code_id: u64) -> Option<String> {
-    state.last_told(&refusal_key(code_id)).map(|event| event.text.clone())
+pub(super) fn recorded_refusal(state: &State, code_id: u64) -> Option<Wording> {
+    let event = state.last_event(
+        |fact| matches!(fact, Fact::Friend(FriendEvent::PairingFailed { code_id: of, .. }) if *of == code_id),
+    );
+    Some(Wording::of(&event?.fact))
 }
 
 /// Connects as a guest to the home that gave out the code.
@@ -185,15 +174,15 @@ pub async fn accept_friend(
     })?;
     let paired = pairing::guest(stream, &code, own.clone(), objection(&state, &own), FRAME_MAX).await;
     let mut paired = paired.map_err(|e| match &e {
-        PairingError::NotTaken(IntroductionError::SameName(name)) => refused(&e).with_hint(format!(
+        PairingError::NotTaken(IntroductionError::SameName(name)) => CommandError::from(e.problem()).with_hint(format!(
             "a home that has no friends yet can be renamed instead: write `home: NEW` and `formerly: {name}` in its \
              home.yaml, and apply it"
         )),
         // A gateway answers for itself.
         PairingError::Burnt | PairingError::Expired if addresses.iter().all(|address| !address.contains('/')) => {
-            refused(&e).with_hint("if that home is behind a gateway, first try the same code with ADDRESS/HOME")
+            CommandError::from(e.problem()).with_hint("if that home is behind a gateway, first try the same code with ADDRESS/HOME")
         }
-        _ => refused(&e),
+        _ => CommandError::from(e.problem()),
     })?;
     reached_at(&mut paired.friend.addresses, addresses);
     let friend = own.name_for(&paired.friend).to_string();
@@ -262,7 +251,7 @@ mod tests {
         assert!(host.is_err() && matches!(guest, Err(PairingError::WrongCode)));
         let told = applied.wait_for(|state| recorded_refusal(state, 7).is_some());
         tokio::time::timeout(FRAME_MAX, told).await.unwrap().unwrap();
-        let text = recorded_refusal(&home.state(), 7).unwrap();
-        assert!(text.starts_with("somebody tried a wrong code at "), "{text}");
+        let text = recorded_refusal(&home.state(), 7).unwrap().text;
+        assert!(text.starts_with("somebody tried a wrong code"), "{text}");
     }
 }

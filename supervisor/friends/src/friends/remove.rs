@@ -1,7 +1,7 @@
 //! Removed friends: what they have left in the vault, and its deletion.
 
 use super::vault_of;
-use super::vaults::vault_status;
+use super::vaults::{VaultUnknown, vault_status};
 use std::collections::{BTreeMap, BTreeSet};
 use thermidor_api::CommandError;
 use thermidor_api::friends::RemovedFriendLine;
@@ -28,25 +28,40 @@ pub async fn removal_command(
     }
     match vault_status(node, paths, state).await {
         Some(Ok(status)) => {
-            known_to(&status, &home).map_err(CommandError::new)?;
+            known_to(&status, &home)?;
             Ok(Command::RemoveFriend { home, delete_data })
         }
-        Some(Err(why)) => Err(CommandError::new(format!(
-            "{home} is not a friend, and the vault does not report whether it has left data here: {why}"
-        ))),
+        Some(Err(why)) => {
+            let text = format!(
+                "{home} is not a friend, and the vault does not report whether it has left data here"
+            );
+            Err(match why {
+                VaultUnknown::NotRunning(vault) => CommandError::advised(
+                    format!("{text}: {vault} is not running on any radiator"),
+                    ": ",
+                    format!("see `thermidor explain {vault}`"),
+                ),
+                why => CommandError::new(format!("{text}: {why}")),
+            })
+        }
         None => Err(CommandError::new(format!("{home} is not a friend, and this home has no vault"))),
     }
 }
 
 /// Checks that a home that is not a friend has left data in the vault.
-fn known_to(status: &Status, home: &HomeName) -> Result<(), String> {
+fn known_to(status: &Status, home: &HomeName) -> Result<(), CommandError> {
     match &status.left {
         Some(left) if left.contains_key(home) => Ok(()),
-        Some(_) => Err(format!(
-            "{home} is not a friend and has left no data here: `thermidor friend ls` lists those \
-                 that have"
+        Some(_) => Err(CommandError::advised(
+            format!("{home} is not a friend and has left no data here"),
+            ": ",
+            "`thermidor friend ls` lists those that have",
         )),
-        None => Err("the vault is still counting the data of removed friends: try again in a moment".into()),
+        None => Err(CommandError::advised(
+            "the vault is still counting the data of removed friends",
+            ": ",
+            "try again in a moment",
+        )),
     }
 }
 
@@ -105,7 +120,7 @@ mod tests {
     fn only_what_was_left_here_is_deleted_of_one_that_is_no_friend() {
         let told = status(Some(&[("alice", 0)]));
         assert_eq!(known_to(&told, &home("alice")), Ok(()));
-        assert!(known_to(&told, &home("alcie")).unwrap_err().contains("has left no data here"));
-        assert!(known_to(&status(None), &home("alice")).unwrap_err().contains("try again"));
+        assert!(known_to(&told, &home("alcie")).unwrap_err().text.contains("has left no data here"));
+        assert!(known_to(&status(None), &home("alice")).unwrap_err().text.contains("try again"));
     }
 }

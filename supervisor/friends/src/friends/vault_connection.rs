@@ -114,5 +114,11 @@ pub async fn connect_for_work(node: &Node, friend: &HomeName) -> anyhow::Result<
 
 pub(crate) fn confirmed<'a>(state: &'a State, friend: &HomeName) -> anyhow::Result<&'a Friend> {
     let known = state.friends.get(friend).filter(|known| known.is_confirmed());
-    known.with_context(|| format!("{friend} is not a friend: `thermidor friend ls` lists all friends"))
+    known.ok_or_else(|| {
+        crate::command_errors::advised(
+            format!("{friend} is not a friend"),
+            ": ",
+            "`thermidor friend ls` lists all friends",
+        )
+    })
 }

@@ -3,6 +3,7 @@
 
 pub mod rotation;
 
+use crate::command_errors::command_error;
 use anyhow::Context as _;
 use thermidor_api::CommandError;
 use thermidor_api::recovery::{KitPrint, KitReplaced, KitShares, SharePage, unconfirmed_kits};
@@ -15,6 +16,7 @@ use thermidor_host::clock::unix_ms;
 use thermidor_host::ticks::within;
 use thermidor_model::friends::{KIT_SECRET, KitRecord, KitSplit, OLD_KIT_SECRET, PublicKey};
 use thermidor_model::name::{HomeName, UnixMs};
+use thermidor_model::refusal::FriendRefusal;
 use thermidor_model::state::{Role, State};
 use thermidor_model::{Command, Outcome};
 use thermidor_radiator::command_support::COMMAND_TIMEOUT;
@@ -89,7 +91,7 @@ pub async fn ensure_kit(node: &Node) -> Result<Kit, CommandError> {
         match node.propose_once(command, within(COMMAND_TIMEOUT)).await {
             // Another radiator was faster: its kit counts.
             Ok(Outcome::Refused(why)) if why.is_stale() => {}
-            Ok(Outcome::Refused(why)) => return Err(refused(&why)),
+            Ok(Outcome::Refused(why)) => return Err(why.into()),
             Ok(_) => info!("the home has a recovery kit: print it with `thermidor kit print`"),
             Err(e) => return Err(CommandError::no_quorum(e.to_string())),
         }
@@ -100,14 +102,13 @@ pub async fn ensure_kit(node: &Node) -> Result<Kit, CommandError> {
 /// Creates another kit; each friend keeps to the previous one until somebody there has confirmed the new one.
 /// Returns a [`KitReplaced`].
 pub async fn replace_kit(node: &Node) -> Result<KitReplaced, CommandError> {
-    let refused = |e: &dyn std::fmt::Display| CommandError::new(format!("{e:#}"));
     holds_keys(node)?;
     for _ in 0..DRAWN_MAX {
-        let command = replacement(node).await.map_err(|e| refused(&e))?;
+        let command = replacement(node).await.map_err(|e| command_error(&e))?;
         match node.propose_once(command, within(COMMAND_TIMEOUT)).await {
             // A friend was added, or the home's keys were replaced: try again from the present state.
             Ok(Outcome::Refused(why)) if why.is_stale() => {}
-            Ok(Outcome::Refused(why)) => return Err(refused(&why)),
+            Ok(Outcome::Refused(why)) => return Err(why.into()),
             Ok(_) => {
                 let state = node.state().borrow();
                 return Ok(KitReplaced { version: VERSION, waits: unconfirmed_kits(&state) });
@@ -129,7 +130,7 @@ pub async fn replace_kit(node: &Node) -> Result<KitReplaced, CommandError> {
 async fn replacement(node: &Node) -> anyhow::Result<Command> {
     let state = node.state().borrow();
     let (Some(record), Some(before)) = (&state.kit, kit_in(node, &state, KIT_SECRET)?) else {
-        anyhow::bail!("there is no recovery kit to replace yet: `thermidor kit print` creates one");
+        return Err(CommandError::from(FriendRefusal::NoKitToReplace.problem()).into());
     };
     let new = Kit::generate()?;
     let (keys, was) = (NewKeys::of(&new)?, record.key);
@@ -209,8 +210,8 @@ pub(super) fn printed_notes(state: &State) -> String {
 /// only that they exist.
 pub async fn split_kit(node: &Node, among: &[String], needed: usize) -> Result<KitShares, CommandError> {
     let refused = |e: &dyn std::fmt::Display| CommandError::new(e.to_string());
-    let persons = check_names(among).map_err(|e| refused(&e))?;
-    let terms = SplitTerms::new(needed, persons.len()).map_err(|e| refused(&e))?;
+    let persons = check_names(among).map_err(|e| e.problem())?;
+    let terms = SplitTerms::new(needed, persons.len()).map_err(|e| e.problem())?;
     let kit = ensure_kit(node).await?;
     let state = node.state().borrow();
     let home = state.home.clone().ok_or_else(|| CommandError::new("this home is not created yet"))?;

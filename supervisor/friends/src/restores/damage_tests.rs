@@ -24,7 +24,7 @@ impl MailHome {
     }
 
     fn last_event(&self) -> String {
-        self.state().last_restore_event(&mail()).unwrap().text.clone()
+        thermidor_api::events::Wording::of(self.state().last_restore_event(&mail()).unwrap()).to_string()
     }
 
     /// Restores into a folder, which fails; returns the folder and the message.

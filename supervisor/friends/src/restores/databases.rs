@@ -9,7 +9,8 @@ use std::path::Path;
 use thermidor_backup::restore::{self, DatabaseAtPath, NamedDatabase, OpenFolder};
 use thermidor_backup::vault::BlobName;
 use thermidor_model::restore::{Restore, RestoreOptions, RestoreStage};
-use thermidor_model::spec::suggest::shell_word;
+use thermidor_model::restore_impossible::Impossible;
+use thermidor_model::restore_result::{Replacement, SkippedDatabase};
 use thermidor_model::{ServiceName, State};
 
 /// So many of the databases that a merge has left alone are named.
@@ -44,29 +45,22 @@ impl Restores {
         let Some(DatabaseAtPath { database, is_part, is_split }) = found else { return Ok(()) };
 
         if is_split {
-            return Err(MissingPath(format!(
-                "{} belongs to a {} database that keeps some of its files in another folder, so nothing was changed. \
-                 `thermidor restore {service}` takes both back, with all other data of {service}",
-                state.part_in_container(service, &database.path),
-                database.engine
-            ))
-            .into());
+            let why = Impossible::SplitDatabase {
+                path: state.part_in_container(service, &database.path),
+                engine: database.engine,
+            };
+            return Err(MissingPath::new(service, why).into());
         }
         if wish.replace && !is_part {
             return Ok(());
         }
 
         let named = state.part_in_container(service, path);
-        let NamedDatabase { path: whole, engine } = &database;
-        let what = match is_part {
-            true => format!("part of the {engine} database {}", state.part_in_container(service, whole)),
-            false => format!("a database ({engine})"),
-        };
-        let command = replace_command(state, service, whole, wish, short_id(&offer.snapshot));
-        Err(MissingPath(format!(
-            "{named} is {what}, and its files only work together, so nothing was changed. `{command}` puts it back \
-             as a whole; {service} stops meanwhile, and `--undo` takes that back"
-        ))
+        let replacement = replacement(state, service, &database.path, wish, short_id(&offer.snapshot));
+        Err(MissingPath::new(
+            service,
+            Impossible::Database { named, is_part, engine: database.engine, replacement },
+        )
         .into())
     }
 
@@ -116,48 +110,38 @@ pub(super) async fn half_saved_text(
     }))
 }
 
-/// The sentences that follow the summary of a merge. The paths of the databases are those in their volume.
-pub(super) fn left_alone_text(
+/// The first of the databases that a merge has left alone. Their paths are those in their volume.
+pub(super) fn left_alone(
     state: &State,
     service: &ServiceName,
     restore: &Restore,
     databases: &BTreeSet<NamedDatabase>,
-) -> String {
+) -> Vec<SkippedDatabase> {
     let volume = volume_of(restore.wish.path.as_deref().unwrap_or_default());
     let snapshot = restore.source.as_ref().map_or("ID", |source| &source.snapshot);
-    let mut text = String::new();
-    for NamedDatabase { path, engine } in databases.iter().take(NAMED_MAX) {
-        let path = format!("{volume}/{path}");
-        let shown = state.part_in_container(service, &path);
-        let command = replace_command(state, service, &path, &restore.wish, snapshot);
-        text +=
-            &format!(". The {engine} database {shown} was left alone: `{command}` puts it back as a whole");
-    }
-    if databases.len() > NAMED_MAX {
-        text += &format!(". Further databases that were left alone: {}", databases.len() - NAMED_MAX);
-    }
-    text
+    let skipped = |NamedDatabase { path, engine }: &NamedDatabase| SkippedDatabase {
+        engine: engine.clone(),
+        replacement: replacement(state, service, &format!("{volume}/{path}"), &restore.wish, snapshot),
+    };
+    databases.iter().take(NAMED_MAX).map(skipped).collect()
 }
 
 fn volume_of(path: &str) -> &str {
     path.split('/').next().unwrap_or_default()
 }
 
-/// The command that replaces a `VOLUME/PATH`, from the same backup if the person has chosen one.
-fn replace_command(
+/// The restore that replaces a `VOLUME/PATH`, from the same backup if the person has chosen one.
+fn replacement(
     state: &State,
     service: &ServiceName,
     path: &str,
     wish: &RestoreOptions,
     snapshot: &str,
-) -> String {
-    let part = shell_word(&state.part_in_container(service, path)).into_owned();
-    let mut command = format!("thermidor restore {service} {part} --replace");
-    if let Some(from) = &wish.from {
-        command += &format!(" --from {from}");
+) -> Replacement {
+    let is_chosen = wish.snapshot.is_some() || wish.as_of_s.is_some();
+    Replacement {
+        path: state.part_in_container(service, path),
+        from: wish.from.clone(),
+        snapshot: is_chosen.then(|| snapshot.to_owned()),
     }
-    if wish.snapshot.is_some() || wish.as_of_s.is_some() {
-        command += &format!(" --snapshot {snapshot}");
-    }
-    command
 }

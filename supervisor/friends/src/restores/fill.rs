@@ -2,7 +2,7 @@
 //! attempt goes on from what is there, also on another radiator.
 
 use super::Restores;
-use super::damaged_names::{damaged_names, first_names};
+use super::damaged_names::damaged_names;
 use super::find_snapshot::{MissingPath, SnapshotOffer};
 use super::friend_backups::ReadPurpose;
 use super::host_folders::ensure_first_in_folders;
@@ -20,6 +20,8 @@ use thermidor_host::disk_space::DiskSpace;
 use thermidor_host::ticks::within;
 use thermidor_model::backup_sources::path_on_radiator;
 use thermidor_model::restore::{Restore, RestoreOptions, RestoreOrder};
+use thermidor_model::restore_impossible::Impossible;
+use thermidor_model::restore_result::{Names, Remark, SearchSummary};
 use thermidor_model::{Command, ServiceName, State};
 
 /// Pause before damaged files are fetched once more.
@@ -52,7 +54,7 @@ impl Restores {
         let plan =
             self.plan(state, service, wish, held.then_some(wanted.begun_ms), ReadPurpose::Home).await?;
         let (offer, mut source) = (&plan.offer, plan.offer.source());
-        source.remarks = offer.absences();
+        source.remarks = offer.absences().into_iter().map(Remark::PlaceAway).collect();
         tracing::info!(%service, "restoring from {source}{}", offer.remark());
         if wanted.source.as_ref() != Some(&source) {
             self.tell_restore(service, RestoreOrder::Chosen { number, source: source.clone() }).await;
@@ -89,14 +91,16 @@ impl Restores {
             read_anew = Some(offer.backups.read_contents().await?);
         }
 
-        let mut lacks =
-            Vec::from_iter(skipped.iter().map(|(place, why)| why.remark(service, place, &source)));
+        let mut lacks = Vec::from_iter(skipped.iter().map(|(place, why)| Remark::FolderSkipped {
+            folder: place.root.display().to_string(),
+            why: *why,
+        }));
         lacks.extend(of_images);
         if !left_out.is_empty() {
             left_out
                 .iter()
                 .for_each(|name| tracing::warn!(%service, "damaged in the backup, and left out: {name}"));
-            lacks.push(format!("Damaged in the backup, and left out: {}", first_names(&left_out)));
+            lacks.push(Remark::Damaged(Names::of(&left_out)));
         }
         if !lacks.is_empty() {
             source.remarks.append(&mut lacks);
@@ -143,8 +147,12 @@ impl Restores {
             let needed = offer.backups.contents().await?.needed_space(&selection).await;
             let needed = needed.map_err(|e| offer.explain(service, e)).context(place.volume.clone())?;
             if only_deleted && needed.names == 0 {
-                let part = state.restored_part(service, wish);
-                return Err(nothing_found(offer, &part, needed.is_damaged));
+                return Err(nothing_found(
+                    service,
+                    offer,
+                    state.typed_part(service, wish),
+                    needed.is_damaged,
+                ));
             }
             if needed.is_damaged && needed.names == 0 {
                 // Not even with --accept-damaged: that would put an empty volume in the place of the present one.
@@ -187,18 +195,18 @@ impl Restores {
 
 /// The end of a search for deleted files that has found none. That shows that nothing is missing only if all backups could
 /// be read.
-fn nothing_found(offer: &SnapshotOffer, part: &str, is_damaged: bool) -> anyhow::Error {
-    let backups = offer.searched_text().unwrap_or_default();
-    let mut doubts = offer.absences();
-    doubts.extend(is_damaged.then(|| "Some of them are damaged".to_owned()));
-    if doubts.is_empty() {
-        return NothingMissing(format!(
-            "nothing was missing: no file is missing from {part}, compared with {backups} since that time"
-        ))
-        .into();
+fn nothing_found(
+    service: &ServiceName,
+    offer: &SnapshotOffer,
+    part: Option<String>,
+    is_damaged: bool,
+) -> anyhow::Error {
+    let search = SearchSummary { part, places: offer.searched.clone() };
+    let absent = offer.absences();
+    if absent.is_empty() && !is_damaged {
+        return NothingMissing(search).into();
     }
-    MissingPath(format!("{backups} since that time have nothing to add to {part}. {}", doubts.join(". ")))
-        .into()
+    MissingPath::new(service, Impossible::NothingToAdd { search, absent, is_damaged }).into()
 }
 
 /// One pass over all volumes. Returns the names of the damaged files that were left out; without `accepts_damage` such a

@@ -22,6 +22,7 @@ use thermidor_model::backup::Subject;
 use thermidor_model::backup_order::BackupOrder;
 use thermidor_model::name::{HomeName, UnixMs};
 use thermidor_model::restore::{RestoreOptions, RestoreSource, RestoreStage};
+use thermidor_model::restore_impossible::Impossible;
 use thermidor_model::spec::suggest::shell_word;
 use thermidor_model::{ServiceName, State};
 
@@ -58,7 +59,7 @@ pub(super) struct SnapshotOffer {
     /// Friends that should have backups too, and did not show them.
     pub absent: Vec<HomeName>,
     /// The places all of whose backups were searched; none if the newest backup was enough.
-    searched: Vec<HomeName>,
+    pub searched: Vec<HomeName>,
     /// Whether `backups` are those of all these places.
     is_joined: bool,
     /// Whether it was taken because the later backups lack the wanted path.
@@ -302,22 +303,14 @@ fn nothing(
         ))
         .into();
     }
+    let places = || seen.iter().filter(has_none).map(|seen| seen.friend.clone()).collect();
     if let Some(id) = wish.snapshot.as_ref().filter(|_| is_sure && !names.is_empty()) {
-        let names = names.join(" and ");
-        return MissingPath(format!(
-            "there is no backup {id} of {service} at {names}: `thermidor backup ls {service}` lists them"
-        ))
-        .into();
+        return MissingPath::new(service, Impossible::NoSnapshot { id: id.clone(), places: places() }).into();
     }
     if let Some(as_of) = wish.as_of_s.filter(|_| lost.is_none() && is_sure)
         && !names.is_empty()
     {
-        let time = timestamp(as_of * 1000).map(seconds).unwrap_or_default();
-        return MissingPath(format!(
-            "there is no backup of {service} from {time} or earlier at {}: `thermidor backup ls {service}` lists them",
-            names.join(" and ")
-        ))
-        .into();
+        return MissingPath::new(service, Impossible::NoneUntil { as_of_s: as_of, places: places() }).into();
     }
     let troubles = seen.iter().filter_map(|seen| match &seen.shown {
         Ok(Some(_)) => None,
@@ -452,7 +445,7 @@ impl SnapshotOffer {
         if self.is_before_deletion {
             remark += ", the last one that has it";
         }
-        self.absences().iter().fold(remark, |remark, absence| remark + ". " + absence)
+        self.absences().iter().fold(remark, |remark, absence| format!("{remark}. {absence}"))
     }
 
     /// The question for a person whose service started without its earlier data: this snapshot is from before that

@@ -3,6 +3,7 @@
 use super::tests::MailHome;
 use super::*;
 use std::path::Path;
+use thermidor_api::events::Wording;
 use thermidor_host::clock::unix_ms;
 use thermidor_model::backup::BackupSpec;
 use thermidor_model::backup_sources::folder_name;
@@ -76,7 +77,10 @@ async fn a_folder_that_a_recovery_leaves_out_is_reported_with_its_command() {
     let assert_reported = async |why: &str, rest: &str| {
         fill(&home, &state).await.unwrap();
         let is_told = |state: &State| {
-            let mut remarks = state.restores[&mail()].source.iter().flat_map(|source| &source.remarks);
+            let source = state.restores[&mail()].source.iter();
+            let mut remarks = source.flat_map(|source| {
+                source.remarks.iter().map(|it| Wording::of_remark(&mail(), source, it).to_string())
+            });
             remarks.any(|remark| remark.contains(why) && remark.contains(&format!("{command}{rest}`")))
         };
         home.until(why, is_told).await;
@@ -109,8 +113,8 @@ async fn a_whole_restore_leaves_excluded_files_in_place_or_names_them() {
     home.order(RestoreOrder::Begin { wish: RestoreOptions::default() }).await;
     home.until_stage(Some(RestoreStage::Swapped)).await;
     let state = home.state();
-    let named = state.excluded_aside_text(&mail()).unwrap();
-    assert!(named.ends_with("only copy: /srv/b.tmp"), "{named}");
+    let named = Wording::of(state.excluded_set_aside(&mail()).unwrap()).text;
+    assert!(named.ends_with("set aside: /srv/b.tmp"), "{named}");
 
     home.order(RestoreOrder::Keep).await;
     home.until_stage(None).await;

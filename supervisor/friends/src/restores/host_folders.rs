@@ -13,9 +13,10 @@ use thermidor_host::mountinfo;
 use thermidor_model::backup_sources::{folder_name, path_on_radiator};
 use thermidor_model::folder_look::FolderLook;
 use thermidor_model::host_needs::{accept_hint, lack_words};
-use thermidor_model::restore::{Restore, RestoreOptions, RestoreSource, RestoreStage};
+use thermidor_model::restore::{Restore, RestoreOptions, RestoreStage};
+use thermidor_model::restore_impossible::{FolderObstacle, Impossible};
+use thermidor_model::restore_result::Skipped;
 use thermidor_model::spec::app_paths::{clean, overlap};
-use thermidor_model::spec::suggest::shell_word;
 use thermidor_model::{ServiceName, State};
 use thermidor_volume::host_path::look_at;
 
@@ -54,51 +55,17 @@ pub(super) fn ensure_first_in_folders(state: &State, service: &ServiceName) -> a
     Ok(())
 }
 
-/// Why a folder is not filled after the loss of the home.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Skipped {
-    NotInBackup,
-    Missing,
-    SingleFile,
-    InnerMount,
-    HasFiles,
-    OtherRestore,
-}
-
-impl Skipped {
-    fn of(root: &Path) -> io::Result<Option<Self>> {
-        Ok(if !root.try_exists()? {
-            Some(Self::Missing)
-        } else if !root.is_dir() {
-            Some(Self::SingleFile)
-        } else if !mounts_below(root)?.is_empty() {
-            Some(Self::InnerMount)
-        } else {
-            restore::has_data(root)?.then_some(Self::HasFiles)
-        })
-    }
-
-    /// The command names the snapshot, because later ones have the folder as it is now.
-    pub fn remark(self, service: &ServiceName, place: &Place, source: &RestoreSource) -> String {
-        let (folder, RestoreSource { friend, snapshot, .. }) = (place.root.display().to_string(), source);
-        let command = format!(
-            "thermidor restore {service} {} --from {friend} --snapshot {snapshot}",
-            shell_word(&folder)
-        );
-        let (merge, copy) =
-            (format!("`{command}` adds what is missing"), format!("`{command} --to FOLDER` gets a copy"));
-        let (why, remedy) = match self {
-            Self::NotInBackup => {
-                ("is not in that backup", format!("`thermidor backup ls {service}` lists the others"))
-            }
-            Self::Missing => ("does not exist", copy),
-            Self::SingleFile => ("is mounted as a single file", copy),
-            Self::InnerMount => ("is on several file systems", copy),
-            Self::HasFiles => ("already has files", merge),
-            Self::OtherRestore => ("is in use by the restore of another app", format!("after that, {merge}")),
-        };
-        format!("{folder} {why}, so it was not restored with {service}: {remedy}")
-    }
+/// Why a folder can't be filled without being named.
+fn why_skipped(root: &Path) -> io::Result<Option<Skipped>> {
+    Ok(if !root.try_exists()? {
+        Some(Skipped::Missing)
+    } else if !root.is_dir() {
+        Some(Skipped::SingleFile)
+    } else if !mounts_below(root)?.is_empty() {
+        Some(Skipped::InnerMount)
+    } else {
+        restore::has_data(root)?.then_some(Skipped::HasFiles)
+    })
 }
 
 impl Restores {
@@ -123,7 +90,7 @@ impl Restores {
                 } else if is_taken_by_other(state, service, &place) {
                     Some(Skipped::OtherRestore)
                 } else {
-                    place.run(Skipped::of).await?
+                    place.run(why_skipped).await?
                 };
                 match why {
                     Some(why) => skipped.push((place, why)),
@@ -189,18 +156,17 @@ impl Restores {
         let inner_mounts = place.run(mounts_below).await?;
         let own_folders = own_folders_inside(state, service, &self.paths.data);
         let obstacle = if is_taken_by_other(state, service, place) {
-            "is in use by the restore of another app"
+            FolderObstacle::OtherRestore
         } else if !place.run(|root| Ok(root.is_dir())).await? {
-            "is mounted as a single file"
+            FolderObstacle::SingleFile
         } else if inner_mounts.iter().any(|point| overlap(point, &target)) {
-            "is on several file systems"
+            FolderObstacle::InnerMount
         } else if wish.replace && own_folders.iter().any(|own| overlap(&clean(own), &named)) {
-            "contains backups or data of Thermidor itself"
+            FolderObstacle::OwnData
         } else {
             return Ok(());
         };
-        let text = format!("{folder} {obstacle}, so nothing was changed. Add `--to FOLDER` to get a copy");
-        Err(MissingPath(text).into())
+        Err(MissingPath::new(service, Impossible::HostFolder { folder, obstacle }).into())
     }
 }
 

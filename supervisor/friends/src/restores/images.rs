@@ -8,6 +8,7 @@ use thermidor_api::format::listed;
 use thermidor_host::ticks::within;
 use thermidor_model::backup_images::PartImage;
 use thermidor_model::restore::{Restore, RestoreOptions, RestoreOrder};
+use thermidor_model::restore_result::Remark;
 use thermidor_model::{Command, ServiceName, State};
 use thermidor_radiator::containers::Containers;
 use thermidor_radiator::images::image_versions::{fetch_other_image, newer_version};
@@ -44,7 +45,7 @@ impl Restores {
         service: &ServiceName,
         restore: &Restore,
         offer: &SnapshotOffer,
-    ) -> anyhow::Result<Vec<String>> {
+    ) -> anyhow::Result<Vec<Remark>> {
         let Some(containers) = &self.containers else { return Ok(Vec::new()) };
         let mut images = other_images(state, service, &restore.wish, offer);
         let mut remarks = Vec::new();
@@ -56,10 +57,7 @@ impl Restores {
 
         let declared = state.images_of_data(service);
         for old in images.iter().filter(|old| declared.iter().all(|now| now.image != old.image)) {
-            remarks.push(format!(
-                "It runs {} again: put that into your files, or the next `apply` updates it",
-                old.image
-            ));
+            remarks.push(Remark::OlderImage { image: old.image.clone() });
         }
         if images != restore.images {
             let order = RestoreOrder::Images { number: restore.number, images };
@@ -88,7 +86,7 @@ pub(super) async fn replace_lost_images(restores: Restores) {
         for (service, restore) in state.unplaced_recoveries() {
             let mut images = Vec::new();
             for remark in replace_missing(containers, &state, service, &mut images).await {
-                tracing::warn!(%service, "{remark}");
+                tracing::warn!(%service, ?remark, "it gets the newest version of an image that is gone");
             }
             if !images.is_empty() {
                 restores
@@ -124,7 +122,7 @@ async fn replace_missing(
     state: &State,
     service: &ServiceName,
     images: &mut Vec<PartImage>,
-) -> Vec<String> {
+) -> Vec<Remark> {
     let mut remarks = Vec::new();
     for present in state.images_of_data(service) {
         let wanted = images.iter().find(|it| it.part == present.part).cloned().unwrap_or(present);
@@ -135,8 +133,11 @@ async fn replace_missing(
 
         match newer_version(containers, service, wanted.clone()).await {
             Ok(Some(newest)) => {
-                remarks
-                    .push(format!("{wanted} can't be had ({why:#}), so it runs the newest {}", wanted.image));
+                remarks.push(Remark::ImageGone {
+                    wanted: wanted.to_string(),
+                    image: wanted.image.clone(),
+                    error: format!("{why:#}"),
+                });
                 images.retain(|it| it.part != wanted.part);
                 images.push(PartImage { version: Some(newest), ..wanted });
             }

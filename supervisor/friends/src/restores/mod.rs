@@ -23,22 +23,24 @@ mod to_folder;
 pub use backup_check::{ShowPositions, positions_for_promotion};
 pub use commands::{resolve_request, validate_request};
 pub use covers::{start_covered, uncover_volume};
+pub(crate) use find_snapshot::MissingPath;
 pub use progress::{ShowProgress, answer};
 pub use to_folder::to_folder;
 
 use super::backups::retry_ms;
 use counters::RestoreProgress;
-use find_snapshot::{ChoiceNeeded, MissingPath};
+use find_snapshot::ChoiceNeeded;
 use obstacles::{NothingMissing, obstacle_of};
 use std::collections::BTreeMap;
 use std::time::Duration;
 use thermidor_backup::restore;
 use thermidor_host::paths::Paths;
 use thermidor_host::ticks::within;
+use thermidor_model::event::RestoreEvent;
 use thermidor_model::restore::{Obstacle, Restore, RestoreOrder, RestoreStage};
-use thermidor_model::state::{Phase, Weight};
+use thermidor_model::state::Phase;
 use thermidor_model::{Command, Outcome, ServiceName, State};
-use thermidor_radiator::command_support::tell;
+use thermidor_radiator::command_support::record_event;
 use thermidor_radiator::containers::Containers;
 use thermidor_radiator::observed::SharedObserved;
 use thermidor_raft::Node;
@@ -79,7 +81,7 @@ async fn work_on_stages(restores: Restores) {
     let mut tasks: BTreeMap<ServiceName, Task> = BTreeMap::new();
     loop {
         let home = state.borrow_and_update();
-        restores.tell_dropped(&earlier, &home).await;
+        restores.record_dropped(&earlier, &home).await;
         earlier = home.clone();
         let me = restores.node.id();
         let mine = |service: &ServiceName| home.is_active_on(service, me);
@@ -146,13 +148,15 @@ impl Restores {
                 info!(%service, ?stage, "finished a stage of its restore");
                 order
             }
-            Err(e) if e.is::<NothingMissing>() => {
-                RestoreOrder::NothingMissing { number, summary: e.to_string() }
+            Err(ref e) if let Some(NothingMissing(summary)) = e.downcast_ref() => {
+                RestoreOrder::NothingMissing { number, summary: summary.clone() }
             }
-            Err(e) if e.is::<MissingPath>() && !stage.holds() => {
-                let why = format!("{e:#}");
-                info!(%service, "its restore ends: {why}");
-                RestoreOrder::Impossible { number, why }
+            Err(ref e)
+                if !stage.holds()
+                    && let Some(MissingPath { why, .. }) = e.downcast_ref() =>
+            {
+                info!(%service, "its restore ends: {e:#}");
+                RestoreOrder::Impossible { number, why: why.clone() }
             }
             Err(e) => {
                 let why = format!("{e:#}");
@@ -162,13 +166,6 @@ impl Restores {
                 let obstacle = obstacle_of(&e);
                 if matches!(obstacle, Some(Obstacle::Choice | Obstacle::Damage)) {
                     rest = AGAIN_UNSAID;
-                    if why != restore.trouble {
-                        let text = format!("the restore of {service} waits for your decision: {why}");
-                        // Once the trouble is recorded, the question is not sent again.
-                        if !tell(&self.node, Weight::Mail, format!("restore/{service}/word"), text).await {
-                            return tokio::time::sleep(rest).await;
-                        }
-                    }
                 }
                 RestoreOrder::Trouble { number, why, never_kept, obstacle }
             }
@@ -185,18 +182,15 @@ impl Restores {
     }
 
     /// On the leader: reports the waiting restores that have ended because their services have left home.yaml.
-    async fn tell_dropped(&self, earlier: &State, now: &State) {
+    async fn record_dropped(&self, earlier: &State, now: &State) {
         for (service, restore) in &earlier.restores {
             let has_left =
                 earlier.declared_service(service).is_some() && now.declared_service(service).is_none();
             let is_dropped =
                 restore.stage.is_before_the_swap() && now.restore_since(earlier, service).is_none();
             if has_left && is_dropped && self.node.leadership().borrow().is_me {
-                let part = earlier.restored_part(service, &restore.wish);
-                let text = format!(
-                    "the restore of {part} has ended unfinished, because {service} has left home.yaml"
-                );
-                tell(&self.node, Weight::Mail, format!("restore/{service}/dropped"), text).await;
+                let part = earlier.typed_part(service, &restore.wish);
+                record_event(&self.node, RestoreEvent::Dropped { service: service.clone(), part }).await;
             }
         }
     }

@@ -4,6 +4,7 @@ use super::find_snapshot::ChoiceNeeded;
 use thermidor_backup::restic::ResticError;
 use thermidor_model::name::HomeName;
 use thermidor_model::restore::Obstacle;
+use thermidor_model::restore_result::SearchSummary;
 
 /// The wanted backup is, or may be, at places that can't be asked.
 #[derive(Debug, thiserror::Error)]
@@ -19,8 +20,8 @@ pub(super) struct NoRoom(pub String);
 
 /// All backups were searched, and they have nothing that is missing here. That ends a restore well.
 #[derive(Debug, thiserror::Error)]
-#[error("{0}")]
-pub(super) struct NothingMissing(pub String);
+#[error("nothing was missing")]
+pub(super) struct NothingMissing(pub SearchSummary);
 
 pub(super) fn obstacle_of(error: &anyhow::Error) -> Option<Obstacle> {
     if let Some(PlacesAway { places, .. }) = error.downcast_ref() {

@@ -66,7 +66,7 @@ impl MailHome {
     pub(super) async fn restore(&self, wish: RestoreOptions) -> String {
         self.order(resolve_request(&self.state(), &mail(), RestoreRequest::Begin { wish }).unwrap()).await;
         self.until_stage(None).await;
-        self.state().last_restore_event(&mail()).unwrap().text.clone()
+        thermidor_api::events::Wording::of(self.state().last_restore_event(&mail()).unwrap()).to_string()
     }
 
     /// Has the friend delete a snapshot, as a thief with the home's key could.
@@ -192,7 +192,7 @@ async fn a_backup_of_last_year_is_found_by_its_date_although_the_vault_has_no_vi
     let as_of =
         |days: u64| RestoreOptions { as_of_s: Some(unix_ms() / 1000 - days * 86_400), ..Default::default() };
     let refused = home.refusal(as_of(500)).await;
-    assert!(refused.contains("or earlier at alice: `thermidor backup ls mail`"), "{refused}");
+    assert!(refused.contains("or earlier at alice. `thermidor backup ls mail`"), "{refused}");
     // The friend has another address meanwhile.
     let readdress =
         |address: String| Command::ReaddressFriend { home: alice.name.clone(), addresses: vec![address] };

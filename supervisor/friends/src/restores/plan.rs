@@ -69,7 +69,9 @@ impl Restores {
         };
         match tokio::time::timeout(PREVIEW_MAX, find).await {
             Ok(Ok(found)) => Ok(Some(found)),
-            Ok(Err(e)) if e.is::<MissingPath>() => Err(CommandError::new(format!("{e:#}"))),
+            Ok(Err(ref e)) if let Some(missing) = e.downcast_ref::<MissingPath>() => {
+                Err(missing.command_error())
+            }
             Ok(Err(e)) if e.is::<ChoiceNeeded>() => {
                 Err(Problem::new(ProblemCode::RestoreStuck, format!("{e:#}")).into())
             }

@@ -5,6 +5,7 @@ use super::*;
 use thermidor_api::RestoreRequest;
 use thermidor_host::clock::unix_ms;
 use thermidor_model::backup::{BackupRecord, Subject};
+use thermidor_model::event::{Fact, RestoreEvent};
 use thermidor_model::restore::RestoreOptions;
 use thermidor_model::testing::{declare, home_spec, mail};
 use thermidor_testing::Friend;
@@ -48,7 +49,7 @@ impl MailHome {
         self.order(self.request(wish).unwrap()).await;
         self.until_stage(None).await;
         let state = self.state();
-        let text = state.last_restore_event(&mail()).unwrap().text.clone();
+        let text = thermidor_api::events::Wording::of(state.last_restore_event(&mail()).unwrap()).to_string();
         if state.impossible_restore(&mail()).is_some() { Err(text) } else { Ok(text) }
     }
 
@@ -133,7 +134,8 @@ async fn a_waiting_restore_says_for_what_and_gives_way_only_to_another_backup_of
     let mut without_mail = home_spec(1);
     without_mail.services.clear();
     home.apply(declare(&home.state(), without_mail)).await;
-    let is_told =
-        |state: &State| state.events.iter().any(|event| event.text.contains("has ended unfinished"));
+    let is_told = |state: &State| {
+        state.events.iter().any(|event| matches!(event.fact, Fact::Restore(RestoreEvent::Dropped { .. })))
+    };
     home.until("a word about its end", is_told).await;
 }

@@ -2,8 +2,8 @@
 
 use super::Restores;
 use super::covers::NoStart;
-use super::damaged_names::first_names;
-use super::databases::left_alone_text;
+
+use super::databases::left_alone;
 use super::find_snapshot::ALL_VOLUMES;
 use anyhow::Context as _;
 use std::path::{Path, PathBuf};
@@ -13,13 +13,14 @@ use thermidor_backup::restore::{self, OpenFolder, PresentMail};
 use thermidor_host::clock::unix_ms;
 use thermidor_host::paths::Paths;
 use thermidor_model::backup_sources::path_on_radiator;
+use thermidor_model::event::RestoreEvent;
 use thermidor_model::reconcile::Device;
 use thermidor_model::restore::{Restore, RestoreOptions, RestoreOrder, RestoreStage};
 use thermidor_model::restore_part::MAILDIR;
-use thermidor_model::state::Weight;
+use thermidor_model::restore_result::{MergeCounts, MergeSummary, Names};
 use thermidor_model::{ServiceName, State, VolumeName};
 use thermidor_radiator::apps::app_files::{jobs_with_inputs, repeat_restored_jobs, tell_restored};
-use thermidor_radiator::command_support::tell;
+use thermidor_radiator::command_support::record_event;
 
 /// How long a service must have been stopped before its files are exchanged.
 pub(super) const SETTLED: Duration = Duration::from_millis(700);
@@ -197,24 +198,27 @@ impl Restores {
         }
 
         if !left_aside.is_empty() {
-            let text = format!(
-                "{service}: these paths are excluded from its backups, but could not stay in place, and \
-                 `thermidor restore {service} --keep` deletes their only copy: {}",
-                first_names(&left_aside)
+            let event = RestoreEvent::ExcludedSetAside {
+                service: service.clone(),
+                number,
+                turn,
+                paths: Names::of(&left_aside),
+            };
+            anyhow::ensure!(
+                record_event(&self.node, event).await,
+                "can't record which excluded files are set aside"
             );
-            let is_told = tell(&self.node, Weight::Mail, wanted.excluded_event_key(service), text).await;
-            anyhow::ensure!(is_told, "can't record which excluded files are set aside");
         }
         Ok(earlier)
     }
 
-    /// Returns what has come back, for people.
+    /// Returns what has come back.
     pub(super) async fn merge(
         &self,
         state: &State,
         service: &ServiceName,
         wanted: &Restore,
-    ) -> anyhow::Result<String> {
+    ) -> anyhow::Result<MergeSummary> {
         let mut all = restore::MergeResult::default();
         let label = timestamp(wanted.begun_ms).unwrap_or_default().strftime("%Y-%m-%d").to_string();
         for place in self.filled_places(state, service, wanted).await? {
@@ -240,15 +244,16 @@ impl Restores {
             tracing::info!(%service, volume = %place.volume, ?merged, "merged the restored files into the volume");
             all += merged;
         }
-        let summary = match all.summary() {
+
+        let left_alone = left_alone(state, service, wanted, &all.left_alone);
+        let counts = MergeCounts { added: all.added, messages: all.messages, beside: all.beside };
+        Ok(MergeSummary {
             // An earlier attempt has merged an unknown number.
-            _ if !wanted.trouble.is_empty() => "the restored files are merged in".into(),
-            Some(summary) => summary,
-            None if !all.left_alone.is_empty() => "no file has come back".into(),
-            None if wanted.wish.deleted_since_s.is_some() => "nothing in those backups was missing".into(),
-            None => "nothing in that backup was missing".into(),
-        };
-        Ok(summary + &left_alone_text(state, service, wanted, &all.left_alone))
+            counts: wanted.trouble.is_empty().then_some(counts),
+            was_search: wanted.wish.deleted_since_s.is_some(),
+            more_left_alone: all.left_alone.len() - left_alone.len(),
+            left_alone,
+        })
     }
 
     /// Deletes what a restore keeps beside the data: everything, or only the restored files.

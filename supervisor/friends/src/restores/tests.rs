@@ -264,8 +264,10 @@ async fn a_restore_of_a_path_that_no_backup_has_ends_and_names_what_there_is() {
     home.order(begin(RestoreOptions { path, ..wish() })).await;
     home.until_stage(None).await;
     let state = home.state();
-    let why = state.impossible_restore(&mail()).unwrap();
-    assert!(why.contains("has nothing at /srv/boxes/mari/cur. In /srv/boxes it has: luc, marie."), "{why}");
+    let why =
+        thermidor_api::events::Wording::of_impossible(&mail(), state.impossible_restore(&mail()).unwrap())
+            .text;
+    assert!(why.contains("has nothing at /srv/boxes/mari/cur. In /srv/boxes it has: luc, marie"), "{why}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -500,10 +502,7 @@ async fn a_backup_of_an_emptied_volume_is_restored_only_if_a_person_chooses_it()
     for id in [&full, &emptied] {
         assert!(asked.contains(&format!("--snapshot {}", &id[..8])), "{asked}");
     }
-    home.until("the mail", |s| {
-        s.events.iter().any(|e| e.weight == Weight::Mail && e.text.contains("waits for your decision"))
-    })
-    .await;
+    assert_eq!(home.state().restores[&mail()].obstacle, Some(Obstacle::Choice));
     let dir = home.dir.path().join("look");
     let said = home.restores.restore_into(&mail(), &wish(), &dir, &Default::default()).await.unwrap();
     assert!(said.contains("far less") && said.contains(&full[..8]), "{said}");

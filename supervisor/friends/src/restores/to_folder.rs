@@ -1,23 +1,25 @@
 //! `restore --to`: restores a service's files into a folder of this radiator. No service is changed.
 
 use super::Restores;
-use super::damaged_names::{damaged_names, first_names};
+use super::damaged_names::damaged_names;
 use super::databases::half_saved_text;
 use super::find_snapshot::HomeLoss;
 use super::friend_backups::{ReadPurpose, tree_of};
 use super::plan::wanted_path;
 use super::progress::report_progress_of;
+use crate::command_errors::{advised, command_error};
 use anyhow::{Context as _, ensure};
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use thermidor_api::recovery::progress_text;
-use thermidor_api::{CommandError, Expected, Reply};
+use thermidor_api::{Expected, Reply};
 use thermidor_backup::restic::ResticError;
 use thermidor_backup::restore::{self, DamagedFiles, FetchProgress, FolderClaim, Selection};
 use thermidor_model::ServiceName;
 use thermidor_model::restore::RestoreOptions;
+use thermidor_model::restore_result::Names;
 use thermidor_radiator::command_support::{ApiConnection, send_reply};
 use tokio::sync::watch;
 
@@ -54,7 +56,7 @@ pub async fn to_folder(
             done = &mut done => {
                 let reply = match done.context("the restore ended unexpectedly")? {
                     Ok(text) => reply.with(text).map_or_else(Reply::Refused, Reply::Ok),
-                    Err(e) => Reply::Refused(CommandError::new(format!("{e:#}"))),
+                    Err(e) => Reply::Refused(command_error(&e)),
                 };
                 return send_reply(line, reply).await;
             }
@@ -76,8 +78,8 @@ impl Restores {
     ) -> anyhow::Result<String> {
         let state = self.node.state().borrow();
         ensure!(dir.is_absolute(), "{} is not an absolute path", dir.display());
-        let _alone = FolderClaim::if_free(dir).with_context(|| {
-            format!("a restore into {} is still running: wait for its end", dir.display())
+        let _alone = FolderClaim::if_free(dir).ok_or_else(|| {
+            advised(format!("a restore into {} is still running", dir.display()), ": ", "wait for its end")
         })?;
         let names = match std::fs::read_dir(dir) {
             Ok(entries) => entries.map(|e| Ok(e?.file_name())).collect::<std::io::Result<Vec<_>>>()?,
@@ -85,11 +87,9 @@ impl Restores {
             Err(e) => return Err(e).context(dir.display().to_string()),
         };
         // The leftovers of an interrupted restore are allowed, and used.
-        ensure!(
-            names.iter().all(|name| name == PART),
-            "{} is not empty: give an empty folder",
-            dir.display()
-        );
+        if names.iter().any(|name| name != PART) {
+            return Err(advised(format!("{} is not empty", dir.display()), ": ", "give an empty folder"));
+        }
         let lost = state.unrestored_since(service).map(HomeLoss::Began);
         let offer = self.find_offer(&state, service, wish, lost, ReadPurpose::Folder).await?;
         let (source, trees, path) = (offer.source(), vec![tree_of(&offer.snapshot)?], wanted_path(wish));
@@ -115,8 +115,10 @@ impl Restores {
         restore::check_space(&needed, free.await?.with_context(|| dir.display().to_string())?).map_err(
             |short| {
                 let dir = dir.display();
-                anyhow::anyhow!(
-                    "there is not enough space in {dir}: {short}. Make room, or give a folder on another disk"
+                advised(
+                    format!("there is not enough space in {dir}: {short}"),
+                    ". ",
+                    "make room, or give a folder on another disk",
                 )
             },
         )?;
@@ -158,13 +160,17 @@ impl Restores {
         if !damaged.is_empty() {
             let list = dir.join(DAMAGED_LIST);
             std::fs::write(&list, damaged.join("\n") + "\n").with_context(|| list.display().to_string())?;
-            anyhow::bail!(
-                "{source} is damaged. Everything of {service} that is intact is in {}; {} names the rest: {}. \
-                 `thermidor backup ls {service}` lists the other backups",
+            let text = format!(
+                "{source} is damaged. Everything of {service} that is intact is in {}; {} names the rest: {}",
                 dir.display(),
                 list.display(),
-                first_names(&damaged)
+                Names::of(&damaged)
             );
+            return Err(advised(
+                text,
+                ". ",
+                format!("`thermidor backup ls {service}` lists the other backups"),
+            ));
         }
         let unsaid = held_more.map(|unsaid| format!("{unsaid}.\n")).unwrap_or_default();
         let absences = String::from_iter(offer.absences().iter().map(|absence| format!("{absence}.\n")));

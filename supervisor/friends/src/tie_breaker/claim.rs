@@ -10,10 +10,10 @@ use thermidor_backup::tie_breaker::Claim;
 use thermidor_host::paths::Paths;
 use thermidor_host::slowness::stretched;
 use thermidor_model::NodeId;
+use thermidor_model::event::FriendEvent;
 use thermidor_model::name::HomeName;
-use thermidor_model::state::Weight;
 use thermidor_model::tie_breaker::Round;
-use thermidor_radiator::command_support::tell;
+use thermidor_radiator::command_support::record_event;
 use thermidor_radiator::leader::Leader;
 use thermidor_radiator::observed::SharedObserved;
 use thermidor_raft::{Node, StartOptions};
@@ -97,12 +97,11 @@ impl TieBreaker {
             let state = self.node.state().borrow();
             let me = self.node.id();
             let Some(round) = &state.tie_round else { continue };
-            let text = format!(
-                "{} has lost contact with {}, and goes on alone with the tie-breaker's vote",
-                state.name_of(me),
-                state.name_of(partner_of(round, me))
-            );
-            while !tell(&self.node, Weight::Note, "tie-breaker".into(), text.clone()).await {
+            let event = FriendEvent::TieBroken {
+                winner: state.name_of(me),
+                other: state.name_of(partner_of(round, me)),
+            };
+            while !record_event(&self.node, event.clone()).await {
                 tokio::time::sleep(EVENT_RETRY_DELAY).await;
             }
         }

@@ -105,8 +105,8 @@ fn password(kit: &Path, folders: &[PathBuf]) -> Result<Secret, CommandError> {
         )
         .with_hint("give one of them its name back, such as `photos.spread`. A full copy needs no joining: see `thermidor backup password --help`")
     })?;
-    let paper = EnteredKit::read(&crate::emergencies::recover::read_paper(kit)?)
-        .map_err(|e| CommandError::new(e.to_string()))?;
+    let paper =
+        EnteredKit::read(&crate::emergencies::recover::read_paper(kit)?).map_err(|why| why.problem())?;
     paper.kit.password(&HomeName::spread(), &folder).map_err(|e| CommandError::new(e.to_string()))
 }
 

@@ -106,11 +106,11 @@ pub fn main(paths: &Paths, verb: BackupCommand) -> Result<(), CommandError> {
 fn row(line: &BackupLine) -> [String; 7] {
     let state = match (&line.progress, &line.failure) {
         (Some((done, total)), _) if *total > 0 => format!("running: {} of {}", bytes(*done), bytes(*total)),
-        (_, Some(why)) => format!("{}: {why}", line.state),
+        (_, Some(why)) => format!("{}: {why}", state_text(&line.state)),
         _ if line.is_partial() => {
             format!("lacks {}", line.missing.join(" and "))
         }
-        _ => line.state.to_string(),
+        _ => state_text(&line.state),
     };
     [
         line.subject.clone(),
@@ -121,6 +121,17 @@ fn row(line: &BackupLine) -> [String; 7] {
         asked(line),
         state,
     ]
+}
+
+/// The table uses everyday words where the JSON has its own.
+fn state_text(state: &BackupState) -> String {
+    match state {
+        BackupState::Proved => "verified".into(),
+        BackupState::NotProved => "not verified yet".into(),
+        BackupState::Runs => "running".into(),
+        BackupState::Never => "no backup yet".into(),
+        other => other.to_string(),
+    }
 }
 
 /// What a spread backup bears, and a line for each of its friends.
@@ -153,8 +164,8 @@ fn tried(line: &BackupLine) -> String {
 fn asked(line: &BackupLine) -> String {
     match (line.kept_ranges, line.asked_ranges) {
         (_, 0) => "-".into(),
-        (kept, ranges) if kept == ranges => "all kept".into(),
-        (kept, ranges) => format!("{kept} of {ranges} kept"),
+        (kept, ranges) if kept == ranges => "passed".into(),
+        (kept, ranges) => format!("{kept} of {ranges} passed"),
     }
 }
 
@@ -169,7 +180,7 @@ fn list(paths: &Paths, format: Format) -> Result<(), CommandError> {
             Ok(())
         }
         Format::Table => {
-            let header = ["SERVICE", "AT", "LAST", "VERIFIED", "RESTORE TESTED", "SAMPLES", "STATE"];
+            let header = ["SERVICE", "AT", "LAST", "VERIFIED", "RESTORE TESTED", "SPOT CHECKS", "STATE"];
             print_line(&table(header, list.items.iter().map(row)));
             list.items.iter().filter_map(spread_text).for_each(|text| print_line(&text));
             list.kept.iter().for_each(|(_, text)| print_line(&format!("\nNote: {text}.")));
@@ -202,16 +213,23 @@ pub(crate) fn order(
     });
     unusable.iter().for_each(|it| eprintln!("warning: {}", it.warning));
     let ordered: StartedTasks = client::ask(paths, request::RunBackup { subject, to: to.clone(), task })?;
-    eprintln!("Started. Ctrl-C does not stop it; `thermidor backup ls` shows the progress.");
+    // Whoever collects the output reads it when all is done.
+    if std::io::stderr().is_terminal() {
+        eprintln!("Started. Ctrl-C does not stop it; `thermidor backup ls` shows the progress.");
+    }
     for (name, spec) in state.spec().filter(|_| service.is_none()).into_iter().flat_map(|spec| &spec.services)
     {
         let is_meant = |at: &HomeName| state.takes_backups(at) && to.as_ref().is_none_or(|to| to == at);
         if spec.backup.iter().flat_map(|it| &it.to).any(is_meant)
             && ordered.pairs.iter().all(|it| it.0 != name.as_str())
         {
-            eprintln!(
-                "{name} gets its first backup once it runs. If it has data already, run `thermidor backup run {name}`."
-            );
+            if state.waits_for_restore(name) {
+                eprintln!("{name} is left out, because it waits until its data is restored.");
+            } else {
+                eprintln!(
+                    "{name} gets its first backup once it runs. If it has data already, run `thermidor backup run {name}`."
+                );
+            }
         }
     }
     unusable.retain(|it| {
@@ -339,7 +357,9 @@ fn print_password(args: &PasswordArgs) -> Result<(), CommandError> {
         Err(_) if spread.is_some() => Ok(HomeName::spread()),
         _ => Err(crate::emergencies::recover::place_address(&args.at)?),
     };
-    let kit = EnteredKit::read(&crate::emergencies::recover::read_paper(&args.kit)?).map_err(refused)?.kit;
+    let kit = EnteredKit::read(&crate::emergencies::recover::read_paper(&args.kit)?)
+        .map_err(|why| why.problem())?
+        .kit;
     if named.is_ok() {
         eprintln!("This password fits only if `{}` is spelled as it was in home.yaml.", args.at);
     }

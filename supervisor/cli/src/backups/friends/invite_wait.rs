@@ -62,7 +62,9 @@ pub(super) fn wait(
             None => {
                 return Err(CommandError::new("a newer code was created, so this one is no longer valid"));
             }
-            Some(InvitationLine { refusal: Some(why), .. }) => return Err(CommandError::new(why)),
+            Some(InvitationLine { refusal: Some(why), hint, .. }) => {
+                return Err(CommandError { hint, ..CommandError::new(why) });
+            }
             Some(open) if open.burnt && burnt < NOTED_WITHIN => burnt += 1,
             Some(open) if open.burnt => {
                 return Err(CommandError::new(
@@ -140,7 +142,7 @@ mod tests {
     }
 
     fn heard(items: &[FriendLine], id: u64, burnt: bool) -> Result<FriendList, CommandError> {
-        let invitation = Some(InvitationLine { id, until_ms: UNTIL_MS, burnt, refusal: None });
+        let invitation = Some(InvitationLine { id, until_ms: UNTIL_MS, burnt, refusal: None, hint: None });
         Ok(FriendList { items: items.to_vec(), invitation, vault_trouble: None, left: vec![] })
     }
 

@@ -3,7 +3,7 @@
 
 use super::{LOOK_EVERY, moment_s, past_start_s, replaced_text, wait_until_heard};
 use crate::apps::container_path::for_restore;
-use crate::arguments::refused;
+use thermidor_api::events::Wording;
 use thermidor_api::{CommandError, RestoreRequest, client, request};
 use thermidor_host::paths::Paths;
 use thermidor_model::restore::{RestoreOptions, RestoreStage};
@@ -20,7 +20,7 @@ pub fn restore_part(
     let state: State = client::ask(paths, request::State)?;
     let part = for_restore(paths, &state, service, part)?;
     let mut wish = RestoreOptions {
-        path: Some(state.path_of_part(service, &part).map_err(refused)?),
+        path: Some(state.path_of_part(service, &part).map_err(|e| CommandError::new(e.problem().text))?),
         ..RestoreOptions::default()
     };
     match as_of {
@@ -65,14 +65,15 @@ fn result(
         if matches!(ask, RestoreRequest::Keep) {
             return Some(Ok("The files that were set aside are deleted.".to_owned()));
         }
-        return Some(match state.impossible_restore(service) {
-            Some(why) => Err(without_commands(CommandError::new(why))),
-            None => Ok(state.last_restore_event(service).map(|event| event.text.clone()).unwrap_or_default()),
+        let text = state.last_restore_event(service).map(|fact| Wording::of(fact).text).unwrap_or_default();
+        return Some(if state.impossible_restore(service).is_some() {
+            Err(CommandError::new(text))
+        } else {
+            Ok(text)
         });
     };
     if restore.stage == RestoreStage::Swapped {
-        let (used, aside) = restore.files_used_and_aside();
-        return Some(Ok(format!("{service} runs with {used}. Set aside are {aside}.")));
+        return Some(Ok(format!("{}.", restore.file_sets().describe(service))));
     }
     let waits = "The restore has to wait. Its card says for what, and lets you cancel it.";
     (!restore.trouble.is_empty()).then(|| Ok(waits.to_owned()))

@@ -44,7 +44,7 @@ pub fn before_restore(state: &State, service: &ServiceName, ask: &RestoreRequest
             "Phones and mail programs will drop the mail, events and contacts that are only in {}. The home sets them \
              aside, and another `--undo` brings them back. To keep a message in both, copy it to a local folder of a mail \
              program first.",
-            restore?.files_used_and_aside().0
+            restore?.file_sets().used
         )),
         _ => None,
     }

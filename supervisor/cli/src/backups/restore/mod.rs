@@ -13,12 +13,13 @@ use std::io::{IsTerminal, Write};
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 use thermidor_api::backups::FoundBackup;
+use thermidor_api::events::Wording;
 use thermidor_api::recovery::{RestoreLine, stage_text};
 use thermidor_api::{CommandError, RestoreRequest, client, format, request};
 use thermidor_host::clock;
 use thermidor_host::paths::Paths;
 use thermidor_model::name::HomeName;
-use thermidor_model::restore::{Restore, RestoreOptions, RestoreStage};
+use thermidor_model::restore::{FileSets, Restore, RestoreOptions, RestoreStage};
 use thermidor_model::{ServiceName, State};
 
 /// How often the progress is read.
@@ -106,7 +107,7 @@ pub fn main(paths: &Paths, args: RestoreArgs) -> Result<(), CommandError> {
         Some(part) => {
             let state: State = client::ask(paths, request::State)?;
             let part = crate::apps::container_path::for_restore(paths, &state, &service, part)?;
-            Some(state.path_of_part(&service, &part).map_err(|e| CommandError::new(e.to_string()))?)
+            Some(state.path_of_part(&service, &part).map_err(|e| e.problem())?)
         }
         None => args.path,
     };
@@ -202,7 +203,7 @@ pub(crate) fn mention_undecided(state: &State, service: &ServiceName) {
         eprintln!(
             "The last restore has set aside {}. They stay there as an earlier set, which `--undo` no longer swaps back. To \
              get them back instead, run `thermidor restore {service} --undo` first.",
-            undecided.files_used_and_aside().1
+            undecided.file_sets().aside
         );
     }
 }
@@ -236,9 +237,9 @@ fn replaced_text(before: &State, service: &ServiceName, ask: &RestoreRequest) ->
 /// Says which files `--keep` deletes, and asks. If none are set aside, the home refuses the request.
 fn confirm_keep(state: &State, service: &ServiceName) -> Result<(), CommandError> {
     let swapped = state.restores.get(service).filter(|restore| restore.stage == RestoreStage::Swapped);
-    let Some((used, aside)) = swapped.map(Restore::files_used_and_aside) else { return Ok(()) };
+    let Some(FileSets { used, aside }) = swapped.map(Restore::file_sets) else { return Ok(()) };
     eprintln!("{service} runs with {used}, and keeps them.");
-    if let Some(excluded) = state.excluded_aside_text(service) {
+    if let Some(excluded) = state.excluded_set_aside(service).map(Wording::of) {
         eprintln!("warning: {excluded}");
     }
     ensure_confirmed(&format!("Delete for good {aside}?"), None)
@@ -288,10 +289,12 @@ fn is_heard(service: &ServiceName, ask: &RestoreRequest, before: &State, now: &S
 fn swapped_text(state: &State, service: &ServiceName, restore: &Restore) -> String {
     let part =
         restore.wish.path.as_ref().map(|path| format!(" at {}", state.part_in_container(service, path)));
-    let (used, part) = (restore.files_used_and_aside().0, part.unwrap_or_default());
+    let part = part.unwrap_or_default();
+    let FileSets { used, aside } = restore.file_sets();
     // It may not answer yet.
-    let choice = format!("{service} now has {used}{part}. {}", restore.aside_text(service));
-    let excluded = state.excluded_aside_text(service).map(|text| format!(". {text}"));
+    let choice =
+        format!("{service} now has {used}{part}. Set aside are {aside}: {}", FileSets::hint(service));
+    let excluded = state.excluded_set_aside(service).map(|fact| format!(". {}", Wording::of(fact)));
     let choice = choice + &excluded.unwrap_or_default();
     match &restore.source {
         Some(source) => format!("{choice}. The restored files are from {source}"),
@@ -309,12 +312,11 @@ fn end_text(
     let earlier = before.restores.get(service);
     Ok(match (ask, earlier) {
         (RestoreRequest::Begin { wish }, _) => {
-            if let Some(why) = now.impossible_restore(service) {
-                return Err(CommandError::new(why));
+            let end = now.last_restore_event(service).map(Wording::of);
+            let end = end.unwrap_or_else(|| Wording::new(format!("The restore of {service} has ended")));
+            if now.impossible_restore(service).is_some() {
+                return Err(CommandError { hint: end.advice, ..CommandError::new(end.text) });
             }
-            let event = now.last_restore_event(service);
-            let end =
-                event.map_or_else(|| format!("The restore of {service} has ended"), |it| it.text.clone());
             match wish.deleted_since_s {
                 Some(_) => {
                     format!("{end}. If you miss more, an earlier `--deleted-since` looks further back")
@@ -330,7 +332,7 @@ fn end_text(
                         "{end}. If you miss more, `--deleted-since 7d` also looks in earlier backups{kept}"
                     )
                 }
-                None => end,
+                None => end.to_string(),
             }
         }
         (RestoreRequest::Cancel, _) if before.backup_check(service).is_some() => format!(
@@ -347,7 +349,7 @@ fn end_text(
             format!("The restore of {service} is cancelled; its data is unchanged")
         }
         (RestoreRequest::Keep, Some(restore)) => {
-            let (used, aside) = restore.files_used_and_aside();
+            let FileSets { used, aside } = restore.file_sets();
             format!("{service} keeps {used}. The home has deleted {aside}")
         }
         (RestoreRequest::Keep | RestoreRequest::Undo, _) => {
@@ -393,14 +395,17 @@ fn waits_for_its_data(paths: &Paths, service: &ServiceName) -> Result<Option<Res
 /// because it would start empty. Only if no backup exists does the trouble itself name that command.
 fn with_hint(line: &RestoreLine) -> CommandError {
     let RestoreLine { trouble, service, .. } = line;
-    let gives_up = format!("`thermidor restore {service} --cancel`");
     let refused = CommandError::new(trouble);
-    match line.held {
-        _ if trouble.contains(&gives_up) => refused,
-        true => refused.with_hint(format!(
+    if line.never_kept {
+        refused
+    } else if line.held {
+        refused.with_hint(format!(
             "the restore is tried again automatically, and {service} starts once its data is restored"
-        )),
-        false => refused.with_hint(format!("the restore is tried again automatically; {gives_up} stops it")),
+        ))
+    } else {
+        refused.with_hint(format!(
+            "the restore is tried again automatically; `thermidor restore {service} --cancel` stops it"
+        ))
     }
 }
 
@@ -443,8 +448,13 @@ fn follow(
             if let Some(restore) = now.restores.get(service) {
                 eprintln!("{}.", swapped_text(&now, service, restore));
             }
-            let source = line.source.as_ref().filter(|_| matches!(ask, RestoreRequest::Begin { .. }));
-            source.iter().flat_map(|source| &source.remarks).for_each(|remark| eprintln!("{remark}."));
+            if matches!(ask, RestoreRequest::Begin { .. })
+                && let Some(source) = &line.source
+            {
+                for remark in &source.remarks {
+                    eprintln!("{}.", Wording::of_remark(service, source, remark));
+                }
+            }
             return Ok(());
         }
         if !line.trouble.is_empty() {
@@ -624,6 +634,7 @@ mod tests {
         let refused = with_hint(&line);
         assert_eq!(refused.text, "alpes can't be reached");
         assert!(refused.hint.unwrap().ends_with("mail starts once its data is restored"));
+        line.never_kept = true;
         line.trouble = "nobody has it: `thermidor restore mail --cancel` starts it empty".into();
         assert_eq!(with_hint(&line), CommandError::new(&line.trouble), "it would never start automatically");
     }

@@ -81,7 +81,7 @@ pub fn main(paths: &Paths, args: &RecoverArgs) -> Result<(), CommandError> {
     let as_of = args.as_of.as_deref().map(crate::backups::restore::moment_s).transpose()?;
     let addresses: Vec<_> = args.from.iter().map(|it| place_address(it)).collect::<Result<_, _>>()?;
     let paper = match &args.kit {
-        Some(kit) => EnteredKit::read(&read_paper(kit)?).map_err(refused)?,
+        Some(kit) => EnteredKit::read(&read_paper(kit)?).map_err(|why| why.problem())?,
         None => shares::read_kit(&args.share, paper::typed)?,
     };
     if addresses.is_empty() && args.friend.is_empty() && paper.friends.is_empty() {

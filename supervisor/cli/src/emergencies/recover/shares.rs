@@ -1,10 +1,10 @@
 //! Combines the shares of a split recovery kit, from files or from the terminal.
 
 use super::read_paper;
-use crate::arguments::refused;
 use std::path::{Path, PathBuf};
 use thermidor_api::CommandError;
 use thermidor_backup::recovery_kit::{EnteredKit, EnteredShares, SplitError};
+use thermidor_model::Problem;
 
 /// Returns the kit, and the friends that the shares' pages name. `typed` prompts for a share and returns the text, and
 /// whether the user can be asked again.
@@ -15,12 +15,15 @@ pub(super) fn read_kit(
     let mut pages = EnteredShares::default();
     for file in files.iter().filter(|file| *file != Path::new("-")) {
         let read = pages.add(&read_paper(file)?);
-        read.map_err(|why| refused(format!("{}: {why}", file.display())))?;
+        read.map_err(|why| {
+            let problem = why.problem();
+            Problem { text: format!("{}: {}", file.display(), problem.text), ..problem }
+        })?;
     }
     if files.iter().any(|file| file == Path::new("-")) {
         type_in(&mut pages, &mut typed)?;
     }
-    let kit = pages.kit().map_err(refused)?;
+    let kit = pages.kit().map_err(|why| why.problem())?;
     Ok(EnteredKit { kit, friends: pages.friends })
 }
 
@@ -34,18 +37,18 @@ fn type_in(
         let (text, asked_again) = typed(&prompt)?;
         let known = pages.clone();
         let why = match pages.add(&text) {
-            Err(why) => why.to_string(),
+            Err(why) => why.problem(),
             Ok(_) => match pages.kit() {
                 Ok(_) => return Ok(()),
                 Err(why @ SplitError::TooFew { .. }) if asked_again => {
                     prompt = format!("{why}. Type its 32 words, then an empty line:");
                     continue;
                 }
-                Err(why) => why.to_string(),
+                Err(why) => why.problem(),
             },
         };
         if !asked_again {
-            return Err(refused(why));
+            return Err(why.into());
         }
         *pages = known;
         prompt =

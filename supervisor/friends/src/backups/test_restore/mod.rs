@@ -26,11 +26,11 @@ use thermidor_backup::vault_connection::VaultConnection;
 use thermidor_host::clock::unix_ms;
 use thermidor_host::threads::blocking;
 use thermidor_model::backup::{BackupRecord, FailureEnds, Subject, TestRestore};
-use thermidor_model::name::HomeName;
+use thermidor_model::event::BackupEvent;
 use thermidor_model::spec::{AppSpec, MailSpec, RecipeSpec, ServiceSpec};
-use thermidor_model::state::{State, Weight};
+use thermidor_model::state::State;
 use thermidor_model::{ServiceName, VolumeName};
-use thermidor_radiator::command_support::tell;
+use thermidor_radiator::command_support::record_event;
 use thermidor_services::docker::{ContainerSpec, EngineError};
 use thermidor_services::recipe::mail::mail_authority;
 use thermidor_services::recipe::{VolumePlace, mail};
@@ -85,30 +85,15 @@ pub async fn run(
     };
     let record =
         was.after_test_restore(test_restore, done.err().map(|failed| (failed.passes, failed.why)), unix_ms());
-    let (weight, text) = told(&round.subject, &round.vault, was, &record);
-    let key = format!("drill/{}/{}", round.subject, round.vault);
-    tell(&backups.node, weight, key, text).await;
+    if let Some(result) = record.drill.clone() {
+        let event = BackupEvent::RestoreTested {
+            subject: round.subject.clone(),
+            place: round.vault.clone(),
+            result: Box::new(result),
+        };
+        record_event(&backups.node, event).await;
+    }
     record
-}
-
-/// The event. The first failure that a person has to look into is mailed, and so is its end.
-fn told(subject: &Subject, friend: &HomeName, was: &BackupRecord, record: &BackupRecord) -> (Weight, String) {
-    let failure =
-        |record: &BackupRecord| record.drill.as_ref().and_then(|test_restore| test_restore.failure.clone());
-    let needs =
-        |record: &BackupRecord| failure(record).filter(|f| f.passes == FailureEnds::ByAPerson).is_some();
-    let weight = if needs(was) != needs(record) { Weight::Mail } else { Weight::Note };
-    let came = record.drill.as_ref().map(ToString::to_string).unwrap_or_default();
-    let text = match failure(record) {
-        None => format!("test restore of {subject} from {friend} passed: {came}"),
-        Some(failure) if record.drill.as_ref().is_some_and(TestRestore::is_inconclusive) => {
-            format!("test restore of {subject} from {friend} was inconclusive: {}", failure.why)
-        }
-        Some(failure) => {
-            format!("test restore of {subject} from {friend} failed: {}", failure.why)
-        }
-    };
-    (weight, text)
 }
 
 /// Whether restic has found the backup itself missing or damaged, and not merely a trouble here or on the way.
@@ -404,40 +389,6 @@ mod tests {
 
             let record = BackupRecord::default().after_test_restore(test, Some((error.passes, error.why)), 1);
             assert_eq!(record.drill.unwrap().is_inconclusive(), !is_recipe);
-        }
-    }
-
-    #[test]
-    fn only_failures_that_need_a_person_are_mailed() {
-        let mail = Subject::Service(ServiceName::new("mail").unwrap());
-        let alpes = HomeName::new("alpes").unwrap();
-        let tell = |was: &BackupRecord, record: &BackupRecord| told(&mail, &alpes, was, record);
-        let untried = BackupRecord::default();
-        let came = TestRestore {
-            files: 214,
-            bytes: 3 << 20,
-            message_files: Some(57),
-            by_imap: Some(57),
-            started_ms: Some(2100),
-            ..TestRestore::default()
-        };
-        let well = untried.after_test_restore(came, None, 1);
-        let text = "test restore of mail from alpes passed: 214 files, 3 MiB, 57 messages by IMAP, the service \
-             started in 2.1 s";
-        assert_eq!(tell(&untried, &well), (Weight::Note, text.to_owned()));
-        let failed = |was: &BackupRecord, passes, why: &str| {
-            was.after_test_restore(TestRestore::default(), Some((passes, why.to_owned())), 2)
-        };
-        let away = failed(&well, FailureEnds::ByItself, "Docker is gone");
-        assert_eq!(tell(&well, &away).0, Weight::Note);
-        let short = failed(&away, FailureEnds::ByAPerson, "marie: IMAP shows 3 messages of 57");
-        let text = "test restore of mail from alpes failed: marie: IMAP shows 3 messages of 57";
-        assert_eq!(tell(&away, &short), (Weight::Mail, text.to_owned()));
-        assert_eq!(tell(&short, &failed(&short, FailureEnds::ByAPerson, "again")).0, Weight::Note);
-        let away = failed(&short, FailureEnds::ByItself, "alpes is away");
-        assert_eq!(tell(&short, &away).0, Weight::Note, "that has disproved nothing");
-        for was in [short, away] {
-            assert_eq!(tell(&was, &was.after_test_restore(TestRestore::default(), None, 3)).0, Weight::Mail);
         }
     }
 }

@@ -3,6 +3,7 @@
 use crate::backups::wanted::declared;
 use std::collections::BTreeSet;
 use thermidor_api::format::listed;
+use thermidor_backup::schedule::last_cause;
 use thermidor_model::backup::{FailureEnds, Subject, TestRestore};
 use thermidor_model::name::UnixMs;
 use thermidor_model::problem::{Problem, ProblemCode};
@@ -24,7 +25,8 @@ pub fn untested_problem(state: &State, now: UnixMs) -> Option<Problem> {
 
     let (service, last) = overdue.iter().max_by_key(|(_, failure)| failure.at)?;
     let names = BTreeSet::from_iter(overdue.iter().map(|(service, _)| *service));
-    let text = format!("no restore of {} can be tested: {}", listed(&Vec::from_iter(names)), last.why);
+    let text =
+        format!("no restore of {} can be tested: {}", listed(&Vec::from_iter(names)), last_cause(last, now));
     let hint = format!(
         "`thermidor backup check {service} --drill` tries again. For a service that can never be tested, set `drill: never`"
     );
@@ -65,7 +67,7 @@ mod tests {
         assert_eq!(untested_problem(&failed, next_week), None);
         assert_eq!(
             untested_problem(&inconclusive, next_week).unwrap().text,
-            "no restore of mail can be tested: no room"
+            "no restore of mail can be tested: no room (at the last attempt, 7 days ago)"
         );
     }
 }

@@ -1,8 +1,12 @@
 //! The answer if the backups have nothing at the path or time that a person asked for: what there is instead.
 
 use super::{ALL_VOLUMES, SnapshotOffer};
+use thermidor_api::CommandError;
+use thermidor_api::events::Wording;
 use thermidor_backup::vault::BlobName;
+use thermidor_model::restore_impossible::{Impossible, Listed, PathNotFound};
 use thermidor_model::restore_part::MAILDIR;
+use thermidor_model::restore_result::Names;
 use thermidor_model::spec::PROBE_ACCOUNT;
 use thermidor_model::{ServiceName, State};
 
@@ -11,8 +15,25 @@ const NAMES_MAX: usize = 30;
 
 /// There is nothing at the path or time that a person asked for. Another attempt would find the same.
 #[derive(Debug, thiserror::Error)]
-#[error("{0}")]
-pub struct MissingPath(pub String);
+#[error("{}", Wording::of_impossible(service, why))]
+pub struct MissingPath {
+    pub service: ServiceName,
+    pub why: Impossible,
+}
+
+impl MissingPath {
+    pub fn new(service: &ServiceName, why: Impossible) -> Self {
+        Self { service: service.clone(), why }
+    }
+
+    pub fn command_error(&self) -> CommandError {
+        let Wording { text, advice } = Wording::of_impossible(&self.service, &self.why);
+        match advice {
+            Some(advice) => CommandError::advised(text, ". ", advice),
+            None => CommandError::new(text),
+        }
+    }
+}
 
 impl SnapshotOffer {
     /// Lists the nearest folder above a path, `VOLUME/PATH`, at which the snapshots with these trees have nothing.
@@ -33,45 +54,40 @@ impl SnapshotOffer {
                 break names;
             }
         };
-        let elsewhere = match self.searched_text() {
-            Some(backups) if self.is_joined => format!("None of {backups} since that time has it"),
-            Some(backups) => format!("None of {backups} has it"),
-            None => "If it was deleted earlier, give a time when it was there".into(),
+        let missing = PathNotFound {
+            source: self.source(),
+            path: state.part_at(service, path),
+            nearest: (!names.is_empty()).then(|| what_there_is(state, service, folder, names)),
+            searched: self.searched.clone(),
+            is_since: self.is_joined,
+            absent: self.absences(),
         };
-        let mut sentences = vec![
-            format!("{} has nothing at {}", self.source(), state.part_at(service, path)),
-            what_there_is(state, service, folder, names),
-            elsewhere,
-        ];
-        sentences.extend(self.absences());
-        Ok(MissingPath(sentences.join(". ")))
+        Ok(MissingPath::new(service, Impossible::NoPath(Box::new(missing))))
     }
 }
 
 /// The content of a folder of a snapshot as a person would type it. The empty path has the volumes.
-fn what_there_is(state: &State, service: &ServiceName, folder: &str, mut names: Vec<String>) -> String {
+fn what_there_is(
+    state: &State,
+    service: &ServiceName,
+    folder: &str,
+    mut names: Vec<String>,
+) -> (Listed, Names) {
     let in_boxes = state.mailboxes(service).and_then(|boxes| folder.strip_prefix(&boxes));
-    let start = match in_boxes.map(|below| below.split('/').collect::<Vec<_>>()).as_deref() {
-        _ if names.is_empty() => return "It has no files at all".into(),
-        _ if folder.is_empty() => "Its volumes are".into(),
+    let listed = match in_boxes.map(|below| below.split('/').collect::<Vec<_>>()).as_deref() {
+        _ if folder.is_empty() => Listed::Volumes,
         Some([""]) => {
             names.retain(|name| name != PROBE_ACCOUNT);
-            "Its mailboxes are".into()
+            Listed::Mailboxes
         }
         Some(["", account, MAILDIR]) => {
             names = names.iter().filter_map(|name| state.mail_folder(service, name)).collect();
             names.sort();
-            format!("The folders of {account} are")
+            Listed::MailFolders { account: (*account).to_owned() }
         }
-        _ => format!("In {} it has", state.part_at(service, folder)),
+        _ => Listed::Files { folder: state.part_at(service, folder) },
     };
-    let more = names.len().saturating_sub(NAMES_MAX);
-    names.truncate(NAMES_MAX);
-    match (names.join(", "), more) {
-        (names, _) if names.is_empty() => format!("{start}: none"),
-        (names, 0) => format!("{start}: {names}"),
-        (names, more) => format!("{start}: {names} and {more} more"),
-    }
+    (listed, Names::at_most(NAMES_MAX, &names))
 }
 
 #[cfg(test)]
@@ -85,9 +101,9 @@ mod tests {
         let listed = |folder, count| {
             what_there_is(&state, &mail(), folder, (0..count).map(|n| format!("{n}")).collect())
         };
-        assert_eq!(listed("box/boxes", 2), "In /srv/boxes it has: 0, 1");
-        assert!(listed("box", 33).ends_with("28, 29 and 3 more"));
-        assert_eq!(listed("", 2), "Its volumes are: 0, 1");
-        assert_eq!(listed("", 0), "It has no files at all");
+        let both = Names { first: vec!["0".into(), "1".into()], more: 0 };
+        assert_eq!(listed("box/boxes", 2), (Listed::Files { folder: "/srv/boxes".into() }, both.clone()));
+        assert_eq!(listed("box", 33).1.more, 3);
+        assert_eq!(listed("", 2), (Listed::Volumes, both));
     }
 }

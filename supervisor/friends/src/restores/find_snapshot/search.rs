@@ -4,6 +4,7 @@
 use super::{ALL_VOLUMES, SnapshotOffer};
 use crate::restores::friend_backups::tree_of;
 use thermidor_model::name::HomeName;
+use thermidor_model::restore_result::Absence;
 
 impl SnapshotOffer {
     /// Adds the backups of the other places to those of this one.
@@ -51,16 +52,9 @@ impl SnapshotOffer {
         places
     }
 
-    /// "alice's and disk's backups"; `None` if only the newest backup was looked at.
-    pub fn searched_text(&self) -> Option<String> {
-        let owners = Vec::from_iter(self.searched.iter().map(|place| format!("{place}'s")));
-        (!owners.is_empty()).then(|| format!("{} backups", owners.join(" and ")))
-    }
-
-    /// A sentence for each place that could not be asked, without its full stop.
-    pub fn absences(&self) -> Vec<String> {
-        let may = if self.searched.is_empty() { "be newer" } else { "have more" };
-        let sentence = |place| format!("The backups at {place} were not available, and may {may}");
-        self.absent.iter().map(sentence).collect()
+    /// The places that could not be asked.
+    pub fn absences(&self) -> Vec<Absence> {
+        let was_search = !self.searched.is_empty();
+        self.absent.iter().map(|place| Absence { place: place.clone(), was_search }).collect()
     }
 }

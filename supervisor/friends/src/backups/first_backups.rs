@@ -1,0 +1,108 @@
+//! Reports first backups that neither fail nor get on. The home's state can't show these: it has no record of an upload
+//! that runs.
+
+use super::commands::running;
+use super::problems::{allowed_age, at_risk};
+use super::turns::without_away_disks;
+use super::wanted::{complete_records, home_backup_radiator, wanted_backups};
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::{Duration, Instant};
+use thermidor_backup::schedule::JobKey;
+use thermidor_host::clock::unix_ms;
+use thermidor_model::backup::Subject;
+use thermidor_model::{Problem, ProblemCode, State};
+use thermidor_radiator::observed::SharedObserved;
+use thermidor_raft::Node;
+
+const CHECK_INTERVAL: Duration = Duration::from_secs(60);
+
+/// Runs for as long as the daemon lives. Every radiator counts, so that a new leader does not begin anew.
+pub(super) async fn watch(node: &Node, shared: &SharedObserved) {
+    let mut idle = IdleSince::default();
+    loop {
+        tokio::time::sleep(CHECK_INTERVAL).await;
+        let state = node.state().borrow();
+        let busy = if awaited(&state).is_empty() {
+            BTreeSet::new()
+        } else {
+            running(node, &state, &BTreeSet::new()).await
+        };
+        let mut problems = idle.problems(&state, &busy, Instant::now());
+
+        let leader = node.leadership().borrow().leader;
+        if home_backup_radiator(&state, leader) != Some(node.id()) {
+            problems.clear();
+        }
+        shared.lock().set_problems(ProblemCode::BackupAtRisk, problems);
+    }
+}
+
+/// The pairs that have no verified backup and no failure, each with how long that may last.
+fn awaited(state: &State) -> BTreeMap<JobKey, Duration> {
+    let known = complete_records(state);
+    let mut all = BTreeMap::new();
+    for wish in without_away_disks(state, wanted_backups(state)) {
+        if matches!(&wish.subject, Subject::Service(service) if state.blocked_by_restore(service).is_some()) {
+            continue;
+        }
+        for place in &wish.friends {
+            let pair = (wish.subject.clone(), place.clone());
+            if known.get(&pair).is_none_or(|record| record.proven.is_none() && record.failure.is_none()) {
+                all.insert(pair, Duration::from_millis(allowed_age(&wish, &known, unix_ms())));
+            }
+        }
+    }
+    all
+}
+
+/// Since when no first upload has been seen to run, for each pair that waits for one.
+#[derive(Default)]
+struct IdleSince(BTreeMap<JobKey, Instant>);
+
+impl IdleSince {
+    fn problems(&mut self, state: &State, busy: &BTreeSet<JobKey>, now: Instant) -> Vec<Problem> {
+        let mut awaited = awaited(state);
+        // First uploads to a place take turns.
+        let uploading =
+            BTreeSet::from_iter(busy.iter().filter(|pair| awaited.contains_key(pair)).map(|pair| &pair.1));
+        awaited.retain(|pair, _| !uploading.contains(&pair.1));
+        self.0.retain(|pair, _| awaited.contains_key(pair));
+
+        let mut problems = Vec::new();
+        for (pair, allowed) in awaited {
+            let (subject, place) = &pair;
+            let text =
+                format!("{subject}: no backup has been verified yet at {place}, and none is under way");
+            let hint =
+                format!("`thermidor backup run {subject} --to {place}` starts one, or says why it can't");
+            let problem = at_risk(subject, place.to_string(), &text).advise("; ", hint);
+
+            let since = *self.0.entry(pair).or_insert(now);
+            if now - since > allowed || state.is_reported(&problem.id()) {
+                problems.push(problem);
+            }
+        }
+        problems
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::wanted::tests::{home, state};
+    use super::*;
+    use thermidor_model::testing::mail;
+
+    #[test]
+    fn a_first_upload_is_late_only_if_none_runs() {
+        let late_after_four_hours = |busy: &[JobKey]| {
+            let busy = busy.iter().cloned().collect();
+            let mut idle = IdleSince::default();
+            let began = Instant::now();
+            assert_eq!(idle.problems(&state(), &busy, began), []);
+            idle.problems(&state(), &busy, began + Duration::from_secs(4 * 3600)).len()
+        };
+        assert_eq!(late_after_four_hours(&[(Subject::Service(mail()), home("alice"))]), 0);
+        assert_eq!(late_after_four_hours(&[(Subject::HomeItself, home("alice"))]), 0, "they take turns");
+        assert_eq!(late_after_four_hours(&[]), 1);
+    }
+}
