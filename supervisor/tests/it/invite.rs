@@ -38,6 +38,7 @@ impl Home {
                     until_ms: UNTIL_MS,
                     burnt: !self.friends.is_empty(),
                     refusal: None,
+                    hint: None,
                 }),
                 vault_trouble: None,
                 left: vec![],
