@@ -97,14 +97,6 @@ impl State {
     }
 }
 
-impl Update {
-    /// What [`Update::keeps_data`] keeps, for people.
-    pub(crate) fn kept_data(&self) -> &'static str {
-        let is_web = self.wish.changes.values().any(|change| change.image.starts_with("thermidor/web:"));
-        if is_web { "certificates" } else { "mail" }
-    }
-}
-
 impl AutoUpdateRecord {
     pub fn is_due(&self, now_ms: UnixMs) -> bool {
         // A build that a power cut has ended does not count for the week.
@@ -145,7 +137,9 @@ impl AutoUpdateRecord {
                 Some((Weight::Note, format!("{service} {}", self.offer(built))))
             }
             AutoUpdateChange::NotBuilt { why } => Some(missed(why)),
-            AutoUpdateChange::Close => self.close(state.updates.get(service)).map(missed),
+            AutoUpdateChange::Close => {
+                self.close(state.updates.get(service)).map(|why| missed(&why.to_string()))
+            }
         })
     }
 
@@ -164,7 +158,7 @@ impl AutoUpdateRecord {
     }
 
     /// Returns why the prepared image was not even tried. The update itself tells of one that has failed.
-    fn close<'a>(&mut self, last: Option<&'a Update>) -> Option<&'a str> {
+    fn close<'a>(&mut self, last: Option<&'a Update>) -> Option<&'a crate::update_cause::UpdateCauses> {
         let prepared = self.prepared.take()?;
         let update = last.filter(|update| prepared.is_of(update))?;
         match update.stage.end()? {

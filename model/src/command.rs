@@ -9,6 +9,7 @@ use crate::friends::{FriendIdentity, KitClaim, KitRecord, KitSplit, PairingInvit
 use crate::mail::MailChange;
 use crate::mail::own_certificate::OwnCertificate;
 use crate::name::{HomeName, NodeId, RadiatorName, ReplicaId, ServiceName, UnixMs, VolumeName};
+use crate::placement::{Hindrance, StartReason, StopReason};
 pub use crate::refusal::Refusal;
 use crate::replica::Position;
 use crate::restore::RestoreOrder;
@@ -208,6 +209,13 @@ pub enum Command {
         service: ServiceName,
         order: UpdateOrder,
     },
+    /// From a member: its switch to a release of Thermidor has ended.
+    NoteUpgrade {
+        node: NodeId,
+        release: String,
+        /// `None`: it runs that release.
+        error: Option<String>,
+    },
     /// A move that a person asked for is done, or given up.
     ForgetWish {
         service: ServiceName,
@@ -215,7 +223,7 @@ pub enum Command {
         to: NodeId,
         /// Why it was given up; `None` if it is done.
         #[serde(default)]
-        why: Option<String>,
+        why: Option<Hindrance>,
     },
     SetSecret {
         name: String,
@@ -247,8 +255,7 @@ pub enum Command {
         /// The set version of each volume from which it was decided.
         sets: BTreeMap<VolumeName, u64>,
         why: ActivationReason,
-        /// The explanation that people see.
-        reason: String,
+        reason: StartReason,
     },
     /// Asks the active to stop, for a move or because the service was removed.
     Stop {
@@ -257,8 +264,7 @@ pub enum Command {
         epoch_was: u64,
         /// The next active, if that is known.
         next: Option<NodeId>,
-        /// The explanation that people see.
-        reason: String,
+        reason: StopReason,
     },
     /// From the active: the container has ended, the volumes are flushed and detached, the lease is released. The
     /// service then has no active.

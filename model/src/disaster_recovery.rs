@@ -291,7 +291,7 @@ mod tests {
         assert_eq!((volume.in_sync.len(), volume.epoch), (1, 0));
         let sets = [(box_volume(), volume.set_version)].into();
         let epoch_was = state.services[&mail()].epoch;
-        let reason = "mail starts".to_string();
+        let reason = crate::placement::StartReason::Requested;
         done(
             &mut state,
             Command::Activate {

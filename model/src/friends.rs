@@ -77,7 +77,7 @@ impl Friend {
 }
 
 /// Why a home can't take this one's backups or shares.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum NotLending {
     Unpaired,
     Unconfirmed,

@@ -50,6 +50,7 @@ mod own_channels;
 pub mod page;
 pub mod place_address;
 pub mod place_fault;
+pub mod placement;
 mod principal;
 pub mod problem;
 mod recall;
@@ -76,6 +77,7 @@ pub mod tie_breaker;
 pub mod time_zone;
 pub mod timing;
 pub mod update;
+pub mod update_cause;
 pub mod volume_history;
 pub mod way_back;
 

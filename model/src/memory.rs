@@ -25,9 +25,7 @@ const REMOVALS_MAX: usize = 8;
 pub struct Memory {
     /// When the replicas of each volume were removed since home.yaml was last applied, oldest first.
     replica_removals: BTreeMap<VolumeName, BTreeMap<NodeId, Vec<UnixMs>>>,
-    /// The volumes that were reported to have too few copies, and have not had their all-clear.
-    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
-    pub(crate) degraded: BTreeSet<VolumeName>,
+
     /// The names of members that have left.
     former_members: BTreeSet<RadiatorName>,
     /// The last event of each key, oldest first, by topic. Copies of the state share the lists.

@@ -114,6 +114,11 @@ impl HomeName {
     }
 }
 
+/// Names with commas between them.
+pub fn joined(names: impl IntoIterator<Item = impl ToString>) -> String {
+    Vec::from_iter(names.into_iter().map(|name| name.to_string())).join(", ")
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -58,6 +58,7 @@ pub fn first_uid(uid_validity: u32) -> u32 {
 mod tests {
     use super::*;
     use crate::command::{ActivationReason, Command};
+    use crate::placement::StartReason;
     use crate::replica::Position;
     use crate::testing::{box_volume, declare, done, home_spec, mail, mail_on, serving_home};
 
@@ -115,7 +116,14 @@ mod tests {
         let (epoch_was, why) = (state.services[&mail()].epoch, ActivationReason::Failover);
         done(
             &mut state,
-            Command::Activate { service: mail(), epoch_was, to: 2, sets, why, reason: "".into() },
+            Command::Activate {
+                service: mail(),
+                epoch_was,
+                to: 2,
+                sets,
+                why,
+                reason: StartReason::Requested,
+            },
         );
         drop_from_set(&mut state, 3, None);
         assert_eq!(state.mail_rewound(&mail()), None);

@@ -108,7 +108,15 @@ pub struct BlockedPort {
 impl BlockedPort {
     /// "port 25 is not open on bureau: exim4 (process 812) uses it".
     pub fn describe(&self, radiator: &str) -> String {
-        format!("port {} is not open on {radiator}: {}", self.port, self.why)
+        self.hindrance(radiator).to_string()
+    }
+
+    pub fn hindrance(&self, radiator: &str) -> crate::placement::Hindrance {
+        crate::placement::Hindrance::PortBlocked {
+            radiator: radiator.to_owned(),
+            port: self.port,
+            error: self.why.clone(),
+        }
     }
 }
 

@@ -225,6 +225,26 @@ pub fn joined(radiators: usize) -> State {
     state
 }
 
+/// A command that only records an event, by which [`markers`] finds it again.
+pub fn marker(text: impl Into<String>) -> Command {
+    let event = crate::event::ServiceEvent::FolderAccepted {
+        app: mail(),
+        path: text.into(),
+        radiator: String::new(),
+    };
+    Command::Record { fact: Box::new(event.into()) }
+}
+
+/// The texts of the [`marker`]s among the events, oldest first.
+pub fn markers(state: &State) -> Vec<&str> {
+    use crate::event::{Fact, ServiceEvent};
+    let texts = state.events.iter().filter_map(|event| match &event.fact {
+        Fact::Service(ServiceEvent::FolderAccepted { path, .. }) => Some(path.as_str()),
+        _ => None,
+    });
+    texts.collect()
+}
+
 /// Lets a machine join; returns its number.
 pub fn join(state: &mut State, name: &str, role: Role) -> NodeId {
     let number = state.next_node;
@@ -268,7 +288,7 @@ pub fn serving_home(radiators: usize, active: NodeId) -> State {
     }
     let sets = [(box_volume(), state.volumes[&box_volume()].set_version)].into();
     let why = crate::command::ActivationReason::Start;
-    let reason = "mail starts".to_string();
+    let reason = crate::placement::StartReason::Placed { wanted_w: None };
     done(&mut state, Command::Activate { service: mail(), epoch_was: 0, to: active, sets, why, reason });
     for node in (1..=radiators as NodeId).filter(|n| *n != active) {
         let volume = &state.volumes[&box_volume()];

@@ -3,6 +3,7 @@
 
 use crate::name::{HomeName, NodeId};
 use crate::place_address::PlaceKind;
+use crate::refusal::DeclarationRefusal;
 use crate::spec::{BackupPlaceSpec, HomeSpec};
 use crate::state::State;
 use serde::{Deserialize, Serialize};
@@ -98,23 +99,19 @@ pub enum Unarmed {
 
 impl HomeSpec {
     /// Why `tie_breaker:` can't name what it does. A friend that is the tie-breaker already may stay it without a vault.
-    pub fn tie_breaker_refusal(&self, state: &State) -> Option<String> {
+    pub fn tie_breaker_refusal(&self, state: &State) -> Option<DeclarationRefusal> {
         let name = self.tie_breaker.as_ref()?;
         if let Some(place) = self.backup_places.get(name) {
-            return matches!(place.address.kind(), PlaceKind::Sftp { .. }).then(|| {
-                format!(
-                    "`tie_breaker`: {name} is an SFTP server, which may forget a write in a power cut, and both \
-                     radiators would then take over: name a friend, a rest-server, a bucket, or an NFS or SMB share"
-                )
-            });
+            return matches!(place.address.kind(), PlaceKind::Sftp { .. })
+                .then(|| DeclarationRefusal::TieBreakerOnSftp { name: name.clone() });
         }
 
         let is_unchanged = state.spec().is_some_and(|old| old.tie_breaker == self.tie_breaker);
         if is_unchanged && state.friends.contains_key(name) {
             return None;
         }
-        let (why, hint) = state.why_not_lending(name)?.explained(name);
-        Some(format!("`tie_breaker`: {why}: {hint}"))
+        let why = state.why_not_lending(name)?;
+        Some(DeclarationRefusal::TieBreakerWithoutVault { name: name.clone(), why })
     }
 }
 

@@ -2,9 +2,11 @@
 //! after, and the stage. The radiator on which the service is active does each stage; after a failover the next one
 //! continues there.
 
-use crate::name::{NodeId, ServiceName, UnixMs};
-use crate::spec::{MountSource, PartName, ServiceSpec, is_default};
+use crate::name::{NodeId, ServiceName, UnixMs, VolumeName};
+use crate::refusal::{Refusal, UpdateRefusal};
+use crate::spec::{MountSource, PartName, ServiceSpec, VolumeDriver, is_default};
 use crate::state::{ImageVersion, State};
+use crate::update_cause::UpdateCauses;
 use crate::way_back::{UndoRecord, UpdateBackup};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -28,7 +30,7 @@ pub const WAIT_DEFAULT_S: u64 = 60;
 pub const TIMEOUT_DEFAULT_S: u64 = 600;
 
 /// The way out of [`UpdateStage::Swapping`], which can't be cancelled.
-pub const IF_FULL: &str = "If its volume is full, raise `size:` in home.yaml, leave the rest as it was before the update, and apply that";
+pub const IF_FULL: &str = "if its volume is full, raise `size:` in home.yaml, leave the rest as it was before the update, and apply that";
 
 /// Another version of one image.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -117,7 +119,7 @@ pub struct Update {
     #[serde(default, skip_serializing_if = "is_default")]
     pub keeps_data: bool,
     /// What has gone wrong; empty if nothing has.
-    pub why: String,
+    pub why: UpdateCauses,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub applied: Option<AppliedChange>,
     #[serde(default, skip_serializing_if = "is_default")]
@@ -151,6 +153,54 @@ pub enum UpdateEnd {
     WentBack,
     /// The new version stays although it has not proved healthy.
     StaysNew,
+}
+
+/// How an update has ended, and what is left of its way back.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct UpdateOutcome {
+    pub end: UpdateEnd,
+    pub why: UpdateCauses,
+    /// Whether `apply` has begun it.
+    pub is_applied: bool,
+    pub kept: Option<KeptData>,
+    pub undo: Option<UndoPeriod>,
+}
+
+/// What a service has of which only the image goes back.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, derive_more::Display, Serialize, Deserialize)]
+pub enum KeptData {
+    #[display("mail")]
+    Mail,
+    #[display("certificates")]
+    Certificates,
+}
+
+/// For how long an update can be undone: a day by its snapshot, or a week by its backup.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum UndoPeriod {
+    Day,
+    Week,
+}
+
+/// Why a service's data can't be put back as it was.
+#[derive(Debug, Clone, PartialEq, Eq, derive_more::Display, Serialize, Deserialize)]
+pub enum NoSnapshot {
+    #[display("{volume} is {driver}, and only replicated volumes have snapshots")]
+    Folder { volume: VolumeName, driver: VolumeDriver },
+    #[display("it has data outside of its volumes")]
+    LooseData,
+}
+
+/// Why a changed image starts at once, without an update.
+#[derive(Debug, Clone, PartialEq, Eq, derive_more::Display)]
+pub enum NoUpdate {
+    #[display("it is a recipe")]
+    Recipe,
+    #[display("a restore of it is under way or undecided")]
+    Restore,
+    #[display("its volumes change too")]
+    OtherVolumes,
+    NoSnapshot(NoSnapshot),
 }
 
 /// A command about a service's update.
@@ -203,11 +253,11 @@ pub enum StageResult {
     Done,
     /// Ends `Stopping` with a way back: these radiators have the snapshots.
     Snapshots(BTreeSet<NodeId>),
-    Failed(String),
+    Failed(UpdateCauses),
     /// Ends `Trying` without going back: nobody could see how the new version is, or clients may have written to it.
-    Unjudged(String),
+    Unjudged(UpdateCauses),
     /// Ends `Copying`: the snapshots are gone or of no use, and nothing of them is left in the volumes.
-    SnapshotLost(String),
+    SnapshotLost(UpdateCauses),
 }
 
 impl UpdateStage {
@@ -257,86 +307,24 @@ impl Update {
                 || (self.stage.is_over() && self.awaits_undo()))
     }
 
-    /// What happens or has happened, for people.
-    pub fn description(&self, service: &ServiceName) -> String {
-        let Self { why, wish, .. } = self;
-        let kept = self.kept_data();
-        let undo =
-            format!("`thermidor update {service} --undo` goes back to the version and the data from before");
-        let again =
-            if self.applied.is_some() { ". The next `apply` of the same files tries again" } else { "" };
-        let backup = self.backup_to_go_back_to();
-        if let Some(UpdateBackup { named, .. }) = backup.filter(|_| self.undo.is_restoring) {
-            return format!(
-                "{service} goes back to the version and the data from before its update, by the backup {named}"
-            );
-        }
-        let for_how_long = if backup.is_some() {
-            Some("For a week")
-        } else {
-            self.awaits_undo().then_some("For up to a day")
-        };
+    /// What [`Self::keeps_data`] keeps.
+    pub fn kept(&self) -> Option<KeptData> {
+        let is_web = self.wish.changes.values().any(|change| change.image.starts_with("thermidor/web:"));
+        self.keeps_data.then_some(if is_web { KeptData::Certificates } else { KeptData::Mail })
+    }
 
-        match self.stage {
-            UpdateStage::Fetching if self.undo.awaits_backup => {
-                format!(
-                    "{service} is being updated: it gets a backup and the new images, while the old version runs"
-                )
-            }
-            UpdateStage::Fetching if self.applied.is_some() => {
-                format!(
-                    "{service} is being updated: its new version waits for the images and for a snapshot. `thermidor \
-                     update {service} --cancel` keeps the old version"
-                )
-            }
-            UpdateStage::Fetching => {
-                format!("{service} is being updated: the radiators get the new images while it runs")
-            }
-            UpdateStage::Stopping => format!("{service} is being updated: it stops before the switch"),
-            UpdateStage::Trying => {
-                let otherwise = match self.snapshot {
-                    Some(_) if !self.rolls_back() => undo.as_str(),
-                    Some(_) => {
-                        &format!("If it fails before a client has written, it goes back. {undo} at once")
-                    }
-                    None if self.keeps_data => {
-                        &format!("If it fails, it goes back to the old image and keeps all its {kept}")
-                    }
-                    None if backup.is_some() => undo.as_str(),
-                    None => "There is no way back",
-                };
-                format!(
-                    "{service} is being updated: the new version must stay healthy for {} s. {otherwise}",
-                    wish.wait_s
-                )
-            }
-            UpdateStage::Copying | UpdateStage::Swapping => {
-                format!("{service} goes back to the version and the data from before its update: {why}")
-            }
-            UpdateStage::Cleaning(end) | UpdateStage::Over(end) => match end {
-                UpdateEnd::Good => match for_how_long {
-                    Some(time) => format!("{service} was updated. {time}, {undo}"),
-                    None => format!("{service} was updated"),
-                },
-                UpdateEnd::Unchanged => format!("{service} was not updated, and is as before: {why}{again}"),
-                UpdateEnd::WentBack if self.keeps_data => format!(
-                    "{service} went back to the image from before its update, with all its {kept}: {why}. `thermidor \
-                     update {service}` tries again"
-                ),
-                UpdateEnd::StaysNew if self.keeps_data => format!("{service} stays on the new image: {why}"),
-                UpdateEnd::WentBack => format!(
-                    "{service} went back to the version and the data from before its update: {why}. If files were \
-                     written while the new version ran, they are in `.thermidor-before` in its volume, and `thermidor \
-                     status` says how to get them{again}"
-                ),
-                UpdateEnd::StaysNew => match for_how_long {
-                    Some(time) => format!("{service} stays on the new version: {why}. {time}, {undo}"),
-                    None => format!(
-                        "{service} stays on the new version, with its present data: {why}. Restoring a backup from \
-                         before the update brings back the old version too: `thermidor backup ls {service}` lists them"
-                    ),
-                },
-            },
+    /// What is known of it when it has come to this end.
+    pub fn outcome(&self, end: UpdateEnd) -> UpdateOutcome {
+        let undo = match self.backup_to_go_back_to() {
+            Some(_) => Some(UndoPeriod::Week),
+            None => self.awaits_undo().then_some(UndoPeriod::Day),
+        };
+        UpdateOutcome {
+            end,
+            why: self.why.clone(),
+            is_applied: self.applied.is_some(),
+            kept: self.kept(),
+            undo,
         }
     }
 }
@@ -428,37 +416,33 @@ impl State {
     }
 
     /// Why a service's volumes can't be put back as they were.
-    pub fn why_no_snapshots(&self, service: &ServiceName) -> Option<String> {
+    pub fn why_no_snapshots(&self, service: &ServiceName) -> Option<NoSnapshot> {
         let (name, volume) = self.volumes_of(service).find(|(_, volume)| volume.driver.is_folder())?;
-        Some(format!("{name} is {}, and only replicated volumes have snapshots", volume.driver))
+        Some(NoSnapshot::Folder { volume: name.clone(), driver: volume.driver.clone() })
     }
 
     /// Why a service can't be updated now.
-    pub fn update_refusal(&self, service: &ServiceName) -> Option<String> {
-        let is_declared = self.declared_service(service).is_some();
-        let Some(placed) = self.services.get(service).filter(|_| is_declared) else {
-            return Some(self.unknown_service(service).to_string());
+    pub fn update_refusal(&self, name: &ServiceName) -> Option<Refusal> {
+        let (Some(placed), Some(_)) = (self.services.get(name), self.declared_service(name)) else {
+            return Some(self.unknown_service(name));
         };
-        if self.is_shared_folder(service) {
-            return Some(format!("{service} is a shared folder, and has no image to update"));
-        }
-        if self.is_update_in_the_way(service) || self.awaits_snapshot(service) {
-            return Some(format!("an update of {service} is under way: see `thermidor status`"));
-        }
-        if self.restores.contains_key(service) || self.backup_check(service).is_some() {
-            return Some(format!(
-                "a restore of {service} is under way, or waits for `--keep` or `--undo`: see `thermidor status`"
-            ));
-        }
-        if self.is_to_change_volumes(service) || self.awaits_data(service) {
-            return Some(format!(
-                "{service} has yet to get its new volumes or its data: see `thermidor status`"
-            ));
-        }
-        if self.overrides.stopped_parts.contains_key(service) {
-            return Some(format!("a part of {service} is stopped: run `thermidor start {service}` first"));
-        }
-        let runs = placed.active.is_some() && !self.overrides.stopped.contains(service);
-        (!runs).then(|| format!("{service} runs nowhere: `thermidor explain {service}` says why"))
+
+        let service = name.clone();
+        let refusal = if self.is_shared_folder(name) {
+            UpdateRefusal::SharedFolder { service }
+        } else if self.is_update_in_the_way(name) || self.awaits_snapshot(name) {
+            UpdateRefusal::UnderWay { service }
+        } else if self.restores.contains_key(name) || self.backup_check(name).is_some() {
+            UpdateRefusal::RestoreOpen { service }
+        } else if self.is_to_change_volumes(name) || self.awaits_data(name) {
+            UpdateRefusal::AwaitsData { service }
+        } else if self.overrides.stopped_parts.contains_key(name) {
+            UpdateRefusal::PartStopped { service }
+        } else if placed.active.is_none() || self.overrides.stopped.contains(name) {
+            UpdateRefusal::RunsNowhere { service }
+        } else {
+            return None;
+        };
+        Some(refusal.into())
     }
 }

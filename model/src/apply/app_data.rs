@@ -1,10 +1,12 @@
 //! Records which contents of an app's volume have arrived.
 
-use super::{Applied, invalid, stale};
+use super::{Applied, refuse};
 use crate::command::Outcome;
+use crate::event::ServiceEvent;
 use crate::name::{ServiceName, UnixMs};
+use crate::refusal::{ServiceRefusal, VolumeRefusal};
 use crate::spec::HomeSpec;
-use crate::state::{State, Weight};
+use crate::state::State;
 use std::collections::BTreeSet;
 
 impl State {
@@ -23,20 +25,21 @@ impl State {
         epoch: u64,
         contents: &BTreeSet<String>,
     ) -> Applied {
-        let (Some(app), Some(volume)) =
-            (self.declared_app(name).cloned(), self.volumes.get_mut(name.as_str()))
-        else {
-            return invalid(format!("there is no app {name}"));
+        let (Some(app), Some((volume_name, volume))) = (
+            self.declared_app(name).cloned(),
+            self.volumes.iter_mut().find(|(it, _)| it.as_str() == name.as_str()),
+        ) else {
+            return refuse(ServiceRefusal::UnknownApp { app: name.clone() });
         };
         if volume.epoch != epoch {
-            return stale(format!("volume {name} is in epoch {}, not in {epoch}", volume.epoch));
+            return refuse(VolumeRefusal::OtherEpoch { volume: volume_name.clone(), epoch: volume.epoch });
         }
         let has_waited = !app.awaited(&volume.settled).is_empty();
         let arrived = app.contents.iter().filter(|(path, _)| contents.contains(*path));
         volume.settled.extend(arrived.map(|(path, content)| (path.clone(), content.arrival)));
         volume.settle_if_complete(&app);
         if has_waited && !self.awaits_data(name) {
-            self.record_event(at, Weight::Note, &format!("data/{name}"), format!("{name} has its data"));
+            self.record(at, ServiceEvent::DataArrived { app: name.clone() });
         }
         Ok(Outcome::Done)
     }
@@ -45,7 +48,7 @@ impl State {
 #[cfg(test)]
 mod tests {
     use crate::app_data::UNNAMED;
-    use crate::command::{Command, Outcome, Proposal, Refusal};
+    use crate::command::{Command, Outcome, Proposal};
     use crate::name::ServiceName;
     use crate::reconcile::{Actual, Container, Device, Step, reconcile};
     use crate::spec::{Arrival, HomeSpec};
@@ -83,7 +86,7 @@ mod tests {
         assert!(text.starts_with("waits for ./data, ./database: `thermidor apply home.yaml`"), "{text}");
 
         let late = state.apply(&Proposal { at_ms: 0, command: arrived(7, "folder/data") });
-        assert!(matches!(late, Outcome::Refused(Refusal::Stale(_))), "{late:?}");
+        assert!(matches!(&late, Outcome::Refused(why) if why.is_stale()), "{late:?}");
         done(&mut state, arrived(0, "folder/data"));
         assert_eq!(awaited(&state), ["folder/database"]);
         assert!(!state.settled_contents(&wiki()).contains_key(UNNAMED));

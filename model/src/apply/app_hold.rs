@@ -1,9 +1,10 @@
 //! The holds on apps in the state: how they begin and end, and what they allow.
 
-use super::{Applied, invalid};
+use super::{Applied, refuse};
 use crate::app_hold::AppHold;
 use crate::command::Outcome;
 use crate::name::ServiceName;
+use crate::refusal::ServiceRefusal;
 use crate::state::{Phase, State};
 
 impl State {
@@ -20,7 +21,7 @@ impl State {
     pub(super) fn hold_app(&mut self, id: u64, hold: &AppHold) -> Applied {
         let app = &hold.app;
         if self.declared_app(app).is_none() {
-            return invalid(format!("there is no app {app}"));
+            return refuse(ServiceRefusal::UnknownApp { app: app.clone() });
         }
         // The leader may not have acted on the stop yet, and would not once the app is held.
         if self.overrides.stopped.contains(app)

@@ -1,14 +1,13 @@
 //! What people declare: home.yaml, secrets, mail accounts.
 
-use super::tie_breaker::REMOVE_FIRST;
-use super::{Applied, advise, invalid, refuse, stale};
+use super::{Applied, refuse};
 use crate::command::Outcome;
+use crate::event::{MemberEvent, ServiceEvent};
 use crate::name::{RadiatorName, ServiceName, UnixMs, VolumeName};
+use crate::refusal::{DeclarationRefusal, Refusal};
 use crate::restore::RestoreStage;
 use crate::spec::{HomeSpec, RecipeSpec, ServiceSpec};
-use crate::state::{
-    Declared, MailAccount, Phase, Sealed, Service, State, Volume, Weight, declared_service_of,
-};
+use crate::state::{Declared, MailAccount, Phase, Sealed, Service, State, Volume, declared_service_of};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// TCP port of the first volume process; each volume takes the lowest free one from here on.
@@ -29,38 +28,10 @@ impl State {
     ) -> Applied {
         let revision = self.declared.as_ref().map_or(0, |d| d.revision);
         if revision != revision_was {
-            return stale(format!(
-                "the home was changed meanwhile (revision {revision}): run the command again"
-            ));
+            return refuse(DeclarationRefusal::OtherRevision { revision });
         }
-        if let Some(why) = self.name_refusal(spec).or_else(|| spec.places_refusal(self)) {
-            return invalid(why);
-        }
-        for (name, wanted) in &spec.volumes {
-            let Some(have) = self.volumes.get(name) else { continue };
-            if wanted.driver != have.driver {
-                return invalid(have.driver.driver_change_refusal(&wanted.driver, name));
-            }
-            let has_bytes = not_grown.get(name).map_or(have.size_bytes, |bytes| have.size_bytes.min(*bytes));
-            if wanted.size_bytes < has_bytes {
-                return advise(
-                    format!("volume {name} has {has_bytes} bytes and can't shrink to {}", wanted.size_bytes),
-                    ": ",
-                    "create one with another name, copy the data, and remove the old one",
-                );
-            }
-        }
-        if let Some(why) = self
-            .interrupted_restores(spec)
-            .into_iter()
-            .chain(self.interrupted_updates(spec))
-            .chain(self.services_without_complete_radiator(spec))
-            .chain(self.reused_mail_accounts(spec))
-            .chain(spec.tie_breaker_refusal(self))
-            .next()
-        {
-            return invalid(why);
-        }
+        self.check_declaration(spec, not_grown)?;
+
         self.home = Some(spec.home.clone());
         self.begin_applied_updates(at, spec);
         self.inherit_versions(spec);
@@ -88,19 +59,35 @@ impl State {
                 self.overrides.target_ends_ms.remove(&room);
             }
         }
-        let changes = changed_services(self.spec(), spec);
+        let applied = applied_event(revision + 1, self.spec(), spec);
         self.declared = Some(Declared { revision: revision + 1, text: text.to_string(), spec: spec.clone() });
         self.fit_declaration_to_members();
         self.replace_made_mail_accounts(|_, settings, account| settings.features.reopened.contains(account));
         self.forget_removed_mail_accounts();
         self.memory.forget_replica_removals();
-        self.record_event(
-            at,
-            Weight::Note,
-            "apply",
-            format!("revision {} was applied{changes}", revision + 1),
-        );
+        self.applied_ms = Some(at);
+        self.record(at, applied);
         Ok(Outcome::Done)
+    }
+
+    fn check_declaration(
+        &self,
+        spec: &HomeSpec,
+        not_grown: &BTreeMap<VolumeName, u64>,
+    ) -> Result<(), Refusal> {
+        refuse_first(self.name_refusal(spec))?;
+        refuse_first(spec.places_refusal(self).map(Refusal::Invalid))?;
+        for (name, wanted) in &spec.volumes {
+            let Some(have) = self.volumes.get(name) else { continue };
+            let has_bytes = not_grown.get(name).map_or(have.size_bytes, |bytes| have.size_bytes.min(*bytes));
+            refuse_first(wanted.change_refusal(name, &have.driver, has_bytes))?;
+        }
+
+        refuse_first(self.interrupted_restores(spec))?;
+        refuse_first(self.interrupted_updates(spec))?;
+        refuse_first(self.services_without_complete_radiator(spec))?;
+        refuse_first(self.reused_mail_accounts(spec).into_iter().map(Refusal::Invalid))?;
+        refuse_first(spec.tie_breaker_refusal(self))
     }
 
     /// The rooms with a target that somebody has set, and whose `comfort:` a declaration changes. A room without a
@@ -199,7 +186,7 @@ impl State {
 
     /// Why volumes can't change their service now: a restore goes by the service's name, at home and in the friends'
     /// vaults, so a volume stays with its service until the restore is done.
-    pub fn interrupted_restores(&self, spec: &HomeSpec) -> Vec<String> {
+    pub fn interrupted_restores(&self, spec: &HomeSpec) -> Vec<DeclarationRefusal> {
         let torn = |(name, volume): (&VolumeName, &Volume)| {
             let service = &volume.service;
             // A restore that has changed nothing yet is given up with its service.
@@ -208,23 +195,18 @@ impl State {
                 return None;
             }
             let other = declared_service_of(spec, name).filter(|user| *user != service)?;
-            let first = match restore.stage {
-                RestoreStage::Swapped => {
-                    format!("decide about the last restore first. {}", restore.choice_text(service))
-                }
-                _ => format!(
-                    "it is being restored from backups of {service}; wait until `thermidor \
-                     status` shows that this is done"
-                ),
-            };
-            Some(format!("volume {name} can't go from {service} to {other} yet: {first}"))
+            let (volume, from, to) = (name.clone(), service.clone(), other.clone());
+            Some(match restore.stage {
+                RestoreStage::Swapped => DeclarationRefusal::RestoreUndecided { volume, from, to },
+                _ => DeclarationRefusal::BeingRestored { volume, from, to },
+            })
         };
         self.volumes.iter().filter_map(torn).collect()
     }
 
     /// Services that would get volumes of several others while no radiator has all of them in sync. Further replicas
     /// are made only of attached volumes, so such a service could never start.
-    pub fn services_without_complete_radiator(&self, spec: &HomeSpec) -> Vec<String> {
+    pub fn services_without_complete_radiator(&self, spec: &HomeSpec) -> Vec<DeclarationRefusal> {
         let scattered = |(service, declared): (&ServiceName, &ServiceSpec)| {
             let known = declared.volumes.iter().filter_map(|m| self.volumes.get_key_value(&m.volume));
             let volumes: Vec<(&VolumeName, &Volume)> = known.filter(|(_, v)| v.epoch > 0).collect();
@@ -233,17 +215,12 @@ impl State {
                 return None;
             }
             let common = volumes.iter().map(|(_, v)| v.in_sync.clone()).reduce(|all, set| &all & &set)?;
-            let place = |(name, volume): &(&VolumeName, &Volume)| {
-                let holders: Vec<String> = volume.in_sync.iter().map(|n| self.name_of(*n)).collect();
-                format!("{name}: {}", holders.join(", "))
+            let with_holders = |&(name, volume): &(&VolumeName, &Volume)| {
+                (name.clone(), volume.in_sync.iter().map(|node| self.name_of(*node)).collect())
             };
-            let places: Vec<String> = volumes.iter().map(place).collect();
-            common.is_empty().then(|| {
-                format!(
-                    "{service} can't start, because no radiator has all of its volumes in sync ({}): raise `replicas` \
-                     of a volume that is in use, wait until `thermidor volume ls` shows a radiator with all, and apply this again",
-                    places.join("; ")
-                )
+            common.is_empty().then(|| DeclarationRefusal::Scattered {
+                service: service.clone(),
+                volumes: volumes.iter().map(with_holders).collect(),
             })
         };
         spec.services.iter().filter_map(scattered).collect()
@@ -327,51 +304,37 @@ impl State {
             false => self.overrides.stopped.remove(service),
         };
         if changed {
-            let what = if stopped { "stopped" } else { "started" };
-            self.record_event(
-                at,
-                Weight::Note,
-                &format!("service/{service}"),
-                format!("{service} was {what} by command"),
-            );
+            self.record(at, ServiceEvent::Switched { service: service.clone(), part: None, stopped });
         }
         Ok(Outcome::Done)
     }
 
     pub(super) fn set_secret(&mut self, name: &str, sealed: Option<&Sealed>) -> Applied {
         if name.is_empty() || name.len() > 200 {
-            return invalid("a secret's name has 1 to 200 characters, like `mail/marie`");
+            return refuse(DeclarationRefusal::BadSecretName);
         }
         if [crate::friends::KIT_SECRET, crate::friends::OLD_KIT_SECRET].contains(&name) {
-            return advise("this name is reserved for the recovery kit", ": ", "use `thermidor kit`");
+            return refuse(DeclarationRefusal::KitSecret);
         }
         if crate::spec::is_declarations_secret(name) {
-            return invalid("this name is reserved for what `thermidor apply` seals");
+            return refuse(DeclarationRefusal::SealedByApply);
         }
         if sealed.is_some() && self.dkim_secrets().iter().any(|own| own == name) {
-            return advise(
-                "the home makes its DKIM keys",
-                ": ",
-                format!("`thermidor secret rm {name}` replaces this one"),
-            );
+            return refuse(DeclarationRefusal::DkimSecret { name: name.to_owned() });
         }
         if sealed.is_none() && self.is_tie_password(name) {
-            return advise(format!("the tie-breaker needs the secret {name}"), ": ", REMOVE_FIRST);
+            return refuse(DeclarationRefusal::TieBreakerSecret { name: name.to_owned() });
         }
         match sealed {
             Some(sealed) if sealed.key != self.keys.sealed_under => {
-                return stale("the home key has been changed meanwhile: set the secret again");
+                return refuse(DeclarationRefusal::HomeKeyChanged);
             }
             Some(sealed) => {
                 self.secrets.insert(name.to_string(), sealed.clone());
             }
             None => {
                 if self.secrets.remove(name).is_none() {
-                    return advise(
-                        format!("there is no secret {name}"),
-                        ": ",
-                        "`thermidor secret ls` lists all secrets",
-                    );
+                    return refuse(DeclarationRefusal::UnknownSecret { name: name.to_owned() });
                 }
             }
         }
@@ -389,22 +352,14 @@ impl State {
             return refuse(self.unknown_service(service));
         };
         let Some(RecipeSpec::Mail(mail)) = &spec.recipe else {
-            return invalid(format!("{service} does not use the recipe `mail`"));
+            return refuse(DeclarationRefusal::NotMail { service: service.clone() });
         };
         let is_change = value.is_some() && self.is_made_mail_account(service, account);
         if mail.accounts.contains_key(account) && !is_change {
-            return invalid(format!(
-                "{account} is declared in home.yaml: change it there and run `thermidor apply home.yaml`"
-            ));
+            return refuse(DeclarationRefusal::DeclaredAccount { account: account.to_owned() });
         }
         if value.is_some() && !reopen && self.is_removed_mail_account(service, account) {
-            return advise(
-                format!("a removed account {account} still has its mailbox"),
-                ": ",
-                format!(
-                    "choose another name, or give it that mail with `thermidor mail account add {account} --reopen`"
-                ),
-            );
+            return refuse(DeclarationRefusal::RemovedAccount { account: account.to_owned() });
         }
 
         let accounts = self.mail_accounts.entry(service.clone()).or_default();
@@ -414,11 +369,10 @@ impl State {
             }
             None => {
                 if accounts.remove(account).is_none() {
-                    return advise(
-                        format!("{service} has no account {account}"),
-                        ": ",
-                        "`thermidor mail account ls` lists all accounts",
-                    );
+                    return refuse(DeclarationRefusal::UnknownAccount {
+                        service: service.clone(),
+                        account: account.to_owned(),
+                    });
                 }
                 self.mail.entry(service.clone()).or_default().people.removed.insert(account.to_owned());
             }
@@ -428,20 +382,19 @@ impl State {
     }
 }
 
-/// "; it adds wiki and changes mail, web", or nothing if the services stay as they are.
-fn changed_services(before: Option<&HomeSpec>, after: &HomeSpec) -> String {
+fn refuse_first(refusals: impl IntoIterator<Item = impl Into<Refusal>>) -> Result<(), Refusal> {
+    refusals.into_iter().next().map_or(Ok(()), refuse)
+}
+
+fn applied_event(revision: u64, before: Option<&HomeSpec>, after: &HomeSpec) -> MemberEvent {
     let none = BTreeMap::new();
-    let (before, after) = (before.map_or(&none, |home| &home.services), &after.services);
-    let clause = |verb: &str, names: Vec<&ServiceName>| {
-        let names: Vec<&str> = names.iter().map(|name| name.as_str()).collect();
-        (!names.is_empty()).then(|| format!("{verb} {}", names.join(", ")))
-    };
+    let before = before.map_or(&none, |home| &home.services);
+    let after = &after.services;
     let differs = |name: &&ServiceName| before.get(*name).is_some_and(|was| Some(was) != after.get(*name));
-    let clauses = [
-        clause("adds", after.keys().filter(|name| !before.contains_key(*name)).collect()),
-        clause("changes", after.keys().filter(differs).collect()),
-        clause("removes", before.keys().filter(|name| !after.contains_key(*name)).collect()),
-    ];
-    let clauses: Vec<String> = clauses.into_iter().flatten().collect();
-    if clauses.is_empty() { String::new() } else { format!("; it {}", clauses.join(" and ")) }
+    MemberEvent::Applied {
+        revision,
+        added: after.keys().filter(|name| !before.contains_key(*name)).cloned().collect(),
+        changed: after.keys().filter(differs).cloned().collect(),
+        removed: before.keys().filter(|name| !after.contains_key(*name)).cloned().collect(),
+    }
 }

@@ -1,7 +1,8 @@
 //! The secrets that come and go with a declaration: its sealed values and its source files.
 
-use super::{Applied, invalid, stale};
+use super::{Applied, refuse};
 use crate::command::Outcome;
+use crate::refusal::DeclarationRefusal;
 use crate::spec::{VALUES_SECRET, is_declarations_secret};
 use crate::state::{Declared, Sealed, State};
 use std::collections::BTreeMap;
@@ -19,10 +20,10 @@ impl State {
         declare: impl FnOnce(&mut Self) -> Applied,
     ) -> Applied {
         if !sealed.keys().all(|name| is_declarations_secret(name)) {
-            return invalid("a declaration can't set other secrets than its own");
+            return refuse(DeclarationRefusal::ForeignSecret);
         }
         if sealed.values().any(|sealed| sealed.key != self.keys.sealed_under) {
-            return stale("the home key has been changed meanwhile: run the command again");
+            return refuse(DeclarationRefusal::HomeKeyChanged);
         }
         let outcome = declare(self)?;
         self.secrets.retain(|name, _| !is_declarations_secret(name));
@@ -34,10 +35,10 @@ impl State {
     pub(super) fn seal_declaration(&mut self, sealed: &Declared, values: &Sealed) -> Applied {
         if self.declared.as_ref().is_none_or(|stored| stored.revision != sealed.revision || stored == sealed)
         {
-            return stale("the declaration was replaced or sealed meanwhile");
+            return refuse(DeclarationRefusal::SealedMeanwhile);
         }
         if values.key != self.keys.sealed_under {
-            return stale("the home key has been changed meanwhile");
+            return refuse(DeclarationRefusal::HomeKeyChanged);
         }
 
         self.declared = Some(sealed.clone());

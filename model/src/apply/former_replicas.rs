@@ -49,6 +49,7 @@ mod tests {
     use super::*;
     use crate::command::Command;
     use crate::disaster_recovery::Recoverer;
+    use crate::placement::StopReason;
     use crate::replica::Position;
     use crate::testing::{box_volume, declare, done, home_spec, mail, serving_home};
 
@@ -79,7 +80,10 @@ mod tests {
     }
 
     fn stop(state: &mut State) {
-        done(state, Command::Stop { service: mail(), epoch_was: 1, next: None, reason: String::new() });
+        done(
+            state,
+            Command::Stop { service: mail(), epoch_was: 1, next: None, reason: StopReason::Requested },
+        );
         done(state, Command::Stopped { service: mail(), epoch_was: 1, node: 1 });
     }
 

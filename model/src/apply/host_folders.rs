@@ -1,10 +1,12 @@
 //! What the home remembers of the folders that apps have under `host:`.
 
-use super::{Applied, invalid, stale};
+use super::{Applied, refuse};
 use crate::command::Outcome;
+use crate::event::ServiceEvent;
 use crate::folder_look::{FolderLook, KnownFolder};
 use crate::name::{NodeId, ServiceName, UnixMs};
-use crate::state::{State, Weight};
+use crate::refusal::ServiceRefusal;
+use crate::state::State;
 use std::collections::BTreeMap;
 
 impl State {
@@ -33,16 +35,21 @@ impl State {
         accepted_on: Option<NodeId>,
     ) -> Applied {
         match self.host_folders_of(app).get(path) {
-            None => return invalid(format!("{app} has no folder {path} under `host:`")),
+            None => {
+                return refuse(ServiceRefusal::UnknownHostFolder { app: app.clone(), path: path.to_owned() });
+            }
             Some(known) if *known != was => {
-                return stale(format!("the home has learnt more about {path} meanwhile: try again"));
+                return refuse(ServiceRefusal::HostFolderChanged { path: path.to_owned() });
             }
             Some(_) => {}
         }
         self.host_folders.entry(app.clone()).or_default().insert(path.to_owned(), now.clone());
         if let Some(node) = accepted_on {
-            let text = format!("{path} of {app} was accepted by command as it is on {}", self.name_of(node));
-            self.record_event(at, Weight::Note, &format!("folder/{app}"), text);
+            let radiator = self.name_of(node);
+            self.record(
+                at,
+                ServiceEvent::FolderAccepted { app: app.clone(), path: path.to_owned(), radiator },
+            );
         }
         Ok(Outcome::Done)
     }
@@ -57,7 +64,7 @@ impl State {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::command::{Command, Proposal, Refusal};
+    use crate::command::{Command, Proposal};
     use crate::spec::{AppSpec, HomeSpec, MountSource, PartMount, PartSpec};
     use crate::testing::{declare, done, home_spec, home_with_app, joined};
 
@@ -90,7 +97,7 @@ mod tests {
         apply(&mut state, home_with_app("photos", app()));
         done(&mut state, note(&disk));
         let late = state.apply(&Proposal { at_ms: 0, command: note(&FolderLook::default()) });
-        assert!(matches!(late, Outcome::Refused(Refusal::Stale(_))), "{late:?}");
+        assert!(matches!(&late, Outcome::Refused(why) if why.is_stale()), "{late:?}");
 
         apply(&mut state, home_spec(1));
         apply(&mut state, home_with_app("photos", app()));

@@ -1,8 +1,9 @@
 //! Commands that are applied once, however often they are sent.
 
-use super::{Applied, invalid};
+use super::{Applied, refuse};
 use crate::command::Command;
 use crate::name::UnixMs;
+use crate::refusal::MemberRefusal;
 use crate::state::{ONCE_MAX, State};
 
 impl State {
@@ -10,7 +11,7 @@ impl State {
     /// again.
     pub(super) fn apply_once(&mut self, at: UnixMs, number: u64, command: &Command) -> Applied {
         if matches!(command, Command::Once { .. }) {
-            return invalid("a `Once` command can't contain another one");
+            return refuse(MemberRefusal::NestedOnce);
         }
         if let Some((_, outcome)) = self.once.iter().find(|(known, _)| *known == number) {
             return Ok(outcome.clone());
@@ -27,19 +28,11 @@ impl State {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::command::{Outcome, Proposal, Refusal};
-    use crate::testing::joined;
+    use crate::command::{Outcome, Proposal};
+    use crate::testing::{joined, marker, markers};
 
     fn apply(state: &mut State, number: u64, command: Command) -> Outcome {
         state.apply(&Proposal { at_ms: 7, command: Command::Once { number, command: Box::new(command) } })
-    }
-
-    fn event_command(text: &str) -> Command {
-        Command::Tell { weight: crate::state::Weight::Note, key: "test".into(), text: text.into() }
-    }
-
-    fn test_events(state: &State) -> usize {
-        state.events.iter().filter(|event| event.key == "test").count()
     }
 
     #[test]
@@ -47,13 +40,13 @@ mod tests {
         let mut state = joined(3);
         let invite =
             |n: u8| Command::Invite { token_hash: format!("{n:02x}").repeat(32), expires_ms: 1_000_000 };
-        assert_eq!(apply(&mut state, 1, event_command("once")), Outcome::Done);
+        assert_eq!(apply(&mut state, 1, marker("once")), Outcome::Done);
         let before = state.clone();
-        assert_eq!(apply(&mut state, 1, event_command("once")), Outcome::Done);
+        assert_eq!(apply(&mut state, 1, marker("once")), Outcome::Done);
         assert_eq!(state, before);
-        assert_eq!(test_events(&state), 1);
-        assert_eq!(apply(&mut state, 2, event_command("another")), Outcome::Done);
-        assert_eq!(test_events(&state), 2, "another number is another order, whatever it says");
+        assert_eq!(markers(&state).len(), 1);
+        assert_eq!(apply(&mut state, 2, marker("another")), Outcome::Done);
+        assert_eq!(markers(&state).len(), 2, "another number is another order, whatever it says");
         // A known number gets the first answer, whatever command comes with it.
         assert_eq!(apply(&mut state, 2, invite(1)), Outcome::Done);
         assert!(state.tokens.is_empty());
@@ -67,7 +60,7 @@ mod tests {
         assert!(state.once.is_empty());
         let nested = Command::Once { number: 2, command: Box::new(on(1)) };
         let refused = apply(&mut state, 3, nested);
-        assert!(matches!(refused, Outcome::Refused(Refusal::Invalid(_))), "{refused:?}");
+        assert_eq!(refused, Outcome::Refused(MemberRefusal::NestedOnce.into()));
     }
 
     #[test]
@@ -85,13 +78,13 @@ mod tests {
     fn only_the_latest_command_numbers_are_remembered() {
         let mut state = joined(1);
         for number in 0..=ONCE_MAX as u64 {
-            apply(&mut state, number, event_command("more"));
+            apply(&mut state, number, marker("more"));
         }
         assert_eq!(state.once.len(), ONCE_MAX);
-        let before = test_events(&state);
-        apply(&mut state, ONCE_MAX as u64, event_command("more"));
-        assert_eq!(test_events(&state), before, "the last is known");
-        apply(&mut state, 0, event_command("more"));
-        assert_eq!(test_events(&state), before + 1, "the first is not");
+        let before = markers(&state).len();
+        apply(&mut state, ONCE_MAX as u64, marker("more"));
+        assert_eq!(markers(&state).len(), before, "the last is known");
+        apply(&mut state, 0, marker("more"));
+        assert_eq!(markers(&state).len(), before + 1, "the first is not");
     }
 }

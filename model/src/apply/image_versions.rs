@@ -1,10 +1,12 @@
 //! The version of an image that every radiator runs. Without it each radiator would have the one that the tag meant when
 //! it was pulled there, and after a failover an older program could meet newer data.
 
-use super::{Applied, advise, stale};
+use super::{Applied, refuse};
 use crate::command::Outcome;
+use crate::event::UpdateEvent;
 use crate::name::{ServiceName, UnixMs};
-use crate::state::{ImageVersion, State, Weight};
+use crate::refusal::UpdateRefusal;
+use crate::state::{ImageVersion, State};
 use crate::update::WHOLE_SERVICE;
 use std::collections::BTreeMap;
 
@@ -23,7 +25,7 @@ impl State {
                 service.image_version = Some(image.clone());
                 Ok(Outcome::Done)
             }
-            None => stale(format!("{name} has another epoch, or a version of {}, by now", image.image)),
+            None => refuse(UpdateRefusal::OtherVersion { service: name.clone() }),
         }
     }
 
@@ -37,10 +39,7 @@ impl State {
         let is_present = self.services.get(name).is_some_and(|service| service.epoch == epoch);
         let is_late = self.has_returned_from(name, part, &image.image);
         if !is_present || is_late || self.part_version(name, part, &image.image).is_some() {
-            return stale(format!(
-                "{name} has another epoch, or {part} a version of {}, by now",
-                image.image
-            ));
+            return refuse(UpdateRefusal::OtherVersion { service: name.clone() });
         }
         self.part_versions.entry(name.clone()).or_default().insert(part.to_owned(), image.clone());
         Ok(Outcome::Done)
@@ -65,11 +64,7 @@ impl State {
         if let Some(name) =
             images.keys().find(|name| self.is_update_undecided(name) && self.is_update_in_the_way(name))
         {
-            return advise(
-                format!("an update of {name} is under way"),
-                ": ",
-                "run the command again once it is over",
-            );
+            return refuse(UpdateRefusal::PulledWhileUnderWay { service: name.clone() });
         }
         for (name, image) in images {
             let Some(service) = self.services.get_mut(name) else { continue };
@@ -78,15 +73,8 @@ impl State {
                 continue;
             }
             self.completed_services.remove(name);
-            let text = format!("{name} gets the newest version of {}", image.image);
-            let text = match before {
-                // With this, home.yaml can name the version before.
-                Some(before) if before.version.starts_with("sha256:") => {
-                    format!("{text} instead of {}", before.version)
-                }
-                _ => text,
-            };
-            self.record_event(at, Weight::Note, &format!("image/{name}"), text);
+            let old = before.map(|before| before.version).filter(|version| version.starts_with("sha256:"));
+            self.record(at, UpdateEvent::Pulled { service: name.clone(), image: image.image.clone(), old });
         }
         Ok(Outcome::Done)
     }
@@ -96,7 +84,7 @@ impl State {
 mod tests {
     use super::*;
     use crate::command::{Command, Proposal};
-    use crate::testing::{declare, done, mail, plain_service, serving_home};
+    use crate::testing::{declare, done, last_fact, mail, plain_service, serving_home};
 
     const IMAGE: &str = "nextcloud:30";
 
@@ -125,8 +113,9 @@ mod tests {
         let newest = || Command::SetImageVersions { images: [(mail(), version("sha256:b"))].into() };
         done(&mut state, newest());
         assert_eq!(state.image_version(&mail(), IMAGE), Some("sha256:b"));
-        let told = &state.events.back().unwrap().text;
-        assert_eq!(told, "mail gets the newest version of nextcloud:30 instead of sha256:a");
+        let pulled =
+            UpdateEvent::Pulled { service: mail(), image: IMAGE.into(), old: Some("sha256:a".into()) };
+        assert_eq!(*last_fact(&state), pulled.into());
         let events = state.events.len();
         done(&mut state, newest());
         assert_eq!(state.events.len(), events, "nothing is new");

@@ -1,10 +1,11 @@
 //! A version belongs to an image and to the data that it has written, not to a name that people edit. So it passes to a new
 //! or renamed part, to a renamed service, and from a Compose project to the app that imports it.
 
-use super::{Applied, invalid, stale};
+use super::{Applied, refuse};
 use crate::command::Outcome;
 use crate::image_name::{is_same_image, is_same_repository};
 use crate::name::ServiceName;
+use crate::refusal::UpdateRefusal;
 use crate::spec::{AppSpec, HomeSpec, PartName};
 use crate::state::{ImageVersion, State};
 use std::collections::BTreeMap;
@@ -79,10 +80,10 @@ impl State {
     /// Gives an app that has never run the versions of the project that it imports, instead of what the tags mean today.
     pub(super) fn adopt_versions(&mut self, name: &ServiceName, versions: &PartVersions) -> Applied {
         let Some(app) = self.declared_app(name).filter(|_| self.awaits_first_data(name)) else {
-            return invalid(format!("{name} does not wait for its first data, so it keeps its versions"));
+            return refuse(UpdateRefusal::HasItsData { service: name.clone() });
         };
         if versions.iter().any(|(part, agreed)| app.pulled_image(part) != Some(agreed.image.as_str())) {
-            return stale(format!("{name} has other images by now: run the command again"));
+            return refuse(UpdateRefusal::OtherImages { service: name.clone() });
         }
         self.part_versions.insert(name.clone(), versions.clone());
         Ok(Outcome::Done)

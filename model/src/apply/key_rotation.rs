@@ -1,10 +1,12 @@
 //! The public keys by which members know one another, and the replacement of the home's keys after a theft: new keys
 //! are made, each member stores its part, then the secrets are sealed again.
 
-use super::{Applied, advise, invalid, stale};
+use super::{Applied, no_member, refuse};
 use crate::command::Outcome;
+use crate::event::MemberEvent;
 use crate::name::{NodeId, UnixMs};
-use crate::state::{Keys, Role, Sealed, State, Weight};
+use crate::refusal::MemberRefusal;
+use crate::state::{Keys, Role, Sealed, State};
 use std::collections::BTreeMap;
 
 impl Keys {
@@ -30,10 +32,10 @@ impl State {
 
     pub(super) fn pin_key(&mut self, node: NodeId, key: &str) -> Applied {
         if !self.members.contains_key(&node) {
-            return invalid(format!("there is no member {node}"));
+            return no_member(node);
         }
         match self.keys.members.get(&node) {
-            Some(known) if known != key => invalid(format!("{} is known by another key", self.name_of(node))),
+            Some(known) if known != key => refuse(MemberRefusal::OtherKey { name: self.name_of(node) }),
             Some(_) => Ok(Outcome::Done),
             None => {
                 self.keys.members.insert(node, key.to_string());
@@ -50,17 +52,13 @@ impl State {
         home_key_hash: &str,
     ) -> Applied {
         if number_was != self.keys.number {
-            return stale(format!("the home's keys are number {} by now", self.keys.number));
+            return refuse(MemberRefusal::KeysChanged { number: self.keys.number });
         }
         // A member whose own key is unknown could only prove itself by the authority, whose key the thief has.
         let unknown = self.members.iter().filter(|(id, _)| !self.keys.members.contains_key(id));
-        let unknown: Vec<String> = unknown.map(|(_, m)| m.name.to_string()).collect();
-        if !unknown.is_empty() {
-            return advise(
-                format!("the home does not know the key of {} yet", unknown.join(", ")),
-                ": ",
-                format!("switch it on, or run `thermidor leave {}`", unknown[0]),
-            );
+        let unknown = Vec::from_iter(unknown.map(|(_, member)| member.name.clone()));
+        if let Some(first) = unknown.first().cloned() {
+            return refuse(MemberRefusal::UnknownKeys { first, all: unknown });
         }
         self.authority_pem = authority_pem.to_string();
         self.keys.number += 1;
@@ -69,17 +67,16 @@ impl State {
         self.tokens.clear();
         self.page.end_all();
         self.pairing = None;
-        let text = "the home has a new authority and a new home key; earlier invitations are invalid";
-        self.record_event(at, Weight::Mail, "home", text.to_string());
+        self.record(at, MemberEvent::KeysChanged);
         Ok(Outcome::Done)
     }
 
     pub(super) fn holds_keys(&mut self, node: NodeId, number: u64) -> Applied {
         if number != self.keys.number {
-            return stale(format!("the home's keys are number {} by now", self.keys.number));
+            return refuse(MemberRefusal::KeysChanged { number: self.keys.number });
         }
         if !self.members.contains_key(&node) {
-            return invalid(format!("there is no member {node}"));
+            return no_member(node);
         }
         self.keys.holders.insert(node);
         Ok(Outcome::Done)
@@ -93,25 +90,20 @@ impl State {
         secrets: &BTreeMap<String, Sealed>,
     ) -> Applied {
         if number != self.keys.number || !self.keys.is_rotating_keys() {
-            return stale(format!("the secrets are sealed under key {} by now", self.keys.sealed_under));
+            return refuse(MemberRefusal::Resealed { number: self.keys.sealed_under });
         }
         if *secrets_was != self.secrets {
-            return stale("a secret has changed");
+            return refuse(MemberRefusal::SecretChanged);
         }
         if !self.keys_are_safe() {
-            return invalid("only one radiator holds the new home key yet");
+            return refuse(MemberRefusal::KeyOnOneRadiator);
         }
         if !secrets.keys().eq(secrets_was.keys()) || secrets.values().any(|s| s.key > number) {
-            return invalid("these are other secrets than the home has");
+            return refuse(MemberRefusal::OtherSecrets);
         }
         self.secrets = secrets.clone();
         self.keys.sealed_under = number;
-        self.record_event(
-            at,
-            Weight::Note,
-            "home",
-            "the secrets are sealed under the new home key".to_string(),
-        );
+        self.record(at, MemberEvent::Resealed);
         Ok(Outcome::Done)
     }
 

@@ -1,13 +1,14 @@
 //! The beginning and the end of a [`LeaseExtension`](crate::state::LeaseExtension).
 
-use super::{Applied, stale};
+use super::{Applied, refuse};
 use crate::command::Outcome;
+use crate::refusal::MemberRefusal;
 use crate::state::State;
 
 impl State {
     pub(super) fn extend_leases(&mut self, number: u64) -> Applied {
         if number != self.lease_extension.number + 1 {
-            return stale("the leases were extended meanwhile");
+            return refuse(MemberRefusal::LeasesExtended);
         }
         let actives = self.services.values().filter_map(|service| service.active);
         self.lease_extension.holders.extend(actives.chain(self.address.holder));
@@ -17,7 +18,7 @@ impl State {
 
     pub(super) fn end_lease_extension(&mut self, number: u64) -> Applied {
         if number != self.lease_extension.number {
-            return stale("the leases were extended again");
+            return refuse(MemberRefusal::LeasesExtended);
         }
         self.lease_extension.holders.clear();
         Ok(Outcome::Done)

@@ -1,10 +1,11 @@
 //! Members: founding the home, invitations, joining, leaving, off and on, generations.
 
-use super::{Applied, advise, invalid, no_member, refuse, stale};
+use super::{Applied, no_member, refuse};
 use crate::command::Outcome;
+use crate::event::{LaterWrites, MemberEvent};
 use crate::name::{HomeName, NodeId, RadiatorName, UnixMs, VolumeName};
-use crate::problem::{Problem, ProblemCode};
-use crate::state::{Invitation, Member, Off, Phase, Role, State, TOKENS_MAX, Volume, Weight};
+use crate::refusal::{MemberRefusal, Refusal, SoleCopies, WhySole};
+use crate::state::{Invitation, Member, Off, Phase, Role, State, TOKENS_MAX, Volume};
 use crate::timing::Timing;
 use std::net::SocketAddr;
 
@@ -19,7 +20,7 @@ impl State {
         timing: Timing,
     ) -> Applied {
         if let Some(already) = &self.home {
-            return invalid(format!("the home {already} exists already"));
+            return refuse(MemberRefusal::HomeExists { home: already.clone() });
         }
         self.home = Some(home.clone());
         self.authority_pem = authority_pem.to_string();
@@ -28,14 +29,14 @@ impl State {
         self.next_node += 1;
         let member = Member { name: radiator.clone(), address, role: Role::Radiator, off: None };
         self.members.insert(node, member);
-        self.record_event(at, Weight::Note, "home", format!("{radiator} created the home {home}"));
+        self.record(at, MemberEvent::Founded { home: home.clone(), radiator: radiator.clone() });
         Ok(Outcome::Joined(node))
     }
 
     pub(super) fn invite(&mut self, at: UnixMs, token_hash: &str, expires_ms: UnixMs) -> Applied {
         let open = self.tokens.values().filter(|t| t.expires_ms > at).count();
         if open >= TOKENS_MAX {
-            return advise(format!("{open} invitations are open"), ": ", "wait until one is used or expires");
+            return refuse(MemberRefusal::TooManyInvitations { open });
         }
         self.tokens.retain(|_, t| t.expires_ms > at);
         self.tokens.insert(token_hash.to_string(), Invitation { expires_ms });
@@ -51,33 +52,23 @@ impl State {
         role: Role,
     ) -> Applied {
         let Some(invitation) = self.tokens.get(token_hash) else {
-            return advise(
-                "this token is not known: it was used, has expired, or was never given out",
-                ". ",
-                "ask for a new one with `thermidor invite`",
-            );
+            return refuse(MemberRefusal::UnknownToken);
         };
         if invitation.expires_ms <= at {
-            return advise("this token has expired", ". ", "ask for a new one with `thermidor invite`");
+            return refuse(MemberRefusal::ExpiredToken);
         }
         if let Some((id, _)) = self.members.iter().find(|(_, m)| m.name == *name) {
-            let taken = Problem::new(ProblemCode::NameTaken, format!("member {id} is named {name} already"));
-            let hint = format!("choose another name, or run `thermidor leave {name}` on a member first");
-            return refuse(taken.about(name).advise(": ", hint).without_command());
+            return refuse(MemberRefusal::NameTaken { node: *id, name: name.clone() });
         }
         if let Some((_, twin)) = self.members.iter().find(|(_, m)| m.address == address) {
-            return invalid(format!("{} already uses the address {address}", twin.name));
+            return refuse(MemberRefusal::AddressTaken { by: twin.name.clone(), address });
         }
         self.tokens.remove(token_hash);
         let node = self.next_node;
         self.next_node += 1;
         self.members.insert(node, Member { name: name.clone(), address, role, off: None });
         self.follow_membership(Some(name));
-        let text = match role {
-            Role::Radiator => format!("{name} joined"),
-            Role::Witness => format!("{name} joined as a witness"),
-        };
-        self.record_event(at, Weight::Note, "home", text);
+        self.record(at, MemberEvent::Joined { name: name.clone(), role });
         Ok(Outcome::Joined(node))
     }
 
@@ -86,25 +77,21 @@ impl State {
         self.volumes.iter().filter(move |(_, v)| v.is_only_on(node) && !self.is_empty_on(v, node))
     }
 
-    /// The names of volumes that only one member has, and what ends that for the first. `None`: there are none.
-    fn sole_copies(&self, alone: &[(&VolumeName, &Volume)]) -> Option<(String, String)> {
-        let (name, volume) = alone.first()?;
-        let is_declared = self.spec().is_some_and(|spec| spec.volumes.contains_key(*name));
-        let hint = if !is_declared {
-            format!("declare {name} again, or delete it with `thermidor volume rm {name}`")
+    /// Describes volumes that only one member has. `None`: there are none.
+    fn sole_copies(&self, alone: &[(&VolumeName, &Volume)]) -> Option<SoleCopies> {
+        let (first, volume) = *alone.first()?;
+        let is_declared = self.spec().is_some_and(|spec| spec.volumes.contains_key(first));
+        let because = if !is_declared {
+            WhySole::Undeclared
         } else if volume.driver.is_folder() {
-            format!(
-                "{name} is not replicated, so save its data with `thermidor export`, remove it from home.yaml, and run \
-                 `thermidor volume rm {name}`"
-            )
+            WhySole::NotReplicated
         } else if volume.replicas_wanted < 2 {
-            format!(
-                "give {name} `replicas: 2`, and wait until another radiator is in sync (`thermidor volume ls`)"
-            )
+            WhySole::OneReplica
         } else {
-            "wait until another radiator is in sync (`thermidor volume ls`)".to_owned()
+            WhySole::OthersBehind
         };
-        Some((Vec::from_iter(alone.iter().map(|(name, _)| name.as_str())).join(", "), hint))
+        let volumes = alone.iter().map(|&(name, _)| name.clone()).collect();
+        Some(SoleCopies { volumes, first: first.clone(), because })
     }
 
     /// Whether a member is known to have no data of a volume. One that a rescue has left powered off may have used the
@@ -135,10 +122,9 @@ impl State {
     }
 
     /// Why nobody can leave a home that has only one member.
-    pub fn last_member_problem(&self) -> Option<Problem> {
+    pub fn last_member_refusal(&self) -> Option<Refusal> {
         let name = &self.members.values().next().filter(|_| self.members.len() == 1)?.name;
-        let text = format!("{name} is the last member: a home can't be left empty");
-        Some(Problem::new(ProblemCode::LastMember, text).about(name))
+        Some(MemberRefusal::LastMember { name: name.clone() }.into())
     }
 
     pub(super) fn leave(&mut self, at: UnixMs, node: NodeId) -> Applied {
@@ -146,24 +132,14 @@ impl State {
             return no_member(node);
         };
         let name = member.name.clone();
-        if let Some(problem) = self.last_member_problem() {
-            return refuse(problem);
+        if let Some(refusal) = self.last_member_refusal() {
+            return Err(refusal);
         }
-        if let Some((volumes, hint)) = self.sole_copies(&Vec::from_iter(self.volumes_only_on(node))) {
-            return advise(
-                format!("{name} alone has the latest data of {volumes}"),
-                ": ",
-                format!(
-                    "{hint}. If {name} is gone for good, continue with an older copy first (`thermidor volume promote`)"
-                ),
-            );
+        if let Some(copies) = self.sole_copies(&Vec::from_iter(self.volumes_only_on(node))) {
+            return refuse(MemberRefusal::LeavesWithData { name, copies });
         }
         if let Some((service, _)) = self.services.iter().find(|(_, s)| s.active == Some(node)) {
-            return advise(
-                format!("{service} is active on {name}"),
-                ": ",
-                format!("run `thermidor off {name}` first"),
-            );
+            return refuse(MemberRefusal::LeavesWithService { name, service: service.clone() });
         }
         self.release_empty_volumes(node);
         self.list_former_replicas(node);
@@ -183,7 +159,7 @@ impl State {
         self.follow_membership(None);
         self.forget_keys();
         self.forget_removals();
-        self.record_event(at, Weight::Mail, "home", format!("{name} left the home"));
+        self.record(at, MemberEvent::Left { name: name.clone() });
         self.memory.note_departure(name);
         Ok(Outcome::Done)
     }
@@ -191,22 +167,21 @@ impl State {
     /// The address may be another member's: a router gives that of a radiator that is off to another one.
     pub(super) fn readdress(&mut self, at: UnixMs, node: NodeId, address: SocketAddr) -> Applied {
         let Some(member) = self.members.get_mut(&node) else {
-            return invalid(format!("there is no member {node}"));
+            return no_member(node);
         };
         let (name, old) = (member.name.clone(), std::mem::replace(&mut member.address, address));
         if old.ip() != address.ip() {
-            let text = format!("{name} has another address: {}, before {}", address.ip(), old.ip());
-            self.record_event(at, Weight::Note, "home", text);
+            self.record(at, MemberEvent::Readdressed { name, old: old.ip(), new: address.ip() });
         }
         Ok(Outcome::Done)
     }
 
     pub(super) fn raise_generation(&mut self, at: UnixMs, generation_was: u64, remain: &[NodeId]) -> Applied {
         if generation_was != self.generation {
-            return stale(format!("the home's generation is {} by now", self.generation));
+            return refuse(MemberRefusal::OtherGeneration { generation: self.generation });
         }
         if remain.is_empty() || remain.iter().any(|n| !self.members.contains_key(n)) {
-            return invalid("at least one member must remain in the home");
+            return refuse(MemberRefusal::NobodyRemains);
         }
         self.generation += 1;
         self.generation_ms = at;
@@ -217,8 +192,8 @@ impl State {
         self.rescued_replicas.clear();
         self.note_rescue(at);
         let gone: Vec<NodeId> = self.members.keys().filter(|n| !remain.contains(n)).copied().collect();
-        for text in gone.iter().filter_map(|node| self.may_have_later_writes(*node)).collect::<Vec<_>>() {
-            self.record_event(at, Weight::Mail, "home", text);
+        for later in gone.iter().filter_map(|node| self.may_have_later_writes(*node)).collect::<Vec<_>>() {
+            self.record(at, MemberEvent::LeftOut(later));
         }
         for node in gone {
             // A member that alone has the latest data of a volume stays listed, as powered off: `status` can then name
@@ -257,21 +232,17 @@ impl State {
                 volume.active = None;
             }
         }
-        let text = "the home was rescued, and goes on without its lost members";
-        self.record_event(at, Weight::Mail, "home", text.into());
+        self.record(at, MemberEvent::Rescued);
         Ok(Outcome::Done)
     }
 
     /// What a person must know about a member that a rescue leaves out: it was in sync too. The members that remain may
     /// have been dropped from the in-sync sets without knowing it.
-    pub fn may_have_later_writes(&self, node: NodeId) -> Option<String> {
+    pub fn may_have_later_writes(&self, node: NodeId) -> Option<LaterWrites> {
         let shared = |v: &Volume| !v.driver.is_folder() && v.in_sync.contains(&node) && v.in_sync.len() > 1;
-        let volumes: Vec<&str> =
-            self.volumes.iter().filter(|(_, v)| shared(v)).map(|(name, _)| name.as_str()).collect();
-        let (name, volumes) = (self.name_of(node), Some(volumes.join(", ")).filter(|v| !v.is_empty())?);
-        Some(format!(
-            "{name} may have later writes of {volumes}: keep its disk until you have checked the data here"
-        ))
+        let volumes =
+            Vec::from_iter(self.volumes.iter().filter(|(_, v)| shared(v)).map(|(name, _)| name.clone()));
+        (!volumes.is_empty()).then(|| LaterWrites { radiator: self.name_of(node), volumes })
     }
 
     pub(super) fn turn_off(&mut self, at: UnixMs, node: NodeId, off: Off) -> Applied {
@@ -280,27 +251,23 @@ impl State {
         };
         let name = member.name.clone();
         if off.until_ms.is_some_and(|until| until <= at) {
-            return invalid(format!("{name} can't be off until a time in the past"));
+            return refuse(MemberRefusal::OffInThePast { name });
         }
         let others_on =
             self.members.iter().any(|(id, m)| *id != node && m.off.is_none() && m.role == Role::Radiator);
         if member.role == Role::Radiator && !others_on && !self.services.is_empty() {
-            return advise(
-                format!("{name} is the last radiator that is on, and the services need one"),
-                ". ",
-                "run `thermidor on` for another first",
-            );
+            return refuse(MemberRefusal::LastRadiatorOn { name });
         }
         // No second copy of a folder will come. It stays on its radiator, and its service waits for that.
         let alone = Vec::from_iter(self.volumes_only_on(node).filter(|(_, it)| !it.driver.is_folder()));
-        if let Some((volumes, hint)) = self.sole_copies(&alone) {
-            return advise(format!("{name} alone has the latest data of {volumes}"), ": ", hint);
+        if let Some(copies) = self.sole_copies(&alone) {
+            return refuse(MemberRefusal::OffWithData { name, copies });
         }
         self.release_empty_volumes(node);
         if let Some(member) = self.members.get_mut(&node) {
             member.off = Some(off);
         }
-        self.record_event(at, Weight::Note, &format!("off/{name}"), format!("{name} is off"));
+        self.record(at, MemberEvent::Off { name });
         Ok(Outcome::Done)
     }
 
@@ -310,7 +277,7 @@ impl State {
         };
         if member.off.take().is_some() {
             let name = member.name.clone();
-            self.record_event(at, Weight::Note, &format!("off/{name}"), format!("{name} is on again"));
+            self.record(at, MemberEvent::On { name });
         }
         Ok(Outcome::Done)
     }

@@ -38,6 +38,7 @@ mod targets;
 mod tie_breaker;
 mod unlisted_radiators;
 mod update;
+mod upgrade;
 mod volume_deletion;
 
 pub use backup_check::Survivor;
@@ -152,6 +153,9 @@ impl State {
                 self.agree_part_version(service, *epoch, part, image)
             }
             Command::Update { service, order } => self.update(at, service, order),
+            Command::NoteUpgrade { node, release, error } => {
+                self.note_upgrade(at, *node, release, error.as_deref())
+            }
             Command::SetSecret { name, sealed } => self.minding_passwords(at, |state| {
                 let outcome = state.set_secret(name, sealed.as_ref())?;
                 state.replace_made_mail_accounts(|_, settings, account| {
@@ -167,7 +171,7 @@ impl State {
             Command::WebAutoUpdate { service, change } => self.change_web_auto_update(at, service, change),
             Command::Wish { service, to } => self.request_move(service, *to),
             Command::ForgetWish { service, to, why } => {
-                self.drop_move_request(at, service, *to, why.as_deref())
+                self.drop_move_request(at, service, *to, why.as_ref())
             }
             Command::Activate { service, epoch_was, to, sets, why, reason } => {
                 self.activate(at, service, *epoch_was, *to, sets, *why, reason)

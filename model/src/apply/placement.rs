@@ -1,9 +1,12 @@
 //! Which radiator runs a service, and which one holds the floating address.
 
-use super::{Applied, advise, invalid, no_member, refuse, stale};
+use super::{Applied, no_member, refuse};
 use crate::command::{ActivationReason, Outcome, Refusal};
+use crate::event::ServiceEvent;
 use crate::name::{NodeId, ServiceName, UnixMs, VolumeName};
-use crate::state::{Moving, Phase, Role, Service, State, Weight};
+use crate::placement::{Hindrance, StartReason, StopReason};
+use crate::refusal::{ServiceRefusal, VolumeRefusal};
+use crate::state::{Moving, Phase, Role, Service, State};
 use std::collections::{BTreeMap, BTreeSet};
 
 const DAY_MS: u64 = 24 * 3600 * 1000;
@@ -14,9 +17,11 @@ impl State {
     fn service_at(&self, service: &ServiceName, epoch_was: u64) -> Result<&Service, Refusal> {
         match self.services.get(service) {
             None => refuse(self.unknown_service(service)),
-            Some(s) if s.epoch != epoch_was => {
-                stale(format!("{service} is in epoch {}, not {epoch_was}", s.epoch))
-            }
+            Some(s) if s.epoch != epoch_was => refuse(ServiceRefusal::OtherEpoch {
+                service: service.clone(),
+                epoch: s.epoch,
+                expected: epoch_was,
+            }),
             Some(s) => Ok(s),
         }
     }
@@ -24,7 +29,7 @@ impl State {
     fn radiator(&self, node: NodeId) -> Result<(), Refusal> {
         match self.members.get(&node) {
             Some(m) if m.role == Role::Radiator => Ok(()),
-            Some(m) => invalid(format!("{} is a witness and runs no services", m.name)),
+            Some(m) => refuse(ServiceRefusal::Witness { name: m.name.clone() }),
             None => no_member(node),
         }
     }
@@ -32,18 +37,16 @@ impl State {
     pub(super) fn request_move(&mut self, service: &ServiceName, to: NodeId) -> Applied {
         self.radiator(to)?;
         if self.members.get(&to).is_some_and(|m| m.off.is_some()) {
-            let name = self.name_of(to);
-            return advise(format!("{name} is off"), ": ", format!("run `thermidor on {name}` first"));
+            return refuse(ServiceRefusal::RadiatorOff { radiator: self.name_of(to) });
         }
         let epoch = self.services.get(service).map_or(0, |s| s.epoch);
         self.service_at(service, epoch)?;
-        let name = self.name_of(to);
+        let radiator = self.name_of(to);
         if let Some((volume, _)) = self.volumes_of(service).find(|(_, it)| !it.replicas.contains_key(&to)) {
-            let hint = "choose a radiator that `thermidor volume ls` lists for it";
-            return advise(format!("{name} has no replica of {volume}"), ": ", hint);
+            return refuse(ServiceRefusal::NoReplica { radiator, volume: volume.clone() });
         }
         if !self.members_with_data(service).contains(&to) {
-            return advise(format!("{name} is not in sync for {service}"), ": ", "see `thermidor volume ls`");
+            return refuse(ServiceRefusal::NotInSync { radiator, service: service.clone() });
         }
         if let Some(s) = self.services.get_mut(service) {
             s.wish = (s.active != Some(to)).then_some(to);
@@ -56,13 +59,16 @@ impl State {
         at: UnixMs,
         service: &ServiceName,
         to: NodeId,
-        why: Option<&str>,
+        why: Option<&Hindrance>,
     ) -> Applied {
         if let Some(s) = self.services.get_mut(service).filter(|s| s.wish == Some(to)) {
             s.wish = None;
             // The person who asked for the move should see why it was given up.
-            if let Some(why) = why {
-                self.record_event(at, Weight::Note, &format!("wish/{service}"), why.to_string());
+            if let Some(hindrance) = why.cloned() {
+                self.record(
+                    at,
+                    ServiceEvent::MoveGivenUp { service: service.clone(), to: self.name_of(to), hindrance },
+                );
             }
         }
         Ok(Outcome::Done)
@@ -77,7 +83,7 @@ impl State {
         to: NodeId,
         sets: &BTreeMap<VolumeName, u64>,
         why: ActivationReason,
-        reason: &str,
+        reason: &StartReason,
     ) -> Applied {
         let present = self.service_at(service, epoch_was)?;
         self.radiator(to)?;
@@ -85,23 +91,42 @@ impl State {
             (ActivationReason::Failover | ActivationReason::Unfit, _) | (_, None) => {}
             (ActivationReason::Again, Some(active)) if active == to => {}
             (_, Some(active)) => {
-                return stale(format!("{service} is active on {}: it must stop first", self.name_of(active)));
+                return refuse(ServiceRefusal::StillActive {
+                    service: service.clone(),
+                    radiator: self.name_of(active),
+                });
             }
         }
         if !self.spec().is_some_and(|s| s.services.contains_key(service)) {
-            return stale(format!("{service} is no longer in home.yaml"));
+            return refuse(ServiceRefusal::Undeclared { service: service.clone() });
         }
         for (name, volume) in self.volumes_of(service) {
             if volume.service != *service && volume.active.is_some() {
-                return stale(format!("{name} is still in use by {}", volume.service));
+                return refuse(VolumeRefusal::NotReleased {
+                    volume: name.clone(),
+                    by: volume.service.clone(),
+                });
             }
             if sets.get(name) != Some(&volume.set_version) {
-                return stale(format!("the in-sync set of {name} is version {} by now", volume.set_version));
+                return refuse(VolumeRefusal::OtherSet { volume: name.clone(), version: volume.set_version });
             }
             if !volume.in_sync.contains(&to) {
-                return stale(format!("{} is not in sync for {name}", self.name_of(to)));
+                return refuse(VolumeRefusal::NotInSync { volume: name.clone(), radiator: self.name_of(to) });
             }
         }
+        let event = match (why, present.active) {
+            (ActivationReason::Failover, Some(from)) => ServiceEvent::FailedOver {
+                service: service.clone(),
+                from: self.name_of(from),
+                to: self.name_of(to),
+            },
+            _ => ServiceEvent::Started {
+                service: service.clone(),
+                radiator: self.name_of(to),
+                reason: reason.clone(),
+            },
+        };
+
         let lost = present.active.filter(|lost| why == ActivationReason::Failover && *lost != to);
         let given: BTreeSet<VolumeName> = self.volumes_of(service).map(|(name, _)| name.clone()).collect();
         for (name, volume) in &mut self.volumes {
@@ -132,9 +157,7 @@ impl State {
                 s.moved_ms.push(at);
             }
         }
-        let unplanned = matches!(why, ActivationReason::Failover | ActivationReason::Unfit);
-        let weight = if unplanned { Weight::Mail } else { Weight::Note };
-        self.record_event(at, weight, &format!("active/{service}"), reason.to_string());
+        self.record(at, event);
         Ok(Outcome::Epoch(epoch))
     }
 
@@ -144,11 +167,11 @@ impl State {
         service: &ServiceName,
         epoch_was: u64,
         next: Option<NodeId>,
-        reason: &str,
+        reason: &StopReason,
     ) -> Applied {
         let present = self.service_at(service, epoch_was)?;
         let Some(from) = present.active else {
-            return stale(format!("{service} runs nowhere"));
+            return refuse(ServiceRefusal::RunsNowhere { service: service.clone() });
         };
         let group = self.spec().map(|spec| spec.group_of(service)).unwrap_or_default();
         let compelled = present.wish.is_some()
@@ -162,8 +185,13 @@ impl State {
             // A stop without a next radiator is no move, so it does not keep other services from moving.
             s.moving = next.map(|to| Moving { from, to: Some(to), why });
         }
-        let weight = if next.is_some() { Weight::Note } else { Weight::Mail };
-        self.record_event(at, weight, &format!("active/{service}"), reason.to_string());
+        let stopping = ServiceEvent::Stopping {
+            service: service.clone(),
+            radiator: self.name_of(from),
+            next: next.map(|node| self.name_of(node)),
+            reason: reason.clone(),
+        };
+        self.record(at, stopping);
         Ok(Outcome::Done)
     }
 
@@ -176,10 +204,13 @@ impl State {
     ) -> Applied {
         let present = self.service_at(service, epoch_was)?;
         if present.active != Some(node) {
-            return stale(format!("{service} is not active on {}", self.name_of(node)));
+            return refuse(ServiceRefusal::NotActive {
+                service: service.clone(),
+                radiator: self.name_of(node),
+            });
         }
         if present.phase == Phase::Run {
-            return stale(format!("{service} was not asked to stop"));
+            return refuse(ServiceRefusal::NotStopping { service: service.clone() });
         }
         for volume in self.volumes.values_mut().filter(|v| v.service == *service) {
             volume.active = None;
@@ -193,12 +224,7 @@ impl State {
             let version = self.services.remove(service).and_then(|gone| gone.image_version);
             self.retired_versions.extend(version.map(|image| (service.clone(), image)));
             self.retired_epochs.insert(service.clone(), epoch_was);
-            self.record_event(
-                at,
-                Weight::Note,
-                &format!("active/{service}"),
-                format!("{service} was removed; its volumes are kept"),
-            );
+            self.record(at, ServiceEvent::Removed { service: service.clone() });
         }
         Ok(Outcome::Done)
     }
@@ -212,21 +238,21 @@ impl State {
         until_ms: UnixMs,
     ) -> Applied {
         self.service_at(service, epoch_was)?;
-        let name = self.name_of(node);
+
         if let Some(s) = self.services.get_mut(service) {
             s.avoid.retain(|_, until| *until > at);
             s.avoid.insert(node, until_ms);
         }
-        let text = format!(
-            "{service} keeps crashing on {name}: trying another radiator (see `thermidor logs {service}`)"
+        self.record(
+            at,
+            ServiceEvent::KeepsCrashing { service: service.clone(), radiator: self.name_of(node) },
         );
-        self.record_event(at, Weight::Mail, &format!("dies/{service}"), text);
         Ok(Outcome::Done)
     }
 
     pub(super) fn hold_address(&mut self, epoch_was: u64, to: Option<NodeId>) -> Applied {
         if self.address.epoch != epoch_was {
-            return stale(format!("the address is in epoch {}", self.address.epoch));
+            return refuse(ServiceRefusal::AddressMoved { epoch: self.address.epoch });
         }
         if let Some(to) = to {
             self.radiator(to)?;

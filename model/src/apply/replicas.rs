@@ -1,10 +1,12 @@
 //! Replicas and in-sync sets. Every command names the epoch and the set version it was computed from.
 
-use super::{Applied, advise, invalid, refuse, stale};
+use super::{Applied, refuse};
 use crate::command::{Outcome, Refusal};
+use crate::event::{LaterImage, VolumeEvent};
 use crate::name::{NodeId, ReplicaId, ServiceName, UnixMs, VolumeName};
+use crate::refusal::VolumeRefusal;
 use crate::replica::Position;
-use crate::state::{PassedOver, RemovedImage, Role, State, Turn, Volume, Weight};
+use crate::state::{PassedOver, RemovedImage, Role, State, Volume};
 use std::collections::BTreeMap;
 
 impl State {
@@ -12,37 +14,27 @@ impl State {
         match self.volumes.get(name) {
             None => refuse(self.unknown_volume(name)),
             Some(v) if epoch.is_some_and(|e| e != v.epoch) => {
-                stale(format!("{name} is in epoch {}", v.epoch))
+                refuse(VolumeRefusal::OtherEpoch { volume: name.clone(), epoch: v.epoch })
             }
             Some(v) if v.set_version != set_was => {
-                stale(format!("the in-sync set of {name} is version {} by now", v.set_version))
+                refuse(VolumeRefusal::OtherSet { volume: name.clone(), version: v.set_version })
             }
             Some(v) => Ok(v),
         }
     }
 
-    /// Changes a volume, raises its set version, and records an event that describes the new state. A failure
-    /// counts only if that event is mailed.
+    /// Changes a volume, raises its set version, and records the event that the change returns.
     fn change_set(
         &mut self,
         at: UnixMs,
         name: &VolumeName,
-        turn: Option<Turn>,
-        change: impl FnOnce(&mut Volume),
-        words: impl FnOnce(&Self, &Volume) -> (Weight, String),
+        change: impl FnOnce(&mut Volume) -> VolumeEvent,
     ) -> Applied {
-        let Some(volume) = self.volumes.get_mut(name) else { return stale("gone") };
-        change(volume);
+        let Some(volume) = self.volumes.get_mut(name) else { return refuse(self.unknown_volume(name)) };
+        let event = change(volume);
         volume.set_version += 1;
         let version = volume.set_version;
-        let (weight, text) = words(self, &self.volumes[name]);
-        let turn = turn.filter(|turn| *turn == Turn::Recovery || weight == Weight::Mail);
-        self.record_turn(at, weight, &format!("volume/{name}"), text, turn);
-        if turn == Some(Turn::Recovery) && weight == Weight::Mail {
-            self.memory.degraded.remove(name);
-        } else if turn == Some(Turn::Failure) {
-            self.memory.degraded.insert(name.clone());
-        }
+        self.record(at, event);
         Ok(Outcome::Set(version))
     }
 
@@ -55,15 +47,18 @@ impl State {
     ) -> Applied {
         let volume = self.volume_at(name, None, set_was)?;
         if volume.replicas.contains_key(&node) {
-            return stale(format!("{} holds a replica of {name} already", self.name_of(node)));
+            return refuse(VolumeRefusal::ReplicaExists {
+                volume: name.clone(),
+                radiator: self.name_of(node),
+            });
         }
         if self.volumes.values().any(|v| v.replicas.values().any(|known| *known == id)) {
-            return invalid(format!("replica {id} is in use"));
+            return refuse(VolumeRefusal::IdInUse { id });
         }
         if !self.members.get(&node).is_some_and(|m| m.role == Role::Radiator) {
-            return invalid(format!("{} is not a radiator", self.name_of(node)));
+            return refuse(VolumeRefusal::NoRadiator { name: self.name_of(node) });
         }
-        let Some(volume) = self.volumes.get_mut(name) else { return stale("gone") };
+        let Some(volume) = self.volumes.get_mut(name) else { return refuse(self.unknown_volume(name)) };
         let first = volume.replicas.is_empty() && volume.epoch == 0;
         volume.replicas.insert(node, id);
         volume.set_version += 1;
@@ -101,13 +96,13 @@ impl State {
     ) -> Applied {
         let volume = self.volume_at(name, None, set_was)?;
         if !volume.replicas.contains_key(&node) {
-            return stale(format!("{} holds no replica of {name}", self.name_of(node)));
+            return refuse(VolumeRefusal::ReplicaGone { volume: name.clone(), radiator: self.name_of(node) });
         }
         if volume.active == Some(node) {
-            return invalid(format!("{name} is active on {}: move its service first", self.name_of(node)));
+            return refuse(VolumeRefusal::Active { volume: name.clone(), radiator: self.name_of(node) });
         }
         if volume.is_only_on(node) {
-            return invalid(format!("{} holds the last in-sync replica of {name}", self.name_of(node)));
+            return refuse(VolumeRefusal::LastInSync { volume: name.clone(), radiator: self.name_of(node) });
         }
         // A replica that is not in sync has nothing that the others lack: its image is deleted, as a new one may need
         // the space.
@@ -117,12 +112,12 @@ impl State {
             true => self.list_spare_images(image),
             false => self.removed_images.extend(image),
         }
-        let remove = |volume: &mut Volume| {
-            volume.lose_replica(node);
-        };
         self.memory.note_replica_removal(name, node, at);
-        let text = format!("{} no longer keeps a copy of {name}", self.name_of(node));
-        self.change_set(at, name, None, remove, |_, _| (Weight::Note, text))
+        let radiator = self.name_of(node);
+        self.change_set(at, name, |volume| {
+            volume.lose_replica(node);
+            VolumeEvent::ReplicaRemoved { volume: name.clone(), radiator }
+        })
     }
 
     pub(super) fn join_set(
@@ -136,25 +131,22 @@ impl State {
     ) -> Applied {
         let volume = self.volume_at(name, Some(epoch), set_was)?;
         if volume.replicas.get(&node) != Some(&id) {
-            return stale(format!("replica {id} of {name} is not the one on {}", self.name_of(node)));
+            return refuse(VolumeRefusal::OtherReplica {
+                volume: name.clone(),
+                radiator: self.name_of(node),
+                id,
+            });
         }
-        let insert = |volume: &mut Volume| {
+        let radiator = self.name_of(node);
+        self.change_set(at, name, |volume| {
             volume.in_sync.insert(node);
             volume.passed_over.remove(&node);
-        };
-        self.change_set(at, name, Some(Turn::Recovery), insert, |state, volume| {
-            let there = volume.in_sync.len() as u32;
-            let text = format!(
-                "{name} is in sync on {} ({there} of {} replicas)",
-                state.name_of(node),
-                volume.replicas_wanted
-            );
-            // Enough replicas again is worth a mail, but not while a new volume gets its first ones.
-            let last = state.last_told(&format!("volume/{name}"));
-            let was_told = state.memory.degraded.contains(name)
-                || last.is_some_and(|event| event.weight == Weight::Mail);
-            let fixed = there == volume.durability && (volume.set_version > 8 || was_told);
-            (if fixed { Weight::Mail } else { Weight::Note }, text)
+            VolumeEvent::InSync {
+                volume: name.clone(),
+                radiator,
+                copies: volume.in_sync.len() as u32,
+                wanted: volume.replicas_wanted,
+            }
         })
     }
 
@@ -170,15 +162,18 @@ impl State {
         let volume = self.volume_at(name, Some(epoch), set_was)?;
         if !volume.in_sync.contains(&node) {
             let Some(position) = passed_over_at.filter(|_| volume.replicas.contains_key(&node)) else {
-                return stale(format!("{} is not in sync for {name}", self.name_of(node)));
+                return refuse(VolumeRefusal::NotInSync {
+                    volume: name.clone(),
+                    radiator: self.name_of(node),
+                });
             };
             return self.record_later_writes(at, name, node, position);
         }
         if volume.active == Some(node) {
-            return invalid(format!("{name} is active on {}: move its service first", self.name_of(node)));
+            return refuse(VolumeRefusal::Active { volume: name.clone(), radiator: self.name_of(node) });
         }
         if volume.in_sync.len() == 1 {
-            return invalid(format!("{} holds the last in-sync replica of {name}", self.name_of(node)));
+            return refuse(VolumeRefusal::LastInSync { volume: name.clone(), radiator: self.name_of(node) });
         }
         let left = self.leave_set(at, name, node);
         if let Some(volume) = self.volumes.get_mut(name)
@@ -192,22 +187,17 @@ impl State {
     /// A replica that was passed over is back, with later writes than those that are served: a person has to decide.
     /// The set does not change.
     fn record_later_writes(&mut self, now: UnixMs, name: &VolumeName, node: NodeId, at: Position) -> Applied {
-        let Some(volume) = self.volumes.get_mut(name) else { return stale("gone") };
+        let Some(volume) = self.volumes.get_mut(name) else { return refuse(self.unknown_volume(name)) };
         let (epoch, version) = (volume.epoch, volume.set_version);
         let known = volume.passed_over.entry(node).or_insert(PassedOver { at, epoch, is_later: false });
         if std::mem::replace(&mut known.is_later, true) {
             return Ok(Outcome::Set(version));
         }
-        let active = volume.active.map_or_else(String::new, |active| self.name_of(active).to_string());
+        let service = volume.service.clone();
+        let active = volume.active.map_or_else(String::new, |active| self.name_of(active));
         self.note_rewind(now, name);
-        let text = format!(
-            "{here} holds later writes of {name} than {active} had when it started without {here}. Both copies are kept. \
-             To drop those writes, run `thermidor volume promote {name} {active} --accept-loss`. To use {here}'s copy \
-             instead, remove {service} from home.yaml, run `thermidor apply home.yaml`, then promote {here}",
-            here = self.name_of(node),
-            service = self.volumes[name].service,
-        );
-        self.record_event(now, Weight::Mail, &format!("volume/{name}"), text);
+        let radiator = self.name_of(node);
+        self.record(now, VolumeEvent::HasLaterWrites { volume: name.clone(), service, radiator, active });
         Ok(Outcome::Set(version))
     }
 
@@ -232,19 +222,15 @@ impl State {
     }
 
     fn leave_set(&mut self, at: UnixMs, name: &VolumeName, node: NodeId) -> Applied {
-        let remove = |volume: &mut Volume| {
+        let radiator = self.name_of(node);
+        self.change_set(at, name, |volume| {
             volume.in_sync.remove(&node);
-        };
-        self.change_set(at, name, Some(Turn::Failure), remove, |state, volume| {
-            let (left, durability) = (volume.in_sync.len() as u32, volume.durability);
-            let (there, wanted) = (state.name_of(node), volume.replicas_wanted);
-            let text = format!(
-                "the copy of {name} on {there} is out of date, which leaves {left} of {wanted} copies"
-            );
-            if left < durability {
-                return (Weight::Mail, format!("{text}, below its durability of {durability}"));
+            VolumeEvent::OutOfDate {
+                volume: name.clone(),
+                radiator,
+                copies: volume.in_sync.len() as u32,
+                wanted: volume.replicas_wanted,
             }
-            (Weight::Note, text)
         })
     }
 
@@ -259,26 +245,34 @@ impl State {
     ) -> Applied {
         let volume = self.volume_at(name, Some(epoch), set_was)?;
         if !volume.replicas.contains_key(&node) {
-            return invalid(format!("{} holds no replica of {name}", self.name_of(node)));
+            return refuse(VolumeRefusal::PromotedWithoutReplica {
+                volume: name.clone(),
+                radiator: self.name_of(node),
+            });
         }
         if volume.driver.is_folder() {
-            return invalid(format!("{name} is {}: it has no older replica", volume.driver));
+            return refuse(VolumeRefusal::PromotedFolder {
+                volume: name.clone(),
+                driver: volume.driver.clone(),
+            });
         }
         if volume.in_sync.contains(&node) && !volume.passed_over.is_empty() {
             return self.remove_passed_over(at, name, node);
         }
         if let Some(active) = volume.active {
-            let there = self.name_of(active);
-            return advise(
-                format!("{name} is active on {there}: nothing needs promoting"),
-                ". ",
-                format!("if {there} has just failed, try again in ten seconds"),
-            );
+            return refuse(VolumeRefusal::PromotedWhileActive {
+                volume: name.clone(),
+                active: self.name_of(active),
+            });
         }
         if volume.in_sync.contains(&node) {
-            return invalid(format!("{} is in sync for {name}: nothing needs promoting", self.name_of(node)));
+            return refuse(VolumeRefusal::PromotedInSync {
+                volume: name.clone(),
+                radiator: self.name_of(node),
+            });
         }
-        let left = self.left_behind_clause(name, node);
+        let later = self.images_with_missing_writes(name, node);
+        let radiator = self.name_of(node);
         let others = volume.images(name).filter(|image| image.node != node).collect();
         self.list_spare_images(others);
         self.note_rewind(at, name);
@@ -286,24 +280,19 @@ impl State {
         self.check_backups_for_promotion(at, name, node, positions);
         // The other replicas may hold newer writes and no longer belong to this history, so they are removed. When they
         // are created again, each finds a foreign image on its disk and sets that aside.
-        let only = |volume: &mut Volume| {
+        self.change_set(at, name, |volume| {
             volume.replicas.retain(|holder, _| *holder == node);
             volume.in_sync = [node].into();
             volume.passed_over.clear();
-        };
-        self.change_set(at, name, None, only, |state, _| {
-            let here = state.name_of(node);
-            let text = format!(
-                "{name}: the older replica on {here} was promoted by command; later writes are lost{left}"
-            );
-            (Weight::Mail, text)
+            VolumeEvent::Promoted { volume: name.clone(), radiator, later }
         })
     }
 
     /// A person chose the in-sync replicas: those that were passed over are removed. When they are created again, their
     /// old images are set aside.
     fn remove_passed_over(&mut self, at: UnixMs, name: &VolumeName, node: NodeId) -> Applied {
-        let left = self.left_behind_clause(name, node);
+        let later = self.images_with_missing_writes(name, node);
+        let radiator = self.name_of(node);
         if let Some(volume) = self.volumes.get(name) {
             let is_given_up = |image: &RemovedImage| volume.passed_over.contains_key(&image.node);
             let given_up = volume.images(name).filter(is_given_up).collect();
@@ -315,39 +304,22 @@ impl State {
             }
         }
         self.keep_former_images(name);
-        let only_others = |volume: &mut Volume| {
+        self.change_set(at, name, |volume| {
             let given_up = std::mem::take(&mut volume.passed_over);
             volume.replicas.retain(|holder, _| !given_up.contains_key(holder));
-        };
-        self.change_set(at, name, None, only_others, |state, _| {
-            let here = state.name_of(node);
-            (Weight::Mail, format!("{name}: a person chose to continue with the copy on {here}{left}"))
+            VolumeEvent::Confirmed { volume: name.clone(), radiator, later }
         })
     }
 
     /// Where the writes stay that a replica lacks when it is promoted: the images of the replicas that are removed for
     /// it. A radiator that gets a new replica of the volume renames its old image.
-    pub fn images_with_missing_writes(&self, name: &VolumeName, promoted: NodeId) -> Option<String> {
-        let volume = self.volumes.get(name)?;
+    pub fn images_with_missing_writes(&self, name: &VolumeName, promoted: NodeId) -> Vec<LaterImage> {
+        let Some(volume) = self.volumes.get(name) else { return Vec::new() };
         let is_later = |node: &NodeId| match volume.in_sync.contains(&promoted) {
             true => volume.passed_over.contains_key(node),
             false => volume.in_sync.contains(node) || volume.passed_over.contains_key(node),
         };
         let kept = volume.replicas.iter().filter(|(node, _)| **node != promoted && is_later(node));
-        let file = |(node, id): (&NodeId, &ReplicaId)| {
-            format!("{} (`volumes/{name}/image.{id}.aside`)", self.name_of(*node))
-        };
-        let kept = kept.map(file).collect::<Vec<_>>().join(" and of ");
-        (!kept.is_empty()).then(|| {
-            format!(
-                "a later copy stays in the data folder of {kept}, named just `image` until its radiator gets a new \
-                 replica"
-            )
-        })
-    }
-
-    /// The same as the end of a sentence.
-    fn left_behind_clause(&self, name: &VolumeName, promoted: NodeId) -> String {
-        self.images_with_missing_writes(name, promoted).map(|left| format!("; {left}")).unwrap_or_default()
+        kept.map(|(node, id)| LaterImage { radiator: self.name_of(*node), id: *id }).collect()
     }
 }

@@ -1,10 +1,11 @@
 //! Where services have run, which have completed, and which jobs a person wants to run again.
 
-use super::{Applied, invalid, stale};
+use super::{Applied, refuse};
 use crate::command::Outcome;
 use crate::completion::JobRun;
 use crate::layer::LastRun;
 use crate::name::{NodeId, ServiceName};
+use crate::refusal::ServiceRefusal;
 use crate::spec::PartName;
 use crate::state::State;
 use std::collections::BTreeSet;
@@ -23,7 +24,7 @@ impl State {
 
     pub(super) fn note_completion(&mut self, service: &ServiceName, run: &JobRun) -> Applied {
         if self.open_job_run(service).as_ref() != Some(run) {
-            return stale(format!("{service} has been changed or moved meanwhile"));
+            return refuse(ServiceRefusal::Changed { service: service.clone() });
         }
         self.completed_services.insert(service.clone());
         Ok(Outcome::Done)
@@ -34,7 +35,7 @@ impl State {
             return Ok(Outcome::Done);
         }
         if due && self.declared_app(app).is_none() {
-            return invalid(format!("there is no app {app}"));
+            return refuse(ServiceRefusal::UnknownApp { app: app.clone() });
         }
 
         let repeated = self.repeated_jobs.entry(app.clone()).or_default();

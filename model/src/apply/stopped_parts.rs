@@ -1,10 +1,12 @@
 //! The parts of apps that a person has stopped.
 
-use super::{Applied, advise, invalid};
+use super::{Applied, refuse};
 use crate::command::Outcome;
+use crate::event::ServiceEvent;
 use crate::name::{ServiceName, UnixMs};
+use crate::refusal::{ServiceRefusal, UpdateRefusal};
 use crate::spec::{HomeSpec, PartName};
-use crate::state::{State, Weight};
+use crate::state::State;
 use std::collections::BTreeSet;
 
 impl State {
@@ -27,13 +29,13 @@ impl State {
         part: &str,
         stopped: bool,
     ) -> Applied {
-        let Some(declared) = self.declared_app(app) else { return invalid(format!("there is no app {app}")) };
+        let Some(declared) = self.declared_app(app) else {
+            return refuse(ServiceRefusal::UnknownApp { app: app.clone() });
+        };
         let all: BTreeSet<PartName> = declared.parts.keys().cloned().collect();
         if !all.contains(part) {
-            return invalid(format!(
-                "{app} has no part `{part}`: its parts are {}",
-                Vec::from_iter(all).join(", ")
-            ));
+            let parts = Vec::from_iter(all);
+            return refuse(ServiceRefusal::UnknownPart { app: app.clone(), part: part.to_owned(), parts });
         }
         let before = if self.overrides.stopped.contains(app) { all } else { self.stopped_parts(app) };
         let (mut parts, needed) = (before.clone(), declared.needed_by(part));
@@ -44,18 +46,15 @@ impl State {
         }
         if parts != before {
             if self.is_update_undecided(app) && !parts.is_subset(&self.stopped_parts(app)) {
-                return advise(
-                    format!("an update of {app} is under way, and needs all its parts"),
-                    ": ",
-                    format!("let all of {app} run until the update ends, which `thermidor status` shows"),
-                );
+                return refuse(UpdateRefusal::NeedsAllParts { app: app.clone() });
             }
             self.overrides.stopped.remove(app);
             self.overrides.stopped_parts.insert(app.clone(), parts);
             self.overrides.stopped_parts.retain(|_, parts| !parts.is_empty());
-            let what = if stopped { "stopped" } else { "started" };
-            let text = format!("{app}/{part} was {what} by command");
-            self.record_event(at, Weight::Note, &format!("service/{app}"), text);
+            self.record(
+                at,
+                ServiceEvent::Switched { service: app.clone(), part: Some(part.to_owned()), stopped },
+            );
         }
         Ok(Outcome::Done)
     }

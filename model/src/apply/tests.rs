@@ -2,11 +2,14 @@
 
 use super::*;
 use crate::command::ActivationReason;
+use crate::event::{Fact, LaterImage, LaterWrites, MemberEvent, ServiceEvent, VolumeEvent, Weight};
 use crate::name::{NodeId, RadiatorName, ReplicaId};
+use crate::placement::{StartReason, StopReason};
+use crate::refusal::VolumeRefusal;
 use crate::replica::Position;
 use crate::spec::{HomeSpec, VolumeDriver, VolumeSpec};
 use crate::state::{Off, Phase, Role, Sealed};
-use crate::testing::{box_volume, declare, home_spec, joined, mail, service_on, volume_spec};
+use crate::testing::{box_volume, declare, home_spec, joined, last_fact, mail, service_on, volume_spec};
 use std::collections::BTreeMap;
 
 fn name(text: &str) -> RadiatorName {
@@ -64,7 +67,14 @@ impl TestHome {
 
     fn activate(&mut self, epoch_was: u64, to: NodeId, why: ActivationReason) -> Outcome {
         let sets = [(box_volume(), self.set())].into();
-        self.apply(Command::Activate { service: mail(), epoch_was, to, sets, why, reason: "so".into() })
+        self.apply(Command::Activate {
+            service: mail(),
+            epoch_was,
+            to,
+            sets,
+            why,
+            reason: StartReason::Requested,
+        })
     }
 
     fn join_set(&mut self, node: NodeId) -> Outcome {
@@ -98,7 +108,8 @@ fn a_member_can_get_the_address_of_another_one() {
     let mut home = TestHome::of_three();
     assert_eq!(home.apply(Command::Readdress { node: 2, address: at(3) }), Outcome::Done);
     assert_eq!((home.0.members[&2].address, home.0.members[&3].address), (at(3), at(3)));
-    assert!(home.0.events.back().unwrap().text.contains("has another address"));
+    let readdressed = MemberEvent::Readdressed { name: name("bureau"), old: at(2).ip(), new: at(3).ip() };
+    assert_eq!(*last_fact(&home.0), readdressed.into());
 }
 
 #[test]
@@ -117,7 +128,7 @@ fn the_first_replica_is_in_sync_and_others_need_a_resync() {
     assert_eq!(home.0.volumes[&box_volume()].in_sync, [1].into());
     assert_eq!(
         home.activate(0, 2, ActivationReason::Start),
-        Outcome::Refused(crate::Refusal::Stale("bureau is not in sync for box".into()))
+        Outcome::Refused(VolumeRefusal::NotInSync { volume: box_volume(), radiator: "bureau".into() }.into())
     );
     assert_eq!(home.activate(0, 1, ActivationReason::Start), Outcome::Epoch(1));
     assert!(matches!(home.join_set(2), Outcome::Set(_)));
@@ -148,7 +159,7 @@ fn a_stale_failover_or_set_change_is_refused() {
             to: 2,
             sets: [(box_volume(), home.set() - 1)].into(),
             why: ActivationReason::Failover,
-            reason: String::new(),
+            reason: StartReason::Requested,
         },
         "by now",
     );
@@ -189,29 +200,25 @@ fn a_failover_removes_the_old_active_from_the_in_sync_set_unless_it_is_the_last(
     assert_eq!(home.activate(1, 2, ActivationReason::Failover), Outcome::Epoch(2));
     assert_eq!(home.0.volumes[&box_volume()].in_sync, [2].into());
     assert_eq!(home.set(), set_was + 1);
-    let told = home
-        .0
-        .events
-        .iter()
-        .any(|e| e.text == "the copy of box on salon is out of date, which leaves 1 of 3 copies, below its durability of 2");
-    assert!(told, "{:?}", home.0.events);
+    let left =
+        VolumeEvent::OutOfDate { volume: box_volume(), radiator: "salon".into(), copies: 1, wanted: 3 };
+    let failed_over = ServiceEvent::FailedOver { service: mail(), from: "salon".into(), to: "bureau".into() };
+    let last =
+        Vec::from_iter(home.0.events.iter().rev().take(2).map(|it| (it.fact.clone(), it.fact.weight())));
+    assert_eq!(last, [(failed_over.into(), Weight::Mail), (left.into(), Weight::Note)]);
     assert_eq!(home.activate(2, 2, ActivationReason::Failover), Outcome::Epoch(3), "again where it was");
     assert_eq!(home.0.volumes[&box_volume()].in_sync, [2].into());
 }
 
 #[test]
-fn missing_copies_get_their_all_clear_although_a_note_has_replaced_their_event() {
+fn a_replica_that_catches_up_is_only_noted() {
     let mut home = TestHome::with_mail();
     home.activate(0, 1, ActivationReason::Start);
     home.join_set(2);
-    assert_eq!(home.0.events.back().unwrap().weight, Weight::Note, "the volume is new");
-    assert_eq!(home.0.events.back().unwrap().turn, Some(crate::state::Turn::Recovery));
-    home.activate(1, 2, ActivationReason::Failover);
-    let set_was = home.set();
-    home.apply(Command::RemoveReplica { volume: box_volume(), set_was, node: 1 });
-    assert_eq!(home.join_set(3), Outcome::Set(7));
-    assert_eq!(home.0.events.back().unwrap().weight, Weight::Mail);
-    assert!(home.0.memory.degraded.is_empty());
+    let in_sync =
+        VolumeEvent::InSync { volume: box_volume(), radiator: "bureau".into(), copies: 2, wanted: 3 };
+    assert_eq!(*last_fact(&home.0), in_sync.into());
+    assert_eq!(last_fact(&home.0).weight(), Weight::Note);
 }
 
 #[test]
@@ -230,12 +237,7 @@ fn a_planned_move_stops_before_it_starts() {
     home.join_set(2);
     assert!(matches!(home.activate(1, 2, ActivationReason::Heat), Outcome::Refused(_)));
     home.refuses(Command::Stopped { service: mail(), epoch_was: 1, node: 1 }, "was not asked to stop");
-    home.apply(Command::Stop {
-        service: mail(),
-        epoch_was: 1,
-        next: Some(2),
-        reason: "bureau is cold".into(),
-    });
+    home.apply(Command::Stop { service: mail(), epoch_was: 1, next: Some(2), reason: StopReason::Requested });
     assert_eq!(home.0.services[&mail()].phase, Phase::Stop { next: Some(2) });
     home.refuses(Command::Stopped { service: mail(), epoch_was: 1, node: 2 }, "not active on bureau");
     home.apply(Command::Stopped { service: mail(), epoch_was: 1, node: 1 });
@@ -351,10 +353,18 @@ fn a_rescue_reports_disks_that_may_have_later_writes() {
     home.activate(0, 1, ActivationReason::Start);
     home.join_set(2);
     home.apply(Command::RaiseGeneration { generation_was: 1, remain: vec![2] });
-    let told =
-        home.0.events.iter().find(|event| event.text.starts_with("salon may have later writes of box"));
-    assert_eq!(told.map(|event| event.weight), Some(Weight::Mail), "{:?}", home.0.events);
-    assert!(!home.0.events.iter().any(|event| event.text.starts_with("cave may")), "it was behind");
+    let left_out = home
+        .0
+        .events
+        .iter()
+        .map(|event| &event.fact)
+        .filter(|fact| matches!(fact, Fact::Member(MemberEvent::LeftOut(_))));
+    let salon = Fact::from(MemberEvent::LeftOut(LaterWrites {
+        radiator: "salon".into(),
+        volumes: vec![box_volume()],
+    }));
+    assert_eq!(Vec::from_iter(left_out), [&salon], "cave was behind");
+    assert_eq!(salon.weight(), Weight::Mail);
 }
 
 #[test]
@@ -385,7 +395,7 @@ fn an_unused_volume_is_removed_once_each_radiator_has_deleted_its_image() {
     assert_eq!(home.apply(remove()), Outcome::Done);
     assert!(home.0.volumes.is_empty());
     assert_eq!(home.0.removed_images.len(), 3);
-    assert_eq!(home.0.events.back().unwrap().weight, Weight::Mail, "nobody removes data in silence");
+    assert_eq!(last_fact(&home.0).weight(), Weight::Mail, "nobody removes data in silence");
 
     let gone = |node| Command::ImageRemoved { volume: box_volume(), node, id: ReplicaId(node) };
     assert_eq!(home.apply(gone(1)), Outcome::Done);
@@ -447,8 +457,13 @@ fn a_replica_with_later_writes_is_kept_until_a_person_decides() {
         passed_over_at: Some(Position { epoch, seq: 7 }),
     };
     home.apply(passed_over(&home));
-    let mails =
-        |home: &TestHome| home.0.events.iter().filter(|e| e.text.contains("holds later writes")).count();
+    let mails = |home: &TestHome| {
+        home.0
+            .events
+            .iter()
+            .filter(|e| matches!(e.fact, Fact::Volume(VolumeEvent::HasLaterWrites { .. })))
+            .count()
+    };
     assert_eq!(mails(&home), 0, "it was only not heard yet");
     let set = home.set();
     home.apply(passed_over(&home));
@@ -463,10 +478,10 @@ fn a_replica_with_later_writes_is_kept_until_a_person_decides() {
     };
     home.refuses(promote(&home, 2), "is active");
     assert!(matches!(home.apply(promote(&home, 1)), Outcome::Set(_)), "a person goes on without it");
+    let later = vec![LaterImage { radiator: "bureau".into(), id: ReplicaId(2) }];
     assert_eq!(
-        home.0.events.back().unwrap().text,
-        "box: a person chose to continue with the copy on salon; a later copy stays in the data folder of bureau \
-         (`volumes/box/image.0000000000000002.aside`), named just `image` until its radiator gets a new replica"
+        *last_fact(&home.0),
+        VolumeEvent::Confirmed { volume: box_volume(), radiator: "salon".into(), later }.into()
     );
     let volume = &home.0.volumes[&box_volume()];
     assert!(!volume.replicas.contains_key(&2) && volume.passed_over.is_empty() && volume.active == Some(1));
@@ -477,7 +492,7 @@ fn a_replica_with_later_writes_is_kept_until_a_person_decides() {
 fn a_promotion_reports_where_the_later_writes_are() {
     let mut home = TestHome::with_mail();
     home.activate(0, 1, ActivationReason::Start);
-    home.apply(Command::Stop { service: mail(), epoch_was: 1, next: None, reason: "so".into() });
+    home.apply(Command::Stop { service: mail(), epoch_was: 1, next: None, reason: StopReason::Requested });
     home.apply(Command::Stopped { service: mail(), epoch_was: 1, node: 1 });
     home.apply(Command::Promote {
         volume: box_volume(),
@@ -486,10 +501,11 @@ fn a_promotion_reports_where_the_later_writes_are() {
         node: 2,
         positions: [].into(),
     });
-    let said = &home.0.events.back().unwrap().text;
-    let words = "later writes are lost; a later copy stays in the data folder of salon \
-                 (`volumes/box/image.0000000000000001.aside`), ";
-    assert!(said.contains(words) && !said.contains("cave"), "{said}");
+    let later = vec![LaterImage { radiator: "salon".into(), id: ReplicaId(1) }];
+    assert_eq!(
+        *last_fact(&home.0),
+        VolumeEvent::Promoted { volume: box_volume(), radiator: "bureau".into(), later }.into()
+    );
 }
 
 #[test]
@@ -525,7 +541,11 @@ fn deleting_a_volume_also_deletes_images_of_earlier_replicas() {
     delete(&mut home);
     let deleted: Vec<_> = home.0.removed_images.iter().map(|r| (r.node, r.id)).collect();
     assert!(deleted.contains(&(2, ReplicaId(2))), "{deleted:?}");
-    assert!(home.0.spare_images.is_empty() && home.0.events.back().unwrap().text.contains("bureau"));
+    assert!(home.0.spare_images.is_empty());
+    let Fact::Volume(VolumeEvent::Deleted { holders, .. }) = last_fact(&home.0) else {
+        panic!("no deletion")
+    };
+    assert!(holders.contains(&"bureau".to_owned()));
 
     // A new volume of that name is another one: its spare image stays.
     home.declare(true, 10 << 20);
@@ -547,7 +567,7 @@ fn deleting_a_volume_also_deletes_images_of_earlier_replicas() {
 fn deleting_a_volume_also_deletes_images_left_by_a_promotion() {
     let mut home = TestHome::with_mail();
     home.activate(0, 1, ActivationReason::Start);
-    home.apply(Command::Stop { service: mail(), epoch_was: 1, next: None, reason: "so".into() });
+    home.apply(Command::Stop { service: mail(), epoch_was: 1, next: None, reason: StopReason::Requested });
     home.apply(Command::Stopped { service: mail(), epoch_was: 1, node: 1 });
     home.apply(Command::Promote {
         volume: box_volume(),
@@ -622,14 +642,20 @@ fn secrets_are_encrypted_again_once_two_radiators_have_the_new_key() {
     // Meanwhile a secret was set, under the key that is still valid.
     home.apply(Command::SetSecret { name: "b".into(), sealed: Some(sealed(0, 2)) });
     home.refuses(reseal(&was), "a secret has changed");
-    home.refuses(Command::SetSecret { name: "b".into(), sealed: Some(sealed(1, 2)) }, "set the secret again");
+    home.refuses(
+        Command::SetSecret { name: "b".into(), sealed: Some(sealed(1, 2)) },
+        "home key has been changed",
+    );
     let was = home.0.secrets.clone();
     let fewer = Command::Reseal { number: 1, secrets_was: was.clone(), secrets: BTreeMap::new() };
     home.refuses(fewer, "other secrets");
     assert_eq!(home.apply(reseal(&was)), Outcome::Done);
     assert!(!home.0.keys.is_rotating_keys() && home.0.secrets.values().all(|s| s.key == 1));
     home.refuses(reseal(&was), "by now");
-    home.refuses(Command::SetSecret { name: "b".into(), sealed: Some(sealed(0, 2)) }, "set the secret again");
+    home.refuses(
+        Command::SetSecret { name: "b".into(), sealed: Some(sealed(0, 2)) },
+        "home key has been changed",
+    );
 }
 
 #[test]

@@ -1,8 +1,9 @@
 //! Opening and closing the tie-breaker's rounds, and what must stay for as long as one is open.
 
-use super::{Applied, stale};
+use super::{Applied, refuse};
 use crate::command::Outcome;
 use crate::name::{HomeName, NodeId};
+use crate::refusal::MemberRefusal;
 use crate::state::State;
 use crate::tie_breaker::{Round, TiePlace};
 
@@ -12,11 +13,11 @@ pub(super) const REMOVE_FIRST: &str =
 impl State {
     pub(super) fn open_tie_round(&mut self, preferred: NodeId, other: NodeId, nonce: u64) -> Applied {
         if let Some(round) = &self.tie_round {
-            return stale(format!("round {} of the tie-breaker is still open", round.number));
+            return refuse(MemberRefusal::TieRoundOpen { number: round.number });
         }
-        let Some(place) = self.tie_place() else { return stale("the home has no tie-breaker") };
+        let Some(place) = self.tie_place() else { return refuse(MemberRefusal::NoTieBreaker) };
         if preferred == other || !self.may_claim(preferred) || !self.may_claim(other) {
-            return stale("a round needs two radiators with the principal service's data");
+            return refuse(MemberRefusal::TieRoundWithoutData);
         }
 
         self.tie_rounds_opened += 1;
@@ -27,7 +28,7 @@ impl State {
     pub(super) fn close_tie_round(&mut self, number: u64) -> Applied {
         match self.tie_round.take_if(|round| round.number == number) {
             Some(_) => Ok(Outcome::Done),
-            None => stale(format!("round {number} of the tie-breaker is not open")),
+            None => refuse(MemberRefusal::TieRoundClosed { number }),
         }
     }
 

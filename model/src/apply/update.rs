@@ -4,30 +4,29 @@
 mod applied;
 mod undo;
 
-use super::{Applied, invalid, stale};
+use super::{Applied, refuse};
 use crate::command::Outcome;
+use crate::event::UpdateEvent;
 use crate::name::{ServiceName, UnixMs};
+use crate::refusal::UpdateRefusal;
 use crate::spec::{HomeSpec, ServiceSpec};
-use crate::state::{ImageVersion, State, Weight};
+use crate::state::{ImageVersion, State};
 use crate::update::{
-    FIRST_BUILD, GOING_BACK_GRACE_MS, IF_FULL, StageResult, UPDATE_LIMIT_MAX_S, Update, UpdateEnd,
-    UpdateOrder, UpdateSnapshot, UpdateStage, UpdateWish, WHOLE_SERVICE,
+    FIRST_BUILD, GOING_BACK_GRACE_MS, StageResult, UPDATE_LIMIT_MAX_S, Update, UpdateEnd, UpdateOrder,
+    UpdateSnapshot, UpdateStage, UpdateWish, WHOLE_SERVICE,
 };
-
-const CANCELLED: &str = "the update was cancelled";
+use crate::update_cause::{UpdateCause, UpdateCauses};
 
 impl State {
     pub(super) fn update(&mut self, at: UnixMs, service: &ServiceName, order: &UpdateOrder) -> Applied {
         let next = match order {
             UpdateOrder::Begin { wish } => return self.begin_update(at, service, wish),
             UpdateOrder::Cancel => match self.updates.get(service).filter(|u| u.stage.end().is_none()) {
-                None => return invalid(format!("no update of {service} is under way")),
+                None => return refuse(UpdateRefusal::NoneUnderWay { service: service.clone() }),
                 Some(update) if update.stage == UpdateStage::Swapping => {
-                    return invalid(format!(
-                        "{service} is going back, which can no longer be cancelled. {IF_FULL}"
-                    ));
+                    return refuse(UpdateRefusal::CancelledTooLate { service: service.clone() });
                 }
-                Some(update) => given_up(update.clone(), CANCELLED),
+                Some(update) => given_up(update.clone(), UpdateCause::Cancelled),
             },
             UpdateOrder::Report { number, epoch, stage, result } => {
                 let is_of_active = self.services.get(service).is_some_and(|s| s.epoch == *epoch);
@@ -43,7 +42,7 @@ impl State {
                         }
                         after(update.clone(), at, *epoch, result)
                     }
-                    _ => return stale(format!("the update of {service} has gone on meanwhile")),
+                    _ => return refuse(UpdateRefusal::GoneOn { service: service.clone() }),
                 }
             }
             UpdateOrder::Watch { wait_s, timeout_s } => {
@@ -59,17 +58,11 @@ impl State {
             UpdateOrder::Open { number, epoch } => return self.open_to_clients(service, *number, *epoch),
             UpdateOrder::Expire => return self.expire_undo(at, service),
         };
-        self.go_on_with_update(at, service, next, *order == UpdateOrder::Cancel)
+        self.go_on_with_update(at, service, next)
     }
 
     /// Puts an update's next stage in force.
-    fn go_on_with_update(
-        &mut self,
-        at: UnixMs,
-        service: &ServiceName,
-        mut next: Update,
-        is_cancelled: bool,
-    ) -> Applied {
+    fn go_on_with_update(&mut self, at: UnixMs, service: &ServiceName, mut next: Update) -> Applied {
         if next.has_stayed() {
             next.undo.earlier = None;
         }
@@ -83,30 +76,24 @@ impl State {
             if end == UpdateEnd::WentBack {
                 self.forget_crashes(service);
             }
-            // The script that has applied it may have ended long ago.
-            let is_unnoticed = end == UpdateEnd::Unchanged && next.applied.is_some() && !is_cancelled;
-            let has_failed = is_unnoticed || matches!(end, UpdateEnd::WentBack | UpdateEnd::StaysNew);
-            let weight = if has_failed { Weight::Mail } else { Weight::Note };
-            self.record_event(at, weight, &format!("update/{service}"), next.description(service));
+            self.record(at, UpdateEvent::Ended { service: service.clone(), outcome: next.outcome(end) });
         }
         Ok(Outcome::Done)
     }
 
     fn begin_update(&mut self, at: UnixMs, service: &ServiceName, wish: &UpdateWish) -> Applied {
         if let Some(why) = self.update_refusal(service) {
-            return invalid(why);
+            return Err(why);
         }
         if wish.changes.is_empty() || wish.wait_s.max(wish.timeout_s) > UPDATE_LIMIT_MAX_S {
-            return invalid(format!(
-                "an update needs a new version, and limits of at most {UPDATE_LIMIT_MAX_S} s"
-            ));
+            return refuse(UpdateRefusal::BadWish);
         }
         if wish
             .changes
             .iter()
             .any(|(part, c)| self.agreed_version(service, part, &c.image) != c.old.as_deref())
         {
-            return stale(format!("{service} has another version by now: run the command again"));
+            return refuse(UpdateRefusal::OtherVersion { service: service.clone() });
         }
         // An upgrade renames a recipe's image, and the version of the former name would keep the new one out.
         if let Some(change) = wish.changes.get(WHOLE_SERVICE).filter(|c| c.is_rebuild())
@@ -122,17 +109,13 @@ impl State {
             since_ms: at,
             snapshot: None,
             keeps_data: self.keeps_data_in_update(service),
-            why: String::new(),
+            why: UpdateCauses::default(),
             applied: None,
             undo: self.first_undo_record(service),
         };
-        let versions = wish.changes.values().map(|change| match change.old.as_deref() {
-            Some(old) if old != FIRST_BUILD => format!("{} from {old} to {}", change.image, change.new),
-            _ => format!("{} to {}", change.image, change.new),
-        });
-        let text = format!("{service} is being updated: {}", versions.collect::<Vec<_>>().join(", "));
         self.updates.insert(service.clone(), update);
-        self.record_event(at, Weight::Note, &format!("update/{service}"), text);
+        let changes = wish.changes.values().cloned().collect();
+        self.record(at, UpdateEvent::Begun { service: service.clone(), changes });
         Ok(Outcome::Done)
     }
 
@@ -165,7 +148,7 @@ impl State {
 
     /// Why a declaration can't be applied now: an update needs its service as it is until it is decided. Going back
     /// would delete files that have arrived since the snapshot, and it can't undo another tag.
-    pub fn interrupted_updates(&self, spec: &HomeSpec) -> Vec<String> {
+    pub fn interrupted_updates(&self, spec: &HomeSpec) -> Vec<UpdateRefusal> {
         let differ = |was: &ServiceSpec, now: &ServiceSpec| {
             (&was.app, &was.image, &was.build) != (&now.app, &now.image, &now.build)
                 || !applied::has_same_volumes(was, now)
@@ -178,15 +161,11 @@ impl State {
             }
         });
         let refusal = |name: &ServiceName| {
-            if self.updates[name].stage == UpdateStage::Swapping {
-                return format!(
-                    "{name} must keep its images, files and volumes until it has gone back. {IF_FULL}"
-                );
+            let service = name.clone();
+            match self.updates[name].stage {
+                UpdateStage::Swapping => UpdateRefusal::DeclaredWhileGoingBack { service },
+                _ => UpdateRefusal::DeclaredWhileUnderWay { service },
             }
-            format!(
-                "{name} must keep its images, files and volumes until its update is over: wait for that, or run \
-                 `thermidor update {name} --cancel`"
-            )
         };
         torn.map(refusal).collect()
     }
@@ -221,19 +200,21 @@ fn after(mut update: Update, at: UnixMs, epoch: u64, result: &StageResult) -> Up
         (UpdateStage::Trying, StageResult::Failed(why)) => {
             update.why.clone_from(why);
             if update.snapshot.is_none() {
-                return given_up(update, "it has no snapshot");
+                return given_up(update, UpdateCause::NoSnapshot);
             }
             if !update.rolls_back() {
                 return Update { stage: UpdateStage::Cleaning(UpdateEnd::StaysNew), ..update };
             }
             // No daemon has watched it, and people may have used it for long.
             if at.abs_diff(update.since_ms) > window_ms {
-                return given_up(update, "it has run too long to go back");
+                return given_up(update, UpdateCause::RanTooLong);
             }
             UpdateStage::Copying
         }
-        (_, StageResult::SnapshotLost(why)) => return given_up(Update { snapshot: None, ..update }, why),
-        (_, StageResult::Failed(why) | StageResult::Unjudged(why)) => return given_up(update, why),
+        (_, StageResult::SnapshotLost(why)) => {
+            return given_up(Update { snapshot: None, ..update }, why.clone());
+        }
+        (_, StageResult::Failed(why) | StageResult::Unjudged(why)) => return given_up(update, why.clone()),
         (UpdateStage::Fetching, _) => UpdateStage::Stopping,
         (UpdateStage::Stopping, StageResult::Snapshots(holders)) => {
             update.snapshot = Some(UpdateSnapshot { epoch, holders: holders.clone() });
@@ -248,9 +229,9 @@ fn after(mut update: Update, at: UnixMs, epoch: u64, result: &StageResult) -> Up
 }
 
 /// Ends an update with the version that belongs to the present data.
-fn given_up(update: Update, why: &str) -> Update {
+fn given_up(update: Update, why: impl Into<UpdateCauses>) -> Update {
     let end = if update.stage.is_before_the_switch() { UpdateEnd::Unchanged } else { UpdateEnd::StaysNew };
-    let why = if update.why.is_empty() { why.to_owned() } else { format!("{}; {why}", update.why) };
+    let why = update.why.clone().and(why);
     Update { stage: UpdateStage::Cleaning(end), why, ..update }
 }
 

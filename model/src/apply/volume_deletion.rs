@@ -1,30 +1,24 @@
 //! `thermidor volume rm`: the state drops the volume at once. Each radiator then deletes its image and reports that; a
 //! radiator that is away does so when it returns.
 
-use super::{Applied, invalid, refuse, stale};
+use super::{Applied, refuse};
 use crate::command::Outcome;
+use crate::event::VolumeEvent;
 use crate::name::{NodeId, ReplicaId, ServiceName, UnixMs, VolumeName};
-use crate::state::{RemovedImage, State, Weight};
+use crate::refusal::VolumeRefusal;
+use crate::state::{RemovedImage, State};
 use std::collections::BTreeSet;
 
 impl State {
     /// Why a volume can't be deleted: a service uses it.
-    pub fn use_of_volume(&self, name: &VolumeName) -> Option<String> {
+    pub fn use_of_volume(&self, name: &VolumeName) -> Option<VolumeRefusal> {
         if let Some(service) = self.service_of_volume(name) {
-            return Some(format!(
-                "service {service} uses volume {name}: remove the service, or the volume from it, from home.yaml and \
-                 run `thermidor apply home.yaml` first"
-            ));
+            return Some(VolumeRefusal::Declared { volume: name.clone(), service: service.clone() });
         }
         let volume = self.volumes.get(name)?;
-        let (here, service) = (self.name_of(volume.active?), &volume.service);
-        let until = match self.spec().is_some_and(|s| s.services.contains_key(service)) {
-            true => format!("see `thermidor explain {service}` for when {service} restarts without it"),
-            false => "wait until `thermidor status` shows that its service has stopped".into(),
-        };
-        Some(format!(
-            "{name} is still in use on {here}: {until}, then run `thermidor volume rm {name}` again"
-        ))
+        let radiator = self.name_of(volume.active?);
+        let service = self.declared_service(&volume.service).map(|_| volume.service.clone());
+        Some(VolumeRefusal::Attached { volume: name.clone(), radiator, service })
     }
 
     pub(super) fn remove_volume(&mut self, at: UnixMs, name: &VolumeName) -> Applied {
@@ -32,9 +26,9 @@ impl State {
             return refuse(self.unknown_volume(name));
         }
         if let Some(why) = self.use_of_volume(name) {
-            return invalid(why);
+            return refuse(why);
         }
-        let Some(volume) = self.volumes.remove(name) else { return stale("gone") };
+        let Some(volume) = self.volumes.remove(name) else { return refuse(self.unknown_volume(name)) };
         self.forget_left_accounts(&volume.service);
         self.keep_former_images(name);
         self.rewound.remove(name);
@@ -44,17 +38,7 @@ impl State {
         let nodes: BTreeSet<NodeId> = images.iter().map(|image| image.node).collect();
         let holders: Vec<String> = nodes.into_iter().map(|node| self.name_of(node)).collect();
         self.removed_images.extend(images);
-        self.memory.degraded.remove(name);
-        let images = match holders.is_empty() {
-            true => "it had no data".into(),
-            false => format!("its copies are being deleted on {}", holders.join(", ")),
-        };
-        self.record_event(
-            at,
-            Weight::Mail,
-            &format!("volume/{name}"),
-            format!("volume {name} was deleted: {images}"),
-        );
+        self.record(at, VolumeEvent::Deleted { volume: name.clone(), holders });
         Ok(Outcome::Done)
     }
 
@@ -79,11 +63,10 @@ impl State {
     ) -> Applied {
         let is_it = |r: &RemovedImage| r.node == node && r.id == id;
         if !self.removed_images.iter().any(is_it) {
-            return stale(format!("no image {id} is to be removed on {}", self.name_of(node)));
+            return refuse(VolumeRefusal::NothingToRemove { radiator: self.name_of(node), id });
         }
         self.removed_images.retain(|r| !is_it(r));
-        let text = format!("the image of {name} on {} is removed", self.name_of(node));
-        self.record_event(at, Weight::Note, &format!("volume/{name}"), text);
+        self.record(at, VolumeEvent::ImageRemoved { volume: name.clone(), radiator: self.name_of(node) });
         Ok(Outcome::Done)
     }
 

@@ -1,13 +1,76 @@
 //! Events about where services run.
 
 use super::Weight;
+use crate::name::ServiceName;
+use crate::placement::{Hindrance, StartReason, StopReason};
+use crate::spec::PartName;
 use serde::{Deserialize, Serialize};
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub enum ServiceEvent {}
+pub enum ServiceEvent {
+    Started {
+        service: ServiceName,
+        radiator: String,
+        reason: StartReason,
+    },
+    /// Its radiator is unreachable, and has left the in-sync sets.
+    FailedOver {
+        service: ServiceName,
+        from: String,
+        to: String,
+    },
+
+    /// `next` is where it starts again, if that is known.
+    Stopping {
+        service: ServiceName,
+        radiator: String,
+        next: Option<String>,
+        reason: StopReason,
+    },
+    MoveGivenUp {
+        service: ServiceName,
+        to: String,
+        hindrance: Hindrance,
+    },
+    KeepsCrashing {
+        service: ServiceName,
+        radiator: String,
+    },
+    Removed {
+        service: ServiceName,
+    },
+    /// A person has stopped or started a service, or one part of an app.
+    Switched {
+        service: ServiceName,
+        part: Option<PartName>,
+        stopped: bool,
+    },
+    DataArrived {
+        app: ServiceName,
+    },
+    FolderAccepted {
+        app: ServiceName,
+        path: String,
+        radiator: String,
+    },
+}
 
 impl ServiceEvent {
     pub(super) fn weight(&self) -> Weight {
-        match *self {}
+        match self {
+            Self::FailedOver { .. }
+            | Self::Started { reason: StartReason::Lost(_), .. }
+            | Self::KeepsCrashing { .. } => Weight::Mail,
+            Self::Stopping { next: None, .. } => Weight::Mail,
+            Self::Stopping { reason, .. } if reason.is_routine() => Weight::Routine,
+            Self::Started { reason: StartReason::Placed { .. } | StartReason::Requested, .. }
+            | Self::Switched { .. }
+            | Self::DataArrived { .. } => Weight::Routine,
+            Self::Started { .. }
+            | Self::Stopping { .. }
+            | Self::MoveGivenUp { .. }
+            | Self::Removed { .. }
+            | Self::FolderAccepted { .. } => Weight::Note,
+        }
     }
 }

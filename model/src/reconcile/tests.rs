@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::command::Command;
+use crate::placement::StopReason;
 use crate::spec::OnDegraded;
 use crate::testing::{box_volume, complete, done, home_with_job, mail, serving_home};
 
@@ -111,7 +112,10 @@ fn a_container_is_prepared_before_the_lease_is_granted() {
 #[test]
 fn a_planned_stop_ends_the_container_detaches_the_volume_and_reports() {
     let mut state = serving_home(3, ME);
-    done(&mut state, Command::Stop { service: mail(), epoch_was: 1, next: Some(2), reason: "cold".into() });
+    done(
+        &mut state,
+        Command::Stop { service: mail(), epoch_was: 1, next: Some(2), reason: StopReason::Requested },
+    );
     let mut actual = serving();
     assert_eq!(next(&state, &actual), Step::Stop { epoch: 1 });
     actual.containers = container(false, 1);
@@ -123,7 +127,10 @@ fn a_planned_stop_ends_the_container_detaches_the_volume_and_reports() {
 #[test]
 fn a_stopping_service_is_killed_when_its_volume_fails_or_its_lease_is_fenced() {
     let mut state = serving_home(3, ME);
-    done(&mut state, Command::Stop { service: mail(), epoch_was: 1, next: Some(2), reason: "cold".into() });
+    done(
+        &mut state,
+        Command::Stop { service: mail(), epoch_was: 1, next: Some(2), reason: StopReason::Requested },
+    );
     let stopping = next(&state, &serving());
     let with = |device| Actual { devices: [(box_volume(), device)].into(), ..serving() };
     let fenced = Actual { fenced: [(mail(), 1)].into(), ..serving() };
@@ -184,7 +191,10 @@ fn without_a_guard_the_daemon_kills_services_that_have_no_lease() {
     assert_eq!(next(&state, &actual), Step::Rest("runs"), "the next guard takes over the lease");
     actual.leases.clear();
     assert_eq!(next(&state, &actual), Step::Kill);
-    done(&mut state, Command::Stop { service: mail(), epoch_was: 1, next: Some(2), reason: "cold".into() });
+    done(
+        &mut state,
+        Command::Stop { service: mail(), epoch_was: 1, next: Some(2), reason: StopReason::Requested },
+    );
     assert_eq!(next(&state, &actual), Step::Kill, "without a grace period");
     actual.leases = [(mail(), 1)].into();
     assert_eq!(next(&state, &actual), Step::Stop { epoch: 1 });

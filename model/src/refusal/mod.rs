@@ -7,6 +7,7 @@ mod friend;
 mod mail;
 mod member;
 mod page;
+mod plain;
 mod restore;
 mod service;
 mod setting;

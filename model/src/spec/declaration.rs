@@ -7,6 +7,7 @@ use super::mail_types::MailFeatures;
 use super::web_types::WebSpec;
 use crate::backup::{BackupSpec, HomeBackup, UploadLimit};
 use crate::name::{HomeName, RadiatorName, ServiceName, VolumeName};
+use crate::refusal::DeclarationRefusal;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -567,12 +568,26 @@ impl VolumeDriver {
     pub fn is_folder(&self) -> bool {
         !matches!(self, Self::Replicated)
     }
+}
 
-    /// The refusal to change the driver of a volume that has data.
-    pub fn driver_change_refusal(&self, wanted: &Self, volume: &VolumeName) -> String {
-        format!(
-            "volume {volume} is {self} and can't become {wanted}: declare another volume, copy the data, and remove this one"
-        )
+impl VolumeSpec {
+    /// Why a volume that has this driver and this size can't be declared so.
+    pub fn change_refusal(
+        &self,
+        volume: &VolumeName,
+        has: &VolumeDriver,
+        has_bytes: u64,
+    ) -> Option<DeclarationRefusal> {
+        let volume = volume.clone();
+        if self.driver != *has {
+            return Some(DeclarationRefusal::OtherDriver {
+                volume,
+                has: has.clone(),
+                wanted: self.driver.clone(),
+            });
+        }
+        let wanted_bytes = self.size_bytes;
+        (wanted_bytes < has_bytes).then_some(DeclarationRefusal::Shrinks { volume, has_bytes, wanted_bytes })
     }
 }
 

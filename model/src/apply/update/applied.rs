@@ -1,16 +1,19 @@
 //! An update that `apply` begins by changing an image. The new declaration counts at once, but its containers start only
 //! after the snapshot. The update keeps the former declaration of the service, and going back puts that in force again.
 
-use super::super::{Applied, advise, invalid};
+use super::super::{Applied, refuse};
 use crate::command::Outcome;
+use crate::event::UpdateEvent;
 use crate::image_name::{is_same_image, is_same_repository};
 use crate::name::{ServiceName, UnixMs};
+use crate::refusal::UpdateRefusal;
 use crate::spec::{HomeSpec, PartName, ServiceSpec};
-use crate::state::{ImageVersion, State, Weight};
+use crate::state::{ImageVersion, State};
 use crate::update::{
-    AppliedChange, FormerService, ImageChange, TIMEOUT_DEFAULT_S, UPDATE_LIMIT_MAX_S, Update, UpdateEnd,
-    UpdateStage, UpdateWish, WAIT_DEFAULT_S, WHOLE_SERVICE,
+    AppliedChange, FormerService, ImageChange, NoUpdate, TIMEOUT_DEFAULT_S, UPDATE_LIMIT_MAX_S, Update,
+    UpdateEnd, UpdateStage, UpdateWish, WAIT_DEFAULT_S, WHOLE_SERVICE,
 };
+use crate::update_cause::{UpdateCause, UpdateCauses};
 use crate::way_back::WayBack;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -81,18 +84,17 @@ impl State {
     }
 
     /// Why a service would start with other images at once, without an update.
-    pub fn why_no_update(&self, name: &ServiceName, now: &ServiceSpec) -> Option<String> {
+    pub fn why_no_update(&self, name: &ServiceName, now: &ServiceSpec) -> Option<NoUpdate> {
         let was = self.spec()?.services.get(name)?;
-        let why = if was.recipe.is_some() || now.recipe.is_some() {
-            "it is a recipe"
+        if was.recipe.is_some() || now.recipe.is_some() {
+            Some(NoUpdate::Recipe)
         } else if self.restores.contains_key(name) {
-            "a restore of it is under way or undecided"
+            Some(NoUpdate::Restore)
         } else if !has_same_volumes(was, now) || was.app.is_some() != now.app.is_some() {
-            "its volumes change too"
+            Some(NoUpdate::OtherVolumes)
         } else {
-            return self.why_no_snapshots(name);
-        };
-        Some(why.to_owned())
+            self.why_no_snapshots(name).map(NoUpdate::NoSnapshot)
+        }
     }
 
     /// The services, as they were declared, to which an update may go back once this declaration is in force.
@@ -144,7 +146,7 @@ impl State {
             }
             let end = if images.is_some() { UpdateEnd::StaysNew } else { UpdateEnd::Unchanged };
             if waiting.is_some() || images.is_some() {
-                self.end_applied_update(name, end, "another declaration was applied");
+                self.end_applied_update(name, end, UpdateCause::Redeclared);
             }
             let Some(images) = images else { continue };
             if self.why_no_update(name, now).is_some() {
@@ -154,8 +156,7 @@ impl State {
             }
             let former = waiting
                 .unwrap_or_else(|| FormerService { spec: declared, versions: self.agreed_versions(name) });
-            let listed: Vec<String> = images.iter().map(ToString::to_string).collect();
-            let text = format!("{name} is being updated: {}", listed.join(", "));
+            let begun = UpdateEvent::BegunByApply { service: name.clone(), changes: images.clone() };
             // Nobody may be there when a stopped service is started.
             let rolls_back = !self.overrides.stopped.contains(name);
             self.restores_begun += 1;
@@ -170,12 +171,12 @@ impl State {
                 since_ms: at,
                 snapshot: None,
                 keeps_data: false,
-                why: String::new(),
+                why: UpdateCauses::default(),
                 applied: Some(AppliedChange { images, rolls_back, former: Some(Box::new(former)) }),
                 undo: self.first_undo_record(name),
             };
             self.updates.insert(name.clone(), update);
-            self.record_event(at, Weight::Note, &format!("update/{name}"), text);
+            self.record(at, begun);
         }
     }
 
@@ -248,10 +249,10 @@ impl State {
     }
 
     /// The present declaration stays, and only a backup leads back.
-    fn end_applied_update(&mut self, name: &ServiceName, end: UpdateEnd, why: &str) {
+    fn end_applied_update(&mut self, name: &ServiceName, end: UpdateEnd, why: UpdateCause) {
         let Some(update) = self.updates.get_mut(name).filter(|update| update.gives_way()) else { return };
         if update.stage.end().is_none() {
-            update.why = why.to_owned();
+            update.why = why.into();
         }
         update.stage = UpdateStage::Over(update.stage.end().unwrap_or(end));
         update.drop_snapshot();
@@ -265,13 +266,13 @@ impl State {
                 return None;
             }
             let why = match self.spec().and_then(|spec| spec.services.get(name)) {
-                None => "it has left home.yaml",
-                Some(_) if self.restores.contains_key(name) => "a restore has begun",
+                None => UpdateCause::Undeclared,
+                Some(_) if self.restores.contains_key(name) => UpdateCause::RestoreBegun,
                 Some(now) if former.is_some_and(|it| !has_same_volumes(&it.spec, now)) => {
-                    "it has other volumes"
+                    UpdateCause::OtherVolumes
                 }
                 Some(_) if !update.stage.is_before_the_switch() && self.awaits_data(name) => {
-                    "it gets more data"
+                    UpdateCause::MoreData
                 }
                 Some(_) => return None,
             };
@@ -285,10 +286,10 @@ impl State {
     /// Sets the limits within which the update goes back by itself. One that is decided already stays as it is.
     pub(super) fn watch_update(&mut self, name: &ServiceName, wait_s: u64, timeout_s: u64) -> Applied {
         if wait_s.max(timeout_s) > UPDATE_LIMIT_MAX_S {
-            return invalid(format!("an update needs limits of at most {UPDATE_LIMIT_MAX_S} s"));
+            return refuse(UpdateRefusal::LimitTooLong);
         }
         let Some(Update { applied: Some(applied), wish, stage, .. }) = self.updates.get_mut(name) else {
-            return invalid(format!("`apply` has begun no update of {name}"));
+            return refuse(UpdateRefusal::NotApplied { service: name.clone() });
         };
         if stage.end().is_none() {
             (applied.rolls_back, wish.wait_s, wish.timeout_s) = (true, wait_s, timeout_s);
@@ -307,9 +308,9 @@ impl State {
 
         let waits = |update: &Update| update.gives_way() && update.stage.end() != Some(UpdateEnd::Unchanged);
         if !self.updates.get(name).is_some_and(waits) {
-            return advise(format!("{name} waits for no snapshot"), ": ", "see `thermidor status`");
+            return refuse(UpdateRefusal::AwaitsNoSnapshot { service: name.clone() });
         }
-        self.end_applied_update(name, UpdateEnd::StaysNew, "it was applied with `--no-snapshot`");
+        self.end_applied_update(name, UpdateEnd::StaysNew, UpdateCause::SnapshotWaived);
         Ok(Outcome::Done)
     }
 }

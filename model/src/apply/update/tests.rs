@@ -1,15 +1,25 @@
 //! Every way through an update, and what must wait for it.
 
 use super::*;
-use crate::command::{Command, Proposal, Refusal};
+use crate::command::{Command, Proposal};
+use crate::event::{Fact, Weight};
 use crate::restore::{RestoreOptions, RestoreOrder};
-use crate::testing::{declare, done, mail, serving_home};
-use crate::update::VersionChange;
+use crate::testing::{declare, done, last_fact, mail, serving_home};
+use crate::update::{UpdateOutcome, VersionChange};
 
 const IMAGE: &str = "notes:1";
 const OLD: &str = "sha256:a";
 const NEW: &str = "sha256:b";
 const AT: UnixMs = 1_000_000;
+
+/// The end of an update that was recorded last. The household must have been notified of it.
+pub(super) fn notified_outcome(state: &State) -> &UpdateOutcome {
+    let Fact::Update(UpdateEvent::Ended { outcome, .. }) = last_fact(state) else {
+        panic!("{:?}", state.events)
+    };
+    assert_eq!(last_fact(state).weight(), Weight::Mail);
+    outcome
+}
 
 fn apply(state: &mut State, at_ms: UnixMs, command: Command) -> Outcome {
     let before = state.clone();
@@ -108,13 +118,8 @@ fn going_back_is_mailed_with_what_it_has_cost() {
     let state =
         after_stages("db", &[StageResult::Done, taken(), failed(), StageResult::Done, StageResult::Done]);
     assert_eq!(state.part_version(&mail(), "db", IMAGE), Some(OLD));
-    let told = state.events.back().unwrap();
-    assert_eq!(told.weight, Weight::Mail);
-    assert_eq!(
-        told.text,
-        "mail went back to the version and the data from before its update: it ends. If files were written while the new \
-         version ran, they are in `.thermidor-before` in its volume, and `thermidor status` says how to get them"
-    );
+    let outcome = notified_outcome(&state);
+    assert_eq!((outcome.end, &outcome.why), (UpdateEnd::WentBack, &"it ends".into()));
     assert!(state.has_swapped_since(&agreed("db"), &mail()) && !state.has_swapped_since(&state, &mail()));
 }
 
@@ -122,11 +127,9 @@ fn going_back_is_mailed_with_what_it_has_cost() {
 fn without_the_snapshot_it_stays_on_the_new_version_and_names_the_way_back() {
     let lost = StageResult::SnapshotLost("its snapshot is lost".into());
     let state = after_stages("db", &[StageResult::Done, taken(), failed(), lost]);
-    assert_eq!(
-        state.events.back().unwrap().text,
-        "mail stays on the new version, with its present data: it ends; its snapshot is lost. Restoring a backup from \
-         before the update brings back the old version too: `thermidor backup ls mail` lists them"
-    );
+    let outcome = notified_outcome(&state);
+    assert_eq!((outcome.end, outcome.undo), (UpdateEnd::StaysNew, None));
+    assert_eq!(outcome.why, UpdateCauses::from("it ends").and("its snapshot is lost"));
     let never_taken = after_stages("db", &[StageResult::Done, StageResult::Done, failed()]);
     assert_eq!(stage(&never_taken), UpdateStage::Cleaning(UpdateEnd::StaysNew));
 }
@@ -150,7 +153,7 @@ fn a_report_counts_once_and_only_from_the_present_epoch() {
     let mut moved = state.clone();
     moved.services.get_mut(&mail()).unwrap().epoch = 2;
     let late = moved.apply(&Proposal { at_ms: AT, command: bad.clone() });
-    assert!(matches!(late, Outcome::Refused(Refusal::Stale(_))), "{late:?}");
+    assert!(matches!(&late, Outcome::Refused(why) if why.is_stale()), "{late:?}");
 
     assert!(!is_refused(&mut state, good.clone()));
     assert!(is_refused(&mut state, good) && is_refused(&mut state, bad));
@@ -253,8 +256,10 @@ fn while_files_change_places_the_way_out_is_a_larger_volume() {
     larger.volumes.values_mut().for_each(|volume| volume.size_bytes *= 2);
     let mut other = larger.clone();
     other.services.get_mut(&mail()).unwrap().image = Some("notes:2".into());
-    let refusal = state.interrupted_updates(&other).concat();
-    assert!(refusal.contains("raise `size:`") && !refusal.contains("--cancel"), "{refusal}");
+    assert_eq!(
+        state.interrupted_updates(&other),
+        [UpdateRefusal::DeclaredWhileGoingBack { service: mail() }]
+    );
     let grow = declare(&state, larger);
     assert!(!is_refused(&mut state, grow));
     assert_eq!(stage(&state), UpdateStage::Swapping);

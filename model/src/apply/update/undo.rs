@@ -1,32 +1,27 @@
 //! `thermidor update --undo`, and what prepares and ends the ways back.
 
-use super::super::{Applied, advise, stale};
+use super::super::{Applied, refuse};
 use crate::backup_images::PartImage;
 use crate::command::Outcome;
 use crate::name::{ServiceName, UnixMs};
+use crate::refusal::UpdateRefusal;
 use crate::restore::{RestoreOptions, RestoreStage};
 use crate::state::State;
 use crate::update::{FIRST_BUILD, Update, UpdateEnd, UpdateStage};
+use crate::update_cause::UpdateCause;
 use crate::way_back::{UndoRecord, UpdateBackup, WayBack};
 
 impl State {
     pub(super) fn undo_update(&mut self, at: UnixMs, service: &ServiceName) -> Applied {
         if self.is_restoring(service) {
-            return advise(format!("a restore of {service} is under way"), ": ", "see `thermidor status`");
+            return refuse(UpdateRefusal::Restoring { service: service.clone() });
         }
         let update = self.updates.get(service);
         let Some((update, way)) = update.and_then(|update| Some((update.to_undo(), update.way_back(at)?)))
         else {
-            let hint = match update.and_then(Update::backup_to_go_back_to) {
-                Some(UpdateBackup { named, .. }) => format!(
-                    "`thermidor restore {service} --snapshot {}` goes back to before its last update that has stayed",
-                    named.snapshot
-                ),
-                None => format!(
-                    "`thermidor backup ls {service}` lists its backups, and a restore brings back their images too"
-                ),
-            };
-            return advise(format!("{service} has no update that can be undone"), ": ", hint);
+            let backup =
+                update.and_then(Update::backup_to_go_back_to).map(|it| it.named.snapshot.to_string());
+            return refuse(UpdateRefusal::NothingToUndo { service: service.clone(), backup });
         };
 
         let mut asked = update.clone();
@@ -36,11 +31,7 @@ impl State {
             WayBack::Snapshot => UpdateStage::Copying,
             // What it has staged shares files with the present data, and must be gone before a restore writes there.
             WayBack::Backup(_) if matches!(update.stage, UpdateStage::Cleaning(_)) => {
-                return advise(
-                    format!("the update of {service} is just ending"),
-                    ": ",
-                    "try again in a moment",
-                );
+                return refuse(UpdateRefusal::JustEnding { service: service.clone() });
             }
             WayBack::Backup(backup) => {
                 let backup = backup.clone();
@@ -50,12 +41,12 @@ impl State {
         if let Some(applied) = &mut asked.applied {
             applied.rolls_back = true;
         }
-        if asked.why.is_empty() {
-            asked.why = "a person has asked for it".into();
+        if asked.why.0.is_empty() {
+            asked.why = UpdateCause::Undone.into();
         }
         // It may be the one before an update that has changed nothing.
         self.updates.insert(service.clone(), asked.clone());
-        self.go_on_with_update(at, service, Update { stage, ..asked }, false)
+        self.go_on_with_update(at, service, Update { stage, ..asked })
     }
 
     /// Ends the update on the version that runs, and begins the restore that takes it back.
@@ -108,7 +99,7 @@ impl State {
                 if update.has_stayed() {
                     update.stage = UpdateStage::Over(UpdateEnd::WentBack);
                     update.since_ms = at;
-                    update.why = "a person has asked for it".into();
+                    update.why = UpdateCause::Undone.into();
                 }
             }
         }
@@ -128,7 +119,7 @@ impl State {
                 update.undo.backup = Some(backup.clone());
                 update.undo.awaits_backup = false;
             }
-            (_, Some(_)) => return stale(format!("the update of {service} has gone on meanwhile")),
+            (_, Some(_)) => return refuse(UpdateRefusal::GoneOn { service: service.clone() }),
             (Some(update), None) => update.undo.awaits_backup = false,
             // It needed no backup, or that was quicker than this order.
             (None, None) => {}
@@ -145,7 +136,7 @@ impl State {
                 update.undo.opened_in.get_or_insert(epoch);
                 Ok(Outcome::Done)
             }
-            _ => stale(format!("the update of {service} has gone on meanwhile")),
+            _ => refuse(UpdateRefusal::GoneOn { service: service.clone() }),
         }
     }
 
@@ -154,7 +145,7 @@ impl State {
             !update.undo.is_restoring && update.undo_ends_ms().is_some_and(|end| end < at)
         };
         let Some(update) = self.updates.get_mut(service).filter(is_due) else {
-            return stale(format!("{service} has no way back that is too old"));
+            return refuse(UpdateRefusal::GoneOn { service: service.clone() });
         };
         update.undo = UndoRecord::default();
         update.drop_snapshot();

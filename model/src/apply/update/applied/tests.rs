@@ -1,14 +1,17 @@
 //! A changed image in `apply`: the snapshot first, the way back, and what a script may do meanwhile.
 
+use super::super::tests::notified_outcome;
 use super::*;
 use crate::command::{Command, Proposal};
+use crate::event::MemberEvent;
 use crate::reconcile::{Actual, Container, Device, Step, reconcile};
 use crate::restore::{RestoreOptions, RestoreOrder};
 use crate::spec::{BuildSpec, PartSpec, PortSpec};
 use crate::testing::{
-    app_with_contents, box_volume, declare, done, home_of, home_with_app, mail, plain_service, serving_home,
+    app_with_contents, box_volume, declare, done, home_of, home_with_app, last_fact, mail, plain_service,
+    serving_home,
 };
-use crate::update::{StageResult, UpdateOrder};
+use crate::update::{StageResult, UndoPeriod, UpdateOrder};
 use crate::way_back::SNAPSHOT_MAX_MS;
 
 const OLD: &str = "example/plain:1";
@@ -90,10 +93,6 @@ fn runs(state: &State) -> (&str, Option<&str>) {
     (image, state.image_version(&mail(), image))
 }
 
-fn last_event(state: &State) -> (Weight, &str) {
-    state.events.back().map(|event| (event.weight, event.text.as_str())).unwrap()
-}
-
 #[test]
 fn the_old_version_runs_until_the_image_is_there_and_the_new_one_starts_after_the_snapshot() {
     let step = |state: &State, running, current, awaits_image: bool| {
@@ -145,11 +144,7 @@ fn a_failing_tag_goes_back_to_the_former_declaration_and_version_without_a_furth
     assert!(is_refused(&mut state, 0, agree(NEW, "sha256:b")), "a proposal that comes late");
     assert_eq!((stage(&state), runs(&state)), (UpdateStage::Swapping, (OLD, Some("sha256:a"))));
     report(&mut state, &[StageResult::Done]);
-    let (weight, text) = last_event(&state);
-    assert!(
-        weight == Weight::Mail && text.ends_with("The next `apply` of the same files tries again"),
-        "{text}"
-    );
+    assert!(notified_outcome(&state).is_applied);
     apply_image(&mut state, NEW);
     done(&mut state, agree(NEW, "sha256:b"));
 }
@@ -158,8 +153,7 @@ fn a_failing_tag_goes_back_to_the_former_declaration_and_version_without_a_furth
 fn that_of_a_stopped_service_stays_and_goes_back_when_asked_to() {
     let mut state = trying_after_a_stop();
     report(&mut state, &[failed()]);
-    let (weight, text) = last_event(&state);
-    assert!(weight == Weight::Mail && text.contains("`thermidor update mail --undo`"), "{text}");
+    assert_eq!(notified_outcome(&state).undo, Some(UndoPeriod::Day));
     report(&mut state, &[StageResult::Done]);
     apply(&mut state, |service| service.user = Some("www".into()));
     assert_eq!((stage(&state), runs(&state).0), (UpdateStage::Over(UpdateEnd::StaysNew), NEW));
@@ -179,7 +173,7 @@ fn that_of_a_stopped_service_stays_and_goes_back_when_asked_to() {
 fn without_its_snapshot_the_new_version_starts_only_if_a_person_says_so() {
     let mut state = fetching();
     report(&mut state, &[StageResult::Done, failed()]);
-    assert_eq!((runs(&state), last_event(&state).0), ((OLD, Some("sha256:a")), Weight::Mail));
+    assert_eq!((runs(&state), notified_outcome(&state).end), ((OLD, Some("sha256:a")), UpdateEnd::Unchanged));
     assert!(is_refused(&mut state, 0, order(UpdateOrder::Waive)));
     apply_image(&mut state, NEW);
     done(&mut state, order(UpdateOrder::Waive));
@@ -190,7 +184,8 @@ fn without_its_snapshot_the_new_version_starts_only_if_a_person_says_so() {
 fn a_correction_before_the_switch_keeps_the_version_that_ran_as_the_way_back() {
     let mut state = fetching();
     apply_image(&mut state, "example/plain:3");
-    assert_eq!(last_event(&state).1, "revision 3 was applied; it changes mail");
+    let applied = MemberEvent::Applied { revision: 3, added: vec![], changed: vec![mail()], removed: vec![] };
+    assert_eq!(*last_fact(&state), applied.into());
     assert_eq!(state.updates[&mail()].former().unwrap().spec.image.as_deref(), Some(OLD));
     apply_image(&mut state, OLD);
     assert_eq!(

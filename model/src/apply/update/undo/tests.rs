@@ -165,7 +165,7 @@ fn a_rollback_that_nobody_has_asked_for_never_takes_the_backup() {
     );
     assert!(state.restores.is_empty());
     assert_eq!(stage(&state), UpdateStage::Cleaning(UpdateEnd::StaysNew));
-    assert!(state.events.back().unwrap().text.contains("`thermidor update mail --undo`"));
+    assert_eq!(super::super::tests::notified_outcome(&state).undo, Some(crate::update::UndoPeriod::Week));
     assert_eq!(state.updates[&mail()].way_back(AT), Some(WayBack::Backup(&backup())));
 }
 
