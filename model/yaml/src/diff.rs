@@ -33,7 +33,7 @@ pub fn difference(old: Option<&HomeSpec>, new: &HomeSpec, state: &State) -> Diff
         && *home != new.home
     {
         match state.name_refusal(new) {
-            Some(why) => out.refusals.push(why),
+            Some(why) => out.refuse([why]),
             None => out.field(
                 "home".into(),
                 home.to_string(),
@@ -78,8 +78,9 @@ pub fn difference(old: Option<&HomeSpec>, new: &HomeSpec, state: &State) -> Diff
     out.refusals.extend(mail_refusals::of_home(new, state));
     out.refusals.extend(state.reused_mail_accounts(new));
     out.refusals.extend(hidden_files(old, new, state));
-    out.refusals.extend(state.interrupted_restores(new).into_iter().chain(state.interrupted_updates(new)));
-    out.refusals.extend(state.services_without_complete_radiator(new));
+    out.refuse(state.interrupted_restores(new));
+    out.refuse(state.interrupted_updates(new));
+    out.refuse(state.services_without_complete_radiator(new));
     out
 }
 
@@ -463,7 +464,7 @@ fn compare_tie_breaker(old: Option<&HomeSpec>, new: &HomeSpec, state: &State, ou
         None => "a home of two radiators stops when the one that votes is lost",
     };
     out.field("tie_breaker".into(), old.map(name).unwrap_or_default(), name(new), consequence);
-    out.refusals.extend(new.tie_breaker_refusal(state));
+    out.refuse(new.tie_breaker_refusal(state));
 }
 
 fn backup_place_text(place: &BackupPlaceSpec) -> String {

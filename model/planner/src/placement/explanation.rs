@@ -59,16 +59,6 @@ pub(super) fn rank_text(view: &View<'_>, service: &ServiceName, node: NodeId) ->
     words
 }
 
-/// How much better one radiator is than the present one: "bureau wants 40 W more".
-pub(super) fn gain_text(view: &View<'_>, service: &ServiceName, node: NodeId, gain_w: f64) -> String {
-    let name = view.name(node);
-    let watts = gain_w.round() as i64;
-    match worth_on(view, service, node) {
-        Some(w) if w < 0.0 => format!("{name} has {watts} W less excess heat"),
-        _ => format!("{name} wants {watts} W more"),
-    }
-}
-
 /// Why the other radiators can't run it, each reason once: "bureau, salon: image is being built; cave: not in sync for
 /// mail".
 pub(super) fn obstacles(ranks: &[RankedRadiator], but: Option<NodeId>) -> String {
@@ -98,7 +88,9 @@ pub(super) fn why_not_running(view: &View<'_>, service: &ServiceName, ranks: Vec
     let with_obstacle = |ranked: &RankedRadiator| {
         let spec = view.spec.services.get(service).filter(|_| ranked.rank.is_some());
         match spec.and_then(|spec| feasible(view, service, spec, ranked.node).err()) {
-            Some(obstacle) => RankedRadiator { rank: None, words: obstacle.words, ..ranked.clone() },
+            Some(obstacle) => {
+                RankedRadiator { rank: None, words: obstacle.hindrance.to_string(), ..ranked.clone() }
+            }
             None => ranked.clone(),
         }
     };

@@ -7,6 +7,7 @@ use super::view::{silence_ms, within};
 use super::{FIRST_START_WAIT_MS, REPEATED_LOSS_MS, START_GUARD, UNREACHABLE_MAX_MS};
 use thermidor_model::command::ActivationReason;
 use thermidor_model::lease::PAUSE_MAX;
+use thermidor_model::placement::{BrokenVolume, Fault, StartReason, StopReason};
 use thermidor_model::state::Phase;
 use thermidor_model::telemetry::Observed;
 use thermidor_model::{Command, NodeId, State, VolumeName};
@@ -71,15 +72,18 @@ pub(super) fn is_getting_ready(case: &ServiceCase<'_>, active: NodeId) -> bool {
 fn end_without_guard(case: &ServiceCase<'_>, active: NodeId) -> ServiceDecision {
     let (view, name, here) = (case.view, case.name, case.view.name(active));
     let (service, epoch_was) = (name.clone(), case.service.epoch);
-    let place = format!("{here}, whose guard does not answer: run `{START_GUARD}` there");
+    let advice = format!("run `{START_GUARD}` there");
     match case.service.phase {
         Phase::Stop { .. } if view.has_ended_unguarded(name, active) => {
             let stopped = Command::Stopped { service, epoch_was, node: active };
             (vec![stopped], format!("{name} has stopped on {here}"))
         }
-        Phase::Stop { .. } => (vec![], format!("{name} is stopping on {place}")),
+        Phase::Stop { .. } => {
+            (vec![], format!("{name} is stopping on {here}, whose guard does not answer: {advice}"))
+        }
         Phase::Run if case.others(active).next().is_some() => {
-            case.stop(None, format!("{name} leaves {place}"))
+            let (commands, sentence) = case.stop(active, None, StopReason::NoGuard);
+            (commands, format!("{sentence}: {advice}"))
         }
         Phase::Run => record_stop_when_lost(case, active),
     }
@@ -112,11 +116,12 @@ fn record_stop_when_lost(case: &ServiceCase<'_>, active: NodeId) -> ServiceDecis
     let (service, epoch_was) = (name.clone(), case.service.epoch);
     let command = match case.service.phase {
         Phase::Run => {
-            let here = view.name(active);
-            let why = broken
-                .map_or_else(|| format!("{here} is unreachable"), |broken| format!("on {here} {broken}"));
-            let reason = format!("{name} is down: {why}, and no other radiator can run it");
-            Command::Stop { service, epoch_was, next: None, reason }
+            let radiator = view.name(active);
+            let fault = match broken {
+                Some(broken) => Fault::BrokenVolume { radiator, broken },
+                None => Fault::Unreachable { radiator },
+            };
+            Command::Stop { service, epoch_was, next: None, reason: StopReason::Down(fault) }
         }
         Phase::Stop { .. } => Command::Stopped { service, epoch_was, node: active },
     };
@@ -139,27 +144,29 @@ pub fn stop_for_promotion(
         return None;
     }
 
-    let (name, here) = (&volume.service, state.name_of(active));
-    let reason = format!("{name} is down: {here} is unreachable, and a person has chosen an older replica");
-    Some(Command::Stop { service: name.clone(), epoch_was: service.epoch, next: None, reason })
+    Some(Command::Stop {
+        service: volume.service.clone(),
+        epoch_was: service.epoch,
+        next: None,
+        reason: StopReason::Promotion,
+    })
 }
 
 /// What is broken on an active that is reachable. Shared folders are left out: their radiator tries again, and they
 /// have no older replica.
-fn broken_replica(case: &ServiceCase<'_>, active: NodeId) -> Option<String> {
+fn broken_replica(case: &ServiceCase<'_>, active: NodeId) -> Option<BrokenVolume> {
     let view = case.view;
     let has_folder = view.state.volumes_of(case.name).any(|(_, volume)| volume.driver.is_folder());
     view.broken_volume(case.name, active).filter(|_| view.answered_just_now(active) && !has_folder)
 }
 
 fn restart(case: &ServiceCase<'_>, active: NodeId) -> ServiceDecision {
-    let text = format!("{} starts on {} again after an interruption", case.name, case.view.name(active));
-    case.activate(active, ActivationReason::Again, text)
+    case.activate(active, ActivationReason::Again, StartReason::Interrupted)
 }
 
 fn failover(case: &ServiceCase<'_>, from: NodeId, to: NodeId) -> ServiceDecision {
     let (view, name) = (case.view, case.name);
-    let here = view.name(from);
+
     // A replica that may be out of date is compared with the others before it serves: also with the old active's, which
     // therefore stays in the in-sync sets.
     let asks = view.may_be_old(name, to);
@@ -168,10 +175,11 @@ fn failover(case: &ServiceCase<'_>, from: NodeId, to: NodeId) -> ServiceDecision
     } else {
         ActivationReason::Failover
     };
-    let because = match view.broken_volume(name, from) {
-        _ if !view.answered_just_now(from) => format!("{here} is unreachable"),
-        Some(broken) => format!("on {here} {broken}"),
-        None => format!("{here} can no longer serve it"),
+    let radiator = view.name(from);
+    let fault = match view.broken_volume(name, from) {
+        _ if !view.answered_just_now(from) => Fault::Unreachable { radiator },
+        Some(broken) => Fault::BrokenVolume { radiator, broken },
+        None => Fault::Unfit { radiator },
     };
-    case.activate(to, why, format!("{name} fails over to {}: {because}", view.name(to)))
+    case.activate(to, why, StartReason::Lost(fault))
 }

@@ -4,6 +4,7 @@ use super::host_folders::awaited_report;
 use super::replicas::why_too_small;
 use super::view::View;
 use thermidor_model::host_needs::accept_hint;
+use thermidor_model::placement::Hindrance;
 use thermidor_model::spec::ServiceSpec;
 use thermidor_model::telemetry::Readiness;
 use thermidor_model::{NodeId, RadiatorName, ServiceName};
@@ -13,8 +14,7 @@ pub const START_GUARD: &str = "systemctl start thermidor-guard";
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Obstacle {
-    /// For a list such as "bureau: image is being built".
-    pub words: String,
+    pub hindrance: Hindrance,
     /// Whether waiting may be enough.
     pub passing: bool,
     pub remedy: Remedy,
@@ -69,12 +69,12 @@ impl Remedy {
     }
 }
 
-fn lasting_obstacle<T>(words: impl Into<String>, remedy: Remedy) -> Result<T, Obstacle> {
-    Err(Obstacle { words: words.into(), passing: false, remedy })
+fn lasting_obstacle<T>(hindrance: Hindrance, remedy: Remedy) -> Result<T, Obstacle> {
+    Err(Obstacle { hindrance, passing: false, remedy })
 }
 
-fn passing_obstacle<T>(words: impl Into<String>) -> Result<T, Obstacle> {
-    Err(Obstacle { words: words.into(), passing: true, remedy: Remedy::Wait })
+fn passing_obstacle<T>(hindrance: Hindrance) -> Result<T, Obstacle> {
+    Err(Obstacle { hindrance, passing: true, remedy: Remedy::Wait })
 }
 
 /// Whether the service could be started on a radiator at once. Whether it *should* is for the rank to decide: a service
@@ -86,75 +86,82 @@ pub(super) fn feasible(
     node: NodeId,
 ) -> Result<(), Obstacle> {
     let Some(member) = view.state.members.get(&node) else {
-        return lasting_obstacle("it left the home", Remedy::Allow);
+        return lasting_obstacle(Hindrance::Left, Remedy::Allow);
     };
-    if let Some(words) = view.forbidden(spec, member) {
-        return lasting_obstacle(words, Remedy::Allow);
+    if let Some(exclusion) = view.forbidden(spec, member) {
+        return lasting_obstacle(Hindrance::Excluded(exclusion), Remedy::Allow);
     }
     if member.is_powered_off() {
-        return lasting_obstacle("it is being powered off", Remedy::SwitchOn(member.name.clone()));
+        return lasting_obstacle(Hindrance::PoweredOff, Remedy::SwitchOn(member.name.clone()));
     }
     if view.is_shutting_down(node) {
-        return lasting_obstacle("it is shutting down", Remedy::Wait);
+        return lasting_obstacle(Hindrance::ShuttingDown, Remedy::Wait);
     }
-    if let Some(words) = view.lack(service, node) {
+    if let Some(error) = view.lack(service, node) {
         let has_folders = view.state.host_folders_of(service).values().any(Option::is_some);
-        return lasting_obstacle(words, Remedy::Provide { has_folders });
+        return lasting_obstacle(
+            Hindrance::Lacks { error: error.to_owned() },
+            Remedy::Provide { has_folders },
+        );
     }
-    if let Some(words) = awaited_report(view, service, spec) {
-        return Err(Obstacle { words, passing: true, remedy: Remedy::Report });
+    if let Some(hindrance) = awaited_report(view, service, spec) {
+        return Err(Obstacle { hindrance, passing: true, remedy: Remedy::Report });
     }
     let mut volumes = view.state.volumes_of(service);
     if let Some((name, volume)) = volumes.find(|(_, v)| v.service != *service && v.active.is_some()) {
-        return passing_obstacle(format!("{name} is still in use by {}", volume.service));
+        return passing_obstacle(Hindrance::VolumeInUse { volume: name.clone(), by: volume.service.clone() });
     }
     let small = view.state.volumes_of(service).find_map(|(name, v)| {
-        let why = why_too_small(view, name, v, node)?;
-        Some(format!("its disk is too small for {name}: {why}"))
+        let room = why_too_small(view, name, v, node)?;
+        Some(Hindrance::DiskTooSmall { volume: name.clone(), room })
     });
-    if let Some(words) = small {
-        return lasting_obstacle(words, Remedy::Room);
+    if let Some(hindrance) = small {
+        return lasting_obstacle(hindrance, Remedy::Room);
     }
     if let Some((name, _)) = view.state.volumes_of(service).find(|(_, v)| !v.replicas.contains_key(&node)) {
-        return passing_obstacle(format!("no replica of {name}"));
+        return passing_obstacle(Hindrance::NoReplica { volume: name.clone() });
     }
-    let behind: Vec<&str> = view
+    let behind: Vec<_> = view
         .state
         .volumes_of(service)
         .filter(|(_, v)| !v.in_sync.contains(&node))
-        .map(|(name, _)| name.as_str())
+        .map(|(name, _)| name.clone())
         .collect();
     if !behind.is_empty() {
-        return passing_obstacle(format!("not in sync for {}", behind.join(", ")));
+        return passing_obstacle(Hindrance::Behind { volumes: behind });
     }
     let Some(report) = view.report(node).filter(|_| view.is_reachable(node)) else {
-        return passing_obstacle("no recent report");
+        return passing_obstacle(Hindrance::NoReport);
     };
     if view.lacks_guard(node) {
         let remedy = Remedy::StartGuard(member.name.clone());
-        return Err(Obstacle { words: "its guard does not answer".into(), passing: true, remedy });
+        return Err(Obstacle { hindrance: Hindrance::NoGuard, passing: true, remedy });
     }
-    if let Some(words) = view.broken_volume(service, node) {
-        return lasting_obstacle(words, Remedy::Replica);
+    if let Some(broken) = view.broken_volume(service, node) {
+        return lasting_obstacle(Hindrance::BrokenVolume(broken), Remedy::Replica);
     }
     // A replica that is declared but has not been reported yet may have no image, or one that is not its own.
     let unready = view.state.volumes_of(service).find(|(name, _)| !report.replicas.contains_key(*name));
     if let Some((name, _)) = unready {
-        return passing_obstacle(format!("volume {name} is not ready"));
+        return passing_obstacle(Hindrance::VolumeNotReady { volume: name.clone() });
     }
     match report.images.get(service) {
         Some(Readiness::Ready) => {}
-        Some(Readiness::Preparing(what)) => return passing_obstacle(what.clone()),
-        Some(Readiness::Failed(why)) => return lasting_obstacle(why.clone(), Remedy::Correct),
-        None => return passing_obstacle("its container image is not ready"),
+        Some(Readiness::Preparing(what)) => {
+            return passing_obstacle(Hindrance::ImagePreparing { step: what.clone() });
+        }
+        Some(Readiness::Failed(why)) => {
+            return lasting_obstacle(Hindrance::ImageFailed { error: why.clone() }, Remedy::Correct);
+        }
+        None => return passing_obstacle(Hindrance::ImageNotReady),
     }
     match spec.memory_max_bytes {
         Some(wanted) if report.memory_free_bytes < wanted && !report.instances.contains_key(service) => {
-            passing_obstacle(format!(
-                "{} MiB of memory are free, but {service} may take {} MiB",
-                report.memory_free_bytes >> 20,
-                wanted >> 20
-            ))
+            passing_obstacle(Hindrance::Memory {
+                service: service.clone(),
+                free_mib: report.memory_free_bytes >> 20,
+                wanted_mib: wanted >> 20,
+            })
         }
         _ => Ok(()),
     }
@@ -169,6 +176,6 @@ pub(super) fn feasible_on_request(
 ) -> Result<(), Obstacle> {
     feasible(view, service, spec, node)?;
     let Some(blocked) = view.blocked_port(service, node) else { return Ok(()) };
-    let words = blocked.describe(&view.name(node));
-    Err(Obstacle { words, passing: !view.has_lasted(blocked), remedy: Remedy::Wait })
+    let hindrance = blocked.hindrance(&view.name(node));
+    Err(Obstacle { hindrance, passing: !view.has_lasted(blocked), remedy: Remedy::Wait })
 }

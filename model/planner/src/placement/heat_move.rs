@@ -5,6 +5,7 @@ use super::rank::{allowed_w, worth_on};
 use super::view::{View, within};
 use thermidor_model::heat::Activity;
 use thermidor_model::host_needs::tie;
+use thermidor_model::placement::Gain;
 use thermidor_model::state::Service;
 use thermidor_model::{NodeId, ServiceName};
 
@@ -58,6 +59,16 @@ pub(super) fn restraint(
         Some(Restraint::MinimumStay)
     } else {
         Some(today()).filter(|today| *today >= policy.moves_per_day as usize).map(Restraint::MovedToday)
+    }
+}
+
+/// How much better one radiator is than the present one.
+pub(super) fn gain(view: &View<'_>, service: &ServiceName, node: NodeId, gain_w: f64) -> Gain {
+    let radiator = view.name(node);
+    let watts = gain_w.round() as i64;
+    match worth_on(view, service, node) {
+        Some(w) if w < 0.0 => Gain::LessExcess { radiator, watts },
+        _ => Gain::MoreWanted { radiator, watts },
     }
 }
 

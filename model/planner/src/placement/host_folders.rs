@@ -4,6 +4,7 @@
 use super::Action;
 use super::view::View;
 use thermidor_model::folder_look::{FolderLook, KnownFolder};
+use thermidor_model::placement::Hindrance;
 use thermidor_model::spec::ServiceSpec;
 use thermidor_model::{Command, NodeId, ServiceName};
 
@@ -51,13 +52,12 @@ pub(super) fn reconcile(view: &View<'_>, actions: &mut Vec<Action>) {
     }
 }
 
-/// Whose report an app waits for, in words.
-pub(super) fn awaited_report(view: &View<'_>, app: &ServiceName, spec: &ServiceSpec) -> Option<String> {
+/// Whose report an app waits for.
+pub(super) fn awaited_report(view: &View<'_>, app: &ServiceName, spec: &ServiceSpec) -> Option<Hindrance> {
     spec.app.as_ref()?;
     unknown_folders(view, app).find_map(|path| {
-        let names: Vec<String> =
+        let radiators: Vec<String> =
             survey(view, app, spec, path).awaited.into_iter().map(|node| view.name(node)).collect();
-        (!names.is_empty())
-            .then(|| format!("it is not known yet what {path} holds on {}", names.join(" and ")))
+        (!radiators.is_empty()).then(|| Hindrance::FolderUnknown { path: path.to_owned(), radiators })
     })
 }

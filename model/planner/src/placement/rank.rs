@@ -126,7 +126,7 @@ pub(super) fn ranks(view: &View<'_>, service: &ServiceName, spec: &ServiceSpec) 
             let may_stay = active == Some(node) && !view.lacks_guard(node);
             let rank = rank(view, service, spec, node).filter(|_| obstacle.is_none() || may_stay);
             let words = match (&rank, obstacle) {
-                (None, Some(obstacle)) => obstacle.words,
+                (None, Some(obstacle)) => obstacle.hindrance.to_string(),
                 _ => explanation::rank_text(view, service, node),
             };
             RankedRadiator { node, name: member.name.clone(), rank, words }

@@ -8,6 +8,7 @@ use super::{Action, DAY_MS, REPLICA_RETRY_MAX_MS, REPLICA_RETRY_MS};
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use thermidor_model::host_needs::has_needs;
+use thermidor_model::placement::NoRoom;
 use thermidor_model::restore::RestoreStage;
 use thermidor_model::spec::{ServiceSpec, VolumeDriver};
 use thermidor_model::state::Volume;
@@ -92,25 +93,23 @@ pub(super) fn why_too_small(
     name: &VolumeName,
     volume: &Volume,
     node: NodeId,
-) -> Option<String> {
+) -> Option<NoRoom> {
     if volume.driver.is_folder() || volume.replicas.contains_key(&node) {
         return None;
     }
     let report = view.report(node)?;
     if report.disk_free_files.is_some_and(|files| files < FILES_MIN) {
-        return Some("it has no room for more files".into());
+        return Some(NoRoom::Files);
     }
     let reusable = report.reusable_bytes.get(name).copied().unwrap_or(0);
     let free = report.disk_free_bytes?.saturating_add(reusable).saturating_sub(view.load(node).awaited_bytes);
     let used = view.used_bytes(name, volume);
     // The volume grows while it is copied.
     let needed = used + used / ROOM_BESIDE_SHARE;
-    (free < needed).then(|| {
-        format!(
-            "{} MiB are needed, a sixteenth more than {name} takes, and {} MiB are free",
-            needed.div_ceil(1 << 20),
-            free >> 20
-        )
+    (free < needed).then(|| NoRoom::Bytes {
+        volume: name.clone(),
+        needed_mib: needed.div_ceil(1 << 20),
+        free_mib: free >> 20,
     })
 }
 

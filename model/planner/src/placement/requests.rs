@@ -4,8 +4,9 @@ use super::Now;
 use super::feasible::{Remedy, feasible_on_request};
 use super::site::{folders_of, obstacle_of_group};
 use super::view::{View, is_avoided};
+use thermidor_model::placement::{Confinement, Hindrance};
 use thermidor_model::spec::VolumeDriver;
-use thermidor_model::telemetry::{Observed, Readiness};
+use thermidor_model::telemetry::Observed;
 use thermidor_model::{NodeId, ServiceName, State};
 
 /// Why a service can't move to a radiator now.
@@ -56,17 +57,14 @@ pub fn move_obstacle(
     if obstacle.passing && state.volumes_of(service).any(|(_, volume)| !volume.replicas.contains_key(&to)) {
         return None;
     }
-    let why = obstacle.words;
+    let why = obstacle.hindrance.to_string();
     let hint = match obstacle.remedy {
         Remedy::Allow => "change that in home.yaml, and run `thermidor apply home.yaml`".into(),
         Remedy::StartGuard(radiator) => format!("run `{}` on {radiator}", super::START_GUARD),
         _ => explain,
     };
-    let report = view.report(to);
-    let is_preparing = report.is_some_and(|report| {
-        report.engine_away_ms == 0
-            && matches!(report.images.get(service), Some(Readiness::Preparing(what)) if *what == why)
-    });
+    let is_preparing = matches!(obstacle.hindrance, Hindrance::ImagePreparing { .. })
+        && view.report(to).is_some_and(|report| report.engine_away_ms == 0);
     Some(match obstacle.passing {
         true if is_preparing => MoveObstacle::Image(why),
         true => MoveObstacle::Passing { why, hint },
@@ -75,38 +73,40 @@ pub fn move_obstacle(
 }
 
 /// Why waiting will not take a service from this radiator to another.
-pub(super) fn why_confined(view: &View<'_>, service: &ServiceName, node: NodeId) -> Option<String> {
+pub(super) fn why_confined(view: &View<'_>, service: &ServiceName, node: NodeId) -> Option<Confinement> {
     why_confined_itself(view, service, node).or_else(|| {
         let folder = folders_of(view, service).find(|it| why_confined_itself(view, it, node).is_some())?;
-        Some(format!("its folder {folder} can't leave"))
+        Some(Confinement::Folder { folder: folder.clone() })
     })
 }
 
-fn why_confined_itself(view: &View<'_>, service: &ServiceName, node: NodeId) -> Option<String> {
+fn why_confined_itself(view: &View<'_>, service: &ServiceName, node: NodeId) -> Option<Confinement> {
     let spec = view.spec.services.get(service)?;
     let allowed =
         Vec::from_iter(view.radiators().filter(|(id, it)| *id != node && view.forbidden(spec, it).is_none()));
     if allowed.is_empty() {
-        return Some("home.yaml allows it no other radiator".into());
+        return Some(Confinement::NoOtherAllowed);
     }
 
     let mut volumes = view.state.volumes_of(service);
     if let Some((name, _)) =
         volumes.find(|(_, it)| it.driver == VolumeDriver::Local && it.in_sync.contains(&node))
     {
-        return Some(format!("its volume {name} has `replication: none`"));
+        return Some(Confinement::LocalVolume { volume: name.clone() });
     }
 
     let powered = Vec::from_iter(allowed.iter().filter(|(_, it)| !it.is_powered_off()).map(|(id, _)| *id));
     if powered.is_empty() {
-        return Some("every other radiator that may run it is powered off".into());
+        return Some(Confinement::OthersPoweredOff);
     }
 
     // Nothing says that a silent radiator has what the others lack.
-    let lack =
-        powered.iter().find_map(|id| Some(format!("{}: {}", view.name(*id), view.lack(service, *id)?)))?;
+    let (lacking, error) = powered.iter().find_map(|id| Some((*id, view.lack(service, *id)?)))?;
     let is_unable = |id: &NodeId| view.lack(service, *id).is_some() || !view.is_reachable(*id);
-    powered.iter().all(is_unable).then(|| format!("no other radiator has what it needs ({lack})"))
+    powered
+        .iter()
+        .all(is_unable)
+        .then(|| Confinement::OthersLack { radiator: view.name(lacking), error: error.to_owned() })
 }
 
 /// The services that will not leave a radiator after `off`, each with the reason. With `power_off` they stop, and their
@@ -121,7 +121,7 @@ pub fn staying_services(
     let Some(spec) = state.spec() else { return Vec::new() };
     let view = View::new(state, observed, now, spec);
     let why_staying = |name: &ServiceName| {
-        why_confined(&view, name, node).or_else(|| {
+        why_confined(&view, name, node).map(|why| why.to_string()).or_else(|| {
             let holds_it = |other: &ServiceName| {
                 !power_off && state.is_active_on(other, node) && why_confined(&view, other, node).is_some()
             };

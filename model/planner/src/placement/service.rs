@@ -1,7 +1,7 @@
 //! Starts and moves services, and explains why one stays. What follows a lost lease is in `failover`.
 
 use super::feasible::{feasible, feasible_on_request};
-use super::heat_move::{REST_DAYS, Restraint, restraint};
+use super::heat_move::{REST_DAYS, Restraint, gain, restraint};
 use super::rank::{rank, ranks, worth_on};
 use super::view::{View, silence_ms, within};
 use super::{
@@ -10,6 +10,9 @@ use super::{
 };
 use thermidor_model::command::ActivationReason;
 use thermidor_model::host_needs::tie;
+use thermidor_model::placement::{
+    Compulsion, Confinement, Gain, Hindrance, StartReason, StopReason, Unwelcome,
+};
 use thermidor_model::spec::ServiceSpec;
 use thermidor_model::spec::units::rounded_duration;
 use thermidor_model::state::{Phase, Service};
@@ -30,6 +33,13 @@ pub(super) struct ServiceCase<'a> {
 
 /// The commands to propose for a service, and the sentence that explains them.
 pub(super) type ServiceDecision = (Vec<Command>, String);
+
+/// What becomes of a service that nothing forces to leave.
+pub(super) enum FreeMove {
+    To(NodeId, Gain),
+    /// With the explanation.
+    Stay(String),
+}
 
 impl ServiceCase<'_> {
     /// Radiators that could run it, the best first, without the given one.
@@ -56,7 +66,8 @@ impl ServiceCase<'_> {
         !self.must_leave(node) && self.view.blocked_port(self.name, node).is_none()
     }
 
-    pub fn activate(&self, to: NodeId, why: ActivationReason, reason: String) -> ServiceDecision {
+    pub fn activate(&self, to: NodeId, why: ActivationReason, reason: StartReason) -> ServiceDecision {
+        let sentence = reason.sentence(self.name, &self.view.name(to));
         let sets = self.view.state.volumes_of(self.name).map(|(n, v)| (n.clone(), v.set_version)).collect();
         let command = Command::Activate {
             service: self.name.clone(),
@@ -64,20 +75,21 @@ impl ServiceCase<'_> {
             to,
             sets,
             why,
-            reason: reason.clone(),
+            reason,
         };
-        (vec![command], reason)
+        (vec![command], sentence)
     }
 
-    pub fn stop(&self, next: Option<NodeId>, reason: String) -> ServiceDecision {
-        let (service, epoch_was) = (self.name.clone(), self.service.epoch);
-        (vec![Command::Stop { service, epoch_was, next, reason: reason.clone() }], reason)
+    pub fn stop(&self, active: NodeId, next: Option<NodeId>, reason: StopReason) -> ServiceDecision {
+        let there = next.map(|node| self.view.name(node));
+        let sentence = reason.sentence(self.name, &self.view.name(active), there.as_deref());
+        let stop = Command::Stop { service: self.name.clone(), epoch_was: self.service.epoch, next, reason };
+        (vec![stop], sentence)
     }
 
     /// A move that the service is forced to make.
-    pub fn leave(&self, from: NodeId, to: NodeId, because: String) -> ServiceDecision {
-        let (here, there) = (self.view.name(from), self.view.name(to));
-        self.stop(Some(to), format!("{} leaves {here} for {there}: {because}", self.name))
+    pub fn leave(&self, from: NodeId, to: NodeId, because: Compulsion) -> ServiceDecision {
+        self.stop(from, Some(to), StopReason::Forced(because))
     }
 
     pub fn stay(&self, node: NodeId, because: String) -> ServiceDecision {
@@ -91,9 +103,9 @@ impl ServiceCase<'_> {
     }
 
     /// Gives up a requested move; the reason becomes an event, for the person who asked.
-    pub fn cancel_request(&self, to: NodeId, obstacle: &str) -> ServiceDecision {
-        let words = format!("{} can't move to {}: {obstacle}", self.name, self.view.name(to));
-        (vec![Command::ForgetWish { service: self.name.clone(), to, why: Some(words.clone()) }], words)
+    pub fn cancel_request(&self, to: NodeId, hindrance: Hindrance) -> ServiceDecision {
+        let sentence = hindrance.sentence(self.name, &self.view.name(to));
+        (vec![Command::ForgetWish { service: self.name.clone(), to, why: Some(hindrance) }], sentence)
     }
 }
 
@@ -155,13 +167,13 @@ fn stop_as_requested(view: &View<'_>, name: &ServiceName, service: &Service, pla
     let sentence = match service.active {
         None => format!("{name} was stopped by command: `thermidor service start {name}` starts it"),
         Some(active) => {
-            let sentence = format!("{name} is stopping on {}: it was stopped by command", view.name(active));
+            let sentence = StopReason::Commanded.sentence(name, &view.name(active), None);
             match service.phase {
                 Phase::Run => plan.actions.push(Action::Propose(Command::Stop {
                     service: name.clone(),
                     epoch_was: service.epoch,
                     next: None,
-                    reason: sentence.clone(),
+                    reason: StopReason::Commanded,
                 })),
                 Phase::Stop { .. } => record_stop_if_gone(view, name, service, active, plan),
             }
@@ -222,11 +234,8 @@ fn decide_start(case: &ServiceCase<'_>) -> ServiceDecision {
     let mut forgotten = vec![];
     if let Some(wish) = case.service.wish {
         match feasible(case.view, name, case.spec, wish) {
-            Ok(()) => {
-                let reason = format!("{name} starts on {}, as requested", case.view.name(wish));
-                return case.activate(wish, ActivationReason::Planned, reason);
-            }
-            Err(obstacle) => (forgotten, _) = case.cancel_request(wish, &obstacle.words),
+            Ok(()) => return case.activate(wish, ActivationReason::Planned, StartReason::Requested),
+            Err(obstacle) => (forgotten, _) = case.cancel_request(wish, obstacle.hindrance),
         }
     }
     let stopped_on = case.service.moving.and_then(|m| m.to.filter(|to| *to == m.from));
@@ -237,11 +246,9 @@ fn decide_start(case: &ServiceCase<'_>) -> ServiceDecision {
     let going =
         case.service.moving.and_then(|m| m.to).filter(|to| case.feasible(*to) && !case.must_leave(*to));
     let start = |to: NodeId, why: ActivationReason| {
-        let mut sentence = format!("{name} starts on {}", case.view.name(to));
-        if !explanation::is_without_heat(case.view, to) {
-            sentence += &format!(", which {}", explanation::heat_text(case.view, name, to));
-        }
-        case.activate(to, why, sentence)
+        // Only heat that is wanted speaks for a radiator. Without that it is chosen for other reasons.
+        let wanted_w = worth_on(case.view, name, to).map(f64::round).filter(|w| *w > 0.0).map(|w| w as u32);
+        case.activate(to, why, StartReason::Placed { wanted_w })
     };
     let (mut commands, sentence) = match (going, case.ranks.first().filter(|r| r.rank.is_some())) {
         (Some(to), _) => start(to, why_moving(case)),
@@ -289,7 +296,7 @@ fn decide_running(case: &ServiceCase<'_>, active: NodeId, moving: bool) -> Servi
     if let Some(lack) = case.view.lack(name, active)
         && let Some(to) = case.better_than(active)
     {
-        return case.leave(active, to, format!("it can't run on {here} ({lack})"));
+        return case.leave(active, to, Compulsion::Lacks { error: lack.to_owned() });
     }
     let instance = report.instances.get(name).filter(|i| i.epoch == case.service.epoch);
     // It makes no heat, and a move runs it again unless it has completed. So it makes only the moves that it has to.
@@ -314,15 +321,14 @@ fn decide_running(case: &ServiceCase<'_>, active: NodeId, moving: bool) -> Servi
         && let Some(Readiness::Failed(why)) = report.images.get(name)
         && let Some(to) = case.better_than(active)
     {
-        return case.leave(active, to, format!("it can't start on {here} ({why})"));
+        return case.leave(active, to, Compulsion::NotStarting { error: why.clone() });
     }
     // It may still serve, but nothing there would start it again.
     if instance.is_some()
         && report.engine_away_ms >= ENGINE_AWAY_MAX_MS
         && let Some(to) = case.better_than(active)
     {
-        let away = rounded_duration(ENGINE_AWAY_MAX_MS);
-        return case.leave(active, to, format!("the container engine on {here} has not answered for {away}"));
+        return case.leave(active, to, Compulsion::EngineAway);
     }
     if let Some(decided) = requested_move(case, active) {
         return decided;
@@ -330,10 +336,8 @@ fn decide_running(case: &ServiceCase<'_>, active: NodeId, moving: bool) -> Servi
     if case.must_leave(active) {
         let now = format!("{here} {}", explanation::rank_text(case.view, name, active));
         return match (case.better_than(active), why_ending_for_power_off(case, active)) {
-            (Some(to), _) => case.leave(active, to, format!("{here} {}", why_must_leave(case, active))),
-            (None, Some(why)) => {
-                case.stop(None, format!("{name} stops: {here} is being powered off, and {why}"))
-            }
+            (Some(to), _) => case.leave(active, to, Compulsion::Unwelcome(why_must_leave(case, active))),
+            (None, Some(why)) => case.stop(active, None, StopReason::PoweredOff(why)),
             (None, None) => case.stay(
                 active,
                 format!(
@@ -351,17 +355,15 @@ fn decide_running(case: &ServiceCase<'_>, active: NodeId, moving: bool) -> Servi
         return case.stay(active, "a command is using its volume".into());
     }
     leave_blocked_port(case, active).unwrap_or_else(|| match move_for_heat(case, active, moving) {
-        (Some(to), why) => {
-            case.stop(Some(to), format!("{name} moves from {here} to {}: {why}", case.view.name(to)))
-        }
-        (None, why) => case.stay(active, why),
+        FreeMove::To(to, gain) => case.stop(active, Some(to), StopReason::Gain(gain)),
+        FreeMove::Stay(why) => case.stay(active, why),
     })
 }
 
 /// One of the service's ports has not been open here for a while: moves it to a radiator on which all are.
 fn leave_blocked_port(case: &ServiceCase<'_>, active: NodeId) -> Option<ServiceDecision> {
     let (view, name, here) = (case.view, case.name, case.view.name(active));
-    let why = view.blocked_port(name, active).filter(|blocked| view.has_lasted(blocked))?.describe(&here);
+    let why = view.blocked_port(name, active).filter(|blocked| view.has_lasted(blocked))?.hindrance(&here);
     let Some(to) = case.others(active).find(|r| case.is_suitable(r.node)) else {
         return Some(case.stay(active, format!("{why}; no other radiator is better")));
     };
@@ -372,35 +374,34 @@ fn leave_blocked_port(case: &ServiceCase<'_>, active: NodeId) -> Option<ServiceD
     if within(view.now, case.service.since_ms, PORT_BLOCKED_MAX_MS) {
         return Some(case.stay(active, format!("{why}; it has only just started, and leaves in a moment")));
     }
-    Some(case.leave(active, to.node, why))
+    Some(case.leave(active, to.node, Compulsion::Hindered(why)))
 }
 
 /// Why the service can run nowhere else, if a person waits to pull its radiator's plug.
-fn why_ending_for_power_off(case: &ServiceCase<'_>, active: NodeId) -> Option<String> {
+fn why_ending_for_power_off(case: &ServiceCase<'_>, active: NodeId) -> Option<Confinement> {
     requests::why_confined(case.view, case.name, active).filter(|_| case.view.state.is_powered_off(active))
 }
 
-fn why_must_leave(case: &ServiceCase<'_>, node: NodeId) -> String {
-    let Some(member) = case.view.state.members.get(&node) else { return "left the home".into() };
+fn why_must_leave(case: &ServiceCase<'_>, node: NodeId) -> Unwelcome {
+    let Some(member) = case.view.state.members.get(&node) else { return Unwelcome::Left };
     if case.view.is_shutting_down(node) {
-        return "is shutting down".into();
+        return Unwelcome::ShuttingDown;
     }
     if member.off.is_some() {
-        return "is off".into();
+        return Unwelcome::Off;
     }
     if let Some(broken) = case.view.broken_volume(case.name, node) {
-        return format!("can't run it ({broken})");
+        return Unwelcome::BrokenVolume(broken);
     }
     match case.view.forbidden(case.spec, member) {
-        Some(why) => format!("may not run it: {why}"),
-        None => format!("is avoided because {} kept crashing there", case.name),
+        Some(why) => Unwelcome::Excluded(why),
+        None => Unwelcome::Avoided { service: case.name.clone() },
     }
 }
 
 /// The instance keeps crashing: moves it to another radiator, if one is suitable.
 fn move_after_crashes(case: &ServiceCase<'_>, active: NodeId, detail: &str) -> ServiceDecision {
     let name = case.name;
-    let here = case.view.name(active);
     let Some(to) = case.better_than(active) else {
         let why = explanation::obstacles(&case.ranks, Some(active));
         return case.stay(
@@ -414,7 +415,7 @@ fn move_after_crashes(case: &ServiceCase<'_>, active: NodeId, detail: &str) -> S
         node: active,
         until_ms: case.view.now.unix_ms + AVOID_MS,
     };
-    let (stop, sentence) = case.leave(active, to, format!("it keeps crashing on {here} ({detail})"));
+    let (stop, sentence) = case.leave(active, to, Compulsion::Crashing { error: detail.to_owned() });
     (std::iter::once(avoid).chain(stop).collect(), sentence)
 }
 
@@ -428,30 +429,23 @@ fn requested_move(case: &ServiceCase<'_>, active: NodeId) -> Option<ServiceDecis
     }
     Some(match feasible_on_request(case.view, name, case.spec, wish) {
         Ok(()) if case.must_leave(wish) => {
-            case.cancel_request(wish, &format!("{to} {}", why_must_leave(case, wish)))
+            case.cancel_request(wish, Hindrance::Unwelcome { radiator: to, why: why_must_leave(case, wish) })
         }
-        Ok(()) => case
-            .stop(Some(wish), format!("{name} moves from {} to {to}, as requested", case.view.name(active))),
-        Err(obstacle) if obstacle.passing => {
-            (vec![], format!("{name} will move to {to} as requested, but has to wait: {}", obstacle.words))
-        }
-        Err(obstacle) => case.cancel_request(wish, &obstacle.words),
+        Ok(()) => case.stop(active, Some(wish), StopReason::Requested),
+        Err(obstacle) if obstacle.passing => (
+            vec![],
+            format!("{name} will move to {to} as requested, but has to wait: {}", obstacle.hindrance),
+        ),
+        Err(obstacle) => case.cancel_request(wish, obstacle.hindrance),
     })
 }
 
 /// A move by command lasts for the minimum stay, as it does against heat.
-fn follow_the_vote(
-    case: &ServiceCase<'_>,
-    active: NodeId,
-    voter: NodeId,
-    moving: bool,
-) -> (Option<NodeId>, String) {
-    let (why, stay_ms) = (
-        format!("{} has the only vote", case.view.name(voter)),
-        case.view.spec.placement.minimum_stay_s * 1000,
-    );
+fn follow_the_vote(case: &ServiceCase<'_>, active: NodeId, voter: NodeId, moving: bool) -> FreeMove {
+    let why = Gain::OnlyVote { radiator: case.view.name(voter) };
+    let stay_ms = case.view.spec.placement.minimum_stay_s * 1000;
     let but = if active == voter {
-        return (None, format!("{why}, so elsewhere it would depend on two machines"));
+        return FreeMove::Stay(format!("{why}, so elsewhere it would depend on two machines"));
     } else if !case.others(active).any(|it| it.node == voter) || !case.is_suitable(voter) {
         format!("it is not suitable ({})", explanation::obstacles(&case.ranks, Some(active)))
     } else if case.service.avoid.contains_key(&voter) {
@@ -461,31 +455,26 @@ fn follow_the_vote(
     } else if moving {
         "another service is moving".into()
     } else {
-        return (Some(voter), why);
+        return FreeMove::To(voter, why);
     };
-    (None, format!("{why}, but {but}"))
+    FreeMove::Stay(format!("{why}, but {but}"))
 }
 
-/// Nothing forces the service to leave: it moves only if the gain in heat is worth a move. Returns where to, and
-/// the reason.
-pub(super) fn move_for_heat(
-    case: &ServiceCase<'_>,
-    active: NodeId,
-    moving: bool,
-) -> (Option<NodeId>, String) {
+/// Nothing forces the service to leave: it moves only if the gain in heat is worth a move.
+pub(super) fn move_for_heat(case: &ServiceCase<'_>, active: NodeId, moving: bool) -> FreeMove {
     let (view, name, policy) = (case.view, case.name, &case.view.spec.placement);
     if view.state.is_restoring(name) {
         // After a move the restore would read again all that it has fetched.
-        return (None, "its data is being restored".into());
+        return FreeMove::Stay("its data is being restored".into());
     }
     if view.has_damaged_volume(name, active) {
-        return (None, "a move would interrupt the repair of its volume".into());
+        return FreeMove::Stay("a move would interrupt the repair of its volume".into());
     }
     if view.state.open_update(name).is_some() {
-        return (None, "it is being updated".into());
+        return FreeMove::Stay("it is being updated".into());
     }
     if case.spec.recipe == Some(thermidor_model::spec::RecipeSpec::Jobs) {
-        return (None, "its tasks make the heat, and a move would interrupt them".into());
+        return FreeMove::Stay("its tasks make the heat, and a move would interrupt them".into());
     }
     if let Some(app) = case.spec.app.as_deref()
         && let Some(tie) = tie(app)
@@ -493,40 +482,41 @@ pub(super) fn move_for_heat(
         let member = view.state.members.get(&active).filter(|_| app.uses_host_network());
         let at =
             member.map(|member| format!(" and is reached at {}", member.address.ip())).unwrap_or_default();
-        return (None, format!("it {tie}{at}, so it moves only after a failure or by command"));
+        return FreeMove::Stay(format!("it {tie}{at}, so it moves only after a failure or by command"));
     }
     let is_without_heat = explanation::is_without_heat(view, active);
     if let Some(tie) = layer_ties::tie_to(view, name, active) {
         let effect = if is_without_heat { "" } else { ", so heat does not move it" };
-        return (None, format!("it {tie}{effect}"));
+        return FreeMove::Stay(format!("it {tie}{effect}"));
     }
     if let Some(voter) = only_voter::place_of(view, name) {
         return follow_the_vote(case, active, voter, moving);
     }
     if is_without_heat {
-        return (None, "nothing calls for a move".into());
+        return FreeMove::Stay("nothing calls for a move".into());
     }
     let Some(here_w) = worth_on(view, name, active) else {
-        return (
-            None,
-            format!("no sensor says whether {} wants heat, so heat does not move it", view.name(active)),
-        );
+        return FreeMove::Stay(format!(
+            "no sensor says whether {} wants heat, so heat does not move it",
+            view.name(active)
+        ));
     };
     let known = |r: &&RankedRadiator| worth_on(view, name, r.node).is_some();
     let best = case.others(active).filter(|r| case.is_suitable(r.node)).find(known);
     let Some(best) = best else {
         let why = explanation::obstacles(&case.ranks, Some(active));
-        return (
-            None,
-            format!("{} {}; {why}", view.name(active), explanation::heat_text(view, name, active)),
-        );
+        return FreeMove::Stay(format!(
+            "{} {}; {why}",
+            view.name(active),
+            explanation::heat_text(view, name, active)
+        ));
     };
     let gain_w = worth_on(view, name, best.node).unwrap_or(here_w) - here_w;
-    let more = explanation::gain_text(view, name, best.node, gain_w);
+    let more = gain(view, name, best.node, gain_w);
     let but = match restraint(view, (name, case.service), best.node, gain_w) {
         Some(Restraint::NoGain) => {
             let heat = explanation::heat_text(view, name, active);
-            return (None, format!("{} {heat}, and no other radiator is better", view.name(active)));
+            return FreeMove::Stay(format!("{} {heat}, and no other radiator is better", view.name(active)));
         }
         Some(Restraint::SmallGain) => {
             format!("a move needs {} W (`move_gain_w`)", policy.move_gain_w.round())
@@ -548,7 +538,7 @@ pub(super) fn move_for_heat(
             format!("heat has moved it {times} in 24 hours (`moves_per_day`)")
         }
         None if moving => "another service is moving".into(),
-        None => return (Some(best.node), more),
+        None => return FreeMove::To(best.node, more),
     };
-    (None, format!("{more}, but {but}"))
+    FreeMove::Stay(format!("{more}, but {but}"))
 }

@@ -5,6 +5,7 @@ use super::feasible::feasible;
 use super::service::{ServiceCase, ServiceDecision};
 use super::view::{has_shutdown_lasted, is_handing_over, location};
 use crate::voters::is_reachable;
+use thermidor_model::placement::{Compulsion, StopReason, Unwelcome};
 use thermidor_model::state::Phase;
 use thermidor_model::telemetry::Observed;
 use thermidor_model::{NodeId, State};
@@ -33,7 +34,7 @@ pub(super) fn amend(case: &ServiceCase<'_>, usual: ServiceDecision) -> ServiceDe
     }
     // Even a radiator that is off, or on which it has crashed, is better than none.
     if let Some(to) = case.others(active).next() {
-        return case.leave(active, to.node, format!("{here} is shutting down"));
+        return case.leave(active, to.node, Compulsion::Unwelcome(Unwelcome::ShuttingDown));
     }
     let others: Vec<NodeId> = staying(view.state, view.observed).collect();
     let may_get_ready = |node: &NodeId| feasible(view, name, case.spec, *node).is_err_and(|it| it.passing);
@@ -45,9 +46,9 @@ pub(super) fn amend(case: &ServiceCase<'_>, usual: ServiceDecision) -> ServiceDe
             format!("{name} leaves {here}, which is shutting down, once another radiator is ready"),
         );
     }
-    let reason = format!("{name} stops: {here} is shutting down, and no other radiator can run it");
+
     // When the whole home shuts down, this is a restart, of which nobody is notified.
-    case.stop(others.is_empty().then_some(active), reason)
+    case.stop(active, others.is_empty().then_some(active), StopReason::ShuttingDown)
 }
 
 /// What a radiator that shuts down still waits for; `None`: it may lose its power.

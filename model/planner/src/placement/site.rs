@@ -5,6 +5,7 @@ use super::feasible::{Obstacle, Remedy, feasible, feasible_on_request};
 use super::rank::rank;
 use super::view::{View, location, within};
 use std::cmp::Reverse;
+use thermidor_model::placement::Hindrance;
 use thermidor_model::state::Phase;
 use thermidor_model::telemetry::{ENGINE_AWAY_MAX_MS, LeaseState};
 use thermidor_model::{NodeId, ServiceName};
@@ -16,7 +17,7 @@ fn has_lost_lease(view: &View<'_>, app: &ServiceName, node: NodeId) -> bool {
 /// What keeps an app from running on a radiator. It is `passing` unless the group should look for another one.
 pub(super) fn obstacle(view: &View<'_>, app: &ServiceName, node: NodeId) -> Option<Obstacle> {
     let (spec, service) = (view.spec.services.get(app)?, view.state.services.get(app)?);
-    let lasting = |words: String| Some(Obstacle { words, passing: false, remedy: Remedy::Replica });
+    let lasting = |hindrance| Some(Obstacle { hindrance, passing: false, remedy: Remedy::Replica });
     // The project that is imported still has the ports.
     let check = if view.state.awaits_data(app) { feasible } else { feasible_on_request };
     let Err(mut found) = check(view, app, spec, node) else {
@@ -24,7 +25,7 @@ pub(super) fn obstacle(view: &View<'_>, app: &ServiceName, node: NodeId) -> Opti
         let is_unsteady =
             service.phase == Phase::Run && since(REPEATED_LOSS_MS) && !since(view.start_grace_ms());
         return if is_unsteady && has_lost_lease(view, app, node) {
-            lasting("it keeps losing its lease".into())
+            lasting(Hindrance::LosesLease)
         } else {
             None
         };
@@ -33,7 +34,7 @@ pub(super) fn obstacle(view: &View<'_>, app: &ServiceName, node: NodeId) -> Opti
         !volume.replicas.contains_key(&node) && volume.replicas.len() >= volume.replicas_wanted as usize
     });
     if let Some((name, _)) = elsewhere.filter(|_| found.passing) {
-        return lasting(format!("it has no replica of {name}; raise its `replicas`"));
+        return lasting(Hindrance::ReplicasElsewhere { volume: name.clone() });
     }
     // A new image that can't be had does not stop the old one.
     let report = view.report(node).filter(|report| report.engine_away_ms < ENGINE_AWAY_MAX_MS);
@@ -97,7 +98,7 @@ pub(super) fn obstacle_of_group(view: &View<'_>, app: &ServiceName, to: NodeId) 
         let found = obstacle(view, other, to)?;
         view.state.services[*other].active.filter(|node| can_stay(view, other, *node))?;
         Some(Obstacle {
-            words: format!("it moves together with {other}, which can't run there: {}", found.words),
+            hindrance: Hindrance::Companion { app: (*other).clone(), hindrance: Box::new(found.hindrance) },
             ..found
         })
     });

@@ -3,23 +3,30 @@
 
 use super::feasible::feasible_on_request;
 use super::rank::ranks;
-use super::service::{ServiceCase, ServiceDecision, decide_alone, move_for_heat};
+use super::service::{FreeMove, ServiceCase, ServiceDecision, decide_alone, move_for_heat};
 use super::site::{self, can_stay, folders_of, obstacle, obstacle_of_group};
 use super::view::{View, location};
 use std::collections::BTreeMap;
 use thermidor_model::host_needs::tie;
+use thermidor_model::placement::{GroupCause, Hindrance, StopReason, companions_text};
 use thermidor_model::state::Phase;
 use thermidor_model::telemetry::LeaseState;
 use thermidor_model::{NodeId, ServiceName};
-
-/// How many other apps a sentence names.
-const NAMED_MAX: usize = 3;
 
 /// Where a group belongs now.
 #[derive(Clone)]
 pub(super) struct Site {
     node: NodeId,
+    /// Why the group goes there, unless it just stays.
+    cause: Option<GroupCause>,
+    /// The same in words, or why it stays.
     why: String,
+}
+
+impl Site {
+    fn because(node: NodeId, cause: GroupCause) -> Self {
+        Self { node, why: cause.to_string(), cause: Some(cause) }
+    }
 }
 
 /// The site of each app in a group. `moving`: whether anything moves, which keeps others from moving for heat.
@@ -46,32 +53,36 @@ fn counted_for_site<'a>(view: &View<'_>, group: &[&'a ServiceName]) -> Vec<&'a S
 }
 
 /// What is in the way of a person's `move`, and whether it may pass.
-fn wish_obstacle(view: &View<'_>, app: &ServiceName, to: NodeId) -> Option<(String, bool)> {
+fn wish_obstacle(view: &View<'_>, app: &ServiceName, to: NodeId) -> Option<(Hindrance, bool)> {
     if view.state.members.get(&to).is_some_and(|member| member.off.is_some()) {
-        return Some(("it is off".into(), false));
+        return Some((Hindrance::Off, false));
     }
     let own = feasible_on_request(view, app, &view.spec.services[app], to).err();
-    own.or_else(|| obstacle_of_group(view, app, to)).map(|found| (found.words, found.passing))
+    own.or_else(|| obstacle_of_group(view, app, to)).map(|found| (found.hindrance, found.passing))
 }
 
 fn requested(view: &View<'_>, group: &[&ServiceName]) -> Option<Site> {
     group.iter().find_map(|app| {
         let node = view.state.services[*app].wish.filter(|to| wish_obstacle(view, app, *to).is_none())?;
-        Some(Site { node, why: format!("a move of {app} was requested") })
+        Some(Site::because(node, GroupCause::Requested { app: (*app).clone() }))
     })
 }
 
 fn forced(view: &View<'_>, group: &[&ServiceName], present: Option<NodeId>) -> Option<Site> {
     let node = site::better(view, group, present)?;
-    let why = present.map_or("the most of them can run there".into(), |from| {
+    let cause = present.map_or(GroupCause::MostCanRun, |from| {
         let here = view.name(from);
         let unable = group.iter().find_map(|app| {
             let found = obstacle(view, app, from).filter(|it| !it.passing && can_stay(view, app, node))?;
-            Some(format!("{app} can't run on {here} ({})", found.words))
+            Some(GroupCause::Unable {
+                app: (*app).clone(),
+                radiator: here.clone(),
+                hindrance: found.hindrance,
+            })
         });
-        unable.unwrap_or_else(|| format!("{here} is off"))
+        unable.unwrap_or(GroupCause::Off { radiator: here })
     });
-    Some(Site { node, why })
+    Some(Site::because(node, cause))
 }
 
 /// Why an app keeps its group from moving for heat.
@@ -100,29 +111,24 @@ fn for_heat(view: &View<'_>, group: &[&ServiceName], here: NodeId, moving: bool)
     let restrained = group.iter().find_map(|app| Some(format!("{app} {}", restraint(view, app, here)?)));
     let first = group.iter().find(|app| view.state.services[**app].active == Some(here));
     let Some(&name) = first.filter(|_| restrained.is_none()) else {
-        return Site { node: here, why: restrained.unwrap_or_default() };
+        return Site { node: here, cause: None, why: restrained.unwrap_or_default() };
     };
     let spec = &view.spec.services[name];
     let mut ranks = ranks(view, name, spec);
     for ranked in ranks.iter_mut().filter(|it| it.node != here && it.rank.is_some()) {
         if let Some(found) = obstacle_of_group(view, name, ranked.node) {
-            (ranked.rank, ranked.words) = (None, found.words);
+            (ranked.rank, ranked.words) = (None, found.hindrance.to_string());
         }
     }
     let case = ServiceCase { view, name, service: &view.state.services[name], spec, ranks };
-    let (to, why) = move_for_heat(&case, here, moving);
-    Site { node: to.unwrap_or(here), why }
+    match move_for_heat(&case, here, moving) {
+        FreeMove::To(to, gain) => Site::because(to, GroupCause::Gain(gain)),
+        FreeMove::Stay(why) => Site { node: here, cause: None, why },
+    }
 }
 
-/// "jellyfin, media, sonarr and 2 more"
-fn companions(case: &ServiceCase<'_>) -> String {
-    let group = case.view.group_of(case.name);
-    let named: Vec<&str> =
-        group.iter().filter(|app| **app != case.name).take(NAMED_MAX).map(|app| app.as_str()).collect();
-    match group.len() - 1 - named.len() {
-        0 => named.join(", "),
-        more => format!("{} and {more} more", named.join(", ")),
-    }
+fn companions(case: &ServiceCase<'_>) -> Vec<ServiceName> {
+    case.view.group_of(case.name).iter().copied().filter(|app| *app != case.name).cloned().collect()
 }
 
 /// Decides for an app of a group. One that can't be at the site is placed on its own, where its replicas can catch up, and
@@ -139,9 +145,7 @@ pub(super) fn decide(case: &ServiceCase<'_>, site: &Site) -> ServiceDecision {
         .filter(|node| has_lease && case.service.phase == Phase::Run && view.report(*node).is_some());
     match running {
         Some(active) if view.state.is_to_change_volumes(name) => decide_towards(case, active),
-        Some(active) => {
-            answer_wish(case, active).unwrap_or_else(|| decide_running(case, active, to, &site.why))
-        }
+        Some(active) => answer_wish(case, active).unwrap_or_else(|| decide_running(case, active, to, site)),
         None => decide_towards(case, to),
     }
 }
@@ -162,12 +166,14 @@ fn answer_wish(case: &ServiceCase<'_>, active: NodeId) -> Option<ServiceDecision
         return Some(case.stay_as_requested(wish));
     }
     let (why, _) = wish_obstacle(case.view, name, wish).filter(|(_, passes)| !passes)?;
-    Some(case.cancel_request(wish, &why))
+    Some(case.cancel_request(wish, why))
 }
 
-fn decide_running(case: &ServiceCase<'_>, active: NodeId, to: NodeId, why: &str) -> ServiceDecision {
+fn decide_running(case: &ServiceCase<'_>, active: NodeId, to: NodeId, site: &Site) -> ServiceDecision {
     let (view, name) = (case.view, case.name);
-    let (here, there, others) = (view.name(active), view.name(to), companions(case));
+    let (here, there) = (view.name(active), view.name(to));
+    let companions = companions(case);
+    let others = companions_text(&companions);
     let is_well_here = can_stay(view, name, active);
     if active == to && is_well_here {
         let waits = view.state.awaited_data_text(name).or_else(|| view.state.awaited_folder_text(name));
@@ -178,7 +184,7 @@ fn decide_running(case: &ServiceCase<'_>, active: NodeId, to: NodeId, why: &str)
                 wish_obstacle(view, name, wish)?.0
             ))
         });
-        let why = wish.or(waits).map_or_else(|| why.to_owned(), |words| format!("it {words}"));
+        let why = wish.or(waits).map_or_else(|| site.why.clone(), |words| format!("it {words}"));
         return (vec![], format!("{name} stays on {here} with {others}: {why}"));
     }
     if active != to && !view.answered_just_now(active) {
@@ -190,12 +196,11 @@ fn decide_running(case: &ServiceCase<'_>, active: NodeId, to: NodeId, why: &str)
     // Its port may be taken on both radiators.
     let follows_anyway = active != to && !is_well_here && case.feasible(to);
     let Some(found) = obstacle(view, name, to).filter(|_| !follows_anyway) else {
-        return case
-            .stop(Some(to), format!("{name} moves from {here} to {there} to be with {others}: {why}"));
+        return case.stop(active, Some(to), StopReason::Together { companions, cause: site.cause.clone() });
     };
     match decide_alone(case, true) {
         (commands, _) if commands.is_empty() && active != to => {
-            case.stay(active, format!("it can't follow {others} to {there} ({})", found.words))
+            case.stay(active, format!("it can't follow {others} to {there} ({})", found.hindrance))
         }
         decided => decided,
     }

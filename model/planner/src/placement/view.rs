@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use thermidor_model::heat::HeatReport;
 use thermidor_model::host_needs::is_lack;
 use thermidor_model::name::UnixMs;
+use thermidor_model::placement::{BrokenVolume, Exclusion};
 use thermidor_model::spec::{HeatClass, Heats, HomeSpec, RadiatorSpec, ServiceSpec};
 use thermidor_model::state::{Member, Service, Volume};
 use thermidor_model::telemetry::{BlockedPort, Observed, Readiness, ReplicaState, Report};
@@ -254,15 +255,15 @@ impl<'a> View<'a> {
     }
 
     /// Why the service may not run on a radiator, if home.yaml excludes that.
-    pub fn forbidden(&self, spec: &ServiceSpec, member: &Member) -> Option<String> {
+    pub fn forbidden(&self, spec: &ServiceSpec, member: &Member) -> Option<Exclusion> {
         if !self.spec.radiators.contains_key(&member.name) {
-            return Some("it is not in home.yaml".into());
+            return Some(Exclusion::Undeclared);
         }
         if spec.place.never.contains(&member.name) {
-            return Some("excluded by `place: never` in home.yaml".into());
+            return Some(Exclusion::Never);
         }
         if !spec.place.only.is_empty() && !spec.place.only.contains(&member.name) {
-            return Some("excluded by `place: only` in home.yaml".into());
+            return Some(Exclusion::Only);
         }
         None
     }
@@ -275,10 +276,10 @@ impl<'a> View<'a> {
     }
 
     /// The first of the service's volumes that a radiator can't use, and why.
-    pub fn broken_volume(&self, service: &ServiceName, node: NodeId) -> Option<String> {
+    pub fn broken_volume(&self, service: &ServiceName, node: NodeId) -> Option<BrokenVolume> {
         let report = self.report(node)?;
         self.state.volumes_of(service).find_map(|(name, _)| match report.replicas.get(name)?.state {
-            ReplicaState::Failed(ref why) => Some(format!("volume {name} is unusable: {why}")),
+            ReplicaState::Failed(ref why) => Some(BrokenVolume { volume: name.clone(), error: why.clone() }),
             _ => None,
         })
     }

@@ -5,6 +5,7 @@ use super::feasible::feasible;
 use super::service::{ServiceCase, ServiceDecision};
 use super::view::View;
 use std::collections::BTreeSet;
+use thermidor_model::placement::StopReason;
 use thermidor_model::{NodeId, ServiceName};
 
 /// Decides for a service whose volumes are to change; `None`: it has those that home.yaml gives it.
@@ -19,16 +20,7 @@ pub(super) fn decide(case: &ServiceCase<'_>, active: NodeId) -> Option<ServiceDe
     let wish = case.service.wish.filter(|to| case.feasible(*to)).filter(good);
     let to = wish.or(stays.filter(good)).or_else(|| case.better_than(active)).or(stays);
     Some(match to.or_else(|| case.others(active).next().map(|r| r.node)) {
-        Some(to) if to == active => {
-            case.stop(Some(to), format!("{name} restarts on {here}: its volumes changed in home.yaml"))
-        }
-        Some(to) => {
-            let there = view.name(to);
-            case.stop(
-                Some(to),
-                format!("{name} moves from {here} to {there}: its volumes changed in home.yaml"),
-            )
-        }
+        Some(to) => case.stop(active, Some(to), StopReason::VolumesChanged),
         None => {
             let obstacle = feasible(view, name, case.spec, active).err();
             if view.report(active).is_some_and(|report| report.awaited_images.contains(name)) {
@@ -36,7 +28,7 @@ pub(super) fn decide(case: &ServiceCase<'_>, active: NodeId) -> Option<ServiceDe
                     case.stay(active, "it keeps its old volumes until its new image is there".into()),
                 );
             }
-            let why = obstacle.map_or_else(|| "they are not ready".into(), |o| o.words);
+            let why = obstacle.map_or_else(|| "they are not ready".into(), |o| o.hindrance.to_string());
             case.stay(
                 active,
                 format!("no radiator has all the volumes that home.yaml gives it ({here}: {why})"),

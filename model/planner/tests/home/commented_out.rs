@@ -1,6 +1,7 @@
 //! Mail is commented out in home.yaml for a while and put back: its accounts are still there, and so is the restore
 //! that it waits for. Both are deleted with its data.
 
+use thermidor_model::placement::StartReason;
 use thermidor_model::restore::{RestoreOptions, RestoreOrder, RestoreStage};
 use thermidor_model::state::{MailAccount, State};
 use thermidor_model::testing::{box_volume, declare, done, home_spec, mail, serving_home};
@@ -72,7 +73,7 @@ fn a_service_that_waits_for_its_restore_still_waits_when_it_returns() {
 fn comment_out_after_a_start(state: &mut State) {
     let sets = [(box_volume(), state.volumes[&box_volume()].set_version)].into();
     let epoch_was = state.services[&mail()].epoch;
-    let (why, reason) = (thermidor_model::command::ActivationReason::Start, "mail starts".to_owned());
+    let (why, reason) = (thermidor_model::command::ActivationReason::Start, StartReason::Requested);
     done(state, Command::Activate { service: mail(), epoch_was, to: 1, sets, why, reason });
     comment_out(state);
 }

@@ -4,6 +4,7 @@
 use crate::model_checker::{Action, Budget, SmallHome};
 use crate::simulator::disk::BLOCK;
 use thermidor_model::command::{Command, Outcome};
+use thermidor_model::placement::StopReason;
 use thermidor_model::testing::{box_volume, mail};
 use thermidor_model::{NodeId, ReplicaId};
 use thermidor_replication::{DeviceOp, Op, OpKind, Rules};
@@ -142,7 +143,7 @@ fn after_a_promotion_the_newer_replica_is_set_aside() {
     let failover = home.activation_of(2);
     assert!(matches!(home.apply(failover), Outcome::Refused(_)));
     let epoch_was = home.epoch_of_service();
-    home.apply(Command::Stop { service: mail(), epoch_was, next: None, reason: String::new() });
+    home.apply(Command::Stop { service: mail(), epoch_was, next: None, reason: StopReason::Requested });
     home.apply(Command::Stopped { service: mail(), epoch_was, node: 1 });
     let (epoch, set_was) = (home.volume().epoch, home.volume().set_version);
     home.accept_loss(2);

@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 use std::fmt;
+use thermidor_model::Refusal;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
@@ -69,6 +70,11 @@ impl fmt::Display for Difference {
 }
 
 impl Difference {
+    /// Lists what the home itself would refuse.
+    pub(super) fn refuse(&mut self, refusals: impl IntoIterator<Item = impl Into<Refusal>>) {
+        self.refusals.extend(refusals.into_iter().map(|refusal| refusal.into().to_string()));
+    }
+
     pub fn is_empty(&self) -> bool {
         self.changes.is_empty() && self.refusals.is_empty()
     }

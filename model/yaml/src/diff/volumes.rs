@@ -12,19 +12,7 @@ pub(super) fn of_home(old: Option<&HomeSpec>, new: &HomeSpec, state: &State, out
     for (name, volume) in &new.volumes {
         // A volume that was removed from the YAML earlier still exists with its data.
         let kept = state.volumes.get(name);
-        if let Some(have) = kept
-            && volume.driver != have.driver
-        {
-            out.refusals.push(have.driver.driver_change_refusal(&volume.driver, name));
-        } else if let Some(have) = kept
-            && volume.size_bytes < have.size_bytes
-        {
-            out.refusals.push(format!(
-                "volume {name} has {} and can't shrink to {}: create one with another name, copy the data, and remove the old one",
-                size_text(have.size_bytes),
-                size_text(volume.size_bytes)
-            ));
-        }
+        out.refuse(kept.and_then(|have| volume.change_refusal(name, &have.driver, have.size_bytes)));
         match before.get(name) {
             None => {
                 let consequence =

@@ -2,6 +2,7 @@
 
 use super::fixture::*;
 use crate::placement::{Action, MoveObstacle, PORT_BLOCKED_MAX_MS, move_obstacle, plan};
+use thermidor_model::placement::{Compulsion, Hindrance, StopReason};
 use thermidor_model::state::Off;
 use thermidor_model::{Command, NodeId};
 
@@ -42,7 +43,18 @@ fn a_service_leaves_a_blocked_port_only_once_that_has_lasted() {
     home.now_ms += 100;
     home.observe();
     let reason = "mail leaves salon for bureau: port 25 is not open on salon: exim4 uses it";
-    assert_eq!(home.commands(), vec![home.stop(BUREAU, reason)]);
+    assert_eq!(
+        home.commands(),
+        vec![home.stop(
+            BUREAU,
+            StopReason::Forced(Compulsion::Hindered(Hindrance::PortBlocked {
+                radiator: "salon".into(),
+                port: 25,
+                error: "exim4 uses it".into()
+            }))
+        )]
+    );
+    assert_eq!(home.sentence(), reason);
     home.run(3_000);
     assert_eq!((home.active(), home.state.address.holder), (Some(BUREAU), Some(BUREAU)));
     assert!(home.state.services[&mail()].moved_ms.is_empty(), "it was no move for heat");

@@ -25,7 +25,7 @@ fn a_stop_is_recorded_when_the_last_copy_is_broken_so_that_an_older_replica_can_
     let commands = home.commands();
     let [Command::Stop { next: None, reason, .. }] = &commands[..] else { panic!("{commands:?}") };
     assert_eq!(
-        reason,
+        reason.sentence(&mail(), "salon", None),
         "mail is down: on salon volume maildir is unusable: image missing, and no other radiator can run it"
     );
     for _ in 0..2 {

@@ -4,6 +4,7 @@ use super::fixture::*;
 use crate::placement::{AVOID_MS, FIRST_START_WAIT_MS, UNREACHABLE_MAX_MS, stop_for_promotion};
 use std::collections::BTreeSet;
 use thermidor_model::command::ActivationReason;
+use thermidor_model::placement::{Compulsion, Fault, Gain, Hindrance, StartReason, StopReason, Unwelcome};
 use thermidor_model::restore::{Restore, RestoreOptions, RestoreStage};
 use thermidor_model::state::{Off, Phase};
 use thermidor_model::telemetry::{LeaseState, Readiness};
@@ -34,7 +35,7 @@ fn a_service_stopped_by_a_person_stays_down_until_it_is_started() {
     set(&mut home, true);
     home.observe();
     let reason = "mail is stopping on salon: it was stopped by command".to_string();
-    let stop = Command::Stop { service: mail(), epoch_was: 1, next: None, reason: reason.clone() };
+    let stop = Command::Stop { service: mail(), epoch_was: 1, next: None, reason: StopReason::Commanded };
     assert_eq!((home.commands(), home.sentence()), (vec![stop.clone()], reason));
     home.state.apply(&Proposal { at_ms: home.now_ms, command: stop });
     assert_eq!(home.commands(), vec![], "salon reports the end");
@@ -53,7 +54,10 @@ fn a_service_moves_for_heat_after_its_minimum_stay() {
     home.demand_w = [(SALON, 80.0), (BUREAU, 200.0), (CAVE, 10.0)].into();
     home.observe();
     let reason = "mail moves from salon to bureau: bureau wants 120 W more";
-    assert_eq!(home.commands(), vec![home.stop(BUREAU, reason)]);
+    assert_eq!(
+        home.commands(),
+        vec![home.stop(BUREAU, StopReason::Gain(Gain::MoreWanted { radiator: "bureau".into(), watts: 120 }))]
+    );
     assert_eq!(home.sentence(), reason);
     home.state.services.get_mut(&mail()).unwrap().since_ms = home.now_ms - 60_000;
     assert_eq!(home.commands(), vec![]);
@@ -150,7 +154,7 @@ fn an_unknown_heat_demand_moves_nothing() {
 #[test]
 fn a_start_with_unknown_heat_demand_is_explained_in_one_sentence() {
     let mut home = Home::running_in(SALON);
-    home.apply(home.stop(BUREAU, "so"));
+    home.apply(home.stop(BUREAU, StopReason::Requested));
     home.apply(Command::Stopped { service: mail(), epoch_was: 1, node: SALON });
     home.demand_w.clear();
     home.observe();
@@ -188,7 +192,14 @@ fn the_epoch_is_never_raised_before_the_lease_has_ended() {
     assert_eq!(home.commands(), vec![], "an unknown lease may be held");
     home.observed.leases.insert(mail(), LeaseState::Ended);
     let reason = "mail fails over to bureau: salon is unreachable";
-    assert_eq!(home.commands(), vec![home.activate(BUREAU, ActivationReason::Failover, reason)]);
+    assert_eq!(
+        home.commands(),
+        vec![home.activate(
+            BUREAU,
+            ActivationReason::Failover,
+            StartReason::Lost(Fault::Unreachable { radiator: "salon".into() })
+        )]
+    );
     assert_eq!(home.sentence(), reason);
 }
 
@@ -198,7 +209,15 @@ fn a_failover_ignores_heat_and_needs_an_in_sync_replica() {
     home.demand_w.clear();
     home.unplug_salon();
     let reason = "mail fails over to cave: salon is unreachable";
-    assert_eq!(home.commands(), vec![home.activate(CAVE, ActivationReason::Failover, reason)]);
+    assert_eq!(
+        home.commands(),
+        vec![home.activate(
+            CAVE,
+            ActivationReason::Failover,
+            StartReason::Lost(Fault::Unreachable { radiator: "salon".into() })
+        )]
+    );
+    assert_eq!(home.sentence(), reason);
     home.alive = [BUREAU].into();
     home.observed.reports.remove(&CAVE);
     home.observed.reports.remove(&SALON);
@@ -260,14 +279,17 @@ fn a_stop_is_recorded_when_the_last_in_sync_radiator_stays_silent_so_that_an_old
 fn an_active_that_only_lost_its_lease_starts_again() {
     let mut home = Home::running_in(SALON);
     home.observed.leases.insert(mail(), LeaseState::Ended);
-    let again = "mail starts on salon again after an interruption";
-    assert_eq!(home.commands(), vec![home.activate(SALON, ActivationReason::Again, again)]);
+
+    assert_eq!(
+        home.commands(),
+        vec![home.activate(SALON, ActivationReason::Again, StartReason::Interrupted)]
+    );
     let service = home.state.services.get_mut(&mail()).unwrap();
     service.since_ms = home.now_ms - 1_000;
     assert_eq!(home.commands(), vec![], "it is given the time to ask for its lease");
     assert_eq!(home.sentence(), "mail is starting on salon");
     home.state.services.get_mut(&mail()).unwrap().since_ms = home.now_ms - 5_000;
-    let elsewhere = "mail fails over to bureau: salon can no longer serve it";
+    let elsewhere = StartReason::Lost(Fault::Unfit { radiator: "salon".into() });
     assert_eq!(home.commands(), vec![home.activate(BUREAU, ActivationReason::Unfit, elsewhere)]);
     home.images =
         [(BUREAU, Readiness::Preparing("building".into())), (CAVE, Readiness::Failed("no".into()))].into();
@@ -275,7 +297,7 @@ fn an_active_that_only_lost_its_lease_starts_again() {
     home.observed.leases.insert(mail(), LeaseState::Ended);
     assert_eq!(
         home.commands(),
-        vec![home.activate(SALON, ActivationReason::Again, again)],
+        vec![home.activate(SALON, ActivationReason::Again, StartReason::Interrupted)],
         "nobody else can"
     );
 }
@@ -322,7 +344,14 @@ fn a_crashing_service_moves_or_is_reported() {
     let reason = "mail leaves salon for bureau: it keeps crashing on salon (exit code 1)";
     let avoid =
         Command::Avoid { service: mail(), epoch_was: 1, node: SALON, until_ms: home.now_ms + AVOID_MS };
-    assert_eq!(home.commands(), vec![avoid, home.stop(BUREAU, reason)]);
+    assert_eq!(
+        home.commands(),
+        vec![
+            avoid,
+            home.stop(BUREAU, StopReason::Forced(Compulsion::Crashing { error: "exit code 1".into() }))
+        ]
+    );
+    assert_eq!(home.sentence(), reason);
     home.images = [(BUREAU, Readiness::Preparing("image is being built".into()))].into();
     home.state.volumes.get_mut(&maildir()).unwrap().in_sync.remove(&CAVE);
     home.observe();
@@ -339,7 +368,8 @@ fn a_requested_move_is_carried_out_postponed_or_given_up() {
     let mut home = Home::running_in(SALON);
     home.apply(Command::Wish { service: mail(), to: CAVE });
     let reason = "mail moves from salon to cave, as requested";
-    assert_eq!(home.commands(), vec![home.stop(CAVE, reason)]);
+    assert_eq!(home.commands(), vec![home.stop(CAVE, StopReason::Requested)]);
+    assert_eq!(home.sentence(), reason);
     home.images.insert(CAVE, Readiness::Preparing("image is being built".into()));
     home.observe();
     assert_eq!(home.commands(), vec![]);
@@ -347,14 +377,18 @@ fn a_requested_move_is_carried_out_postponed_or_given_up() {
     home.images.insert(CAVE, Readiness::Failed("no such image".into()));
     home.observe();
     let why = "mail can't move to cave: no such image";
-    let forget = Command::ForgetWish { service: mail(), to: CAVE, why: Some(why.into()) };
+    let hindrance = Hindrance::ImageFailed { error: "no such image".into() };
+    let forget = Command::ForgetWish { service: mail(), to: CAVE, why: Some(hindrance.clone()) };
     assert_eq!(home.commands(), vec![forget.clone()]);
     assert_eq!(home.sentence(), why);
     // The person who asked for the move finds exactly one event about it.
     for _ in 0..2 {
         home.apply(forget.clone());
     }
-    assert_eq!(home.state.events.iter().filter(|e| e.text == why).count(), 1);
+    let given_up =
+        thermidor_model::event::ServiceEvent::MoveGivenUp { service: mail(), to: "cave".into(), hindrance }
+            .into();
+    assert_eq!(home.state.events.iter().filter(|e| e.fact == given_up).count(), 1);
 }
 
 #[test]
@@ -367,11 +401,12 @@ fn a_service_whose_requested_move_failed_after_the_stop_starts_on_the_best_radia
     home.apply(Command::Stopped { service: mail(), epoch_was: 1, node: SALON });
     home.observe();
     let reason = "mail starts on cave, as requested";
-    assert_eq!(home.commands(), vec![home.activate(CAVE, ActivationReason::Planned, reason)]);
+    assert_eq!(home.commands(), vec![home.activate(CAVE, ActivationReason::Planned, StartReason::Requested)]);
+    assert_eq!(home.sentence(), reason);
     home.observed.silent_ms.insert(CAVE, 1_500);
-    let why = Some("mail can't move to cave: no recent report".into());
+    let why = Some(Hindrance::NoReport);
     let forget = Command::ForgetWish { service: mail(), to: CAVE, why };
-    let start = home.activate(SALON, ActivationReason::Planned, "mail starts on salon, which wants 100 W");
+    let start = home.activate(SALON, ActivationReason::Planned, StartReason::Placed { wanted_w: Some(100) });
     assert_eq!(home.commands(), vec![forget, start]);
 }
 
@@ -381,7 +416,11 @@ fn a_service_leaves_a_radiator_that_is_switched_off_if_another_can_run_it() {
     home.apply(Command::Off { node: SALON, off: Off { until_ms: None, power_off: false } });
     home.observe();
     let reason = "mail leaves salon for bureau: salon is off";
-    assert_eq!(home.commands(), vec![home.stop(BUREAU, reason)]);
+    assert_eq!(
+        home.commands(),
+        vec![home.stop(BUREAU, StopReason::Forced(Compulsion::Unwelcome(Unwelcome::Off)))]
+    );
+    assert_eq!(home.sentence(), reason);
     home.state.volumes.get_mut(&maildir()).unwrap().in_sync = [SALON].into();
     assert_eq!(home.commands(), vec![]);
     assert_eq!(
@@ -394,7 +433,7 @@ fn a_service_leaves_a_radiator_that_is_switched_off_if_another_can_run_it() {
 #[test]
 fn a_stopping_service_may_finish_while_its_radiator_is_reachable() {
     let mut home = Home::running_in(SALON);
-    home.apply(home.stop(BUREAU, "so"));
+    home.apply(home.stop(BUREAU, StopReason::Requested));
     home.release_address();
     home.observed.leases.insert(mail(), LeaseState::Ended);
     assert_eq!(home.commands(), vec![]);
@@ -402,7 +441,15 @@ fn a_stopping_service_may_finish_while_its_radiator_is_reachable() {
     home.observed.leader = BUREAU;
     home.observed.silent_ms.insert(SALON, 960);
     let reason = "mail fails over to bureau: salon is unreachable";
-    assert_eq!(home.commands(), vec![home.activate(BUREAU, ActivationReason::Failover, reason)]);
+    assert_eq!(
+        home.commands(),
+        vec![home.activate(
+            BUREAU,
+            ActivationReason::Failover,
+            StartReason::Lost(Fault::Unreachable { radiator: "salon".into() })
+        )]
+    );
+    assert_eq!(home.sentence(), reason);
     home.observed.leases.insert(mail(), LeaseState::MayBeHeld);
     assert_eq!(home.sentence(), "mail is stopping on salon, then it moves to bureau");
 }
@@ -447,7 +494,7 @@ fn the_first_start_waits_for_reports_from_after_the_declaration() {
 #[test]
 fn a_service_that_cannot_run_anywhere_explains_every_radiator() {
     let mut home = Home::running_in(SALON);
-    home.apply(home.stop(BUREAU, "so"));
+    home.apply(home.stop(BUREAU, StopReason::Requested));
     home.release_address();
     home.apply(Command::Stopped { service: mail(), epoch_was: 1, node: SALON });
     home.images = [

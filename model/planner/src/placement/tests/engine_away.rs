@@ -1,6 +1,7 @@
 //! Radiators whose container engine does not answer.
 
 use super::fixture::*;
+use thermidor_model::placement::{Compulsion, StopReason};
 use thermidor_model::telemetry::{ENGINE_AWAY_MAX_MS, Readiness};
 
 #[test]
@@ -13,7 +14,12 @@ fn a_service_leaves_a_radiator_whose_engine_has_stopped_unless_its_container_sti
     home.observe();
     let reason =
         "mail leaves salon for bureau: it can't start on salon (the container engine does not answer)";
-    assert_eq!(home.commands(), vec![home.stop(BUREAU, reason)]);
+    let error = "the container engine does not answer".into();
+    assert_eq!(
+        home.commands(),
+        vec![home.stop(BUREAU, StopReason::Forced(Compulsion::NotStarting { error }))]
+    );
+    assert_eq!(home.sentence(), reason);
     for node in [BUREAU, CAVE] {
         home.images.insert(node, Readiness::Failed("the image can't be built".into()));
     }
@@ -39,7 +45,8 @@ fn a_service_whose_container_still_runs_leaves_once_the_engine_has_been_away_for
     home.engine_away_ms.insert(SALON, ENGINE_AWAY_MAX_MS);
     home.observe();
     let reason = "mail leaves salon for bureau: the container engine on salon has not answered for 60 s";
-    assert_eq!(home.commands(), vec![home.stop(BUREAU, reason)]);
+    assert_eq!(home.commands(), vec![home.stop(BUREAU, StopReason::Forced(Compulsion::EngineAway))]);
+    assert_eq!(home.sentence(), reason);
     home.observed.reports.get_mut(&SALON).unwrap().instances.clear();
     assert_eq!(home.commands(), vec![], "nobody knows whether it runs");
     for node in [BUREAU, CAVE] {

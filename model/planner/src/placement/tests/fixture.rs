@@ -7,6 +7,7 @@ use thermidor_model::command::ActivationReason;
 use thermidor_model::folder_look::FolderLook;
 use thermidor_model::heat::HeatReport;
 use thermidor_model::name::HomeName;
+use thermidor_model::placement::{StartReason, StopReason};
 use thermidor_model::spec::*;
 use thermidor_model::state::Phase;
 use thermidor_model::telemetry::{
@@ -238,23 +239,23 @@ impl Home {
         reason.ranks.into_iter().find(|r| r.node == node).unwrap().words
     }
 
-    pub fn activate(&self, to: NodeId, why: ActivationReason, reason: &str) -> Command {
+    pub fn activate(&self, to: NodeId, why: ActivationReason, reason: StartReason) -> Command {
         Command::Activate {
             service: mail(),
             epoch_was: self.state.services[&mail()].epoch,
             to,
             sets: [(maildir(), self.state.volumes[&maildir()].set_version)].into(),
             why,
-            reason: reason.into(),
+            reason,
         }
     }
 
-    pub fn stop(&self, next: NodeId, reason: &str) -> Command {
+    pub fn stop(&self, next: NodeId, reason: StopReason) -> Command {
         Command::Stop {
             service: mail(),
             epoch_was: self.state.services[&mail()].epoch,
             next: Some(next),
-            reason: reason.into(),
+            reason,
         }
     }
 

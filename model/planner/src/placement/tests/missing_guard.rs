@@ -3,6 +3,7 @@
 use super::fixture::*;
 use thermidor_model::Command;
 use thermidor_model::command::ActivationReason;
+use thermidor_model::placement::{StartReason, StopReason};
 use thermidor_model::telemetry::{LeaseState, MissingGuard, Readiness};
 
 /// Salon has no guard, and mail's lease has ended. `ended`: the epoch of which nothing runs there any more.
@@ -20,7 +21,7 @@ fn stopped() -> Command {
 #[test]
 fn a_stopping_service_starts_elsewhere_once_its_lease_and_all_that_ran_have_ended() {
     let mut home = Home::running_in(SALON);
-    home.apply(home.stop(BUREAU, "so"));
+    home.apply(home.stop(BUREAU, StopReason::Requested));
     home.release_address();
     for not_yet in [None, Some(0)] {
         lose_guard(&mut home, not_yet);
@@ -35,14 +36,14 @@ fn a_stopping_service_starts_elsewhere_once_its_lease_and_all_that_ran_have_ende
     home.observed.leases.insert(mail(), LeaseState::MayBeHeld);
     assert_eq!(home.commands(), vec![], "a guard may be back and serve");
     home.apply(stopped());
-    let start = home.activate(BUREAU, ActivationReason::Heat, "mail starts on bureau, which wants 5 W");
+    let start = home.activate(BUREAU, ActivationReason::Heat, StartReason::Placed { wanted_w: Some(5) });
     assert_eq!(home.commands(), vec![start]);
 }
 
 #[test]
 fn a_broken_volume_does_not_prove_that_a_container_has_ended() {
     let mut home = Home::running_in(SALON);
-    home.apply(home.stop(BUREAU, "so"));
+    home.apply(home.stop(BUREAU, StopReason::Requested));
     home.broken.insert(SALON);
     lose_guard(&mut home, None);
     let activates = |home: &Home| home.commands().iter().any(|c| matches!(c, Command::Activate { .. }));
@@ -60,7 +61,7 @@ fn a_running_service_leaves_if_another_radiator_can_run_it_and_else_the_command_
     let reason =
         "mail leaves salon, whose guard does not answer: run `systemctl start thermidor-guard` there";
     let reason = reason.to_string();
-    let stop = Command::Stop { service: mail(), epoch_was: 1, next: None, reason: reason.clone() };
+    let stop = Command::Stop { service: mail(), epoch_was: 1, next: None, reason: StopReason::NoGuard };
     assert_eq!((home.commands(), home.sentence()), (vec![stop], reason));
 
     for node in [BUREAU, CAVE] {
@@ -79,7 +80,11 @@ fn a_running_service_leaves_if_another_radiator_can_run_it_and_else_the_command_
     home.observe();
     home.observed.leases.insert(mail(), LeaseState::Ended);
     let reason = "mail starts on salon again after an interruption";
-    assert_eq!(home.commands(), vec![home.activate(SALON, ActivationReason::Again, reason)]);
+    assert_eq!(
+        home.commands(),
+        vec![home.activate(SALON, ActivationReason::Again, StartReason::Interrupted)]
+    );
+    assert_eq!(home.sentence(), reason);
 }
 
 #[test]

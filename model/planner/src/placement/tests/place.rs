@@ -2,6 +2,7 @@
 
 use super::fixture::*;
 use crate::placement::{Action, MoveObstacle, move_obstacle, off_warnings};
+use thermidor_model::placement::StopReason;
 use thermidor_model::restore::Restore;
 use thermidor_model::spec::{ElementSpec, HomeSpec, SwitchSpec};
 use thermidor_model::state::Off;
@@ -73,7 +74,7 @@ fn the_full_disk_of_the_only_allowed_radiator_stays_in_sync() {
         let mut home = running(placed(&[], &[], 3));
         home.declare(placed(&["salon"], &[], 3));
         let epoch_was = home.state.services[&mail()].epoch;
-        home.apply(Command::Stop { service: mail(), epoch_was, next: None, reason: "full".into() });
+        home.apply(Command::Stop { service: mail(), epoch_was, next: None, reason: StopReason::Requested });
         home.apply(Command::Stopped { service: mail(), epoch_was, node: SALON });
         home.observe();
         let replica = home.observed.reports.get_mut(&SALON).unwrap().replicas.get_mut(&maildir()).unwrap();

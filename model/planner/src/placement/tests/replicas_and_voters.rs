@@ -2,6 +2,7 @@
 
 use super::fixture::*;
 use crate::placement::{Action, replica_id};
+use thermidor_model::placement::{BrokenVolume, Compulsion, StopReason, Unwelcome};
 use thermidor_model::replica::Position;
 use thermidor_model::state::{Off, Role};
 use thermidor_model::telemetry::LeaseState;
@@ -85,7 +86,7 @@ fn a_replica_is_not_dropped_if_the_other_one_is_unchecked() {
 #[test]
 fn the_last_good_replica_is_never_removed() {
     let mut home = Home::running_in(SALON);
-    home.apply(home.stop(BUREAU, "so"));
+    home.apply(home.stop(BUREAU, StopReason::Requested));
     home.release_address();
     home.apply(Command::Stopped { service: mail(), epoch_was: 1, node: SALON });
     home.broken = [SALON, BUREAU, CAVE].into();
@@ -105,7 +106,9 @@ fn a_broken_disk_moves_the_service_away() {
     home.observe();
     let reason =
         "mail leaves salon for bureau: salon can't run it (volume maildir is unusable: image missing)";
-    assert_eq!(home.commands(), vec![home.stop(BUREAU, reason)]);
+    let broken = Unwelcome::BrokenVolume(BrokenVolume { volume: maildir(), error: "image missing".into() });
+    assert_eq!(home.commands(), vec![home.stop(BUREAU, StopReason::Forced(Compulsion::Unwelcome(broken)))]);
+    assert_eq!(home.sentence(), reason);
     home.run(1_000);
     assert_eq!(home.active(), Some(BUREAU));
     assert!(home.state.services[&mail()].moved_ms.is_empty(), "that was no heat move");
@@ -213,7 +216,7 @@ fn a_radiator_that_briefly_lost_the_address_gets_it_back_in_a_new_epoch() {
 fn the_address_moves_only_after_its_lease_has_ended() {
     let mut home = Home::running_in(SALON);
     assert_eq!(home.state.address.holder, Some(SALON), "with the first service");
-    home.apply(home.stop(BUREAU, "so"));
+    home.apply(home.stop(BUREAU, StopReason::Requested));
     // The move ends before the address was asked to go along.
     home.apply(Command::Stopped { service: mail(), epoch_was: 1, node: SALON });
     let start = home.commands().into_iter().find(|it| matches!(it, Command::Activate { .. }));
@@ -238,7 +241,7 @@ fn a_radiator_that_is_switched_off_keeps_the_address_until_the_services_run_else
     let mut home = Home::running_in(SALON);
     home.apply(Command::Off { node: SALON, off: Off { until_ms: None, power_off: false } });
     // Without a next radiator, the address can't go along.
-    home.apply(Command::Stop { service: mail(), epoch_was: 1, next: None, reason: "so".into() });
+    home.apply(Command::Stop { service: mail(), epoch_was: 1, next: None, reason: StopReason::Requested });
     assert_eq!(home.commands(), vec![], "it is stopping");
     home.apply(Command::Stopped { service: mail(), epoch_was: 1, node: SALON });
     let start = home.commands();
@@ -257,7 +260,7 @@ fn a_radiator_that_is_switched_off_keeps_the_address_until_the_services_run_else
 #[test]
 fn the_address_goes_along_with_a_planned_move() {
     let mut home = Home::running_in(SALON);
-    home.apply(home.stop(BUREAU, "so"));
+    home.apply(home.stop(BUREAU, StopReason::Requested));
     let epoch_was = home.state.address.epoch;
     let release = Command::HoldAddress { epoch_was, to: None };
     assert_eq!(home.commands(), vec![release.clone()]);
@@ -291,7 +294,7 @@ fn power_off_moves_services_then_leadership_then_the_vote() {
         [Action::Propose(Command::Stop { next: Some(BUREAU), .. }), ..]
     ));
     assert!(!home.plan().actions.iter().any(|a| !matches!(a, Action::Propose(_))));
-    home.apply(home.stop(BUREAU, "so"));
+    home.apply(home.stop(BUREAU, StopReason::Requested));
     home.apply(Command::Stopped { service: mail(), epoch_was: 1, node: SALON });
     let start = home.commands().into_iter().find(|c| matches!(c, Command::Activate { .. })).unwrap();
     home.apply(start);

@@ -2,6 +2,7 @@
 
 use super::fixture::*;
 use thermidor_model::VolumeName;
+use thermidor_model::event::{Fact, VolumeEvent};
 
 /// In tenths of a second, the leader's interval.
 const HOUR: u32 = 36_000;
@@ -106,7 +107,10 @@ fn two_volumes_that_fit_on_a_disk_only_one_by_one_are_not_both_copied_there() {
     home.run(60_000);
     let in_cave = home.state.volumes.values().filter(|v| v.replicas.contains_key(&CAVE)).count();
     assert_eq!(in_cave, 1);
-    assert_eq!(home.state.events.iter().filter(|e| e.text.contains("no more")).count(), 0);
+    assert_eq!(
+        home.state.last_event(|fact| matches!(fact, Fact::Volume(VolumeEvent::ReplicaRemoved { .. }))),
+        None
+    );
 }
 
 #[test]

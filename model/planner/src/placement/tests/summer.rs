@@ -62,7 +62,7 @@ fn when_all_shut_down_nothing_moves_and_nobody_is_notified() {
         home.alive.insert(SALON);
         home.run(3_000);
         assert_eq!(home.active(), Some(SALON));
-        assert!(home.state.events.iter().skip(told).all(|event| event.weight == Weight::Note));
+        assert!(home.state.events.iter().skip(told).all(|event| event.fact.weight() < Weight::Mail));
     }
 }
 

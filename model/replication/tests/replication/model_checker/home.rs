@@ -1,6 +1,7 @@
 //! What the small home agrees on, and what each radiator does about it: requests, set changes, leases, roles.
 
 use super::*;
+use thermidor_model::placement::StartReason;
 
 impl SmallHome {
     pub(super) fn has_news(&self, id: NodeId) -> bool {
@@ -106,7 +107,7 @@ impl SmallHome {
         };
         let sets = [(box_volume(), volume.set_version)].into();
         let epoch_was = self.epoch_of_service();
-        Command::Activate { service: mail(), epoch_was, to, sets, why, reason: String::new() }
+        Command::Activate { service: mail(), epoch_was, to, sets, why, reason: StartReason::Requested }
     }
 
     pub(super) fn epoch_of(&self, id: NodeId) -> u64 {

@@ -7,6 +7,7 @@ use std::ops::Range;
 use std::rc::Rc;
 use thermidor_model::NodeId;
 use thermidor_model::command::{ActivationReason, Command, Outcome};
+use thermidor_model::placement::{StartReason, StopReason};
 use thermidor_model::testing::{box_volume, mail};
 use thermidor_replication::{EXTENT_BYTES, PrimaryEvent, ProposalResult};
 
@@ -144,7 +145,8 @@ impl World {
             ActivationReason::Failover if !proved => ActivationReason::Unfit,
             why => why,
         };
-        let command = Command::Activate { service: mail(), epoch_was, to, sets, why, reason: String::new() };
+        let command =
+            Command::Activate { service: mail(), epoch_was, to, sets, why, reason: StartReason::Requested };
         let outcome = self.raft.apply(command);
         self.note(|| format!("{to} is to be active ({why:?}): {outcome:?}"));
         self.activated_us = self.now_us;
@@ -301,7 +303,7 @@ impl World {
         {
             return;
         }
-        let stop = Command::Stop { service: mail(), epoch_was, next: None, reason: String::new() };
+        let stop = Command::Stop { service: mail(), epoch_was, next: None, reason: StopReason::Requested };
         self.raft.apply(stop);
         self.note(|| format!("{id} is to hand over"));
         self.detaching = epoch_was;
