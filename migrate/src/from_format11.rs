@@ -7,6 +7,7 @@ mod app_caveats;
 mod heating;
 mod mail_updates;
 mod replica_counts;
+mod update_causes;
 mod written;
 
 use serde_json::{Value, json};
@@ -22,6 +23,7 @@ const STEPS: &[fn(&mut Value)] = &[
     heating::record_omissions,
     mail_updates::turn_on_mail_updates,
     replica_counts::mark_given,
+    update_causes::quote_sentences,
     set_format,
 ];
 

@@ -3,7 +3,7 @@
 use crate::codec;
 use crate::node::{Node, decode, encode};
 use crate::rpc::connection::{Lane, RequestError};
-use crate::rpc::witness_limits::{self, is_witness, may_propose};
+use crate::rpc::witness_limits::{is_witness, may_propose};
 use crate::storage::log_entry::Logged;
 use crate::version::trial::ON_TRIAL;
 use bytes::Bytes;
@@ -13,6 +13,7 @@ use std::pin::pin;
 use std::time::Duration;
 use thermidor_host::clock::unix_ms;
 use thermidor_model::name::UnixMs;
+use thermidor_model::refusal::MemberRefusal;
 use thermidor_model::state::Role;
 use thermidor_model::{Command, NodeId, Outcome, Proposal};
 use tokio::time::{Instant, sleep_until, timeout_at};
@@ -88,7 +89,7 @@ pub(crate) fn attempt_from(answer: Result<Bytes, RequestError>) -> Attempt {
 }
 
 fn refused_to_witness() -> Outcome {
-    Outcome::Refused(thermidor_model::Refusal::Invalid(witness_limits::REFUSAL.into()))
+    Outcome::Refused(MemberRefusal::WitnessOnlyVotes.into())
 }
 
 impl Node {

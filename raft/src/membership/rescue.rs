@@ -21,6 +21,7 @@ use std::sync::Arc;
 use thermidor_host::clock::unix_ms;
 use thermidor_host::durable_file;
 use thermidor_model::apply::Survivor;
+use thermidor_model::event::LaterWrites;
 use thermidor_model::replica::Position;
 use thermidor_model::{Command, NodeId, Outcome, Proposal, VolumeName};
 
@@ -45,7 +46,7 @@ pub struct RescueReport {
     /// Members that were kept because only they have some of the data.
     pub kept: Vec<String>,
     /// Removed members that may have later writes, and of what.
-    pub later: Vec<String>,
+    pub later: Vec<LaterWrites>,
     /// Log entries of which this radiator did not know whether a majority had them; all were applied.
     pub uncertain: u64,
     /// Whether the home has a mail service whose replica may be behind.

@@ -115,7 +115,7 @@ impl Node {
 
     pub(crate) async fn handle(&self, from: NodeId, kind: &str, body: Bytes) -> Result<Bytes, RequestError> {
         if is_witness(&self.state().borrow(), from) && !may_call(from, kind, &body) {
-            return Err(RequestError::Failed(witness_limits::REFUSAL.into()));
+            return Err(RequestError::Failed(witness_limits::refusal()));
         }
         if !self.has_begun() && UPGRADE.strip_prefix("app/") != Some(kind) {
             return Err(RequestError::Failed(ON_TRIAL.into()));

@@ -1,10 +1,14 @@
 //! What a witness may ask of the home. It votes, may lead, and looks after its own membership; everything that is not
 //! listed here is refused.
 
+use thermidor_model::refusal::MemberRefusal;
 use thermidor_model::state::Role;
-use thermidor_model::{Command, NodeId, State};
+use thermidor_model::{Command, NodeId, Refusal, State};
 
-pub(crate) const REFUSAL: &str = "a witness only votes: run this on a radiator";
+/// The error of a request that a witness may not send.
+pub(crate) fn refusal() -> String {
+    Refusal::from(MemberRefusal::WitnessOnlyVotes).to_string()
+}
 
 /// The daemon's requests with which a witness's guard finds the leader, and `status` and `energy` work there. The
 /// handler of `upgrade` takes it from a witness only for that witness itself. With `channels` it can report that all
@@ -23,9 +27,10 @@ pub(crate) fn may_propose(witness: NodeId, command: &Command) -> bool {
         | Command::PinKey { node, .. }
         | Command::HoldsKeys { node, .. }
         | Command::Off { node, .. }
+        | Command::NoteUpgrade { node, .. }
         | Command::On { node }
         | Command::Leave { node } => *node == witness,
-        Command::Tell { key, .. } => key.starts_with("upgrade/"),
+
         _ => false,
     }
 }
@@ -46,6 +51,9 @@ mod tests {
         assert!(!may_propose(3, &once(Command::Leave { node: 1 })));
         assert!(!may_propose(3, &Command::PinKey { node: 4, key: "its own".into() }));
         assert!(!may_propose(3, &once(Command::Invite { token_hash: "t".into(), expires_ms: 1 })));
+        let upgraded = |node| Command::NoteUpgrade { node, release: "0.3.0".into(), error: None };
+        assert!(may_propose(3, &upgraded(3)) && !may_propose(3, &upgraded(1)));
+        assert!(!may_propose(3, &thermidor_model::testing::marker("any event")));
         assert!(may_call(3, "view", b"") && may_call(3, "leave", b"3"));
         assert!(!may_call(3, "leave", b"31") && !may_call(3, "logs", b"") && !may_call(3, "snapshot", b""));
     }

@@ -31,12 +31,11 @@ fn replay(input: impl Read, mut output: impl Write) -> io::Result<()> {
 mod tests {
     use super::*;
     use serde_json::json;
-    use thermidor_model::testing::home_of;
+    use thermidor_model::testing::{home_of, marker, markers};
 
     #[test]
     fn the_next_release_gets_the_state_that_this_one_would_have() {
-        let told =
-            json!({ "Tell": { "weight": thermidor_model::state::Weight::Note, "key": "k", "text": "told" } });
+        let told = json!(marker("told"));
         let refused = json!({ "Leave": { "node": 9 } });
         let proposals = [told, refused].map(|command| json!({ "at_ms": 5, "command": command }));
         let mut expected = home_of(2);
@@ -48,7 +47,7 @@ mod tests {
         let mut output = Vec::new();
         replay(input.as_bytes(), &mut output).unwrap();
         let replayed: State = serde_json::from_slice(&output).unwrap();
-        assert_eq!(replayed.events.back().unwrap().text, "told");
+        assert_eq!(markers(&replayed), ["told"]);
         assert_eq!(replayed, expected);
         assert!(replay(&input.as_bytes()[..50], &mut output).is_err());
     }

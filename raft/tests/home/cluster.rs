@@ -157,7 +157,7 @@ async fn commands_are_applied_once_although_the_leader_dies() {
     }
     same_states(&survivors).await;
     let there = state(survivors[0]);
-    let times = there.events.iter().filter(|event| event.key == "test").count();
+    let times = thermidor_model::testing::markers(&there).len();
     assert_eq!((times, events(&there).len()), (2 * 8 * 8, 2 * 8 * 8), "{:?}", there.events);
     shut_all(machines).await;
 }

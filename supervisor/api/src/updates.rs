@@ -1,6 +1,7 @@
 //! Requests of `thermidor update`, and their answers.
 
 use crate::answer::requests;
+use crate::events::{Wording, outcome_wording, undo_advice};
 use crate::states::UpdateState;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -73,7 +74,7 @@ impl UpdateLine {
             state,
             over: update.stage.is_over(),
             since_ms: update.since_ms,
-            text: update.description(service),
+            text: description(service, update),
         }
     }
 
@@ -86,12 +87,68 @@ impl UpdateLine {
     }
 }
 
+/// What happens or has happened, for a terminal.
+fn description(service: &ServiceName, update: &Update) -> String {
+    if let Some(backup) = update.backup_to_go_back_to().filter(|_| update.undo.is_restoring) {
+        return format!(
+            "{service} goes back to the version and the data from before its update, by the backup {}",
+            backup.named
+        );
+    }
+
+    let step = match update.stage {
+        UpdateStage::Fetching if update.undo.awaits_backup => {
+            "it gets a backup and the new images, while the old version runs".into()
+        }
+        UpdateStage::Fetching if update.applied.is_some() => format!(
+            "its new version waits for the images and for a snapshot. `thermidor update {service} --cancel` keeps the \
+             old version"
+        ),
+        UpdateStage::Fetching => "the radiators get the new images while it runs".into(),
+        UpdateStage::Stopping => "it stops before the switch".into(),
+        UpdateStage::Trying => format!(
+            "the new version must stay healthy for {} s. {}",
+            update.wish.wait_s,
+            if_it_fails(service, update)
+        ),
+        UpdateStage::Copying | UpdateStage::Swapping => {
+            return format!(
+                "{service} goes back to the version and the data from before its update: {}",
+                update.why
+            );
+        }
+        UpdateStage::Cleaning(end) | UpdateStage::Over(end) => {
+            return as_sentences(outcome_wording(service, &update.outcome(end)));
+        }
+    };
+    format!("{service} is being updated: {step}")
+}
+
+fn if_it_fails(service: &ServiceName, update: &Update) -> String {
+    let undo = undo_advice(service);
+    match (&update.snapshot, update.kept()) {
+        (Some(_), _) if !update.rolls_back() => undo,
+        (Some(_), _) => format!("If it fails before a client has written, it goes back. {undo} at once"),
+        (None, Some(kept)) => format!("If it fails, it goes back to the old image and keeps all its {kept}"),
+        (None, None) if update.backup_to_go_back_to().is_some() => undo,
+        (None, None) => "There is no way back".into(),
+    }
+}
+
+fn as_sentences(Wording { text, advice }: Wording) -> String {
+    let Some(mut advice) = advice else { return text };
+    if let Some(first) = advice.get_mut(..1) {
+        first.make_ascii_uppercase();
+    }
+    format!("{text}. {advice}")
+}
+
 /// The updates that are under way, or have ended lately. That one `apply` has changed nothing is stale after the next.
 pub(super) fn update_lines(state: &State, now_ms: UnixMs) -> Vec<UpdateLine> {
     let is_stale = |update: &Update| {
         update.applied.is_some()
             && update.stage.end() == Some(UpdateEnd::Unchanged)
-            && state.last_told("apply").is_some_and(|apply| apply.at_ms > update.since_ms)
+            && state.applied_ms.is_some_and(|applied_ms| applied_ms > update.since_ms)
     };
     let is_shown = |update: &Update| {
         !update.stage.is_over() || now_ms.abs_diff(update.since_ms) < SHOWN_MS && !is_stale(update)
@@ -110,7 +167,7 @@ mod tests {
     #[test]
     fn an_apply_that_has_updated_nothing_is_shown_until_the_next() {
         let mut state = serving_home(3, 1);
-        let applied_ms = state.last_told("apply").unwrap().at_ms;
+        let applied_ms = state.applied_ms.unwrap();
         for (since_ms, lines) in [(applied_ms, 1), (applied_ms - 1, 0)] {
             let update = Update {
                 number: 1,
@@ -124,7 +181,7 @@ mod tests {
                 snapshot: None,
                 keeps_data: false,
                 undo: Default::default(),
-                why: String::new(),
+                why: Default::default(),
                 applied: Some(AppliedChange { images: Vec::new(), rolls_back: false, former: None }),
             };
             state.updates.insert(mail(), update);

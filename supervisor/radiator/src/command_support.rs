@@ -9,6 +9,7 @@ use thermidor_api::{CommandError, Done, Reply, Request};
 use thermidor_host::clock::unix_ms;
 use thermidor_host::ticks::within;
 use thermidor_model::name::UnixMs;
+use thermidor_model::placement::StopReason;
 use thermidor_model::state::{Phase, Volume, Weight};
 use thermidor_model::tie_breaker::round_of;
 use thermidor_model::timing::CLOCKS_APART_MAX_MS;
@@ -141,9 +142,14 @@ pub fn needs_others(request: &Request) -> bool {
 
 /// Restarts a service in place, so that its volumes are attached again. `None`: the service does not run here, or is
 /// stopping already.
-pub fn restart_here(state: &State, here: NodeId, service: &ServiceName, why: &str) -> Option<Command> {
+pub fn restart_here(
+    state: &State,
+    here: NodeId,
+    service: &ServiceName,
+    reason: StopReason,
+) -> Option<Command> {
     let placed =
         state.services.get(service).filter(|it| it.active == Some(here) && it.phase == Phase::Run)?;
-    let reason = format!("{service} restarts on {}, {why}", state.name_of(here));
+
     Some(Command::Stop { service: service.clone(), epoch_was: placed.epoch, next: Some(here), reason })
 }

@@ -120,8 +120,8 @@ async fn execute(context: &Context, request: Request) -> Result<EncodedAnswer, C
         Request::JoinCode(reply) => reply.with(node.join_code()),
         Request::Leave { radiator, reply } => {
             let member = member(&state, &radiator)?;
-            if let Some(problem) = state.last_member_problem() {
-                return Err(problem.into());
+            if let Some(refusal) = state.last_member_refusal() {
+                return Err(refusal.into());
             }
             ensure_data_stays(leader, &state, &radiator, member).await?;
             leader.request_removal(member).await?;

@@ -11,6 +11,7 @@ use thermidor_lab::command::until;
 use thermidor_lab::home::Status;
 use thermidor_machine::guard::{Call, GuardClient, GuardReply};
 use thermidor_model::command::ActivationReason;
+use thermidor_model::placement::{StartReason, StopReason};
 use thermidor_model::{Command, NodeId, Outcome, ReplicaId, ServiceName, State, VolumeName};
 use thermidor_raft::HomeClient;
 use thermidor_tests::homes::three_radiators::{RADIATORS, RecordHome, SERVICE};
@@ -124,7 +125,7 @@ fn orders(then: &State) -> Vec<Command> {
     let active = s.active.unwrap();
     let other = *v.in_sync.iter().find(|n| **n != active).unwrap();
     let (epoch_was, set_was, epoch) = (s.epoch, v.set_version, v.epoch);
-    let reason = "decided long ago".to_owned();
+
     let sets = [(volume.clone(), set_was)].into();
     vec![
         Command::Activate {
@@ -133,9 +134,14 @@ fn orders(then: &State) -> Vec<Command> {
             to: active,
             sets,
             why: ActivationReason::Failover,
-            reason: reason.clone(),
+            reason: StartReason::Interrupted,
         },
-        Command::Stop { service: service.clone(), epoch_was, next: Some(active), reason },
+        Command::Stop {
+            service: service.clone(),
+            epoch_was,
+            next: Some(active),
+            reason: StopReason::Requested,
+        },
         Command::Stopped { service: service.clone(), epoch_was, node: active },
         Command::Avoid { service, epoch_was, node: other, until_ms: u64::MAX },
         Command::AddReplica { volume: volume.clone(), set_was, node: other, id: ReplicaId(7) },

@@ -3,14 +3,14 @@
 use super::*;
 use openraft::testing::log_id;
 use serde_json::{Value, json};
-use thermidor_model::state::Weight;
 use thermidor_model::timing::Timing;
 use thermidor_model::{Command, Proposal};
 
 const THIS: Version = Version { format: FORMAT, round: 0 };
 
-fn tell(text: &str) -> Command {
-    Command::Tell { weight: Weight::Note, key: "test".into(), text: text.into() }
+/// A command that both versions have, and that leaves its text in the state.
+fn invite(text: &str) -> Command {
+    Command::Invite { token_hash: text.into(), expires_ms: 1_000 }
 }
 
 /// As 0.2.0 has it in its log.
@@ -28,8 +28,8 @@ fn apply(stored: &mut Stored, logged: Logged) -> io::Result<()> {
     stored.replay()
 }
 
-fn told(stored: &Stored) -> Vec<&str> {
-    stored.state.events.iter().filter(|event| event.key == "test").map(|event| event.text.as_str()).collect()
+fn invited(stored: &Stored) -> Vec<&str> {
+    stored.state.tokens.keys().map(String::as_str).collect()
 }
 
 fn old_home() -> Stored {
@@ -39,7 +39,7 @@ fn old_home() -> Stored {
         "timing": Timing::default(), "feature_level": 11,
     } });
     apply(&mut stored, old(found)).unwrap();
-    apply(&mut stored, old(json!(tell("before")))).unwrap();
+    apply(&mut stored, old(json!(invite("before")))).unwrap();
     stored
 }
 
@@ -54,14 +54,14 @@ fn as_json(bytes: &[u8]) -> Value {
 #[test]
 fn a_trial_knows_the_home_and_writes_only_what_the_old_program_reads() {
     let stored = old_home();
-    assert_eq!((told(&stored), stored.state.members.len()), (vec!["before"], 1));
+    assert_eq!((invited(&stored), stored.state.members.len()), (vec!["before"], 1));
 
     let snapshot = stored.to_bytes().unwrap();
     assert_eq!(as_json(&snapshot)["state"]["feature_level"], 11);
     let mut restarted = Stored::from_bytes(&snapshot, THIS).unwrap();
     assert_eq!((restarted.version(), &restarted.state), (Version::FROZEN, &stored.state));
-    apply(&mut restarted, old(json!(tell("the tail")))).unwrap();
-    assert_eq!(told(&restarted), ["before", "the tail"]);
+    apply(&mut restarted, old(json!(invite("the tail")))).unwrap();
+    assert_eq!(invited(&restarted), ["before", "the tail"]);
 
     assert_eq!(json!(old(json!("EndTargets"))), json!({ "at_ms": 1, "command": "EndTargets" }));
     let raise = &json!(begin_after(&stored, THIS))["command"]["RaiseFeatureLevel"];
@@ -72,17 +72,17 @@ fn a_trial_knows_the_home_and_writes_only_what_the_old_program_reads() {
 #[test]
 fn every_member_begins_with_the_leaders_state_and_ignores_what_an_old_leader_added() {
     let (mut leader, mut other) = (old_home(), old_home());
-    apply(&mut leader, old(json!(tell("its words")))).unwrap();
-    apply(&mut other, old(json!(tell("another release's words")))).unwrap();
+    apply(&mut leader, old(json!(invite("its words")))).unwrap();
+    apply(&mut other, old(json!(invite("another release's words")))).unwrap();
     let begin = begin_after(&leader, THIS);
 
     for member in [&mut leader, &mut other] {
         for logged in
-            [begin.clone(), old(json!(tell("never answered"))), new(tell("after"), THIS), begin.clone()]
+            [begin.clone(), old(json!(invite("never answered"))), new(invite("after"), THIS), begin.clone()]
         {
             apply(member, logged).unwrap();
         }
-        assert_eq!((member.version(), told(member)), (THIS, vec!["before", "its words", "after"]));
+        assert_eq!((member.version(), invited(member)), (THIS, vec!["after", "before", "its words"]));
     }
     assert_eq!(leader.to_bytes().unwrap(), other.to_bytes().unwrap());
     assert_eq!(as_json(&leader.to_bytes().unwrap())["state"]["feature_level"], FORMAT);
@@ -93,7 +93,7 @@ fn a_begin_that_an_old_leader_has_passed_on_is_still_one() {
     let mut stored = old_home();
     let begin = begin_after(&stored, THIS);
     apply(&mut stored, old(json!(begin.command))).unwrap();
-    assert_eq!((stored.version(), told(&stored)), (THIS, vec!["before"]));
+    assert_eq!((stored.version(), invited(&stored)), (THIS, vec!["before"]));
 }
 
 #[test]
@@ -115,5 +115,5 @@ fn a_program_stops_at_the_begin_of_a_newer_one_and_refuses_its_snapshot() {
 
 #[test]
 fn a_new_member_makes_no_state_of_another_versions_entries() {
-    assert!(apply(&mut Stored::empty(THIS), old(json!(tell("old")))).is_err());
+    assert!(apply(&mut Stored::empty(THIS), old(json!(invite("old")))).is_err());
 }

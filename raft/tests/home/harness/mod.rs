@@ -12,7 +12,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 use tempfile::TempDir;
 use thermidor_model::name::HomeName;
-use thermidor_model::state::Weight;
+use thermidor_model::testing::{marker, markers};
 use thermidor_model::timing::Timing;
 use thermidor_model::{Command, NodeId, Outcome, RadiatorName, State};
 use thermidor_raft::{
@@ -41,7 +41,7 @@ pub fn init_logging() {
 }
 
 pub fn event(text: impl Into<String>) -> Command {
-    Command::Tell { weight: Weight::Note, key: "test".into(), text: text.into() }
+    marker(text)
 }
 
 /// A test machine may stall for a second, and with the usual times that rightly leads to an election.
@@ -258,7 +258,7 @@ pub fn state(node: &Node) -> Arc<State> {
 }
 
 pub fn events(state: &State) -> BTreeSet<String> {
-    state.events.iter().filter(|event| event.key == "test").map(|event| event.text.clone()).collect()
+    markers(state).into_iter().map(str::to_owned).collect()
 }
 
 /// Waits until all states are equal, and checks that they are so bit for bit and consistent.

@@ -16,6 +16,9 @@ mod site;
 mod update;
 mod volume;
 
+pub(crate) use update::{outcome_wording, undo_advice};
+pub use volume::later_copies;
+
 use std::fmt;
 use thermidor_model::event::Fact;
 

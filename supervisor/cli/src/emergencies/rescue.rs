@@ -5,9 +5,11 @@ use crate::backups::restore::mail_devices::before_loss;
 use crate::console::question::ensure_confirmed;
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
+use thermidor_api::events::Wording;
 use thermidor_api::{CommandError, client, leader_contact, refusal, request};
 use thermidor_host::paths::Paths;
 use thermidor_model::VolumeName;
+use thermidor_model::event::MemberEvent;
 use thermidor_model::name::HomeName;
 use thermidor_model::replica::Position;
 use thermidor_volume::control::{ControlError, VolumeControl};
@@ -95,7 +97,7 @@ pub fn rescue(
         );
     }
     for later in &report.later {
-        eprintln!("warning: {later}");
+        eprintln!("warning: {}", Wording::of(&MemberEvent::LeftOut(later.clone()).into()));
     }
     if report.has_mail {
         eprintln!("warning: {}", before_loss("this radiator's replica and the last backup"));

@@ -5,12 +5,14 @@ use crate::backups::restore::mail_devices::before_loss;
 use crate::console::question::ensure_confirmed;
 use crate::emergencies::rescue::held_text;
 use std::time::{Duration, Instant};
+use thermidor_api::events::later_copies;
 use thermidor_api::format::bytes;
 use thermidor_api::repair::{RepairProgress, checked_text, damage_problem};
 use thermidor_api::repair_losses::{losses_text, restore_advice};
 use thermidor_api::status::{HomeStatus, Trimmed};
 use thermidor_api::{CommandError, client, request};
 use thermidor_host::paths::Paths;
+use thermidor_model::Refusal;
 use thermidor_model::kept_backups::KeepReason;
 use thermidor_model::spec::unknown_name_hint;
 use thermidor_model::{RadiatorName, ServiceName, State, VolumeName};
@@ -65,9 +67,8 @@ pub fn promote(
             eprintln!("note: {}", kept.describe(service));
         }
     }
-    if let Some(left) =
-        before.node(&radiator).and_then(|node| before.images_with_missing_writes(&volume, node))
-    {
+    let later = before.node(&radiator).map(|node| before.images_with_missing_writes(&volume, node));
+    if let Some(left) = later_copies(&volume, &later.unwrap_or_default()) {
         eprintln!("It lacks later writes, but {left}.");
         eprintln!(
             "To read them, copy that file elsewhere and mount the copy: `mount -o loop,offset={DATA_OFFSET} \
@@ -86,7 +87,7 @@ pub fn remove_volume(paths: &Paths, volume: VolumeName, yes: bool) -> Result<(),
     // Nobody is asked about, or told to confirm, what is refused anyway.
     let state: thermidor_model::State = client::ask(paths, request::State)?;
     if let Some(why) = state.use_of_volume(&volume) {
-        return Err(refused(why));
+        return Err(Refusal::from(why).into());
     }
     if !yes {
         let holders: Vec<String> = line.replicas.iter().map(|r| r.radiator.clone()).collect();

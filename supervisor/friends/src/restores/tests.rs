@@ -68,7 +68,7 @@ impl MailHome {
         let set_was = home.state().volumes[&box_volume()].set_version;
         home.apply(Command::AddReplica { volume: box_volume(), set_was, node: 1, id: ReplicaId(7) }).await;
         let sets = [(box_volume(), home.state().volumes[&box_volume()].set_version)].into();
-        let reason = "mail starts".to_owned();
+        let reason = thermidor_model::placement::StartReason::Requested;
         home.apply(Command::Activate {
             service: mail(),
             epoch_was: 0,

@@ -109,18 +109,6 @@ impl SwitchRecord {
         let Progress { phase, left_out, .. } = &self.progress;
         phase.is_under_way() || (*phase == Phase::Ready && !left_out.is_empty())
     }
-
-    /// The sentence about its result, once it has one.
-    pub fn result(&self, member: &str) -> Option<String> {
-        let release = &self.progress.release;
-        match &self.progress.phase {
-            Phase::Done => Some(format!("{member} was upgraded to version {release}")),
-            Phase::Failed { why } => {
-                Some(format!("version {release} failed on {member} ({why}); it keeps the previous version"))
-            }
-            _ => None,
-        }
-    }
 }
 
 impl InstallOrder {

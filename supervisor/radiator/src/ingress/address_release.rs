@@ -91,6 +91,7 @@ mod tests {
     use super::*;
     use thermidor_machine::guard::StatusLease;
     use thermidor_model::Command;
+    use thermidor_model::placement::StopReason;
     use thermidor_model::spec::{AddressSpec, HomeSpec, PortSpec};
     use thermidor_model::state::Address;
     use thermidor_model::testing::{declare, done, home_spec, joined, mail, serving_home};
@@ -140,7 +141,10 @@ mod tests {
         state.address = Address { epoch: 7, holder: Some(1) };
         assert_eq!(early.leaving(&state, 1, None), None);
         let epoch_was = state.services[&mail()].epoch;
-        done(&mut state, Command::Stop { service: mail(), epoch_was, next: Some(2), reason: "so".into() });
+        done(
+            &mut state,
+            Command::Stop { service: mail(), epoch_was, next: Some(2), reason: StopReason::Requested },
+        );
         assert_eq!(early.leaving(&state, 1, None), Some(leaving()));
         assert_eq!(EarlyDrain::default().leaving(&state, 3, None), None, "it does not have the address");
         state.address = Address { epoch: 8, holder: None };

@@ -17,6 +17,7 @@ use thermidor_host::paths::Paths;
 use thermidor_host::threads::blocking;
 use thermidor_host::ticks::{tick, within};
 use thermidor_model::kept_backups::{KeepOrder, KeepReason};
+use thermidor_model::placement::StopReason;
 use thermidor_model::reconcile::Device;
 use thermidor_model::state::{Volume, Weight};
 use thermidor_model::{Command, Problem, ProblemCode, State, VolumeName};
@@ -235,13 +236,14 @@ pub async fn run(node: Node, paths: Paths, shared: SharedObserved) {
             }
             problems.extend(watch.problem(&name, volume, &health).await);
 
-            let why = match health.damage {
-                Some(Damage::Due) => "for a repair",
-                _ if health.has_stale_cache && !restarted.contains_key(&name) => "to serve the repaired data",
+            let reason = match health.damage {
+                Some(Damage::Due) => StopReason::Repair { volume: name.clone() },
+                _ if health.has_stale_cache && !restarted.contains_key(&name) => {
+                    StopReason::Repaired { volume: name.clone() }
+                }
                 _ => continue,
             };
-            let stop =
-                restart_here(&state, node.id(), &volume.service, &format!("{why} of the volume {name}"));
+            let stop = restart_here(&state, node.id(), &volume.service, reason);
             let Some(stop) = stop.filter(|_| *device == Device::Attached(volume.epoch)) else { continue };
             match node.propose(stop, within(ANSWER_MAX)).await {
                 Ok(_) if health.has_stale_cache => drop(restarted.insert(name, Instant::now())),

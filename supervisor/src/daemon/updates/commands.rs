@@ -138,7 +138,7 @@ impl Updates {
             changes.extend(new.map(|new| (part, VersionChange { image: name, old, new })));
         }
         if !changes.is_empty() {
-            errors.extend(state.update_refusal(service));
+            errors.extend(state.update_refusal(service).map(|refusal| refusal.to_string()));
         }
         UpdateOffer { service: service.clone(), changes, notes: notes.into_iter().collect(), errors }
     }

@@ -9,6 +9,7 @@ use std::time::Duration;
 use thermidor_model::backup_images::PartImage;
 use thermidor_model::restore::Restore;
 use thermidor_model::update::{StageResult, Update, UpdateEnd};
+use thermidor_model::update_cause::UpdateCause;
 use thermidor_model::{NodeId, ServiceName, State};
 use thermidor_radiator::images::image_versions::images_of;
 use thermidor_radiator::member_call::{MemberCall, call};
@@ -42,7 +43,8 @@ impl Updates {
                 match progress {
                     Some(ImageProgress::Done) => {}
                     Some(ImageProgress::Failed(why)) => {
-                        return StageResult::Failed(format!("{}: {why}", state.name_of(radiator)));
+                        let cause = UpdateCause::NotFetched { radiator: state.name_of(radiator), error: why };
+                        return StageResult::Failed(cause.into());
                     }
                     None if radiator != node.id() => debug!(%service, radiator, "a standby does not answer"),
                     Some(ImageProgress::Busy) | None => is_done = false,

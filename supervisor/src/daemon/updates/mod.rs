@@ -19,8 +19,10 @@ use std::sync::Arc;
 use std::time::Duration;
 use thermidor_friends::restores::Restores;
 use thermidor_host::ticks::within;
-use thermidor_model::state::{Phase, Weight};
-use thermidor_model::update::{IF_FULL, StageResult, Update, UpdateOrder, UpdateStage};
+use thermidor_model::event::UpdateEvent;
+use thermidor_model::state::Phase;
+use thermidor_model::update::{NoSnapshot, StageResult, Update, UpdateOrder, UpdateStage};
+use thermidor_model::update_cause::UpdateCause;
 use thermidor_model::{Command, ServiceName, State};
 use thermidor_radiator::command_support::COMMAND_TIMEOUT;
 use thermidor_radiator::containers::Containers;
@@ -37,9 +39,6 @@ const FETCHING_MAX_H: u64 = 3;
 
 /// What the snapshots may take, beyond the grace period of the stop.
 const STOPPING_MAX_MIN: u64 = 10;
-
-/// Why a version that has failed is not rolled back unasked.
-const CLIENTS_HAVE_WRITTEN: &str = "clients may have written to it, and going back would set that aside";
 
 /// An update's number, its stage, the epoch in which that is done, whether it goes back by itself, and its limits.
 type StageKey = (u64, UpdateStage, u64, bool, (u64, u64));
@@ -100,22 +99,22 @@ impl Updates {
             let limit = time_limit(stage, grace_s).filter(|_| !is_open_ended);
             let why = match limited(limit, work).await {
                 Ok(result) => break result,
-                Err(e) => format!("{e:#}"),
+                Err(e) => e.downcast().unwrap_or_else(|e| UpdateCause::Failed { error: format!("{e:#}") }),
             };
             warn!(%service, ?stage, "its update can't continue: {why}");
             attempts += 1;
             match stage {
                 // The service waits meanwhile, and nothing is lost by giving up.
-                UpdateStage::Stopping => break StageResult::Failed(why),
+                UpdateStage::Stopping => break StageResult::Failed(why.into()),
                 // Half of the files may have changed places, so no version can run on them.
                 UpdateStage::Swapping if attempts == ATTEMPTS_MAX => {
-                    let text = format!(
-                        "{service} stays stopped until its earlier data is back in place: {why}. {IF_FULL}"
-                    );
-                    let key = format!("update/{service}/stuck");
-                    self.record(Command::Tell { weight: Weight::Mail, key, text }).await;
+                    self.record_event(UpdateEvent::Stuck {
+                        service: service.clone(),
+                        error: why.to_string(),
+                    })
+                    .await;
                 }
-                _ if attempts == ATTEMPTS_MAX => break StageResult::Failed(why),
+                _ if attempts == ATTEMPTS_MAX => break StageResult::Failed(why.into()),
                 _ => {}
             }
             tokio::time::sleep(AGAIN).await;
@@ -150,11 +149,15 @@ impl Updates {
                 let _no_start = self.restores.until_still(state, service).await?;
                 Ok(match self.restores.swap_staged(state, service, update.number).await? {
                     true => StageResult::Done,
-                    false => StageResult::Failed("the copy of its snapshot is gone".into()),
+                    false => StageResult::Failed(UpdateCause::CopyGone.into()),
                 })
             }
             UpdateStage::Cleaning(_) | UpdateStage::Over(_) => self.clean(state, service, update).await,
         }
+    }
+
+    async fn record_event(&self, event: UpdateEvent) {
+        self.record(Command::Record { fact: Box::new(event.into()) }).await;
     }
 
     /// Proposes a command until the home has answered. After a refusal the state has changed, which ends this task.
@@ -197,31 +200,25 @@ impl Updates {
     }
 
     /// Why a service's data can't be put back as it was.
-    fn without_snapshot(&self, state: &State, service: &ServiceName) -> Option<String> {
+    fn without_snapshot(&self, state: &State, service: &ServiceName) -> Option<NoSnapshot> {
         if let Some(why) = state.why_no_snapshots(service) {
             return Some(why);
         }
         let found = self.containers.shared.lock();
         let has_own = found.containers.get(service).is_some_and(|seen| !seen.found.unkept.is_empty());
-        has_own.then(|| "it has data outside of its volumes, as `thermidor status` says".to_owned())
+        has_own.then_some(NoSnapshot::LooseData)
     }
 }
 
-/// The limit of a stage, and what is said once it has passed. `Trying` has the person's own limits, and to give up going
+/// The limit of a stage, and the cause once it has passed. `Trying` has the person's own limits, and to give up going
 /// back would leave the version that has failed. Giving up a stage before the switch loses nothing: the old version goes
 /// on with its data.
-fn time_limit(stage: UpdateStage, stop_grace_s: u64) -> Option<(Duration, String)> {
+fn time_limit(stage: UpdateStage, stop_grace_s: u64) -> Option<(Duration, UpdateCause)> {
     let (limit_s, why) = match stage {
-        UpdateStage::Fetching => (
-            FETCHING_MAX_H * 3600,
-            format!("the radiators did not get the new images within {FETCHING_MAX_H} hours"),
-        ),
-        UpdateStage::Stopping => (
-            stop_grace_s + STOPPING_MAX_MIN * 60,
-            format!(
-                "it was not stopped and ready for the switch {STOPPING_MAX_MIN} minutes after its grace period"
-            ),
-        ),
+        UpdateStage::Fetching => (FETCHING_MAX_H * 3600, UpdateCause::FetchTimeout { hours: FETCHING_MAX_H }),
+        UpdateStage::Stopping => {
+            (stop_grace_s + STOPPING_MAX_MIN * 60, UpdateCause::StopTimeout { minutes: STOPPING_MAX_MIN })
+        }
         _ => return None,
     };
     Some((Duration::from_secs(limit_s), why))
@@ -229,11 +226,11 @@ fn time_limit(stage: UpdateStage, stop_grace_s: u64) -> Option<(Duration, String
 
 /// Does a stage, which fails when its limit has passed.
 async fn limited(
-    limit: Option<(Duration, String)>,
+    limit: Option<(Duration, UpdateCause)>,
     work: impl Future<Output = anyhow::Result<StageResult>>,
 ) -> anyhow::Result<StageResult> {
     let Some((limit, why)) = limit else { return work.await };
-    tokio::time::timeout(limit, work).await.unwrap_or(Ok(StageResult::Failed(why)))
+    tokio::time::timeout(limit, work).await.unwrap_or(Ok(StageResult::Failed(why.into())))
 }
 
 #[cfg(test)]
@@ -249,7 +246,7 @@ mod tests {
             let done = limited(Some((limit, why.clone())), ready(Ok(StageResult::Done))).await;
             assert_eq!(done.unwrap(), StageResult::Done);
             let hung = limited(Some((Duration::ZERO, why.clone())), pending()).await;
-            assert_eq!(hung.unwrap(), StageResult::Failed(why));
+            assert_eq!(hung.unwrap(), StageResult::Failed(why.into()));
         }
         for stage in [UpdateStage::Trying, UpdateStage::Copying, UpdateStage::Swapping] {
             assert_eq!(time_limit(stage, 10), None);

@@ -2,17 +2,14 @@
 
 use super::Updates;
 use crate::daemon::auto_update::{CHECK_EVERY, QUIET_HOURS};
-use anyhow::{anyhow, bail, ensure};
 use std::collections::BTreeMap;
 use std::time::Instant;
 use thermidor_host::clock::unix_ms;
 use thermidor_host::ticks::tick;
-use thermidor_model::state::{Phase, Weight};
+use thermidor_model::ServiceName;
+use thermidor_model::event::{NightlyObstacle, UpdateEvent};
+use thermidor_model::state::Phase;
 use thermidor_model::update::{UpdateEnd, UpdateOrder};
-use thermidor_model::{Command, ServiceName};
-
-/// Of the nights in a row on which an update can't begin, the first and then one in so many cause a mail.
-const MAIL_EVERY_NIGHTS: u32 = 7;
 
 /// Runs for as long as the daemon does.
 pub async fn run(updates: Updates) {
@@ -33,17 +30,13 @@ pub async fn run(updates: Updates) {
             |app: &ServiceName| checked_on.get(app) != Some(&now.date()) && updates.runs_well_here(app);
         let Some(app) = apps.into_iter().find(is_due) else { continue };
         checked_on.insert(app.clone(), now.date());
-        let Err(why) = updates.update_unattended(&app).await else {
+        let Err(because) = updates.update_unattended(&app).await else {
             misses.remove(&app);
             continue;
         };
         let nights = misses.entry(app.clone()).or_default();
         *nights += 1;
-        let weight = if *nights % MAIL_EVERY_NIGHTS == 1 { Weight::Mail } else { Weight::Note };
-        let text = format!(
-            "{app} missed its nightly update: {why}. The home tries again tomorrow; `thermidor update {app}` does so now"
-        );
-        updates.record(Command::Tell { weight, key: format!("update/{app}/nightly"), text }).await;
+        updates.record_event(UpdateEvent::NightMissed { app, nights: *nights, because }).await;
     }
 }
 
@@ -59,23 +52,39 @@ impl Updates {
     }
 
     /// Returns when the update is decided. A rollback is no error here, because the update itself reports it.
-    async fn update_unattended(&self, app: &ServiceName) -> anyhow::Result<()> {
+    async fn update_unattended(&self, app: &ServiceName) -> Result<(), NightlyObstacle> {
         let mut states = self.containers.node.state();
         let before = states.borrow();
         let offer = self.offer(&before, app, false).await;
-        ensure!(offer.errors.is_empty(), "{}", offer.errors.join("; "));
+        if !offer.changes.is_empty()
+            && let Some(refusal) = before.update_refusal(app)
+        {
+            return Err(NightlyObstacle::Refused(refusal));
+        }
+        if !offer.errors.is_empty() {
+            return Err(NightlyObstacle::Failed { error: offer.errors.join("; ") });
+        }
+
         let state = states.borrow();
         let Some(wish) = state.nightly_update(app, offer.changes, unix_ms()) else { return Ok(()) };
         if let Some(why) = self.without_snapshot(&state, app) {
-            bail!("it could not be rolled back, because {why}");
+            return Err(NightlyObstacle::NoRollback(why));
         }
-        self.order(app, UpdateOrder::Begin { wish }).await.map_err(|e| anyhow!(e.text))?;
-        let is_decided = states.wait_for(|state| !state.is_update_undecided(app)).await.is_ok();
-        ensure!(is_decided, "the daemon is stopping");
+        self.order(app, UpdateOrder::Begin { wish }).await.map_err(|e| match e.refusal {
+            Some(refusal) => NightlyObstacle::Refused(*refusal),
+            None => NightlyObstacle::Failed { error: e.text },
+        })?;
+
+        if states.wait_for(|state| !state.is_update_undecided(app)).await.is_err() {
+            // The daemon is stopping, and the next active goes on with the update.
+            return Ok(());
+        }
         let after = states.borrow();
-        if let Some(update) = after.updates.get(app) {
-            ensure!(update.stage.end() != Some(UpdateEnd::Unchanged), "{}", update.why);
+        match after.updates.get(app) {
+            Some(update) if update.stage.end() == Some(UpdateEnd::Unchanged) => {
+                Err(NightlyObstacle::GivenUp(update.why.clone()))
+            }
+            _ => Ok(()),
         }
-        Ok(())
     }
 }

@@ -10,6 +10,7 @@ use thermidor_model::spec::PartName;
 use thermidor_model::state::ImageVersion;
 use thermidor_model::telemetry::Readiness;
 use thermidor_model::update::{StageResult, Update};
+use thermidor_model::update_cause::UpdateCause;
 use thermidor_radiator::images::image_versions::images_of;
 use thermidor_radiator::member_call::MemberCall;
 
@@ -53,7 +54,9 @@ impl Updates {
                     match self.containers.engine.ensure_image(image).await {
                         Ok(()) => {}
                         Err(e) if e.is_temporary() => has_to_fetch = true,
-                        Err(e) => return StageResult::Failed(e.to_string()),
+                        Err(e) => {
+                            return StageResult::Failed(UpdateCause::Failed { error: e.to_string() }.into());
+                        }
                     }
                 }
             }
@@ -66,7 +69,7 @@ impl Updates {
             if let Some(Readiness::Failed(why)) = readiness.filter(|_| update.rolls_back())
                 && unready_since.get_or_insert_with(Instant::now).elapsed().as_secs() >= update.wish.timeout_s
             {
-                return StageResult::Failed(why);
+                return StageResult::Failed(UpdateCause::Failed { error: why }.into());
             }
             tokio::time::sleep(LOOK_EVERY).await;
         }

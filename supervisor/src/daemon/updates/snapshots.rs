@@ -1,12 +1,13 @@
 //! The snapshots of an update: taken on every replica, copied back from the active's own, and removed at the end.
 
-use super::{CLIENTS_HAVE_WRITTEN, Updates};
+use super::Updates;
 use anyhow::{Context as _, bail, ensure};
 use futures::future::join_all;
 use std::collections::BTreeSet;
 use std::time::Duration;
 use thermidor_api::SnapshotCommand;
 use thermidor_model::update::{StageResult, Update, UpdateEnd};
+use thermidor_model::update_cause::UpdateCause;
 use thermidor_model::{Command, NodeId, ServiceName, SnapshotName, State, VolumeName};
 use thermidor_radiator::command_support::propose_command;
 use thermidor_radiator::images::image_versions::fetch_other_image;
@@ -155,7 +156,7 @@ impl Updates {
         match self.copy_back(state, service, update).await {
             Err(why) if has_backup || why.is::<SnapshotGone>() => {
                 self.restores.tidy_set_aside(state, service).await?;
-                Ok(StageResult::SnapshotLost(format!("{why:#}")))
+                Ok(StageResult::SnapshotLost(UpdateCause::Failed { error: format!("{why:#}") }.into()))
             }
             copied => copied,
         }
@@ -174,7 +175,7 @@ impl Updates {
         let no_start = self.restores.until_still(state, service).await?;
         // A client may have come between the verdict and the stop.
         if !update.undo.is_asked && self.may_discard_writes(service) {
-            return Ok(StageResult::Failed(CLIENTS_HAVE_WRITTEN.to_owned()));
+            return Ok(StageResult::Failed(UpdateCause::ClientsHaveWritten.into()));
         }
 
         let here = match snapshot.holders.contains(&me) {

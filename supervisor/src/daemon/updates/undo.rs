@@ -6,14 +6,13 @@ use std::time::Duration;
 use thermidor_friends::backups::back_up_before_update;
 use thermidor_host::clock::unix_ms;
 use thermidor_model::update::{StageResult, Update, UpdateOrder};
+use thermidor_model::update_cause::UpdateCause;
 use thermidor_model::{Command, ServiceName};
 
 /// An earlier backup is there, so this one only has to send what has changed.
 const BACKUP_MAX_MIN: u64 = 30;
 
 const EXPIRY_CHECK_INTERVAL: Duration = Duration::from_secs(3600);
-
-const WITHOUT_BACKUP: &str = "With `--no-backup` it is updated without one";
 
 impl Updates {
     /// Returns a result only if the update has to end, because the backup takes too long.
@@ -30,13 +29,12 @@ impl Updates {
             _ = is_waived => return Ok(None),
             made = back_up_before_update(node, service) => made,
             () = tokio::time::sleep(Duration::from_secs(BACKUP_MAX_MIN * 60)) => {
-                let why = format!("its backup was not made within {BACKUP_MAX_MIN} minutes. {WITHOUT_BACKUP}");
-                return Ok(Some(StageResult::Failed(why)));
+                let why = UpdateCause::BackupTimeout { minutes: BACKUP_MAX_MIN };
+                return Ok(Some(StageResult::Failed(why.into())));
             }
         };
 
-        let backup =
-            made.map_err(|why| anyhow!("it can't be backed up first ({why:#}). {WITHOUT_BACKUP}"))?;
+        let backup = made.map_err(|why| anyhow!(UpdateCause::BackupFailed { error: format!("{why:#}") }))?;
         let order = UpdateOrder::BackedUp { number: update.number, backup };
         self.record(Command::Update { service: service.clone(), order }).await;
         Ok(None)

@@ -1,11 +1,12 @@
 //! Decides whether the new version is good: it has to be healthy for a while, without a start in between.
 
-use super::{CLIENTS_HAVE_WRITTEN, Updates};
+use super::Updates;
 use std::time::{Duration, Instant};
 use thermidor_host::clock::{boottime_ns, unix_ms};
 use thermidor_model::app_start::PartState;
 use thermidor_model::telemetry::CRASHES_MAX;
 use thermidor_model::update::{StageResult, Update, UpdateOrder, UpdateWish};
+use thermidor_model::update_cause::UpdateCause;
 use thermidor_model::{Command, ServiceName, State};
 use thermidor_radiator::health::site_errors::fault_at_backend;
 use thermidor_radiator::ingress::client_writes;
@@ -75,15 +76,15 @@ impl Judge {
         if matches!(seen, Wellness::Well(_)) {
             self.last_well = Some(now);
         }
-        let why = match seen {
+        let error = match seen {
             Wellness::Paused => {
                 self.well_since = before;
                 self.paused += since_last_look;
                 return None;
             }
-            Wellness::Unseen(why) => {
+            Wellness::Unseen(error) => {
                 self.well_since = before;
-                return is_late.then(|| StageResult::Unjudged(format!("it could not be watched ({why})")));
+                return is_late.then(|| StageResult::Unjudged(UpdateCause::Unwatched { error }.into()));
             }
             Wellness::Unwell(_) if may_recover => return None,
             Wellness::Well(starts) => match before {
@@ -95,14 +96,14 @@ impl Judge {
                     self.well_since = Some((now, starts));
                     return None;
                 }
-                _ => "it keeps starting again".to_owned(),
+                _ => return Some(StageResult::Failed(UpdateCause::KeepsRestarting.into())),
             },
             Wellness::Failed(why) => why,
             Wellness::Crashing(why) if now >= WARM_UP => why,
             Wellness::Unwell(why) | Wellness::Crashing(why) if now >= self.timeout => why,
             Wellness::Unwell(_) | Wellness::Crashing(_) => return None,
         };
-        Some(StageResult::Failed(format!("the new version did not become healthy ({why})")))
+        Some(StageResult::Failed(UpdateCause::Unhealthy { error }.into()))
     }
 }
 
@@ -139,7 +140,7 @@ impl Updates {
 
             match judge.verdict(seen, began.elapsed().saturating_sub(paused.saturating_sub(paused_before))) {
                 Some(StageResult::Failed(why)) if self.may_discard_writes(service) => {
-                    return StageResult::Unjudged(format!("{why}; {CLIENTS_HAVE_WRITTEN}"));
+                    return StageResult::Unjudged(why.and(UpdateCause::ClientsHaveWritten));
                 }
                 Some(result) => return result,
                 None => {}

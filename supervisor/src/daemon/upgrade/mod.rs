@@ -25,7 +25,7 @@ use thermidor_machine::upgrade::dpkg::PackageFile;
 use thermidor_machine::upgrade::record::{InstallOrder, ProgramLocations, SwitchRecord};
 use thermidor_machine::upgrade::staging::Arrival;
 use thermidor_machine::upgrade::{dpkg, programs, record, staging, switcher};
-use thermidor_model::state::{Role, Weight};
+use thermidor_model::state::Role;
 use thermidor_model::{Command, NodeId, Problem, ProblemCode, RadiatorName};
 use thermidor_radiator::command_support::{member, propose_command};
 use thermidor_radiator::leader::Leader;
@@ -225,13 +225,13 @@ impl Upgrades {
         let Some(record) = self.read_record()?.filter(|record| !record.reported) else {
             return Ok(());
         };
-        let name = self.node.state().borrow().name_of(self.node.id());
-        let Some(text) = record.result(&name) else { return Ok(()) };
-
-        // With one key, a version that fails on every member is mailed once.
-        let weight = if record.progress.phase == Phase::Done { Weight::Note } else { Weight::Mail };
-        let key = format!("upgrade/{}", record.progress.release);
-        propose_command(&self.node, Command::Tell { weight, key, text }).await?;
+        let error = match &record.progress.phase {
+            Phase::Done => None,
+            Phase::Failed { why } => Some(why.clone()),
+            _ => return Ok(()),
+        };
+        let release = record.progress.release.to_string();
+        propose_command(&self.node, Command::NoteUpgrade { node: self.node.id(), release, error }).await?;
 
         // The next program may have been staged meanwhile.
         if SwitchRecord::read(&self.paths)?.as_ref() == Some(&record) {

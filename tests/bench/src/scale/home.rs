@@ -14,8 +14,8 @@ use thermidor_lab::home::{Home, Replica, Status};
 use thermidor_lab::supervised_process::Unit;
 use thermidor_lab::{Lab, Options, Radiator, home_images};
 use thermidor_machine::guard::end_pauses;
-use thermidor_model::state::Weight;
-use thermidor_model::{Command, Outcome};
+use thermidor_model::Outcome;
+use thermidor_model::testing::marker;
 use thermidor_raft::HomeClient;
 use thermidor_tests::options;
 
@@ -221,8 +221,8 @@ impl SizedHome {
 
 async fn record_event(home: &HomeClient, number: u32) -> Result<()> {
     let text = format!("this is entry {number} of the home's history");
-    let tell = Command::Tell { weight: Weight::Note, key: "history".into(), text };
-    let outcome = home.propose(tell, tokio::time::Instant::now() + ENTRY_MAX).await?;
+
+    let outcome = home.propose(marker(text), tokio::time::Instant::now() + ENTRY_MAX).await?;
     ensure!(outcome == Outcome::Done, "an event was refused: {outcome:?}");
     Ok(())
 }

@@ -157,14 +157,14 @@ fn while_restored(name: &ServiceName) -> CommandError {
     ))
 }
 
-fn to_apply_separately(name: &ServiceName, why: &str) -> CommandError {
+fn to_apply_separately(name: &ServiceName, why: impl std::fmt::Display) -> CommandError {
     CommandError::new(format!(
         "{name} would get another image without a snapshot, because {why}; nothing was changed"
     ))
     .with_hint("apply these changes separately, or use `thermidor apply --no-snapshot`")
 }
 
-fn without_snapshot(name: &ServiceName, why: &str) -> String {
+fn without_snapshot(name: &ServiceName, why: impl std::fmt::Display) -> String {
     format!(
         "warning: {name} gets another image without a snapshot, because {why}: only a backup undoes what that does to \
          the data"

@@ -37,7 +37,7 @@ pub fn of_all(
 /// files that have begun it are then newer than the home's, and may be corrected or tried again.
 fn is_last_applied(state: &State, revision: Option<u64>) -> bool {
     let Some(declared) = &state.declared else { return true };
-    let applied_ms = state.last_told("apply").map_or(0, |event| event.at_ms);
+    let applied_ms = state.applied_ms.unwrap_or(0);
     let taken_back = state.updates.values().filter(|update| {
         let has_failed = update.has_gone_back() || update.stage.end() == Some(UpdateEnd::Unchanged);
         update.applied.is_some() && has_failed && update.since_ms > applied_ms

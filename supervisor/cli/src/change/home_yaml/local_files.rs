@@ -21,7 +21,6 @@ use thermidor_app_data::origins::resolve;
 use thermidor_host::clock::unix_ms;
 use thermidor_host::paths::Paths;
 use thermidor_model::State;
-use thermidor_model::memory::TOLD_FOR_MS;
 use thermidor_model::spec::SHELL_FILE;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -70,13 +69,15 @@ pub fn missing_projects(state: &State, file: &Path) -> Vec<PathBuf> {
     projects(state, file).into_iter().filter(|folder| is_missing(folder)).collect()
 }
 
-/// `None`: that is unknown. An apply that the home has forgotten was before all that it still remembers.
+const FORGOTTEN_AFTER_MS: u64 = 30 * 24 * 3_600_000;
+
+/// `None`: that is unknown. Earlier releases forgot an apply after a month, so a later file is newer than that.
 pub fn predates_last_apply(state: &State, file: &Path) -> Option<bool> {
     let modified = file.metadata().ok()?.modified().ok()?;
     let predates = |at_ms| modified < UNIX_EPOCH + Duration::from_millis(at_ms);
-    match state.last_told("apply") {
-        Some(applied) => Some(predates(applied.at_ms)),
-        None => (!predates(unix_ms().saturating_sub(TOLD_FOR_MS))).then_some(false),
+    match state.applied_ms {
+        Some(applied_ms) => Some(predates(applied_ms)),
+        None => (!predates(unix_ms().saturating_sub(FORGOTTEN_AFTER_MS))).then_some(false),
     }
 }
 
