@@ -9,6 +9,7 @@ mod heating;
 mod mail_records;
 mod mail_updates;
 mod replica_counts;
+mod update_causes;
 mod written;
 
 use serde_json::{Value, json};
@@ -25,6 +26,7 @@ const STEPS: &[fn(&mut Value)] = &[
     mail_records::convert,
     mail_updates::turn_on_mail_updates,
     replica_counts::mark_given,
+    update_causes::quote_sentences,
     set_format,
 ];
 

@@ -100,14 +100,6 @@ impl State {
     }
 }
 
-impl Update {
-    /// What [`Update::keeps_data`] keeps, for people.
-    pub(crate) fn kept_data(&self) -> &'static str {
-        let is_web = self.wish.changes.values().any(|change| change.image.starts_with("thermidor/web:"));
-        if is_web { "certificates" } else { "mail" }
-    }
-}
-
 impl AutoUpdateRecord {
     pub fn is_due(&self, now_ms: UnixMs) -> bool {
         // A build that a power cut has ended does not count for the week.

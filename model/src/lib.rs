@@ -51,6 +51,7 @@ mod own_channels;
 pub mod page;
 pub mod place_address;
 pub mod place_fault;
+pub mod placement;
 mod principal;
 pub mod printable;
 pub mod problem;
@@ -80,6 +81,7 @@ pub mod tie_breaker;
 pub mod time_zone;
 pub mod timing;
 pub mod update;
+pub mod update_cause;
 pub mod volume_history;
 pub mod way_back;
 

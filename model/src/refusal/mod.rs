@@ -8,6 +8,7 @@ mod heat;
 mod mail;
 mod member;
 mod page;
+mod plain;
 mod restore;
 mod service;
 mod setting;
