@@ -1,6 +1,7 @@
 //! Who may use the home's web page. Of each link and login the home keeps only a hash.
 
 use crate::name::UnixMs;
+use crate::refusal::PageRefusal;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fmt;
@@ -103,18 +104,6 @@ pub enum PageChange {
     },
 }
 
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum PageRefusal {
-    #[error("this link was used already, or has expired")]
-    NoLink,
-    #[error("this login has ended")]
-    NoLogin,
-    #[error("the page has {LOGINS_MAX} logins or links already: end some with `thermidor page rm`")]
-    TooMany,
-    #[error("a name must have 1 to {LABEL_MAX} characters on one line, and be no number")]
-    BadName,
-}
-
 /// A device's token begins with this. One that does not was handed out as a cookie for all ports, so apps may know it.
 pub const DEVICE_TOKEN_START: &str = "device.";
 
@@ -133,6 +122,14 @@ fn checked(label: &str) -> Result<String, PageRefusal> {
         && !label.contains(char::is_control)
         && label.parse::<u64>().is_err();
     is_fit.then(|| label.to_owned()).ok_or(PageRefusal::BadName)
+}
+
+impl PageLink {
+    /// What `thermidor page rm` takes for this link alone, which has no number yet.
+    pub fn id(&self) -> String {
+        let hash = secret_hash(&format!("{} {} {}", self.person, self.role, self.expires_ms));
+        format!("link-{}", &hash[..6])
+    }
 }
 
 impl PageLogin {

@@ -1,21 +1,21 @@
 //! Radiators whose heat a person has switched off. No home.yaml names that, so `apply` leaves it as it is.
 
-use super::{Applied, invalid};
+use super::{Applied, refuse};
 use crate::command::Outcome;
+use crate::event::SettingEvent;
 use crate::name::{RadiatorName, UnixMs};
-use crate::state::{State, Weight};
+use crate::refusal::SettingRefusal;
+use crate::state::State;
 
 impl State {
     pub(super) fn set_heat(&mut self, at: UnixMs, radiator: &RadiatorName, on: bool) -> Applied {
         if !self.spec().is_some_and(|spec| spec.radiators.contains_key(radiator)) {
-            return invalid(format!("{radiator} is not in home.yaml, so it makes no heat"));
+            return refuse(SettingRefusal::MakesNoHeat(radiator.clone()));
         }
         let off = &mut self.overrides.heat_off;
         let has_changed = if on { off.remove(radiator) } else { off.insert(radiator.clone()) };
         if has_changed {
-            let now = if on { "on again" } else { "off, except against frost" };
-            let text = format!("the heat of {radiator} is {now}");
-            self.record_event(at, Weight::Note, &format!("heat-off/{radiator}"), text);
+            self.record(at, SettingEvent::HeatSwitched { radiator: radiator.clone(), on });
         }
         Ok(Outcome::Done)
     }
@@ -40,9 +40,10 @@ mod tests {
             assert_eq!(state.overrides.heat_off.is_empty(), on);
             assert_eq!((&state.members, &state.services), (&before.members, &before.services));
         }
-        let told: Vec<&str> =
-            state.events.iter().skip(before.events.len()).map(|e| e.text.as_str()).collect();
-        assert_eq!(told, ["the heat of salon is off, except against frost", "the heat of salon is on again"]);
+        let facts =
+            Vec::from_iter(state.events.iter().skip(before.events.len()).map(|event| event.fact.clone()));
+        let switched = |on| SettingEvent::HeatSwitched { radiator: "salon".parse().unwrap(), on }.into();
+        assert_eq!(facts, [switched(false), switched(true)]);
         assert!(!serde_json::to_string(&state.overrides).unwrap().contains("heat_off"));
     }
 

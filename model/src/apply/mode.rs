@@ -1,10 +1,12 @@
 //! The mode of the whole home. No home.yaml names it, so `apply` leaves it as it is.
 
-use super::{Applied, advise, invalid};
+use super::{Applied, refuse};
 use crate::command::Outcome;
+use crate::event::SettingEvent;
 use crate::heat::{Mode, ModeOverride};
 use crate::name::UnixMs;
-use crate::state::{State, Weight};
+use crate::refusal::SettingRefusal;
+use crate::state::State;
 
 impl Mode {
     pub const ALL: [Self; 4] = [Self::Home, Self::Away, Self::Holiday, Self::Summer];
@@ -32,25 +34,15 @@ impl State {
     }
 
     pub(super) fn set_mode(&mut self, at: UnixMs, wanted: ModeOverride) -> Applied {
-        let word = wanted.mode.word();
         match wanted.until_ms {
-            Some(_) if wanted.mode == Mode::Home => {
-                return advise(
-                    "the mode home has no end",
-                    ": ",
-                    "give `--until` with away, holiday or summer",
-                );
-            }
-            Some(until) if until <= at => return invalid(format!("the mode {word} can't end in the past")),
+            Some(_) if wanted.mode == Mode::Home => return refuse(SettingRefusal::HomeModeHasNoEnd),
+            Some(until) if until <= at => return refuse(SettingRefusal::ModeEndsInPast(wanted.mode)),
             _ => {}
         }
+
         if std::mem::replace(&mut self.overrides.mode, wanted) != wanted {
-            let end = wanted.until_ms.map_or_else(String::new, |until| match (until - at).div_ceil(60_000) {
-                minutes @ 0..120 => format!(" for {minutes} min"),
-                minutes @ 120..2880 => format!(" for {} h", (minutes + 30) / 60),
-                minutes => format!(" for {} days", (minutes + 720) / 1440),
-            });
-            self.record_event(at, Weight::Note, "mode", format!("mode set to {word}{end}"));
+            let lasts_ms = wanted.until_ms.map(|until| until - at);
+            self.record(at, SettingEvent::ModeSet { mode: wanted.mode, lasts_ms });
         }
         Ok(Outcome::Done)
     }
@@ -67,13 +59,14 @@ mod tests {
     const HOLIDAY: ModeOverride = ModeOverride { mode: Mode::Holiday, until_ms: Some(NOW + 14 * 86_400_000) };
 
     #[test]
-    fn a_mode_is_told_once_and_ends_by_itself() {
+    fn a_mode_is_recorded_once_and_ends_by_itself() {
         let mut state = home_of(1);
         let before = state.events.len();
         done(&mut state, Command::SetMode { mode: HOLIDAY });
         done(&mut state, Command::SetMode { mode: HOLIDAY });
-        let told: Vec<&str> = state.events.iter().skip(before).map(|event| event.text.as_str()).collect();
-        assert_eq!(told, ["mode set to holiday for 14 days"]);
+        let facts = Vec::from_iter(state.events.iter().skip(before).map(|event| event.fact.clone()));
+        let lasts_ms = HOLIDAY.until_ms.map(|until| until - state.events.back().unwrap().at_ms);
+        assert_eq!(facts, [SettingEvent::ModeSet { mode: Mode::Holiday, lasts_ms }.into()]);
         let end = HOLIDAY.until_ms.unwrap();
         assert_eq!((state.mode_at(end - 1), state.mode_at(end)), (HOLIDAY, ModeOverride::default()));
     }
@@ -93,14 +86,15 @@ mod tests {
 
     #[test]
     fn an_end_that_makes_no_sense_is_refused() {
-        for (mode, until_ms, why) in
-            [(Mode::Away, Some(NOW), "can't end in the past"), (Mode::Home, Some(NOW + 1), "has no end")]
-        {
+        for (mode, until_ms, why) in [
+            (Mode::Away, Some(NOW), SettingRefusal::ModeEndsInPast(Mode::Away)),
+            (Mode::Home, Some(NOW + 1), SettingRefusal::HomeModeHasNoEnd),
+        ] {
             let before = home_of(1);
             let mut state = before.clone();
             let command = Command::SetMode { mode: ModeOverride { mode, until_ms } };
             let outcome = state.apply(&Proposal { at_ms: NOW, command });
-            assert!(matches!(&outcome, Outcome::Refused(r) if r.to_string().contains(why)), "{outcome:?}");
+            assert_eq!(outcome, Outcome::Refused(why.into()));
             assert_eq!(state, before);
         }
     }

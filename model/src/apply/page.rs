@@ -1,10 +1,11 @@
 //! Links and logins of the home's web page.
 
 use super::Applied;
-use crate::command::{Outcome, Refusal};
+use crate::command::Outcome;
+use crate::event::PageEvent;
 use crate::name::UnixMs;
-use crate::page::{PageChange, PageLogin, PageRole};
-use crate::state::{Role, State, Weight};
+use crate::page::{PageChange, PageLogin};
+use crate::state::{Role, State};
 
 impl State {
     /// The port on which the radiators serve the page; `None`: nobody has asked for it, or home.yaml closes it.
@@ -39,15 +40,12 @@ impl State {
     }
 
     pub(super) fn change_page(&mut self, at: UnixMs, change: &PageChange) -> Applied {
-        let made = self.page.change(at, change).map_err(|why| Refusal::Invalid(why.to_string()))?;
-        if let Some(PageLogin { number, person, role, device, .. }) = made {
-            let what = match device {
-                Some(device) => format!("{person} has logged in to the page as {role}, with {device}"),
-                None => format!("the page has a new token {person}, with the role {role}"),
+        if let Some(PageLogin { number, person, role, device, .. }) = self.page.change(at, change)? {
+            let event = match device {
+                Some(device) => PageEvent::LoggedIn { number, person, role, device },
+                None => PageEvent::TokenMade { number, name: person, role },
             };
-            let weight = if role == PageRole::Admin { Weight::Mail } else { Weight::Note };
-            let text = format!("{what}; `thermidor page rm {number}` ends that");
-            self.record_event(at, weight, &format!("page/{number}"), text);
+            self.record(at, event);
         }
         Ok(Outcome::Done)
     }
@@ -57,6 +55,8 @@ impl State {
 mod tests {
     use super::*;
     use crate::Command;
+    use crate::event::Weight;
+    use crate::page::PageRole;
     use crate::spec::{PAGE_PORT, PageSpec};
     use crate::testing::{declare, done, home_of, home_spec};
 
@@ -86,7 +86,7 @@ mod tests {
         let mut state = home_of(1);
         for (role, weight) in [(PageRole::Family, Weight::Note), (PageRole::Admin, Weight::Mail)] {
             done(&mut state, token(role));
-            assert_eq!(state.events.back().unwrap().weight, weight);
+            assert_eq!(state.events.back().unwrap().fact.weight(), weight);
         }
     }
 

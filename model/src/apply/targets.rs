@@ -1,9 +1,11 @@
 //! The target temperatures that people set by hand.
 
-use super::{Applied, advise, refuse};
+use super::{Applied, refuse};
 use crate::command::Outcome;
+use crate::event::SettingEvent;
 use crate::name::{RadiatorName, UnixMs};
-use crate::state::{State, Weight};
+use crate::refusal::{SettingRefusal, TARGET_RANGE_C};
+use crate::state::State;
 
 impl State {
     pub(super) fn target_until(
@@ -23,8 +25,7 @@ impl State {
         for radiator in ended.map(|(radiator, _)| radiator.clone()).collect::<Vec<_>>() {
             self.overrides.target_ends_ms.remove(&radiator);
             self.overrides.targets_c.remove(&radiator);
-            let text = format!("{radiator} follows the target in home.yaml again");
-            self.record_event(at, Weight::Note, &format!("target/{radiator}"), text);
+            self.record(at, SettingEvent::TargetEnded { radiator });
         }
         Ok(Outcome::Done)
     }
@@ -34,23 +35,19 @@ impl State {
         if !declared && self.node(radiator).is_none() {
             return refuse(self.unknown_radiator(radiator));
         }
+
+        let (lowest, highest) = TARGET_RANGE_C;
         match celsius {
             None => {
                 if self.overrides.targets_c.remove(radiator).is_some() {
-                    let text = format!("{radiator} follows the target in home.yaml again");
-                    self.record_event(at, Weight::Note, &format!("target/{radiator}"), text);
+                    self.record(at, SettingEvent::TargetEnded { radiator: radiator.clone() });
                 }
             }
-            Some(c) if (0.0..=90.0).contains(&c) => {
-                self.overrides.targets_c.insert(radiator.clone(), c);
-                self.record_event(
-                    at,
-                    Weight::Note,
-                    &format!("target/{radiator}"),
-                    format!("target temperature of {radiator} set to {c} °C"),
-                );
+            Some(celsius) if (lowest..=highest).contains(&celsius) => {
+                self.overrides.targets_c.insert(radiator.clone(), celsius);
+                self.record(at, SettingEvent::TargetSet { radiator: radiator.clone(), celsius });
             }
-            Some(c) => return advise(format!("{c} °C is out of range"), ": ", "give 0 to 90"),
+            Some(celsius) => return refuse(SettingRefusal::TargetOutOfRange { celsius }),
         }
         self.overrides.target_ends_ms.remove(radiator);
         Ok(Outcome::Done)

@@ -273,6 +273,7 @@ pub struct EventLine {
     /// Whether it is mailed.
     pub mailed: bool,
     pub text: String,
+    pub summary: String,
 }
 
 impl HomeStatus {

@@ -187,6 +187,7 @@ async fn events(node: &Node, line: &mut ApiConnection, follow: bool) -> anyhow::
                 at_ms: event.at_ms,
                 mailed,
                 text: thermidor_api::events::Wording::of(&event.fact).to_string(),
+                summary: thermidor_api::events::Wording::of(&event.fact).text,
             };
             send_reply(line, Reply::Line(serde_json::to_string(&event)?)).await?;
         }

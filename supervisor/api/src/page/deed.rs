@@ -2,6 +2,7 @@
 //! the command that the page shows is the one that was run, and refusals have the same words.
 
 use super::Right;
+use crate::CommandError;
 use crate::store::AppOrder;
 use serde::{Deserialize, Serialize};
 use thermidor_model::heat::Mode;
@@ -29,6 +30,8 @@ pub enum Deed {
     SetSchedule {
         radiator: RadiatorName,
         comfort: ComfortSpec,
+        /// The [`schedule_revision`] of what the form has shown. Any other schedule is not replaced.
+        revision: String,
     },
     SetMode {
         mode: Mode,
@@ -164,7 +167,7 @@ pub struct DeedReport {
     /// Why it has failed.
     #[serde(skip_serializing_if = "Option::is_none", default)]
     #[schemars(skip)]
-    pub error: Option<crate::CommandError>,
+    pub error: Option<CommandError>,
 }
 
 impl Deed {
@@ -286,8 +289,29 @@ impl Deed {
 
     /// As a person would type it into a shell.
     pub fn command(&self) -> String {
-        self.arguments().iter().fold("thermidor".to_owned(), |line, word| line + " " + &shell_word(word))
+        command_line(&self.arguments())
     }
+}
+
+pub fn command_line(arguments: &[String]) -> String {
+    arguments.iter().fold("thermidor".to_owned(), |line, word| line + " " + &shell_word(word))
+}
+
+/// It changes with a room's schedule, and with nothing else in home.yaml.
+pub fn schedule_revision(comfort: &ComfortSpec) -> String {
+    thermidor_model::page::secret_hash(&serde_json::json!(comfort).to_string())
+}
+
+/// Says which field of a form an error is about, so that the page shows it there.
+pub fn in_field(field: &str, error: impl Into<CommandError>) -> CommandError {
+    let error = error.into();
+    let marked = CommandError::from(error.problem().with_aspect(field));
+    CommandError { exit: error.exit, refusal: error.refusal, ..marked }
+}
+
+/// See [`in_field`].
+pub fn field_of(error: &CommandError) -> Option<String> {
+    error.problem().aspect
 }
 
 fn mail(service: &ServiceName) -> String {
@@ -297,6 +321,14 @@ fn mail(service: &ServiceName) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_error_keeps_its_field_and_its_hint_on_the_way_to_the_page() {
+        let error = in_field("url", CommandError::new("it does not answer").with_hint("check the port"));
+        let arrived: CommandError = serde_json::from_value(serde_json::json!(error)).unwrap();
+        assert_eq!(field_of(&arrived).as_deref(), Some("url"));
+        assert_eq!(arrived.problem().hint.as_deref(), Some("check the port"));
+    }
 
     #[test]
     fn what_a_person_has_typed_stays_one_argument_and_is_no_option() {

@@ -12,11 +12,13 @@ use thermidor_model::name::{HomeName, UnixMs};
 use thermidor_model::restore::Obstacle;
 use thermidor_model::spec::web_types::published;
 use thermidor_model::spec::{ComfortSpec, HomeSpec, PageSpec, RecipeSpec, ServiceSpec, WEB_HTTPS};
-use thermidor_model::{ServiceName, State};
+use thermidor_model::{ServiceName, State, VolumeName};
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct HomeView {
     pub viewer: Viewer,
+    /// The number of the viewer's login.
+    pub own_login: Option<u64>,
     pub now_ms: UnixMs,
     /// The radiator that answers.
     pub here: String,
@@ -33,6 +35,8 @@ pub struct HomeView {
     /// The places and friends that take backups. Empty for the family.
     pub backup_places: Vec<HomeName>,
     pub services_with_data: Vec<ServiceName>,
+    /// The volumes of services that home.yaml no longer has.
+    pub kept_volumes: Vec<VolumeName>,
     /// The restores that can still be cancelled. Empty for the family.
     pub pending_restores: BTreeMap<ServiceName, PendingRestore>,
     /// Why services are held after a rescue or a promotion. Empty for the family.
@@ -184,13 +188,17 @@ impl HomeView {
         });
         let places = state.friends_and_places().filter(|name| state.takes_backups(name));
         let may_inspect = viewer.has(super::Right::Inspect);
+        let kept =
+            state.volumes.iter().filter(|(_, volume)| state.declared_service(&volume.service).is_none());
         Self {
+            kept_volumes: kept.map(|(name, _)| name.clone()).collect(),
             pending_restores: if may_inspect { pending_restores(state) } else { BTreeMap::new() },
             backup_questions: if may_inspect { backup_questions(state) } else { BTreeMap::new() },
             backup_places: places.filter(|_| viewer.has(super::Right::Inspect)).cloned().collect(),
             services_with_data: spec.into_iter().flat_map(|it| it.services_with_data()).cloned().collect(),
             backups: if viewer.has(super::Right::Inspect) { backup_rows(state, now_ms) } else { Vec::new() },
             viewer,
+            own_login: None,
             now_ms,
             here,
             notifies: spec.is_some_and(|spec| spec.notifies_from_outside(state, &status.own_secret_channels)),

@@ -1,6 +1,7 @@
 //! `thermidor edit`: changes the home's own home.yaml in an editor, on any radiator.
 
 use crate::arguments::refused;
+use crate::backups::backup::unusable_names;
 use crate::change::add::draft::Draft;
 use crate::change::add::home_file::HomeFile;
 use crate::change::apply::{self, Consent, STALE};
@@ -12,11 +13,14 @@ use clap::Args;
 use std::io::Write as _;
 use std::path::Path;
 use std::process::Command;
+use thermidor_api::format::listed;
+use thermidor_api::page::deed::schedule_revision;
 use thermidor_api::{CommandError, client, request};
 use thermidor_host::paths::Paths;
-use thermidor_model::spec::ComfortSpec;
+use thermidor_model::refusal::PageRefusal;
+use thermidor_model::spec::{ComfortSpec, HomeSpec};
 use thermidor_model::state::Declared;
-use thermidor_model::{Problem, ProblemCode, RadiatorName, ServiceName, State};
+use thermidor_model::{Problem, ProblemCode, RadiatorName, Refusal, ServiceName, State};
 use thermidor_yaml::{Change, EditRefusal, Kind, edited_on_page, with_comfort, without_app};
 
 #[derive(Debug, Args)]
@@ -138,8 +142,13 @@ pub fn set_schedule(
     paths: &Paths,
     radiator: &RadiatorName,
     comfort: &ComfortSpec,
+    revision: &str,
 ) -> Result<(), CommandError> {
     change_for_page(paths, true, is_beyond_heating, |declared| {
+        let present = declared.spec.radiators.get(radiator).and_then(|room| room.comfort.as_ref());
+        if present.is_some_and(|present| present != comfort && schedule_revision(present) != revision) {
+            return Err(Refusal::from(PageRefusal::ScheduleHasChanged(radiator.clone())).into());
+        }
         with_comfort(&declared.text, radiator.as_str(), comfort)
             .ok_or_else(|| elsewhere(&format!("{radiator} has no `comfort:` of its own in home.yaml")))
     })
@@ -178,6 +187,7 @@ pub fn change_for_page(
     let of_home = HomeCopy::of(paths, &state)?;
     let (_scratch, file) = of_home.enter("run `thermidor edit` on a radiator")?;
     apply::without_excerpts(&file, &text)?;
+    ensure_places_take_backups(&state, &declared.spec, &apply::validate(&file, &text)?.0)?;
     let own = if is_final { of_home.own_file()? } else { None };
     let copy = own.as_deref().map(|file| Draft::of(file, &text)).transpose()?;
     let mut proposal = apply::Proposal::of(paths, &file, text.clone(), true)?;
@@ -196,6 +206,24 @@ pub fn change_for_page(
         Ok(())
     };
     apply::carry_out(paths, proposal, &consent, &Default::default(), Wait::default(), || Ok(()), save)
+}
+
+/// A terminal only warns of a misspelt place. The page must not end a service's backups in that way either.
+fn ensure_places_take_backups(state: &State, old: &HomeSpec, new: &HomeSpec) -> Result<(), CommandError> {
+    let known = unusable_names(old, state);
+    let mut unusable = unusable_names(new, state);
+    unusable.retain(|it| known.iter().all(|old| old.service != it.service || old.target != it.target));
+    let Some(first) = unusable.first() else { return Ok(()) };
+
+    let places = state.friends_and_places().filter(|name| state.takes_backups(name));
+    let places = Vec::from_iter(places.map(ToString::to_string));
+    let hint = if places.is_empty() {
+        "`thermidor add backup` on a radiator sets the first place up".to_owned()
+    } else {
+        format!("check the spelling: the home has {}", listed(&places))
+    };
+    let text = format!("{} can't be backed up to {}; nothing was changed", first.service, first.target);
+    Err(CommandError::new(text).with_hint(hint))
 }
 
 /// Whether it loses data, or removes a radiator, a volume or a service's backups.

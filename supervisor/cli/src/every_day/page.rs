@@ -229,7 +229,7 @@ fn list_text(list: &LoginList) -> String {
     });
     let links = list.links.iter().map(|link| {
         let device = format!("link, until {}", local_time(link.expires_ms));
-        ["-".to_owned(), link.person.clone(), link.role.to_string(), device, "never".to_owned()]
+        [link.id(), link.person.clone(), link.role.to_string(), device, "never".to_owned()]
     });
     table(["NUMBER", "NAME", "ROLE", "DEVICE", "LAST USED"], logins.chain(links))
 }

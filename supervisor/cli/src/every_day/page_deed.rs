@@ -22,7 +22,9 @@ pub fn main(
     rustix::process::setpriority_process(None, 0).map_err(refused)?;
     let done = match serde_json::from_reader(std::io::BufReader::new(&channel)).map_err(refused)? {
         Deed::Edit { revision, text, apply } => edit::from_page(paths, revision, &text, apply),
-        Deed::SetSchedule { radiator, comfort } => edit::set_schedule(paths, &radiator, &comfort),
+        Deed::SetSchedule { radiator, comfort, revision } => {
+            edit::set_schedule(paths, &radiator, &comfort, &revision)
+        }
         Deed::RemoveApp { service, apply } => edit::remove_app(paths, &service, apply),
         Deed::SearchStores { text } => store_page::search(paths, &text),
         Deed::ShowOffer { id } => store_page::offer(paths, &id),

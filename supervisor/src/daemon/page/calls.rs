@@ -23,6 +23,7 @@ use thermidor_host::clock::unix_ms;
 use thermidor_host::confinement::NOBODY;
 use thermidor_host::durable_file;
 use thermidor_host::paths::Paths;
+use thermidor_model::event::PageEvent;
 use thermidor_model::page::PageRole;
 use thermidor_model::state::Role;
 use thermidor_model::{Problem, ProblemCode, State};
@@ -192,13 +193,9 @@ impl Answers {
             PageRequest::WhoAmI(reply) => reply.with(viewer),
             PageRequest::View(reply) => {
                 let (state, status) = self.status().await;
-                reply.with(Box::new(HomeView::of(
-                    &state,
-                    status,
-                    viewer,
-                    state.name_of(node.id()),
-                    unix_ms(),
-                )))
+                let view = HomeView::of(&state, status, viewer, state.name_of(node.id()), unix_ms());
+                let own_login = logins.login(token).map(|login| login.number);
+                reply.with(Box::new(HomeView { own_login, ..view }))
             }
             PageRequest::Curve { radiator, from_ms, until_ms, step_ms, reply } => {
                 let is_step = step_ms >= STEP_MS && step_ms.is_multiple_of(STEP_MS);
@@ -227,7 +224,7 @@ impl Answers {
             }
             PageRequest::Invite { person, reply } => {
                 let made = logins.invite(person.clone(), PageRole::Family, INVITATION_S).await?;
-                deeds::record(node, &viewer, &format!("thermidor page invite {person}"));
+                deeds::record(node, PageEvent::Invited { by: viewer.person, person });
                 reply.with(made)
             }
             PageRequest::HomeYaml(reply) => {

@@ -7,13 +7,15 @@ use std::os::fd::OwnedFd;
 use std::sync::Arc;
 use std::time::Duration;
 use thermidor_api::CommandError;
+use thermidor_api::events::Wording;
 use thermidor_api::page::deed::{Deed, DeedReport, SPANS_MAX};
 use thermidor_api::page::{Right, Viewer};
 use thermidor_host::paths::Paths;
+use thermidor_model::event::PageEvent;
+use thermidor_model::refusal::PageRefusal;
 use thermidor_model::spec::{ComfortSpec, Heats};
-use thermidor_model::state::Weight;
-use thermidor_model::{Problem, ProblemCode, State};
-use thermidor_radiator::command_support::tell;
+use thermidor_model::{Refusal, State};
+use thermidor_radiator::command_support::record_event;
 use thermidor_raft::Node;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::UnixStream;
@@ -36,15 +38,12 @@ const OUTPUT_MAX: usize = 64 << 10;
 const UNSCHEDULED: &str = "4h";
 
 pub(super) fn too_many() -> CommandError {
-    CommandError::new(format!("the page is running {RUNNING_MAX} commands already"))
-        .with_hint("try again later")
+    Refusal::from(PageRefusal::Busy { running: RUNNING_MAX }).into()
 }
 
 /// The deed with its end, if this viewer may do it.
 fn permitted(state: &State, viewer: &Viewer, mut deed: Deed) -> Result<Deed, CommandError> {
-    let refused = |text: String| {
-        Err(Problem::new(ProblemCode::NotAllowed, text).with_hint("ask the home's admin").into())
-    };
+    let refused = |why: PageRefusal| Err(Refusal::from(why).into());
     let (Deed::Target { radiator, .. }
     | Deed::FollowSchedule { radiator }
     | Deed::SetSchedule { radiator, .. }) = &deed
@@ -57,19 +56,21 @@ fn permitted(state: &State, viewer: &Viewer, mut deed: Deed) -> Result<Deed, Com
     let (page, room) = found.ok_or_else(|| state.unknown_radiator(radiator))?;
     let is_limited = !viewer.has(Right::Manage);
     if is_limited && room.heats != Heats::Room {
-        return refused(format!("{radiator} heats water, which only an admin may set"));
+        return refused(PageRefusal::TankIsForAdmin(radiator.clone()));
     }
     let targets_c = match &deed {
         Deed::Target { celsius, .. } => vec![*celsius],
         Deed::SetSchedule { comfort, .. } if comfort.schedule.len() > SPANS_MAX => {
-            return refused(format!("a schedule may have {SPANS_MAX} periods on the page"));
+            return refused(PageRefusal::TooManyPeriods { most: SPANS_MAX });
         }
         Deed::SetSchedule { comfort, .. } => new_targets_c(comfort, room.comfort.as_ref()),
         _ => Vec::new(),
     };
     let (lowest, highest) = page.family_range_c;
-    if is_limited && targets_c.iter().any(|celsius| !(lowest..=highest).contains(celsius)) {
-        return refused(format!("the family may set {lowest} to {highest} °C"));
+    if is_limited
+        && let Some(celsius) = targets_c.into_iter().find(|celsius| !(lowest..=highest).contains(celsius))
+    {
+        return refused(PageRefusal::OutOfFamilyRange { celsius, lowest, highest });
     }
     if let Deed::Target { until, .. } = &mut deed {
         let has_steps = room.comfort.as_ref().is_some_and(|comfort| comfort.next_step_in(0).is_some());
@@ -109,7 +110,11 @@ pub(super) async fn run(
             // A command that fails late, or never ends, may have changed something too.
             let soon = tokio::time::timeout(REFUSES_WITHIN, &mut running).await.ok();
             if deed.is_change() && matches!(soon, None | Some(Ok(Ok(())))) {
-                record(&node, &viewer, &deed.command());
+                let needs_admin = deed.needs() == Right::Manage;
+                record(
+                    &node,
+                    PageEvent::Ran { person: viewer.person, arguments: deed.arguments(), needs_admin },
+                );
             }
             let ended = match soon {
                 Some(ended) => ended,
@@ -127,11 +132,11 @@ pub(super) async fn run(
     Ok(DeedReport { command, output, has_ended: ended.is_some(), error: ended.and_then(Result::err) })
 }
 
-/// Lets the events say who has run a command.
-pub(super) fn record(node: &Node, viewer: &Viewer, command: &str) {
-    let (node, text) = (node.clone(), format!("{} ran `{command}` on the page", viewer.person));
-    info!("{text}");
-    tokio::spawn(async move { tell(&node, Weight::Note, "page/deed".into(), text).await });
+/// Lets the events say who has done something. The answer does not wait for that.
+pub(super) fn record(node: &Node, event: PageEvent) {
+    info!("{}", Wording::of(&event.clone().into()));
+    let node = node.clone();
+    tokio::spawn(async move { record_event(&node, event).await });
 }
 
 /// The command reads its deed from standard input, which is a socket, and writes its result back there.
@@ -214,7 +219,12 @@ mod tests {
         radiators.get_mut("bureau").unwrap().heats = Heats::Water { tank_l: 200.0 };
         let viewer = Viewer { person: "marie".into(), role: PageRole::Family, is_secure: false };
         let may = |room: &str, comfort| {
-            permitted(&state, &viewer, Deed::SetSchedule { radiator: room.parse().unwrap(), comfort }).is_ok()
+            permitted(
+                &state,
+                &viewer,
+                Deed::SetSchedule { radiator: room.parse().unwrap(), comfort, revision: String::new() },
+            )
+            .is_ok()
         };
         assert!(may("salon", comfort(21.0, 1320, 12.0)) && may("salon", comfort(20.0, 600, 16.0)));
         assert!(!may("salon", comfort(25.0, 1320, 12.0)) && !may("salon", comfort(20.0, 600, 12.0)));
@@ -224,7 +234,7 @@ mod tests {
     #[test]
     fn the_family_reads_no_warnings_about_home_yaml() {
         let comfort = ComfortSpec { target_c: 20.0, schedule: Vec::new() };
-        let deed = Deed::SetSchedule { radiator: "salon".parse().unwrap(), comfort };
+        let deed = Deed::SetSchedule { radiator: "salon".parse().unwrap(), comfort, revision: String::new() };
         let may = |role| may_read_output(&Viewer { person: "marie".into(), role, is_secure: true }, &deed);
         assert!(may(PageRole::Admin) && !may(PageRole::Family));
     }

@@ -11,11 +11,12 @@ use thermidor_api::CommandError;
 use thermidor_api::page::logins::{INVITATION_S, LoginList, PageInvitation};
 use thermidor_host::clock::unix_ms;
 use thermidor_model::page::{
-    DEVICE_TOKEN_START, PageChange, PageLink, PageLogin, PageRecords, PageRefusal, PageRole, secret_hash,
+    DEVICE_TOKEN_START, PageChange, PageLink, PageLogin, PageRecords, PageRole, secret_hash,
 };
+use thermidor_model::refusal::PageRefusal;
 use thermidor_model::spec::{PAGE_PORT, unknown_name};
 use thermidor_model::state::Role;
-use thermidor_model::{Command, State};
+use thermidor_model::{Command, Refusal, State};
 use thermidor_radiator::command_support::propose_command;
 use thermidor_radiator::home_keys;
 use thermidor_radiator::ingress::web_config::{authority, ensure_authority};
@@ -51,7 +52,7 @@ fn new_device_token() -> String {
 }
 
 fn refused(why: PageRefusal) -> CommandError {
-    CommandError::new(why.to_string())
+    Refusal::from(why).into()
 }
 
 impl Logins {
@@ -218,8 +219,7 @@ impl Logins {
 
     pub async fn revoke(&self, who: &str) -> Result<LoginList, CommandError> {
         let (state, local) = (self.node.state().borrow(), self.local.borrow().clone());
-        let number = who.parse::<u64>().ok();
-        let is_meant = |person: &str, its: Option<u64>| person == who || (number.is_some() && its == number);
+        let is_meant = |person: &str, id: &str| person == who || id == who;
         let meant = [&state.page, &local].map(|records| (records, hashes_of(records, is_meant)));
         let ended = listed(meant.clone());
         if ended.logins.is_empty() && ended.links.is_empty() {
@@ -273,11 +273,14 @@ impl Logins {
     }
 }
 
-/// Of the logins and links for whose person and number `is_meant` holds.
-fn hashes_of(records: &PageRecords, is_meant: impl Fn(&str, Option<u64>) -> bool) -> Vec<String> {
-    let logins =
-        records.logins.iter().filter(|(_, it)| is_meant(&it.person, Some(it.number))).map(|(hash, _)| hash);
-    let links = records.links.iter().filter(|(_, it)| is_meant(&it.person, None)).map(|(hash, _)| hash);
+/// Of the logins and links for whose person and id (a login's number) `is_meant` holds.
+fn hashes_of(records: &PageRecords, is_meant: impl Fn(&str, &str) -> bool) -> Vec<String> {
+    let logins = records
+        .logins
+        .iter()
+        .filter(|(_, it)| is_meant(&it.person, &it.number.to_string()))
+        .map(|(hash, _)| hash);
+    let links = records.links.iter().filter(|(_, it)| is_meant(&it.person, &it.id())).map(|(hash, _)| hash);
     logins.chain(links).cloned().collect()
 }
 

@@ -12,7 +12,6 @@ mod site;
 pub use logins::Logins;
 
 use super::home_watch::HomeWatch;
-use anyhow::Context as _;
 use futures::future::BoxFuture;
 use std::convert::Infallible;
 use std::net::{SocketAddr, TcpListener};
@@ -24,7 +23,7 @@ use thermidor_host::owned_descriptor::watch_readable;
 use thermidor_host::paths::Paths;
 use thermidor_mail::MailParts;
 use thermidor_model::spec::web_types::published;
-use thermidor_model::{ProblemCode, State};
+use thermidor_model::{Problem, ProblemCode, State};
 use thermidor_radiator::command_support::ApiConnection;
 use thermidor_radiator::container_specs::ContainerSpecs;
 use thermidor_radiator::observed::SharedObserved;
@@ -35,6 +34,7 @@ use tokio::process::Command;
 const AGAIN: Duration = Duration::from_secs(1);
 
 const OTHER_PORT: &str = "give the page another one, as in `page: { port: 8472 }`";
+const SEE_LOG: &str = "`journalctl -u thermidor` shows why";
 
 /// Answers a request as the command line's socket does.
 pub type Respond = dyn Fn(ApiConnection, Request) -> BoxFuture<'static, anyhow::Result<()>> + Send + Sync;
@@ -73,7 +73,7 @@ async fn follow_port(parts: &PageParts) {
             match &now {
                 Some((port, None)) => keep_serving(parts, *port).await,
                 Some((port, Some(user))) => {
-                    report(parts, Some(format!("{user} has port {port}; {OTHER_PORT}")))
+                    report(parts, Some(cannot_serve(format!("{user} has port {port}"), OTHER_PORT)))
                 }
                 None => {}
             }
@@ -89,29 +89,36 @@ async fn follow_port(parts: &PageParts) {
     }
 }
 
-fn report(parts: &PageParts, why_not: Option<String>) {
-    let text = why_not.map(|why| format!("can't serve the web page: {why}"));
-    parts.shared.lock().set_troubles(ProblemCode::Page, text);
+fn report(parts: &PageParts, problem: Option<Problem>) {
+    parts.shared.lock().set_problems(ProblemCode::Page, Vec::from_iter(problem));
+}
+
+fn cannot_serve(why: impl std::fmt::Display, hint: &str) -> Problem {
+    Problem::new(ProblemCode::Page, format!("can't serve the web page: {why}")).advise("; ", hint)
 }
 
 async fn keep_serving(parts: &PageParts, port: u16) {
     loop {
-        let Err(why) = serve(parts, port).await;
-        report(parts, Some(format!("{why:#}")));
+        let Err(problem) = serve(parts, port).await;
+        report(parts, Some(*problem));
         tokio::time::sleep(AGAIN).await;
     }
 }
 
-async fn serve(parts: &PageParts, port: u16) -> anyhow::Result<Infallible> {
+async fn serve(parts: &PageParts, port: u16) -> Result<Infallible, Box<Problem>> {
     let address = SocketAddr::new(listening_ip(parts.watch.node.identity().own.advertise_ip), port);
     let listener = tokio::net::TcpListener::bind(address).await.and_then(|bound| bound.into_std());
-    let listener = listener.map_err(|why| anyhow::anyhow!("can't open port {port}: {why}; {OTHER_PORT}"))?;
-    let socket = calls::listen(&parts.paths).context("the socket for its process")?;
+    let listener =
+        listener.map_err(|why| cannot_serve(format!("can't open port {port}: {why}"), OTHER_PORT))?;
+    let socket = calls::listen(&parts.paths)
+        .map_err(|why| cannot_serve(format!("the socket for its process: {why}"), SEE_LOG))?;
     report(parts, None);
-    tokio::select! {
+
+    let Err(why) = tokio::select! {
         failed = start_on_demand(parts, &listener) => failed,
         failed = calls::answer_all(parts, socket) => failed,
-    }
+    };
+    Err(cannot_serve(format!("{why:#}"), SEE_LOG).into())
 }
 
 async fn start_on_demand(parts: &PageParts, listener: &TcpListener) -> anyhow::Result<Infallible> {
@@ -121,8 +128,7 @@ async fn start_on_demand(parts: &PageParts, listener: &TcpListener) -> anyhow::R
         let mut process = own_command(&parts.paths, "page-process").stdin(port).kill_on_drop(true).spawn()?;
         // One that has run and then fails is simply started again for the next visitor.
         if let Ok(ended) = tokio::time::timeout(AGAIN, process.wait()).await {
-            let why = format!("its process ends at once ({}); `journalctl -u thermidor` shows why", ended?);
-            report(parts, Some(why));
+            report(parts, Some(cannot_serve(format!("its process ends at once ({})", ended?), SEE_LOG)));
             tokio::time::sleep(AGAIN).await;
             continue;
         }

@@ -202,7 +202,11 @@ pub(crate) fn order(
     });
     unusable.iter().for_each(|it| eprintln!("warning: {}", it.warning));
     let ordered: StartedTasks = client::ask(paths, request::RunBackup { subject, to: to.clone(), task })?;
-    eprintln!("Started. Ctrl-C does not stop it; `thermidor backup ls` shows the progress.");
+    if std::io::stderr().is_terminal() {
+        eprintln!("Started. Ctrl-C does not stop it; `thermidor backup ls` shows the progress.");
+    } else {
+        eprintln!("Started.");
+    }
     for (name, spec) in state.spec().filter(|_| service.is_none()).into_iter().flat_map(|spec| &spec.services)
     {
         let is_meant = |at: &HomeName| state.takes_backups(at) && to.as_ref().is_none_or(|to| to == at);

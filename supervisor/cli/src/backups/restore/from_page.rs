@@ -4,6 +4,7 @@
 use super::{LOOK_EVERY, moment_s, past_start_s, replaced_text, wait_until_heard};
 use crate::apps::container_path::for_restore;
 use crate::arguments::refused;
+use thermidor_api::page::deed::in_field;
 use thermidor_api::{CommandError, RestoreRequest, client, request};
 use thermidor_host::paths::Paths;
 use thermidor_model::restore::{RestoreOptions, RestoreStage};
@@ -24,8 +25,11 @@ pub fn restore_part(
         ..RestoreOptions::default()
     };
     match as_of {
-        Some(time) => wish.as_of_s = Some(moment_s(time)?),
-        None => wish.deleted_since_s = deleted_since.map(past_start_s).transpose()?,
+        Some(time) => wish.as_of_s = Some(moment_s(time).map_err(|why| in_field("as_of", why))?),
+        None => {
+            let since_s = deleted_since.map(past_start_s).transpose();
+            wish.deleted_since_s = since_s.map_err(|why| in_field("deleted_since", why))?;
+        }
     }
 
     let find = request::FindBackup { service: service.clone(), wish: wish.clone() };

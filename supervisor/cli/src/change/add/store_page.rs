@@ -9,6 +9,7 @@ use crate::change::home_yaml::HomeCopy;
 use crate::change::home_yaml::local_files::LocalFiles;
 use crate::console::output::print_line;
 use std::path::Path;
+use thermidor_api::page::deed::in_field;
 use thermidor_api::store::{AppOrder, StoreApp, StoreListing, StoreOffer};
 use thermidor_api::{CommandError, client, request};
 use thermidor_app_store::{AppChoices, MediaChoice};
@@ -90,13 +91,14 @@ pub fn add(paths: &Paths, order: AppOrder, is_final: bool) -> Result<(), Command
     let own = own.as_deref().map(|path| HomeFile::of(path, &state)).transpose()?;
     let home_file = HomeFile::of(&file, &state)?;
     let (old, _) = apply::validate(&file, &home_file.text)?;
-    let name = free_name(&order.name, &order.id, own.as_ref().map_or(&file, |own| own.path), &old, &state)?;
-    let site = site_of(&order.web, &local_site(&name, &state), &entry)?;
+    let name = free_name(&order.name, &order.id, own.as_ref().map_or(&file, |own| own.path), &old, &state)
+        .map_err(|why| in_field("name", why.with_hint("choose another name")))?;
+    let site = site_of(&order.web, &local_site(&name, &state), &entry).map_err(|why| in_field("web", why))?;
     if let Some(host) = site.as_ref().filter(|host| state.is_page_host(host)) {
-        return Err(CommandError::new(format!("{host} is a name of this page or of a radiator"))
-            .with_hint("choose another host name"));
+        let taken = CommandError::new(format!("{host} is a name of this page or of a radiator"));
+        return Err(in_field("web", taken.with_hint("choose another host name")));
     }
-    let media = shared_media(&order.media, &old)?;
+    let media = shared_media(&order.media, &old).map_err(|why| in_field("media", why))?;
     let choices = AppChoices { media, ..choices(name, site, order.answers, &old, &state)? };
     let mut app = NewApp::of(paths, &entry, choices, (&home_file.text, &old), &state)?;
     own.iter().try_for_each(|own| app.ensure_folder_fits(own.path))?;
