@@ -1,6 +1,7 @@
 //! Notifications by ntfy and by a webhook, and the heartbeat. No error repeats a URL: it often contains a key.
 
 use crate::notify::outbox::Digest;
+use crate::notify::topic_failure::TopicFailure;
 use crate::notify::typed_url;
 use anyhow::Context as _;
 use reqwest::redirect::Policy;
@@ -61,26 +62,26 @@ impl Endpoint {
         self.send(self.client(Policy::default())?.get(self.url.clone())).await
     }
 
-    /// Whoever has typed a URL on the page does not learn what is there.
+    /// For a URL from the web page, the error is a [`TopicFailure`].
     async fn send(&self, request: RequestBuilder) -> anyhow::Result<()> {
-        match self.call(request).await {
-            Err(why) if self.checked.is_some() => {
-                tracing::warn!("the address from the page has failed: {why:#}");
-                anyhow::bail!(
-                    "the message was not accepted: check the token and the address, which must not redirect"
-                )
-            }
-            sent => sent,
-        }
-    }
-
-    async fn call(&self, request: RequestBuilder) -> anyhow::Result<()> {
         let request = self.token.iter().fold(request, |request, token| request.bearer_auth(token.trim()));
         let host = self.url.host_str().unwrap_or_default();
-        let answer =
-            request.send().await.map_err(reqwest::Error::without_url).with_context(|| host.to_owned())?;
-        anyhow::ensure!(answer.status().is_success(), "{host} answers {}", answer.status());
-        Ok(())
+        let (failure, detail) = match request.send().await {
+            Ok(answer) if answer.status().is_success() => return Ok(()),
+            Ok(answer) => (
+                TopicFailure::of_status(answer.status()),
+                anyhow::anyhow!("{host} answers {}", answer.status()),
+            ),
+            Err(why) => {
+                (TopicFailure::of_error(&why), anyhow::Error::new(why.without_url()).context(host.to_owned()))
+            }
+        };
+        if self.checked.is_none() {
+            return Err(detail);
+        }
+
+        tracing::warn!("the address from the page has failed: {detail:#}");
+        Err(failure.into())
     }
 
     /// A POST that is redirected would arrive as a GET, without its message.
@@ -127,6 +128,35 @@ mod tests {
             String::from_utf8(request).unwrap()
         };
         tokio::join!(serve, send(Endpoint::new(&url, Some("tk_1\n".into())).unwrap()))
+    }
+
+    async fn failure_from_page(mut endpoint: Endpoint) -> anyhow::Result<()> {
+        endpoint.checked = Some(vec![([127, 0, 0, 1], 0).into()]);
+        endpoint.heartbeat().await
+    }
+
+    #[tokio::test]
+    async fn an_address_from_the_page_fails_with_its_kind_of_failure() {
+        let kind = |sent: anyhow::Result<()>| sent.unwrap_err().downcast::<TopicFailure>().unwrap();
+        for (status, failure) in [
+            ("403 Forbidden", TopicFailure::Denied),
+            ("301 Moved Permanently", TopicFailure::Redirects),
+            ("404 Not Found", TopicFailure::NoTopic),
+            ("500 Internal Server Error", TopicFailure::ServerError),
+        ] {
+            assert_eq!(kind(heard(status, failure_from_page).await.1), failure);
+        }
+
+        // This server has no HTTPS, and then it is gone.
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let url = format!("https://{}/topic", listener.local_addr().unwrap());
+        let serve = async move {
+            let mut stream = listener.accept().await.unwrap().0;
+            stream.write_all(b"HTTP/1.1 400 Bad Request\r\n\r\n").await.unwrap();
+        };
+        let call = || failure_from_page(Endpoint::new(&url, None).unwrap());
+        assert_eq!(kind(tokio::join!(serve, call()).1), TopicFailure::NoTls);
+        assert_eq!(kind(call().await), TopicFailure::Unreachable);
     }
 
     #[tokio::test]

@@ -9,4 +9,5 @@ pub mod notifier;
 pub mod outbox;
 pub mod problem_tracker;
 pub mod restart_events;
+mod topic_failure;
 pub(crate) mod typed_url;

@@ -213,7 +213,7 @@ pub async fn try_ntfy(
     url: &str,
     token: Option<&str>,
 ) -> Result<String, CommandError> {
-    let refused = |why: anyhow::Error| CommandError::new(format!("{why:#}; nothing was changed"));
+    let refused = super::topic_failure::refusal;
     let url = typed_url::of_topic(url, token).map_err(refused)?;
     let endpoint = Endpoint::from_page(url.as_str()).await.map_err(refused)?;
     let host = typed_url::host(&url);

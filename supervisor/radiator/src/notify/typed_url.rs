@@ -6,7 +6,7 @@ use std::net::{IpAddr, SocketAddr};
 
 /// The URL of a topic of ntfy, which takes a token as the password of a user without a name.
 pub fn of_topic(typed: &str, token: Option<&str>) -> anyhow::Result<Url> {
-    let wrong = || anyhow!("the address must be that of a topic, such as `https://ntfy.sh/TOPIC`");
+    let wrong = || anyhow!("the address must be that of a topic, such as `https://ntfy.sh/my-topic`");
     // ntfy's apps show a topic without its scheme.
     let scheme = if typed.contains("://") { "" } else { "https://" };
     let is_topic = |url: &Url| ["http", "https"].contains(&url.scheme()) && url.path() != "/";
