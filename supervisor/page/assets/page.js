@@ -7,17 +7,23 @@ const TAP_WAIT_MS = 700;
 const BRIEF_MS = 6000;
 const LOG_LINES_MAX = 2000;
 const ANSWER_MAX_MS = 45000;
+const REPEAT_MS = 1000; // the same form within this time is a double tap
+const PING_INTERVAL_MS = 4000;
+
+// The attributes that the server does not know of.
+const OWN_ATTRIBUTES = ["open", "aria-invalid", "aria-errormessage"];
 
 const find = (selector) => document.querySelector(selector);
 const parse = (html) => new DOMParser().parseFromString(html, "text/html");
 const isHtml = (response) => response.headers.get("Content-Type")?.startsWith("text/html");
 let body, live, lost, toast, said;
+const isLiveScreen = () => live?.hasAttribute("data-lost");
 
 // Every request goes through here, since the browser itself sends no login.
 async function request(url, { headers = {}, ...options } = {}) {
   const token = localStorage.getItem("login");
   if (token) headers.Authorization = `Bearer ${token}`;
-  const response = await fetch(url, { headers, signal: AbortSignal.timeout(ANSWER_MAX_MS), ...options });
+  const response = await fetch(url, { headers, cache: "no-store", signal: AbortSignal.timeout(ANSWER_MAX_MS), ...options });
   const given = response.headers.get("X-Login");
   if (given) localStorage.setItem("login", given);
   return response;
@@ -31,7 +37,7 @@ function morph(old, fresh) {
   }
   if (old.hasAttribute("data-keep")) return;
   for (const { name } of [...old.attributes]) {
-    if (name !== "open" && !fresh.hasAttribute(name)) old.removeAttribute(name);
+    if (!OWN_ATTRIBUTES.includes(name) && !fresh.hasAttribute(name)) old.removeAttribute(name);
   }
   for (const { name, value } of fresh.attributes) {
     if (old.getAttribute(name) !== value) old.setAttribute(name, value);
@@ -41,7 +47,7 @@ function morph(old, fresh) {
     while (next !== end) {
       const gone = next;
       next = next.nextSibling;
-      gone.remove();
+      if (gone.id !== "refusal") gone.remove();
     }
   };
   for (const child of [...fresh.childNodes]) {
@@ -71,10 +77,28 @@ function showContact(label) {
   body.classList.toggle("live", Boolean(label));
   body.classList.toggle("lost", !label);
   lost.hidden = Boolean(label);
-  const since = heardAt.toLocaleTimeString(document.documentElement.lang, { timeStyle: "short", hourCycle: "h23" });
-  const words = label ? "" : live.dataset.lost.replace("{}", since);
+  if (live) live.textContent = label ?? "";
+
+  const dateStyle = heardAt.toDateString() === new Date().toDateString() ? undefined : "medium";
+  const since = heardAt.toLocaleString(document.documentElement.lang, { dateStyle, timeStyle: "short", hourCycle: "h23" });
+  const words = label ? "" : lost.dataset.since.replace("{}", since);
   if (lost.firstChild.textContent !== words) lost.firstChild.textContent = words;
-  live.textContent = label ?? "";
+  if (label) localStorage.setItem("heard", heardAt.getTime());
+  else pingComputers();
+}
+
+let pingedAt = 0;
+
+// Marks which computers answer at their own addresses. A page with HTTPS may not ask, but its name outlives the majority.
+async function pingComputers() {
+  if (location.protocol !== "http:" || Date.now() - pingedAt < PING_INTERVAL_MS) return;
+  pingedAt = Date.now();
+  const ping = async ({ dataset }) => {
+    const options = { mode: "no-cors", cache: "no-store", signal: AbortSignal.timeout(PING_INTERVAL_MS - RETRY_MS) };
+    dataset.answers = await fetch(dataset.ping, options).then(() => true, () => false);
+  };
+  await Promise.all([...lost.querySelectorAll("[data-ping]")].map(ping));
+  find("#none-answers").hidden = Boolean(find("[data-answers=true]"));
 }
 
 function disconnect() {
@@ -109,7 +133,7 @@ async function follow(url, signal, takers) {
 // A radiator that loses its power closes no connection, so silence counts as a failure too.
 function connect() {
   disconnect();
-  if (!live?.dataset.lost) return;
+  if (!isLiveScreen()) return;
   // A browser has only six connections for a site.
   if (document.hidden) return fallAsleep();
   const expectWithin = (ms) => {
@@ -121,8 +145,11 @@ function connect() {
   };
   const takers = {
     beat() {
-      if (body.classList.contains("live")) heardAt = new Date();
       expectWithin(SILENT_MAX_MS);
+      if (!body.classList.contains("live")) return;
+      heardAt = new Date();
+      // The screen now shows whether that change has arrived.
+      if (said.textContent === body.dataset.notSent && Date.now() - toldAt > BRIEF_MS) tell({});
     },
     main({ count, changed, time }) {
       pieces = Object.assign(pieces, changed).slice(0, count);
@@ -172,23 +199,67 @@ function addToLog({ text, anew }) {
   if (log.childElementCount > LOG_LINES_MAX) log.firstChild.remove();
 }
 
-let toastEnd;
+let toastEnd, toldAt;
 
 // `html` comes from the server, which has escaped its values.
 function tell({ html, text }) {
   clearTimeout(toastEnd);
+  toldAt = Date.now();
   toast.hidden = !html && !text;
   if (html) said.innerHTML = html;
-  else said.textContent = text;
+  else said.textContent = text ?? "";
   if (said.querySelector("[data-brief]")) toastEnd = setTimeout(() => tell({}), BRIEF_MS);
 }
 
-// Posts a form, and returns what `take` makes of the response and its text.
-async function post(url, options, take) {
+function clearRefusal() {
+  find("#refusal")?.remove();
+  for (const name of ["aria-invalid", "aria-errormessage"]) find(`[${name}]`)?.removeAttribute(name);
+}
+
+// Puts the refusal in an answer beside its field, or else below the form's fields. What was typed stays.
+function showRefusal(form, response, answer) {
+  const refusal = isHtml(response) && parse(answer).querySelector(".refusal");
+  if (!refusal) return isHtml(response) ? show(answer, "") : tell({ text: answer });
+  if (!form.isConnected || !form.querySelector("label")) return tell({ html: refusal.outerHTML });
+
+  tell({});
+  clearRefusal();
+  form.querySelector("#plan")?.remove();
+  refusal.id = "refusal";
+  const field = form.elements.namedItem(refusal.dataset.field);
+  const place = field?.closest?.(".weekdays, .numbered") ?? field?.closest?.("label");
+  if (place) {
+    place.after(refusal);
+    field.setAttribute("aria-invalid", "true");
+    field.setAttribute("aria-errormessage", refusal.id);
+    field.focus();
+  } else form.append(refusal);
+  refusal.scrollIntoView({ block: "nearest" });
+}
+
+const newId = () => Array.from(crypto.getRandomValues(new Uint32Array(4)), (n) => n.toString(16).padStart(8, "0")).join("");
+let lastSent;
+let resultShownAt = 0;
+
+// The home acts once for each id (src/once.rs). A double tap keeps its id, and so does a form that got no answer.
+function submission(url, fields) {
+  const content = `${url} ${fields}`;
+  const isRepeated = lastSent?.content === content && (!lastSent.isAnswered || Date.now() - lastSent.at < REPEAT_MS);
+  if (!isRepeated) lastSent = { url, fields, content, id: newId(), at: Date.now() };
+  return lastSent;
+}
+
+// Returns whether the form has succeeded. Only then `take` gets the response and its text.
+async function post(form, sent, options, take) {
   const slow = setTimeout(() => tell({ text: body.dataset.working }), RETRY_MS);
   try {
-    const response = await request(url, { method: "POST", ...options });
-    return take(response, await response.text());
+    const headers = { "Idempotency-Key": sent.id, ...options.headers };
+    const response = await request(sent.url, { method: "POST", body: sent.fields, ...options, headers });
+    const answer = await response.text();
+    sent.isAnswered = true;
+    if (response.ok) take(response, answer);
+    else showRefusal(form, response, answer);
+    return response.ok;
   } catch {
     tell({ text: body.dataset.notSent });
     return false;
@@ -198,20 +269,46 @@ async function post(url, options, take) {
 }
 
 // The answer is shown within the screen.
-const send = (fields) =>
-  post("/do", { body: fields, headers: { "X-In-Place": "1" }, keepalive: true }, (response, answer) => {
-    tell(isHtml(response) ? { html: answer } : { text: answer });
-    return response.ok;
-  });
+const send = (form, fields) =>
+  post(form, submission("/do", fields), { headers: { "X-In-Place": "1" }, keepalive: true }, (_, html) => tell({ html }));
 
-// The answer takes the screen's place.
-const sendAndLeave = (url, fields) =>
-  post(url, { body: fields }, (response, answer) => {
-    if (response.headers.has("X-Login")) location.replace("/");
-    else if (response.redirected) location.assign(response.url + url.hash);
-    else if (isHtml(response)) show(answer, url.hash);
-    else tell({ text: answer });
+// The answer takes the screen's place. The address names it, so that a reload shows it again.
+async function sendAndLeave(form, url, fields) {
+  const sent = submission(url, fields);
+  const before = location.href;
+  if (url.pathname.startsWith("/link/")) {
+    sent.id = idOfLink() ?? sent.id;
+    localStorage.setItem("link", `${url.pathname} ${sent.id}`);
+  } else if (location.pathname !== "/me") {
+    // The forms of /me lead back to the address that has sent them.
+    history.replaceState(null, "", `?done=${sent.id}`);
+  }
+
+  const hasSucceeded = await post(form, sent, {}, (response, answer) => {
+    if (response.headers.has("X-Login")) return location.replace("/");
+    resultShownAt = Date.now();
+    if (!response.redirected) return show(answer, url.hash);
+    history.replaceState(null, "", before);
+    location.assign(response.url + url.hash);
   });
+  if (!hasSucceeded && sent.isAnswered) history.replaceState(null, "", before);
+}
+
+// The id with which this device has used the link that is open.
+function idOfLink() {
+  const [path, id] = localStorage.getItem("link")?.split(" ") ?? [];
+  return path === location.pathname ? id : null;
+}
+
+// This device has used the link itself, but may have missed the answer.
+async function finishLogin() {
+  try {
+    await request(location.href, { method: "POST", headers: { "Idempotency-Key": idOfLink() } });
+  } catch {
+    tell({ text: body.dataset.notSent });
+  }
+  if (localStorage.getItem("login")) location.replace("/");
+}
 
 const unsentTaps = new Map();
 
@@ -230,7 +327,7 @@ function step(form, button) {
   const tap = setTimeout(async () => {
     unsentTaps.delete(form);
     // One after the other, so that the last tap counts.
-    form.sending = (form.sending ?? Promise.resolve()).then(() => send(fields));
+    form.sending = (form.sending ?? Promise.resolve()).then(() => send(form, fields));
     // The new target needs a moment to come back.
     if (await form.sending) await new Promise((done) => setTimeout(done, RETRY_MS / 2));
     if (form.tap !== tap) return;
@@ -247,7 +344,7 @@ function sendTapsNow() {
   for (const [form, fields] of unsentTaps) {
     clearTimeout(form.tap);
     delete form.dataset.keep;
-    send(fields);
+    send(form, fields);
   }
   unsentTaps.clear();
 }
@@ -265,13 +362,17 @@ addEventListener("submit", async (event) => {
   const fields = new URLSearchParams(new FormData(form));
   if (submitter?.name) fields.set(submitter.name, submitter.value);
   form.isSending = true;
+  clearRefusal();
   const url = new URL(submitter?.getAttribute("formaction") ?? form.getAttribute("action") ?? "", location.href);
-  if (url.pathname !== "/do") await sendAndLeave(url, fields);
-  else if ((await send(fields)) && form.querySelector("[data-secret]")) form.reset();
+  if (url.pathname !== "/do") await sendAndLeave(form, url, fields);
+  else if ((await send(form, fields)) && form.querySelector("[data-secret]")) form.reset();
   form.isSending = false;
 });
 
-addEventListener("click", ({ target }) => {
+addEventListener("click", (event) => {
+  const { target } = event;
+  // The second half of a double tap must not press what the first has brought there.
+  if (event.detail > 1 && Date.now() - resultShownAt < REPEAT_MS) return event.preventDefault();
   if (target.closest("#toast > button")) tell({});
   const copy = target.closest(".copy button");
   if (!copy) return;
@@ -280,15 +381,26 @@ addEventListener("click", ({ target }) => {
   if (document.execCommand("copy")) copy.textContent = body.dataset.copied;
 });
 addEventListener("keydown", ({ key }) => key === "Escape" && tell({}));
-addEventListener("input", ({ target }) => target.id === "filter" && [...find("#log").children].forEach(filterLine));
+addEventListener("input", ({ target }) => {
+  if (target.id === "filter") [...find("#log").children].forEach(filterLine);
+  if (target.id === "text") numberLines();
+});
+addEventListener("scroll", ({ target }) => target.id === "text" && (find("#numbers").scrollTop = target.scrollTop), true);
 
-document.addEventListener("visibilitychange", () => live?.dataset.lost && connect());
+function numberLines() {
+  find("#numbers").textContent = find("#text").value.split("\n").map((_, index) => index + 1).join("\n");
+}
+
+document.addEventListener("visibilitychange", () => isLiveScreen() && connect());
 
 function start() {
   ({ body } = document);
   [live, lost, toast, said] = ["#live", "#lost", "#toast", "#said"].map(find);
   body.classList.add("script");
   find("#enter")?.removeAttribute("disabled");
+  if (find("#numbers")) numberLines();
+  if (find("#dead-link") && idOfLink()) finishLogin();
+  if (isLiveScreen()) localStorage.setItem("lost", lost.outerHTML);
   pieces = [];
   connect();
 }
@@ -305,19 +417,43 @@ function show(html, hash) {
   else scrollTo(0, 0);
 }
 
-// The browser has loaded what a visitor sees at this address.
+const filesOf = (page) => [...page.querySelectorAll("script, link")].map((it) => it.getAttribute("src") ?? it.getAttribute("href")).join();
+
+// Shows what the last screen knew of the home's computers.
+function showLastKnown() {
+  if (!body) start();
+  const kept = localStorage.getItem("lost");
+  if (!kept) return tell({ text: body.dataset.notSent });
+  if (!lost) {
+    find("main").insertAdjacentHTML("beforebegin", kept);
+    lost = find("#lost");
+    heardAt = new Date(Number(localStorage.getItem("heard")) || Date.now());
+  }
+  showContact(null);
+}
+
+// The browser has loaded what a visitor sees at this address. It may have kept that from an earlier day.
 async function enter() {
+  const isKept = Boolean(find("[data-kept]"));
+  const slow = isKept ? setTimeout(showLastKnown, PING_INTERVAL_MS) : undefined;
   try {
     if (!localStorage.getItem("login")) await request("/login", { method: "POST" });
-    if (!localStorage.getItem("login")) return start();
+    if (!localStorage.getItem("login") && !isKept) return start();
     const response = await request(location.href);
     const answer = await response.text();
-    if (isHtml(response)) return show(answer, location.hash);
-    start();
-    tell({ text: answer });
+    if (response.redirected) return location.replace(response.url);
+    if (!isHtml(response)) {
+      start();
+      return tell({ text: answer });
+    }
+    if (isKept && filesOf(parse(answer)) !== filesOf(document)) return location.reload();
+    show(answer, location.hash);
+    if (find("#visitor")) localStorage.removeItem("lost");
   } catch {
-    start();
-    tell({ text: body.dataset.notSent });
+    showLastKnown();
+    setTimeout(enter, 2 * RETRY_MS);
+  } finally {
+    clearTimeout(slow);
   }
 }
 

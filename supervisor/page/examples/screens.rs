@@ -32,7 +32,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
                     if path == "/" { "home".to_owned() } else { path[1..].replace(['/', '?', '='], "-") };
                 let file = format!("{}.{reader}.{screen}.html", home.name);
                 // Without `data-lost` the script looks for no radiator.
-                let page = page.replace(" data-lost=", " data-stored=");
+                let page = page.replace(" data-lost", " data-stored");
                 let beside = |page: String, (path, ..): &(&str, _, _)| {
                     page.replace(&format!("\"{path}?"), &format!("\".{path}?"))
                 };

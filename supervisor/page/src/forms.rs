@@ -1,25 +1,21 @@
 //! What the page's forms do.
 
-use crate::replies::{html, or_failure, status_of};
-use crate::screens::{Language, editor, outcome};
+use crate::input::{self, incomplete};
+use crate::replies::{html, or_failure};
+use crate::screens::refusal::FormError;
+use crate::screens::{Language, Word, editor, outcome};
 use crate::visit::{Visit, Visited, fields, header, language_header};
 use axum::extract::Extension;
 use axum::http::header::{REFERER, SET_COOKIE};
 use axum::http::{StatusCode, Uri};
 use axum::response::{IntoResponse, Redirect, Response};
-use serde_json::Value;
-use thermidor_api::CommandError;
 use thermidor_api::mail::people::{MailboxChange, MailboxForm, MailboxOutcome};
 use thermidor_api::page::deed::{Deed, DeedReport};
-use thermidor_api::page::{Act, HomeYaml, Invite, OwnMailbox, Right, View, WhoAmI, YamlDraft};
-use thermidor_model::{Problem, ProblemCode};
+use thermidor_api::page::{Act, HomeYaml, Invite, Mailboxes, OwnMailbox, Right, View, WhoAmI, YamlDraft};
+use thermidor_model::ServiceName;
 
 /// The script sends this header, and shows the answer within the screen.
 const IN_PLACE: &str = "x-in-place";
-
-pub fn incomplete(why: impl std::fmt::Display) -> CommandError {
-    Problem::new(ProblemCode::Usage, format!("the form is not filled in as it should be: {why}")).into()
-}
 
 /// The screen that a form was on.
 fn back(visit: &Visit) -> String {
@@ -36,47 +32,49 @@ pub async fn language(Extension(visit): Visited) -> Response {
         .into_response()
 }
 
-/// The field `deed` has a deed as JSON. The other fields replace those of its values that have their names.
-fn deed_of(form: &[u8]) -> Result<Deed, CommandError> {
-    let mut fields = fields(form);
-    let mut deed: Value =
-        serde_json::from_str(&fields.remove("deed").unwrap_or_default()).map_err(incomplete)?;
-    for (name, typed) in fields {
-        let (Some(value), typed) = (deed.get_mut(&name), typed.trim()) else { continue };
-        *value = match value {
-            Value::Number(_) => typed.replace(',', ".").parse::<f64>().map_err(incomplete)?.into(),
-            _ if typed.is_empty() => Value::Null,
-            _ => typed.into(),
-        };
-    }
-    serde_json::from_value(deed).map_err(incomplete)
+/// The field that a deed's refusal is about, unless the refusal names another.
+fn main_field(deed: &Deed) -> Option<&'static str> {
+    Some(match deed {
+        Deed::AddMailAccount { .. } => "account",
+        Deed::AddBackup { .. } => "place",
+        Deed::SetNtfy { .. } => "url",
+        Deed::Restore { .. } => "path",
+        Deed::Edit { .. } => "text",
+        _ => return None,
+    })
 }
 
-/// A deed that was refused before it was run has a report too.
-pub async fn carry_out(visit: &Visit, deed: Deed) -> DeedReport {
-    let command = deed.command();
-    let refused = |error| DeedReport { command, output: String::new(), has_ended: true, error: Some(error) };
-    visit.daemon.ask(Act { deed }).await.unwrap_or_else(refused)
+/// The report has no error.
+pub async fn carry_out(visit: &Visit, deed: Deed) -> Result<DeedReport, FormError> {
+    let field = main_field(&deed).map(str::to_owned);
+    let mut report = visit.daemon.ask(Act { deed }).await?;
+    match report.error.take() {
+        Some(error) => Err(FormError::Home { error: Box::new(error), field, output: report.output }),
+        None => Ok(report),
+    }
 }
 
 pub async fn act(Extension(visit): Visited) -> Response {
-    let is_in_place = visit.head.headers.contains_key(IN_PLACE);
     let done = async {
-        let (viewer, deed) = (visit.daemon.ask(WhoAmI).await?, deed_of(&visit.body)?);
+        let view = visit.daemon.ask(View).await?;
+        let locale = visit.locale();
+        let deed = input::deed_of(&visit.body)?;
+        view.viewer.ensure(deed.needs())?;
         let is_of_family = deed.needs() == Right::Heat;
-        let report = carry_out(&visit, deed).await;
-        let status = report.error.as_ref().map_or(StatusCode::OK, status_of);
-        let said = outcome::of_deed(&report, is_of_family, &viewer, &visit.locale());
-        Ok(match is_in_place {
-            true => html(status, said),
-            false if is_of_family && report.error.is_none() => Redirect::to(&back(&visit)).into_response(),
-            false => html(status, outcome::page(said, &back(&visit), &visit.site(), &visit.locale())),
+
+        let said = match input::checked(deed, &view, &locale)? {
+            Some(deed) => outcome::of_deed(&carry_out(&visit, deed).await?, is_of_family, &view.viewer),
+            None => maud::html! {},
+        };
+        Ok(if visit.head.headers.contains_key(IN_PLACE) {
+            html(StatusCode::OK, said)
+        } else if is_of_family {
+            Redirect::to(&back(&visit)).into_response()
+        } else {
+            html(StatusCode::OK, outcome::page(said, &back(&visit), &visit.site(), &locale))
         })
     };
-    match done.await {
-        Err(error) if is_in_place => html(status_of(&error), outcome::of_error(&error, &visit.locale())),
-        done => or_failure(&visit, async { done }).await,
-    }
+    or_failure(&visit, done).await
 }
 
 pub async fn show_editor(Extension(visit): Visited) -> Response {
@@ -98,9 +96,9 @@ pub async fn edit(Extension(visit): Visited) -> Response {
         // Only the text whose plan was shown is applied; any other gets its plan first.
         let apply = visit.field("apply") == editor::fingerprint(&draft);
         let report =
-            carry_out(&visit, Deed::Edit { revision: draft.revision, text: draft.text.clone(), apply }).await;
-        let status = report.error.as_ref().map_or(StatusCode::OK, status_of);
-        Ok(html(status, editor::page(&view, &draft, Some((&report, apply)), &visit.locale())))
+            carry_out(&visit, Deed::Edit { revision: draft.revision, text: draft.text.clone(), apply })
+                .await?;
+        Ok(html(StatusCode::OK, editor::page(&view, &draft, Some((&report, apply)), &visit.locale())))
     };
     or_failure(&visit, done).await
 }
@@ -118,49 +116,51 @@ pub async fn invite(Extension(visit): Visited) -> Response {
 pub async fn mailbox(Extension(visit): Visited) -> Response {
     let done = async {
         visit.daemon.ask(WhoAmI).await?.ensure(Right::Mail)?;
-        let [login, password, label, new, again] =
-            ["login", "password", "label", "new", "again"].map(|name| visit.field(name));
-        let (service, locale) = (visit.field("service").parse().map_err(incomplete)?, visit.locale());
-        let done = match new == again {
-            true => {
-                let change = if label.is_empty() {
-                    MailboxChange::Password { new }
-                } else {
-                    MailboxChange::AppPassword { label }
-                };
-                let form = MailboxForm { service, client: visit.client, login, password, change };
-                Some(visit.daemon.ask(OwnMailbox { form }).await?)
+        let service = visit.field("service").parse().map_err(incomplete)?;
+        let login = visit.field("login");
+        let change = mailbox_change(&visit, &service, &login).await?;
+        let unfit = match change {
+            MailboxChange::Password { .. } => FormError::input("new", Word::ChooseAnotherPassword),
+            MailboxChange::AppPassword { .. } => FormError::input("label", Word::ChooseAnotherName),
+        };
+
+        let locale = visit.locale();
+        let form =
+            MailboxForm { service, client: visit.client, login, password: visit.field("password"), change };
+        let said = match visit.daemon.ask(OwnMailbox { form }).await? {
+            MailboxOutcome::Changed => outcome::of_new_password(&locale),
+            MailboxOutcome::AppPassword(password) => outcome::of_app_password(&password, &locale),
+            MailboxOutcome::Wrong => return Err(FormError::input("password", Word::WrongPassword)),
+            MailboxOutcome::Paused { seconds } => {
+                return Err(FormError::input_with("password", Word::TooManyTries, &[&seconds]));
             }
-            false => None,
+            MailboxOutcome::Unfit(_) => return Err(unfit),
+            MailboxOutcome::Failed => return Err(FormError::input("", Word::TryLater)),
         };
-        let status = match done {
-            Some(MailboxOutcome::Changed | MailboxOutcome::AppPassword(_)) => StatusCode::OK,
-            Some(MailboxOutcome::Wrong) => StatusCode::FORBIDDEN,
-            Some(MailboxOutcome::Paused { .. }) => StatusCode::TOO_MANY_REQUESTS,
-            Some(MailboxOutcome::Failed) => StatusCode::SERVICE_UNAVAILABLE,
-            Some(MailboxOutcome::Unfit(_)) | None => StatusCode::BAD_REQUEST,
-        };
-        Ok(html(
-            status,
-            outcome::page(outcome::of_mailbox(done.as_ref(), &locale), "/mail", &visit.site(), &locale),
-        ))
+        Ok(html(StatusCode::OK, outcome::page(said, "/mail", &visit.site(), &locale)))
     };
     or_failure(&visit, done).await
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_forms_fields_fill_its_deed_in() {
-        let template = r#"deed={"do":"target","radiator":"salon","celsius":20.0,"until":null}"#;
-        let command =
-            |fields: &str| deed_of(format!("{template}&{fields}").as_bytes()).map(|deed| deed.command());
-        assert_eq!(command("celsius=20,5&until=2h").unwrap(), "thermidor target salon 20.5 --until 2h");
-        assert_eq!(command("until=&other=1").unwrap(), "thermidor target salon 20");
-        for wrong in ["celsius=warm", "celsius=NaN", "radiator=--help"] {
-            assert_eq!(status_of(&command(wrong).unwrap_err()), StatusCode::BAD_REQUEST, "{wrong}");
+async fn mailbox_change(
+    visit: &Visit,
+    service: &ServiceName,
+    login: &str,
+) -> Result<MailboxChange, FormError> {
+    let Some(label) = fields(&visit.body).remove("label") else {
+        let new = visit.field("new");
+        input::check_password("new", &new)?;
+        if new != visit.field("again") {
+            return Err(FormError::input("again", Word::PasswordsDiffer));
         }
-    }
+        return Ok(MailboxChange::Password { new });
+    };
+
+    let mailboxes = visit.daemon.ask(Mailboxes).await?;
+    let own = mailboxes.into_iter().find(|mailbox| {
+        mailbox.service == *service && mailbox.own.as_ref().is_some_and(|own| own.address == login)
+    });
+    let label = label.trim().to_owned();
+    input::check_device_name(&label, &own.map(|own| own.app_passwords).unwrap_or_default())?;
+    Ok(MailboxChange::AppPassword { label })
 }

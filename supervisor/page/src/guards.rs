@@ -1,5 +1,6 @@
 //! What every request must pass before a route sees it: where it comes from, whom it asks, how often and how much.
 
+use crate::once::FormId;
 use crate::rates::CHANGE_COUNTS;
 use crate::replies::{self, refusal};
 use crate::visit::{Shared, Visit, bearer, header};
@@ -36,22 +37,13 @@ pub struct Peer {
 /// A status, a code and a sentence.
 type Rejection = (StatusCode, &'static str, String);
 
-pub async fn answer(
-    shared: Arc<Shared>,
-    mut router: Router,
-    peer: Peer,
-    request: Request<Incoming>,
-) -> Response {
+pub async fn answer(shared: Arc<Shared>, router: Router, peer: Peer, request: Request<Incoming>) -> Response {
     let (head, body) = request.into_parts();
     let takes_gzip = header(&head, ACCEPT_ENCODING).is_some_and(|all| all.contains("gzip"));
+    let port = shared.site.borrow().port;
     let mut visit = Visit::new(shared, head.clone(), peer.client, peer.is_secure);
     let response = match admit(&mut visit, peer, body).await {
-        Ok(()) => {
-            let mut request = Request::from_parts(head, Body::empty());
-            request.extensions_mut().insert(Arc::new(visit));
-            let Ok(response) = router.call(request).await;
-            response
-        }
+        Ok(()) => route(router, visit).await,
         Err((status, code, text)) => {
             let mut response = refusal(head.uri.path(), status, code, &text);
             response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
@@ -61,7 +53,30 @@ pub async fn answer(
             response
         }
     };
-    replies::finished(response, takes_gzip).await
+    replies::finished(response, takes_gzip, port).await
+}
+
+/// Passes a request to its route, unless it repeats one that was answered.
+async fn route(mut router: Router, visit: Visit) -> Response {
+    let visit = Arc::new(visit);
+    let answers = &visit.shared.answers;
+    if let Some(id) = FormId::of_reload(&visit)
+        && let Some(success) = answers.success_of(&id).await
+        && visit.daemon.ask(WhoAmI).await.is_ok()
+    {
+        return success;
+    }
+
+    let mut request = Request::from_parts(visit.head.clone(), Body::empty());
+    request.extensions_mut().insert(visit.clone());
+    let routed = async move {
+        let Ok(response) = router.call(request).await;
+        response
+    };
+    let Some(id) = FormId::of_change(&visit) else { return routed.await };
+    let address = format!("{} {}\n", visit.head.method, visit.head.uri);
+    let content = blake3::Hasher::new().update(address.as_bytes()).update(&visit.body).finalize();
+    answers.once(id, content, routed).await
 }
 
 async fn admit(visit: &mut Visit, peer: Peer, body: Incoming) -> Result<(), Rejection> {

@@ -6,7 +6,7 @@
 //! Safari empties that storage after a week without a tap. A spare copy is therefore in a cookie for a secret path, which the
 //! daemon tells to no address that an app may have.
 
-use crate::replies::{html, json_error, or_failure, status_of};
+use crate::replies::{failure, html, json_error, or_failure};
 use crate::screens::entry;
 use crate::visit::{Visit, Visited, bearer, cookie, header};
 use axum::extract::{Extension, Path};
@@ -15,7 +15,9 @@ use axum::http::header::{SET_COOKIE, USER_AGENT};
 use axum::response::{AppendHeaders, IntoResponse, Redirect, Response};
 use thermidor_api::CommandError;
 use thermidor_api::page::{ExchangeCookie, LogOut, PeekLink, SparePath, UseLink, WhoAmI, no_login};
+use thermidor_model::Refusal;
 use thermidor_model::page::{LOGIN_MS, is_device_token};
+use thermidor_model::refusal::PageRefusal;
 
 /// The header in which the script is given a token.
 const TOKEN_HEADER: &str = "x-login";
@@ -60,10 +62,12 @@ pub async fn spare_cookie(visit: &Visit) -> Result<Option<String>, CommandError>
     Ok(path.map(|path| set_cookie(spare_name(visit.is_secure), token, &path, visit.is_secure)))
 }
 
-fn dead_link(visit: &Visit, error: &CommandError) -> Response {
-    match error.is_no_quorum() {
-        true => html(status_of(error), entry::failure(error, &visit.site(), &visit.locale())),
-        false => html(StatusCode::GONE, entry::dead_link(error, &visit.site(), &visit.locale())),
+async fn refused_link(visit: &Visit, error: CommandError) -> Response {
+    match error.refusal.as_deref() {
+        Some(Refusal::Page(why)) if **why == PageRefusal::NoLink => {
+            html(StatusCode::GONE, entry::dead_link(&visit.site(), &visit.locale()))
+        }
+        _ => failure(visit, &error.into()).await,
     }
 }
 
@@ -71,7 +75,7 @@ fn dead_link(visit: &Visit, error: &CommandError) -> Response {
 pub async fn show_link(Extension(visit): Visited, Path(secret): Path<String>) -> Response {
     match visit.daemon.ask(PeekLink { secret }).await {
         Ok(link) => html(StatusCode::OK, entry::link(&link, visit.is_secure, &visit.site(), &visit.locale())),
-        Err(error) => dead_link(&visit, &error),
+        Err(error) => refused_link(&visit, error).await,
     }
 }
 
@@ -79,7 +83,7 @@ pub async fn use_link(Extension(visit): Visited, Path(secret): Path<String>) -> 
     let device = device_name(header(&visit.head, USER_AGENT).unwrap_or_default());
     match visit.daemon.ask(UseLink { secret, device }).await {
         Ok(token) => handed_over(token),
-        Err(error) => dead_link(&visit, &error),
+        Err(error) => refused_link(&visit, error).await,
     }
 }
 

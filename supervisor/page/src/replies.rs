@@ -1,6 +1,7 @@
 //! The forms that an answer takes, and the headers that all have.
 
-use crate::screens::entry;
+use crate::screens::refusal::FormError;
+use crate::screens::{Word, entry};
 use crate::visit::Visit;
 use axum::body::{Body, HttpBody as _};
 use axum::http::header::{
@@ -15,7 +16,7 @@ use serde::Serialize;
 use std::convert::Infallible;
 use std::io::Write;
 use thermidor_api::CommandError;
-use thermidor_api::page::Glance;
+use thermidor_api::page::{Glance, Right, WhoAmI};
 use thermidor_model::ProblemCode;
 use tokio::sync::mpsc;
 
@@ -102,16 +103,18 @@ pub fn event(name: &str, data: &serde_json::Value) -> String {
     format!("event: {name}\ndata: {data}\n\n")
 }
 
-pub async fn finished(response: Response, takes_gzip: bool) -> Response {
+pub async fn finished(response: Response, takes_gzip: bool, port: u16) -> Response {
     let (mut head, body) = response.into_parts();
+    // A page that has lost contact asks each radiator whether it answers.
+    let policy = HeaderValue::try_from(format!("{POLICY}; connect-src 'self' http://*:{port}/ping"));
+    head.headers.insert("content-security-policy", policy.unwrap_or(HeaderValue::from_static(POLICY)));
     for (name, value) in [
-        ("content-security-policy", POLICY),
         ("x-content-type-options", "nosniff"),
         ("cross-origin-resource-policy", "same-origin"),
         // With `no-referrer` a form's `Origin` would be `null`.
         ("referrer-policy", "same-origin"),
     ] {
-        head.headers.insert(name, HeaderValue::from_static(value));
+        head.headers.entry(name).or_insert(HeaderValue::from_static(value));
     }
     head.headers.entry(CACHE_CONTROL).or_insert(HeaderValue::from_static("no-store"));
     if head.status == StatusCode::UNAUTHORIZED {
@@ -125,7 +128,7 @@ pub async fn finished(response: Response, takes_gzip: bool) -> Response {
     match plain.and_then(|plain| packer.write_all(&plain)).and_then(|()| packer.finish()) {
         Ok(packed) => {
             head.headers.insert(CONTENT_ENCODING, HeaderValue::from_static("gzip"));
-            head.headers.insert(VARY, HeaderValue::from_static("accept-encoding"));
+            head.headers.append(VARY, HeaderValue::from_static("accept-encoding"));
             head.headers.remove(CONTENT_LENGTH);
             Response::from_parts(head, packed.into())
         }
@@ -133,21 +136,30 @@ pub async fn finished(response: Response, takes_gzip: bool) -> Response {
     }
 }
 
-/// A page that says why there is no other.
-pub async fn failure(visit: &Visit, error: &CommandError) -> Response {
+/// A page that says why there is no other. If a form was sent, the script shows only the refusal, within that form.
+pub async fn failure(visit: &Visit, error: &FormError) -> Response {
     let (site, locale) = (visit.site(), visit.locale());
-    if error.problem().code == ProblemCode::NoLogin
+    let status = match error {
+        FormError::Input { word: Word::WrongPassword, .. } => StatusCode::FORBIDDEN,
+        FormError::Input { word: Word::TooManyTries, .. } => StatusCode::TOO_MANY_REQUESTS,
+        FormError::Input { word: Word::TryLater, .. } => StatusCode::SERVICE_UNAVAILABLE,
+        FormError::Input { .. } => StatusCode::BAD_REQUEST,
+        FormError::Home { error, .. } => status_of(error),
+    };
+    if status == StatusCode::UNAUTHORIZED
         && let Ok(glance) = visit.daemon.ask(Glance).await
     {
-        let status = if visit.head.uri.path() == "/" { StatusCode::OK } else { StatusCode::UNAUTHORIZED };
+        let status = if visit.head.uri.path() == "/" { StatusCode::OK } else { status };
         return html(status, entry::visitor(&glance, &site, &locale));
     }
-    html(status_of(error), entry::failure(error, &site, &locale))
+
+    let is_admin = visit.daemon.ask(WhoAmI).await.is_ok_and(|viewer| viewer.has(Right::Manage));
+    html(status, entry::failure(error, is_admin, &site, &locale))
 }
 
 pub async fn or_failure(
     visit: &Visit,
-    answer: impl Future<Output = Result<Response, CommandError>>,
+    answer: impl Future<Output = Result<Response, FormError>>,
 ) -> Response {
     match answer.await {
         Ok(response) => response,

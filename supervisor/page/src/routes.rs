@@ -2,16 +2,17 @@
 
 use crate::replies::{html, or_failure, refusal, typed};
 use crate::screens::{self, Screen, entry};
-use crate::visit::Visit;
+use crate::visit::{Visit, bearer, header};
 use crate::{api, forms, live, load, login, schedule, store};
 use axum::Router;
 use axum::extract::Extension;
-use axum::http::header::{CACHE_CONTROL, SET_COOKIE};
+use axum::http::header::{ACCEPT, CACHE_CONTROL, SET_COOKIE, VARY};
 use axum::http::{HeaderValue, StatusCode, Uri};
 use axum::response::{AppendHeaders, IntoResponse, Response};
 use axum::routing::{get, post};
 use std::sync::Arc;
 use thermidor_api::page::View;
+use thermidor_model::page::LOGIN_MS;
 
 pub fn router() -> Router {
     let mut router = api::router()
@@ -19,6 +20,7 @@ pub fn router() -> Router {
         .route("/link/{secret}", get(login::show_link).post(login::use_link))
         .route("/login", post(login::recall))
         .route("/login/{secret}", post(login::use_spare))
+        .route("/ping", get(ping))
         .route("/trust", get(trust))
         .route("/root.crt", get(root))
         .route("/do", post(forms::act))
@@ -48,6 +50,11 @@ pub fn router() -> Router {
 }
 
 async fn screen(Extension(visit): Extension<Arc<Visit>>) -> Response {
+    let is_navigation = header(&visit.head, ACCEPT).is_some_and(|kinds| kinds.contains("text/html"));
+    if is_navigation && visit.head.uri.path() == "/" && bearer(&visit.head).is_none() {
+        return shell(&visit);
+    }
+
     let shown = async {
         let (screen, view) = (load::screen_at(&visit.head.uri)?, visit.daemon.ask(View).await?);
         let extras = load::extras(&visit, &screen, &view).await?;
@@ -56,6 +63,18 @@ async fn screen(Extension(visit): Extension<Arc<Visit>>) -> Response {
         Ok((AppendHeaders(spare), html(StatusCode::OK, page)).into_response())
     };
     or_failure(&visit, shown).await
+}
+
+/// The browser keeps this, so that its script can say which computers are off while none answers at this address.
+fn shell(visit: &Visit) -> Response {
+    let kept =
+        [(CACHE_CONTROL, format!("private, max-age={}", LOGIN_MS / 1000)), (VARY, "accept".to_owned())];
+    (kept, html(StatusCode::OK, entry::shell(&visit.site(), &visit.locale()))).into_response()
+}
+
+/// The page of another radiator may learn that this one answers.
+async fn ping() -> Response {
+    (StatusCode::NO_CONTENT, [("cross-origin-resource-policy", "cross-origin")]).into_response()
 }
 
 async fn trust(Extension(visit): Extension<Arc<Visit>>) -> Response {

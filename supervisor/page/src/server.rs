@@ -50,8 +50,14 @@ pub async fn serve(listener: std::net::TcpListener, socket: PathBuf, zone: TimeZ
     let first = first.ok_or_else(|| io::Error::other("the daemon does not say what to serve"))?;
     let (publish, site) = watch::channel(first);
     let acceptor = tls::acceptor(daemon.clone(), site.clone()).map_err(io::Error::other)?;
-    let shared =
-        Arc::new(Shared { daemon, site, zone, rates: Default::default(), last_day: Default::default() });
+    let shared = Arc::new(Shared {
+        daemon,
+        site,
+        zone,
+        answers: Default::default(),
+        rates: Default::default(),
+        last_day: Default::default(),
+    });
     listener.set_nonblocking(true)?;
     let following = async {
         while let Some(site) = changes.line().await.and_then(facts).map_err(io::Error::other)? {

@@ -1,7 +1,8 @@
 //! The requests that add an app (search the stores, fill in a form, see the plan) and that remove one.
 
-use crate::forms::{carry_out, incomplete};
-use crate::replies::{html, or_failure, status_of};
+use crate::forms::carry_out;
+use crate::input::incomplete;
+use crate::replies::{html, or_failure};
 use crate::screens::store::{self, ANSWER_PREFIX};
 use crate::visit::{Visit, fields};
 use axum::extract::{Extension, Path};
@@ -63,16 +64,14 @@ pub async fn add(Extension(visit): Extension<Arc<Visit>>, Path(id): Path<String>
         };
         // Only the entry and the answers whose plan was shown are applied.
         let apply = visit.field("apply") == store::fingerprint(&order);
-        let report = carry_out(&visit, Deed::AddApp { order: Box::new(order.clone()), apply }).await;
-        let (view, status) =
-            (visit.daemon.ask(View).await?, report.error.as_ref().map_or(StatusCode::OK, status_of));
-        Ok(html(
-            status,
-            match apply && report.error.is_none() {
-                true => store::added(&view, &offer, &report, &visit.locale()),
-                false => store::form(&view, &offer, &order, Some(&report), &visit.locale()),
-            },
-        ))
+        let report = carry_out(&visit, Deed::AddApp { order: Box::new(order.clone()), apply }).await?;
+        let view = visit.daemon.ask(View).await?;
+        let page = if apply {
+            store::added(&view, &offer, &report, &visit.locale())
+        } else {
+            store::form(&view, &offer, &order, Some(&report), &visit.locale())
+        };
+        Ok(html(StatusCode::OK, page))
     };
     or_failure(&visit, done).await
 }
@@ -82,9 +81,8 @@ pub async fn remove(Extension(visit): Extension<Arc<Visit>>, Path(name): Path<St
     let done = async {
         let (view, apply) = (visit.daemon.ask(View).await?, visit.head.method == Method::POST);
         let deed = Deed::RemoveApp { service: name.parse().map_err(incomplete)?, apply };
-        let report = visit.daemon.ask(Act { deed }).await?;
-        let status = report.error.as_ref().map_or(StatusCode::OK, status_of);
-        Ok(html(status, store::removal(&view, &name, &report, apply, &visit.locale())))
+        let report = carry_out(&visit, deed).await?;
+        Ok(html(StatusCode::OK, store::removal(&view, &name, &report, apply, &visit.locale())))
     };
     or_failure(&visit, done).await
 }

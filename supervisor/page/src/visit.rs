@@ -1,6 +1,7 @@
 //! One request that has passed the guards, and what all requests share.
 
 use crate::daemon::Daemon;
+use crate::once::Answers;
 use crate::rates::Rates;
 use crate::screens::{DayCurves, Language, Locale};
 use axum::body::Bytes;
@@ -23,6 +24,7 @@ pub struct Shared {
     /// It is also sent anew whenever the home's state has changed.
     pub site: watch::Receiver<Arc<SiteFacts>>,
     pub zone: TimeZone,
+    pub answers: Answers,
     pub rates: parking_lot::Mutex<Rates>,
     /// For all who may see Home.
     pub last_day: tokio::sync::Mutex<Option<(Instant, Arc<DayCurves>)>>,

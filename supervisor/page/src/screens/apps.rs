@@ -45,11 +45,19 @@ fn usage(scene: &Scene<'_>, line: &ServiceLine) -> Option<String> {
     (!known.is_empty()).then(|| known.join(" · "))
 }
 
+/// A link to an app that does not run would lead to an error.
+fn url_to_open<'s>(scene: &Scene<'s>, line: &ServiceLine) -> Option<&'s String> {
+    if Health::from(Condition::of(scene.home, line)) != Health::Running {
+        return None;
+    }
+    scene.view.apps.get(&line.name)?.url.as_ref()
+}
+
 fn row_with(scene: &Scene<'_>, line: &ServiceLine, usage: Option<String>) -> Html {
     let address = match scene.kind(&line.name) {
         _ if scene.is_admin() => Some(format!("/apps/{}", line.name)),
         AppKind::Mail => Some("/mail".to_owned()),
-        _ => scene.view.apps.get(&line.name).and_then(|app| app.url.clone()),
+        _ => url_to_open(scene, line).cloned(),
     };
     let volumes = scene.home.volumes.iter().filter(|volume| volume.service == line.name && scene.is_admin());
     let copies = volumes.filter_map(|volume| copies(scene.home, volume)).min();
@@ -87,8 +95,22 @@ pub(super) fn list(scene: &Scene<'_>) -> Html {
                 @if scene.home.services.is_empty() { p.soft { (scene.say(Word::NoAppsYet)) } }
                 @else { ul.rows.alone { @for line in &scene.home.services { (row_with(scene, line, usage(scene, line))) } } }
             }
+            (kept_data(scene))
         }
         #second .column { section #add .card { h2 { "Add an app" } (how_to_add()) } }
+    }
+}
+
+fn kept_data(scene: &Scene<'_>) -> Html {
+    let kept = &scene.view.kept_volumes;
+    html! {
+        @if !kept.is_empty() {
+            section #kept .card {
+                h2 { "Data of removed apps" }
+                p.soft { "It gets no new backups. An app that is added again under its former name has its data back." }
+                ul.rows.loose { @for name in kept { li { b { (name) } small { "To delete it, run " code { "thermidor volume rm " (name) } " on a radiator." } } } }
+            }
+        }
     }
 }
 
@@ -105,7 +127,7 @@ pub(super) fn screen(scene: &Scene<'_>, name: &ServiceName) -> Html {
         #first .column {
             #problems .stack { (problems::cards(scene, |it| it.concerns(&thermidor_model::ProblemSubject::Service { name: line.name.clone() }))) }
             section #about .card {
-                .top { h2 { "Where it runs" } @if let Some(url) = url { a href=(url) { "Open it" } } }
+                .top { h2 { "Where it runs" } @if let Some(url) = url_to_open(scene, line) { a href=(url) { "Open it" } } }
                 @if !line.reason.is_empty() { p { (sentence(&line.reason)) } }
                 (facts([
                     ("Radiator", line.active.as_ref().map(|active| format!("{}, since {}", scene.title(active), scene.when(Some(line.since_ms))))),
@@ -157,7 +179,7 @@ fn actions(scene: &Scene<'_>, name: &ServiceName, line: &ServiceLine) -> Html {
                 (action(scene, "Stop", &Deed::Stop { service: service() }))
             }
             @if let Some(Ok(radiator)) = others.first().map(|line| line.name.parse()) {
-                (action_with(scene, "Move", &Deed::Move { service: service(), radiator }, &format!("thermidor move {name} RADIATOR"), html! {
+                (action_with(scene, "Move", &Deed::Move { service: service(), radiator }, html! {
                     select name="radiator" aria-label="Move to" { @for other in &others { option #{ "to-" (other.name) } value=(other.name) { (scene.title(&other.name)) } } }
                 }))
             }

@@ -22,6 +22,15 @@ fn bars(days: [Option<bool>; DAYS_SHOWN]) -> Html {
     }
 }
 
+fn tile(has_failed: bool) -> Html {
+    html! { span.tile.bad[has_failed] { (icon(if has_failed { "warn" } else { "home" })) } }
+}
+
+fn has_failed(row: &BackupRow) -> bool {
+    row.line.failure.is_some()
+        || row.line.drill.as_ref().is_some_and(|test| test.failure.is_some() && !test.inconclusive)
+}
+
 fn last_test(scene: &Scene<'_>, row: &BackupRow) -> Html {
     html! {
         @if let Some(test) = &row.line.drill {
@@ -52,12 +61,12 @@ pub(super) fn summary(scene: &Scene<'_>) -> Html {
     });
     html! {
         @if let Some(tested) = tested {
-            section #backups .card lang="en" {
+            section #backups .card.warn[friends.values().flatten().copied().any(has_failed)] lang="en" {
                 .top { h2 { "Backups" } p { "Last " (DAYS_SHOWN) " days" } }
                 ul.rows {
                     @for (friend, rows) in friends {
                         li { a href="/backups" {
-                            span.tile { (icon("home")) }
+                            (tile(rows.iter().copied().any(has_failed)))
                             span {
                                 b { (friend) }
                                 @if rows.iter().any(|row| row.line.failure.is_some()) { small.bad { b { "Failing" } } }
@@ -101,13 +110,13 @@ fn subject(scene: &Scene<'_>, rows: &[BackupRow]) -> Html {
     let name = &rows[0].line.subject;
     let is_service = scene.view.apps.contains_key(name);
     html! {
-        section.card #{ "backup-" (name) } {
+        section.card.warn[rows.iter().any(has_failed)] #{ "backup-" (name) } {
             .top { h2 { @if is_service { (scene.title(name)) } @else { "The home’s settings and keys" } } p { "Last " (DAYS_SHOWN) " days" } }
             ul.rows {
                 @for row in rows {
                     li {
                         div {
-                            span.tile { (icon("home")) }
+                            (tile(has_failed(row)))
                             span {
                                 b { (row.line.friend) }
                                 small { "Made: " (scene.when(row.line.made_ms)) ". Read back: " (scene.when(row.line.proved_ms)) "." }

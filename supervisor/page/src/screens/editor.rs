@@ -2,7 +2,7 @@
 
 use super::frame;
 use super::locale::Locale;
-use super::outcome::{of_error, output};
+use super::outcome::output;
 use super::translations::Word;
 use maud::{Html, html};
 use thermidor_api::page::YamlDraft;
@@ -16,9 +16,8 @@ pub fn fingerprint(draft: &YamlDraft) -> String {
 
 /// `done` is the report of the last step, and whether that was to apply the text.
 pub fn page(view: &HomeView, draft: &YamlDraft, done: Option<(&DeedReport, bool)>, locale: &Locale) -> Html {
-    let english = locale.in_english();
     let content = match done {
-        Some((report, true)) if report.error.is_none() => html! {
+        Some((report, true)) => html! {
             section.card {
                 h2 { @if report.has_ended { "Saved" } @else { "Saving …" } }
                 (output(report))
@@ -32,9 +31,12 @@ pub fn page(view: &HomeView, draft: &YamlDraft, done: Option<(&DeedReport, bool)
             form.stack method="post" action="/edit" {
                 input type="hidden" name="revision" value=(draft.revision);
                 section.card {
-                    .top { label for="text" { b { "The text" } } code { "thermidor edit --keep-overrides" } }
+                    .top { label for="text" { b { "The text" } } code { "thermidor edit" } }
                     // A browser drops the first line end.
-                    textarea #text name="text" rows="22" wrap="off" spellcheck="false" autocapitalize="none" { "\n" (draft.text) }
+                    .numbered {
+                        pre #numbers aria-hidden="true" {}
+                        textarea #text name="text" rows="22" wrap="off" spellcheck="false" autocapitalize="none" { "\n" (draft.text) }
+                    }
                     p.soft {
                         "Here you can change targets, schedules, prices, places, sizes and backups. What runs a program, reads a file or calls a URL needs "
                         code { "thermidor edit" } " on a radiator. Leave each " code { "\"(sealed)\"" } " as it is."
@@ -42,10 +44,7 @@ pub fn page(view: &HomeView, draft: &YamlDraft, done: Option<(&DeedReport, bool)
                     .do { button.first[done.is_none()] formaction="/edit#plan" { "Show the plan" } }
                 }
                 @if let Some((report, _)) = done {
-                    section #plan .card.warn[report.error.is_some()] {
-                        @if let Some(error) = &report.error { (of_error(error, &english)) (output(report)) }
-                        @else { h2 { "The plan" } (output(report)) .do { button.first name="apply" value=(fingerprint(draft)) { "Apply" } } }
-                    }
+                    section #plan .card { h2 { "The plan" } (output(report)) .do { button.first name="apply" value=(fingerprint(draft)) { "Apply" } } }
                 }
             }
         },

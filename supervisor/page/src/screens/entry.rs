@@ -3,17 +3,14 @@
 use super::frame::plain;
 use super::house::from_outside;
 use super::locale::{Language, Locale};
-use super::outcome::of_error;
 use super::problems::first_sentence;
+use super::refusal::{FormError, explained};
 use super::scene::Scene;
 use super::translations::Word;
-use super::widgets::sentence;
 use maud::{Html, html};
-use thermidor_api::CommandError;
 use thermidor_api::page::SiteFacts;
 use thermidor_api::page::view::HomeGlance;
 use thermidor_api::verdict::Level;
-use thermidor_model::ProblemCode;
 use thermidor_model::page::{PageLink, PageRole};
 
 fn how_to_get_in(locale: &Locale) -> Html {
@@ -42,6 +39,16 @@ pub fn visitor(glance: &HomeGlance, site: &SiteFacts, locale: &Locale) -> Html {
     )
 }
 
+/// What a browser keeps of the address `/`. It says nothing about the home, because it may be shown a year later.
+pub fn shell(site: &SiteFacts, locale: &Locale) -> Html {
+    let content = html! {
+        h1 #visitor .unseen data-kept { (site.home) }
+        (from_outside())
+        noscript { p { (locale.say(Word::NeedsScript)) } }
+    };
+    plain(locale.say(Word::Home), site, locale, content)
+}
+
 pub fn link(link: &PageLink, is_secure: bool, site: &SiteFacts, locale: &Locale) -> Html {
     plain(
         locale.say(Word::LogIn),
@@ -59,27 +66,27 @@ pub fn link(link: &PageLink, is_secure: bool, site: &SiteFacts, locale: &Locale)
     )
 }
 
-pub fn dead_link(error: &CommandError, site: &SiteFacts, locale: &Locale) -> Html {
+pub fn dead_link(site: &SiteFacts, locale: &Locale) -> Html {
     plain(
         locale.say(Word::Refused),
         site,
         locale,
         html! {
-            h1 { (locale.say(Word::DeadLink)) }
-            section.card { (how_to_get_in(locale)) p lang="en" { small { (sentence(&error.text)) } } .do { a.button href="/" { (locale.say(Word::Home)) } } }
+            h1 #dead-link { (locale.say(Word::DeadLink)) }
+            section.card { (how_to_get_in(locale)) .do { a.button href="/" { (locale.say(Word::Home)) } } }
         },
     )
 }
 
-pub fn failure(error: &CommandError, site: &SiteFacts, locale: &Locale) -> Html {
+pub fn failure(error: &FormError, is_admin: bool, site: &SiteFacts, locale: &Locale) -> Html {
     plain(
         locale.say(Word::Refused),
         site,
         locale,
         html! {
-            h1 { (locale.say(Word::Refused)) }
+            h1.unseen { (locale.say(Word::Refused)) }
             section.card {
-                @if error.problem().code == ProblemCode::NeedsTls { (without_https(locale)) } @else { (of_error(error, locale)) }
+                (explained(error, is_admin, locale))
                 .do { a.button.first href="/" { (locale.say(Word::Home)) } }
             }
         },
@@ -100,6 +107,7 @@ pub fn trust(site: &SiteFacts, locale: &Locale) -> Html {
                     p { (locale.say(Word::Compare)) }
                     p { b { (tls.root_name) } ", SHA-256: " code { (tls.root_fingerprint) } }
                     ul.rows.loose { @for word in [Word::OnApple, Word::OnAndroid, Word::OnComputer] { li { (locale.say(word)) } } }
+                    p { (locale.say(Word::AfterTrust)) }
                 } @else {
                     p.soft lang="en" { "The home has none yet: " code { "thermidor page" } " makes it." }
                 }
@@ -125,7 +133,7 @@ pub(super) fn me(scene: &Scene<'_>) -> Html {
                     }
                 }
             }
-            form.card method="post" action="/logout" { p.soft { (scene.say(Word::LogOutMeans)) } .do { button { (scene.say(Word::LogOut)) } } }
+            form.card method="post" action="/logout" data-ask={ (scene.say(Word::LogOutNow)) " " (scene.say(Word::LogOutMeans)) } { p.soft { (scene.say(Word::LogOutMeans)) } .do { button { (scene.say(Word::LogOut)) } } }
         }
     }
 }

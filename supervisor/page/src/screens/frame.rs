@@ -1,12 +1,15 @@
 //! What is around every screen, and the files that it loads.
 
 use super::locale::Locale;
+use super::scene::title;
 use super::translations::Word;
 use super::widgets::icon;
 use maud::{DOCTYPE, Html, html};
+use std::net::SocketAddr;
 use std::sync::LazyLock;
 use thermidor_api::page::view::{AppKind, HomeView};
 use thermidor_api::page::{Right, SiteFacts};
+use thermidor_api::states::{RadiatorState, RadiatorUse};
 use thermidor_model::name::UnixMs;
 
 /// Each with its path and its media type.
@@ -94,20 +97,41 @@ pub(super) fn header(view: &HomeView, section: Word, site: Option<&SiteFacts>, l
                     }
                 }
             }
-            span #live data-lost=[site.map(|_| locale.say(Word::NoContact))] {
+            span #live data-lost[site.is_some()] {
                 @if site.is_some() { (locale.clock(view.now_ms)) }
             }
             a.me href="/me" aria-label={ (initial) ": " (locale.say(Word::ThisDevice)) } { (initial) }
         }
-        @if let Some(site) = site {
-            aside #lost .card.warn hidden aria-label=(locale.say(Word::NoAnswer)) {
-                p role="alert" {}
-                p {
-                    (locale.say(Word::KeepsTrying))
-                    @for name in site.names.iter().take(1) { " " a href={ "//" (name) ":" (site.port) } { (name) } }
-                    @for ip in site.addresses.iter().take(6) { ", " a href=(site.plain_url(*ip)) { (ip) } }
+        @if let Some(site) = site { (lost_contact(view, site, locale)) }
+    }
+}
+
+/// The script shows this in place of the first sentence, and keeps it for when the page is opened without contact.
+fn lost_contact(view: &HomeView, site: &SiteFacts, locale: &Locale) -> Html {
+    let expected = view
+        .status
+        .radiators
+        .iter()
+        .filter(|line| line.heats != RadiatorUse::Witness && line.state != RadiatorState::PoweredOff);
+    let computers =
+        expected.filter_map(|line| Some((line, line.address.as_ref()?.parse::<SocketAddr>().ok()?.ip())));
+    html! {
+        aside #lost .card.warn hidden aria-label=(locale.say(Word::NoAnswer)) data-since=(locale.say(Word::NoContact)) {
+            p role="alert" {}
+            p { (locale.say(Word::StateIsUnknown)) " " (locale.say(Word::KeepsTrying)) }
+            p #none-answers hidden { (locale.say(Word::CheckWifi)) }
+            p { (locale.say(Word::SwitchOnWhatIsOff)) }
+            ul.rows.loose {
+                @for (line, ip) in computers {
+                    li data-ping={ (site.plain_url(ip)) "/ping" } {
+                        a href=(site.plain_url(ip)) {
+                            b { (title(view, &line.name)) }
+                            span.state.bad.off { (locale.say(Word::NoAnswer)) } span.state.on { (locale.say(Word::Answers)) }
+                        }
+                    }
                 }
             }
+            @if let Some(name) = site.names.first() { p { (locale.say(Word::MayAnswerAt)) " " a href={ "//" (name) ":" (site.port) } { (name) } } }
         }
     }
 }

@@ -3,7 +3,7 @@
 use super::scene::Scene;
 use super::translations::Word;
 use super::widgets::no_changes;
-use super::{apps, backups, charts, house, problems};
+use super::{apps, backups, charts, family, house, problems};
 use maud::{Html, html};
 use thermidor_api::page::view::{AppKind, Health};
 use thermidor_api::verdict::Condition;
@@ -16,7 +16,9 @@ pub(super) fn screen(scene: &Scene<'_>) -> Html {
     let all = scene.verdict.causes();
     html! {
         (problems::headline(scene))
+        (house::mode_in_force(scene))
         (no_changes(scene))
+        (family::heaters_to_unplug(scene))
         #first .column { (house::house(scene)) (charts::today(scene)) @if scene.is_admin() { (problems::to_do(scene)) } }
         #second .column {
             #problems .stack {
@@ -24,7 +26,7 @@ pub(super) fn screen(scene: &Scene<'_>) -> Html {
                     @for problem in all.iter().take(PROBLEMS_MAX) { (problems::card(scene, problem)) }
                     @if all.len() > PROBLEMS_MAX { a.button href="/system#problems" lang="en" { "All " (all.len()) " problems" } }
                 } @else {
-                    (problems::for_family(scene))
+                    (family::cards(scene))
                 }
                 (problems::plugs(scene))
             }

@@ -5,10 +5,10 @@ use super::translations::Word;
 use super::widgets::{app_icon, deed_field, icon};
 use super::{charts, forecast};
 use maud::{Html, html};
-use thermidor_api::history::HistoryPoint;
+use thermidor_api::history::{HistoryPoint, STEP_MS};
 use thermidor_api::page::Right;
 use thermidor_api::page::deed::Deed;
-use thermidor_api::page::view::{AppKind, RoomPlan};
+use thermidor_api::page::view::{AppKind, HomeView, RoomPlan};
 use thermidor_api::states::{RadiatorState, RadiatorUse};
 use thermidor_api::status::RadiatorLine;
 use thermidor_api::verdict::is_unreachable;
@@ -34,13 +34,28 @@ pub(super) struct Setting {
     pub is_held: bool,
     pub has_steps: bool,
     /// The mode that comes before it.
-    pub overruled_by: Option<Word>,
+    overruled_by: Option<Word>,
     pub is_allowed: bool,
     ends: String,
 }
 
 fn mode(scene: &Scene<'_>) -> Mode {
     scene.home.mode.map_or(Mode::Home, |set| set.mode)
+}
+
+fn overruling_mode(view: &HomeView, line: &RadiatorLine) -> Option<Word> {
+    let mode = view.status.mode?.mode;
+    let overrules = if line.heats == RadiatorUse::Water { mode == Mode::Holiday } else { mode != Mode::Home };
+    MODES.into_iter().find(|(it, _)| overrules && *it == mode).map(|(_, word)| word)
+}
+
+/// Why a target that is set now would do nothing, and take effect later.
+pub(crate) fn why_no_target(view: &HomeView, line: &RadiatorLine) -> Option<Word> {
+    if overruling_mode(view, line).is_some() {
+        return Some(Word::ModeComesFirst);
+    }
+    let is_off = matches!(line.state, RadiatorState::Off | RadiatorState::PoweredOff);
+    (is_off || line.heat.as_ref().is_some_and(|heat| heat.heat_off)).then_some(Word::NoTargetWhileOff)
 }
 
 pub(super) fn may_set(scene: &Scene<'_>, line: &RadiatorLine) -> bool {
@@ -54,15 +69,12 @@ pub(super) fn setting(scene: &Scene<'_>, line: &RadiatorLine) -> Option<Setting>
     let minute = minute_of_week(scene.locale.local(view.now_ms).datetime());
     let celsius = plan.held_c.or(plan.comfort.as_ref().map(|comfort| comfort.target_at(minute)))?;
     let next_step = plan.comfort.as_ref().and_then(|comfort| comfort.next_step_in(minute));
-    let until = |at_ms| scene.locale.fill(Word::Until, &[&scene.moment(at_ms)]);
+    let until = |at_ms| scene.locale.until(at_ms, view.now_ms);
     let ends = match (plan.held_c, line.target_until_ms, next_step) {
         (Some(_), Some(at_ms), _) => until(at_ms),
         (Some(_), None, _) => scene.say(Word::ByHand).to_owned(),
         (None, _, Some(minutes)) => until(view.now_ms + 60_000 * u64::from(minutes)),
         (None, _, None) => scene.say(Word::AllDay).to_owned(),
-    };
-    let overrules = |it: &(Mode, Word)| {
-        it.0 == mode(scene) && if is_tank { it.0 == Mode::Holiday } else { it.0 != Mode::Home }
     };
     Some(Setting {
         deed: Deed::Target { radiator: line.name.parse().ok()?, celsius, until: None },
@@ -74,7 +86,7 @@ pub(super) fn setting(scene: &Scene<'_>, line: &RadiatorLine) -> Option<Setting>
         },
         is_held: plan.held_c.is_some(),
         has_steps: next_step.is_some(),
-        overruled_by: MODES.into_iter().find(overrules).map(|(_, word)| word),
+        overruled_by: overruling_mode(view, line),
         is_allowed: may_set(scene, line),
         ends,
     })
@@ -85,7 +97,7 @@ fn stepper(scene: &Scene<'_>, line: &RadiatorLine, setting: &Setting) -> Html {
     if let Some(mode) = setting.overruled_by {
         return html! { p.step.fixed { b { (line.target_c.map(|c| locale.degrees(c)).unwrap_or_default()) } small { (scene.say(mode)) } } };
     }
-    if !setting.is_allowed {
+    if !setting.is_allowed || why_no_target(scene.view, line).is_some() {
         return html! { p.step.fixed { b { (locale.degrees(setting.celsius)) } small { (setting.ends) } } };
     }
     let button = |change_k: f64, picture, label| {
@@ -112,6 +124,18 @@ fn heat_w(line: &RadiatorLine) -> Option<f64> {
     line.power_w.filter(|_| !is_unreachable(line)).map(|computer_w| computer_w + element_w)
 }
 
+fn last_sign(scene: &Scene<'_>, line: &RadiatorLine, last: Option<&HistoryPoint>) -> String {
+    let ago = |ms| scene.view.now_ms.saturating_sub(ms);
+    // A new leader counts from its election. That is the time of the failure only if the history ends then too.
+    let is_at_end_of_history = |at_ms: &u64| last.is_some_and(|point| *at_ms <= point.at_ms + 2 * STEP_MS);
+    let heard_ms = line.silent_ms.map(ago).or(line.unheard_ms.map(ago).filter(is_at_end_of_history));
+    match (heard_ms, last) {
+        (Some(at_ms), _) => scene.locale.fill(Word::LastHeard, &[&scene.moment(at_ms)]),
+        (None, Some(point)) => scene.locale.fill(Word::LastReading, &[&scene.moment(point.at_ms)]),
+        (None, None) => scene.say(Word::NotKnownNow).to_owned(),
+    }
+}
+
 /// One line about the room.
 fn words(
     scene: &Scene<'_>,
@@ -119,15 +143,10 @@ fn words(
     plan: Option<&RoomPlan>,
     last: Option<&HistoryPoint>,
 ) -> String {
-    let heard_ms =
-        line.silent_ms.map(|ms| scene.view.now_ms.saturating_sub(ms)).or(last.map(|point| point.at_ms));
-    let word = match (&line.state, heat_w(line), heard_ms) {
+    let word = match (&line.state, heat_w(line)) {
         (RadiatorState::Expected, ..) => Word::NotJoined,
         (RadiatorState::PoweredOff | RadiatorState::Off, ..) => Word::SwitchedOff,
-        (_, None, Some(at_ms)) => {
-            return scene.locale.fill(Word::LastHeard, &[&scene.moment(at_ms)]);
-        }
-        (_, None, _) => Word::NotKnownNow,
+        (_, None) => return last_sign(scene, line, last),
         _ if !scene.home.heats => Word::Running,
         _ if !plan.is_some_and(|plan| plan.has_sensor) => Word::NoSensor,
         _ if line.temperature_c.is_none() => Word::SensorSilent,
@@ -204,11 +223,22 @@ fn modes(scene: &Scene<'_>) -> Html {
         form.modes method="post" action="/do" aria-label=(scene.say(Word::ModeOfHome)) {
             (deed_field(&Deed::SetMode { mode: Mode::Home, until: None }))
             @for (it, word) in MODES.into_iter().filter(is_offered) {
-                button name="mode" value=(it.word()) data-ask=[matches!(it, Mode::Holiday | Mode::Summer).then(|| scene.say(Word::OnlyFrost))] aria-pressed=(it == mode(scene)) disabled[!is_enabled] { (scene.say(word)) }
+                button name="mode" value=(it.word()) data-ask=[(it != mode(scene) && matches!(it, Mode::Holiday | Mode::Summer)).then(|| scene.say(Word::OnlyFrost))] aria-pressed=(it == mode(scene)) disabled[!is_enabled] { (scene.say(word)) }
             }
         }
-        @if let Some(at_ms) = scene.home.mode.and_then(|set| set.until_ms) { p.until { (scene.locale.fill(Word::Until, &[&scene.moment(at_ms)])) } }
     }
+}
+
+/// It stands below the first sentence, because the mode's buttons are beyond a phone's first screen.
+pub(super) fn mode_in_force(scene: &Scene<'_>) -> Html {
+    let word =
+        MODES.into_iter().find(|(it, _)| *it != Mode::Home && *it == mode(scene)).map(|(_, word)| word);
+    let until = scene
+        .home
+        .mode
+        .and_then(|set| set.until_ms)
+        .map(|at_ms| scene.locale.until(at_ms, scene.view.now_ms));
+    html! { @if let Some(word) = word { p #mode .until.wide { b { (scene.say(word)) } @if let Some(until) = until { " " (until) } } } }
 }
 
 fn holiday(scene: &Scene<'_>) -> Html {

@@ -5,7 +5,10 @@ use jiff::tz::TimeZone;
 use jiff::{Timestamp, ZonedDateTime};
 use thermidor_model::name::UnixMs;
 
-const DAY_MS: u64 = 86_400_000;
+pub(super) const DAY_MS: u64 = 86_400_000;
+
+/// A moment that is fewer days away is named by its weekday.
+const WEEKDAY_DAYS: u64 = 6;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Language {
@@ -75,7 +78,7 @@ impl Locale {
         self.number(watts, 0) + "\u{a0}W"
     }
 
-    pub(super) fn local(&self, at_ms: UnixMs) -> ZonedDateTime {
+    pub(crate) fn local(&self, at_ms: UnixMs) -> ZonedDateTime {
         Timestamp::from_millisecond(at_ms.cast_signed())
             .unwrap_or_default()
             .to_zoned_datetime(self.zone.clone())
@@ -107,15 +110,24 @@ impl Locale {
     /// With as much of the date as it takes.
     pub(super) fn moment(&self, at_ms: UnixMs, now_ms: UnixMs) -> String {
         let (at, apart_ms) = (self.local(at_ms), at_ms.abs_diff(now_ms));
-        let date = || self.fill(Word::Date, &[&at.day(), &self.month_at(at_ms)]);
         match apart_ms / DAY_MS {
             _ if at.date() == self.local(now_ms).date() || (at_ms > now_ms && apart_ms < DAY_MS / 2) => {
                 self.clock(at_ms)
             }
-            ..6 => format!("{} {}", self.weekday_at(at_ms), self.clock(at_ms)),
-            6..300 => date(),
-            _ => format!("{} {}", date(), at.year()),
+            ..WEEKDAY_DAYS => format!("{} {}", self.weekday_at(at_ms), self.clock(at_ms)),
+            WEEKDAY_DAYS..300 => self.date(at_ms),
+            _ => format!("{} {}", self.date(at_ms), at.year()),
         }
+    }
+
+    pub(super) fn date(&self, at_ms: UnixMs) -> String {
+        self.fill(Word::Date, &[&self.local(at_ms).day(), &self.month_at(at_ms)])
+    }
+
+    /// French has another word before a date.
+    pub(super) fn until(&self, at_ms: UnixMs, now_ms: UnixMs) -> String {
+        let is_date = at_ms.abs_diff(now_ms) / DAY_MS >= WEEKDAY_DAYS;
+        self.fill(if is_date { Word::UntilDate } else { Word::Until }, &[&self.moment(at_ms, now_ms)])
     }
 }
 
@@ -136,5 +148,11 @@ mod tests {
         let later = [3_600_000, 2 * DAY_MS, 40 * DAY_MS, 400 * DAY_MS].map(|ms| german.moment(ms, 0));
         assert_eq!(later, ["02:00", "Sa 01:00", "10. Feb", "5. Feb 1971"]);
         assert_eq!(german.fill(Word::WarmAt, &[&"{}", &7]), "{} gegen 7");
+
+        let french = Locale { language: Language::French, ..german };
+        assert_eq!(
+            [3_600_000, 19 * DAY_MS].map(|ms| french.until(ms, 0)),
+            ["jusqu’à 02:00", "jusqu’au 20 janv."]
+        );
     }
 }

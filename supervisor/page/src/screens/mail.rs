@@ -90,7 +90,7 @@ fn passwords(scene: &Scene<'_>, mailbox: &MailboxView) -> Html {
             h2 { (scene.say(Word::AppPasswords)) }
             p.soft { (scene.say(Word::AppPasswordsAre)) }
             @if !mailbox.app_passwords.is_empty() { p { (scene.locale.fill(Word::YouHave, &[&mailbox.app_passwords.join(", ")])) } }
-            (form(html! { label { (scene.say(Word::DeviceName)) input name="label" required autocomplete="off"; } }, Word::MakeAppPassword))
+            (form(html! { label { (scene.say(Word::DeviceName)) input name="label" required maxlength=(crate::input::DEVICE_NAME_MAX) autocomplete="off"; } }, Word::MakeAppPassword))
         }
         section.card #{ "password-" (mailbox.service) } {
             h2 { (scene.say(Word::ChangePassword)) }
@@ -109,11 +109,11 @@ fn accounts(scene: &Scene<'_>, mailbox: &MailboxView, aliases: &Loaded<Vec<Alias
             @match aliases {
                 Ok(aliases) if aliases.is_empty() => {}
                 Ok(aliases) => { h3 { "Aliases" } dl.facts { @for alias in aliases { div { dt { (alias.alias) } dd { (alias.accounts.join(", ")) } } } } }
-                Err(error) => (unavailable(error)),
+                Err(error) => (unavailable(scene, error)),
             }
             @if let Some(first) = names.first() {
                 @let deed = Deed::ShowImports { service: mailbox.service.clone(), account: (*first).to_owned() };
-                (action_with(scene, "Show its imports", &deed, "thermidor mail import --status ACCOUNT", html! {
+                (action_with(scene, "Show its imports", &deed, html! {
                     select name="account" aria-label="Account" { @for name in &names { option { (name) } } }
                 }))
             }
@@ -143,7 +143,7 @@ fn delivery(scene: &Scene<'_>, mailbox: &MailboxView, queue: &Loaded<MailQueue>)
                     }
                     (action(scene, &format!("Retry now ({} waiting)", queue.messages.len()), &Deed::RetryQueue { service: service() }))
                 }
-                Err(error) => (unavailable(error)),
+                Err(error) => (unavailable(scene, error)),
             }
         }
     }

@@ -6,6 +6,7 @@ mod backups;
 mod charts;
 pub mod editor;
 pub mod entry;
+mod family;
 mod forecast;
 mod frame;
 mod home;
@@ -14,6 +15,7 @@ mod locale;
 mod mail;
 pub mod outcome;
 mod problems;
+pub mod refusal;
 mod restores;
 mod room;
 mod scene;
@@ -26,15 +28,16 @@ mod widgets;
 pub use charts::ChartSpan;
 pub use frame::ASSETS;
 pub(crate) use frame::live_label;
+pub(crate) use house::why_no_target;
 pub use locale::{Language, Locale};
 pub use scene::{DayCurves, Extras};
+pub use translations::Word;
 
 use maud::Html;
 use scene::Scene;
 use thermidor_api::page::view::HomeView;
 use thermidor_api::page::{Right, SiteFacts};
 use thermidor_model::{RadiatorName, ServiceName};
-use translations::Word;
 
 #[derive(Debug, Clone, PartialEq)]
 pub enum Screen {

@@ -3,14 +3,11 @@
 use super::frame::plain;
 use super::locale::Locale;
 use super::translations::Word;
-use super::widgets::{copyable, marked, qr_code, sentence};
+use super::widgets::{copyable, qr_code};
 use maud::{Html, html};
-use thermidor_api::CommandError;
-use thermidor_api::mail::people::MailboxOutcome;
 use thermidor_api::page::deed::DeedReport;
 use thermidor_api::page::logins::PageInvitation;
 use thermidor_api::page::{Right, SiteFacts, Viewer};
-use thermidor_model::ProblemCode;
 
 /// For what must not vanish.
 pub fn page(said: Html, back: &str, site: &SiteFacts, locale: &Locale) -> Html {
@@ -25,31 +22,15 @@ pub fn page(said: Html, back: &str, site: &SiteFacts, locale: &Locale) -> Html {
     )
 }
 
-/// The home's own words are English, so the usual refusals are said in the reader's language first.
-pub fn of_error(error: &CommandError, locale: &Locale) -> Html {
-    let problem = error.problem();
-    let word = match problem.code {
-        ProblemCode::NoQuorum => Word::NoChangesNow,
-        ProblemCode::NotAllowed | ProblemCode::NeedsTls | ProblemCode::NoLogin => Word::NotAllowed,
-        _ => Word::Refused,
-    };
-    html! {
-        p { b { (locale.say(word)) } }
-        p.lines lang="en" { (marked(&problem.text)) }
-        @if let Some(hint) = &problem.hint { p.soft lang="en" { (sentence(hint)) } }
-    }
-}
-
 /// The family sees a new target on the room itself.
-pub fn of_deed(report: &DeedReport, is_of_family: bool, viewer: &Viewer, locale: &Locale) -> Html {
+pub fn of_deed(report: &DeedReport, is_of_family: bool, viewer: &Viewer) -> Html {
     html! {
-        @if let Some(error) = &report.error { (of_error(error, locale)) }
         @if viewer.has(Right::Manage) {
-            div lang="en" data-brief[is_of_family && report.error.is_none()] {
+            div lang="en" data-brief[is_of_family] {
                 p { code { (report.command) } }
                 @if !report.output.is_empty() { pre tabindex="0" { (report.output) } }
                 @if !report.has_ended { p { "The home is still working on it. You can close this." } }
-                @else if report.output.is_empty() && report.error.is_none() { p { "It has succeeded." } }
+                @else if report.output.is_empty() { p { "It has succeeded." } }
             }
         }
     }
@@ -74,22 +55,10 @@ pub fn of_invitation(person: &str, made: &PageInvitation, locale: &Locale) -> Ht
     }
 }
 
-/// `None`: the two new passwords differ.
-pub fn of_mailbox(done: Option<&MailboxOutcome>, locale: &Locale) -> Html {
-    let refused = |text: &str| html! { h2 { (locale.say(Word::Refused)) } p { (text) } };
-    match done {
-        None => refused(locale.say(Word::PasswordsDiffer)),
-        Some(MailboxOutcome::Changed) => {
-            html! { h2 { (locale.say(Word::PasswordChanged)) } p { (locale.say(Word::EnterItAgain)) } }
-        }
-        Some(MailboxOutcome::AppPassword(password)) => html! {
-            h2 { (locale.say(Word::YourAppPassword)) } p.large { (copyable(password, locale)) } p { (locale.say(Word::ShownOnce)) }
-        },
-        Some(MailboxOutcome::Wrong) => refused(locale.say(Word::WrongPassword)),
-        Some(MailboxOutcome::Paused { seconds }) => refused(&locale.fill(Word::TooManyTries, &[seconds])),
-        Some(MailboxOutcome::Failed) => refused(locale.say(Word::TryLater)),
-        Some(MailboxOutcome::Unfit(why)) => {
-            html! { h2 { (locale.say(Word::Refused)) } p lang="en" { (sentence(why)) } }
-        }
-    }
+pub fn of_new_password(locale: &Locale) -> Html {
+    html! { h2 { (locale.say(Word::PasswordChanged)) } p { (locale.say(Word::EnterItAgain)) } }
+}
+
+pub fn of_app_password(password: &str, locale: &Locale) -> Html {
+    html! { h2 { (locale.say(Word::YourAppPassword)) } p.large { (copyable(password, locale)) } p { (locale.say(Word::ShownOnce)) } }
 }

@@ -10,13 +10,11 @@ use std::mem::discriminant;
 use thermidor_api::format::listed;
 use thermidor_api::page::deed::Deed;
 use thermidor_api::page::view::{Health, HomeGlance};
-use thermidor_api::states::RadiatorUse;
-use thermidor_api::verdict::{is_unreachable, survives_a_failure, titles};
+use thermidor_api::verdict::{survives_a_failure, titles};
+use thermidor_model::problem::marked_command;
 use thermidor_model::{Problem, ProblemCode, ProblemSubject};
 
-const FAMILY_CARDS_MAX: usize = 3;
-
-fn urgent<'s>(scene: &'s Scene<'_>) -> Vec<&'s Problem> {
+pub(super) fn urgent<'s>(scene: &'s Scene<'_>) -> Vec<&'s Problem> {
     scene.verdict.causes().into_iter().filter(|it| it.needs_a_person()).collect()
 }
 
@@ -103,54 +101,44 @@ pub(super) fn plugs(scene: &Scene<'_>) -> Html {
     }
 }
 
-/// What a family member can do, in their language.
-pub(super) fn for_family(scene: &Scene<'_>) -> Html {
-    let silent = Vec::from_iter(scene.home.radiators.iter().filter(|line| is_unreachable(line)));
-    let names = Vec::from_iter(silent.iter().map(|line| scene.title(&line.name))).join(", ");
-    let rooms = silent.iter().filter(|line| line.heats != RadiatorUse::Witness);
-    let urgent = urgent(scene);
-    let admin = scene.say(if scene.view.notifies { Word::AdminIsTold } else { Word::TellTheAdmin });
-    let card = |title: &str, lines: &[&str]| html! { section.card.warn { h2 { (icon("warn")) (title) } @for line in lines { p { (line) } } } };
-    html! {
-        @if !scene.home.quorum && !silent.is_empty() {
-            @let switch_on = scene.locale.fill(Word::SwitchOn, &[&names]);
-            @let heating = scene.home.heats.then(|| scene.say(Word::HeatingGoesOn));
-            (card(scene.say(Word::TooFew), &Vec::from_iter([switch_on.as_str()].into_iter().chain(heating))))
-        } @else if rooms.clone().next().is_some() {
-            @let unheated = scene.home.heats.then(|| scene.say(Word::MayBeUnheated));
-            @let lines = Vec::from_iter(unheated.into_iter().chain([scene.say(Word::CheckCables), admin]));
-            @for line in rooms { (card(&scene.locale.fill(Word::RoomIsSilent, &[&scene.title(&line.name)]), &lines)) }
-        } @else if scene.home.quorum && scene.verdict.needs_a_person() {
-            @for problem in urgent.iter().take(FAMILY_CARDS_MAX) { (card(&title(scene, problem, scene.locale.language), &[admin])) }
-            @if urgent.is_empty() { (card(scene.say(Word::ForTheAdmin), &[admin])) }
-        }
-    }
-}
-
-/// The button that may fix it.
-fn remedy(problem: &Problem) -> Option<(&'static str, Deed)> {
+/// The button that may fix it, with its label and with advice that names it.
+fn remedy(problem: &Problem) -> Option<(&'static str, &'static str, Deed)> {
     let (ProblemSubject::Radiator { name } | ProblemSubject::Service { name }) = &problem.subject else {
-        return (problem.code == ProblemCode::NotifyFails)
-            .then_some(("Send a test", Deed::TestNotifications));
+        let advice = "check the address that the details name, then send a test";
+        return (problem.code == ProblemCode::NotifyFails).then_some((
+            "Send a test",
+            advice,
+            Deed::TestNotifications,
+        ));
     };
     Some(match problem.code {
-        ProblemCode::RadiatorUnreachable => {
-            ("It’s off on purpose", Deed::Off { radiator: name.parse().ok()?, power_off: true })
+        ProblemCode::RadiatorUnreachable => (
+            "It’s off on purpose",
+            "check its power and its network cable. If you have unplugged it, say so here",
+            Deed::Off { radiator: name.parse().ok()?, power_off: true },
+        ),
+        ProblemCode::RadiatorStillOff => {
+            ("Switch it on", "switch it on to use it again", Deed::On { radiator: name.parse().ok()? })
         }
-        ProblemCode::RadiatorStillOff => ("Switch it on", Deed::On { radiator: name.parse().ok()? }),
-        ProblemCode::Heat | ProblemCode::Price => {
-            ("Test its sensors", Deed::TestSensors { radiator: name.parse().ok()? })
+        ProblemCode::Heat | ProblemCode::Price => (
+            "Test its sensors",
+            "check the battery and the connection of what the details name, then test it",
+            Deed::TestSensors { radiator: name.parse().ok()? },
+        ),
+        ProblemCode::ServiceSilent => {
+            ("Restart it", "look at its log, or restart it", Deed::Restart { service: name.parse().ok()? })
         }
-        ProblemCode::ServiceSilent => ("Restart it", Deed::Restart { service: name.parse().ok()? }),
-        ProblemCode::BackupAtRisk => {
-            ("Back up now", Deed::BackUp { service: problem.service().and_then(|it| it.parse().ok()) })
-        }
+        ProblemCode::BackupAtRisk => (
+            "Back up now",
+            "check that the place for its backups is connected, then back up",
+            Deed::BackUp { service: problem.service().and_then(|it| it.parse().ok()) },
+        ),
         _ => return None,
     })
 }
 
 /// A room or an app is called as on its card.
-fn title(scene: &Scene<'_>, problem: &Problem, language: Language) -> String {
+pub(super) fn title(scene: &Scene<'_>, problem: &Problem, language: Language) -> String {
     let name = problem.subject.name().map(|name| match problem.subject {
         ProblemSubject::Secret { .. } => name.to_owned(),
         _ => scene.title(name),
@@ -194,12 +182,10 @@ pub(super) fn card(scene: &Scene<'_>, problem: &Problem) -> Html {
         problem.affects.iter().filter(is_alike).filter_map(|it| Some(scene.title(it.name()?))),
     );
     let remedy = remedy(problem);
-    // The button shows that command.
-    let said_twice = remedy.as_ref().map(|(_, deed)| format!("`{}`", deed.command()));
-    let hint = match hint.rsplit_once(". ").zip(said_twice) {
-        Some(((before, last), command)) if last.ends_with(&command) => before,
-        _ => hint,
-    };
+    // Advice for a terminal moves into the details if a button does the same.
+    let is_for_terminal =
+        |deed: &Deed| marked_command(hint).is_some_and(|command| deed.command().starts_with(command));
+    let advice = remedy.as_ref().filter(|(.., deed)| is_for_terminal(deed)).map(|(_, advice, _)| *advice);
     html! {
         section.card.problem.warn[problem.needs_a_person()] lang="en" data-problem=(problem.id()) {
             h2 { (icon(if problem.needs_a_person() { "warn" } else { "info" })) span { (title(scene, problem, Language::English)) } }
@@ -211,14 +197,15 @@ pub(super) fn card(scene: &Scene<'_>, problem: &Problem) -> Html {
                 }
             }
             @for it in consequences.iter().filter(|it| it.title != problem.title) { p { "As a result: " (title(scene, it, Language::English)) "." } }
-            p.remedy { (sentence(hint)) }
+            p.remedy { (sentence(advice.unwrap_or(hint))) }
             details {
                 summary { "Details" }
                 @for it in [problem].iter().chain(&consequences) { p { (marked(&it.text)) } }
+                @if advice.is_some() { p { (sentence(hint)) } }
             }
             .do {
                 a.button.first href=(more.0) { (more.1) }
-                @if let Some((label, deed)) = remedy { (action(scene, label, &deed)) }
+                @if let Some((label, _, deed)) = &remedy { (action(scene, label, deed)) }
             }
         }
     }

@@ -2,7 +2,7 @@
 //! command line name options that a reader here can't give.
 
 use super::scene::Scene;
-use super::widgets::{action, deed_field, sentence};
+use super::widgets::{action, action_with, sentence};
 use maud::{Html, html};
 use thermidor_api::format::listed;
 use thermidor_api::page::deed::Deed;
@@ -128,13 +128,11 @@ fn cancel_label(pending: &PendingRestore, line: &RestoreLine) -> &'static str {
     }
 }
 
-/// Such a restore only adds files, so the form asks nothing. It shows no command, which would have placeholders.
+/// Such a restore only adds files, so the form asks nothing.
 fn form(scene: &Scene<'_>, label: &str, service: &ServiceName, fields: Html) -> Html {
     let deed =
         Deed::Restore { service: service.clone(), path: String::new(), as_of: None, deleted_since: None };
-    html! {
-        form.action method="post" action="/do" { (deed_field(&deed)) (fields) button disabled[!scene.home.quorum] { (label) } }
-    }
+    action_with(scene, label, &deed, fields)
 }
 
 pub(super) fn file_or_folder(scene: &Scene<'_>) -> Html {
@@ -144,7 +142,7 @@ pub(super) fn file_or_folder(scene: &Scene<'_>) -> Html {
         @if let Some(Ok(service)) = saved.first().map(|name| name.parse()) {
             section #restore .card {
                 h2 { "Restore a file or folder" }
-                p.soft { "The service keeps running, and nothing is overwritten. What was deleted comes back. If you ask for an earlier time instead, a file that differs is put beside the present one, as " code { "NAME.restored-DATE" } "." }
+                p.soft { "The service keeps running, and nothing is overwritten. What was deleted comes back. If you ask for an earlier time instead, a file that differs is put beside the present one, with " code { ".restored-" } " and the date after its name." }
                 (form(scene, "Restore", &service, html! {
                     label { "Service" select name="service" { @for name in &saved { option value=(name) { (scene.title(name)) } } } }
                     label { "Path, or mail account and folder" input name="path" required placeholder="/data/photos"; }

@@ -33,7 +33,7 @@ pub(super) fn screen(scene: &Scene<'_>, name: &RadiatorName, span: ChartSpan) ->
                     }
                     @match &scene.extras.curve {
                         Some(Ok(points)) => (charts::history(points, span, scene)),
-                        Some(Err(error)) => (unavailable(error)),
+                        Some(Err(error)) => (unavailable(scene, error)),
                         None => {}
                     }
                 }
@@ -46,7 +46,7 @@ pub(super) fn screen(scene: &Scene<'_>, name: &RadiatorName, span: ChartSpan) ->
                     (problems::cards(scene, |it| it.concerns(&ProblemSubject::from(name))))
                 }
             }
-            @if let Some(setting) = house::setting(scene, line).filter(|it| it.is_allowed) { (change(scene, name, &setting)) }
+            @if let Some(setting) = house::setting(scene, line).filter(|it| it.is_allowed) { (change(scene, name, line, &setting)) }
             @if let Some(heat) = line.heat.as_ref().filter(|heat| heat.air != Air::default()) { (air(scene, heat.air)) }
             @if scene.is_admin() {
                 @if !plan.is_some_and(|plan| plan.has_sensor) { (how_to_add_a_sensor(name, scene.view.has_broker)) }
@@ -57,13 +57,14 @@ pub(super) fn screen(scene: &Scene<'_>, name: &RadiatorName, span: ChartSpan) ->
     }
 }
 
-fn change(scene: &Scene<'_>, name: &RadiatorName, setting: &Setting) -> Html {
+fn change(scene: &Scene<'_>, name: &RadiatorName, line: &RadiatorLine, setting: &Setting) -> Html {
     let (locale, (lowest, highest)) = (scene.locale, setting.range_c);
     html! {
         section #change .card {
             h2 { (scene.say(Word::ChangeFor)) }
-            @if let Some(mode) = setting.overruled_by { p.soft { (locale.fill(Word::ModeComesFirst, &[&scene.say(mode)])) } }
-            form.fields method="post" action="/do" {
+            @let obstacle = house::why_no_target(scene.view, line);
+            @if let Some(word) = obstacle { p { (scene.say(word)) } }
+            form.fields method="post" action="/do" hidden[obstacle.is_some()] {
                 (deed_field(&setting.deed))
                 label { (scene.say(Word::Target)) " (°C)" input type="number" name="celsius" required min=(lowest) max=(highest) step="any" value=(setting.celsius.clamp(lowest, highest)); }
                 label {
@@ -186,10 +187,12 @@ fn switch_off_progress(scene: &Scene<'_>, line: &RadiatorLine) -> String {
 /// The card that switches a radiator off, says when it can be unplugged, and brings it back.
 fn power_card(scene: &Scene<'_>, name: &RadiatorName, line: &RadiatorLine) -> Html {
     let off = |power_off| Deed::Off { radiator: name.clone(), power_off };
+    let has_heater = scene.view.rooms.get(&line.name).is_some_and(|plan| plan.element_w > 0.0);
     let is_prepared = line.state == RadiatorState::PoweredOff;
     html! {
         section #power .card.deeds lang="en" {
             h2 { "On and off" }
+            @if has_heater { p { b { "If you unplug it, unplug its heater too" } ": nothing controls that while the radiator has no power." } }
             @if is_prepared { p role="status" { (switch_off_progress(scene, line)) } }
             @if is_prepared || line.state == RadiatorState::Off {
                 (action(scene, "Switch it on", &Deed::On { radiator: name.clone() }))

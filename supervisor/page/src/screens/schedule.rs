@@ -2,27 +2,17 @@
 
 use super::frame;
 use super::locale::Locale;
-use super::outcome::of_error;
 use super::scene::title;
 use super::translations::Word;
 use maud::{Html, html};
-use thermidor_api::CommandError;
 use thermidor_api::page::Right;
-use thermidor_api::page::deed::SPANS_MAX;
+use thermidor_api::page::deed::{SPANS_MAX, schedule_revision};
 use thermidor_api::page::view::HomeView;
 use thermidor_model::spec::units::clock_text;
 use thermidor_model::spec::{ComfortSpan, ComfortSpec};
 
 /// The hours that a new period starts with, as minutes of the day.
-const NIGHT: (u16, u16) = (22 * 60, 6 * 60);
-
-/// Why the form is shown again. Periods count from 1.
-pub enum ScheduleFault {
-    NoDay(usize),
-    Overlap(usize, usize),
-    Refused(Box<CommandError>),
-    Unconfirmed,
-}
+pub const NEW_PERIOD_HOURS: (u16, u16) = (22 * 60, 6 * 60);
 
 /// A temperature that an admin has set outside the family's range does not keep the form from being sent.
 fn degrees_field(view: &HomeView, name: &str, celsius: Option<f64>, is_required: bool) -> Html {
@@ -34,7 +24,7 @@ fn degrees_field(view: &HomeView, name: &str, celsius: Option<f64>, is_required:
 }
 
 fn period(view: &HomeView, row: usize, span: Option<&ComfortSpan>, locale: &Locale) -> Html {
-    let (from, until) = span.map_or(NIGHT, |it| (it.from_minute, it.until_minute));
+    let (from, until) = span.map_or(NEW_PERIOD_HOURS, |it| (it.from_minute, it.until_minute));
     let days = span.and_then(|it| it.days);
     html! {
         fieldset.card.period {
@@ -54,28 +44,13 @@ fn period(view: &HomeView, row: usize, span: Option<&ComfortSpan>, locale: &Loca
     }
 }
 
-fn explanation(fault: &ScheduleFault, locale: &Locale) -> Html {
-    let text = match fault {
-        ScheduleFault::NoDay(row) => locale.fill(Word::PeriodHasNoDay, &[row]),
-        ScheduleFault::Overlap(first, second) => locale.fill(Word::PeriodsOverlap, &[first, second]),
-        ScheduleFault::Unconfirmed => locale.say(Word::NotSent).to_owned(),
-        ScheduleFault::Refused(error) => return of_error(error, locale),
-    };
-    html! { p { (text) } }
-}
-
-pub fn page(
-    view: &HomeView,
-    name: &str,
-    comfort: &ComfortSpec,
-    fault: Option<&ScheduleFault>,
-    locale: &Locale,
-) -> Html {
+pub fn page(view: &HomeView, name: &str, comfort: &ComfortSpec, locale: &Locale) -> Html {
     let (title, count) = (title(view, name), comfort.schedule.len());
     let content = html! {
         form.narrow method="post" action={ "/rooms/" (name) "/schedule#schedule" } {
             h1 { (title) }
-            @if let Some(fault) = fault { .card.warn role="alert" { (explanation(fault, locale)) } }
+            input type="hidden" name="revision" value=(schedule_revision(comfort));
+            input type="hidden" name="new" value=(count);
             section.card.fields {
                 h2 { (locale.say(Word::Schedule)) }
                 label { (locale.say(Word::UsualTarget)) " (°C)" (degrees_field(view, "celsius", Some(comfort.target_c), true)) }

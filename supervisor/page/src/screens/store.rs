@@ -2,7 +2,7 @@
 
 use super::frame::for_admin;
 use super::locale::Locale;
-use super::outcome::{of_error, output};
+use super::outcome::output;
 use super::scene::title;
 use super::translations::Word;
 use super::widgets::icon;
@@ -74,7 +74,7 @@ fn media_field(offer: &StoreOffer, order: &AppOrder) -> Html {
                     option value=(name) selected[*name == order.media] { "The shared folder " (name) }
                 }
             }
-            span { "For a disk or a NAS, run the command above with " code { "--media PATH" } "." }
+            span { "For a disk or a NAS, add the app with the command above, on a radiator." }
         }
     }
 }
@@ -105,9 +105,8 @@ pub fn form(
                 .do { button.first[plan.is_none()] { "Show the plan" } a.button href="/add" { "Other apps" } }
             }
             @if let Some(report) = plan {
-                section #plan .card.warn[report.error.is_some()] {
-                    @if let Some(error) = &report.error { (of_error(error, &locale.in_english())) (output(report)) }
-                    @else if !report.has_ended { p { "The plan is taking too long. Try again in a minute." } }
+                section #plan .card {
+                    @if !report.has_ended { p { "The plan is taking too long. Try again in a minute." } }
                     @else { h2 { "The plan" } (output(report)) .do { button.first name="apply" value=(fingerprint(order)) { "Add it" } } }
                 }
             }
@@ -136,14 +135,11 @@ pub fn removal(view: &HomeView, name: &str, report: &DeedReport, is_applied: boo
         (true, true) => "The app is removed",
         (true, false) => "The home is still removing the app",
     };
-    let is_offered = !is_applied && report.has_ended && report.error.is_none();
+    let is_offered = !is_applied && report.has_ended;
     let content = html! {
-        form #plan .card.warn[report.error.is_some()] method="post" action={ "/apps/" (name) "/remove" } {
-            @if let Some(error) = &report.error { (of_error(error, &locale.in_english())) }
-            @else {
-                h2 { (heading) }
-                p { "Its data stays on the radiators, without new backups, until you run " code { "thermidor volume rm " (name) } "." }
-            }
+        form #plan .card method="post" action={ "/apps/" (name) "/remove" } {
+            h2 { (heading) }
+            p { "Its data stays on the radiators, without new backups, until you run " code { "thermidor volume rm " (name) } "." }
             (output(report))
             .do { @if is_offered { button.first { "Remove it" } } a.button href="/apps" { "Apps" } }
         }

@@ -1,6 +1,7 @@
 //! The screen System.
 
 use super::admin_forms::notifications;
+use super::locale::DAY_MS;
 use super::problems;
 use super::scene::Scene;
 use super::widgets::{action, facts, icon, marked, no_changes, unavailable};
@@ -10,6 +11,7 @@ use thermidor_api::page::SiteFacts;
 use thermidor_api::page::deed::Deed;
 use thermidor_api::states::RadiatorState;
 use thermidor_api::verdict::is_unreachable;
+use thermidor_model::name::UnixMs;
 
 const EVENTS_MAX: usize = 60;
 
@@ -30,7 +32,7 @@ pub(super) fn screen(scene: &Scene<'_>, site: &SiteFacts) -> Html {
             section #programs .card {
                 h2 { "For programs" }
                 (facts([
-                    ("A token", Some("`thermidor page token NAME`".to_owned())),
+                    ("A token", Some("`thermidor page token grafana`".to_owned())),
                     ("Metrics", site.secure_url().map(|url| format!("`{url}/metrics`"))),
                 ]))
                 .do { a.button href="/api/v1/openapi.json" { "OpenAPI" } a.button href="/trust" { "Root certificate" } }
@@ -71,7 +73,7 @@ fn events(scene: &Scene<'_>) -> Html {
         section #events .card {
             .top { h2 { "Events" } code { "thermidor events" } }
             .scroll tabindex="0" role="region" aria-label="Events, the newest first" {
-                ol.events { @for event in scene.extras.events.iter().rev().take(EVENTS_MAX) { li { time { (scene.when(Some(event.at_ms))) } span { (marked(&event.text)) } } } }
+                ol.events { @for event in scene.extras.events.iter().rev().take(EVENTS_MAX) { li { time { (scene.when(Some(event.at_ms))) } span { (marked(&event.summary)) } } } }
             }
         }
     }
@@ -98,10 +100,21 @@ fn energy(scene: &Scene<'_>) -> Html {
                         }
                     }
                 },
-                Some(Err(error)) => (unavailable(error)),
+                Some(Err(error)) => (unavailable(scene, error)),
                 _ => p.soft { "No heat was counted yet." },
             }
         }
+    }
+}
+
+/// The home notes a login's use only once a day.
+fn last_use(scene: &Scene<'_>, seen_ms: Option<UnixMs>) -> String {
+    match seen_ms {
+        None => "Never used".to_owned(),
+        Some(at_ms) if scene.view.now_ms.saturating_sub(at_ms) < DAY_MS => {
+            "Used in the last 24 hours".to_owned()
+        }
+        Some(at_ms) => format!("Last used around {}", scene.locale.date(at_ms)),
     }
 }
 
@@ -114,20 +127,22 @@ fn people(scene: &Scene<'_>) -> Html {
                 @for login in &list.logins {
                     li #{ "login-" (login.number) } {
                         span {
-                            b { (login.person) } " · " (login.role)
-                            small { (login.device.as_deref().unwrap_or("Token")) @if !login.over_tls { ", without HTTPS" } ". Last used: " (scene.when(login.seen_ms)) "." }
+                            b { (login.person) } " · " (login.role) @if scene.view.own_login == Some(login.number) { " · " b { "this device" } }
+                            small { (login.device.as_deref().unwrap_or("Token")) @if !login.over_tls { ", without HTTPS" } ". " (last_use(scene, login.seen_ms)) "." }
                         }
                         (action(scene, "Revoke", &Deed::Revoke { who: login.number.to_string() }))
                     }
                 }
                 @for link in &list.links {
-                    li { span { b { (link.person) } " · " (link.role) small { "An unused link, until " (scene.when(Some(link.expires_ms))) "." } } }
+                    li #(link.id()) {
+                        span { b { (link.person) } " · " (link.role) small { "An unused link, until " (scene.when(Some(link.expires_ms))) "." } }
+                        (action(scene, "Revoke", &Deed::Revoke { who: link.id() }))
+                    }
                 }
             }
             form #invite .action method="post" action="/invite" {
                 label { "Invite a family member" input name="person" required maxlength=(thermidor_model::page::LABEL_MAX) placeholder="marie"; }
                 button disabled[!scene.home.quorum] { "Make a link" }
-                code { "thermidor page invite NAME" }
             }
         }
     }

@@ -26,7 +26,12 @@ words! {
     ThisDevice: "This device", "Cet appareil", "Dieses Gerät";
     Live: "Live · {}", "En direct · {}", "Live · {}";
     NoContact: "No contact since {}", "Aucun contact depuis {}", "Kein Kontakt seit {}";
-    KeepsTrying: "The page keeps trying. These addresses may answer:", "La page réessaie. Ces adresses répondent peut-être :", "Die Seite versucht es weiter. Diese Adressen antworten vielleicht:";
+    StateIsUnknown: "Mail and apps may be down.", "Le courrier et les applis sont peut-être arrêtés.", "E-Mail und Apps sind vielleicht ausgefallen.";
+    KeepsTrying: "The page keeps trying, so don’t reload it.", "La page réessaie toute seule : ne la rechargez pas.", "Die Seite versucht es von selbst weiter. Lade sie nicht neu.";
+    CheckWifi: "No computer answers. Check first that this device is in the home’s network.", "Aucun ordinateur ne répond. Vérifiez d’abord que cet appareil est sur le réseau de la maison.", "Kein Computer antwortet. Prüfe zuerst, ob dieses Gerät im Netz des Hauses ist.";
+    SwitchOnWhatIsOff: "If one of these computers is off, switch it on:", "Si l’un de ces ordinateurs est éteint, allumez-le :", "Wenn einer dieser Computer aus ist, schalte ihn ein:";
+    Answers: "Answers", "Répond", "Antwortet";
+    MayAnswerAt: "The home may also answer at", "La maison répond peut-être aussi sur", "Das Haus antwortet vielleicht auch unter";
     NotSent: "The home did not answer. Check whether the change has arrived.", "La maison n’a pas répondu. Vérifiez si le changement est arrivé.", "Das Haus hat nicht geantwortet. Prüfe, ob die Änderung angekommen ist.";
     Working: "Working on it …", "En cours…", "Wird ausgeführt …";
     Close: "Close", "Fermer", "Schließen";
@@ -64,6 +69,10 @@ words! {
     RoomIsSilent: "{} does not answer", "{} ne répond pas", "{} antwortet nicht";
     MayBeUnheated: "The room may be without heat.", "La pièce n’est peut-être plus chauffée.", "Der Raum wird vielleicht nicht geheizt.";
     CheckCables: "Check the computer’s power and network cables.", "Vérifiez l’alimentation et le câble réseau de l’ordinateur.", "Prüfe Strom- und Netzwerkkabel des Computers.";
+    UnplugHeater: "{}: unplug the heater", "{} : débranchez le chauffage", "{}: Zieh den Stecker des Heizgeräts";
+    HeaterMayBeOn: "Its computer does not answer, so it may stay on and overheat the room.", "Son ordinateur ne répond pas : il risque de rester allumé et de surchauffer la pièce.", "Sein Computer antwortet nicht. Es bleibt vielleicht an und überheizt den Raum.";
+    OpenAWindow: "Open a window for a few minutes.", "Ouvrez une fenêtre quelques minutes.", "Öffne für ein paar Minuten ein Fenster.";
+    CloseTheWindow: "Close it, because the room is losing its heat.", "Fermez-la, car la pièce perd sa chaleur.", "Schließe es, denn der Raum verliert seine Wärme.";
     KeepOn: "Keep {} on.", "N’éteignez pas {}.", "Lass {} eingeschaltet.";
     MaySwitchOff: "You can switch {} off.", "Vous pouvez éteindre {}.", "Du kannst {} ausschalten.";
     SwitchOneOff: "You can switch {} or {} off, but not both.", "Vous pouvez éteindre {} ou {}, mais pas les deux.", "Du kannst {} oder {} ausschalten, aber nicht beide.";
@@ -78,6 +87,17 @@ words! {
     NoChangesNow: "Nothing can be changed until more computers answer.", "Rien ne peut être modifié tant que d’autres ordinateurs ne répondent pas.", "Änderungen gehen erst wieder, wenn mehr Computer antworten.";
     Refused: "That did not work", "Cela n’a pas fonctionné", "Das hat nicht geklappt";
     NotAllowed: "This device may not do that. Ask the admin.", "Cet appareil n’en a pas le droit. Demandez à l’admin.", "Dieses Gerät darf das nicht. Frag den Admin.";
+    CannotBeShown: "This can’t be shown now.", "Impossible d’afficher ceci pour l’instant.", "Das kann gerade nicht angezeigt werden.";
+    NoLongerThere: "The home does not have that, or no longer.", "Cela n’existe pas, ou plus, dans la maison.", "Das gibt es im Haus nicht oder nicht mehr.";
+    TryAgain: "Something has changed meanwhile. Try again.", "Quelque chose a changé entre-temps. Réessayez.", "Inzwischen hat sich etwas geändert. Versuche es noch einmal.";
+    FillThisIn: "Fill this in.", "Remplissez ce champ.", "Fülle dieses Feld aus.";
+    NoNumber: "Enter a number.", "Saisissez un nombre.", "Gib eine Zahl ein.";
+    OnlyOneLine: "Use only letters, digits, signs and spaces.", "Utilisez seulement des lettres, des chiffres, des signes et des espaces.", "Verwende nur Buchstaben, Ziffern, Zeichen und Leerzeichen.";
+    ChooseBetween: "Choose a temperature from {} to {}.", "Choisissez une température entre {} et {}.", "Wähle eine Temperatur von {} bis {}.";
+    ChooseLaterDay: "Choose a day after today.", "Choisissez un jour après aujourd’hui.", "Wähle einen Tag nach heute.";
+    HomeModeHasNoEnd: "“At home” has no end.", "« Présent » n’a pas de fin.", "„Zu Hause“ hat kein Ende.";
+    BadName: "Enter a name of at most {} characters that is no number.", "Saisissez un nom de {} caractères au plus, qui ne soit pas un nombre.", "Gib einen Namen mit höchstens {} Zeichen ein, der keine Zahl ist.";
+    TooManyLogins: "The home has too many logins. The admin can revoke some under System.", "La maison a trop d’appareils connectés. L’admin peut en retirer.", "Das Haus hat zu viele Anmeldungen. Der Admin kann welche entfernen.";
 
     // The house
     Rooms: "Rooms", "Pièces", "Räume";
@@ -97,11 +117,13 @@ words! {
     Cooler: "{}: cooler", "{} : moins chaud", "{}: kühler";
     Warmer: "{}: warmer", "{} : plus chaud", "{}: wärmer";
     Until: "until {}", "jusqu’à {}", "bis {}";
+    UntilDate: "until {}", "jusqu’au {}", "bis {}";
     AllDay: "all day", "toute la journée", "ganztägig";
     ByHand: "set by hand", "réglé à la main", "von Hand";
     RunsHere: "Runs here", "Tourne ici", "Läuft hier";
     NoAnswer: "No answer", "Sans réponse", "Keine Antwort";
-    LastHeard: "Last heard at {}", "Dernier signe à {}", "Zuletzt gehört um {}";
+    LastHeard: "Last heard: {}", "Dernier signe : {}", "Zuletzt gehört: {}";
+    LastReading: "Last reading: {}", "Dernière mesure : {}", "Letzter Messwert: {}";
     NotKnownNow: "Not known at the moment", "Inconnu pour le moment", "Zurzeit unbekannt";
     NotJoined: "Its computer has not joined yet", "Son ordinateur n’est pas encore ajouté", "Der Computer ist noch nicht verbunden";
     SwitchedOff: "Switched off", "Éteint", "Ausgeschaltet";
@@ -160,7 +182,8 @@ words! {
     ForHours: "For {} hours", "Pendant {} heures", "Für {} Stunden";
     Set: "Set", "Régler", "Einstellen";
     BackToSchedule: "Back to schedule", "Revenir au programme", "Zurück zum Zeitplan";
-    ModeComesFirst: "The mode “{}” sets this room’s target now.", "Le mode « {} » fixe la consigne de cette pièce.", "Der Modus „{}“ bestimmt gerade den Sollwert.";
+    ModeComesFirst: "The home’s mode sets this room’s target now. Choose “At home” first.", "Le mode de la maison fixe la consigne de cette pièce. Choisissez d’abord « Présent ».", "Der Modus des Hauses bestimmt gerade den Sollwert. Wähle zuerst „Zu Hause“.";
+    NoTargetWhileOff: "The heat is switched off here. The admin can switch it on again.", "Le chauffage est coupé ici. L’admin peut le rallumer.", "Die Heizung ist hier ausgeschaltet. Der Admin kann sie wieder einschalten.";
     Schedule: "The week’s schedule", "Programme de la semaine", "Zeitplan der Woche";
     ChangeSchedule: "Change the schedule", "Modifier le programme", "Zeitplan ändern";
     UsualTarget: "Usual target", "Consigne habituelle", "Üblicher Sollwert";
@@ -169,8 +192,12 @@ words! {
     NewPeriod: "New period", "Nouvelle plage", "Neuer Zeitraum";
     PeriodFrom: "From", "Début", "Von";
     PeriodTo: "To", "Fin", "Bis";
-    PeriodHasNoDay: "Choose at least one day for period {}.", "Choisissez au moins un jour pour la plage {}.", "Wähle mindestens einen Tag für Zeitraum {}.";
-    PeriodsOverlap: "Periods {} and {} overlap. Let one end where the other begins.", "Les plages {} et {} se chevauchent. Faites finir l’une là où l’autre commence.", "Die Zeiträume {} und {} überschneiden sich. Lass den einen enden, wo der andere beginnt.";
+    PeriodHasNoDay: "Choose at least one day.", "Choisissez au moins un jour.", "Wähle mindestens einen Tag.";
+    PeriodHasNoTarget: "Give the new period a target.", "Donnez une consigne à la nouvelle plage.", "Gib dem neuen Zeitraum einen Sollwert.";
+    TooManyPeriods: "A schedule may have {} periods.", "Un programme peut avoir {} plages.", "Ein Zeitplan kann {} Zeiträume haben.";
+    ScheduleHasChanged: "Somebody has changed this schedule meanwhile, so yours is not saved.", "Quelqu’un a modifié ce programme entre-temps : le vôtre n’est pas enregistré.", "Jemand hat diesen Zeitplan inzwischen geändert. Deiner ist deshalb nicht gespeichert.";
+    LoadNewSchedule: "Start again from the new schedule", "Repartir du nouveau programme", "Mit dem neuen Zeitplan neu beginnen";
+    PeriodsOverlap: "This period overlaps period {}. Let one end where the other begins, or choose other days.", "Cette plage chevauche la plage {}. Faites finir l’une là où l’autre commence, ou choisissez d’autres jours.", "Dieser Zeitraum überschneidet sich mit Zeitraum {}. Lass den einen enden, wo der andere beginnt, oder wähle andere Tage.";
     SaveSchedule: "Save", "Enregistrer", "Speichern";
     Air: "Air", "Air", "Luft";
     Humidity: "Humidity", "Humidité", "Luftfeuchte";
@@ -206,6 +233,13 @@ words! {
     NewPassword: "New password", "Nouveau mot de passe", "Neues Passwort";
     NewPasswordAgain: "New password again", "Nouveau mot de passe, encore une fois", "Neues Passwort wiederholen";
     PasswordsDiffer: "The two new passwords differ.", "Les deux nouveaux mots de passe sont différents.", "Die beiden neuen Passwörter sind verschieden.";
+    PasswordTooShort: "A password needs at least {} characters.", "Un mot de passe doit avoir au moins {} caractères.", "Ein Passwort braucht mindestens {} Zeichen.";
+    PasswordGuessable: "This password is too easy to guess.", "Ce mot de passe est trop facile à deviner.", "Dieses Passwort ist zu leicht zu erraten.";
+    ChooseAnotherPassword: "This password can’t be set. Choose another one, or ask the admin.", "Ce mot de passe ne peut pas être enregistré. Choisissez-en un autre, ou demandez à l’admin.", "Dieses Passwort lässt sich nicht setzen. Wähle ein anderes oder frag den Admin.";
+    NameTooLong: "A name may have {} characters.", "Un nom peut avoir {} caractères.", "Ein Name darf {} Zeichen haben.";
+    DeviceNameTaken: "You have an app password with this name already.", "Vous avez déjà un mot de passe d’application de ce nom.", "Du hast schon ein App-Passwort mit diesem Namen.";
+    TooManyAppPasswords: "You can have no more app passwords. The admin can remove some.", "Vous ne pouvez plus en créer. L’admin peut en supprimer.", "Mehr App-Passwörter kannst du nicht haben. Der Admin kann welche löschen.";
+    ChooseAnotherName: "No app password with this name can be made. Choose another name, or ask the admin.", "Impossible de créer un mot de passe de ce nom. Choisissez-en un autre, ou demandez à l’admin.", "Mit diesem Namen lässt sich kein App-Passwort erstellen. Wähle einen anderen oder frag den Admin.";
     WrongPassword: "The address or the password is wrong. An app password does not work here.", "L’adresse ou le mot de passe est incorrect. Un mot de passe d’application ne convient pas ici.", "Adresse oder Passwort ist falsch. Ein App-Passwort gilt hier nicht.";
     TooManyTries: "Too many wrong passwords came from this device. Try again in {} seconds.", "Trop de mots de passe incorrects. Réessayez dans {} secondes.", "Zu viele falsche Passwörter. Versuche es in {} Sekunden wieder.";
     TryLater: "Try again in a few minutes.", "Réessayez dans quelques minutes.", "Versuche es in ein paar Minuten wieder.";
@@ -232,9 +266,11 @@ words! {
     OnApple: "iPhone and iPad: install the profile in Settings, then turn it on under General, About, Certificate Trust Settings.", "iPhone et iPad : installez le profil dans Réglages, puis activez-le dans Général, Informations, Réglages des certificats.", "iPhone und iPad: Installiere das Profil in den Einstellungen und aktiviere es unter Allgemein, Info, Zertifikatsvertrauenseinstellungen.";
     OnAndroid: "Android: search Settings for “CA certificate”, and choose the file.", "Android : cherchez « certificat CA » dans les paramètres, puis choisissez le fichier.", "Android: Suche in den Einstellungen nach „CA-Zertifikat“ und wähle die Datei.";
     OnComputer: "A computer: import it as an authority in the browser’s or the system’s certificates.", "Ordinateur : importez-le comme autorité dans les certificats du navigateur ou du système.", "Computer: Importiere es als Zertifizierungsstelle im Browser oder im System.";
+    AfterTrust: "Then open your link that begins with https. If you have none, ask the admin for one.", "Ouvrez ensuite votre lien qui commence par https. Si vous n’en avez pas, demandez-en un à l’admin.", "Öffne danach deinen Link, der mit https beginnt. Wenn du keinen hast, bitte den Admin darum.";
     LoggedInAs: "This device is logged in as {}, with the role {}.", "Cet appareil est connecté en tant que {}, avec le rôle {}.", "Dieses Gerät ist als {} angemeldet, mit der Rolle {}.";
     Language: "Language", "Langue", "Sprache";
     LogOut: "Log out", "Se déconnecter", "Abmelden";
+    LogOutNow: "Log out now?", "Se déconnecter maintenant ?", "Jetzt abmelden?";
     LogOutMeans: "To get in again, you need a new link.", "Pour revenir, il vous faudra un nouveau lien.", "Danach brauchst du einen neuen Link.";
 }
 

@@ -53,11 +53,6 @@ pub(super) fn deed_field(deed: &Deed) -> Html {
 
 /// An admin's button, with its command.
 pub(super) fn action(scene: &Scene<'_>, label: &str, deed: &Deed) -> Html {
-    action_with(scene, label, deed, &deed.command(), html! {})
-}
-
-/// The same after fields that fill its deed in.
-pub(super) fn action_with(scene: &Scene<'_>, label: &str, deed: &Deed, command: &str, fields: Html) -> Html {
     // Mail goes down for everybody, or data are replaced.
     let is_drastic = matches!(
         deed,
@@ -71,14 +66,21 @@ pub(super) fn action_with(scene: &Scene<'_>, label: &str, deed: &Deed, command: 
             | Deed::UndoRestore { .. }
             | Deed::Revoke { .. }
     );
+    let question = is_drastic.then(|| format!("{label}?\n\n{}", deed.command()));
     html! {
-        form.action method="post" action="/do" data-ask=[is_drastic.then(|| format!("{label}?\n\n{command}"))] {
-            (deed_field(deed))
-            (fields)
-            button disabled[deed.is_change() && !scene.home.quorum] { (label) }
-            code { (command) }
+        form.action method="post" action="/do" data-ask=[question] {
+            (deed_field(deed)) (button(scene, label, deed)) code { (deed.command()) }
         }
     }
+}
+
+/// A button after fields that fill its deed in. It shows no command, which would have placeholders.
+pub(super) fn action_with(scene: &Scene<'_>, label: &str, deed: &Deed, fields: Html) -> Html {
+    html! { form.action method="post" action="/do" { (deed_field(deed)) (fields) (button(scene, label, deed)) } }
+}
+
+fn button(scene: &Scene<'_>, label: &str, deed: &Deed) -> Html {
+    html! { button disabled[deed.is_change() && !scene.home.quorum] { (label) } }
 }
 
 /// Why the buttons are disabled, if they are.
@@ -86,8 +88,8 @@ pub(super) fn no_changes(scene: &Scene<'_>) -> Html {
     html! { @if !scene.home.quorum { p #frozen .card.warn.wide { (scene.say(Word::NoChangesNow)) } } }
 }
 
-pub(super) fn unavailable(error: &CommandError) -> Html {
-    html! { p.soft lang="en" { "This can’t be shown now: " (marked(&error.text)) } }
+pub(super) fn unavailable(scene: &Scene<'_>, error: &CommandError) -> Html {
+    html! { p.soft { (scene.say(Word::CannotBeShown)) @if scene.is_admin() { " " span lang="en" { (sentence(&error.problem().text)) } } } }
 }
 
 /// Rows of a label and a value.

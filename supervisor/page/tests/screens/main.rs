@@ -139,7 +139,8 @@ fn names_and_messages_stay_text() {
     for page in pages(Some("hostile"), &ANYBODY, &Language::ALL) {
         assert!(!page.html.contains("<script>") && !page.html.contains("\"'"), "{page}");
         let main = between(&page.html, "<main", "</main>").next().unwrap();
-        let has_only_our_words = page.role.is_none() && ["/", "/trust"].contains(&page.path.as_str());
+        let has_only_our_words =
+            page.role.is_none() && ["/", "/dead-link", "/trust"].contains(&page.path.as_str());
         assert!(has_only_our_words || unescaped(main).contains(HOSTILE), "{page} does not show it");
     }
 }
@@ -173,14 +174,12 @@ fn only_the_admin_has_the_admins_buttons_and_each_shows_its_command() {
     for page in pages(None, &ANYBODY, &[English]) {
         for (deed, form) in deeds(&page.html).filter(|(deed, _)| deed.needs() != Right::Heat) {
             assert_eq!(page.role, Some(Admin), "{page}: {form}");
-            if matches!(deed, Deed::Restore { .. }) {
+            if form.contains("<select") || form.contains("<label") {
                 assert!(!form.contains("thermidor"), "its command would have placeholders: {form}");
                 continue;
             }
             let shown = unescaped(between(form, "<code>", "</code>").next().unwrap_or_default());
-            let (command, has_fields) = (deed.command(), form.contains("<select"));
-            let verb = |command: &str| command.split(' ').take(2).collect::<String>();
-            assert!(shown == command || (has_fields && verb(&shown) == verb(&command)), "{page}: {form}");
+            assert_eq!(shown, deed.command(), "{page}");
         }
         for place in ["/apps", "/backups", "/system", "/edit", "/add"] {
             assert!(page.role == Some(Admin) || !page.html.contains(&format!("href=\"{place}")), "{page}");
@@ -220,6 +219,13 @@ fn without_a_majority_nothing_can_be_changed_and_the_page_says_why() {
 
 fn admins_screen(name: &str, path: &str) -> String {
     pages(Some(name), &[Some(Admin)], &[English]).into_iter().find(|page| page.path == path).unwrap().html
+}
+
+#[test]
+fn advice_names_the_button_that_does_the_same() {
+    let html = home_screen("lived-in", Admin);
+    let remedy = between(&html, "class=\"remedy\">", "</p>").next().unwrap();
+    assert!(remedy.contains("say so here") && !remedy.contains("thermidor"), "{remedy}");
 }
 
 #[test]
@@ -300,6 +306,24 @@ fn home_loads_in_25_kb() {
         let bytes = assets + packed_bytes(&page.html);
         assert!(bytes <= 25_000, "{page} has {bytes} bytes");
     }
+}
+
+#[test]
+fn the_family_reads_what_only_they_can_do_also_without_a_majority() {
+    let mut home = states::all().into_iter().find(|home| home.name == "no-majority").unwrap();
+    let about = |code, room| Problem::new(code, "").about(&thermidor_model::RadiatorName::new(room).unwrap());
+    home.view.status.verdict.as_mut().unwrap().problems.extend([
+        about(ProblemCode::HeaterUnwatched, "bureau").with_aspect("may-be-on"),
+        about(ProblemCode::HeaterUnwatched, "chambre"),
+        about(ProblemCode::StaleAir, "salon"),
+    ]);
+
+    let html = &home.pages(Some(Family), French)["/"];
+    assert!(
+        html.contains("Study : débranchez le chauffage") && !html.contains("Bedroom : débranchez"),
+        "{html}"
+    );
+    assert!(html.contains("Il faut aérer : Living room") && html.contains("Ouvrez une fenêtre"), "{html}");
 }
 
 #[test]

@@ -5,6 +5,7 @@ use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use thermidor_api::CommandError;
 use thermidor_api::history::HistoryPoint;
 use thermidor_api::page::deed::DeedReport;
 use thermidor_api::page::logins::{LoginList, PageInvitation};
@@ -369,7 +370,7 @@ impl StoredHome {
         let events = ["bureau has joined", "mail moved from bureau to salon", "home.yaml was applied"];
         for (hours, text) in [50, 3, 1].into_iter().zip(events).take(if self.is_old { 3 } else { 1 }) {
             let at_ms = NOW_MS - hours * HOUR_MS;
-            extras.events.push(from(json!({ "version": 1, "number": 1, "at_ms": at_ms, "mailed": false, "text": self.text(text) })));
+            extras.events.push(from(json!({ "version": 1, "number": 1, "at_ms": at_ms, "mailed": false, "text": "", "summary": self.text(text) })));
         }
         let month = |name| json!({ "name": name, "given_kwh": 281.4, "wanted_kwh": 279.0, "wasted_kwh": 2.4, "unpriced_kwh": 0, "cost": 64.72 });
         extras.energy = self.is_old.then(|| {
@@ -404,13 +405,14 @@ impl StoredHome {
     /// The HTML of each page that this role may see, by a name that is its path where it has one. `None` is a visitor.
     pub fn pages(&self, role: Option<PageRole>, language: Language) -> BTreeMap<String, String> {
         let (site, locale) = (self.site(), Locale { language, zone: TimeZone::UTC });
-        let error = Problem::new(ProblemCode::Usage, self.text("there is no such page")).into();
+        let error = CommandError::new(self.text("there is no such page")).into();
         let Some(role) = role else {
             let pages = [
                 ("/", entry::visitor(&self.view.glance(), &site, &locale)),
                 ("/link", entry::link(&self.link(), true, &site, &locale)),
-                ("/dead-link", entry::dead_link(&error, &site, &locale)),
-                ("/failure", entry::failure(&error, &site, &locale)),
+                ("/dead-link", entry::dead_link(&site, &locale)),
+                ("/failure", entry::failure(&error, true, &site, &locale)),
+                ("/shell", entry::shell(&site, &locale)),
                 ("/trust", entry::trust(&site, &locale)),
             ];
             return pages.map(|(name, page)| (name.to_owned(), page.into_string())).into();
@@ -433,8 +435,7 @@ impl StoredHome {
         }
         let comfort = view.rooms.get("salon").and_then(|plan| plan.comfort.as_ref());
         if let Some(comfort) = comfort.filter(|_| view.viewer.has(Right::Heat)) {
-            let fault = screens::schedule::ScheduleFault::Overlap(1, 2);
-            let form = screens::schedule::page(&view, "salon", comfort, Some(&fault), &locale);
+            let form = screens::schedule::page(&view, "salon", comfort, &locale);
             pages.push(("/rooms/salon/schedule".into(), form));
         }
         if is_admin {
