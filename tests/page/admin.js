@@ -8,6 +8,7 @@ const http = require("node:http");
 const net = require("node:net");
 const path = require("node:path");
 const { faultsOf } = require("./browser");
+const { isRefused, sendEachTwice } = require("./form_checks");
 const lab = require("./lab");
 const { SECURE, ask, isLive, loggedIn, thermidor, until } = lab;
 
@@ -39,10 +40,13 @@ const adminAt = async (tab) => openTab(await loggedIn(SECURE), tab);
 // Fills these fields in, presses a button, and returns what the page says.
 async function press(page, name, fields = {}) {
   await page.keyboard.press("Escape");
+  // Sooner, the same form would count as a double tap.
+  await page.waitForTimeout(1000);
   for (const [label, value] of Object.entries(fields)) await page.getByLabel(label).fill(value);
   await page.getByRole("button", { name, exact: true }).click();
-  await page.locator("#said p").first().waitFor();
-  return page.innerText("#said");
+  const answer = page.locator("#said:has(p), #refusal");
+  await answer.waitFor();
+  return answer.innerText();
 }
 
 // The number of messages that a mail program sees, or NaN if it is not let in.
@@ -64,10 +68,15 @@ async function topics() {
   const server = http.createServer(async (request, answer) => {
     const [topic, text] = [request.url.split("?")[0], Buffer.concat(await request.toArray()).toString()];
     heard.push({ topic, text, login: request.headers.authorization });
-    answer.writeHead({ "/moved": 307, "/closed": 403 }[topic] ?? 200, { Location: "/elsewhere" }).end("a private answer");
+    if (topic === "/hangs") return;
+    answer.writeHead({ "/moved": 307, "/closed": 403, "/broken": 500 }[topic] ?? 200, { Location: "/elsewhere" }).end("a private answer");
   });
   await once(server.listen(0, host), "listening");
-  return { origin: `http://${host}:${server.address().port}`, at: (topic) => heard.filter((it) => it.topic === topic) };
+  const closed = net.createServer();
+  await once(closed.listen(0, host), "listening");
+  const closedOrigin = `http://${host}:${closed.address().port}`;
+  closed.close();
+  return { origin: `http://${host}:${server.address().port}`, closedOrigin, at: (topic) => heard.filter((it) => it.topic === topic) };
 }
 
 lab.run({
@@ -137,17 +146,26 @@ lab.run({
 
   async "ntfy is set up only with an address that may be called and takes a message"() {
     const page = await adminAt("System");
-    const { origin, at } = await topics();
+    const { origin, closedOrigin, at } = await topics();
     const save = (url, token = "") => press(page, "Test and save", { "Address of the topic": url, "Access token": token });
     const test = () => press(page, "Send a test notification");
     const loginsOfTests = (topic) => at(topic).filter(({ text }) => /this is a test/i.test(text)).map(({ login }) => login);
     await look(page, "notifications");
     for (const host of ["127.0.0.1", "localhost"]) assert.match(await save(`http://${host}:${LOCAL_PORT}/a`), /loopback/);
     assert.match(await save(`http://${await ask("address", "salon")}:${LOCAL_PORT}/a`), /the home itself/);
-    const refusal = await save(`${origin}/moved`);
-    assert.match(refusal, /not accepted/);
-    assert.doesNotMatch(refusal, /private/);
-    assert.equal(await save(`${origin}/closed`), refusal);
+    for (const [url, advice, field] of [
+      [`${origin}/moved`, /address that it leads to/, "url"],
+      [`${origin}/closed`, /Enter an access token/, "token"],
+      [`${origin}/broken`, /server's log/, "url"],
+      [`${origin}/hangs`, /not answered in time/, "url"],
+      [`${origin.replace("http://", "")}/plain`, /begin the address with http:/, "url"],
+      [`${closedOrigin}/topic`, /host name and the port/, "url"],
+    ]) {
+      const refusal = await save(url);
+      assert.match(refusal, advice);
+      assert.doesNotMatch(refusal, /private/);
+      assert.equal(await page.getAttribute("[aria-invalid]", "name"), field);
+    }
     assert.deepEqual([at("/moved").length, at("/elsewhere").length], [1, 0]);
     assert.doesNotMatch((await thermidor("home-yaml")) + (await thermidor("secret", "ls")), /ntfy/);
 
@@ -176,6 +194,27 @@ lab.run({
     assert.match(await press(page, "Back it up there"), /Applied|still working on it/);
     await page.locator("#backup-notes", { hasText: "disk" }).waitFor();
     assert.match(await press(page, "Back it up there"), /notes is backed up to disk already/);
+  },
+
+  async "the forms of this home act once, and are refused beside their fields"() {
+    const page = await adminAt("Backups");
+    const [restore, place] = [page.locator("#restore form"), page.locator("#new-backup form")];
+    await isRefused(restore, { path: "  " }, "path", /Fill this in/);
+    await isRefused(restore, { path: "marie", as_of: "soon" }, "as_of", /soon/);
+    await isRefused(restore, { as_of: "", deleted_since: "ages" }, "deleted_since", /ages/);
+    await place.locator("[name=service]").selectOption("notes");
+    await isRefused(place, {}, "place", /already/);
+
+    await sendEachTwice(page);
+    await page.locator("#backup-mail").getByRole("button").click();
+    await page.locator("#said p").first().waitFor();
+    assert.doesNotMatch(await page.innerText("#said"), /Ctrl-C|did not work/);
+    await openTab(page, "Mail");
+    assert.doesNotMatch(await press(page, "Bring it back"), /did not work/);
+    await openTab(page, "System");
+    const { origin, at } = await topics();
+    assert.match(await press(page, "Test and save", { "Address of the topic": `${origin}/once` }), /ntfy is set up/);
+    assert.equal(at("/once").filter(({ text }) => /this is a test/i.test(text)).length, 1);
   },
 
   async "no screen has a fault"() {

@@ -14,11 +14,13 @@ lab.run({
     const moving = await loggedIn(await plainAt("floating"), "marie");
     const orphan = await loggedIn(await plainAt(serving), "jean");
     const staying = await loggedIn(await plainAt(last), "paul");
+    const reopened = await loggedIn(await plainAt("floating"), "lea", { locale: "fr-FR" });
     const checks = [];
     for (const page of [moving, orphan, staying]) checks.push(await isLive(page).then(() => withoutReload(page)));
 
     await ask("power-off", serving);
     await shows(orphan, "#lost", /No contact since \d\d:\d\d/);
+    assert.doesNotMatch(await orphan.innerText("body"), /are running|Running/);
     // Only another radiator can say that.
     await shows(moving, `body.live #room-${serving}`, "No answer");
     await shows(moving, "#problems", "Check the computer’s power");
@@ -34,6 +36,17 @@ lab.run({
     assert.ok(await staying.locator("main button").count());
     assert.deepEqual(await staying.locator("main button:enabled").allInnerTexts(), []);
     for (const isTheSame of checks) await isTheSame();
+
+    // The floating address is dead now. A page that is open there, or opened again, asks the radiators themselves.
+    await reopened.goto("about:blank");
+    await reopened.goto(`${await plainAt("floating")}/`);
+    for (const page of [moving, reopened]) {
+      const marked = async (answers) => (await page.locator(`#lost [data-answers=${answers}] b`).allInnerTexts()).map((it) => it.toLowerCase());
+      await lab.until("the computers that are off", async () => (await marked(false)).sort().join() === [serving, next].sort().join());
+      assert.deepEqual(await marked(true), [last]);
+      assert.doesNotMatch(await page.innerText("body"), /are running|Running|fonctionnent/);
+    }
+    await shows(reopened, "#lost", "allumez-le");
 
     await staying.reload();
     await shows(staying, "body.live h1", "2 of 3 computers don’t answer");

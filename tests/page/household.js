@@ -46,7 +46,7 @@ lab.run({
     await page.getByRole("link", { name: "Notes" }).click();
     await page.getByLabel("Host name").fill("maison.local");
     await button(page, "Show the plan").click();
-    await shows(page, "#plan", "is a name of this page");
+    await shows(page, "label + #refusal", "is a name of this page");
     await page.getByLabel("Host name").fill("");
     await page.getByLabel("Name in this home").fill("maison");
     await button(page, "Show the plan").click();
@@ -93,6 +93,7 @@ lab.run({
     await link(page.locator("main"), "Apps").click();
     await page.locator("#app-talker").waitFor();
     await page.locator("#app-notes").waitFor({ state: "detached" });
+    await shows(page, "#kept", "notes");
     assert.match(await thermidor("volume", "ls"), /notes/);
   },
 
@@ -110,10 +111,10 @@ lab.run({
     await period("Nouvelle plage").getByLabel("Fin").fill("09:00");
     await period("Nouvelle plage").getByLabel("Consigne").fill("17");
     await button(page, "Enregistrer").click();
-    await shows(page, "[role=alert]", "Les plages 1 et 2 se chevauchent");
+    await shows(page, "[role=alert]", "Cette plage chevauche la plage 1");
     await inspect(page, "schedule");
     await period("Plage 1").getByLabel("Consigne").fill("");
-    for (const day of ["sam.", "dim."]) await period("Plage 2").getByLabel(day).uncheck();
+    for (const day of ["sam.", "dim."]) await period("Nouvelle plage").getByLabel(day).uncheck();
     await button(page, "Enregistrer").click();
     await shows(page, "#schedule", "21° 09:00");
     await yamlHas('comfort: { schedule: { "mon-fri 22:00-09:00": 17 }, target: 21 }');
@@ -142,6 +143,7 @@ lab.run({
     await page.locator(`#room-${name} h2 a`).click();
     await isLive(page);
     await shows(page, "#power", "There is no failover");
+    await shows(page, "#power", "unplug its heater too");
     await inspect(page, "plugged");
     await button(card, "Prepare it for being unplugged").click();
     await shows(page, "#power", "It can be unplugged");

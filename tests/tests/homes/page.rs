@@ -91,6 +91,7 @@ fn every_route_is_open_to_its_roles_and_to_no_other() {
         ("GET", "/api/v1/openapi.json", all),
         ("GET", "/", all),
         ("GET", "/trust", all),
+        ("GET", "/ping", all),
         ("GET", "/root.crt", all),
         ("GET", "/page.css", all),
         ("GET", "/page.js", all),

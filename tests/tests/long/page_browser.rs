@@ -135,6 +135,14 @@ fn a_family_and_its_admin_use_the_page_and_it_outlives_radiators() {
 }
 
 #[test]
+fn every_form_acts_once_overwrites_nothing_and_is_refused_beside_its_field() {
+    let home = heated_home("page-forms", MAIL).unwrap();
+    offer_notes(&home).unwrap();
+    home.wait(240, "mail", |status| status.runs_on("mail").is_some()).unwrap();
+    run_script(&home, "forms");
+}
+
+#[test]
 fn a_family_uses_webmail_and_goes_on_after_a_failover() {
     let home = heated_home("webmail", WEBMAIL).unwrap();
     home.wait(240, "mail and the web server", |status| {
