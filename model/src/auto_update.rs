@@ -158,7 +158,7 @@ impl AutoUpdateRecord {
         let prepared = self.prepared.take()?;
         let update = last.filter(|update| prepared.is_of(update))?;
         match update.stage.end()? {
-            UpdateEnd::Unchanged => return Some(SecurityUpdateEvent::NotTried { error: update.why.clone() }),
+            UpdateEnd::Unchanged => return Some(SecurityUpdateEvent::NotTried { causes: update.why.clone() }),
             UpdateEnd::WentBack => self.failed = prepared.packages,
             UpdateEnd::Good | UpdateEnd::StaysNew => self.failed.clear(),
         }

@@ -76,7 +76,7 @@ impl State {
         not_grown: &BTreeMap<VolumeName, u64>,
     ) -> Result<(), Refusal> {
         refuse_first(self.name_refusal(spec))?;
-        refuse_first(spec.places_refusal(self).map(Refusal::Invalid))?;
+        refuse_first(spec.places_refusal(self))?;
         for (name, wanted) in &spec.volumes {
             let Some(have) = self.volumes.get(name) else { continue };
             let has_bytes = not_grown.get(name).map_or(have.size_bytes, |bytes| have.size_bytes.min(*bytes));
@@ -86,7 +86,7 @@ impl State {
         refuse_first(self.interrupted_restores(spec))?;
         refuse_first(self.interrupted_updates(spec))?;
         refuse_first(self.services_without_complete_radiator(spec))?;
-        refuse_first(self.reused_mail_accounts(spec).into_iter().map(Refusal::Invalid))?;
+        refuse_first(self.reused_mail_accounts(spec))?;
         refuse_first(spec.tie_breaker_refusal(self))
     }
 

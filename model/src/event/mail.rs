@@ -125,7 +125,7 @@ pub enum SecurityUpdateEvent {
     },
     /// The update to the new image has ended before anything was changed.
     NotTried {
-        error: String,
+        causes: crate::update_cause::UpdateCauses,
     },
 }
 

@@ -34,14 +34,18 @@ pub struct CommandError {
     /// What to do next, with the command to run.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub hint: Option<String>,
-    /// What joins text and hint where the error is one sentence, as in a log. `None`: that sentence is only the text.
+    /// The punctuation that joins text and hint where the error is one sentence, as in a log. `None`: that sentence is only
+    /// the text.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub separator: Option<Box<str>>,
+    pub separator: Option<char>,
     /// 1 refused or failed, 2 wrong usage, 3 no quorum.
     pub exit: u8,
     /// The home's refusal, if it is one. The page has its own words for it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub refusal: Option<Box<Refusal>>,
+    /// The field of the page's form that is refused.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub field: Option<Box<str>>,
 }
 
 fn default_code() -> ProblemCode {
@@ -90,7 +94,7 @@ impl CommandError {
         let subject = self.subject.as_deref().cloned().unwrap_or(ProblemSubject::Home);
         let problem = Problem::new(code, &self.text).about(subject);
         match (&self.hint, &self.separator) {
-            (Some(hint), Some(separator)) => problem.advise(separator, hint),
+            (Some(hint), Some(separator)) => problem.advise(&format!("{separator} "), hint),
             (Some(hint), None) => problem.with_hint(hint),
             (None, _) => problem,
         }
@@ -133,8 +137,8 @@ impl From<Problem> for CommandError {
     fn from(problem: Problem) -> Self {
         let Problem { code, subject, text, hint, separator, .. } = problem;
         let subject = (subject != ProblemSubject::Home).then(|| Box::new(subject));
-        let separator = separator.map(String::into_boxed_str);
-        Self { code, subject, text, hint, separator, exit: EXIT_FAILED, refusal: None }
+        let separator = separator.and_then(|separator| separator.chars().next());
+        Self { code, subject, text, hint, separator, exit: EXIT_FAILED, refusal: None, field: None }
     }
 }
 

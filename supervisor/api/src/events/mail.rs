@@ -161,7 +161,7 @@ fn security_update(service: &ServiceName, event: &SecurityUpdateEvent) -> Wordin
             named(packages)
         )),
         SecurityUpdateEvent::NotBuilt { radiator, error } => missed(&format!("{radiator}: {error}")),
-        SecurityUpdateEvent::NotTried { error } => missed(error),
+        SecurityUpdateEvent::NotTried { causes } => missed(&causes.to_string()),
     }
 }
 

@@ -7,4 +7,5 @@ pub mod lent_channels;
 pub mod mail_notifications;
 pub mod notifier;
 pub mod restart_events;
+mod topic_failure;
 pub(crate) mod typed_url;
