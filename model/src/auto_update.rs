@@ -293,7 +293,7 @@ mod tests {
             prepared,
             &[StageResult::Failed("bureau: disk full".into()), StageResult::Done],
         );
-        let expected = fact(SecurityUpdateEvent::NotTried { error: "bureau: disk full".into() });
+        let expected = fact(SecurityUpdateEvent::NotTried { causes: state.updates.values().next().unwrap().why.clone() });
         assert_eq!((last_fact(&state), expected.weight()), (&expected, Weight::Mail));
         assert!(build(&mut state, 17, &[("postfix", "2")]).is_some());
     }

@@ -272,11 +272,6 @@ impl Restore {
         !self.turn.is_multiple_of(2)
     }
 
-    /// Which files are in use and which are set aside, and the commands that decide about them.
-    pub fn choice_text(&self, service: &ServiceName) -> String {
-        format!("{}: {}", self.file_sets().describe(service), FileSets::hint(service))
-    }
-
     pub fn file_sets(&self) -> FileSets {
         FileSets::new(self.is_undone())
     }

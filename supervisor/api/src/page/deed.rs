@@ -319,7 +319,7 @@ mod tests {
     fn an_error_keeps_its_field_and_its_hint_on_the_way_to_the_page() {
         let error = in_field("url", CommandError::new("it does not answer").with_hint("check the port"));
         let arrived: CommandError = serde_json::from_value(serde_json::json!(error)).unwrap();
-        assert_eq!(field_of(&arrived).as_deref(), Some("url"));
+        assert_eq!(arrived.field.as_deref(), Some("url"));
         assert_eq!(arrived.problem().hint.as_deref(), Some("check the port"));
     }
 

@@ -6,7 +6,6 @@ use super::translations::Word;
 use super::widgets::{icon, marked, sentence};
 use maud::{Html, html};
 use thermidor_api::CommandError;
-use thermidor_api::page::deed::field_of;
 use thermidor_model::page::LABEL_MAX;
 use thermidor_model::refusal::{PageRefusal, SettingRefusal, TARGET_RANGE_C};
 use thermidor_model::{ProblemCode, Refusal};
@@ -67,7 +66,7 @@ pub(super) fn explained(refused: &FormError, is_admin: bool, locale: &Locale) ->
                 }
             };
             framed(
-                field_of(error).as_deref().or(field).unwrap_or_default(),
+                error.field.as_deref().or(field).unwrap_or_default(),
                 locale.say(Word::Refused),
                 details,
             )
