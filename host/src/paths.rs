@@ -7,6 +7,9 @@ use std::io;
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
+/// In the data folder: the caches, stages and sandboxes of backups.
+pub const BACKUP_FOLDER: &str = "backup";
+
 /// State that survives a reboot.
 pub const DATA_DEFAULT: &str = "/var/lib/thermidor";
 

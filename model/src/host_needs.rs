@@ -10,9 +10,6 @@ const PLUGGED: [&str; 3] = ["/dev/tty", "/dev/serial", "/dev/bus/usb"];
 /// Images of in-memory databases.
 const MEMORY_STORES: [&str; 5] = ["dragonfly", "keydb", "memcached", "redis", "valkey"];
 
-/// The beginning of [`lack_words`].
-const LACKS: &str = "this radiator has no ";
-
 /// The devices and paths that a radiator must have to run the app.
 pub fn host_paths(app: &AppSpec) -> BTreeSet<&str> {
     let devices =
@@ -34,12 +31,7 @@ pub fn has_needs(app: &AppSpec) -> bool {
 
 /// Why a radiator without these is not ready for an app.
 pub fn lack_words(missing: &[String]) -> String {
-    format!("{LACKS}{}", missing.join(" and no "))
-}
-
-/// Whether a radiator is not ready for that reason. It is no fault: another one may have them.
-pub fn is_lack(why: &str) -> bool {
-    why.starts_with(LACKS)
+    format!("this radiator has no {}", missing.join(" and no "))
 }
 
 /// The way out for a person whose app waits for a folder under `host:` that is as it should be.

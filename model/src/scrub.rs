@@ -143,14 +143,21 @@ impl Finding {
         self.undecided && !self.unreadable.is_empty() && self.groups.len() < 2
     }
 
-    /// For people; `name` returns a radiator's name. Events with this text are compared, so it stays.
+    /// What a person can do, beginning in lower case, if there is a step for this finding in particular.
+    pub fn hint(&self) -> Option<&'static str> {
+        self.is_lost().then_some(
+            "add a radiator or replace that disk. Remove the file and bring it back from a backup: `thermidor restore \
+             SERVICE --path VOLUME/FILE`",
+        )
+    }
+
+    /// For people; `name` returns a radiator's name.
     pub fn describe(&self, extent: u64, name: impl Fn(NodeId) -> String) -> String {
         let list = |nodes: &[NodeId]| nodes.iter().map(|n| name(*n)).collect::<Vec<_>>().join(" and ");
         if self.is_lost() {
             return format!(
                 "{} can't be read on {}, and no other radiator surely has it: the file that lies there gives an error, \
-                 everything else goes on. Add a radiator or replace that disk. Remove the file and bring it back from a \
-                 backup: `thermidor restore SERVICE --path VOLUME/FILE`",
+                 everything else goes on",
                 offset_text(extent),
                 list(&self.unreadable)
             );
@@ -184,12 +191,17 @@ pub struct Repair {
 impl Repair {
     pub fn describe(&self, name: impl Fn(NodeId) -> String) -> String {
         let wrong: Vec<String> = self.wrong.iter().map(|n| name(*n)).collect();
-        format!(
-            "{} was wrong on {} and was repaired from another replica",
-            offset_text(self.extent),
-            wrong.join(", ")
-        )
+        repair_text(self.extent, &wrong)
     }
+}
+
+/// A repair, for people.
+pub fn repair_text(extent: u64, radiators: &[String]) -> String {
+    format!(
+        "{} was wrong on {} and was repaired from another replica",
+        offset_text(extent),
+        radiators.join(", ")
+    )
 }
 
 /// An extent's position in the device, for people.

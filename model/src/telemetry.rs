@@ -1,12 +1,12 @@
 //! What radiators report to the leader, and the leader's summary for the planner. Only kept in memory.
 
 use crate::app_start::PartReport;
+use crate::failure::Failure;
 use crate::folder_look::FolderLook;
 use crate::known_since::KnownSince;
 use crate::name::{NodeId, ServiceName, UnixMs, VolumeName};
 use crate::problem::Problem;
 use crate::replica::ResyncMode;
-use crate::sentences::image_failure;
 use crate::spec::{PartName, ServiceSpec};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -149,7 +149,7 @@ pub enum Readiness {
     Ready,
     /// Not yet, and what is being done.
     Preparing(String),
-    Failed(String),
+    Failed(Failure),
 }
 
 /// A service's instance on a radiator.
@@ -169,6 +169,9 @@ pub struct Instance {
     pub serving: Serving,
     /// The last reason: exit code, out of memory, the probe's error.
     pub detail: String,
+    /// Whether `detail` only repeats the states of `parts`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub detail_repeats_parts: bool,
     /// Of an app, on its active.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub parts: BTreeMap<PartName, PartReport>,
@@ -246,17 +249,9 @@ pub struct ReplicaReport {
     /// Its resync has not ended, so it can't serve alone.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub torn: bool,
-    /// It has stopped because its disk is full. Ask [`Self::waits_for_room`].
+    /// It has stopped because its disk is full: it has its data, and works again once there is room.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub disk_full: bool,
-}
-
-impl ReplicaReport {
-    /// Whether it has stopped only because its disk is full: it has its data, and works again once there is room.
-    pub fn waits_for_room(&self) -> bool {
-        // While its image is being reopened, only the words say so.
-        self.disk_full || matches!(&self.state, ReplicaState::Failed(why) if image_failure::is_disk_full(why))
-    }
 }
 
 /// The progress of a resync.

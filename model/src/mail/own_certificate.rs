@@ -25,7 +25,9 @@ const CLOCK_SETTLING_TIME: Duration = Duration::from_secs(3600);
 pub const OWN_SECRETS: &str = "certificate/home-of-";
 
 /// Why the container of a new mail host can't be configured for a moment.
-pub const CERTIFICATE_AWAITED: &str = "its certificate is being made";
+#[derive(Debug, thiserror::Error)]
+#[error("its certificate is being made")]
+pub struct CertificateAwaited;
 
 pub fn own_secret(host: &str) -> String {
     format!("{OWN_SECRETS}{host}")

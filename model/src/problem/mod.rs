@@ -39,6 +39,12 @@ pub struct Problem {
     pub title: Option<String>,
     /// What is wrong, in detail.
     pub text: String,
+    /// The text without the service's name. Services with the same reason share one problem.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reason: Option<String>,
+    /// The last output of a failed build or command. It may contain anything, so it is neither stored nor sent.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub output: Option<String>,
     /// What to do, beginning in lower case.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub hint: Option<String>,
@@ -115,6 +121,8 @@ impl Problem {
             subject,
             severity,
             text: text.into(),
+            reason: None,
+            output: None,
             hint: None,
             command: None,
             separator: None,
@@ -202,6 +210,11 @@ impl Problem {
         let mut hint = with_full_stop(self.hint.as_ref()?);
         hint.get_mut(..1).into_iter().for_each(str::make_ascii_uppercase);
         Some(hint)
+    }
+
+    /// What a terminal adds to the text, so that it shows the output too.
+    pub fn output_suffix(&self) -> String {
+        self.output.as_ref().map(|output| format!("; last output: {output}")).unwrap_or_default()
     }
 
     pub fn heading(&self) -> &str {

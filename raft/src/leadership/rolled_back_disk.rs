@@ -21,6 +21,7 @@ use std::time::Duration;
 use thermidor_host::slowness;
 use thermidor_host::ticks::tick;
 use thermidor_model::NodeId;
+use thermidor_model::{Problem, ProblemCode};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
@@ -225,13 +226,15 @@ pub(crate) async fn watch_voter(node: Node) {
         {
             let is_leaderless = node.0.taken.silence() > LEADERLESS;
             let older = if is_leaderless { name_if_older(&node, voter).await } else { None };
-            let words = older.map(|name| {
-                format!(
+            let warning = older.map(|name| {
+                let text = format!(
                     "nobody leads the home, because {name}'s disk was rolled back to an older state. This radiator has \
-                     the newer state: run `thermidor rescue` here, then let {name} join again"
-                )
+                     the newer state"
+                );
+                let hint = format!("run `thermidor rescue` here, then let {name} join again");
+                Problem::new(ProblemCode::DiskRolledBack, text).advise(": ", hint)
             });
-            node.0.reverted.send_replace(words);
+            node.0.reverted.send_replace(warning);
         }
     }
 }
@@ -246,12 +249,13 @@ async fn name_if_older(node: &Node, id: NodeId) -> Option<String> {
 
 /// Reports that this member does not lead, because another has the newer state.
 fn refuse_to_lead(node: &Node, name: &str) {
-    let words = format!(
-        "this radiator's disk was rolled back to an older state, so it does not lead the home. {name} has the newer \
-        state: run `thermidor rescue` there, then let this radiator join again"
+    let text = format!(
+        "this radiator's disk was rolled back to an older state, so it does not lead the home. {name} has the newer state"
     );
-    if node.0.reverted.send_replace(Some(words.clone())).is_none() {
-        tracing::error!("{words}");
+    let hint = "run `thermidor rescue` there, then let this radiator join again";
+    let warning = Problem::new(ProblemCode::DiskRolledBack, text).advise(": ", hint);
+    if node.0.reverted.send_replace(Some(warning.clone())).is_none() {
+        tracing::error!("{warning}");
     }
 }
 

@@ -14,11 +14,15 @@ use openraft::raft::AppendEntriesRequest;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering;
 use thermidor_host::durable_file;
+use thermidor_model::{Problem, ProblemCode};
 use tokio::sync::watch;
 
-pub(crate) const WARNING: &str = "the home has run as two halves, because a disk was put back to an older state. The data \
-    of both is kept. Run `thermidor rescue` on a radiator that was away while the home ran with that disk, then let \
-    the others join again";
+pub(crate) fn warning() -> Problem {
+    let text = "the home has run as two halves, because a disk was put back to an older state. The data of both is kept";
+    let hint = "run `thermidor rescue` on a radiator that was away while the home ran with that disk, then let the others \
+                join again";
+    Problem::new(ProblemCode::DiskRolledBack, text).advise(". ", hint)
+}
 
 /// It exists on a member that has stopped. `rescue` and `join` replace its folder.
 pub(crate) fn marker(data: &Path) -> PathBuf {
@@ -37,8 +41,8 @@ pub(crate) fn compare(node: &Node, theirs: &Lineage) -> bool {
     if !must_stop && !theirs.has_split_from(&ours) {
         return false;
     }
-    if node.0.reverted.send_replace(Some(WARNING.into())).is_none() {
-        tracing::error!("{WARNING}");
+    if node.0.reverted.send_replace(Some(warning())).is_none() {
+        tracing::error!("{}", warning());
     }
     if must_stop && !node.0.has_split.swap(true, Ordering::Relaxed) {
         node.spawn_aside(stop(node.clone()));

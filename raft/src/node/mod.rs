@@ -34,6 +34,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::time::Duration;
+use thermidor_model::Problem;
 use thermidor_model::lease::Blackouts;
 use thermidor_model::{NodeId, State};
 use thread::ConsensusThread;
@@ -116,7 +117,7 @@ pub(crate) struct Inner {
     state: watch::Receiver<Arc<State>>,
     pub(crate) leadership: watch::Receiver<Leadership>,
     pub(crate) member_status: watch::Sender<MemberStatus>,
-    pub(crate) reverted: watch::Sender<Option<String>>,
+    pub(crate) reverted: watch::Sender<Option<Problem>>,
     /// See [`crate::leadership::split_home`].
     pub(crate) has_split: AtomicBool,
     /// The highest index that another member had committed when this one started.
@@ -224,7 +225,7 @@ impl Node {
     }
 
     /// A warning for as long as this member may not lead because its disk was rolled back to an older state.
-    pub fn rolled_back_disk_warning(&self) -> Option<String> {
+    pub fn rolled_back_disk_warning(&self) -> Option<Problem> {
         self.0.reverted.borrow().clone()
     }
 

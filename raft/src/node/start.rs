@@ -149,7 +149,7 @@ impl Node {
             blackouts,
             quiet: Mutex::default(),
             member_status: watch::Sender::new(belongs),
-            reverted: watch::Sender::new(has_split.then(|| split_home::WARNING.into())),
+            reverted: watch::Sender::new(has_split.then(split_home::warning)),
             has_split: has_split.into(),
             committed_elsewhere: watch::Sender::new(0),
             machine,

@@ -321,13 +321,13 @@ async fn the_only_voter_does_not_lead_with_a_rolled_back_disk() {
     let node = start_at(data, address, often).await;
     eventually("it reports why it does not lead", || node.rolled_back_disk_warning().is_some()).await;
     assert!(
-        node.rolled_back_disk_warning().unwrap().contains("bureau"),
+        node.rolled_back_disk_warning().unwrap().text.contains("bureau"),
         "{:?}",
         node.rolled_back_disk_warning()
     );
     eventually("the other one reports it too", || second.node.rolled_back_disk_warning().is_some()).await;
     assert!(
-        second.node.rolled_back_disk_warning().unwrap().contains("salon's disk"),
+        second.node.rolled_back_disk_warning().unwrap().text.contains("salon's disk"),
         "{:?}",
         second.node.rolled_back_disk_warning()
     );
@@ -375,7 +375,7 @@ async fn the_only_voter_stops_leading_once_a_returning_member_knows_more() {
     let returned = start_at(others, listens, often).await;
     eventually("it stops", || node.leadership().borrow().failed.is_some()).await;
     assert!(
-        node.rolled_back_disk_warning().unwrap().contains("bureau"),
+        node.rolled_back_disk_warning().unwrap().text.contains("bureau"),
         "{:?}",
         node.rolled_back_disk_warning()
     );

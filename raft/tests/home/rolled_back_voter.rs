@@ -61,7 +61,7 @@ async fn an_old_majority_stops_when_the_voter_that_knows_more_returns() {
         for (node, expected) in [(&first, [true, false]), (&second, [false, true]), (&third, [false, true])] {
             let kept = events(&state(node));
             assert_eq!(["acknowledged", "apart 0"].map(|text| kept.contains(text)), expected);
-            assert!(node.rolled_back_disk_warning().is_some_and(|it| it.contains("two halves")));
+            assert!(node.rolled_back_disk_warning().is_some_and(|it| it.text.contains("two halves")));
         }
         for node in [first, second, third] {
             node.shutdown().await;

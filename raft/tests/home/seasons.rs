@@ -172,7 +172,8 @@ async fn members_that_have_led_with_a_disk_from_spring_stop_when_they_meet_the_o
     home.switch_on(1).await;
     let has_stopped = |id: &NodeId| home.on[id].leadership().borrow().failed.is_some();
     eventually("both stop", || [2, 3].iter().all(has_stopped)).await;
-    let warns = |node: &Node| node.rolled_back_disk_warning().is_some_and(|it| it.contains("two halves"));
+    let warns =
+        |node: &Node| node.rolled_back_disk_warning().is_some_and(|it| it.text.contains("two halves"));
     eventually("the voter tells why", || warns(&home.on[&1])).await;
     let has = |node: &Node| ["summer", "apart 0"].map(|text| events(&state(node)).contains(text));
     assert_eq!([1, 2, 3].map(|id| has(&home.on[&id])), [[true, false], [false, true], [false, true]]);

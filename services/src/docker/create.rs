@@ -190,12 +190,9 @@ impl Engine {
 pub(super) fn readiness(tried: Result<Readiness, EngineError>) -> Readiness {
     match tried {
         Ok(ready) => ready,
-        Err(e @ EngineError::Files { .. }) => {
-            Readiness::Failed(std::error::Error::source(&e).map_or(e.to_string(), |s| format!("{e}: {s}")))
-        }
         // An engine that is still starting, or busy, says nothing about the service.
         Err(e) if e.is_temporary() => Readiness::Preparing(e.to_string()),
-        Err(e) => Readiness::Failed(e.to_string()),
+        Err(e) => Readiness::Failed(e.failure()),
     }
 }
 

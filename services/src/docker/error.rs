@@ -3,6 +3,8 @@
 use std::time::Duration;
 use thermidor_host::error_chain::chain_without_repeats;
 use thermidor_model::ServiceName;
+use thermidor_model::failure::{Failure, FailureKind};
+use thermidor_model::host_needs::lack_words;
 
 /// Why a call to the container engine failed.
 #[derive(Debug, thiserror::Error)]
@@ -36,11 +38,13 @@ pub enum EngineError {
     )]
     NoSubnet { service: String },
     #[error("can't pull or build the image {image}: {why}")]
-    Image {
-        image: String,
-        /// The last lines of the build or pull.
-        why: String,
-    },
+    Image { image: String, why: String },
+    /// The error is followed by the last lines of the build or the command that has caused it.
+    #[error("{error}; last output: {output}")]
+    WithOutput { error: Box<Self>, output: String },
+    /// The answer of a registry is of a known kind.
+    #[error("can't pull or build the image {image}: {why}")]
+    Registry { image: String, why: String, kind: FailureKind },
     /// The version of an image that the home runs is not on this radiator, and can't be downloaded.
     #[error(
         "can't get the version of {image} that the home runs: {why}. If its registry no longer has that version, \
@@ -52,6 +56,9 @@ pub enum EngineError {
     /// The app can't run on this radiator as it is.
     #[error("{0}")]
     Unfit(String),
+    /// This radiator does not have these devices or paths of the app.
+    #[error("{}", lack_words(.0))]
+    Lacks(Vec<String>),
     #[error("`{hook}` of {part} failed: {why}")]
     Hook { hook: &'static str, part: String, why: String },
     /// An error of the radiator's own files.
@@ -69,12 +76,43 @@ impl EngineError {
         matches!(self, Self::Gone { .. } | Self::Slow { .. } | Self::NotPaused { .. })
     }
 
+    /// The error as a radiator reports it.
+    pub fn failure(&self) -> Failure {
+        let kind = match self {
+            Self::WithOutput { error, output } => {
+                return Failure { output: Some(output.clone()), ..error.failure() };
+            }
+            Self::Files { source, .. } => {
+                return Failure::new(FailureKind::Other, format!("{self}: {source}"));
+            }
+            Self::Gone { .. } => FailureKind::Engine,
+            Self::Image { .. } => FailureKind::Image,
+            Self::Registry { kind, .. } => kind.clone(),
+            Self::Lacks(_) => FailureKind::Lack,
+            Self::Hook { .. } => FailureKind::Hook,
+            _ => FailureKind::Other,
+        };
+        Failure::new(kind, self.to_string())
+    }
+
+    pub(super) fn with_output(self, output: String) -> Self {
+        if output.is_empty() { self } else { Self::WithOutput { error: Box::new(self), output } }
+    }
+
+    pub fn without_output(&self) -> &Self {
+        match self {
+            Self::WithOutput { error, .. } => error,
+            other => other,
+        }
+    }
+
     /// The same error, if it ended the download of the version that the home runs.
     pub(super) fn of_version(self, image: &str) -> Self {
         match self {
-            Self::Refused { why, .. } | Self::Image { why, .. } => {
+            Self::Refused { why, .. } | Self::Image { why, .. } | Self::Registry { why, .. } => {
                 Self::Version { image: image.to_owned(), why }
             }
+            Self::WithOutput { error, output } => error.of_version(image).with_output(output),
             other => other,
         }
     }

@@ -196,7 +196,11 @@ impl Engine {
         let first = client.create_image(Some(options.clone()), None, login);
         match self.follow_pull(name, first).await {
             // An expired login must not keep a public image away.
-            Err(refused @ EngineError::Image { .. }) if has_login => {
+            Err(
+                refused @ (EngineError::Image { .. }
+                | EngineError::Registry { .. }
+                | EngineError::WithOutput { .. }),
+            ) if has_login => {
                 let anonymous = client.create_image(Some(options), None, None);
                 self.follow_pull(name, anonymous).await.map_err(|_| refused)
             }
@@ -247,14 +251,8 @@ impl Engine {
                 lines.push_back(said.to_owned());
             }
             if let Some(failed) = step.failed {
-                let last = Vec::from(lines).join(" | ");
-                let failed = &self.masked(failed.trim());
-                let why = if last.is_empty() {
-                    failed.to_owned()
-                } else {
-                    format!("{failed}; last output: {last}")
-                };
-                return Err(EngineError::Image { image: image.to_owned(), why });
+                let error = EngineError::Image { image: image.to_owned(), why: self.masked(failed.trim()) };
+                return Err(error.with_output(Vec::from(lines).join(" | ")));
             }
         }
     }

@@ -101,7 +101,7 @@ impl Engine {
         if done.status.success() || said.contains(NO_PLUGIN) {
             return Ok(done.status.success());
         }
-        let error = EngineError::Image { image: order.name.to_owned(), why: last_words(&self.masked(&said)) };
+        let error = build_error(order.name, &self.masked(&said));
         Err(self.registries.explain(order.name, error, Instant::now()))
     }
 
@@ -175,13 +175,11 @@ fn arguments(order: &BuildOrder<'_>, network: Option<&str>) -> Vec<String> {
 }
 
 /// The error of a build, and the lines before it.
-fn last_words(said: &str) -> String {
+fn build_error(image: &str, said: &str) -> EngineError {
     let lines: Vec<&str> = said.lines().map(str::trim).filter(|line| !line.is_empty()).collect();
-    match lines[lines.len().saturating_sub(2 * LAST_LINES)..].split_last() {
-        None => "`docker build` has failed".to_owned(),
-        Some((error, [])) => (*error).to_owned(),
-        Some((error, before)) => format!("{error}; last output: {}", before.join(" | ")),
-    }
+    let last_lines = &lines[lines.len().saturating_sub(2 * LAST_LINES)..];
+    let (error, before) = last_lines.split_last().unwrap_or((&"`docker build` has failed", &[]));
+    EngineError::Image { image: image.to_owned(), why: (*error).to_owned() }.with_output(before.join(" | "))
 }
 
 #[cfg(test)]
@@ -240,6 +238,8 @@ mod tests {
             "build,--progress=plain,--tag=thermidor/a:1,--file=docker/app,--target=web,--build-arg=A=b c,--pull,\
              --no-cache,-"
         );
-        assert_eq!(last_words("#1 make\n\nERROR: failed\n"), "ERROR: failed; last output: #1 make");
+        let failure = build_error("a:1", "#1 make\n\nERROR: failed\n").failure();
+        assert_eq!(failure.text, "can't pull or build the image a:1: ERROR: failed");
+        assert_eq!(failure.output.as_deref(), Some("#1 make"));
     }
 }

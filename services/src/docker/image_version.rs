@@ -392,7 +392,8 @@ mod tests {
         });
         let image = ImageSource::pull("notes:1").at_version(Some("sha256:abc".into()));
         let ready = engine.prepare(&ContainerSpec { image, ..plan() }).await;
-        let Readiness::Failed(why) = ready else { panic!("{ready:?}") };
+        let Readiness::Failed(failure) = ready else { panic!("{ready:?}") };
+        let why = failure.text;
         assert!(why.contains("notes:1") && why.contains("manifest unknown"), "{why}");
         assert!(why.contains("`thermidor update`") && why.contains("`thermidor apply --pull`"), "{why}");
         let asked = requests.lock().clone();

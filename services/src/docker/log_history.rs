@@ -19,6 +19,7 @@ use thermidor_host::error_chain::chain;
 use thermidor_host::slowness::stretched;
 use thermidor_host::threads::blocking;
 use thermidor_model::ServiceName;
+use thermidor_model::failure::Failure;
 use thermidor_model::spec::PartName;
 
 /// The most lines that are read at once.
@@ -93,7 +94,7 @@ pub struct LogHistory {
     /// Whether a container has as many lines as the filter's `tail`, and so may have more.
     pub has_reached_tail: bool,
     /// Why lines of the present containers are missing.
-    pub engine_trouble: Option<String>,
+    pub engine_error: Option<Failure>,
 }
 
 /// A container's last lines as `TIME TEXT`.
@@ -207,7 +208,7 @@ impl Engine {
         let mut history = LogHistory::default();
         let mut present = Vec::new();
         let read = self.add_present_lines(service, filter, &mut history, &mut present);
-        history.engine_trouble = within_limit(service, limit, read).await.err().map(|e| chain(&e));
+        history.engine_error = within_limit(service, limit, read).await.err().map(|e| e.failure());
 
         let folder = self.config.logs.join(service.as_str());
         let filter = filter.clone();

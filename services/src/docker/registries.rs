@@ -14,7 +14,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 use thermidor_model::Backoff;
 use thermidor_model::base64_bytes::SharedBytes;
-use thermidor_model::sentences::reasons::without_last_output;
+use thermidor_model::failure::FailureKind;
 use tokio::io::AsyncWriteExt;
 use tokio::process::Command;
 
@@ -264,7 +264,8 @@ impl Registries {
         let all = self.known.lock();
         match all.get(registry) {
             Some(known) if known.pause.is_some_and(|pause| now < pause.until) => {
-                Err(EngineError::Image { image: image.to_owned(), why: limit_text(registry, known) })
+                let why = limit_text(registry, known);
+                Err(EngineError::Registry { image: image.to_owned(), why, kind: FailureKind::RegistryLimit })
             }
             _ => Ok(()),
         }
@@ -272,27 +273,32 @@ impl Registries {
 
     /// Adds what helps to the error of a registry. One that limits downloads is then left alone for a while.
     pub(super) fn explain(&self, image: &str, error: EngineError, now: Instant) -> EngineError {
-        let (EngineError::Refused { why, .. } | EngineError::Image { why, .. }) = &error else {
+        // What a build has printed is no answer of the registry.
+        let (EngineError::Refused { why: said, .. } | EngineError::Image { why: said, .. }) =
+            error.without_output()
+        else {
             return error;
         };
-        let said = without_last_output(why);
         let lower = said.to_lowercase();
         let is_one_of = |words: &[&str]| words.iter().any(|word| lower.contains(word));
         let registry = registry_of(image);
         let mut all = self.known.lock();
         let known = all.entry(registry.to_owned()).or_default();
-        let why = if error.is_status(429) || is_one_of(&LIMITED) {
+        let (kind, why) = if error.is_status(429) || is_one_of(&LIMITED) {
             known.pause = Some(Pause::after(known.pause, now));
-            limit_text(registry, known)
+            (FailureKind::RegistryLimit, limit_text(registry, known))
         } else if is_one_of(&DENIED) {
-            format!("{}. The answer was: {said}", denied_text(registry, known))
+            (FailureKind::RegistryLogin, format!("{}. The answer was: {said}", denied_text(registry, known)))
         } else if lower.contains("/v2/") && is_one_of(&UNREACHABLE) {
             let advice = "check this radiator's internet connection and DNS. It keeps trying";
-            format!("the registry can't be reached: {advice}. Docker said: {said}")
+            (
+                FailureKind::RegistryUnreachable,
+                format!("the registry can't be reached: {advice}. Docker said: {said}"),
+            )
         } else {
             return error;
         };
-        EngineError::Image { image: image.to_owned(), why }
+        EngineError::Registry { image: image.to_owned(), why, kind }
     }
 }
 

@@ -134,6 +134,15 @@ pub enum Refused {
     /// The request is invalid.
     #[error("{0}")]
     Garbage(String),
+    /// It can't be done now, and what a person can do about that.
+    #[error("{text}: {hint}")]
+    Advised { text: String, hint: String },
+}
+
+impl Refused {
+    pub(crate) fn advised(text: impl Into<String>, hint: &str) -> Self {
+        Self::Advised { text: text.into(), hint: hint.to_owned() }
+    }
 }
 
 /// The status of a volume process.

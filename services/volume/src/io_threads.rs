@@ -70,7 +70,7 @@ const MARKS: usize = 1;
 const HASHES: usize = 2;
 const SCRUBS: usize = 3;
 
-/// The message for a full disk. `Header::clear_full_disk_failure` relies on how it begins.
+/// The message for a full disk.
 pub(super) const FULL: &str = "the disk is full: free some space, and this replica resumes automatically";
 
 /// The message for an error of the disk.

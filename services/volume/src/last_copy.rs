@@ -38,7 +38,7 @@ impl RoleState {
         let has_failed = match &self.role {
             Role::Idle(_) => true,
             Role::Secondary(secondary) => secondary.view().failed.is_some(),
-            Role::Unconfigured | Role::Ending(_) | Role::Primary { .. } => false,
+            Role::Unconfigured | Role::Full | Role::Ending(_) | Role::Primary { .. } => false,
         };
         has_failed && !self.disk.as_ref().is_some_and(|(_, disk)| disk.is_full())
     }
@@ -73,9 +73,7 @@ impl Process {
     pub(super) fn image_check(&self) -> Result<ImageCheck, Refused> {
         let found = self.last_check.lock().as_ref().map(|last| last.found.clone());
         found.ok_or_else(|| {
-            Refused::Failed(
-                "the volume process has restarted since the check began: run the check again".into(),
-            )
+            Refused::advised("the volume process has restarted since the check began", "run the check again")
         })
     }
 

@@ -44,6 +44,8 @@ pub(super) enum Role {
     #[default]
     Unconfigured,
     Idle(String),
+    /// Its disk is full, or its image is being reopened now that there is room.
+    Full,
     /// The device of this epoch is being removed.
     Ending(u64),
     Secondary(SecondaryHandle),
@@ -202,7 +204,7 @@ impl Process {
         let mut state = self.state.lock();
         let Some((_, disk)) = &state.disk else { return };
         if disk.is_full() {
-            state.role = Role::Idle(FULL.into());
+            state.role = Role::Full;
             return;
         }
         let header = disk.image().header();
@@ -233,11 +235,16 @@ impl Process {
     /// Ends the role and closes the image.
     pub(super) async fn close_with_reason(self: &Arc<Self>, words: String) {
         self.end_role(Some(&words)).await;
+        self.close_image(Role::Idle(words)).await;
+    }
+
+    /// The former role must have ended.
+    async fn close_image(self: &Arc<Self>, next: Role) {
         // Mounted snapshots use the image that is being closed.
         let _no_snapshot = self.unmount_snapshots(|_| true).await;
         let disk = {
             let mut state = self.state.lock();
-            state.role = Role::Idle(words);
+            state.role = next;
             state.disk.take()
         };
         // Its threads end only after a disk that hangs has answered them.
@@ -272,7 +279,7 @@ impl Process {
                 .await;
                 dialling.into_values().for_each(|(_, task)| task.abort());
             }
-            Role::Idle(_) | Role::Ending(_) | Role::Unconfigured => {}
+            Role::Idle(_) | Role::Full | Role::Ending(_) | Role::Unconfigured => {}
         }
     }
 
@@ -288,7 +295,8 @@ impl Process {
         };
         let Some(id) = id else { return Ok(()) };
         tracing::info!("the disk has free space again: reopening the image");
-        self.close_with_reason(FULL.into()).await;
+        self.end_role(Some(FULL)).await;
+        self.close_image(Role::Full).await;
         let path = self.places.image();
         blocking(move || finish_writes(&path)).await;
         self.open(id, false).await
@@ -328,6 +336,7 @@ impl Process {
                     )));
                 }
                 Role::Idle(words) => return Err(Refused::NoImage(words.clone())),
+                Role::Full => return Err(Refused::NoImage(FULL.into())),
                 Role::Secondary(_) | Role::Ending(_) | Role::Unconfigured => {}
             }
             let record = configured.record.clone();

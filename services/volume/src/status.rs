@@ -51,6 +51,10 @@ impl Process {
             Role::Unconfigured => {}
             Role::Ending(epoch) => (status.state, status.epoch) = (ReplicaState::Active, *epoch),
             Role::Idle(words) => status.state = ReplicaState::Failed(words.clone()),
+            Role::Full => {
+                status.state = ReplicaState::Failed(FULL.into());
+                status.disk_full = true;
+            }
             Role::Secondary(secondary) => {
                 let view = secondary.view();
                 status.short = view.short;

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use thermidor_model::state::{State, Volume};
 use thermidor_model::telemetry::Report;
 use thermidor_model::tie_breaker::TieStatus;
-use thermidor_model::{NodeId, ServiceName, VolumeName};
+use thermidor_model::{NodeId, Problem, ServiceName, VolumeName};
 use thermidor_planner::placement::Reason;
 
 /// What only the leader knows, in addition to the replicated state.
@@ -30,7 +30,7 @@ pub struct LeaderView {
     pub warning: Option<String>,
     /// Warnings about disks that are too small for missing replicas.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub small_disks: Vec<String>,
+    pub small_disks: Vec<Problem>,
     /// The planner's last decision about each service.
     pub reasons: BTreeMap<ServiceName, Reason>,
 }

@@ -4,8 +4,8 @@ use crate::format::listed;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::path::PathBuf;
+use thermidor_model::lost_files::{LossKind, LostFile, LostFiles, RestoreAdvice};
 use thermidor_model::{State, VolumeName};
-use thermidor_volume::repair::lost_files::{LossKind, LostFile};
 
 /// So many names are sent to a command.
 const SENT_MAX: usize = 1000;
@@ -49,6 +49,11 @@ impl RepairLosses {
             top_folders,
         }
     }
+
+    pub fn summary(&self) -> LostFiles {
+        let first = self.first.iter().take(NAMED_MAX).cloned().collect();
+        LostFiles { count: self.count, first, list: self.list.clone() }
+    }
 }
 
 /// The folder that lacks something, as far down as its names need no quotes in a command.
@@ -63,41 +68,71 @@ fn folder_of(lost: &LostFile) -> Vec<String> {
 
 /// A sentence about what was lost, without its full stop. `None`: there is no list.
 pub fn losses_text(losses: Option<&RepairLosses>, radiator: &str) -> String {
-    let Some(RepairLosses { count, first, list, .. }) = losses else {
+    lost_files_text(losses.map(RepairLosses::summary).as_ref(), radiator)
+}
+
+pub(crate) fn lost_files_text(lost: Option<&LostFiles>, radiator: &str) -> String {
+    let Some(LostFiles { count, first, list }) = lost else {
         return "It can't be told which files the repair has lost".into();
     };
-    let named = Vec::from_iter(first.iter().take(NAMED_MAX).map(ToString::to_string)).join(", ");
-    match count {
-        0 => "The repair has lost no file".into(),
-        1..=NAMED_MAX => format!("The repair has lost {named}"),
-        _ => format!(
-            "The repair has lost {named}, and {} more: {} on {radiator} lists them",
-            count - NAMED_MAX,
-            list.display()
-        ),
+    let named = Vec::from_iter(first.iter().map(ToString::to_string)).join(", ");
+    match count.saturating_sub(first.len()) {
+        _ if *count == 0 => "The repair has lost no file".into(),
+        0 => format!("The repair has lost {named}"),
+        more => {
+            format!(
+                "The repair has lost {named}, and {more} more: {} on {radiator} lists them",
+                list.display()
+            )
+        }
     }
+}
+
+/// `None`: no backup from before the repair is kept.
+pub fn how_to_restore(
+    state: &State,
+    volume: &VolumeName,
+    losses: Option<&RepairLosses>,
+) -> Option<RestoreAdvice> {
+    let service = &state.volumes.get(volume)?.service;
+    let mut kept = state.releasable_backups(service).iter().filter(|kept| kept.is_for_repair_of(volume));
+    let backup = kept.next_back()?.clone();
+
+    let is_complete = losses.is_some_and(|losses| losses.count == 0);
+    let paths = if is_complete { Vec::new() } else { paths_to_restore(state, volume, losses) };
+    Some(RestoreAdvice {
+        service: service.clone(),
+        backup,
+        has_earlier_backups: kept.next().is_some(),
+        paths,
+    })
 }
 
 /// How to get the lost files back, in sentences without the last full stop.
 pub fn restore_advice(state: &State, volume: &VolumeName, losses: Option<&RepairLosses>) -> Option<String> {
-    let service = &state.volumes.get(volume)?.service;
-    let mut kept = state.releasable_backups(service).iter().filter(|kept| kept.is_for_repair_of(volume));
-    let last = kept.next_back()?;
-    let mut advice = last.describe(service);
-    advice[..1].make_ascii_uppercase();
-    if losses.is_some_and(|losses| losses.count == 0) {
-        return Some(advice);
+    let mut text = restore_text(&how_to_restore(state, volume, losses)?);
+    text[..1].make_ascii_uppercase();
+    Some(text)
+}
+
+/// The same, beginning in lower case.
+pub(crate) fn restore_text(advice: &RestoreAdvice) -> String {
+    let RestoreAdvice { service, backup, has_earlier_backups, paths } = advice;
+    let mut kept = backup.describe(service);
+    if paths.is_empty() {
+        return kept;
     }
 
-    let snapshot = last.newest.as_ref().map_or("SNAPSHOT", |newest| &newest.snapshot);
+    let snapshot = backup.newest.as_ref().map_or("SNAPSHOT", |newest| &newest.snapshot);
     let command = |path| format!("`thermidor restore {service} --path {path} --snapshot {snapshot}`");
-    let commands = Vec::from_iter(paths_to_restore(state, volume, losses).into_iter().map(command));
-    let commands = listed(&Vec::from_iter(commands.iter().map(String::as_str)));
-    advice = format!("To bring missing files back, run {commands}. {advice}");
-    if last.newest.is_none() || kept.next().is_some() {
-        advice += &format!("; `thermidor backup ls {service}` marks all that are kept");
+    let commands = listed(&Vec::from_iter(paths.iter().map(command)));
+
+    kept[..1].make_ascii_uppercase();
+    let mut text = format!("to bring missing files back, run {commands}. {kept}");
+    if backup.newest.is_none() || *has_earlier_backups {
+        text += &format!("; `thermidor backup ls {service}` marks all that are kept");
     }
-    Some(advice)
+    text
 }
 
 /// A merge also brings back what was deleted on purpose since the backup, so the path is as narrow as it can be.

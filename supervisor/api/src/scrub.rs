@@ -1,10 +1,11 @@
 //! The comparison of a volume's replicas: its progress and its findings.
 
 use serde::{Deserialize, Serialize};
-use thermidor_model::NodeId;
 use thermidor_model::name::UnixMs;
+use thermidor_model::problem::sentences_of;
 use thermidor_model::scrub::{ScrubRecord, offset_text};
 use thermidor_model::state::{State, Volume};
+use thermidor_model::{NodeId, Problem, ProblemCode};
 
 /// What `volume check` has started.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -47,10 +48,6 @@ impl ScrubStatus {
     /// From the record of the volume's primary.
     pub fn of(state: &State, volume: &Volume, record: &ScrubRecord) -> Self {
         let name = |node| state.name_of(node);
-        let mut differences: Vec<String> = record.open.iter().map(|(x, f)| f.describe(*x, name)).collect();
-        if record.open_more > 0 {
-            differences.push(format!("{} more extents differ", record.open_more));
-        }
         let left_out = volume.replicas.keys().filter(|node| !record.compared.contains(node));
         Self {
             pass: record.pass,
@@ -64,7 +61,7 @@ impl ScrubStatus {
             repaired: record.repaired,
             repaired_ever: record.repaired_ever,
             repairs: record.repairs.iter().map(|r| r.describe(name)).collect(),
-            differences,
+            differences: sentences_of(&differences(state, record)),
         }
     }
 
@@ -77,6 +74,26 @@ impl ScrubStatus {
     pub fn progress(&self) -> String {
         format!("{} of {}", offset_text(self.done), self.of)
     }
+}
+
+/// A problem for each extent that still differs. They do not name the volume.
+pub(crate) fn differences(state: &State, record: &ScrubRecord) -> Vec<Problem> {
+    let mut all = Vec::new();
+    for (extent, finding) in &record.open {
+        let text = finding.describe(*extent, |node| state.name_of(node));
+        let problem = Problem::new(ProblemCode::ReplicasDiffer, text);
+        all.push(match finding.hint() {
+            Some(hint) => problem.advise(". ", hint),
+            None => problem,
+        });
+    }
+    if record.open_more > 0 {
+        all.push(Problem::new(
+            ProblemCode::ReplicasDiffer,
+            format!("{} more extents differ", record.open_more),
+        ));
+    }
+    all
 }
 
 #[cfg(test)]

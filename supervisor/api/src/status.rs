@@ -508,6 +508,7 @@ mod missing_image;
 mod no_majority;
 mod problems;
 mod radiators;
+mod service_down;
 mod snapshots;
 #[cfg(test)]
 pub(crate) mod tests;

@@ -131,6 +131,11 @@ pub enum CopyAnswer {
     /// Why the copy has to begin again in a moment.
     Again(String),
     Refused(String),
+    /// A refusal that says what to do next.
+    Advised {
+        text: String,
+        hint: String,
+    },
 }
 
 /// What the staging folder has of a file.

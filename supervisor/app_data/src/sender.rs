@@ -57,6 +57,9 @@ impl CopyAnswer {
         match self {
             Self::Again(why) => Err(CopyInterrupted(why).into()),
             Self::Refused(why) => Err(anyhow::Error::msg(why)),
+            Self::Advised { text, hint } => {
+                Err(thermidor_api::CommandError::advised(text, ": ", hint).into())
+            }
             answer => Ok(answer),
         }
     }

@@ -1,5 +1,6 @@
 //! The configuration of each container: what home.yaml declares, with this radiator's folders, secrets and images.
 
+use crate::failures::failure_of;
 use crate::home_keys;
 use crate::images::build_contexts::BuildContexts;
 use crate::images::image_trial::{ImageTrial, ImageTrials};
@@ -11,6 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use thermidor_host::paths::{Paths, this_program};
+use thermidor_model::failure::Failure;
 use thermidor_model::spec::{RecipeSpec, SecretName, ServiceSpec};
 use thermidor_model::state::State;
 use thermidor_model::{ServiceName, VolumeName};
@@ -20,10 +22,10 @@ use thermidor_services::docker::{AppPlan, ContainerSpec, PREVIOUS_IMAGE};
 use thermidor_services::recipe::{self, ResolveInputs, VolumePlace};
 
 /// The configuration of each declared service's container, or why there is none.
-pub type ContainerPlans = BTreeMap<ServiceName, Result<ContainerSpec, String>>;
+pub type ContainerPlans = BTreeMap<ServiceName, Result<ContainerSpec, Failure>>;
 
 /// The same for each app. An app is not in [`ContainerPlans`].
-pub type AppPlans = BTreeMap<ServiceName, Result<AppPlan, String>>;
+pub type AppPlans = BTreeMap<ServiceName, Result<AppPlan, Failure>>;
 
 /// What the configurations depend on beside the state: [`BuildContexts::changes`], and for a web server the LAN.
 type PlanGround = (u64, Option<BTreeSet<LanPrefix>>);
@@ -93,9 +95,9 @@ impl ContainerSpecs {
         let (mut plans, mut apps) = (ContainerPlans::new(), AppPlans::new());
         for (name, spec) in state.spec().into_iter().flat_map(|home| &home.services) {
             if spec.app.is_some() {
-                apps.insert(name.clone(), self.app_plan(&state, name, spec).map_err(|e| format!("{e:#}")));
+                apps.insert(name.clone(), self.app_plan(&state, name, spec).map_err(|e| failure_of(&e)));
             } else {
-                plans.insert(name.clone(), self.plan(&state, name, spec).map_err(|e| format!("{e:#}")));
+                plans.insert(name.clone(), self.plan(&state, name, spec).map_err(|e| failure_of(&e)));
             }
         }
         if !apps.is_empty() {

@@ -4,10 +4,12 @@
 #![forbid(unsafe_code)]
 
 pub mod apps;
+pub mod command_errors;
 pub mod command_support;
 pub mod container_specs;
 pub mod containers;
 pub mod executor;
+mod failures;
 pub mod guard_client;
 pub mod health;
 pub mod home_keys;

@@ -8,6 +8,7 @@ use std::net::IpAddr;
 use std::time::Duration;
 use thermidor_host::slowness;
 use thermidor_host::ticks::{next_tick, tick};
+use thermidor_model::failure::{Failure, FailureKind};
 use thermidor_model::spec::{FillerSpec, HomeSpec, ServiceSpec};
 use thermidor_model::{ServiceName, State};
 use thermidor_network::{
@@ -35,8 +36,11 @@ pub struct MissingRules {
 }
 
 impl MissingRules {
-    pub fn reason(&self) -> String {
-        format!("it must not run without its firewall rules: {}", self.why)
+    pub fn failure(&self) -> Failure {
+        Failure::new(
+            FailureKind::Firewall,
+            format!("it must not run without its firewall rules: {}", self.why),
+        )
     }
 }
 
@@ -53,7 +57,7 @@ pub async fn before_start(containers: &Containers, service: &ServiceName) -> any
     report(containers, &firewall, &rules);
 
     if is_confined && let Some(why) = firewall.failure() {
-        bail!("{}", MissingRules { why: why.clone(), confined: rules.confined }.reason());
+        bail!(MissingRules { why: why.clone(), confined: rules.confined }.failure());
     }
     Ok(())
 }

@@ -18,6 +18,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use thermidor_host::disk_space::DiskSpace;
 use thermidor_ingress::LeavingAddress;
+use thermidor_model::failure::{Failure, FailureKind};
 use thermidor_model::reconcile::{Actual, Container, Device};
 use thermidor_model::telemetry::{ENGINE_RESTART_MAX_MS, Instance, MissingGuard, Readiness, ReplicaReport};
 use thermidor_model::tie_breaker::TieReport;
@@ -92,6 +93,10 @@ pub struct Observed {
     feature_problems: BTreeMap<ProblemCode, Vec<Problem>>,
     /// Since when the engine does not answer.
     engine_away_since: Option<Instant>,
+    /// Whether the engine has ever answered this daemon.
+    has_engine_answered: bool,
+    /// It has not, but may still be starting, as after a boot.
+    is_engine_starting: bool,
 }
 
 /// Shared by the tasks of one daemon; each locks it for a moment only.
@@ -141,15 +146,17 @@ impl Observed {
     pub fn readiness(&self, service: &ServiceName, now: Instant) -> Readiness {
         if let Some(missing) = self.missing_rules.as_ref().filter(|it| it.confined.contains(service.as_str()))
         {
-            return Readiness::Failed(missing.reason());
+            return Readiness::Failed(missing.failure());
         }
         let known = || self.services.of(service).readiness.clone();
         match self.engine_away_since.map(|since| now.duration_since(since)) {
             None => known().unwrap_or(Readiness::Preparing("not checked yet".into())),
-            Some(away) if away < ENGINE_AWAY_MAX => {
+            Some(away) if away < ENGINE_AWAY_MAX || self.is_engine_starting => {
                 Readiness::Preparing("the container engine does not answer".into())
             }
-            Some(_) => Readiness::Failed("the container engine does not answer".into()),
+            Some(_) => {
+                Readiness::Failed(Failure::new(FailureKind::Engine, "the container engine does not answer"))
+            }
         }
     }
 
@@ -256,7 +263,7 @@ impl Observed {
             epoch: placed.epoch,
             running,
             healthy: running.then_some(true),
-            detail: self.services.of(folder).step_error.clone().unwrap_or_default(),
+            detail: self.services.of(folder).step_error.as_ref().map(Failure::to_string).unwrap_or_default(),
             ..Instance::default()
         })
     }

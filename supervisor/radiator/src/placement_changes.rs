@@ -37,7 +37,8 @@ mod tests {
     use super::*;
     use futures::FutureExt;
     use thermidor_model::Command;
-    use thermidor_model::state::{Sealed, Weight};
+    use thermidor_model::event::RadiatorEvent;
+    use thermidor_model::state::Sealed;
     use thermidor_model::testing::{box_volume, done, mail, serving_home};
     use tokio::sync::watch;
 
@@ -56,7 +57,7 @@ mod tests {
             done(state, Command::SetSecret { name: "token".into(), sealed });
         }));
         assert!(ends_wait(|state| {
-            done(state, Command::Tell { weight: Weight::Mail, key: "key".into(), text: "said".into() });
+            done(state, Command::Record { fact: Box::new(RadiatorEvent::RootCertificateCreated.into()) });
         }));
         assert!(ends_wait(|state| state.authority_pem.push('x')));
         assert!(ends_wait(|state| state.services.get_mut(&mail()).unwrap().wish = Some(2)));

@@ -6,6 +6,7 @@ use super::executor;
 use super::lease_page::GuardLeasePage;
 use super::observed::SharedObserved;
 use crate::apps::part_health::PartTests;
+use crate::failures::failure_of;
 use crate::placement_changes::placement_changed;
 use crate::start_queue::StartQueue;
 use crate::volumes::Volumes;
@@ -199,11 +200,11 @@ fn held_leases(page: &GuardLeasePage, state: &State) -> BTreeMap<ServiceName, u6
 /// Stores why a step failed for the report, and logs each reason once.
 fn note_step(shared: &SharedObserved, service: &ServiceName, step: &Step, failed: Option<&anyhow::Error>) {
     let mut found = shared.lock();
-    let (record, error) = (found.services.edit(service), failed.map(|why| format!("{why:#}")));
-    if let Some(text) = &error
+    let (record, error) = (found.services.edit(service), failed.map(failure_of));
+    if let Some(failure) = &error
         && error != record.step_error
     {
-        warn!(%service, ?step, "{text}");
+        warn!(%service, ?step, "{}", failure.in_full());
     }
     record.step_error = error;
 }

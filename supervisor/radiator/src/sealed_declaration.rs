@@ -4,6 +4,7 @@
 use super::home_keys;
 use super::kept_sources::KeptSources;
 use crate::apps::export::RemovedProjects;
+use crate::command_errors::not_on_a_witness;
 use anyhow::Context as _;
 use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
@@ -20,8 +21,6 @@ use thermidor_model::{Command, ServiceName, State};
 use thermidor_raft::Node;
 use thermidor_yaml::without_variables;
 use tracing::warn;
-
-const NOT_ON_A_WITNESS: &str = "a witness only votes: run this on a radiator";
 
 /// Cheap to clone.
 #[derive(Clone)]
@@ -73,7 +72,7 @@ impl SealedDeclaration {
         removed: &RemovedProjects,
     ) -> Result<BTreeMap<String, Sealed>, CommandError> {
         if self.is_witness() {
-            return Err(CommandError::new(NOT_ON_A_WITNESS));
+            return Err(not_on_a_witness());
         }
         let mut seal = || -> anyhow::Result<_> {
             let key = self.placeholder_key()?;
@@ -257,7 +256,7 @@ impl SealedDeclaration {
     /// `None`: an earlier version has applied the declaration. Fails unless this member can open all of it.
     pub fn sources(&self, state: &State) -> Result<Option<SourceFiles>, CommandError> {
         if self.is_witness() && state.secrets.keys().any(|name| is_declarations_secret(name)) {
-            return Err(CommandError::new(NOT_ON_A_WITNESS));
+            return Err(not_on_a_witness());
         }
         let open = || -> anyhow::Result<_> {
             if let Some(sealed) = state.secrets.get(VALUES_SECRET) {

@@ -10,6 +10,7 @@ use std::time::Duration;
 use thermidor_api::CommandError;
 use thermidor_host::error_chain::chain;
 use thermidor_host::{slowness, time_zone};
+use thermidor_model::failure::Failure;
 use thermidor_model::spec::PartName;
 use thermidor_model::{NodeId, ServiceName, State};
 use thermidor_raft::{CallError, Node};
@@ -91,7 +92,7 @@ pub enum LogGap {
     #[error("the lines of {radiator} are missing: {why}")]
     Failed { radiator: String, why: MemberError },
     #[error("the latest lines of {radiator} are missing: {why}")]
-    Engine { radiator: String, why: String },
+    Engine { radiator: String, why: Failure },
     #[error(
         "only the newest lines of {0} are shown: its log is too long for one answer. `--since` with `--until` shows earlier ones"
     )]
@@ -113,7 +114,11 @@ async fn ask(node: &Node, member: NodeId, request: ReadLog) -> Result<LogShare, 
 }
 
 fn not_running(service: &ServiceName) -> CommandError {
-    CommandError::new(format!("{service} is not running on any radiator: see `thermidor explain {service}`"))
+    CommandError::advised(
+        format!("{service} is not running on any radiator"),
+        ": ",
+        format!("see `thermidor explain {service}`"),
+    )
 }
 
 /// The last lines on the radiator that runs a service.
@@ -122,7 +127,10 @@ pub async fn of_active(node: &Node, service: ServiceName) -> Result<Vec<StampedL
     let filter = LogFilter { part: None, tail: FOLLOWED_LINES_MAX, after_ns: None, until_ns: None };
     let share = ask(node, active, ReadLog { service, filter }).await;
     let history = share.map_err(|gap| CommandError::new(gap.to_string()))?.history;
-    history.engine_trouble.map_or(Ok(history.lines), |why| Err(CommandError::new(why)))
+    match history.engine_error {
+        Some(failure) => Err(CommandError { hint: failure.kind.hint(), ..CommandError::new(failure.text) }),
+        None => Ok(history.lines),
+    }
 }
 
 /// Lines in the order of their times, and what is missing among them.
@@ -221,7 +229,7 @@ impl LogReader {
                     let until_ns = self.read_until_ns.entry(member).or_insert(read_at_ns);
                     *until_ns = history.lines.last().map_or(*until_ns, |line| line.at_ns);
                     // The engine filters by whole seconds, and would send the end of a burst again and again.
-                    if history.engine_trouble.is_none() {
+                    if history.engine_error.is_none() {
                         *until_ns = (*until_ns).max(read_at_ns - STAMP_LAG_NS);
                     }
                     piece.lines.extend(history.lines);
@@ -230,7 +238,7 @@ impl LogReader {
                     if history.is_cut {
                         piece.gaps.push(LogGap::Cut(radiator.clone()));
                     }
-                    match history.engine_trouble {
+                    match history.engine_error {
                         Some(why) if self.failed.insert(member) => {
                             piece.gaps.push(LogGap::Engine { radiator, why })
                         }
@@ -283,11 +291,15 @@ fn placement(state: &State, service: &ServiceName) -> Option<(u64, Option<NodeId
 
 fn ensure_declared(state: &State, name: &ServiceName, part: Option<&PartName>) -> Result<(), CommandError> {
     if !state.services.contains_key(name) {
-        return Err(CommandError::new(state.unknown_service(name).to_string()));
+        return Err(state.unknown_service(name).into());
     }
     let Some(part) = part else { return Ok(()) };
     let Some(app) = state.declared_app(name) else {
-        return Err(CommandError::new(format!("{name} has no parts: run `thermidor logs {name}`")));
+        return Err(CommandError::advised(
+            format!("{name} has no parts"),
+            ": ",
+            format!("run `thermidor logs {name}`"),
+        ));
     };
     if !app.parts.contains_key(part) {
         let parts = Vec::from_iter(app.parts.keys().cloned()).join(", ");
@@ -303,6 +315,12 @@ pub async fn expire(containers: Containers) {
     let mut container_changes = containers.shared.containers_changed.subscribe();
     loop {
         let services = BTreeSet::from_iter(states.borrow_and_update().services.keys().cloned());
+        let leftovers = || {
+            let observed = containers.shared.lock();
+            Vec::from_iter(observed.containers.keys().filter(|name| !services.contains(*name)).cloned())
+        };
+        let leftovers_before = leftovers();
+
         // A daemon that has just started may not know all services yet.
         if let Ok(current) = current_state(&containers.node).await
             && let Err(e) = containers.engine.expire_logs(current.services.keys().cloned().collect()).await
@@ -310,13 +328,21 @@ pub async fn expire(containers: Containers) {
             tracing::warn!("old logs stay: {}", chain(&e));
         }
 
+        let leftovers_changed = async {
+            while container_changes.changed().await.is_ok() {
+                if leftovers() != leftovers_before {
+                    return;
+                }
+            }
+            std::future::pending::<()>().await;
+        };
         tokio::select! {
             changed = states.wait_for(|state| !state.services.keys().eq(&services)) => {
                 if changed.is_err() {
                     return;
                 }
             }
-            Ok(()) = container_changes.changed() => {}
+            () = leftovers_changed => {}
             () = tokio::time::sleep(EXPIRY_INTERVAL) => {}
         }
     }

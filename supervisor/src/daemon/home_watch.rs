@@ -85,7 +85,7 @@ pub fn status(parts: &HomeWatch, state: &State, view: Option<&LeaderView>) -> Ho
     let here = || ProblemSubject::Radiator { name: state.name_of(node.id()) };
     let own = |code, text: Option<String>| text.map(|text| Problem::new(code, text).about(here()));
     home.add_problems(own(ProblemCode::AddressMissing, node.address_missing()));
-    home.add_problems(own(ProblemCode::DiskRolledBack, node.rolled_back_disk_warning()));
+    home.add_problems(node.rolled_back_disk_warning().map(|problem| problem.about(here())));
     if let Some(spec) = state.spec() {
         home.own_secret_channels = spec.own_secret_channels(state, |name| open_named(node, state, name).ok());
     }

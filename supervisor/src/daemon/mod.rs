@@ -283,9 +283,10 @@ async fn must_end(node: &Node, paths: &Paths) -> String {
     let mut member_status = node.member_status();
     loop {
         if let Some(why) = leadership.borrow_and_update().failed.clone() {
-            return node
-                .rolled_back_disk_warning()
-                .unwrap_or_else(|| format!("consensus failed on this member: {why}"));
+            return node.rolled_back_disk_warning().map_or_else(
+                || format!("consensus failed on this member: {why}"),
+                |warning| warning.to_string(),
+            );
         }
         let now = *member_status.borrow_and_update();
         if let Some(why) = now.refusal() {

@@ -15,7 +15,8 @@ use thermidor_host::disk_space::DiskSpace;
 use thermidor_host::{durable_file, memory_cgroup};
 use thermidor_model::name::HomeName;
 use thermidor_model::spec::LendingTerms;
-use thermidor_model::{ProblemCode, State};
+use thermidor_model::{Problem, ProblemCode, State};
+use thermidor_radiator::command_errors::with_context;
 use thermidor_services::docker::sandbox::{LANES, OWN_MEMORY};
 use thermidor_services::docker::total_memory;
 use tracing::{debug, info, warn};
@@ -30,7 +31,7 @@ const FRIEND_PATIENCE: Duration = Duration::from_secs(1800);
 /// An image stays for so long without work, because a room is soon cold again.
 const IMAGE_KEPT: Duration = Duration::from_secs(6 * 3600);
 
-pub type LaneTroubles = parking_lot::Mutex<BTreeMap<&'static str, Vec<String>>>;
+pub type LaneTroubles = parking_lot::Mutex<BTreeMap<&'static str, Vec<Problem>>>;
 
 pub fn name(lane: Lane) -> &'static str {
     LANES[lane as usize]
@@ -80,16 +81,22 @@ pub async fn run(parts: &WorkParts, lane: Lane, troubles: &LaneTroubles) {
             _ => home.jobs_service().is_some(),
         });
         let worked = own.work(&state, is_declared).await;
-        let mut all: Vec<String> = lending::unfit_friends(&state).filter(|_| lane == Lane::Friends).collect();
-        all.extend(own.troubles_with_friends(&state));
+        let mut all = Vec::new();
+        if lane == Lane::Friends {
+            all.extend(lending::unfit_friends(&state));
+        }
+        all.extend(
+            own.troubles_with_friends(&state).into_iter().map(|text| Problem::new(ProblemCode::Jobs, text)),
+        );
         if let Err(why) = &worked {
             let whose = if lane == Lane::Friends { "friends' jobs" } else { "jobs" };
-            all.push(format!("can't run {whose}: {why:#}"));
+            let error = with_context(&format!("can't run {whose}"), why).problem();
+            all.push(Problem { code: ProblemCode::Jobs, severity: ProblemCode::Jobs.severity(), ..error });
         }
         if troubles.lock().insert(name(lane), all.clone()).unwrap_or_default() != all {
-            all.iter().for_each(|text| warn!("{text}"));
-            let all: Vec<String> = troubles.lock().values().flatten().cloned().collect();
-            parts.shared.lock().set_troubles(ProblemCode::Jobs, all);
+            all.iter().for_each(|problem| warn!("{problem}"));
+            let all = troubles.lock().values().flatten().cloned().collect();
+            parts.shared.lock().set_problems(ProblemCode::Jobs, all);
         }
         match worked {
             Ok(true) => {}

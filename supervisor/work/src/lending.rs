@@ -1,12 +1,13 @@
 //! Which friends' jobs this radiator may run now, and in which order.
 
 use crate::WorkParts;
-use anyhow::{Context, ensure};
+use anyhow::{Context, bail};
+use thermidor_api::CommandError;
 use thermidor_heat::energy;
-use thermidor_model::State;
 use thermidor_model::energy_ledger::CalendarMonth;
 use thermidor_model::name::HomeName;
 use thermidor_model::spec::LendingTerms;
+use thermidor_model::{Problem, ProblemCode, State};
 use thermidor_services::docker::Engine;
 use thermidor_services::docker::sandbox::GVISOR;
 
@@ -20,20 +21,20 @@ pub async fn ensure_gvisor(engine: &Engine) -> anyhow::Result<()> {
         .await?
         .filter(|it| it.runtime_args.iter().flatten().any(|word| word == "--network=none"));
     let runtime = runtime.with_context(|| {
-        format!(
-            "Docker has no gVisor: install `runsc` from Debian 13 or newer, run `runsc install --runtime={GVISOR} -- \
-             --network=none`, then `systemctl reload docker`"
-        )
+        let hint = format!(
+            "install `runsc` from Debian 13 or newer, run `runsc install --runtime={GVISOR} -- --network=none`, then \
+             `systemctl reload docker`"
+        );
+        CommandError::advised("Docker has no gVisor", ": ", hint)
     })?;
     let said = tokio::process::Command::new(&runtime.path).arg("--version").kill_on_drop(true).output().await;
     let said = said.with_context(|| format!("can't run {}", runtime.path))?;
     let is_recent =
         gvisor_date(&String::from_utf8_lossy(&said.stdout)).is_some_and(|date| date >= GVISOR_MIN);
-    ensure!(
-        is_recent,
-        "{} is no gVisor of July 2024 or later: install `runsc` from Debian 13 or newer",
-        runtime.path
-    );
+    if !is_recent {
+        let text = format!("{} is no gVisor of July 2024 or later", runtime.path);
+        bail!(CommandError::advised(text, ": ", "install `runsc` from Debian 13 or newer"));
+    }
     Ok(())
 }
 
@@ -59,15 +60,21 @@ pub async fn friends_in_turn(parts: &WorkParts, state: &State) -> Vec<(HomeName,
 }
 
 /// The friends that `jobs.for` names, and that can't be asked for work.
-pub fn unfit_friends(state: &State) -> impl Iterator<Item = String> {
+pub fn unfit_friends(state: &State) -> impl Iterator<Item = Problem> {
     let declared = state.spec().into_iter().flat_map(|home| home.heating.lending.keys());
     declared.filter_map(|name| match state.friends.get(name).filter(|known| known.is_confirmed()) {
         None => {
-            Some(format!("`jobs.for` names {name}, which is not a friend yet: run `thermidor friend invite`"))
+            let text = format!("`jobs.for` names {name}, which is not a friend yet");
+            Some(Problem::new(ProblemCode::Jobs, text).advise(": ", "run `thermidor friend invite`"))
         }
-        Some(known) if known.identity.addresses.is_empty() => Some(format!(
-            "the jobs of {name} can't be fetched, because it has no vault: see `thermidor friend readdress`"
-        )),
+        Some(known) if known.identity.addresses.is_empty() => {
+            let text = format!("the jobs of {name} can't be fetched, because it has no vault");
+            Some(
+                Problem::new(ProblemCode::Jobs, text)
+                    .advise(": ", "see `thermidor friend readdress`")
+                    .without_command(),
+            )
+        }
         Some(_) => None,
     })
 }

@@ -3,11 +3,12 @@
 use std::path::Path;
 use std::pin::pin;
 use std::time::Duration;
+use thermidor_api::events::Wording;
 use thermidor_fence::ServiceClock;
+use thermidor_model::ServiceName;
+use thermidor_model::event::{Fact, RadiatorEvent};
 use thermidor_model::spec::{RecipeSpec, ServiceSpec};
-use thermidor_model::state::Weight;
-use thermidor_model::{Command, ServiceName};
-use thermidor_radiator::command_support::propose_command;
+use thermidor_radiator::command_support::record_event;
 use thermidor_radiator::containers::Containers;
 use thermidor_services::recipe::{self, yacy};
 use thermidor_services::yacy_admin::YacyAdmin;
@@ -53,18 +54,10 @@ pub async fn ask_first(
         pin!(clock.sleep(Duration::from_secs(grace_s).saturating_sub(LAST_GRACE + began.elapsed())));
     while Path::new(&format!("/proc/{pid}/ns/pid")).exists() {
         if timeout(ENDED_EVERY, grace.as_mut()).await.is_ok() {
-            let text = format!(
-                "{service} has not finished saving its index and queue in {grace_s} s: raise its `stop_grace_period`"
-            );
-            warn!("{text}");
-            let (node, key) = (containers.node.clone(), format!("cut-short/{service}"));
-            tokio::spawn(async move {
-                if let Err(why) =
-                    propose_command(&node, Command::Tell { weight: Weight::Mail, key, text }).await
-                {
-                    warn!("can't record that a stop was cut short: {}", why.text);
-                }
-            });
+            let fact = Fact::from(RadiatorEvent::StopCutShort { service: service.clone(), grace_s });
+            warn!("{}", Wording::of(&fact));
+            let node = containers.node.clone();
+            tokio::spawn(async move { record_event(&node, fact).await });
             break;
         }
     }

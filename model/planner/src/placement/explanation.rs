@@ -4,7 +4,6 @@ use super::feasible::{Remedy, feasible};
 use super::rank::{unlimited_worth_on, worth_on};
 use super::view::{View, is_avoided};
 use super::{RankedRadiator, Reason};
-use thermidor_model::sentences::reasons::without_last_output;
 use thermidor_model::spec::units::rounded_duration;
 use thermidor_model::{NodeId, ServiceName};
 
@@ -76,7 +75,7 @@ pub(super) fn obstacles(ranks: &[RankedRadiator], but: Option<NodeId>) -> String
     let is_hindered = |r: &RankedRadiator| r.rank.as_ref().is_none_or(|rank| rank.port_blocked);
     for ranked in ranks.iter().filter(|r| is_hindered(r) && Some(r.node) != but) {
         let (name, words) = (ranked.name.to_string(), ranked.words.as_str());
-        match reasons.iter_mut().find(|(known, _)| without_last_output(known) == without_last_output(words)) {
+        match reasons.iter_mut().find(|(known, _)| *known == words) {
             Some((_, names)) => names.push(name),
             None => reasons.push((words, vec![name])),
         }
@@ -103,27 +102,38 @@ pub(super) fn why_not_running(view: &View<'_>, service: &ServiceName, ranks: Vec
         }
     };
     let unable: Vec<RankedRadiator> = ranks.iter().map(with_obstacle).collect();
-    let mut sentence = format!("{service} is down: {}", obstacles(&unable, None));
-    let mut is_advised = false;
-    for (volume, v) in view.state.volumes_of(service) {
-        if !v.in_sync.is_empty() && !v.in_sync.iter().any(|n| view.is_reachable(*n)) {
-            let who: Vec<String> = v.in_sync.iter().map(|n| view.name(*n)).collect();
-            sentence.push_str(&format!(
-                "; {} {} the latest data of {volume}: bring {} back, or see `thermidor volume promote`",
-                who.join(", "),
-                if who.len() == 1 { "alone has" } else { "have" },
-                if who.len() == 1 { "it" } else { "one of them" },
-            ));
-            is_advised = true;
+    let mut why = obstacles(&unable, None);
+
+    let mut data_remedy = None;
+    for (name, volume) in view.state.volumes_of(service) {
+        if volume.in_sync.is_empty() || volume.in_sync.iter().any(|node| view.is_reachable(*node)) {
+            continue;
         }
+        let holders = Vec::from_iter(volume.in_sync.iter().map(|node| view.name(*node)));
+        let verb = if holders.len() == 1 { "alone has" } else { "have" };
+        why.push_str(&format!("; {} {verb} the latest data of {name}", holders.join(", ")));
+        data_remedy.get_or_insert_with(|| {
+            format!("Bring {} back, or see `thermidor volume promote`", holders.join(" or "))
+        });
     }
-    let nearest = nearest_remedy(view, service, &ranks).filter(|_| !is_advised);
-    let remedy = match &nearest {
-        Some(remedy) => remedy.describe(service),
-        None if is_advised || !view.spec.services.contains_key(service) => String::new(),
-        None => "Add a radiator with `thermidor invite`".into(),
+
+    let nearest = nearest_remedy(view, service, &ranks);
+    let passes = data_remedy.is_none() && nearest == Some(Remedy::Wait);
+    let remedy = match (data_remedy, nearest) {
+        (Some(remedy), _) => remedy,
+        (None, Some(remedy)) => remedy.describe(service),
+        (None, None) if view.spec.services.contains_key(service) => {
+            "Add a radiator with `thermidor invite`".into()
+        }
+        (None, None) => String::new(),
     };
-    Reason { sentence, ranks, remedy: Some(remedy), passes: nearest == Some(Remedy::Wait) }
+    Reason {
+        sentence: format!("{service} is down: {why}"),
+        ranks,
+        obstacles: Some(why),
+        remedy: Some(remedy),
+        passes,
+    }
 }
 
 /// What a person can do for a service that no radiator can run. The radiators that have its data are nearest to it.
@@ -147,20 +157,14 @@ mod tests {
 
     #[test]
     fn a_build_that_fails_alike_on_several_radiators_is_one_obstacle() {
-        let ranks = [
-            (1, "salon", "code 7; last output: Running in 3f2a"),
-            (2, "bureau", "code 7; last output: Running in 91bc"),
-            (3, "cave", "code 1; last output: no space"),
-        ]
-        .map(|(node, name, words)| RankedRadiator {
-            node,
-            name: name.parse().unwrap(),
-            rank: None,
-            words: words.into(),
-        });
-        assert_eq!(
-            obstacles(&ranks, None),
-            "salon, bureau: code 7; last output: Running in 3f2a; cave: code 1; last output: no space"
+        let ranks = [(1, "salon", "code 7"), (2, "bureau", "code 7"), (3, "cave", "code 1")].map(
+            |(node, name, words)| RankedRadiator {
+                node,
+                name: name.parse().unwrap(),
+                rank: None,
+                words: words.into(),
+            },
         );
+        assert_eq!(obstacles(&ranks, None), "salon, bureau: code 7; cave: code 1");
     }
 }

@@ -3,6 +3,7 @@
 use super::host_folders::awaited_report;
 use super::replicas::why_too_small;
 use super::view::View;
+use thermidor_model::failure::FailureKind;
 use thermidor_model::host_needs::accept_hint;
 use thermidor_model::spec::ServiceSpec;
 use thermidor_model::telemetry::Readiness;
@@ -26,7 +27,7 @@ pub(super) enum Remedy {
     StartGuard(RadiatorName),
     Wait,
     /// Its image or its settings.
-    Correct,
+    Correct(FailureKind),
     /// A radiator's report about a folder under `host:`.
     Report,
     /// A device or a path of the radiator.
@@ -45,9 +46,14 @@ impl Remedy {
         match self {
             Self::StartGuard(radiator) => format!("Run `{START_GUARD}` on {radiator}"),
             Self::Wait => "It starts automatically as soon as a radiator can run it".into(),
-            Self::Correct => {
-                "If a Compose file is wrong, correct it and run `thermidor apply home.yaml`; for home.yaml itself, use `thermidor edit`"
-                    .into()
+            Self::Correct(kind) => {
+                let mut hint = kind.hint().unwrap_or_else(|| {
+                    "if a Compose file is wrong, correct it and run `thermidor apply home.yaml`; for home.yaml itself, \
+                     use `thermidor edit`"
+                        .into()
+                });
+                hint[..1].make_ascii_uppercase();
+                hint
             }
             Self::Report => format!(
                 "It starts once all radiators have reported. If one stays away, run `thermidor service accept-folders \
@@ -145,7 +151,9 @@ pub(super) fn feasible(
     match report.images.get(service) {
         Some(Readiness::Ready) => {}
         Some(Readiness::Preparing(what)) => return passing_obstacle(what.clone()),
-        Some(Readiness::Failed(why)) => return lasting_obstacle(why.clone(), Remedy::Correct),
+        Some(Readiness::Failed(why)) => {
+            return lasting_obstacle(&why.text, Remedy::Correct(why.kind.clone()));
+        }
         None => return passing_obstacle("its container image is not ready"),
     }
     match spec.memory_max_bytes {

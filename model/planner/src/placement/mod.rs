@@ -59,7 +59,10 @@ pub struct Reason {
     pub sentence: String,
     /// All radiators: first those that can run the service, the best first.
     pub ranks: Vec<RankedRadiator>,
-    /// Set if no radiator can run the service: what a person can do; empty if the sentence says it.
+    /// Set if no radiator can run the service: the sentence without the service's name.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub obstacles: Option<String>,
+    /// Set if no radiator can run the service: what a person can do; empty if it is no longer declared.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub remedy: Option<String>,
     /// Whether that remedy is to wait.
@@ -100,7 +103,7 @@ pub(crate) fn may_move_for_heat(state: &State, observed: &Observed, now: Now) ->
 }
 
 /// Warnings about radiators whose disks are too small for replicas that the home lacks.
-pub fn small_disks(state: &State, observed: &Observed, now: Now) -> Vec<String> {
+pub fn small_disks(state: &State, observed: &Observed, now: Now) -> Vec<thermidor_model::Problem> {
     // A home that stands down creates no replicas.
     let spec = state.spec().filter(|_| state.superseded_by().is_none());
     spec.map_or_else(Vec::new, |spec| replicas::small_disks(&View::new(state, observed, now, spec)))

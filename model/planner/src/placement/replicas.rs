@@ -13,6 +13,7 @@ use thermidor_model::spec::{ServiceSpec, VolumeDriver};
 use thermidor_model::state::Volume;
 use thermidor_model::telemetry::{Readiness, ReplicaState};
 use thermidor_model::{Command, NodeId, ReplicaId, ServiceName, State, VolumeName};
+use thermidor_model::{Problem, ProblemCode};
 
 /// A new replica needs free space for the volume and this fraction (1/16) more.
 const ROOM_BESIDE_SHARE: u64 = 16;
@@ -60,7 +61,7 @@ pub fn replica_id(state: &State, volume: &VolumeName, node: NodeId, set_version:
 }
 
 /// Warnings about disks that are too small for replicas that the home lacks and can create nowhere else.
-pub(super) fn small_disks(view: &View<'_>) -> Vec<String> {
+pub(super) fn small_disks(view: &View<'_>) -> Vec<Problem> {
     let mut warnings = Vec::new();
     for (name, volume) in &view.state.volumes {
         let Some(declared) = DeclaredVolume::of(view, name, volume) else { continue };
@@ -75,10 +76,9 @@ pub(super) fn small_disks(view: &View<'_>) -> Vec<String> {
                 true => format!("Make room there (its data folder has an earlier replica in volumes/{name})"),
                 false => "Make room there".into(),
             };
-            Some(format!(
-                "{radiator}'s disk is too small for another replica of {name}: {why}. {room}, or lower `replicas` of \
-                 {name} in home.yaml"
-            ))
+            let text = format!("{radiator}'s disk is too small for another replica of {name}: {why}");
+            let hint = format!("{room}, or lower `replicas` of {name} in home.yaml");
+            Some(Problem::new(ProblemCode::DiskTooSmall, text).advise(". ", hint))
         });
         warnings.extend(small);
     }
@@ -181,7 +181,7 @@ impl DeclaredVolume<'_> {
     /// the set it could never return: only a radiator that runs the service can resync it.
     fn is_worth_waiting_for(&self, node: NodeId) -> bool {
         let replica = self.view.report(node).and_then(|report| report.replicas.get(self.name));
-        replica.is_some_and(|replica| replica.waits_for_room())
+        replica.is_some_and(|replica| replica.disk_full)
             && self.volume.in_sync.iter().filter(|n| self.is_allowed(**n)).eq([&node])
     }
 

@@ -122,7 +122,7 @@ pub(super) fn reconcile(view: &View<'_>, plan: &mut Plan) {
         let reason = if sentence.is_empty() {
             explanation::why_not_running(view, name, case.ranks)
         } else {
-            Reason { sentence, ranks: case.ranks, remedy: None, passes: false }
+            Reason { sentence, ranks: case.ranks, obstacles: None, remedy: None, passes: false }
         };
         plan.actions.extend(commands.into_iter().map(Action::Propose));
         plan.reasons.insert(name.clone(), reason);
@@ -168,7 +168,10 @@ fn stop_as_requested(view: &View<'_>, name: &ServiceName, service: &Service, pla
             sentence
         }
     };
-    plan.reasons.insert(name.clone(), Reason { sentence, ranks: vec![], remedy: None, passes: false });
+    plan.reasons.insert(
+        name.clone(),
+        Reason { sentence, ranks: vec![], obstacles: None, remedy: None, passes: false },
+    );
 }
 
 /// The radiator of a service that is no longer declared stops it. If that radiator or its guard is gone, the leader
@@ -177,7 +180,10 @@ fn end_removed(view: &View<'_>, name: &ServiceName, service: &Service, plan: &mu
     let Some(active) = service.active else { return };
     record_stop_if_gone(view, name, service, active, plan);
     let sentence = format!("{name} was removed from home.yaml and is stopping on {}", view.name(active));
-    plan.reasons.insert(name.clone(), Reason { sentence, ranks: vec![], remedy: None, passes: false });
+    plan.reasons.insert(
+        name.clone(),
+        Reason { sentence, ranks: vec![], obstacles: None, remedy: None, passes: false },
+    );
 }
 
 fn record_stop_if_gone(
@@ -206,7 +212,10 @@ pub(super) fn stand_down(view: &View<'_>, plan: &mut Plan) {
             }
             None => format!("{name} is stopped: a newer copy of this home exists"),
         };
-        plan.reasons.insert(name.clone(), Reason { sentence, ranks: vec![], remedy: None, passes: false });
+        plan.reasons.insert(
+            name.clone(),
+            Reason { sentence, ranks: vec![], obstacles: None, remedy: None, passes: false },
+        );
     }
     let address = &view.state.address;
     if address.holder.is_some() {

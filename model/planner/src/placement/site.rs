@@ -37,7 +37,7 @@ pub(super) fn obstacle(view: &View<'_>, app: &ServiceName, node: NodeId) -> Opti
     }
     // A new image that can't be had does not stop the old one.
     let report = view.report(node).filter(|report| report.engine_away_ms < ENGINE_AWAY_MAX_MS);
-    found.passing |= found.remedy == Remedy::Correct
+    found.passing |= matches!(found.remedy, Remedy::Correct(_))
         && report.and_then(|report| report.instances.get(app)).is_some_and(|instance| instance.running);
     Some(found)
 }

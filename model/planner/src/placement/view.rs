@@ -4,7 +4,6 @@ use super::{AVOID_MS, Now, PORT_BLOCKED_MAX_MS};
 use crate::voters::is_about_to_arm;
 use std::collections::BTreeMap;
 use thermidor_model::heat::HeatReport;
-use thermidor_model::host_needs::is_lack;
 use thermidor_model::name::UnixMs;
 use thermidor_model::spec::{HeatClass, Heats, HomeSpec, RadiatorSpec, ServiceSpec};
 use thermidor_model::state::{Member, Service, Volume};
@@ -286,7 +285,7 @@ impl<'a> View<'a> {
     /// Which devices or paths of an app a radiator lacks, in words.
     pub fn lack(&self, service: &ServiceName, node: NodeId) -> Option<&'a str> {
         match self.report(node)?.images.get(service)? {
-            Readiness::Failed(why) if is_lack(why) => Some(why),
+            Readiness::Failed(why) if why.is_lack() => Some(&why.text),
             _ => None,
         }
     }

@@ -24,20 +24,16 @@ const DUMP_PAUSE: Duration = Duration::from_millis(5);
 /// Why the address cannot be held here.
 #[derive(Debug, thiserror::Error)]
 pub enum AddressError {
-    #[error(
-        "no interface has an address in the network of {ip}/{prefix}: give `address:` in home.yaml an unused address of the radiators' network, with `thermidor edit`"
-    )]
+    #[error("no interface has an address in the network of {ip}/{prefix}")]
     NoInterface { ip: IpAddr, prefix: u8 },
     #[error("there is no interface {0}: `ip link` lists the interfaces")]
     Missing(String),
     /// Without an Ethernet address it cannot be announced to neighbours.
     #[error(
-        "interface {0} has no Ethernet address, so it can't carry the floating address, which needs a LAN: take `address:` out of home.yaml, with `thermidor edit`"
+        "interface {0} has no Ethernet address, so it can't carry the floating address, which needs a LAN"
     )]
     NoLan(String),
-    #[error(
-        "{0} is this radiator's own address: give `address:` in home.yaml an unused one, with `thermidor edit`"
-    )]
+    #[error("{0} is this radiator's own address")]
     Own(IpAddr),
     #[error("can't {what}: {why}")]
     Kernel { what: &'static str, why: String },

@@ -119,18 +119,22 @@ impl Engine {
     ) -> Result<(), EngineError> {
         let clock = self.clock_of(container);
         let mut time_limit = std::pin::pin!(clock.sleep(limit));
+        let failed = |why| EngineError::Hook { hook: key, part: part.to_owned(), why };
         for hook in hooks {
             let what = format!("run `{key}` of {part}");
             clock.wait_while_paused().await;
             let why = match self.run_in(&container.id, hook, &what, time_limit.as_mut(), READ_MAX).await {
                 Ok(end) => match self.to_show(end).outcome(limit) {
                     Ok(()) => continue,
+                    Err(ExecError::Failed { code, output }) => {
+                        return Err(failed(format!("exit code {code}")).with_output(output));
+                    }
                     Err(why) => why.to_string(),
                 },
                 Err(EngineError::Refused { why, .. }) => why,
                 Err(e) => return Err(e),
             };
-            return Err(EngineError::Hook { hook: key, part: part.to_owned(), why });
+            return Err(failed(why));
         }
         Ok(())
     }

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use thermidor_host::mountinfo::{MountEntry, visible_mount};
 use thermidor_model::ServiceName;
 use thermidor_model::folder_look::FolderLook;
-use thermidor_model::host_needs::{host_paths, lack_words};
+use thermidor_model::host_needs::host_paths;
 use thermidor_model::spec::{AppSpec, DeviceRequestSpec, MountSource};
 use thermidor_volume::host_path::look_at;
 
@@ -24,7 +24,7 @@ const NVIDIA_HOOKS: [&str; 2] =
 const AMD_DRIVER: &str = "/dev/kfd";
 
 impl Engine {
-    /// Fails with [`EngineError::Unfit`] if something is missing.
+    /// Fails with [`EngineError::Lacks`] if something is missing.
     pub async fn check_needs(&self, plan: &AppPlan) -> Result<(), EngineError> {
         let mut missing = self.missing_paths(plan).await?;
         for part in plan.parts.values() {
@@ -140,8 +140,10 @@ impl Engine {
 
 fn verdict(plan: &AppPlan, mut missing: Vec<String>) -> Result<(), EngineError> {
     missing.dedup();
-    let why = if missing.is_empty() { unknown_folder(plan) } else { Some(lack_words(&missing)) };
-    why.map_or(Ok(()), |why| Err(EngineError::Unfit(why)))
+    if !missing.is_empty() {
+        return Err(EngineError::Lacks(missing));
+    }
+    unknown_folder(plan).map_or(Ok(()), |why| Err(EngineError::Unfit(why)))
 }
 
 /// Why an app waits although its paths exist.

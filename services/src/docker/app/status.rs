@@ -29,7 +29,8 @@ impl Engine {
             }
         }
         // If the engine does not answer, no container should be replaced for that.
-        found.running || !matches!(self.check_needs(plan).await, Err(EngineError::Unfit(_)))
+        found.running
+            || !matches!(self.check_needs(plan).await, Err(EngineError::Unfit(_) | EngineError::Lacks(_)))
     }
 
     pub(super) async fn is_part_current(

@@ -122,8 +122,8 @@ fn a_refusal_of_a_registry_is_explained_with_a_remedy() {
     for other in ["no space left on device", "open /var/lib/docker/tmp: permission denied"] {
         assert!(matches!(explained(other), EngineError::Refused { .. }), "{other}");
     }
-    let build = "the command failed; last output: npm: 429 Too Many Requests";
-    let build = EngineError::Image { image: "thermidor/web:1".into(), why: build.into() };
+    let build = EngineError::Image { image: "thermidor/web:1".into(), why: "the command failed".into() };
+    let build = build.with_output("npm: 429 Too Many Requests".into());
     let why = registries.explain("thermidor/web:1", build, Instant::now()).to_string();
     assert!(why.contains("npm") && registries.check("nginx", Instant::now()).is_ok(), "{why}");
 }

@@ -332,7 +332,10 @@ async fn an_app_is_ready_only_while_the_radiator_has_what_it_needs() {
     });
     let mut plan = plan_on(plan.folder, None, &app);
     plan.parts.get_mut("hub").unwrap().container.image = ImageSource::pull("localhost:1/never/pulled:1");
-    let lacks = Readiness::Failed(format!("this radiator has no {stick} and no runtime other"));
+    let lacks = Readiness::Failed(thermidor_model::failure::Failure::lack(&[
+        stick.to_string(),
+        "runtime other".into(),
+    ]));
     assert_eq!(stage.engine.prepare_app(&plan).await, lacks);
 }
 
@@ -360,7 +363,7 @@ async fn parts_join_several_networks_and_a_restore_test_runs_beside_them() {
 
     let second = AppPlan { service: name("second"), ..plan.clone() };
     let taken = stage.engine.prepare_app(&second).await;
-    assert!(matches!(&taken, Readiness::Failed(why) if why.contains("10.229.7.0/24")), "{taken:?}");
+    assert!(matches!(&taken, Readiness::Failed(why) if why.text.contains("10.229.7.0/24")), "{taken:?}");
 
     let (trial, restored) = (stage.engine.for_test_restores(), stage.folder("restored"));
     let tested = plan_on(restored, None, &app).for_test_restore();

@@ -343,7 +343,8 @@ async fn an_image_is_built_from_its_context_and_a_failed_build_shows_its_last_ou
     let failed = stage.engine.prepare(&broken).await;
     let Readiness::Failed(why) = failed else { panic!("{failed:?}") };
     let code = ["returned a non-zero code: 9", "exit status 9"];
-    assert!(code.iter().any(|code| why.contains(code)) && why.contains("so far"), "{why}");
+    assert!(code.iter().any(|code| why.text.contains(code)), "{why}");
+    assert!(why.output.as_ref().is_some_and(|output| output.contains("so far")), "{why:?}");
 
     // An empty volume is filled from the image, owners included, and only once.
     let image = built("mkdir -p /data/sub && echo from-image > /data/sub/file && chown -R 1234:1235 /data");
@@ -373,7 +374,7 @@ async fn an_unavailable_image_is_reported() {
     let stage = set().await;
     let image = ImageSource::pull("localhost:1/never/there:1");
     let failed = stage.engine.prepare(&ContainerSpec { image, ..script("notes", "true") }).await;
-    assert!(matches!(&failed, Readiness::Failed(why) if why.contains("localhost:1")), "{failed:?}");
+    assert!(matches!(&failed, Readiness::Failed(why) if why.text.contains("localhost:1")), "{failed:?}");
     assert_eq!(stage.engine.list().await.unwrap(), []);
 }
 

@@ -64,6 +64,11 @@ pub(super) fn aside_path(path: &Path, id: ReplicaId) -> PathBuf {
     path.with_extension(format!("{id}.aside"))
 }
 
+/// Whether a file in a volume's folder is an image that was set aside.
+pub fn is_set_aside(file_name: &str) -> bool {
+    file_name.ends_with(".aside")
+}
+
 /// For a volume that is deleted: deletes the images whose header can't be read.
 pub fn remove_damaged(dir: &Path) -> Result<(), RemovalError> {
     for path in images(dir)? {

@@ -2,7 +2,6 @@
 //! so a torn write damages only the newer slot.
 
 use serde::{Deserialize, Serialize};
-use thermidor_model::sentences::image_failure;
 use thermidor_replication::{ImageHeader, ImageHistory};
 
 /// The first bytes of a slot.
@@ -15,6 +14,8 @@ pub const SLOT_BYTES: usize = 4096;
 pub const DATA_OFFSET: u64 = 1 << 20;
 /// Longest stored error message, bytes.
 const WORDS_MAX: usize = 500;
+/// How the stored error began when earlier versions marked an image as failed because its disk was full.
+const LEGACY_FULL_DISK_ERROR: &str = "the disk is full";
 const PREFIX: usize = 8 + 4;
 const SUM: usize = 32;
 
@@ -65,11 +66,12 @@ impl Header {
     }
 
     /// Earlier versions marked an image as failed for good when its disk was full, although it was intact.
-    pub fn clear_full_disk_failure(&mut self) {
-        if self.image.failed && image_failure::is_disk_full(&self.words) {
+    fn without_full_disk_failure(mut self) -> Self {
+        if self.image.failed && self.words.starts_with(LEGACY_FULL_DISK_ERROR) {
             self.image.failed = false;
             self.words.clear();
         }
+        self
     }
 
     /// Converts it to the current version.
@@ -95,7 +97,7 @@ impl Header {
             2 => postcard::from_bytes(body).map(|header| Self::with_past(header, ImageHistory::UNKNOWN)),
             _ => postcard::from_bytes(body).map(|(header, past)| Self::with_past(header, past)),
         };
-        header.map_err(|_| BadHeader::Damaged)
+        header.map(Self::without_full_disk_failure).map_err(|_| BadHeader::Damaged)
     }
 
     /// The newer valid header of two slots.
@@ -161,12 +163,10 @@ mod tests {
         let mut full = header(4);
         full.image.failed = true;
         full.words = "the disk is full: once there is room, the replica is made again".into();
-        full.clear_full_disk_failure();
-        assert_eq!(full, header(4));
+        assert_eq!(Header::decode(&full.encode().unwrap()), Ok(header(4)));
         let mut broken = header(4);
         (broken.image.failed, broken.words) = (true, "the disk failed: Input/output error".into());
-        broken.clear_full_disk_failure();
-        assert!(broken.image.failed);
+        assert_eq!(Header::decode(&broken.encode().unwrap()), Ok(broken));
     }
 
     #[test]

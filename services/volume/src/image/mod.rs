@@ -190,7 +190,6 @@ impl Image {
         file.read_exact_at(&mut slots[1], SLOT_BYTES as u64).map_err(io)?;
         let mut header = Header::choose([&slots[0], &slots[1]])
             .map_err(|source| ImageError::Broken { path: path.into(), source })?;
-        header.clear_full_disk_failure();
         let known = &header.image;
         if known.volume != *volume || known.replica != id {
             return Err(ImageError::Foreign {

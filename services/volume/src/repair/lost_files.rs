@@ -3,45 +3,16 @@
 
 use super::damaged_folder::FolderListing;
 use crate::loop_device::VolumePaths;
-use serde::{Deserialize, Serialize};
 use std::fs::Metadata;
 use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use thermidor_host::durable_file::{read_if_there, write_atomic};
 use thermidor_model::SnapshotName;
+pub use thermidor_model::lost_files::{LossKind, LostFile};
 
 /// In the snapshot's folder, with one JSON object in each line.
 const FILE: &str = "lost-files";
-
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct LostFile {
-    /// From the root of the volume.
-    pub path: String,
-    pub loss: LossKind,
-}
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum LossKind {
-    Deleted,
-    /// It is there, but could not be read before, or has another size now.
-    Changed,
-    /// A folder that could not be listed before, so nobody knows what it lacks.
-    UnknownContent,
-}
-
-impl std::fmt::Display for LostFile {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        // A name may contain what would steer a terminal.
-        let path = self.path.replace(char::is_control, "?");
-        match self.loss {
-            LossKind::Deleted => write!(f, "{path}"),
-            LossKind::Changed => write!(f, "{path} (may be damaged)"),
-            LossKind::UnknownContent => write!(f, "{path}/ (may lack files)"),
-        }
-    }
-}
 
 /// The list of the repair that followed a snapshot; `None` if it could not be made.
 pub fn read(volume: &VolumePaths, snapshot: &SnapshotName) -> io::Result<Option<Vec<LostFile>>> {

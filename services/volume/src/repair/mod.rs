@@ -291,7 +291,7 @@ impl Process {
                 (repair.damage, repair.asked) = (Some(Damage::Due), Some(check));
                 Ok(())
             }
-            _ => Err(Refused::NotActive("its service is starting or stopping: try again in a moment".into())),
+            _ => Err(Refused::advised("its service is starting or stopping", "try again in a moment")),
         }
     }
 

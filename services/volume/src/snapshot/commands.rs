@@ -6,6 +6,7 @@ use crate::attachment::AttachError;
 use crate::control::Refused;
 use crate::health::Damage;
 use crate::image::Image;
+use crate::io_threads::FULL;
 use crate::primary::Primary;
 use crate::role::{Process, Role};
 use crate::secondary::{SecondaryView, StreamPosition};
@@ -35,7 +36,14 @@ enum SnapshotPoint {
     AtRest { frames: u64 },
 }
 
+fn interrupted(why: &str) -> Refused {
+    Refused::advised(not_now(why).to_string(), "try again")
+}
+
 fn refused(error: &SnapshotError) -> Refused {
+    if let SnapshotError::TooMany = error {
+        return Refused::advised(error.to_string(), "remove one first");
+    }
     Refused::Failed(chain(error))
 }
 
@@ -49,6 +57,7 @@ impl Process {
         match (&state.disk, &state.role) {
             (Some((_, disk)), _) => Ok(disk.image().clone()),
             (None, Role::Idle(words)) => Err(Refused::NoImage(words.clone())),
+            (None, Role::Full) => Err(Refused::NoImage(FULL.into())),
             (None, _) => Err(Refused::NoImage("the image does not exist yet".into())),
         }
     }
@@ -60,6 +69,7 @@ impl Process {
             Role::Primary { primary, .. } if primary.serves() => Ok(SnapshotPoint::Primary(primary.clone())),
             Role::Primary { .. } | Role::Ending(_) => Err(not_now("the device is paused or cut off")),
             Role::Idle(words) => Err(Refused::NoImage(words.clone())),
+            Role::Full => Err(Refused::NoImage(FULL.into())),
             Role::Unconfigured => Err(not_now("the volume process has not received its configuration yet")),
             Role::Secondary(secondary) => match (secondary.view(), record) {
                 (SecondaryView { failed: Some(words), .. }, _) => Err(Refused::NoImage(words)),
@@ -117,7 +127,7 @@ impl Process {
 
     /// A view that includes everything that was stored before this call.
     async fn secondary_view(&self) -> Result<SecondaryView, Refused> {
-        let changed = || not_now("this radiator became active meanwhile: try again");
+        let changed = || interrupted("this radiator became active meanwhile");
         let latest_view = match &self.state.lock().role {
             Role::Secondary(secondary) => secondary.latest_view(),
             _ => return Err(changed()),
@@ -129,7 +139,7 @@ impl Process {
     /// Checks that no frames have arrived since: the first frames of a primary may be those of a resync.
     async fn ensure_idle(&self, frames: u64) -> Result<(), Refused> {
         if self.secondary_view().await?.frames != frames {
-            return Err(not_now("another radiator became active meanwhile: try again"));
+            return Err(interrupted("another radiator became active meanwhile"));
         }
         Ok(())
     }
@@ -142,7 +152,7 @@ impl Process {
         loop {
             let now = self.secondary_view().await?;
             let Some(stream) = now.stream.filter(|s| s.is_of(began) && s.whole && !now.torn) else {
-                return Err(not_now("the connection to the active radiator broke off meanwhile: try again"));
+                return Err(interrupted("the connection to the active radiator broke off meanwhile"));
             };
             if stream.durable >= *stored.get_or_insert(stream.received) {
                 return Ok(());
@@ -191,7 +201,7 @@ impl Process {
     /// A repair mounts its snapshot itself, to list what it has lost.
     fn ensure_no_repair_reads(&self, snapshot: &Snapshot) -> Result<(), Refused> {
         if snapshot.about.before_repair && self.repair.lock().damage == Some(Damage::Repairing) {
-            return Err(Refused::Failed("a repair is under way: wait until it has ended".into()));
+            return Err(Refused::advised("a repair is under way", "wait until it has ended"));
         }
         Ok(())
     }

@@ -52,7 +52,7 @@ pub enum SnapshotError {
     Taken(SnapshotName),
     #[error("there is no snapshot {0} here")]
     Unknown(SnapshotName),
-    #[error("there are already {SNAPSHOTS_MAX} snapshots: remove one first")]
+    #[error("there are already {SNAPSHOTS_MAX} snapshots")]
     TooMany,
     #[error("the disk is nearly full: the rest is reserved for the volume itself")]
     Short,

@@ -2,11 +2,9 @@
 
 use crate::leader_view::LeaderView;
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
 use std::net::IpAddr;
 use thermidor_model::app_start::{PartReport, PartState};
-use thermidor_model::host_needs::{accept_hint, is_lack};
-use thermidor_model::spec::PartName;
+use thermidor_model::host_needs::accept_hint;
 use thermidor_model::telemetry::{Instance, Readiness};
 use thermidor_model::{Problem, ProblemCode, ProblemSubject, ServiceName, State};
 
@@ -53,13 +51,12 @@ pub fn app_obstacles(state: &State, leader: &LeaderView, name: &ServiceName) -> 
     }
     let active = state.active_radiator(name);
     let instance = active.and_then(|node| leader.reports.get(&node)?.instances.get(name));
-    instance.map(|found| part_obstacles(name.as_str(), &found.parts, &found.detail)).unwrap_or_default()
+    instance.map(|found| part_obstacles(name.as_str(), found)).unwrap_or_default()
 }
 
-/// `detail` repeats the parts' states, unless a step of the whole app has failed.
-fn part_obstacles(name: &str, parts: &BTreeMap<PartName, PartReport>, detail: &str) -> Vec<String> {
-    let is_of_parts = parts.iter().any(|(part, report)| detail.starts_with(&format!("{part} {report}")));
-    let has_own_trouble = !parts.is_empty() && !detail.is_empty() && !is_of_parts;
+fn part_obstacles(name: &str, instance: &Instance) -> Vec<String> {
+    let Instance { parts, detail, .. } = instance;
+    let has_own_trouble = !parts.is_empty() && !detail.is_empty() && !instance.detail_repeats_parts;
     let unwell = parts.iter().filter(|(_, report)| !report.state.is_well() || report.is_unsteady());
     let sentences = unwell.map(|(part, report)| format!("{name}/{part} {}", report.with_ends()));
     has_own_trouble.then(|| format!("{name}: {detail}")).into_iter().chain(sentences).collect()
@@ -78,8 +75,14 @@ pub(super) fn is_unsteady(instance: &Instance) -> bool {
 /// Whether an app was failing before it moved, and has not run long enough since. Its new radiator counts its ends anew.
 pub(super) fn may_still_crash(state: &State, name: &ServiceName, instance: &Instance) -> bool {
     const STEADY_MS: u64 = 10_000;
-    let failure = state.open_event(&format!("sick/{name}"));
-    failure.zip(state.services.get(name)).is_some_and(|(failure, service)| failure.at_ms < service.since_ms)
+    let Some(service) = state.services.get(name) else { return false };
+    let subject = ProblemSubject::from(name);
+    let was_failing = state.problems.iter().any(|(id, open)| {
+        matches!(id.code, ProblemCode::PartUnwell | ProblemCode::ServiceSick)
+            && id.subject == subject
+            && open.since_ms < service.since_ms
+    });
+    was_failing
         && instance.parts.values().any(|part| part.ends > 0 || instance.serving.unchanged_ms < STEADY_MS)
 }
 
@@ -114,7 +117,7 @@ pub(super) fn lack_warning(state: &State, leader: &LeaderView, name: &ServiceNam
     );
     let problem = Problem::new(ProblemCode::DeviceMissing, text).about(name);
     let has_folders = !state.host_folders_of(name).is_empty();
-    is_lack(why).then(|| {
+    why.is_lack().then(|| {
         if has_folders {
             problem
                 .advise(". ", format!("mount the folder again, or plug the device in. {}", accept_hint(name)))
@@ -127,6 +130,7 @@ pub(super) fn lack_warning(state: &State, leader: &LeaderView, name: &ServiceNam
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::collections::BTreeMap;
 
     #[test]
     fn a_part_does_not_start_while_the_data_are_awaited() {
@@ -142,8 +146,17 @@ mod tests {
             ("web".to_owned(), PartReport::new(PartState::Waits, "for db to be healthy")),
         ]);
         let waits = "wiki/web is waiting for db to be healthy";
-        assert_eq!(part_obstacles("wiki", &parts, "web is waiting for db to be healthy"), [waits]);
-        assert_eq!(part_obstacles("wiki", &parts, "no space"), ["wiki: no space", waits]);
+        let obstacles = |detail: &str, detail_repeats_parts| {
+            let instance = Instance {
+                parts: parts.clone(),
+                detail: detail.into(),
+                detail_repeats_parts,
+                ..Instance::default()
+            };
+            part_obstacles("wiki", &instance)
+        };
+        assert_eq!(obstacles("web is waiting for db to be healthy", true), [waits]);
+        assert_eq!(obstacles("no space", false), ["wiki: no space", waits]);
     }
 
     #[test]

@@ -1,9 +1,7 @@
 //! The warnings about a service that runs while radiators lack its image.
 
 use crate::leader_view::LeaderView;
-use thermidor_model::host_needs::is_lack;
 use thermidor_model::problem::Severity;
-use thermidor_model::sentences::reasons::without_last_output;
 use thermidor_model::telemetry::{Readiness, Report};
 use thermidor_model::{Problem, ProblemCode, ServiceName, State};
 
@@ -28,12 +26,15 @@ fn no_standby(state: &State, leader: &LeaderView, service: &ServiceName) -> Opti
         let report = leader.reports.get(&node).filter(|_| spec.place.allows(name));
         match report.and_then(|report| report.images.get(service)) {
             Some(Readiness::Ready) => return None,
-            Some(ready @ (Readiness::Preparing(why) | Readiness::Failed(why))) if !is_lack(why) => {
-                if matches!(ready, Readiness::Failed(_)) || report.is_some_and(|it| is_retrying(it, service))
-                {
+            Some(Readiness::Preparing(why)) => {
+                if report.is_some_and(|it| is_retrying(it, service)) {
                     severity = Severity::Warning;
                 }
-                reasons.push(format!("{name}: {}", without_last_output(why)));
+                reasons.push(format!("{name}: {why}"));
+            }
+            Some(Readiness::Failed(why)) if !why.is_lack() => {
+                severity = Severity::Warning;
+                reasons.push(format!("{name}: {why}"));
             }
             _ => {}
         }
@@ -61,7 +62,7 @@ fn previous_image(state: &State, leader: &LeaderView, service: &ServiceName) -> 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use thermidor_model::host_needs::lack_words;
+    use thermidor_model::failure::Failure;
     use thermidor_model::testing::{box_volume, mail, mail_on, serving_home};
 
     /// Mail is active on the first radiator, and every one that is not `Ready` awaits its image.
@@ -79,7 +80,7 @@ mod tests {
 
     #[test]
     fn one_ready_standby_is_enough() {
-        let failed = || Readiness::Failed("no mirror; last output: 1a2b".into());
+        let failed = || Readiness::Failed(Failure { output: Some("1a2b".into()), .."no mirror".into() });
         assert_eq!(
             said(&[Readiness::Ready, failed(), failed()]),
             [
@@ -88,7 +89,7 @@ mod tests {
         );
         assert!(said(&[Readiness::Ready, failed(), Readiness::Ready]).is_empty());
         assert!(said(&[Readiness::Ready]).is_empty(), "the others are silent");
-        let lacks = Readiness::Failed(lack_words(&["/dev/ttyUSB0".into()]));
+        let lacks = Readiness::Failed(Failure::lack(&["/dev/ttyUSB0".into()]));
         assert!(said(&[Readiness::Ready, lacks]).is_empty(), "it is tied to its radiator");
     }
 

@@ -1,7 +1,8 @@
 //! The problems that follow from the state and from what the leader knows, in the order in which `status` shows them.
 
 use super::{
-    HomeStatus, ServiceLine, VolumeLine, apps, behind, members_without_keys, missing_image, tie_breaker,
+    HomeStatus, ServiceLine, VolumeLine, apps, behind, members_without_keys, missing_image, service_down,
+    tie_breaker,
 };
 use crate::format::{listed, timestamp};
 use crate::leader_view::LeaderView;
@@ -36,7 +37,9 @@ pub(super) fn of_home(state: &State, leader: Option<&LeaderView>, home: &HomeSta
     all.extend(leader.and_then(|leader| tie_breaker::problem(state, leader)));
     all.extend(home.address.as_ref().and_then(|line| {
         let text = format!("the address {} is not there: {}", line.address, line.trouble.as_ref()?);
-        Some(Problem::new(ProblemCode::FloatingAddressMissing, text))
+        let hint = "give `address:` in home.yaml an unused address of the radiators' network, or take it out, with \
+                    `thermidor edit`";
+        Some(Problem::new(ProblemCode::FloatingAddressMissing, text).advise(": ", hint).without_command())
     }));
     all.extend(keys_missing(state).map(|text| Problem::new(ProblemCode::KeysMissing, text)));
     let secrets = state.secrets.keys().map(String::as_str).collect();
@@ -49,10 +52,9 @@ pub(super) fn of_home(state: &State, leader: Option<&LeaderView>, home: &HomeSta
     all.extend(state.volumes.iter().filter_map(|(name, volume)| behind::without_place(state, name, volume)));
     all.extend(home.restores.iter().filter_map(stuck));
     all.extend(state.backup_check_problems());
-    let small_disks = leader.into_iter().flat_map(|leader| &leader.small_disks);
-    all.extend(small_disks.map(|text| Problem::new(ProblemCode::DiskTooSmall, text)));
+    all.extend(leader.into_iter().flat_map(|leader| leader.small_disks.clone()));
     all.extend(of_services(state, leader, &home.services));
-    all.extend(home.volumes.iter().flat_map(differences));
+    all.extend(leader.into_iter().flat_map(|leader| differences(state, leader)));
     all.extend(leader.into_iter().flat_map(|leader| crate::repair::failing_disks(state, leader)));
     all
 }
@@ -62,7 +64,7 @@ fn of_services(state: &State, leader: Option<&LeaderView>, lines: &[ServiceLine]
     let mut all: Vec<Problem> = lines.iter().filter_map(sick).collect();
     all.extend(lines.iter().flat_map(|line| apps::warnings(&line.name, line.app.as_ref())));
     all.extend(names().filter_map(|name| apps::lack_warning(state, leader?, name)));
-    all.extend(names().filter_map(|name| down(state, leader?, name)));
+    all.extend(names().filter_map(|name| service_down::problem(state, leader?, name)));
     let has_completed =
         |name: &ServiceName| lines.iter().any(|line| line.completed && line.name == name.as_str());
     let unfinished = state.services.iter().filter(|(name, _)| !has_completed(name));
@@ -130,12 +132,14 @@ fn degraded(state: &State, line: &VolumeLine) -> Option<Problem> {
     // Without an epoch it has never held data.
     let (name, volume) =
         state.volumes.get_key_value(line.name.as_str()).filter(|(_, volume)| volume.epoch > 0)?;
-    let then = match volume.stops_its_service() {
-        true => format!("{} is stopped until it has enough again (on_degraded: stop)", volume.service),
-        false => "if another radiator fails, data may be lost".into(),
-    };
-    let text =
-        format!("{name} has fewer in-sync replicas than its durability of {}: {then}", line.durability);
+    let mut text = format!(
+        "{name} has only {} of the {} up-to-date copies that it needs",
+        volume.in_sync.len(),
+        line.durability
+    );
+    if volume.stops_its_service() {
+        text += &format!(", so {} is stopped", volume.service);
+    }
     let problem = Problem::new(ProblemCode::VolumeDegraded, text).about(name);
     // The usual remedy is to switch a radiator on, but those of a lost home must stay unplugged.
     let joined = state.radiators().count();
@@ -145,11 +149,17 @@ fn degraded(state: &State, line: &VolumeLine) -> Option<Problem> {
     (line.state == VolumeState::Degraded).then_some(problem)
 }
 
-fn differences(line: &VolumeLine) -> impl Iterator<Item = Problem> {
-    line.check.iter().flat_map(|check| &check.differences).map(|words| {
-        Problem::new(ProblemCode::ReplicasDiffer, format!("{}: {words}", line.name))
-            .about(ProblemSubject::Volume { name: line.name.clone() })
-    })
+fn differences(state: &State, leader: &LeaderView) -> Vec<Problem> {
+    let mut all = Vec::new();
+    for (name, volume) in &state.volumes {
+        let record =
+            volume.active.and_then(|node| leader.reports.get(&node)?.replicas.get(name)?.scrub.as_ref());
+        let found = record.into_iter().flat_map(|record| crate::scrub::differences(state, record));
+        all.extend(
+            found.map(|problem| Problem { text: format!("{name}: {}", problem.text), ..problem }.about(name)),
+        );
+    }
+    all
 }
 
 fn stuck(restore: &RestoreLine) -> Option<Problem> {
@@ -168,16 +178,6 @@ fn sick(service: &ServiceLine) -> Option<Problem> {
         Problem::new(ProblemCode::ServiceSick, text)
             .about(ProblemSubject::Service { name: service.name.clone() }),
     )
-}
-
-/// No radiator can run a service.
-fn down(state: &State, leader: &LeaderView, name: &ServiceName) -> Option<Problem> {
-    // Its project serves until the import, and that wait has a problem of its own.
-    let reason = leader.reasons.get(name).filter(|it| !(it.passes && state.awaits_first_import(name)))?;
-    let remedy = reason.remedy.as_ref()?;
-    let code = if reason.passes { ProblemCode::ServiceWaiting } else { ProblemCode::ServiceDown };
-    let problem = Problem::new(code, &reason.sentence).about(name);
-    Some(if remedy.is_empty() { problem } else { problem.advise(". ", remedy) })
 }
 
 /// A service has ended where it should run.

@@ -53,6 +53,7 @@ fn a_service_that_does_not_run_has_a_warning_with_the_reason_and_what_to_do() {
         ended_by_itself: true,
         serving: Default::default(),
         detail: "ended with code 3".into(),
+        detail_repeats_parts: false,
         parts: Default::default(),
     };
     active.instances.insert(mail(), ended);
@@ -65,7 +66,13 @@ fn a_service_that_does_not_run_has_a_warning_with_the_reason_and_what_to_do() {
     state.services.get_mut(&mail()).unwrap().active = None;
     let mut reason = |remedy: Option<&str>| {
         let sentence = "mail is down: salon: it is being powered off".into();
-        let reason = Reason { sentence, ranks: vec![], remedy: remedy.map(Into::into), passes: false };
+        let reason = Reason {
+            sentence,
+            ranks: vec![],
+            obstacles: None,
+            remedy: remedy.map(Into::into),
+            passes: false,
+        };
         leader.reasons.insert(mail(), reason);
         warnings(&state, &leader)
     };
@@ -147,7 +154,10 @@ fn without_a_majority_the_missing_radiators_and_the_way_out_are_named() {
 #[test]
 fn a_disk_that_is_too_small_for_a_missing_replica_is_a_warning() {
     let words = "cave's disk is too small for another replica of box: 70 MiB are needed, and 3 MiB are free";
-    let leader = LeaderView { small_disks: vec![words.into()], ..LeaderView::default() };
+    let leader = LeaderView {
+        small_disks: vec![Problem::new(thermidor_model::ProblemCode::DiskTooSmall, words)],
+        ..LeaderView::default()
+    };
     assert_eq!(HomeStatus::of(&serving_home(3, 1), Some(&leader)).warnings, [words]);
 }
 
@@ -231,7 +241,7 @@ fn an_address_that_cannot_be_added_is_not_held_and_the_advice_is_accepted() {
     let home = status(Some(why.to_string()));
     let warning = "the address 10.99.0.50/24 is not there: salon (10.0.0.1) can't add it: no interface has an address \
                    in the network of 10.99.0.50/24: give `address:` in home.yaml an unused address of the radiators' \
-                   network, with `thermidor edit`";
+                   network, or take it out, with `thermidor edit`";
     assert!(home.warnings.iter().any(|words| words == warning), "{:?}", home.warnings);
     assert!(home.address.is_some_and(|line| line.holder.is_none() && line.trouble.is_some()));
 

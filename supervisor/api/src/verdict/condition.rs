@@ -172,7 +172,7 @@ impl Copies {
 /// `None`: it is not replicated, or that is unknown.
 pub fn copies(home: &HomeStatus, volume: &VolumeLine) -> Option<Copies> {
     let is_away =
-        |name: &String| home.radiators.iter().any(|line| line.name == *name && is_unreachable(line));
+        |name: &String| home.radiators.iter().any(|line| line.name == *name && super::plugs::is_off(line));
     let in_sync = volume.replicas.iter().filter(|it| it.in_sync).map(|it| it.radiator.clone());
     let (away, here): (Vec<String>, Vec<String>) = in_sync.partition(is_away);
     let wanted = volume.replicas.len().max(volume.replicas_wanted as usize);

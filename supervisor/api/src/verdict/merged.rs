@@ -2,212 +2,223 @@
 //! one problem that names them.
 
 use crate::status::HomeStatus;
-use thermidor_model::sentences::reasons::{
-    after_service, is_only_reason, secret_command, without_last_output,
-};
 use thermidor_model::{Problem, ProblemCode, ProblemSubject};
-
-/// What radiators report, about services or about themselves.
-struct Failure<'a> {
-    radiators: Vec<&'a str>,
-    /// Empty: it is about the radiators.
-    services: Vec<String>,
-    why: String,
-    /// As the first of them reports it.
-    first: Problem,
-}
-
-impl Failure<'_> {
-    /// Whether a line has said this already, about the same radiators and services.
-    fn is_in(&self, line: &str) -> bool {
-        let mut names = self.radiators.iter().copied().chain(self.services.iter().map(String::as_str));
-        let is_told = line.contains(without_last_output(&self.why)) && names.all(|name| line.contains(name));
-        // A secret is missing everywhere at once.
-        is_told || secret_command(&self.why).is_some_and(|command| line.contains(command))
-    }
-
-    fn line(&self) -> String {
-        let radiators = self.radiators.join(", ");
-        match self.services.is_empty() {
-            true => format!("{radiators}: {}", self.why),
-            false => format!("{radiators}: {}: {}", self.services.join(", "), self.why),
-        }
-    }
-}
 
 /// Everything that is wrong, each failure once.
 pub fn merged_problems(home: &HomeStatus) -> Vec<Problem> {
-    let mut all = warnings(home);
-    for failure in failures(home) {
-        if !all.iter().any(|problem| failure.is_in(&problem.to_string())) {
-            let radiators =
-                failure.radiators.iter().map(|name| ProblemSubject::Radiator { name: (*name).to_owned() });
-            let problem = reworded(&failure.first, failure.line()).affecting(radiators);
-            all.push(problem.affecting(failure.services.iter().map(service_named)));
+    let mut all = of_home(home);
+    for group in of_radiators(home) {
+        let is_quoted = group.members.iter().all(|member| is_quoted(home, member));
+        if !is_quoted && !is_only_for_a_secret(home, group.first()) {
+            all.push(group.radiators_problem());
         }
     }
     all
 }
 
-fn service_named(name: impl ToString) -> ProblemSubject {
-    ProblemSubject::Service { name: name.to_string() }
+/// A problem, and the radiator that reports it, if it is not the home's.
+struct Member<'a> {
+    radiator: Option<&'a str>,
+    problem: &'a Problem,
 }
 
-/// The problem with another sentence, which still ends with its advice.
-fn reworded(problem: &Problem, sentence: String) -> Problem {
-    let advice = problem.to_string().split_off(problem.text.len());
-    match sentence.strip_suffix(&advice) {
-        Some(text) => Problem { text: text.to_owned(), ..problem.clone() },
-        None => Problem { text: sentence, hint: None, separator: None, ..problem.clone() },
+/// Problems that differ only in their radiator and their service. It is never empty.
+struct Group<'a> {
+    members: Vec<Member<'a>>,
+}
+
+impl<'a> Group<'a> {
+    fn first(&self) -> &'a Problem {
+        self.members[0].problem
     }
-}
 
-/// The home's warnings; services that are down for the same reason share one.
-fn warnings(home: &HomeStatus) -> Vec<Problem> {
-    let mut lines = Vec::<(Vec<&str>, &str, &Problem)>::new();
-    for (problem, warning) in home.problems.iter().zip(&home.warnings) {
-        let is_down = matches!(problem.code, ProblemCode::ServiceDown | ProblemCode::ServiceWaiting);
-        let Some((service, why)) = service_and_cause(problem, warning).filter(|_| is_down) else {
-            lines.push((vec![], warning.as_str(), problem));
-            continue;
+    fn accepts(&self, other: &Problem) -> bool {
+        let first = self.first();
+        let is_alike = match (&first.reason, &other.reason) {
+            (Some(reason), Some(other_reason)) => reason == other_reason,
+            _ => first.text == other.text,
         };
-        // A warning about the secret names its place in home.yaml.
-        let secret = secret_command(why).filter(|command| is_only_reason(why, command));
-        let is_told =
-            |command: &str| lines.iter().any(|(down, text, _)| down.is_empty() && text.contains(command));
-        if secret.is_some_and(is_told) {
-            continue;
-        }
-        match lines.iter_mut().find(|(down, text, _)| !down.is_empty() && *text == why) {
-            Some((down, ..)) => down.push(service),
-            None => lines.push((vec![service], why, problem)),
+        is_alike && first.code == other.code && first.hint == other.hint
+    }
+
+    fn radiators(&self) -> Vec<&'a str> {
+        without_repeats(self.members.iter().filter_map(|member| member.radiator))
+    }
+
+    fn services(&self) -> Vec<&'a str> {
+        without_repeats(self.members.iter().filter_map(|member| member.problem.service()))
+    }
+
+    /// The first problem with another text, and with what the others are about.
+    fn merged(&self, text: String) -> Problem {
+        let radiators = self.radiators().into_iter().map(radiator_named);
+        let services =
+            self.services().into_iter().map(|name| ProblemSubject::Service { name: name.to_owned() });
+        Problem { text, ..self.first().clone() }.affecting(radiators).affecting(services)
+    }
+
+    fn home_problem(&self) -> Problem {
+        match (&self.first().reason, &self.services()[..]) {
+            (Some(reason), services @ [_, _, ..]) => {
+                self.merged(format!("{} are down: {reason}", services.join(", ")))
+            }
+            _ => self.first().clone(),
         }
     }
-    let line = |down: &Vec<&str>, text: &str| match down.as_slice() {
-        [] => text.to_owned(),
-        [service] => format!("{service} is down: {text}"),
-        services => format!("{} are down: {text}", services.join(", ")),
-    };
-    lines
-        .iter()
-        .map(|(down, text, problem)| {
-            reworded(problem, line(down, text)).affecting(down.iter().map(service_named))
+
+    fn radiators_problem(&self) -> Problem {
+        let radiators = self.radiators().join(", ");
+        self.merged(match &self.first().reason {
+            Some(reason) => format!("{radiators}: {}: {reason}", self.services().join(", ")),
+            None => format!("{radiators}: {}", self.first().text),
         })
-        .collect()
+    }
 }
 
-/// The service that a problem is about, and what its sentence says after the name.
-fn service_and_cause<'a>(problem: &'a Problem, sentence: &'a str) -> Option<(&'a str, &'a str)> {
-    let service = problem.service()?;
-    Some((service, after_service(sentence, service)?))
+/// The home's problems. Services that are down for the same reason share one.
+fn of_home(home: &HomeStatus) -> Vec<Problem> {
+    let mut groups: Vec<Group<'_>> = Vec::new();
+    for problem in &home.problems {
+        let member = Member { radiator: None, problem };
+        if !is_down(problem) {
+            groups.push(Group { members: vec![member] });
+        } else if !is_only_for_a_secret(home, problem) {
+            add(&mut groups, member);
+        }
+    }
+    groups.iter().map(Group::home_problem).collect()
 }
 
-/// What the radiators report.
-fn failures(home: &HomeStatus) -> Vec<Failure<'_>> {
-    let mut all: Vec<Failure<'_>> = Vec::new();
+fn of_radiators(home: &HomeStatus) -> Vec<Group<'_>> {
+    let mut groups = Vec::new();
     for radiator in &home.radiators {
-        for (problem, trouble) in radiator.problems.iter().zip(&radiator.troubles) {
-            let about = service_and_cause(problem, trouble);
-            let (service, why) = about.map_or((None, trouble.as_str()), |(name, why)| (Some(name), why));
-            let is_alike = |other: &str| without_last_output(other) == without_last_output(why);
-            let known =
-                all.iter().position(|f| is_alike(&f.why) && f.services.is_empty() == service.is_none());
-            let at = known.unwrap_or(all.len());
-            if known.is_none() {
-                all.push(Failure {
-                    radiators: vec![],
-                    services: vec![],
-                    why: why.to_owned(),
-                    first: problem.clone(),
-                });
-            }
-            add(&mut all[at].radiators, radiator.name.as_str());
-            if let Some(service) = service {
-                add(&mut all[at].services, service.to_owned());
-            }
+        for problem in &radiator.problems {
+            add(&mut groups, Member { radiator: Some(&radiator.name), problem });
+        }
+    }
+    groups
+}
+
+fn add<'a>(groups: &mut Vec<Group<'a>>, member: Member<'a>) {
+    match groups.iter_mut().find(|group| group.accepts(member.problem)) {
+        Some(group) => group.members.push(member),
+        None => groups.push(Group { members: vec![member] }),
+    }
+}
+
+fn is_down(problem: &Problem) -> bool {
+    matches!(problem.code, ProblemCode::ServiceDown | ProblemCode::ServiceWaiting)
+}
+
+/// Whether it is a failed step that the problem of its service gives as a reason.
+fn is_quoted(home: &HomeStatus, member: &Member<'_>) -> bool {
+    let Some(radiator) = member.radiator.map(radiator_named) else { return false };
+    let quotes =
+        |down: &Problem| is_down(down) && down.subject == member.problem.subject && down.concerns(&radiator);
+    member.problem.code == ProblemCode::StepFailed && home.problems.iter().any(quotes)
+}
+
+/// Whether the problem of a missing secret says the same. That one also names the secret's place in home.yaml.
+fn is_only_for_a_secret(home: &HomeStatus, problem: &Problem) -> bool {
+    let mut missing = home.problems.iter().filter(|it| it.code == ProblemCode::SecretMissing);
+    missing.any(|secret| problem.affects.contains(&secret.subject))
+}
+
+fn radiator_named(name: &str) -> ProblemSubject {
+    ProblemSubject::Radiator { name: name.to_owned() }
+}
+
+fn without_repeats<'a>(names: impl Iterator<Item = &'a str>) -> Vec<&'a str> {
+    let mut all = Vec::new();
+    for name in names {
+        if !all.contains(&name) {
+            all.push(name);
         }
     }
     all
-}
-
-fn add<T: PartialEq>(names: &mut Vec<T>, name: T) {
-    if !names.contains(&name) {
-        names.push(name);
-    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use thermidor_model::testing::serving_home;
+    use crate::leader_view::LeaderView;
+    use thermidor_model::failure::{Failure, FailureKind};
+    use thermidor_model::testing::{mail, serving_home};
+    use thermidor_planner::placement::{RankedRadiator, Reason};
 
-    fn problems(home: &HomeStatus) -> Vec<String> {
-        thermidor_model::problem::sentences_of(&merged_problems(home))
-    }
+    const NOT_IN_SYNC: &str = "not in sync";
 
-    /// A problem with that sentence. It is about mail or notes if it begins with the name.
-    fn problem(sentence: &str) -> Problem {
-        let code =
-            if sentence.contains(" is down: ") { ProblemCode::ServiceDown } else { ProblemCode::StepFailed };
-        match ["mail", "notes"].into_iter().find(|name| sentence.starts_with(name)) {
-            Some(name) => Problem::new(code, sentence).about(service_named(name)),
-            None => Problem::new(code, sentence),
+    /// mail and notes fail like this on salon, bureau and cave. If they are down, the planner names these obstacles.
+    fn home(failures: [Option<&Failure>; 3], obstacles: Option<[&str; 3]>) -> HomeStatus {
+        let mut state = serving_home(3, 1);
+        let services = [mail(), "notes".parse().unwrap()];
+        state.services.insert(services[1].clone(), state.services[&mail()].clone());
+
+        let mut leader = LeaderView::default();
+        for (node, failure) in (1..).zip(failures) {
+            let mut report = crate::status::tests::report(node, 0);
+            report.problems =
+                failure.iter().flat_map(|it| services.iter().map(|name| it.problem(name))).collect();
+            leader.reports.insert(node, report);
         }
-    }
-
-    /// A home of salon, bureau and cave.
-    fn home(warnings: &[&str], troubles: [&[&str]; 3]) -> HomeStatus {
-        let mut home = HomeStatus::of(&serving_home(3, 1), None);
-        home.problems.clear();
-        home.add_problems(warnings.iter().copied().map(problem));
-        for (name, texts) in ["salon", "bureau", "cave"].iter().zip(troubles) {
-            let radiator = home.radiators.iter_mut().find(|radiator| radiator.name == *name).unwrap();
-            radiator.troubles = texts.iter().map(|text| text.to_string()).collect();
-            radiator.problems = texts.iter().copied().map(problem).collect();
+        for (name, obstacles) in services.iter().zip(obstacles.iter().cycle()) {
+            let ranks = (1..).zip(obstacles).map(|(node, words)| RankedRadiator {
+                node,
+                name: state.members[&node].name.clone(),
+                rank: None,
+                words: (*words).into(),
+            });
+            let reason = Reason {
+                sentence: format!("{name} is down: OBSTACLES"),
+                ranks: ranks.collect(),
+                obstacles: Some("OBSTACLES".into()),
+                remedy: Some(String::new()),
+                passes: false,
+            };
+            leader.reasons.insert(name.clone(), reason);
         }
+
+        let mut home = HomeStatus::of(&state, Some(&leader));
+        home.problems.retain(is_down);
+        home.radiators.sort_by(|one, other| one.name.cmp(&other.name));
         home
     }
 
+    fn texts(home: &HomeStatus) -> Vec<String> {
+        merged_problems(home).into_iter().map(|problem| problem.text).collect()
+    }
+
     #[test]
-    fn an_image_that_nobody_can_fetch_is_one_line() {
-        let same = ["mail: no such image: x", "notes: no such image: x"];
-        let all = home(&[], [&same, &same, &["the disk is full"]]);
+    fn an_image_that_nobody_can_build_is_one_problem_whatever_the_builds_print() {
+        let [one, other] = ["3f2a", "91bc"].map(|id| Failure { output: Some(id.into()), .."code 7".into() });
+        let running = home([Some(&one), Some(&other), Some(&"no space".into())], None);
+        assert_eq!(texts(&running), ["bureau, salon: mail, notes: code 7", "cave: mail, notes: no space"]);
+
+        let obstacles = Some(["code 7", "code 7", NOT_IN_SYNC]);
+        let down = home([Some(&one), Some(&other), None], obstacles);
+        assert_eq!(texts(&down), ["mail, notes are down: OBSTACLES"]);
+        assert_eq!(merged_problems(&down)[0].output, one.output);
+
+        let more = texts(&home([Some(&one); 3], obstacles));
         assert_eq!(
-            problems(&all),
-            ["salon, bureau: mail, notes: no such image: x", "cave: the disk is full"]
-        );
-        let down = [
-            "mail is down: salon, bureau: no such image: x",
-            "notes is down: salon, bureau: no such image: x",
-        ];
-        let line = "mail, notes are down: salon, bureau: no such image: x";
-        assert_eq!(problems(&home(&down, [&same, &same, &[]])), [line]);
-        let more = problems(&home(&down, [&same, &same, &same[..1]]));
-        assert_eq!(
-            more,
-            [line, "salon, bureau, cave: mail, notes: no such image: x"],
-            "cave is not in the first"
+            more[1..],
+            ["bureau, cave, salon: mail, notes: code 7"],
+            "cave's failure is not in the first"
         );
     }
 
     #[test]
-    fn a_missing_secret_is_one_line_with_its_place_in_home_yaml() {
-        let missing =
-            "`services.mail.environment.KEY`: there is no secret key: run `thermidor secret set key`";
-        let why = "secret `key` is missing: run `thermidor secret set key`";
-        let trouble = format!("mail: {why}");
-        let down =
-            format!("mail is down: salon, cave: {why}. If home.yaml or a Compose file is wrong, correct it");
-        let reported: &[&str] = &[&trouble];
-        assert_eq!(problems(&home(&[missing, &down], [reported; 3])), [missing]);
-        assert_eq!(problems(&home(&[&down], [reported; 3])), [down.as_str()]);
-        let also = format!("mail is down: salon, cave: {why}; bureau: not in sync for box");
-        assert_eq!(
-            problems(&home(&[missing, &also], [&[]; 3])),
-            [missing, also.as_str()],
-            "it has two reasons"
-        );
-        let other = "secret `key2` is missing: run `thermidor secret set key2`";
-        assert_eq!(problems(&home(&[missing], [&[other], &[], &[]])).len(), 2);
+    fn a_missing_secret_is_one_problem_with_its_place_in_home_yaml() {
+        let failure = Failure::new(FailureKind::Secret("key".into()), "no key");
+        let texts_with = |secret: &str, obstacles| {
+            let mut home = home([Some(&failure); 3], Some(obstacles));
+            let subject = ProblemSubject::Secret { name: secret.into() };
+            home.add_problems([Problem::new(ProblemCode::SecretMissing, "PLACE").about(subject)]);
+            texts(&home)
+        };
+        let both = ["mail, notes are down: OBSTACLES", "PLACE"];
+        assert_eq!(texts_with("key", ["no key"; 3]), ["PLACE"]);
+        assert_eq!(texts_with("key", ["no key", "no key", NOT_IN_SYNC]), both, "they have two reasons");
+        assert_eq!(texts_with("key2", ["no key"; 3]), both);
     }
 }

@@ -15,7 +15,7 @@ pub(super) fn only_voter(home: &HomeStatus) -> Option<&str> {
 }
 
 /// Whether it does not answer, be it expected to or not.
-fn is_off(line: &RadiatorLine) -> bool {
+pub(super) fn is_off(line: &RadiatorLine) -> bool {
     is_unreachable(line) || line.unheard_ms.is_some_and(|ms| ms >= SILENT_MIN_MS)
 }
 
@@ -103,8 +103,8 @@ impl Plugs {
         let services = match &self.depend_on_two[..] {
             [] => None,
             bound if self.armed => Some(format!("{} can't fail over", listed(bound))),
-            [one] => Some(format!("{one} depends on both")),
-            many => Some(format!("{} depend on both", listed(many))),
+            [one] => Some(format!("{one} stops if one of them is off")),
+            many => Some(format!("{} stop if one of them is off", listed(many))),
         };
         let disks = self.with_backup_disk.iter().map(|name| format!("{name} has a backup disk"));
         let reasons = Vec::from_iter(services.into_iter().chain(disks));
@@ -132,13 +132,10 @@ pub fn failover_warning(home: &HomeStatus, radiator: &str) -> Option<String> {
             )
         }
         (Some(_), _) => "The tie-breaker needs two radiators".to_owned(),
+        (None, _) if !two_stay => "Failover needs two radiators that are on".to_owned(),
         (None, Some(witness)) => format!("Failover returns once the witness {} answers", witness.name),
-        (None, None) if two_stay => {
-            "To keep failover, run `thermidor add tie-breaker`, or add a witness with `thermidor invite --witness`"
-                .to_owned()
-        }
         (None, None) => {
-            "To keep failover, add a witness: run `thermidor invite --witness` for a router or a Raspberry Pi"
+            "To keep failover, run `thermidor add tie-breaker`, or add a witness with `thermidor invite --witness`"
                 .to_owned()
         }
     };

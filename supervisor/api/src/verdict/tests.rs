@@ -24,6 +24,7 @@ fn healthy() -> (State, LeaderView) {
         ended_by_itself: false,
         serving: Default::default(),
         detail: String::new(),
+        detail_repeats_parts: false,
         parts: Default::default(),
     };
     let mut view = LeaderView { leader: 1, voters: [1, 2, 3].into(), ..LeaderView::default() };
@@ -229,12 +230,12 @@ fn a_home_with_one_voter_says_which_plug_may_be_pulled() {
         verdict(state, &view, NOW).plugs.unwrap().text()
     };
     assert_eq!(text(&state, 1), "Keep salon on. You can switch bureau off.");
-    assert_eq!(text(&state, 2), "Keep bureau and salon on: mail depends on both.");
+    assert_eq!(text(&state, 2), "Keep bureau and salon on: mail stops if one of them is off.");
     for volume in state.volumes.values_mut() {
         (volume.on_degraded, volume.durability, volume.in_sync) =
             (thermidor_model::spec::OnDegraded::Stop, 2, [1, 2].into());
     }
-    assert_eq!(text(&state, 1), "Keep salon and bureau on: mail depends on both.");
+    assert_eq!(text(&state, 1), "Keep salon and bureau on: mail stops if one of them is off.");
 }
 
 #[test]
@@ -245,11 +246,11 @@ fn the_advice_on_plugs_counts_no_machine_that_is_off() {
     let text = |state: &State, view: &LeaderView| verdict(state, view, NOW).plugs.unwrap().text();
     assert_eq!(
         text(&state, &view),
-        "Keep salon and cave on: mail depends on both. You can switch bureau off."
+        "Keep salon and cave on: mail stops if one of them is off. You can switch bureau off."
     );
     view.reports.remove(&3);
     view.silent_ms.insert(3, 60_000);
-    assert_eq!(text(&state, &view), "Keep salon and bureau on: mail depends on both.");
+    assert_eq!(text(&state, &view), "Keep salon and bureau on: mail stops if one of them is off.");
     let caveat = unplugging_caveat(&HomeStatus::of(&state, Some(&view)), "bureau");
     assert_eq!(caveat, ", but the home then has no up-to-date copy of box");
 }
@@ -418,6 +419,14 @@ fn the_warning_before_a_power_off_knows_the_tie_breaker() {
     let (mut state, view) = healthy();
     let warning = failover_warning(&HomeStatus::of(&state, Some(&view)), "cave").unwrap();
     assert!(warning.contains("run `thermidor add tie-breaker`, or add a witness"), "{warning}");
+
+    let mut summer = HomeStatus::of(&state, Some(&view));
+    summer.radiators.iter_mut().find(|it| it.name == "bureau").unwrap().state = RadiatorState::PoweredOff;
+    let warning = failover_warning(&summer, "cave").unwrap();
+    assert!(
+        warning.ends_with("Failover needs two radiators that are on"),
+        "no witness would help: {warning}"
+    );
 
     state.declared.as_mut().unwrap().spec.tie_breaker = Some("nas".parse().unwrap());
     let warning = failover_warning(&HomeStatus::of(&state, Some(&view)), "cave").unwrap();
@@ -617,8 +626,8 @@ fn the_problems_of_a_stopped_service_keep_their_entries_and_need_nobody() {
 fn an_app_that_was_crashing_is_not_running_as_soon_as_it_has_moved() {
     use thermidor_model::app_start::{PartReport, PartState};
     let (mut state, mut view) = healthy();
-    let (key, text) = ("sick/mail".into(), "it crashes".into());
-    done(&mut state, thermidor_model::Command::Tell { weight: Weight::Mail, key, text });
+    let crashing = Problem::new(ProblemCode::PartUnwell, "it crashes").about(&mail());
+    thermidor_model::testing::report_problem(&mut state, 0, &crashing);
     for (unchanged_ms, condition) in [(1_000, Condition::Starting), (20_000, Condition::Running)] {
         let instance = view.reports.get_mut(&1).unwrap().instances.get_mut(&mail()).unwrap();
         instance.parts.insert("web".into(), PartReport::new(PartState::Runs, ""));

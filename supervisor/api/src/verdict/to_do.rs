@@ -149,7 +149,10 @@ fn no_failover(home: &HomeStatus) -> Option<Problem> {
     if has_code(home, &ProblemCode::TieBreakerUnarmed) {
         return None;
     }
-    let off = home.radiators.iter().filter(|line| line.state == RadiatorState::PoweredOff);
+    let off = home
+        .radiators
+        .iter()
+        .filter(|line| matches!(line.state, RadiatorState::Off | RadiatorState::PoweredOff));
     let off: Vec<&str> = off.map(|line| line.name.as_str()).collect();
     let is_on = |line: &&crate::status::RadiatorLine| line.state == RadiatorState::On;
     let heating =
@@ -167,8 +170,8 @@ fn no_failover(home: &HomeStatus) -> Option<Problem> {
         ..2 => "failover takes at least two radiators, so add one: `thermidor invite`".to_owned(),
         _ => match home.tie_breaker.as_ref().and_then(|tie| tie.why.as_ref()) {
             Some(why) => format!("the tie-breaker is not armed: {why}"),
-            None => "run `thermidor add tie-breaker`, or add a witness, such as a router or a Raspberry Pi: \
-                     `thermidor invite --witness`"
+            None => "run `thermidor add tie-breaker`, or let a third machine with Debian vote, such as a Raspberry \
+                     Pi: `thermidor invite --witness`"
                 .to_owned(),
         },
     };

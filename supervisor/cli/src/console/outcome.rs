@@ -89,7 +89,8 @@ impl Wait {
 }
 
 pub fn failed(problem: &Problem) -> Progress {
-    Progress::Failed(CommandError { hint: problem.hint.clone(), ..CommandError::new(&problem.text) })
+    let text = format!("{}{}", problem.text, problem.output_suffix());
+    Progress::Failed(CommandError { hint: problem.hint.clone(), ..CommandError::new(text) })
 }
 
 pub fn line<'a>(home: &'a HomeStatus, name: &str) -> Option<&'a ServiceLine> {

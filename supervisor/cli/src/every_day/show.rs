@@ -70,7 +70,8 @@ pub fn status_text(home: &HomeStatus) -> String {
         head.push_str(&format!(", {} {place}", address.address));
     }
     head.push_str(&heat_text::mode(home));
-    let problems = thermidor_model::problem::sentences_of(&merged_problems(home));
+    let problems =
+        Vec::from_iter(merged_problems(home).iter().map(|it| format!("{it}{}", it.output_suffix())));
     let mut parts = vec![head, radiator_table(home.heats, &home.radiators)];
     if !home.services.is_empty() {
         parts.push(service_table(home, &without_repeated_reasons(&home.services, &problems)));
@@ -388,20 +389,24 @@ mod tests {
     #[test]
     fn a_failed_build_is_shown_once() {
         let mut home = HomeStatus::of(&thermidor_model::testing::serving_home(3, 1), None);
-        let failed = |id: usize| format!("the build returned code 7; last output: Running in {id}");
         for (id, radiator) in home.radiators.iter_mut().enumerate() {
-            let text = format!("mail: {}", failed(id));
-            let problem = thermidor_model::Problem::new(thermidor_model::ProblemCode::StepFailed, &text);
-            radiator.problems = vec![problem.about(&thermidor_model::testing::mail())];
-            radiator.troubles = vec![text];
+            let output = Some(format!("Running in {id}"));
+            let failure = thermidor_model::failure::Failure { output, .."the build returned code 7".into() };
+            radiator.problems = vec![failure.problem(&thermidor_model::testing::mail())];
         }
         let text = status_text(&home);
         assert_eq!(text.matches("code 7").count(), 1, "an earlier image still runs: {text}");
-        home.services[0].reason = format!("mail is down: bureau, cave, salon: {}", failed(9));
+        assert!(text.contains("last output: Running in 0"), "{text}");
+        home.services[0].reason = "mail is down: bureau, cave, salon: the build returned code 7".into();
         let down = thermidor_model::Problem::new(
             thermidor_model::ProblemCode::ServiceDown,
             &home.services[0].reason,
         );
+        let radiators = home
+            .radiators
+            .iter()
+            .map(|it| thermidor_model::ProblemSubject::Radiator { name: it.name.clone() });
+        let down = down.affecting(radiators);
         home.add_problems([down.about(&thermidor_model::testing::mail()).advise(". ", "it is tried again")]);
         let text = status_text(&home);
         assert_eq!(text.matches("code 7").count(), 1, "{text}");

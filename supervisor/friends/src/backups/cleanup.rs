@@ -35,7 +35,7 @@ pub(super) fn delete_orphans(
         inner.deletions.retain(|(_, place), _| exists(place));
         inner.left.retain(|(_, place), _| exists(place));
     }
-    let folder = paths.data.join("backup").join("challenges");
+    let folder = paths.data.join(thermidor_host::paths::BACKUP_FOLDER).join("challenges");
     match forget_all_but(&folder, &friends) {
         Ok(()) => *tidied = Some(friends),
         Err(e) => tracing::warn!("can't delete the challenges for removed friends: {e}"),

@@ -18,7 +18,7 @@ const OTHERWISE: &str = "Make it a replicated volume, or declare `while: running
 
 /// The folder for all copies.
 pub(super) fn place(data: &Path) -> PathBuf {
-    data.join("backup").join("copies")
+    data.join(thermidor_host::paths::BACKUP_FOLDER).join("copies")
 }
 
 /// Copies each folder into `to`, and replaces its path with that of the copy.

@@ -100,7 +100,7 @@ impl BackupQueue {
     }
 
     pub async fn restic(&self, paths: &Paths) -> Result<&Restic, ResticError> {
-        let cache = paths.data.join("backup").join("cache");
+        let cache = paths.data.join(thermidor_host::paths::BACKUP_FOLDER).join("cache");
         self.restic.get_or_try_init(|| Restic::find(ResticSettings::new(cache))).await
     }
 

@@ -24,7 +24,7 @@ pub struct BackupStage {
 }
 
 fn place(data: &Path) -> PathBuf {
-    data.join("backup").join("stage")
+    data.join(thermidor_host::paths::BACKUP_FOLDER).join("stage")
 }
 
 impl BackupStage {

@@ -233,7 +233,7 @@ impl HeatSources {
             FillerSpec::Service(_) | FillerSpec::Load => None,
         };
         // They are confined as services are.
-        let lack = self.shared.lock().missing_rules.as_ref().map(|missing| missing.reason());
+        let lack = self.shared.lock().missing_rules.as_ref().map(|missing| missing.failure().text);
         let workers = home.heating.filler.iter().filter_map(work);
         workers.map(|(name, work)| (name, lack.clone().map_or(work, Err))).collect()
     }

@@ -92,6 +92,11 @@ fn kill_unguarded(run_dir: &Path, place: &FenceTarget) -> anyhow::Result<()> {
 }
 
 impl Former {
+    /// Whether a folder in the data folder, or among the volumes, belongs to an earlier membership.
+    pub fn is_folder_name(name: &str) -> bool {
+        name.starts_with(PREFIX)
+    }
+
     pub(super) fn numbered(paths: &Paths, number: u32) -> Self {
         Self { paths: paths.clone(), number }
     }

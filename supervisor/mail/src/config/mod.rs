@@ -11,11 +11,12 @@ use thermidor_model::ServiceName;
 use thermidor_model::friends::Friend;
 use thermidor_model::mail::MailRecords;
 use thermidor_model::mail::certificates::acme_secret;
-use thermidor_model::mail::own_certificate::{CERTIFICATE_AWAITED, own_secret};
+use thermidor_model::mail::own_certificate::{CertificateAwaited, own_secret};
 use thermidor_model::spec::{MailSpec, PROBE_ACCOUNT, SecretName};
 use thermidor_model::state::State;
 use thermidor_radiator::home_keys;
 use thermidor_raft::Node;
+use thermidor_services::recipe::RecipeError;
 use thermidor_services::recipe::certificate::{self, ChainAndKey};
 use thermidor_services::recipe::mail;
 use thermidor_services::recipe::mail_filter::{self, SigningKey};
@@ -41,7 +42,7 @@ impl MailConfigs {
     }
 
     fn required_secret(&self, state: &State, name: &SecretName) -> anyhow::Result<String> {
-        self.secret(state, name).with_context(|| format!("run `thermidor secret set {}`", name.0))
+        self.secret(state, name).with_context(|| RecipeError::NoSecret(name.0.clone()))
     }
 
     /// Writes the accounts of YAML and CLI, and the certificate.
@@ -66,7 +67,7 @@ impl MailConfigs {
         settings: &MailSpec,
     ) -> anyhow::Result<mail::MailConfig> {
         if let Some(first) = state.awaited_mail_secret(name, settings) {
-            anyhow::bail!("run `thermidor secret set {}`", first.0);
+            anyhow::bail!(RecipeError::NoSecret(first.0.clone()));
         }
 
         let mut accounts = BTreeMap::new();
@@ -146,7 +147,7 @@ impl MailConfigs {
         }
         match self.stored_certificate(state, own_secret(host)) {
             Some(own) => Ok(own),
-            None => self.inherited_certificate(state, name, host)?.context(CERTIFICATE_AWAITED),
+            None => self.inherited_certificate(state, name, host)?.context(CertificateAwaited),
         }
     }
 

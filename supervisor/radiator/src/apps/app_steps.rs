@@ -73,7 +73,10 @@ pub async fn start(containers: &Containers, service: &ServiceName, epoch: u64) -
             Err(e) => {
                 // After a failed hook the part has started, and `restart` decides whether it does again.
                 if !e.is_temporary()
-                    && !matches!(e, EngineError::Hook { .. } | EngineError::LeaseEnded { .. })
+                    && !matches!(
+                        e.without_output(),
+                        EngineError::Hook { .. } | EngineError::LeaseEnded { .. }
+                    )
                 {
                     let refused = |run: &mut AppRun| run.note_refusal(part, &e.to_string(), uptime_ms());
                     containers.shared.lock().apps.note(service, refused);

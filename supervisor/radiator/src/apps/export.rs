@@ -1,5 +1,6 @@
 //! The daemon's share of `thermidor export`: it says where a service's data is, and what runs on it.
 
+use crate::command_errors::with_context;
 use crate::container_specs::ContainerSpecs;
 use anyhow::{Context as _, bail, ensure};
 use serde::{Deserialize, Serialize};
@@ -7,6 +8,7 @@ use std::collections::BTreeMap;
 use thermidor_api::CommandError;
 use thermidor_api::export::{ExportAnswer, ExportPlan, ExportSource};
 use thermidor_api::sources::SOURCES_MAX_BYTES;
+use thermidor_model::failure::Failure;
 use thermidor_model::restore::RestoreStage;
 use thermidor_model::spec::{
     AppPort, AppSpec, EngineOptions, EnvValue, HomeSpec, MountSource, PartMount, PartNetwork, PartSpec,
@@ -46,7 +48,7 @@ impl ContainerSpecs {
         }
         match self.export_plan(state, name).await {
             Ok(plan) => Ok(ExportAnswer::Ready { plan: Box::new(plan), is_current: current.is_some() }),
-            Err(e) => Err(CommandError::new(format!("can't export {name}: {e:#}"))),
+            Err(e) => Err(with_context(&format!("can't export {name}"), &e)),
         }
     }
 
@@ -73,17 +75,24 @@ impl ContainerSpecs {
         // The data would not fit the images.
         ensure!(
             !state.awaits_snapshot(name),
-            "its new version has not started yet: wait for that, or run `thermidor update {name} --cancel`"
+            CommandError::advised(
+                "its new version has not started yet",
+                ": ",
+                format!("wait for that, or run `thermidor update {name} --cancel`")
+            )
         );
         if let Some(why) = state.blocked_by_update(name) {
-            bail!("it {why}: wait until that is done");
+            bail!(CommandError::advised(format!("it {why}"), ": ", "wait until that is done"));
         }
         let mut owners = project.as_ref().map(AppSpec::shared_folders).unwrap_or_default();
         owners.insert(name);
         let mut volumes = BTreeMap::new();
         for owner in owners {
             let is_restored = state.restores.get(owner).is_none_or(|it| it.stage == RestoreStage::Swapped);
-            ensure!(is_restored, "{owner} is being restored: wait until that is done");
+            ensure!(
+                is_restored,
+                CommandError::advised(format!("{owner} is being restored"), ": ", "wait until that is done")
+            );
             ensure!(!state.awaits_first_data(owner), "{owner} still waits for its data");
             if owner != name && !state.volumes.contains_key(owner.as_str()) {
                 warnings.push(format!("the shared folder {owner} is left out, because it was deleted"));
@@ -103,19 +112,23 @@ impl ContainerSpecs {
         volume: &Volume,
     ) -> anyhow::Result<ExportSource> {
         ensure!(volume.epoch > 0, "volume {name} has never been used");
-        ensure!(
-            volume.in_sync.contains(&self.node.id()) || matches!(volume.driver, VolumeDriver::Shared { .. }),
-            "this radiator has no up-to-date copy of volume {name}: run this on {}",
-            Vec::from_iter(volume.in_sync.iter().map(|node| state.name_of(*node))).join(" or ")
-        );
+        if !volume.in_sync.contains(&self.node.id()) && !matches!(volume.driver, VolumeDriver::Shared { .. })
+        {
+            let holders = Vec::from_iter(volume.in_sync.iter().map(|node| state.name_of(*node))).join(" or ");
+            let text = format!("this radiator has no up-to-date copy of volume {name}");
+            bail!(CommandError::advised(text, ": ", format!("run this on {holders}")));
+        }
         if !volume.driver.is_folder() {
             return Ok(ExportSource::Snapshot);
         }
-        ensure!(
-            volume.active.is_none(),
-            "volume {name} is in use, and only replicated volumes have snapshots: run `thermidor stop {}` first",
-            volume.service
-        );
+        if volume.active.is_some() {
+            let text = format!("volume {name} is in use, and only replicated volumes have snapshots");
+            bail!(CommandError::advised(
+                text,
+                ": ",
+                format!("run `thermidor stop {}` first", volume.service)
+            ));
+        }
         let home = state.home.clone().context("this home is not created yet")?;
         let folder = Folder::new(self.paths.volume(name.as_str()), home, name.clone(), &volume.driver);
         folder.check(false).await?.usable?;
@@ -206,10 +219,10 @@ fn still_ending_on(state: &State, name: &ServiceName) -> Option<String> {
 }
 
 fn planned<T: Clone>(
-    plans: &BTreeMap<ServiceName, Result<T, String>>,
+    plans: &BTreeMap<ServiceName, Result<T, Failure>>,
     name: &ServiceName,
 ) -> anyhow::Result<T> {
-    plans.get(name).context("it has just been removed")?.clone().map_err(anyhow::Error::msg)
+    plans.get(name).context("it has just been removed")?.clone().map_err(anyhow::Error::new)
 }
 
 fn pinned(image: &ImageSource) -> String {

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::{Duration, Instant};
 use thermidor_host::mountinfo;
+use thermidor_model::event::RestartCause;
 use thermidor_model::folder_look::FolderLook;
 use thermidor_model::spec::{MountSource, Restart};
 use thermidor_model::{Problem, ProblemCode, ServiceName, State};
@@ -58,7 +59,8 @@ impl MountWatch {
             let why = format!("{app} still has an earlier mount of {path}");
             let is_paused = containers.shared.lock().services.of(app).is_paused();
             if policy != Restart::No && !is_paused {
-                restart(&containers.node, &containers.shared, state, app.clone(), &why).await;
+                let cause = RestartCause::StaleMount { path: path.to_owned() };
+                restart(&containers.node, &containers.shared, state, app.clone(), cause).await;
             }
             if !containers.shared.lock().services.of(app).needs_restart {
                 self.problems.push(problem(why).advise(": ", format!("run `thermidor restart {app}`")));

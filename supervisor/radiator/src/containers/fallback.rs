@@ -1,14 +1,15 @@
 //! Watches mail and the web server while their new image is on trial, and returns to the previous one if it fails.
 
 use super::Containers;
-use crate::command_support::tell;
+use crate::command_support::record_event;
 use crate::images::image_trial::{ImageTrial, TrialFinding};
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
+use thermidor_api::events::Wording;
 use thermidor_host::threads::blocking;
 use thermidor_host::ticks::tick;
+use thermidor_model::event::{Fact, RadiatorEvent};
 use thermidor_model::spec::RecipeSpec;
-use thermidor_model::state::Weight;
 use thermidor_model::telemetry::CRASHES_MAX;
 use thermidor_model::{Problem, ProblemCode, ServiceName, State};
 use thermidor_services::docker::{ContainerSpec, EngineError, ImageSource, PREVIOUS_IMAGE};
@@ -114,10 +115,11 @@ impl Containers {
         let is_here = self.engine.tag_as_previous(&trial.previous_id, &plan.image).await?;
         if !is_here {
             self.store_trial(service, None).await;
-            self.tell_of_image(
-                service,
-                &format!("{service} can't return to its previous image, which was removed"),
-            );
+            let radiator = self.node.state().borrow().name_of(self.node.id());
+            self.record_in_background(RadiatorEvent::PreviousImageMissing {
+                service: service.clone(),
+                radiator,
+            });
         }
         Ok(is_here)
     }
@@ -141,18 +143,20 @@ impl Containers {
         if next.as_ref() == Some(&trial) {
             return Ok(());
         }
-        let is_back = next.as_ref().is_some_and(|next| next.why_rejected(&wanted).is_some());
+        let rejection = next.as_ref().and_then(|next| next.why_rejected(&wanted)).map(str::to_owned);
+        let is_back = rejection.is_some();
         if is_back && !self.offer_previous_image(plan, &trial).await? {
             return Ok(());
         }
         self.store_trial(service, next).await;
         if is_back != was_back {
             self.shared.lock().services.edit(service).forget_crashes();
-            let text = match self.image_problem(plan) {
-                Some(problem) => problem.to_string(),
-                None => format!("{service} fails with its previous image too, so it takes the new one again"),
-            };
-            self.tell_of_image(service, &text);
+            let radiator = state.name_of(self.node.id());
+            let service = service.clone();
+            self.record_in_background(match rejection {
+                Some(error) => RadiatorEvent::ImageRolledBack { service, radiator, error },
+                None => RadiatorEvent::ImageRollbackUndone { service, radiator },
+            });
             self.refresh().await;
         }
         Ok(())
@@ -186,12 +190,10 @@ impl Containers {
         works.then_some((TrialFinding::Works, since))
     }
 
-    /// Only a note: the leader mails a problem that lasts.
-    fn tell_of_image(&self, service: &ServiceName, text: &str) {
-        warn!(%service, "{text}");
+    fn record_in_background(&self, event: RadiatorEvent) {
+        let fact = Fact::from(event);
+        warn!("{}", Wording::of(&fact));
         let node = self.node.clone();
-        let text = format!("{}: {text}", node.state().borrow().name_of(node.id()));
-        let key = format!("image/{service}");
-        tokio::spawn(async move { tell(&node, Weight::Note, key, text).await });
+        tokio::spawn(async move { record_event(&node, fact).await });
     }
 }

@@ -1,12 +1,10 @@
 //! Lets the planned container of a service and those of an app be treated alike.
 
 use crate::container_specs::{AppPlans, ContainerPlans};
-use crate::images::build_contexts::ON_ITS_WAY;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use thermidor_model::ServiceName;
-use thermidor_model::host_needs::is_lack;
-use thermidor_model::mail::own_certificate::CERTIFICATE_AWAITED;
+use thermidor_model::failure::{Failure, FailureKind};
 use thermidor_model::spec::PartName;
 use thermidor_model::telemetry::Readiness;
 use thermidor_services::docker::{AppPlan, ContainerSpec, ContainerStatus, Engine, EngineError};
@@ -24,7 +22,7 @@ impl<'a> Planned<'a> {
     pub(super) fn of(
         plans: &'a (Arc<ContainerPlans>, Arc<AppPlans>),
         name: &ServiceName,
-    ) -> Option<Result<Self, &'a String>> {
+    ) -> Option<Result<Self, &'a Failure>> {
         let service = plans.0.get(name).map(|plan| plan.as_ref().map(Self::Service));
         service.or_else(|| Some(plans.1.get(name)?.as_ref().map(Self::App)))
     }
@@ -71,10 +69,10 @@ impl<'a> Planned<'a> {
     }
 
     /// Which devices or paths of an app this radiator lacks. Other errors show when it is prepared.
-    pub(super) async fn lack(self, engine: &Engine) -> Option<String> {
+    pub(super) async fn lack(self, engine: &Engine) -> Option<Failure> {
         let Self::App(plan) = self else { return None };
         match engine.check_needs(plan).await {
-            Err(EngineError::Unfit(why)) if is_lack(&why) => Some(why),
+            Err(lack @ EngineError::Lacks(_)) => Some(lack.failure()),
             _ => None,
         }
     }
@@ -88,10 +86,10 @@ impl<'a> Planned<'a> {
 }
 
 /// The readiness of a service whose container can't be configured for this reason.
-pub(super) fn readiness_without_plan(why: &str) -> Readiness {
-    if [ON_ITS_WAY, CERTIFICATE_AWAITED].contains(&why) {
-        Readiness::Preparing(why.to_owned())
+pub(super) fn readiness_without_plan(why: &Failure) -> Readiness {
+    if why.kind == FailureKind::Awaited {
+        Readiness::Preparing(why.text.clone())
     } else {
-        Readiness::Failed(why.to_owned())
+        Readiness::Failed(why.clone())
     }
 }

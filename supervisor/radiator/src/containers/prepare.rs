@@ -21,7 +21,7 @@ impl Planned<'_> {
             Self::Service(plan) => match containers.remember_previous_image(plan).await {
                 Ok(()) => engine.prepare_locked(plan, || shared.no_start(&plan.service)).await,
                 Err(e) if e.is_temporary() => Readiness::Preparing(e.to_string()),
-                Err(e) => Readiness::Failed(e.to_string()),
+                Err(e) => Readiness::Failed(e.failure()),
             },
             Self::App(plan) => {
                 let lock_volumes = async {
@@ -86,7 +86,7 @@ impl Containers {
                 _ = tokio::time::sleep(pause) => {}
                 _ = state.changed() => {}
             }
-            bail!("{why}");
+            bail!(why);
         }
         Ok(())
     }

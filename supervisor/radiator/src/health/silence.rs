@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 use thermidor_host::port_queues::PortQueues;
+use thermidor_model::event::{Fact, RadiatorEvent};
 use thermidor_model::name::UnixMs;
 use thermidor_model::state::Phase;
 use thermidor_model::{ServiceName, State};
@@ -95,25 +96,27 @@ fn closed(queues: &PortQueues, ports: &BTreeSet<u16>, name: &str) -> Option<Stri
     Some(format!("nothing listens on port {} of {name}{other}", ports.first()?))
 }
 
-/// The key of the event with which a restart is recorded; `None`: the service must not be restarted now. The home
-/// remembers the last event of each key, so the limit holds wherever the service runs.
-pub fn restart_key(state: &State, service: &ServiceName, now_ms: UnixMs) -> Option<String> {
-    let is_left_alone = state.services.get(service)?.phase != Phase::Run
-        || state.is_update_undecided(service)
-        || state.is_restoring(service);
-    let is_free =
-        |key: &String| state.last_told(key).is_none_or(|told| told.at_ms.abs_diff(now_ms) >= HOUR_MS);
-    (0..RESTARTS_MAX).map(|turn| format!("restart/{service}/{turn}")).find(is_free).filter(|_| !is_left_alone)
+/// Whether a service may be restarted now. The home's events count the restarts, so the limit holds wherever it runs.
+pub fn may_restart(state: &State, service: &ServiceName, now_ms: UnixMs) -> bool {
+    let is_running = state.services.get(service).is_some_and(|placed| placed.phase == Phase::Run);
+    if !is_running || state.is_update_undecided(service) || state.is_restoring(service) {
+        return false;
+    }
+
+    let recent = state.events.iter().filter(|event| event.at_ms.abs_diff(now_ms) < HOUR_MS);
+    let restarts = recent.filter(|event| {
+        matches!(&event.fact, Fact::Radiator(RadiatorEvent::Restarted { service: restarted, .. }) if restarted == service)
+    });
+    restarts.count() < RESTARTS_MAX
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use thermidor_model::event::RestartCause;
     use thermidor_model::restore::Restore;
-    use thermidor_model::state::Weight;
-    use thermidor_model::testing::{flood, mail, serving_home};
+    use thermidor_model::testing::{flood, mail, record, serving_home};
     use thermidor_model::update::{Update, UpdateStage, UpdateWish};
-    use thermidor_model::{Command, Proposal};
 
     struct WatchedPort {
         watch: PortWatch,
@@ -168,11 +171,15 @@ mod tests {
         let mut state = serving_home(3, 1);
         let mut restart = |minute: u64| {
             let at_ms = minute * 60_000;
-            let key = restart_key(&state, &mail(), at_ms)?;
-            state.apply(&Proposal {
+            if !may_restart(&state, &mail(), at_ms) {
+                return None;
+            }
+            let cause = RestartCause::Silent { silent_ms: 180_000 };
+            record(
+                &mut state,
                 at_ms,
-                command: Command::Tell { weight: Weight::Mail, key, text: "restarted".into() },
-            });
+                RadiatorEvent::Restarted { service: mail(), radiator: "salon".into(), cause },
+            );
             flood(&mut state);
             Some(minute)
         };
@@ -182,7 +189,7 @@ mod tests {
         );
         let mut state = serving_home(3, 1);
         state.services.get_mut(&mail()).unwrap().phase = Phase::Stop { next: None };
-        assert_eq!(restart_key(&state, &mail(), 0), None);
+        assert!(!may_restart(&state, &mail(), 0));
     }
 
     #[test]
@@ -204,8 +211,7 @@ mod tests {
             applied: None,
         };
         updated.updates.insert(mail(), update);
-        let may_restart =
-            [restored, updated, serving_home(3, 1)].map(|it| restart_key(&it, &mail(), 0).is_some());
-        assert_eq!(may_restart, [false, false, true]);
+        let allowed = [restored, updated, serving_home(3, 1)].map(|it| may_restart(&it, &mail(), 0));
+        assert_eq!(allowed, [false, false, true]);
     }
 }

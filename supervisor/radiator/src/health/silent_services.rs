@@ -1,21 +1,21 @@
 //! Watches whether the services that are active here answer their clients, and restarts one that has fallen silent.
 
-use crate::command_support::tell;
+use crate::command_support::record_event;
 use crate::health::port_watches::{PortFindings, Served, Watches};
-use crate::health::silence::{NoAnswer, restart_key};
+use crate::health::silence::{NoAnswer, may_restart};
 use crate::ingress::part_routes::RunningPart;
 use crate::observed::{Observed, SharedObserved};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
+use thermidor_api::events::Wording;
 use thermidor_host::clock::unix_ms;
 use thermidor_host::slowness;
 use thermidor_host::ticks::tick;
 use thermidor_model::app_start::PartState;
+use thermidor_model::event::{Fact, RadiatorEvent, RestartCause};
 use thermidor_model::problem::Severity;
 use thermidor_model::spec::mail_sites::WEBMAIL_PORT;
-use thermidor_model::spec::units::rounded_duration;
 use thermidor_model::spec::{PartName, RecipeSpec, Restart};
-use thermidor_model::state::Weight;
 use thermidor_model::{NodeId, ProblemCode, ServiceName, State};
 use thermidor_raft::Node;
 use thermidor_services::recipe::publications::{PortKind, publications};
@@ -48,9 +48,8 @@ pub async fn run(node: Node, shared: SharedObserved) {
             }
         }
         for (service, silent_for) in watches.overdue(&served, Instant::now()) {
-            let why =
-                format!("{service} has not answered for {}", rounded_duration(silent_for.as_millis() as u64));
-            restart(&node, &shared, &state, service, &why).await;
+            let cause = RestartCause::Silent { silent_ms: silent_for.as_millis() as u64 };
+            restart(&node, &shared, &state, service, cause).await;
         }
     }
 }
@@ -123,13 +122,16 @@ pub(crate) async fn restart(
     shared: &SharedObserved,
     state: &State,
     service: ServiceName,
-    why: &str,
+    cause: RestartCause,
 ) {
-    let key = restart_key(state, &service, unix_ms());
-    let Some(key) = key.filter(|_| !shared.lock().services.of(&service).needs_restart) else { return };
-    let text = format!("{why}, so {} restarts it", state.name_of(node.id()));
-    warn!("{text}");
-    if tell(node, Weight::Mail, key, text).await {
+    if !may_restart(state, &service, unix_ms()) || shared.lock().services.of(&service).needs_restart {
+        return;
+    }
+
+    let radiator = state.name_of(node.id());
+    let fact = Fact::from(RadiatorEvent::Restarted { service: service.clone(), radiator, cause });
+    warn!("{}", Wording::of(&fact));
+    if record_event(node, fact).await {
         shared.lock().services.edit(&service).needs_restart = true;
         shared.wake.notify_one();
     }

@@ -9,11 +9,12 @@ use std::time::Duration;
 use thermidor_api::CommandError;
 use thermidor_host::paths::Paths;
 use thermidor_host::ticks::within;
+use thermidor_model::event::RadiatorEvent;
 use thermidor_model::mail::caa::ACCOUNT_SECRET;
 use thermidor_model::mail::{checks, sts};
 use thermidor_model::site_dns::certificate_secret;
 use thermidor_model::spec::SecretName;
-use thermidor_model::state::{Sealed, Weight};
+use thermidor_model::state::Sealed;
 use thermidor_model::{Command, Outcome, State};
 use thermidor_raft::Node;
 use thermidor_services::docker::trust::write_trusted_roots;
@@ -146,13 +147,13 @@ async fn renew(node: &Node, state: &State) -> anyhow::Result<()> {
 
 /// Creates the authority, or extends it to these names.
 pub async fn ensure_authority(node: &Node, state: &State, names: &BTreeSet<String>) -> anyhow::Result<()> {
-    let (new, text) = match authority(node, state)? {
+    let (new, event) = match authority(node, state)? {
         None => (
             WebAuthority::create(state.home.as_ref().context("the home has no name yet")?.as_str(), names)?,
-            "the home has a new root certificate for the names of its LAN",
+            RadiatorEvent::RootCertificateCreated,
         ),
         Some(present) => match present.extended(names)? {
-            Some(extended) => (extended, "devices need the home's root certificate again for its new names"),
+            Some(extended) => (extended, RadiatorEvent::RootCertificateExtended),
             None => return Ok(()),
         },
     };
@@ -162,8 +163,7 @@ pub async fn ensure_authority(node: &Node, state: &State, names: &BTreeSet<Strin
         sealed: home_keys::seal(node, AUTHORITY_SECRET, new.to_secret().as_bytes())?,
     };
     if record_unless_stale(node, command).await? {
-        let text = format!("{text}: see `thermidor web`");
-        record(node, Command::Tell { weight: Weight::Note, key: AUTHORITY_SECRET.into(), text }).await?;
+        record(node, Command::Record { fact: Box::new(event.into()) }).await?;
     }
 
     // Or the next round would not see it, and create another.

@@ -43,7 +43,7 @@ fn a_bar_is_lifted_only_if_no_proposal_can_take_effect_any_more() {
     };
     let unknown = || Err(ProposeError::Unknown(String::new()));
     let never_appended = || Err(ProposeError::NoLeader(String::new()));
-    let refused = || Ok(Outcome::Refused(thermidor_model::Refusal::Stale(String::new())));
+    let refused = || Ok(Outcome::Refused(state.unknown_service(&mail())));
 
     assert!(is_granted_after(vec![never_appended()]));
     assert!(is_granted_after(vec![unknown(), refused()]));

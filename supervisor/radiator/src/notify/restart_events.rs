@@ -1,9 +1,9 @@
 //! Makes an event of a service that has lost its network. It is running again too soon to be a problem.
 
-use crate::command_support::tell;
+use crate::command_support::record_event;
 use crate::observed::SharedObserved;
 use std::collections::BTreeMap;
-use thermidor_model::state::Weight;
+use thermidor_model::event::RadiatorEvent;
 use thermidor_raft::Node;
 
 /// Runs for as long as the daemon lives.
@@ -15,12 +15,14 @@ pub async fn run(node: Node, shared: SharedObserved) {
             let found = &seen.found;
             let was_cut_off = known.insert(service.clone(), found.is_cut_off).unwrap_or_default();
             if found.is_cut_off && !was_cut_off {
-                let text = format!("{service} restarts on {here}, because its network holder was stopped");
-                events.push((Weight::Note, format!("network-holder/{service}"), text));
+                events.push(RadiatorEvent::NetworkHolderStopped {
+                    service: service.clone(),
+                    radiator: here.clone(),
+                });
             }
         }
-        for (weight, key, text) in events {
-            tell(&node, weight, key, text).await;
+        for event in events {
+            record_event(&node, event).await;
         }
     }
 }

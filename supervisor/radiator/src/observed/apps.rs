@@ -140,6 +140,7 @@ impl AppRuns {
         let is_stopped =
             decided.has_ended() && decided.parts.values().any(|it| it.state == PartState::Stopped);
         let is_up = (run.has_started() || is_stopped) && !run.is_stopping();
+        let step_error = trouble.filter(|_| !is_up);
         Some(Instance {
             epoch: if found.running { found.epoch } else { run.epoch() },
             running: found.running,
@@ -147,7 +148,8 @@ impl AppRuns {
             ended_count: decided.crashes,
             ended_by_itself: is_up && decided.has_ended(),
             serving: Default::default(),
-            detail: trouble.filter(|_| !is_up).cloned().unwrap_or_else(|| decided.detail()),
+            detail: step_error.cloned().unwrap_or_else(|| decided.detail()),
+            detail_repeats_parts: step_error.is_none(),
             parts: if run.is_stopping() { BTreeMap::new() } else { decided.parts.clone() },
         })
     }

@@ -38,6 +38,7 @@ impl Observed {
             ended_count: 1,
             ended_by_itself: true,
             detail: "ended with code 0".into(),
+            detail_repeats_parts: false,
             ..instance
         })
     }

@@ -8,6 +8,9 @@ use thermidor_model::ServiceName;
 use thermidor_model::telemetry::ENGINE_AWAY_MAX_MS;
 use thermidor_services::docker;
 
+/// How long after the daemon's start the engine may still be starting itself, ms.
+const ENGINE_START_MAX_MS: u64 = 60_000;
+
 impl Observed {
     /// Stores what the engine lists, and notes which containers have ended without being stopped.
     pub fn update_containers(&mut self, mut seen: BTreeMap<ServiceName, ObservedContainer>, now: Instant) {
@@ -53,6 +56,8 @@ impl Observed {
         self.containers = seen;
         self.engine_trouble = None;
         self.engine_away_since = None;
+        self.has_engine_answered = true;
+        self.is_engine_starting = false;
     }
 
     /// The engine does not answer. `lives` returns whether a container's first process still runs. Returns whether
@@ -64,6 +69,7 @@ impl Observed {
         lives: impl Fn(&docker::ContainerStatus) -> bool,
     ) -> bool {
         self.engine_away_since.get_or_insert(now);
+        self.is_engine_starting = !self.has_engine_answered && self.engine_away_ms(now) < ENGINE_START_MAX_MS;
         self.apps.note_gap();
         if self.engine_away_ms(now) >= ENGINE_AWAY_MAX_MS {
             // A start that the engine has not begun by now is no reason to wait for it.

@@ -6,6 +6,7 @@ use crate::health::probe_health::Health;
 use crate::health::silence::NoAnswer;
 use std::collections::BTreeMap;
 use std::time::Instant;
+use thermidor_model::problem::Severity;
 use thermidor_model::telemetry::{Instance, Serving};
 use thermidor_model::{Problem, ProblemCode, ProblemSubject, ServiceName};
 
@@ -32,9 +33,15 @@ impl Observed {
                 instance.serving.awaits_answer = true
             }
             Some(NoAnswer::SinceStart(why)) => {
-                (instance.serving.awaits_answer, instance.detail) = (true, why.clone())
+                instance.serving.awaits_answer = true;
+                instance.detail.clone_from(why);
+                instance.detail_repeats_parts = false;
             }
-            Some(NoAnswer::Fallen(why)) => (instance.healthy, instance.detail) = (Some(false), why.clone()),
+            Some(NoAnswer::Fallen(why)) => {
+                instance.healthy = Some(false);
+                instance.detail.clone_from(why);
+                instance.detail_repeats_parts = false;
+            }
         }
         Some(instance)
     }
@@ -45,7 +52,7 @@ impl Observed {
             return None;
         }
         let seen = self.containers.get(service)?;
-        let step_error = record.step_error.as_ref();
+        let step_error = record.step_error.as_ref().map(|failure| &failure.text);
         if let Some(instance) = self.apps.instance(&seen.found, step_error) {
             return Some(instance);
         }
@@ -62,6 +69,7 @@ impl Observed {
             ended_by_itself: record.ended_by_itself,
             serving: Default::default(),
             detail: detail.unwrap_or_default(),
+            detail_repeats_parts: false,
             parts: BTreeMap::new(),
         })
     }
@@ -77,12 +85,21 @@ impl Observed {
         self.feature_problems.insert(code, problems);
     }
 
+    fn engine_problem(&self) -> Option<Problem> {
+        let why = self.engine_trouble.as_ref()?;
+        if !self.is_engine_starting {
+            return Some(Problem::new(ProblemCode::Engine, why));
+        }
+        let starting = Problem::new(ProblemCode::Engine, "Docker has not started yet");
+        Some(Problem { severity: Severity::Notice, ..starting.with_hint("wait for a minute") })
+    }
+
     /// Everything that is wrong on this radiator, which is the subject of what has no other.
     pub fn problems(&self, radiator: &ProblemSubject) -> Vec<Problem> {
         let own = |code: ProblemCode, texts: &[String]| -> Vec<Problem> {
             texts.iter().map(|text| Problem::new(code.clone(), text).about(radiator.clone())).collect()
         };
-        let mut all = own(ProblemCode::Engine, self.engine_trouble.as_slice());
+        let mut all = Vec::from_iter(self.engine_problem().map(|problem| problem.about(radiator.clone())));
         all.extend(own(ProblemCode::Guard, self.guard_trouble.as_slice()));
         all.extend(own(ProblemCode::Ingress, self.ingress_trouble.as_slice()));
         all.extend(self.space_trouble.clone().map(|problem| problem.about(radiator.clone())));
@@ -94,9 +111,7 @@ impl Observed {
         let step_errors = self.services.select(|it| it.step_error.clone());
         let missing_contexts = self.services.select(|it| it.missing_context.clone());
         let others = missing_contexts.iter().filter(|(name, why)| step_errors.get(*name) != Some(*why));
-        all.extend(step_errors.iter().chain(others).map(|(service, why)| {
-            Problem::new(ProblemCode::StepFailed, format!("{service}: {why}")).about(service)
-        }));
+        all.extend(step_errors.iter().chain(others).map(|(service, failure)| failure.problem(service)));
         all.extend(self.feature_problems.values().flatten().cloned().map(|problem| match problem.subject {
             ProblemSubject::Home => problem.about(radiator.clone()),
             _ => problem,

@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use thermidor_fence::lease_page::PageLease;
+use thermidor_model::failure::Failure;
 use thermidor_model::folder_look::FolderLook;
 use thermidor_model::spec::PartName;
 use thermidor_model::telemetry::{CrawlerReport, Readiness};
@@ -85,7 +86,7 @@ pub(super) struct CrashHistory {
 #[derive(Debug)]
 pub struct FailedPreparation {
     image: String,
-    why: String,
+    why: Failure,
     /// Another attempt with the same image is under way.
     pub is_retrying: bool,
 }
@@ -97,7 +98,7 @@ pub struct ServiceRecord {
     pub readiness: Option<Readiness>,
     pub failed_preparation: Option<FailedPreparation>,
     /// Why this radiator does not get the service's build context.
-    pub missing_context: Option<String>,
+    pub missing_context: Option<Failure>,
     /// What is in those folders of an app that the home does not know yet.
     pub host_folders: Option<BTreeMap<String, Option<FolderLook>>>,
     /// An older container may start until the new image has arrived.
@@ -117,7 +118,7 @@ pub struct ServiceRecord {
     /// The clients of these parts have to wait. A random number identifies each part's start.
     pub closed_gates: BTreeMap<PartName, u64>,
     /// Why the reconciler's last step has failed.
-    pub step_error: Option<String>,
+    pub step_error: Option<Failure>,
 
     pub probe: Option<Health>,
     pub silence: Option<NoAnswer>,

@@ -90,6 +90,22 @@ fn a_failed_try_is_told_during_the_next_one_with_the_same_image() {
 }
 
 #[test]
+fn an_engine_that_has_never_answered_needs_a_person_only_after_a_minute() {
+    let (mut found, now) = (Observed::default(), Instant::now());
+    let is_failure_after = |found: &mut Observed, seconds| {
+        let at = now + Duration::from_secs(seconds);
+        found.note_engine_failure("no socket".into(), at, |_| false);
+        let needs_a_person = found.problems(&thermidor_model::ProblemSubject::Home)[0].needs_a_person();
+        (needs_a_person, matches!(found.readiness(&service(), at), Readiness::Failed(_)))
+    };
+    let after_boot = [0, 59, 60].map(|seconds| is_failure_after(&mut found, seconds));
+    assert_eq!(after_boot, [(false, false), (false, false), (true, true)]);
+
+    found.update_containers(BTreeMap::new(), now);
+    assert_eq!(is_failure_after(&mut found, 61), (true, false));
+}
+
+#[test]
 fn containers_that_ended_with_their_engine_are_noticed_and_fail_over_later() {
     let (mut found, now) = (Observed::default(), Instant::now());
     found.services.edit(&service()).readiness = Some(Readiness::Ready);

@@ -16,19 +16,19 @@ use thermidor_backup::restore::BEFORE;
 use thermidor_host::disk_space::DiskSpace;
 use thermidor_host::durable_file::names_in;
 use thermidor_host::mountinfo;
+use thermidor_host::paths::BACKUP_FOLDER;
+use thermidor_machine::membership::former::Former;
 use thermidor_model::spec::VolumeDriver;
 use thermidor_model::{RadiatorName, State};
 use thermidor_raft::Node;
 use thermidor_services::docker::ImageSize;
+use thermidor_volume::image::delete::is_set_aside;
 use thermidor_volume::loop_device::VolumePaths;
 use thermidor_volume::snapshot;
 
 /// A call between members has a time limit, so a long survey is asked for again and again.
 const ROUND: Duration = Duration::from_secs(30);
 const ROUNDS_MAX: u32 = 40;
-
-/// The beginning of the names of an earlier membership's folders, in the data folder and among the volumes.
-const FORMER_PREFIX: &str = "former.";
 
 /// The answer is `None` while the survey goes on.
 #[derive(Debug, Serialize, Deserialize)]
@@ -170,20 +170,20 @@ impl Surveyor {
     fn add_data(&mut self, layout: &DataLayout) {
         let volumes = layout.data.join("volumes");
         for name in self.names_in(&volumes) {
-            if name.starts_with(FORMER_PREFIX) {
+            if Former::is_folder_name(&name) {
                 self.add(ContentKind::FormerHome, None, volumes.join(name), Vec::new());
             } else {
                 self.add_volume(&name, volumes.join(&name), layout.plain_folders.get(&name));
             }
         }
-        for name in self.names_in(&layout.data).iter().filter(|name| name.starts_with(FORMER_PREFIX)) {
+        for name in self.names_in(&layout.data).iter().filter(|name| Former::is_folder_name(name)) {
             self.add(ContentKind::FormerHome, None, layout.data.join(name), Vec::new());
         }
         for service in self.names_in(&layout.set_aside) {
             self.add(ContentKind::SetAside, Some(&service), layout.set_aside.join(&service), Vec::new());
         }
         self.add(ContentKind::Logs, None, layout.logs.clone(), Vec::new());
-        self.add(ContentKind::Backups, None, layout.data.join("backup"), Vec::new());
+        self.add(ContentKind::Backups, None, layout.data.join(BACKUP_FOLDER), Vec::new());
         self.add(ContentKind::HomeFiles, None, layout.data.clone(), Vec::new());
     }
 
@@ -197,7 +197,7 @@ impl Surveyor {
         let mut within = Vec::from_iter(self.measure(ContentKind::Snapshots, None, snapshot::folder(&dir)));
         let mounted = VolumePaths { dir: dir.clone() }.mount();
         within.extend(self.measure(ContentKind::SetAside, None, mounted.join(BEFORE)));
-        for image in self.names_in(&dir).iter().filter(|file| file.ends_with(".aside")) {
+        for image in self.names_in(&dir).iter().filter(|file| is_set_aside(file)) {
             within.extend(self.measure(ContentKind::SetAside, None, dir.join(image)));
         }
         self.add(ContentKind::Volume, Some(name), dir, within);

@@ -118,7 +118,11 @@ async fn open<'a>(
                 Some(why)
             }
             None if order.place == CommandPlace::Exec => {
-                bail!("{service} is stopping or moving: try again once it runs")
+                bail!(CommandError::advised(
+                    format!("{service} is stopping or moving"),
+                    ": ",
+                    "try again once it runs"
+                ))
             }
             None => None,
         };
@@ -149,7 +153,7 @@ fn why_unprepared(view: &LeaderView, state: &State, app: &ServiceName) -> Option
     let reports = view.reports.iter().filter(|(node, _)| holders.is_empty() || holders.contains(*node));
     for readiness in reports.filter_map(|(_, report)| report.images.get(app)) {
         let Readiness::Failed(why) = readiness else { return None };
-        cause = Some(why.clone());
+        cause = Some(why.in_full());
     }
     cause
 }

@@ -3,11 +3,13 @@
 
 use crate::command_support::{COMMAND_TIMEOUT, record};
 use anyhow::Context as _;
+use std::path::PathBuf;
 use std::time::Duration;
 use thermidor_host::paths::Paths;
 use thermidor_host::ticks::within;
 use thermidor_machine::membership::former::Former;
-use thermidor_model::state::{RemovedImage, Weight};
+use thermidor_model::event::RadiatorEvent;
+use thermidor_model::state::RemovedImage;
 use thermidor_model::{Command, Outcome, VolumeName};
 use thermidor_raft::Node;
 use thermidor_volume::control::{ControlError, VolumeControl};
@@ -52,20 +54,14 @@ fn removed_folder(node: &Node, paths: &Paths, removed: &RemovedImage) -> Option<
     Some(Folder::new(paths.volume(removed.volume.as_str()), home, removed.volume.clone(), &removed.driver))
 }
 
-/// Names the images of a deleted volume's name that are not known to be its own: only a person deletes those.
-fn kept_images(paths: &Paths, volume: &VolumeName, radiator: &str) -> anyhow::Result<Option<String>> {
+/// The images of a deleted volume's name that are not known to be its own: only a person deletes those.
+fn kept_images(paths: &Paths, volume: &VolumeName) -> anyhow::Result<Vec<PathBuf>> {
     let former = Former::all(paths)?.into_iter().map(|former| former.volumes_dir().join(volume.as_str()));
     let mut kept = Vec::new();
     for dir in former.chain([paths.volume(volume.as_str())]) {
-        kept.extend(delete::images(&dir)?.iter().map(|path| path.display().to_string()));
+        kept.extend(delete::images(&dir)?);
     }
-    Ok((!kept.is_empty()).then(|| {
-        format!(
-            "{radiator} still has other data under the name {volume}, from before it joined or from another disk. If \
-             nobody needs them, run there: rm {}",
-            kept.join(" ")
-        )
-    }))
+    Ok(kept)
 }
 
 async fn remove_image(node: &Node, paths: &Paths, removed: &RemovedImage) -> anyhow::Result<()> {
@@ -95,10 +91,12 @@ async fn remove_image(node: &Node, paths: &Paths, removed: &RemovedImage) -> any
     let of_it = |other: &&RemovedImage| other.node == removed.node && other.volume == removed.volume;
     if is_deleted && state.removed_images.iter().filter(of_it).all(|other| other.id == id) {
         let (paths, volume) = (paths.clone(), removed.volume.clone());
-        let radiator = state.name_of(removed.node);
-        if let Some(text) = spawn_blocking(move || kept_images(&paths, &volume, &radiator)).await?? {
-            let key = format!("kept/{}/{}", removed.volume, removed.node);
-            record(node, Command::Tell { weight: Weight::Mail, key, text }).await?;
+        let kept = spawn_blocking(move || kept_images(&paths, &volume)).await??;
+        if !kept.is_empty() {
+            let radiator = state.name_of(removed.node);
+            let event =
+                RadiatorEvent::ForeignImagesKept { volume: removed.volume.clone(), radiator, paths: kept };
+            record(node, Command::Record { fact: Box::new(event.into()) }).await?;
         }
     }
     let RemovedImage { volume, node: holder, id, .. } = removed.clone();
@@ -119,14 +117,13 @@ mod tests {
     use thermidor_model::testing::box_volume;
 
     #[test]
-    fn images_from_before_a_radiator_joined_are_named() {
+    fn images_from_before_a_radiator_joined_are_found() {
         let dir = tempfile::tempdir().unwrap();
         let paths = Paths::of(dir.path());
-        assert_eq!(kept_images(&paths, &box_volume(), "cave").unwrap(), None);
+        assert_eq!(kept_images(&paths, &box_volume()).unwrap(), Vec::<PathBuf>::new());
         let former = paths.volume("former.1").join("box");
         std::fs::create_dir_all(&former).unwrap();
         std::fs::write(former.join("image"), "data").unwrap();
-        let text = kept_images(&paths, &box_volume(), "cave").unwrap().unwrap();
-        assert!(text.ends_with(&format!("rm {}/image", former.display())), "{text}");
+        assert_eq!(kept_images(&paths, &box_volume()).unwrap(), [former.join("image")]);
     }
 }

@@ -2,8 +2,8 @@
 //! process does the work.
 
 use super::super::command_support::{find_volume, member};
-use super::OrderError;
-use crate::member_call::{MemberCall, call};
+use super::remote_order::{OrderAnswer, order_answer, send_order};
+use crate::member_call::MemberCall;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -15,7 +15,7 @@ use thermidor_model::state::Volume;
 use thermidor_model::telemetry::ReplicaState;
 use thermidor_model::{NodeId, RadiatorName, State, VolumeName};
 use thermidor_raft::Node;
-use thermidor_volume::control::VolumeControl;
+use thermidor_volume::control::{ControlError, VolumeControl};
 use thermidor_volume::image_check::{CheckOptions, ImageCheck};
 
 /// How long a radiator may take to answer; the check itself goes on.
@@ -27,15 +27,15 @@ pub struct ReplicaQuery(VolumeName, Option<CheckOptions>);
 
 impl MemberCall for ReplicaQuery {
     const NAME: &'static str = "check-image";
-    type Answer = ImageCheck;
+    type Answer = OrderAnswer<ImageCheck>;
 }
 
 /// Answers a request of another member.
 pub async fn answer(
     paths: &Paths,
     ReplicaQuery(volume, begin): ReplicaQuery,
-) -> Result<ImageCheck, OrderError> {
-    Ok(VolumeControl::new(&paths.run, volume).check_image(begin).await?)
+) -> Result<OrderAnswer<ImageCheck>, ControlError> {
+    order_answer(VolumeControl::new(&paths.run, volume).check_image(begin).await)
 }
 
 /// Begins to check a replica, or asks for the progress.
@@ -46,8 +46,8 @@ pub async fn ask_holder(
     holder: NodeId,
     begin: Option<CheckOptions>,
 ) -> Result<ImageCheck, CommandError> {
-    let checked = call(node, holder, &ReplicaQuery(volume.clone(), begin), ANSWER_MAX).await;
-    checked.map_err(|e| CommandError::new(format!("{}: {e}", state.name_of(holder))))
+    let checked = send_order(node, holder, &ReplicaQuery(volume.clone(), begin), ANSWER_MAX).await;
+    checked.map_err(|e| e.on(&state.name_of(holder)))
 }
 
 /// Begins to check the last copy of a volume. `None`: it has not failed, so the replicas can be compared.
@@ -72,9 +72,7 @@ pub async fn begin(
 fn failed_copies(volume: &VolumeName, record: &Volume, leader: Option<&LeaderView>) -> BTreeSet<NodeId> {
     let has_failed = |node: &NodeId| {
         let report = leader.and_then(|leader| leader.reports.get(node)?.replicas.get(volume));
-        report.is_some_and(|replica| {
-            matches!(replica.state, ReplicaState::Failed(_)) && !replica.waits_for_room()
-        })
+        report.is_some_and(|replica| matches!(replica.state, ReplicaState::Failed(_)) && !replica.disk_full)
     };
     match !record.driver.is_folder() && record.in_sync.iter().all(has_failed) {
         true => record.in_sync.clone(),
@@ -162,6 +160,5 @@ mod tests {
             !failed_copies(&volume, &state.volumes[&volume], Some(&leader)).is_empty()
         };
         assert!(is_checked("no room", false) && !is_checked("no room", true));
-        assert!(!is_checked("the disk is full: free some space", false), "its image is being opened again");
     }
 }

@@ -1,27 +1,29 @@
 //! The daemon's part in repairs: it restarts a service whose volume must be mounted again, reports what needs a person,
 //! and passes a request for a full check to the active radiator.
 
-use super::super::command_support::{find_volume, tell};
+use super::super::command_support::{find_volume, record_event};
 use super::OrderError;
+use super::remote_order::{OrderAnswer, order_answer, send_order};
 use crate::command_support::{record, restart_here};
-use crate::member_call::{MemberCall, call};
+use crate::member_call::MemberCall;
 use crate::observed::SharedObserved;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 use thermidor_api::CommandError;
-use thermidor_api::repair::{LostAndFound, RepairProgress, checked_text, damage_problem, snapshot_problem};
-use thermidor_api::repair_losses::{RepairLosses, losses_text, restore_advice};
+use thermidor_api::repair::{LostAndFound, RepairProgress, damage_problem, snapshot_problem};
+use thermidor_api::repair_losses::{RepairLosses, how_to_restore};
 use thermidor_host::paths::Paths;
 use thermidor_host::threads::blocking;
 use thermidor_host::ticks::{tick, within};
+use thermidor_model::event::{CheckOutcome, Fact, RadiatorEvent};
 use thermidor_model::kept_backups::{KeepOrder, KeepReason};
 use thermidor_model::reconcile::Device;
-use thermidor_model::state::{Volume, Weight};
+use thermidor_model::state::Volume;
 use thermidor_model::{Command, Problem, ProblemCode, State, VolumeName};
 use thermidor_raft::Node;
-use thermidor_volume::control::{Status, VolumeControl};
+use thermidor_volume::control::{ControlError, Status, VolumeControl};
 use thermidor_volume::health::{Checked, Damage, FullCheck, Health};
 use thermidor_volume::loop_device::VolumePaths;
 use thermidor_volume::repair::lost_files;
@@ -37,13 +39,19 @@ pub struct RepairQuery(VolumeName, Option<FullCheck>);
 
 impl MemberCall for RepairQuery {
     const NAME: &'static str = "repair";
-    type Answer = (Health, Option<LostAndFound>, Option<RepairLosses>);
+    type Answer = OrderAnswer<RepairStatus>;
 }
 
-pub async fn answer(
+type RepairStatus = (Health, Option<LostAndFound>, Option<RepairLosses>);
+
+pub async fn answer(paths: &Paths, query: RepairQuery) -> Result<OrderAnswer<RepairStatus>, ControlError> {
+    order_answer(carry_out(paths, query).await)
+}
+
+async fn carry_out(
     paths: &Paths,
     RepairQuery(volume, begin): RepairQuery,
-) -> Result<(Health, Option<LostAndFound>, Option<RepairLosses>), OrderError> {
+) -> Result<RepairStatus, ControlError> {
     let control = VolumeControl::new(&paths.run, volume.clone());
     if let Some(check) = begin {
         control.full_check(check).await?;
@@ -100,25 +108,33 @@ pub async fn ask_active(
         return Err(refusal.with_hint(format!("`thermidor explain {service}` shows why")));
     };
     let radiator = state.name_of(active);
-    let answer = call(node, active, &RepairQuery(volume.clone(), begin), ANSWER_MAX).await;
-    let (health, lost_and_found, losses) =
-        answer.map_err(|e| CommandError::new(format!("{radiator}: {e}")))?;
+    let answer = send_order(node, active, &RepairQuery(volume.clone(), begin), ANSWER_MAX).await;
+    let (health, lost_and_found, losses) = answer.map_err(|e| e.on(&radiator))?;
     Ok(Some(RepairProgress { radiator, service, health, lost_and_found, losses }))
 }
 
 /// How a repair has ended, for the events.
-fn result_text(name: &VolumeName, volume: &Volume, health: &Health) -> Option<String> {
-    match &health.damage {
-        Some(damage @ Damage::Unrepaired(_)) => Some(damage_problem(name, &volume.service, damage).text),
-        Some(_) => None,
-        None => health.checked.map(|checked| checked_text(name, checked)),
+fn check_outcome(health: &Health) -> Option<CheckOutcome> {
+    match (&health.damage, health.checked) {
+        (Some(Damage::Unrepaired(obstacle)), _) => {
+            Some(CheckOutcome::RepairFailed { error: obstacle.to_string() })
+        }
+        (Some(_), _) | (None, None) => None,
+        (None, Some(Checked::NoDamage)) => Some(CheckOutcome::NoDamage),
+        (None, Some(Checked::Repaired)) => Some(CheckOutcome::Repaired),
     }
 }
 
 /// What was recorded since the volume's service was started, which may be before this daemon was.
-fn recorded_result(state: &State, name: &VolumeName) -> Option<String> {
+fn recorded_result(state: &State, name: &VolumeName) -> Option<CheckOutcome> {
     let since_ms = state.services.get(&state.volumes.get(name)?.service)?.since_ms;
-    state.last_told(&format!("repair/{name}")).filter(|it| it.at_ms >= since_ms).map(|it| it.text.clone())
+    let mut newest_first = state.events.iter().rev().filter(|event| event.at_ms >= since_ms);
+    newest_first.find_map(|event| match &event.fact {
+        Fact::Radiator(RadiatorEvent::FileSystemChecked { volume, outcome }) if volume == name => {
+            Some(outcome.clone())
+        }
+        _ => None,
+    })
 }
 
 /// What a repair means for the kept backups. They are kept from its beginning, because a standby may back the repaired
@@ -144,7 +160,7 @@ struct RepairWatch {
     node: Node,
     paths: Paths,
     /// The last result of each volume that the home has an event of.
-    told: BTreeMap<VolumeName, Option<String>>,
+    recorded: BTreeMap<VolumeName, Option<CheckOutcome>>,
     /// What each volume has lost, and the health for which that was read.
     losses: BTreeMap<VolumeName, (Health, Option<RepairLosses>)>,
 }
@@ -170,9 +186,9 @@ impl RepairWatch {
     /// Has the last backups kept, and then records how the repair has ended.
     async fn record(&mut self, name: &VolumeName, volume: &Volume, health: &Health) -> anyhow::Result<()> {
         let state = self.node.state().borrow();
-        let result = result_text(name, volume, health);
-        let is_news = match self.told.get(name) {
-            Some(told) => *told != result,
+        let result = check_outcome(health);
+        let is_news = match self.recorded.get(name) {
+            Some(recorded) => *recorded != result,
             None => recorded_result(&state, name) != result,
         };
         if let Some(order) = keep_order(&state, name, health, is_news) {
@@ -180,17 +196,18 @@ impl RepairWatch {
             return record(&self.node, Command::KeepBackups { service: volume.service.clone(), order }).await;
         }
 
-        if let Some(text) = result.clone().filter(|_| is_news) {
-            if health.damage.is_none() && health.checked == Some(Checked::Repaired) {
-                self.tell_losses(&state, name, volume, health).await?;
+        if let Some(outcome) = result.clone().filter(|_| is_news) {
+            if outcome == CheckOutcome::Repaired {
+                self.record_losses(&state, name, volume, health).await?;
             }
-            tell(&self.node, Weight::Note, format!("repair/{name}"), text).await;
+            record_event(&self.node, RadiatorEvent::FileSystemChecked { volume: name.clone(), outcome })
+                .await;
         }
-        self.told.insert(name.clone(), result);
+        self.recorded.insert(name.clone(), result);
         Ok(())
     }
 
-    async fn tell_losses(
+    async fn record_losses(
         &mut self,
         state: &State,
         name: &VolumeName,
@@ -198,9 +215,13 @@ impl RepairWatch {
         health: &Health,
     ) -> Result<(), OrderError> {
         let losses = self.losses(name, health).await?.filter(|losses| losses.epoch == volume.epoch);
-        let mut text = format!("{name}: {}", losses_text(losses.as_ref(), &state.name_of(self.node.id())));
-        text.extend(restore_advice(state, name, losses.as_ref()).map(|advice| format!(". {advice}")));
-        tell(&self.node, Weight::Note, format!("repair-losses/{name}"), text).await;
+        let event = RadiatorEvent::FilesLost {
+            volume: name.clone(),
+            radiator: state.name_of(self.node.id()),
+            lost: losses.as_ref().map(RepairLosses::summary),
+            restore: how_to_restore(state, name, losses.as_ref()).map(Box::new),
+        };
+        record_event(&self.node, event).await;
         Ok(())
     }
 
@@ -219,7 +240,8 @@ impl RepairWatch {
 /// Runs for as long as the daemon lives.
 pub async fn run(node: Node, paths: Paths, shared: SharedObserved) {
     let mut restarted: BTreeMap<VolumeName, Instant> = BTreeMap::new();
-    let mut watch = RepairWatch { node: node.clone(), paths, told: BTreeMap::new(), losses: BTreeMap::new() };
+    let mut watch =
+        RepairWatch { node: node.clone(), paths, recorded: BTreeMap::new(), losses: BTreeMap::new() };
     loop {
         tick(EVERY).await;
         restarted.retain(|_, at| at.elapsed() < STALE_RESTARTS_APART);
@@ -281,11 +303,10 @@ mod tests {
     #[test]
     fn a_new_daemon_knows_the_result_of_this_start_but_not_of_an_earlier_one() {
         let mut state = serving_home(3, 1);
-        done(
-            &mut state,
-            Command::Tell { weight: Weight::Note, key: "repair/box".into(), text: "repaired".into() },
-        );
-        assert_eq!(recorded_result(&state, &box_volume()).as_deref(), Some("repaired"));
+        let event =
+            RadiatorEvent::FileSystemChecked { volume: box_volume(), outcome: CheckOutcome::Repaired };
+        done(&mut state, Command::Record { fact: Box::new(event.into()) });
+        assert_eq!(recorded_result(&state, &box_volume()), Some(CheckOutcome::Repaired));
         state.services.get_mut(&mail()).unwrap().since_ms = u64::MAX;
         assert_eq!(recorded_result(&state, &box_volume()), None);
     }

@@ -1,20 +1,22 @@
 //! Compares the replicas of a volume: the request goes to the primary, and what the comparison finds becomes an event,
 //! once.
 
-use super::super::command_support::{find_volume, tell};
+use super::super::command_support::{find_volume, record_event};
 use crate::member_call::{MemberCall, call};
 use crate::observed::SharedObserved;
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeSet;
 use std::time::Duration;
 use thermidor_api::CommandError;
+use thermidor_api::events::Wording;
 use thermidor_api::scrub::StartedCheck;
+use thermidor_host::clock::unix_ms;
 use thermidor_host::paths::Paths;
 use thermidor_host::ticks::tick;
 use thermidor_model::VolumeName;
-use thermidor_model::memory::FINDINGS_TOPIC;
+use thermidor_model::event::{Fact, RadiatorEvent};
+use thermidor_model::name::UnixMs;
 use thermidor_model::scrub::ScrubRecord;
-use thermidor_model::state::{State, Weight};
+use thermidor_model::state::State;
 use thermidor_model::telemetry::ReplicaState;
 use thermidor_raft::Node;
 use thermidor_volume::control::{ControlError, VolumeControl};
@@ -24,6 +26,8 @@ use tracing::warn;
 const BEGIN_MAX: Duration = Duration::from_secs(10);
 /// How often the results are read.
 const EVERY: Duration = Duration::from_secs(1);
+/// A volume remembers its last repairs for longer than the home remembers their events, so older ones are no news.
+const NEWS_AGE_MAX_MS: u64 = 86_400_000;
 
 /// Answered with the number of the pass.
 #[derive(Debug, Serialize, Deserialize)]
@@ -57,7 +61,7 @@ pub async fn check_volume(node: &Node, volume: &VolumeName) -> Result<StartedChe
     Ok(StartedCheck::Pass(pass))
 }
 
-async fn record_findings(node: &Node, shared: &SharedObserved, told: &mut BTreeSet<String>) {
+async fn record_findings(node: &Node, shared: &SharedObserved, recorded: &mut Vec<Fact>) {
     let state = node.state().borrow();
     let found: Vec<(VolumeName, ScrubRecord)> = {
         let found = shared.lock();
@@ -65,33 +69,40 @@ async fn record_findings(node: &Node, shared: &SharedObserved, told: &mut BTreeS
         here.filter_map(|(volume, r)| Some((volume.clone(), r.scrub.clone()?))).collect()
     };
     for (volume, record) in found {
-        for text in sentences(&state, &volume, &record) {
-            let key = format!("{FINDINGS_TOPIC}/{volume}");
-            // The home also remembers what another primary reported, or this daemon before its restart.
-            if told.contains(&text) || state.told_under(&key).iter().any(|event| event.text == text) {
+        for fact in new_repairs(&state, &volume, &record, unix_ms()) {
+            // The state here may not have this daemon's last events yet.
+            if recorded.contains(&fact) {
                 continue;
             }
-            warn!("{text}");
-            if !tell(node, Weight::Mail, key, text.clone()).await {
+            warn!("{}", Wording::of(&fact));
+            if !record_event(node, fact.clone()).await {
                 return;
             }
-            told.insert(text);
+            recorded.push(fact);
         }
     }
 }
 
-/// The events about repairs. What could not be repaired is a problem of the verdict.
-fn sentences(state: &State, volume: &VolumeName, record: &ScrubRecord) -> Vec<String> {
-    let name = |node| state.name_of(node);
-    record.repairs.iter().map(|repair| format!("{volume}: {}", repair.describe(name))).collect()
+/// The recent repairs of which the home has no event. What could not be repaired is a problem of the verdict.
+fn new_repairs(state: &State, volume: &VolumeName, record: &ScrubRecord, now_ms: UnixMs) -> Vec<Fact> {
+    let recent = record.repairs.iter().filter(|repair| now_ms.saturating_sub(repair.at_ms) < NEWS_AGE_MAX_MS);
+    let facts = recent.map(|repair| {
+        Fact::from(RadiatorEvent::ExtentRepaired {
+            volume: volume.clone(),
+            extent: repair.extent,
+            radiators: repair.wrong.iter().map(|node| state.name_of(*node)).collect(),
+            repaired_ms: repair.at_ms,
+        })
+    });
+    facts.filter(|fact| state.last_event(|known| known == fact).is_none()).collect()
 }
 
 /// Reports for as long as the daemon lives.
 pub async fn run(node: Node, shared: SharedObserved) {
-    let mut told = BTreeSet::new();
+    let mut recorded = Vec::new();
     loop {
         tick(EVERY).await;
-        record_findings(&node, &shared, &mut told).await;
+        record_findings(&node, &shared, &mut recorded).await;
     }
 }
 
@@ -104,20 +115,24 @@ pub async fn answer(paths: &Paths, BeginCheck(volume): BeginCheck) -> Result<u64
 mod tests {
     use super::*;
     use thermidor_model::scrub::{Finding, Repair};
-    use thermidor_model::testing::{box_volume, serving_home};
+    use thermidor_model::testing::{self, box_volume, serving_home};
 
     #[test]
-    fn scrub_events_name_the_radiators() {
-        let state = serving_home(3, 1);
+    fn a_recent_repair_becomes_an_event_once() {
+        let mut state = serving_home(3, 1);
         let mut record = ScrubRecord::default();
-        assert!(sentences(&state, &box_volume(), &record).is_empty());
+        assert!(new_repairs(&state, &box_volume(), &record, 1).is_empty());
         record.repairs.push(Repair { at_ms: 1, extent: 4, wrong: vec![2] });
         let undecided =
             Finding { at_ms: 1, groups: vec![vec![1], vec![2]], unreadable: vec![], undecided: true };
         record.open.insert(9, undecided);
-        assert_eq!(
-            sentences(&state, &box_volume(), &record),
-            ["box: MiB 4 was wrong on bureau and was repaired from another replica"]
-        );
+
+        let radiators = vec!["bureau".to_owned()];
+        let event =
+            RadiatorEvent::ExtentRepaired { volume: box_volume(), extent: 4, radiators, repaired_ms: 1 };
+        assert_eq!(new_repairs(&state, &box_volume(), &record, 1), [Fact::from(event.clone())]);
+        assert!(new_repairs(&state, &box_volume(), &record, 1 + NEWS_AGE_MAX_MS).is_empty());
+        testing::record(&mut state, 2, event);
+        assert!(new_repairs(&state, &box_volume(), &record, 3).is_empty());
     }
 }

@@ -2,8 +2,9 @@
 //! process does the work.
 
 use super::super::command_support::{find_volume, member};
-use super::{OrderError, write_back};
-use crate::member_call::{MemberCall, MemberError, call};
+use super::remote_order::{OrderAnswer, RemoteOrderError, order_answer, send_order};
+use super::write_back;
+use crate::member_call::MemberCall;
 use serde::{Deserialize, Serialize};
 use std::path::PathBuf;
 use std::time::Duration;
@@ -13,6 +14,7 @@ use thermidor_host::paths::Paths;
 use thermidor_model::state::Volume;
 use thermidor_model::{NodeId, RadiatorName, SnapshotName, State, VolumeName};
 use thermidor_raft::Node;
+use thermidor_volume::control::ControlError;
 use thermidor_volume::control::VolumeControl;
 use thermidor_volume::snapshot::SnapshotView;
 
@@ -31,7 +33,7 @@ pub struct SnapshotRequest {
 
 impl MemberCall for SnapshotRequest {
     const NAME: &'static str = "snapshot";
-    type Answer = SnapshotAnswer;
+    type Answer = OrderAnswer<SnapshotAnswer>;
 }
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
@@ -42,7 +44,14 @@ pub struct SnapshotAnswer {
 }
 
 /// Answers a request of another member.
-pub async fn answer(paths: &Paths, request: SnapshotRequest) -> Result<SnapshotAnswer, OrderError> {
+pub async fn answer(
+    paths: &Paths,
+    request: SnapshotRequest,
+) -> Result<OrderAnswer<SnapshotAnswer>, ControlError> {
+    order_answer(carry_out(paths, request).await)
+}
+
+async fn carry_out(paths: &Paths, request: SnapshotRequest) -> Result<SnapshotAnswer, ControlError> {
     let control = VolumeControl::new(&paths.run, request.volume);
     let mut done = SnapshotAnswer::default();
     match request.order {
@@ -61,9 +70,9 @@ pub async fn ask_radiator(
     holder: NodeId,
     volume: &VolumeName,
     order: SnapshotCommand,
-) -> Result<SnapshotAnswer, MemberError> {
+) -> Result<SnapshotAnswer, RemoteOrderError> {
     let within = if order == SnapshotCommand::List { LIST_MAX } else { DO_MAX };
-    call(node, holder, &SnapshotRequest { volume: volume.clone(), order }, within).await
+    send_order(node, holder, &SnapshotRequest { volume: volume.clone(), order }, within).await
 }
 
 /// Carries out a request about snapshots. Returns a [`SnapshotList`] with all of them, or with the one that was
@@ -105,7 +114,7 @@ pub async fn snapshot(
         _ => None,
     };
     let done = ask_radiator(node, holder, volume, order).await;
-    let done = done.map_err(|e| CommandError::new(format!("{radiator}: {e}")))?;
+    let done = done.map_err(|e| e.on(&radiator))?;
     let items = done.snapshots.into_iter().map(|s| SnapshotLine::of(&radiator, s)).collect();
     Ok(SnapshotList { items, silent: vec![], radiator: Some(radiator), mount: done.mount, warning })
 }

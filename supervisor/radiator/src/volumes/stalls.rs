@@ -2,14 +2,16 @@
 //! again, here or on another radiator. A lease does not show such a stall, because the guard goes on renewing it.
 
 use super::write_back_process::{self, Task};
-use crate::command_support::tell;
+use crate::command_support::record_event;
 use crate::containers::Containers;
 use crate::volumes::Volumes;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
+use thermidor_api::events::Wording;
 use thermidor_host::slowness;
 use thermidor_host::ticks::tick;
-use thermidor_model::state::{Phase, Weight};
+use thermidor_model::event::{Fact, RadiatorEvent, Stall};
+use thermidor_model::state::Phase;
 use thermidor_model::{ServiceName, VolumeName};
 use thermidor_volume::activity::Activity;
 use thermidor_volume::control::ControlError;
@@ -22,17 +24,6 @@ use tracing::{debug, warn};
 const STALL_LIMIT: Duration = Duration::from_secs(45);
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(3);
-
-/// How a volume has stalled.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-enum Stall {
-    #[error("its process does not answer")]
-    Process,
-    #[error("a read or a write has not been answered")]
-    Request,
-    #[error("its file system accepts no writes")]
-    FileSystem,
-}
 
 /// When a volume last showed each kind of progress.
 #[derive(Debug)]
@@ -124,11 +115,15 @@ async fn watch(containers: Containers, volumes: Volumes, served: ServedVolume) {
 
     // Both may hang on the disk, and must outlive this task, which ends with the lease.
     let node = containers.node.clone();
-    let here = node.state().borrow().name_of(node.id());
-    let text = format!("volume {volume} has stalled on {here}, so {service} starts again: {stall}");
-    warn!("{text}");
-    let key = format!("stall/{volume}");
-    tokio::spawn(async move { tell(&node, Weight::Mail, key, text).await });
+    let radiator = node.state().borrow().name_of(node.id());
+    let fact = Fact::from(RadiatorEvent::VolumeStalled {
+        volume: volume.clone(),
+        service: service.clone(),
+        radiator,
+        stall,
+    });
+    warn!("{}", Wording::of(&fact));
+    tokio::spawn(async move { record_event(&node, fact).await });
     tokio::spawn(async move {
         if let Err(e) = volumes.detach(&volume, true).await {
             warn!(%volume, "can't cut its device off: {e}");

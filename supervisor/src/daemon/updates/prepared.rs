@@ -66,7 +66,7 @@ impl Updates {
             if let Some(Readiness::Failed(why)) = readiness.filter(|_| update.rolls_back())
                 && unready_since.get_or_insert_with(Instant::now).elapsed().as_secs() >= update.wish.timeout_s
             {
-                return StageResult::Failed(why);
+                return StageResult::Failed(why.text);
             }
             tokio::time::sleep(LOOK_EVERY).await;
         }

@@ -220,7 +220,7 @@ impl Updates {
         let instance = observed.instance(service, Instant::now()).filter(|instance| instance.epoch == epoch);
         let (Some(seen), Some(instance)) = (seen, instance) else {
             let why = observed.services.of(service).step_error.as_ref();
-            return Err(Wellness::Unwell(why.map_or("it has not started", String::as_str).to_owned()));
+            return Err(Wellness::Unwell(why.map_or("it has not started", |it| &it.text).to_owned()));
         };
         let is_well = if seen.found.parts.is_empty() {
             let is_job = state.declared_service(service).is_some_and(|spec| !spec.restart);

@@ -30,7 +30,7 @@ fn the_remedies_for_an_app_work() -> Result<()> {
     verdict(home, "a stopped app to be no problem", |it| !it.needs_a_person())?;
     home.run_here(&["start", "notes"])?;
     let advice = shown(home, ServiceDown)?;
-    advice.says("a Compose file is wrong, correct it")?;
+    advice.says("the image's name is wrong, correct it")?;
     write_project_file(home, "notes/compose.yaml", COMPOSE)?;
     advice.run("thermidor apply", "y\n")?;
     advice.is_cured()?;

@@ -2,7 +2,7 @@
 
 use super::fixture::*;
 use thermidor_model::app_hold::AppHold;
-use thermidor_model::host_needs::lack_words;
+use thermidor_model::failure::Failure;
 use thermidor_model::spec::{AppSpec, DeviceMapping, HomeSpec, PartNetwork, PartSpec};
 use thermidor_model::telemetry::Readiness;
 use thermidor_model::{Command, NodeId};
@@ -26,7 +26,7 @@ fn with_device(host: &str) -> PartSpec {
 
 fn plug_into(home: &mut Home, holder: Option<NodeId>) {
     for node in [SALON, BUREAU, CAVE] {
-        let lacks = Readiness::Failed(lack_words(&[STICK.into()]));
+        let lacks = Readiness::Failed(Failure::lack(&[STICK.into()]));
         home.images.insert(node, if holder == Some(node) { Readiness::Ready } else { lacks });
     }
 }

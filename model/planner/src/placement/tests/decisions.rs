@@ -207,9 +207,9 @@ fn a_failover_ignores_heat_and_needs_an_in_sync_replica() {
     assert_eq!(
         home.sentence(),
         "mail is down: salon, cave: no recent report; bureau: not in sync for maildir; \
-         salon, cave have the latest data of maildir: bring one of them back, or see `thermidor volume promote`"
+         salon, cave have the latest data of maildir"
     );
-    assert_eq!(home.remedy().as_deref(), Some(""), "the sentence says it");
+    assert_eq!(home.remedy().as_deref(), Some("Bring salon or cave back, or see `thermidor volume promote`"));
 }
 
 #[test]
@@ -490,7 +490,8 @@ fn an_unreachable_radiator_with_the_only_data_is_named() {
     home.observed.leases.insert(mail(), LeaseState::Ended);
     assert_eq!(home.commands(), vec![]);
     let said = home.sentence();
-    assert!(said.contains("salon alone has the latest data of maildir: bring it back"), "{said}");
+    assert!(said.contains("salon alone has the latest data of maildir"), "{said}");
+    assert!(home.remedy().unwrap().starts_with("Bring salon back"));
 }
 
 #[test]

@@ -1,8 +1,8 @@
 //! Apps with a folder under `host:`: which radiator's folder counts, and when they move for heat.
 
 use super::fixture::*;
+use thermidor_model::failure::Failure;
 use thermidor_model::folder_look::{FolderLook, KnownFolder};
-use thermidor_model::host_needs::lack_words;
 use thermidor_model::spec::{AppSpec, HomeSpec, MountSource, PartMount, PartSpec};
 use thermidor_model::telemetry::Readiness;
 use thermidor_model::{NodeId, testing};
@@ -38,7 +38,7 @@ fn run(home: &mut Home, looks: &[(NodeId, FolderLook)]) {
             let Some(least) = home.state.least_in_host_folders(&mail(), *node).remove(USB).flatten() else {
                 continue;
             };
-            let lack = look.lack(&least, USB).map(|lack| Readiness::Failed(lack_words(&[lack])));
+            let lack = look.lack(&least, USB).map(|lack| Readiness::Failed(Failure::lack(&[lack])));
             home.images.insert(*node, lack.unwrap_or(Readiness::Ready));
         }
         home.tick();

@@ -62,7 +62,11 @@ fn a_volume_gets_a_replica_where_there_is_room_for_it_and_as_soon_as_there_is() 
 
 /// What `status` says about disks.
 fn warnings(home: &Home) -> Vec<String> {
-    crate::placement::small_disks(&home.state, &home.observed, home.now())
+    thermidor_model::problem::sentences_of(&crate::placement::small_disks(
+        &home.state,
+        &home.observed,
+        home.now(),
+    ))
 }
 
 #[test]

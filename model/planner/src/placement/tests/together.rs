@@ -3,7 +3,7 @@
 use super::fixture::*;
 use crate::placement::{MoveObstacle, move_obstacle, staying_services};
 use thermidor_model::app_hold::AppHold;
-use thermidor_model::host_needs::lack_words;
+use thermidor_model::failure::Failure;
 use thermidor_model::spec::{AppNetwork, AppSpec, HomeSpec, MountSource, PartMount, PartSpec, ServiceSpec};
 use thermidor_model::state::Off;
 use thermidor_model::telemetry::{LeaseState, Readiness};
@@ -67,7 +67,7 @@ fn confine(home: &mut Home, app: &str, to: &str) {
 }
 
 fn hub_lacks_its_stick(home: &mut Home, nodes: &[NodeId]) {
-    let lacks = Readiness::Failed(lack_words(&["/dev/ttyUSB0".into()]));
+    let lacks = Readiness::Failed(Failure::lack(&["/dev/ttyUSB0".into()]));
     home.images_of = nodes.iter().map(|node| ((service("hub"), *node), lacks.clone())).collect();
 }
 

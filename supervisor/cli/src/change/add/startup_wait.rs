@@ -108,7 +108,9 @@ impl StartupWait<'_> {
     /// Connects to the service as its users do. Returns the address that answered, with what a program needs to know.
     async fn greeted(&self, home: &HomeStatus) -> Result<String, String> {
         if let Some(why) = home.address.as_ref().and_then(|floating| floating.trouble.as_ref()) {
-            return Err(format!("the home's address is not there: {why}"));
+            return Err(format!(
+                "the home's address is not there: {why}. `thermidor status` shows what to do"
+            ));
         }
         let ip = address(home, self.service).ok_or("its address is not known yet")?;
         let asked = async {
@@ -240,8 +242,9 @@ fn obstacle(home: &HomeStatus, service: &ServiceName) -> Obstacle {
     });
     match (&found.state, problem.cloned()) {
         (ServiceState::Down, Some(problem)) if problem.code != ProblemCode::ServiceWaiting => {
+            let words = format!("{}{}", problem.text, problem.output_suffix());
             let next = problem.hint.unwrap_or_else(|| "`thermidor status` shows more".into());
-            Obstacle { words: problem.text, passes: false, next }
+            Obstacle { words, passes: false, next }
         }
         (ServiceState::Down, _) if !found.reason.is_empty() => Obstacle::passing(&found.reason, None),
         (_, Some(problem)) => Obstacle::passing(&problem.to_string(), None),

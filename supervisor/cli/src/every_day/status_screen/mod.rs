@@ -111,6 +111,7 @@ pub fn problems(verdict: &Verdict, terminal: Terminal, now: UnixMs) -> Vec<Strin
         let mut lines = vec![format!("{title}{since}")];
         lines.extend(problem.meaning.clone());
         lines.extend((problem.text != title).then(|| format!("Details: {}", with_full_stop(&problem.text))));
+        lines.extend(problem.output.as_ref().map(|output| format!("Last output: {output}")));
         lines.extend(verdict.consequences(problem).into_iter().map(|it| {
             format!("As a result: {}.", if it.heading() == title { &it.text } else { it.heading() })
         }));

@@ -33,7 +33,12 @@ pub async fn start(engine: &Engine, plan: &AppPlan, app: &AppSpec) -> Result<Dur
     };
     let began = Instant::now();
     std::fs::create_dir_all(&plan.folder).map_err(|e| unable(format!("{}: {e}", plan.folder.display())))?;
-    if let Readiness::Preparing(why) | Readiness::Failed(why) = engine.prepare_app(plan).await {
+    let obstacle = match engine.prepare_app(plan).await {
+        Readiness::Ready => None,
+        Readiness::Preparing(why) => Some(why),
+        Readiness::Failed(failure) => Some(failure.text),
+    };
+    if let Some(why) = obstacle {
         return Err(unable(why));
     }
     let run = AppRun::begin(EPOCH, &BTreeMap::new());
@@ -99,7 +104,9 @@ impl TestedApp<'_> {
         for part in &decided.start {
             match engine.start_part(plan, part, EPOCH).await {
                 Ok(_) => {}
-                Err(e @ EngineError::Hook { .. }) => tracing::warn!(%service, "in its restore test: {e}"),
+                Err(e) if matches!(e.without_output(), EngineError::Hook { .. }) => {
+                    tracing::warn!(%service, "in its restore test: {e}")
+                }
                 Err(e) => return Err(e),
             }
         }

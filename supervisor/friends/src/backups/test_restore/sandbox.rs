@@ -22,7 +22,7 @@ const REMOVALS: u32 = 20;
 const PAUSE: Duration = Duration::from_millis(100);
 
 fn place(data: &Path) -> PathBuf {
-    data.join("backup").join("drill")
+    data.join(thermidor_host::paths::BACKUP_FOLDER).join("drill")
 }
 
 /// Folder and container of one test restore.

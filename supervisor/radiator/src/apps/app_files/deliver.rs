@@ -15,6 +15,7 @@ use thermidor_model::problem::{Problem, ProblemCode};
 use thermidor_model::spec::{EnvValue, Origin};
 use thermidor_model::state::Phase;
 use thermidor_model::{NodeId, ServiceName, State};
+use thermidor_services::recipe::RecipeError;
 
 /// Brings the files in an app's volume up to its declaration. None of its parts may run.
 pub async fn deliver(containers: &Containers, name: &ServiceName) -> anyhow::Result<()> {
@@ -32,8 +33,7 @@ pub async fn deliver(containers: &Containers, name: &ServiceName) -> anyhow::Res
             Origin::Text(EnvValue::Plain(text)) => text.clone(),
             Origin::Text(EnvValue::Secret(secret)) => {
                 let opened = containers.specs.secret(&state, secret);
-                opened
-                    .with_context(|| format!("it needs a secret: run `thermidor secret set {}`", secret.0))?
+                opened.with_context(|| RecipeError::NoSecret(secret.0.clone()))?
             }
             _ => continue,
         };

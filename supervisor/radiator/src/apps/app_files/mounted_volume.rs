@@ -82,9 +82,10 @@ pub(super) fn failed(app: &ServiceName, error: &anyhow::Error, is_still_open: bo
     let number = error.chain().find_map(|cause| Errno::from_io_error(cause.downcast_ref()?));
     let text = format!("{error:#}");
     match number {
-        Some(Errno::NOSPC) => CopyAnswer::Refused(format!(
-            "the volume of {app} is full ({text}): raise its `size:` in home.yaml, and run `thermidor apply home.yaml`"
-        )),
+        Some(Errno::NOSPC) => CopyAnswer::Advised {
+            text: format!("the volume of {app} is full ({text})"),
+            hint: "raise its `size:` in home.yaml, and run `thermidor apply home.yaml`".into(),
+        },
         // As a volume fails when its lease ends.
         Some(Errno::IO | Errno::ROFS) => CopyAnswer::Again(text),
         _ if is_still_open => CopyAnswer::Refused(text),

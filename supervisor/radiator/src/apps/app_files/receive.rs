@@ -274,7 +274,7 @@ mod tests {
         let after = |number: Errno| {
             failed(&wiki, &anyhow::Error::from(std::io::Error::from(number)).context("a"), true)
         };
-        assert!(matches!(after(Errno::NOSPC), CopyAnswer::Refused(why) if why.contains("`size:`")));
+        assert!(matches!(after(Errno::NOSPC), CopyAnswer::Advised { hint, .. } if hint.contains("`size:`")));
         assert!(matches!(after(Errno::IO), CopyAnswer::Again(_)));
     }
 }

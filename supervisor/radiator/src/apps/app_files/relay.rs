@@ -12,6 +12,7 @@ use std::time::Duration;
 use thermidor_app_data::live_orders::LiveOrder;
 use thermidor_app_data::protocol::{CopyAnswer, CopyOrder, CopyRequest, MESSAGE_MAX, ORDER_MAX};
 use thermidor_host::ticks::within;
+use thermidor_model::Problem;
 use thermidor_model::telemetry::Readiness;
 use thermidor_model::{NodeId, ServiceName, State};
 use thermidor_raft::Node;
@@ -60,9 +61,10 @@ async fn hold_if_stopped(
 ) -> Result<(), CopyAnswer> {
     let state = node.state().borrow();
     if state.overrides.stopped.contains(app) && (held.is_none() || !state.is_held(app)) {
-        let unheld = |e: thermidor_api::CommandError| match e.is_no_quorum() {
-            true => CopyAnswer::Again(e.text),
-            false => CopyAnswer::Refused(e.text),
+        let unheld = |e: thermidor_api::CommandError| match e.problem() {
+            problem if e.is_no_quorum() => CopyAnswer::Again(problem.text),
+            Problem { text, hint: Some(hint), .. } => CopyAnswer::Advised { text, hint },
+            problem => CopyAnswer::Refused(problem.text),
         };
         *held = Some(holds.hold(app, Default::default()).await.map_err(unheld)?);
     }
@@ -117,9 +119,10 @@ async fn why_not_placed(node: &Node, leader: &Leader, app: &ServiceName) -> Copy
         return CopyAnswer::Refused(format!("{app} is no longer an app of home.yaml"));
     }
     if state.overrides.stopped.contains(app) && !state.is_held(app) && state.awaits_data(app) {
-        return CopyAnswer::Refused(format!(
-            "{app} is stopped, and the copy needs its volume: run `thermidor service start {app}`"
-        ));
+        return CopyAnswer::Advised {
+            text: format!("{app} is stopped, and the copy needs its volume"),
+            hint: format!("run `thermidor service start {app}`"),
+        };
     }
     let why = view
         .reasons

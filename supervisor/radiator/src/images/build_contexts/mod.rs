@@ -16,6 +16,7 @@ use thermidor_app_data::context_files::ContextFiles;
 use thermidor_host::paths::Paths;
 use thermidor_host::ticks::within;
 use thermidor_machine::membership::former::Former;
+use thermidor_model::failure::{Failure, FailureKind};
 use thermidor_model::{NodeId, ServiceName, State};
 use thermidor_raft::Node;
 use tokio::task::spawn_blocking;
@@ -30,7 +31,6 @@ const ASK_AGAIN: Duration = Duration::from_secs(10);
 
 /// How long a file that nothing uses is kept: far longer than an `apply` takes from storing it to declaring it.
 const UNUSED_MAX: Duration = Duration::from_secs(3600);
-pub const ON_ITS_WAY: &str = "its build context is being fetched";
 
 /// Cheap to clone.
 #[derive(Clone)]
@@ -157,13 +157,13 @@ impl BuildContexts {
     }
 
     /// Gets every context in use. Returns why those of some services are not here.
-    pub async fn get_all(&self, used: &BTreeSet<(ServiceName, String)>) -> BTreeMap<ServiceName, String> {
+    pub async fn get_all(&self, used: &BTreeSet<(ServiceName, String)>) -> BTreeMap<ServiceName, Failure> {
         self.found.lock().retain(|hash, _| used.iter().any(|(_, wanted)| wanted == hash));
         let mut missing = BTreeMap::new();
         for (service, hash) in used {
             let got = self.get(hash, None).await;
             if let Err(why) = &got {
-                missing.insert(service.clone(), why.to_string());
+                missing.insert(service.clone(), why.failure());
             }
             self.note(hash, got);
         }
@@ -236,11 +236,9 @@ fn drop_used(names: &mut Vec<String>, state: &State) {
 /// Why a build context is not on this radiator. It is kept and compared, so it holds the text of an I/O error.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ContextError {
-    #[error("{ON_ITS_WAY}")]
+    #[error("its build context is being fetched")]
     OnItsWay,
-    #[error(
-        "no radiator that answers has its build context: switch on the others, or run `thermidor apply` where its folder is"
-    )]
+    #[error("no radiator that answers has its build context")]
     Nowhere,
     #[error("can't store its build context: {0}")]
     Unstored(String),
@@ -248,4 +246,15 @@ pub enum ContextError {
     Unreadable(String),
     #[error("a witness only votes: run this on a radiator")]
     OnAWitness,
+}
+
+impl ContextError {
+    pub fn failure(&self) -> Failure {
+        let kind = match self {
+            Self::OnItsWay => FailureKind::Awaited,
+            Self::Nowhere => FailureKind::BuildContext,
+            Self::Unstored(_) | Self::Unreadable(_) | Self::OnAWitness => FailureKind::Other,
+        };
+        Failure::new(kind, self.to_string())
+    }
 }

@@ -2,6 +2,7 @@
 //! others do that before it proposes its declaration.
 
 use super::{BuildContexts, ContextError};
+use crate::command_errors::not_on_a_witness;
 use crate::command_support::{COMMAND_TIMEOUT, no_quorum};
 use crate::member_call::{Acknowledged, MemberCall, RawBytes, call};
 use anyhow::ensure;
@@ -142,7 +143,7 @@ impl BuildContexts {
         let mut new = BTreeSet::new();
         for (service, hash) in state.context_files_of(spec) {
             if self.is_witness() {
-                return Err(CommandError::new(ContextError::OnAWitness.to_string()));
+                return Err(not_on_a_witness());
             }
             let is_new = !in_use.contains(&hash);
             let refused = |why: String| CommandError::new(format!("the build context of {service} {why}"));
