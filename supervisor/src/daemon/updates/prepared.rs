@@ -69,7 +69,7 @@ impl Updates {
             if let Some(Readiness::Failed(why)) = readiness.filter(|_| update.rolls_back())
                 && unready_since.get_or_insert_with(Instant::now).elapsed().as_secs() >= update.wish.timeout_s
             {
-                return StageResult::Failed(UpdateCause::Failed { error: why }.into());
+                return StageResult::Failed(UpdateCause::Failed { error: why.text }.into());
             }
             tokio::time::sleep(LOOK_EVERY).await;
         }
