@@ -158,7 +158,9 @@ impl AutoUpdateRecord {
         let prepared = self.prepared.take()?;
         let update = last.filter(|update| prepared.is_of(update))?;
         match update.stage.end()? {
-            UpdateEnd::Unchanged => return Some(SecurityUpdateEvent::NotTried { causes: update.why.clone() }),
+            UpdateEnd::Unchanged => {
+                return Some(SecurityUpdateEvent::NotTried { causes: update.why.clone() });
+            }
             UpdateEnd::WentBack => self.failed = prepared.packages,
             UpdateEnd::Good | UpdateEnd::StaysNew => self.failed.clear(),
         }
@@ -293,7 +295,9 @@ mod tests {
             prepared,
             &[StageResult::Failed("bureau: disk full".into()), StageResult::Done],
         );
-        let expected = fact(SecurityUpdateEvent::NotTried { causes: state.updates.values().next().unwrap().why.clone() });
+        let expected = fact(SecurityUpdateEvent::NotTried {
+            causes: state.updates.values().next().unwrap().why.clone(),
+        });
         assert_eq!((last_fact(&state), expected.weight()), (&expected, Weight::Mail));
         assert!(build(&mut state, 17, &[("postfix", "2")]).is_some());
     }

@@ -68,7 +68,6 @@ pub mod restore_result;
 pub mod rewind;
 pub mod scrub;
 mod sealed;
-pub mod sentences;
 mod shared_folders;
 pub mod site_dns;
 pub mod spec;

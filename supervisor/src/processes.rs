@@ -374,7 +374,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let paths = Paths { data: dir.path().into(), run: dir.path().into() };
         let (first, _beside) = (run_alone(&paths, "guard").unwrap(), run_alone(&paths, "ingress").unwrap());
-        assert_eq!(run_alone(&paths, "guard").unwrap_err().text, "this radiator's guard runs already");
+        assert_eq!(run_alone(&paths, "guard").unwrap_err().to_string(), "this radiator's guard runs already");
         drop(first);
         run_alone(&paths, "guard").unwrap();
     }

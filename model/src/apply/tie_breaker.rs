@@ -7,9 +7,6 @@ use crate::refusal::MemberRefusal;
 use crate::state::State;
 use crate::tie_breaker::{Round, TiePlace};
 
-pub(super) const REMOVE_FIRST: &str =
-    "remove `tie_breaker:` from home.yaml, apply that, and try again a few seconds later";
-
 impl State {
     pub(super) fn open_tie_round(&mut self, preferred: NodeId, other: NodeId, nonce: u64) -> Applied {
         if let Some(round) = &self.tie_round {

@@ -274,7 +274,7 @@ mod tests {
             let progress = Progress { release, phase, left_out: BTreeSet::new(), obstacle: None };
             std::fs::write(paths.switch_record(), serde_json::json!({ "progress": progress }).to_string())
                 .unwrap();
-            crate::client::ask(&paths, crate::request::Status).unwrap_err().text
+            crate::client::ask(&paths, crate::request::Status).unwrap_err().to_string()
         };
 
         assert_eq!(
@@ -286,7 +286,7 @@ mod tests {
         );
 
         std::fs::write(paths.switch_record(), "{").unwrap();
-        assert!(ensure_not_switching(&paths).unwrap_err().text.starts_with("can't read"));
+        assert!(ensure_not_switching(&paths).unwrap_err().to_string().starts_with("can't read"));
         std::fs::remove_file(paths.switch_record()).unwrap();
         ensure_not_switching(&paths).unwrap();
     }

@@ -144,7 +144,7 @@ mod tests {
     }
 
     fn checked(state: &State, radiator: &str, target_c: f64) -> Result<Vec<String>, String> {
-        check(state, &RadiatorName::new(radiator).unwrap(), target_c).map_err(|refused| refused.text)
+        check(state, &RadiatorName::new(radiator).unwrap(), target_c).map_err(|refused| refused.to_string())
     }
 
     #[test]

@@ -66,7 +66,7 @@ pub async fn config_progress(parts: &MailParts, asked: ConfigQuestion) -> anyhow
     }
 
     // This member may not have applied the change yet.
-    let state = current_state(&parts.node).await.map_err(|e| anyhow::anyhow!(e.text))?;
+    let state = current_state(&parts.node).await?;
     let settings = state.mail_settings(&service).context("it is not a mail service")?;
     let wanted = config_name(&parts.configs.mail_config(&state, &service, settings)?)?;
     let present = run_in(parts, &service, Tool::ListConfigs).await?;

@@ -100,7 +100,7 @@ mod tests {
         let first = with_marie("mail", "mail/marie");
         let logins = state.changed_mail_logins(&first);
         let refusal = ensure_strong_enough(&logins[0], "sesame").unwrap_err();
-        assert!(refusal.text.contains("accounts.marie") && !format!("{refusal:?}").contains("sesame"));
+        assert!(refusal.to_string().contains("accounts.marie") && !format!("{refusal:?}").contains("sesame"));
         ensure_strong_enough(&logins[0], "password123").unwrap_err();
         ensure_strong_enough(&logins[0], "thym-sauge").unwrap();
 

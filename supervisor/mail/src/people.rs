@@ -141,7 +141,7 @@ pub(super) async fn new_own_app_password(
 ) -> Result<String, PasswordRefusal> {
     check_password(parts, service, account, password).await?;
     let added = add_app_password(parts, service, account.to_owned(), label.trim().to_owned()).await;
-    added.map_err(|e| if e.refusal.is_some() { PasswordRefusal::Unfit(e.text) } else { failed(e) })
+    added.map_err(|e| if e.refusal.is_some() { PasswordRefusal::Unfit(e.to_string()) } else { failed(e) })
 }
 
 /// Notifies the account of what was done on the page, and also the household, because a thief can delete the account's mail.
@@ -321,7 +321,7 @@ notify: {{ to: a@b.c, smtp: {{ host: s, user: u, password: \"secret:{other}\" }}
                 other => panic!("{other:?}"),
             };
             let commands = without_own_alias(&state, &mail(), "office", &leaving);
-            commands.map(|all| all.into_iter().map(name).collect::<Vec<String>>()).map_err(|e| e.text)
+            commands.map(|all| all.into_iter().map(name).collect::<Vec<String>>()).map_err(|e| e.to_string())
         };
         assert_eq!(losers(&["paul"]).unwrap(), ["paul"]);
         assert_eq!(losers(&[]).unwrap(), ["lea", "paul"]);

@@ -130,7 +130,10 @@ async fn apply_needs_a_second_copy_and_gives_none_to_the_log_or_to_a_witness() {
     witness.answer_from_now_on();
     let site = packed(1);
     let refused = salon.apply(&site).await.unwrap_err();
-    assert!(refused.text.contains("too few radiators") && refused.text.contains("bureau"), "{refused}");
+    assert!(
+        refused.to_string().contains("too few radiators") && refused.to_string().contains("bureau"),
+        "{refused}"
+    );
     assert!(salon.state().await.declared.is_none());
 
     bureau.answer_from_now_on();
@@ -140,7 +143,7 @@ async fn apply_needs_a_second_copy_and_gives_none_to_the_log_or_to_a_witness() {
     assert!(state.declared.is_some() && state.contexts.is_empty());
 
     assert!(witness.contexts().get(&hash_of(&site), None).await.is_err());
-    assert!(witness.apply(&packed(2)).await.unwrap_err().text.contains("a witness only votes"));
+    assert!(witness.apply(&packed(2)).await.unwrap_err().to_string().contains("a witness only votes"));
     assert!(witness.contexts().files.names().unwrap().is_empty());
 }
 

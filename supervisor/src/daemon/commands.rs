@@ -489,14 +489,14 @@ mod tests {
             let radiator = state.members[&node].name.clone();
             promote(&state, volume.clone(), &radiator, Some(&leader))
         };
-        let refused = promote(2).unwrap_err().text;
+        let refused = promote(2).unwrap_err().to_string();
         let (first, third) = (&state.members[&1].name, &state.members[&3].name);
         assert!(
             refused.contains("incomplete") && refused.contains(&format!("{first}, {third}")),
             "{refused}"
         );
         assert!(promote(3).is_ok());
-        assert!(promote(1).unwrap_err().text.contains("has not reported"));
+        assert!(promote(1).unwrap_err().to_string().contains("has not reported"));
         let reports = [(1, report(1, 0, false))].into();
         let leader = LeaderView { leader: 2, reports, ..LeaderView::default() };
         let empty = super::promote(&state, volume, first, Some(&leader)).unwrap_err();
@@ -507,6 +507,6 @@ mod tests {
     fn an_order_about_nobody_names_the_command_that_lists_them() {
         let state = serving_home(3, 1);
         let nobody = RadiatorName::new("nobody").unwrap();
-        assert!(member(&state, &nobody).unwrap_err().text.contains("thermidor radiator ls"));
+        assert!(member(&state, &nobody).unwrap_err().to_string().contains("thermidor radiator ls"));
     }
 }

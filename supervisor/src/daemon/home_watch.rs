@@ -277,7 +277,7 @@ mod tests {
     use thermidor_model::testing::record;
 
     fn pause_of(radiator: &str) -> RadiatorEvent {
-        RadiatorEvent::Paused { radiator: radiator.into() }
+        RadiatorEvent::Paused { radiator: radiator.into(), services: Vec::new(), lasted_ms: 30_000 }
     }
 
     #[test]

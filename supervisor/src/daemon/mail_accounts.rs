@@ -114,9 +114,9 @@ mod tests {
     fn another_kind_of_service_and_an_invalid_name_are_refused() {
         let state = serving_home(3, 1);
         let mail = ServiceName::new("mail").unwrap();
-        assert!(mail_accounts(&state, &mail).unwrap_err().text.contains("not a mail service"));
+        assert!(mail_accounts(&state, &mail).unwrap_err().to_string().contains("not a mail service"));
         let bad = mail_account(&state, mail, "Marie Dupont".into(), Some("x".into()), None, false, false);
-        assert!(bad.unwrap_err().text.contains("not a valid account name"));
+        assert!(bad.unwrap_err().to_string().contains("not a valid account name"));
     }
 
     #[test]
@@ -134,7 +134,7 @@ mod tests {
         let change = |state: &State, account: &str, aliases| {
             mail_account(state, name.clone(), account.into(), Some("x".into()), aliases, false, false)
         };
-        assert!(change(&state, "mari", None).unwrap_err().text.contains("mail has no account mari"));
+        assert!(change(&state, "mari", None).unwrap_err().to_string().contains("mail has no account mari"));
         assert_eq!(
             change(&state, "marie", None).unwrap_err().hint.unwrap(),
             "run `thermidor secret set mail/marie`"
@@ -154,7 +154,7 @@ mod tests {
             let aliases = Some(vec!["shop".into()]);
             mail_account(&state, service.clone(), "lea".into(), Some(password.into()), aliases, false, false)
         };
-        assert!(add("new").unwrap_err().text.contains("exists already"));
+        assert!(add("new").unwrap_err().to_string().contains("exists already"));
         let Command::SetMailAccount { value: Some(new), .. } = add("old").unwrap() else {
             panic!("no account")
         };

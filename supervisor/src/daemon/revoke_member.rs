@@ -96,7 +96,7 @@ mod tests {
     fn a_removal_that_would_fail_half_way_is_refused_at_the_start() {
         let mut state = joined(3);
         let [bureau, cave, nobody] = ["bureau", "cave", "nobody"].map(|n| RadiatorName::new(n).unwrap());
-        assert!(stolen_member(&state, &nobody).unwrap_err().text.contains("thermidor radiator ls"));
+        assert!(stolen_member(&state, &nobody).unwrap_err().to_string().contains("thermidor radiator ls"));
         assert_eq!(stolen_member(&state, &bureau).unwrap(), Some(2));
         let unknown = check_steps(&state, Some(2)).unwrap_err();
         assert!(unknown.text.contains("switch it on"), "{unknown}");

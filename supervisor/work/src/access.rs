@@ -59,7 +59,7 @@ pub(crate) async fn send_home(
     friend: Option<&HomeName>,
     request: &JobsRequest,
 ) -> anyhow::Result<JobsLine> {
-    let access = of_home(node, &node.state().borrow()).map_err(|why| anyhow::anyhow!(why.text))?;
+    let access = of_home(node, &node.state().borrow())?;
     let stream = TcpStream::connect(access.address).await?;
     stream.set_nodelay(true)?;
     let mut line: JobsLine = BufReader::new(Box::new(stream));

@@ -16,7 +16,6 @@ use thermidor_host::{durable_file, memory_cgroup};
 use thermidor_model::name::HomeName;
 use thermidor_model::spec::LendingTerms;
 use thermidor_model::{Problem, ProblemCode, State};
-use thermidor_radiator::command_errors::with_context;
 use thermidor_services::docker::sandbox::{LANES, OWN_MEMORY};
 use thermidor_services::docker::total_memory;
 use tracing::{debug, info, warn};

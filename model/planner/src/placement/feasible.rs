@@ -157,7 +157,10 @@ pub(super) fn feasible(
             return passing_obstacle(Hindrance::ImagePreparing { step: what.clone() });
         }
         Some(Readiness::Failed(why)) => {
-            return lasting_obstacle(Hindrance::ImageFailed { error: why.text.clone() }, Remedy::Correct(why.kind.clone()));
+            return lasting_obstacle(
+                Hindrance::ImageFailed { error: why.text.clone() },
+                Remedy::Correct(why.kind.clone()),
+            );
         }
         None => return passing_obstacle(Hindrance::ImageNotReady),
     }

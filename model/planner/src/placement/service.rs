@@ -330,7 +330,7 @@ fn decide_running(case: &ServiceCase<'_>, active: NodeId, moving: bool) -> Servi
         && let Some(Readiness::Failed(why)) = report.images.get(name)
         && let Some(to) = case.better_than(active)
     {
-        return case.leave(active, to, Compulsion::NotStarting { error: why.clone() });
+        return case.leave(active, to, Compulsion::NotStarting { error: why.text.clone() });
     }
     // It may still serve, but nothing there would start it again.
     if instance.is_some()

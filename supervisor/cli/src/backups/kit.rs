@@ -230,7 +230,7 @@ mod tests {
         assert_eq!(std::fs::read_to_string(&path).unwrap(), "KIT SHARE");
         let other = SharePage { page: "another".into(), ..page };
         let why = write_share(&dir, &other, 3).unwrap_err();
-        assert!(why.text.contains("share-2-of-3"), "{why}");
+        assert!(why.to_string().contains("share-2-of-3"), "{why}");
         assert!(why.hint.as_ref().unwrap().contains("empty folder"), "{why:?}");
         assert_eq!(std::fs::read_to_string(&path).unwrap(), "KIT SHARE");
         assert!(prepare_folder(&path).is_err(), "a file is no folder");

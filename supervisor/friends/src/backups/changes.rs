@@ -218,7 +218,7 @@ mod tests {
         let state = with_films();
         let asked = |name, at: Option<&str>, change| {
             let asked = ChangeRequest { subject: service(name), at: at.map(home), change, dry_run: true };
-            pairs_to_change(&state, &asked).map(|pairs| pairs.len()).map_err(|e| e.text)
+            pairs_to_change(&state, &asked).map(|pairs| pairs.len()).map_err(|e| e.to_string())
         };
         assert_eq!(asked("films", None, BackupChange::ForgetAll), Ok(1));
         assert_eq!(

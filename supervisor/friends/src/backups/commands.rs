@@ -397,8 +397,9 @@ mod tests {
     fn a_service_that_has_declined_backups_is_not_sent_to_add_backup() {
         let (mut state, mail) =
             (thermidor_model::testing::serving_home(1, 1), thermidor_model::testing::mail());
-        let hint =
-            |state: &State| wanted(state, Some(&Subject::Service(mail.clone())), None).unwrap_err().text;
+        let hint = |state: &State| {
+            wanted(state, Some(&Subject::Service(mail.clone())), None).unwrap_err().to_string()
+        };
         assert!(hint(&state).contains("add backup"));
         state.declared.as_mut().unwrap().spec.backup.declined.insert(mail.clone());
         assert!(hint(&state).contains("`backup: none`"));

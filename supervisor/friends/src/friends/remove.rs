@@ -120,7 +120,7 @@ mod tests {
     fn only_what_was_left_here_is_deleted_of_one_that_is_no_friend() {
         let told = status(Some(&[("alice", 0)]));
         assert_eq!(known_to(&told, &home("alice")), Ok(()));
-        assert!(known_to(&told, &home("alcie")).unwrap_err().text.contains("has left no data here"));
-        assert!(known_to(&status(None), &home("alice")).unwrap_err().text.contains("try again"));
+        assert!(known_to(&told, &home("alcie")).unwrap_err().to_string().contains("has left no data here"));
+        assert!(known_to(&status(None), &home("alice")).unwrap_err().to_string().contains("try again"));
     }
 }

@@ -165,12 +165,13 @@ mod tests {
     fn a_path_is_one_of_a_volume_and_leads_nowhere_else() {
         let state = serving_home(3, 1);
         let path = |text: &str| {
-            validate_request(&state, &mail(), wish(text)).map(|w| w.path.unwrap()).map_err(|e| e.text)
+            validate_request(&state, &mail(), wish(text)).map(|w| w.path.unwrap()).map_err(|e| e.to_string())
         };
         assert_eq!(path("box/marie"), Ok("box/marie".into()));
         assert_eq!(path("/box/marie/"), Ok("box/marie".into()));
         let mistyped: ServiceName = "mial".parse().unwrap();
-        let refused = validate_request(&state, &mistyped, wish("marie")).map_err(|e| e.text).unwrap_err();
+        let refused =
+            validate_request(&state, &mistyped, wish("marie")).map_err(|e| e.to_string()).unwrap_err();
         assert!(refused.starts_with("there is no service mial"), "{refused}");
         assert_eq!(path("marie/Maildir"), Ok("box/marie/Maildir".into()), "there is one volume only");
         for wrong in ["", "/", "box/../../etc", "..", "./marie"] {
@@ -187,7 +188,9 @@ mod tests {
                 as_of_s,
                 ..RestoreOptions::default()
             };
-            match resolve_request(state, &mail(), RestoreRequest::Begin { wish }).map_err(|e| e.text).unwrap()
+            match resolve_request(state, &mail(), RestoreRequest::Begin { wish })
+                .map_err(|e| e.to_string())
+                .unwrap()
             {
                 RestoreOrder::Begin { wish } => wish.path,
                 other => panic!("{other:?}"),
@@ -210,7 +213,7 @@ mod tests {
         let path = |state: &State, path: Option<&str>| {
             let wish =
                 RestoreOptions { deleted_since_s: Some(9), path: path.map(Into::into), ..Default::default() };
-            resolve_options(state, &mail(), wish).map(|wish| wish.path.unwrap()).map_err(|e| e.text)
+            resolve_options(state, &mail(), wish).map(|wish| wish.path.unwrap()).map_err(|e| e.to_string())
         };
         assert_eq!(path(&state, None), Err("--deleted-since needs a folder of mail".into()));
         assert_eq!(path(&state, Some("box/.")), Ok("box/.".into()));
@@ -223,7 +226,10 @@ mod tests {
         let state = serving_home(3, 1);
         let stranger = RestoreOptions { from: Some("alice".parse().unwrap()), ..wish("box/x") };
         assert!(
-            validate_request(&state, &mail(), stranger).unwrap_err().text.contains("alice is not a friend")
+            validate_request(&state, &mail(), stranger)
+                .unwrap_err()
+                .to_string()
+                .contains("alice is not a friend")
         );
         let odd = RestoreOptions { snapshot: Some("latest".into()), ..wish("box/x") };
         assert!(

@@ -90,7 +90,7 @@ impl MailHome {
     }
 
     pub(super) async fn refusal(&self, wish: RestoreOptions) -> String {
-        self.restores.preview(&self.state(), &mail(), wish).await.unwrap_err().text
+        self.restores.preview(&self.state(), &mail(), wish).await.unwrap_err().to_string()
     }
 }
 
@@ -172,7 +172,7 @@ async fn what_was_deleted_since_a_time_comes_back_from_all_backups_since_then_an
         "{listed:?}"
     );
     let unknown = home.restores.history(&home.state(), &Subject::Service("mial".parse().unwrap())).await;
-    assert_eq!(unknown.unwrap_err().text, "there is no service mial");
+    assert_eq!(unknown.unwrap_err().to_string(), "there is no service mial");
 
     // The vault's view of the past still has a backup that was deleted.
     home.delete_snapshot(&alice, &listed.items[0].snapshot).await;

@@ -41,7 +41,8 @@ impl MailHome {
     }
 
     fn request(&self, wish: RestoreOptions) -> Result<RestoreOrder, String> {
-        resolve_request(&self.state(), &mail(), RestoreRequest::Begin { wish }).map_err(|error| error.text)
+        resolve_request(&self.state(), &mail(), RestoreRequest::Begin { wish })
+            .map_err(|error| error.to_string())
     }
 
     /// The last words of a restore that has succeeded or failed.

@@ -380,7 +380,7 @@ async fn mail_that_began_empty_gets_what_it_had_beside_what_has_come_since() {
     let mut state = (*home.state()).clone();
     state.unrestored.insert(mail(), clock::unix_ms() + 1000);
     let order = resolve_request(&state, &mail(), thermidor_api::RestoreRequest::Begin { wish: wish() });
-    home.order(order.map_err(|e| e.text).unwrap()).await;
+    home.order(order.map_err(|e| e.to_string()).unwrap()).await;
     home.until_stage(None).await;
     assert_eq!(home.read(&of_marie("cur/1.a:2,S")).as_deref(), Some("before the fire"));
     assert_eq!(home.read(&of_marie("cur/2.b:2,S")).as_deref(), Some("after the fire"));

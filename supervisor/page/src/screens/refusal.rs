@@ -65,11 +65,7 @@ pub(super) fn explained(refused: &FormError, is_admin: bool, locale: &Locale) ->
                     @if !output.is_empty() { pre.lines tabindex="0" { (output) } }
                 }
             };
-            framed(
-                error.field.as_deref().or(field).unwrap_or_default(),
-                locale.say(Word::Refused),
-                details,
-            )
+            framed(error.field.as_deref().or(field).unwrap_or_default(), locale.say(Word::Refused), details)
         }
         ProblemCode::UnknownName => only(Word::NoLongerThere),
         ProblemCode::Stale => only(Word::TryAgain),

@@ -1,6 +1,5 @@
 //! The daemon's share of `thermidor export`: it says where a service's data is, and what runs on it.
 
-use crate::command_errors::with_context;
 use crate::container_specs::ContainerSpecs;
 use anyhow::{Context as _, bail, ensure};
 use serde::{Deserialize, Serialize};
@@ -48,7 +47,7 @@ impl ContainerSpecs {
         }
         match self.export_plan(state, name).await {
             Ok(plan) => Ok(ExportAnswer::Ready { plan: Box::new(plan), is_current: current.is_some() }),
-            Err(e) => Err(with_context(&format!("can't export {name}"), &e)),
+            Err(e) => Err(CommandError::from(e).context(&format!("can't export {name}"))),
         }
     }
 

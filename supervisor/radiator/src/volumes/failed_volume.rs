@@ -140,7 +140,10 @@ mod tests {
         let two = reported(&[(1, failed()), (2, failed()), (3, ReplicaState::Following)]);
         assert_eq!(found(&state, &two, None), Ok(None), "cave has all data");
         assert!(
-            found(&state, &two, Some("salon")).unwrap_err().text.contains("salon does not have the last")
+            found(&state, &two, Some("salon"))
+                .unwrap_err()
+                .to_string()
+                .contains("salon does not have the last")
         );
         let all = reported(&[(1, failed()), (2, failed()), (3, failed())]);
         assert!(found(&state, &all, None).unwrap_err().hint.unwrap().contains("--on salon"));

@@ -222,7 +222,8 @@ mod tests {
     #[test]
     fn a_snapshot_is_looked_for_where_it_is() {
         let (volume, name) = (box_volume(), SnapshotName::new("s").unwrap());
-        let found = |of: &[(&str, &str)]| whose(&list(of), &volume, &name, "salon").map_err(|e| e.text);
+        let found =
+            |of: &[(&str, &str)]| whose(&list(of), &volume, &name, "salon").map_err(|e| e.to_string());
         assert_eq!(found(&[("bureau", "s"), ("salon", "t")]), Ok("bureau".into()));
         assert_eq!(found(&[("bureau", "s"), ("salon", "s")]), Ok("salon".into()));
         assert!(found(&[("bureau", "s"), ("ballon", "s")]).unwrap_err().contains("choose one with --on"));
@@ -246,7 +247,7 @@ mod tests {
         state.volumes.get_mut(&box_volume()).unwrap().replicas.remove(&2);
         let record = state.volumes[&box_volume()].clone();
         let second = RadiatorName::new(state.name_of(2)).unwrap();
-        let refused = holder(&state, &box_volume(), &record, &second).unwrap_err().text;
+        let refused = holder(&state, &box_volume(), &record, &second).unwrap_err().to_string();
         assert!(refused.contains("has no replica of box") && refused.contains("salon"), "{refused}");
     }
 }

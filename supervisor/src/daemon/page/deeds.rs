@@ -188,7 +188,7 @@ mod tests {
         radiators.get_mut("bureau").unwrap().heats = Heats::Water { tank_l: 200.0 };
         let deed = Deed::Target { radiator: radiator.parse().unwrap(), celsius, until: None };
         let viewer = Viewer { person: "marie".into(), role, is_secure };
-        permitted(&state, &viewer, deed).map(|deed| deed.command()).map_err(|refused| refused.text)
+        permitted(&state, &viewer, deed).map(|deed| deed.command()).map_err(|refused| refused.to_string())
     }
 
     #[test]

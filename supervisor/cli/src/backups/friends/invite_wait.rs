@@ -166,7 +166,7 @@ mod tests {
     fn waits(heard: Vec<Result<FriendList, CommandError>>) -> (Result<FriendLine, String>, Story) {
         let mut story = Story { heard: heard.into(), now_ms: 0, looks: 0, told: vec![] };
         let ended = wait(&mut story, &known(), &given());
-        (ended.map_err(|why| why.text), story)
+        (ended.map_err(|why| why.to_string()), story)
     }
 
     fn fails(heard: Vec<Result<FriendList, CommandError>>, because: &str) -> Story {

@@ -393,7 +393,7 @@ mod tests {
         assert!(asked.text.contains("    one two three four\n    five six seven eight"), "{asked}");
         assert!(asked.hint.as_ref().unwrap().contains("friend confirm alice --words"), "{asked:?}");
         assert_eq!(claimed(&two, Some("Five six  seven eight")).unwrap(), &two.kit_claims[1]);
-        let none = claimed(&two, Some("five six seven nine")).unwrap_err().text;
+        let none = claimed(&two, Some("five six seven nine")).unwrap_err().to_string();
         assert!(none.contains("no kit with those words"), "{none}");
         assert!(row(&two)[1].contains("thermidor friend confirm alice"));
         assert_eq!(row(&line(&[]))[1], "reachable");

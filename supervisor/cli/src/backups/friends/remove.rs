@@ -264,7 +264,7 @@ mod tests {
     fn of_a_friend_that_was_removed_before_only_the_backups_can_be_deleted() {
         let list = list();
         let why = RemovalTarget::of(&list, &home("bob"), false).err().unwrap();
-        assert!(why.text.contains("(2.0 GiB)"), "{why}");
+        assert!(why.to_string().contains("(2.0 GiB)"), "{why}");
         assert!(why.hint.as_ref().unwrap().contains("friend rm bob --delete-data"), "{why:?}");
         let left = RemovalTarget::of(&list, &home("bob"), true).unwrap();
         assert_eq!(left.lost(None), ["The backups of bob here (2.0 GiB) are deleted for good."]);

@@ -650,7 +650,7 @@ mod tests {
         assert!(day > moment_s("2026-11-25T18:00").unwrap(), "a date means the end of that day");
         assert_eq!(moment_s("yesterday").unwrap() + 1, past_start_s("today").unwrap());
         assert!(past_start_s("yesterday").unwrap() < moment_s("yesterday").unwrap());
-        assert_eq!(past_start_s("2999-01-01").unwrap_err().text, "`2999-01-01` is in the future");
+        assert_eq!(past_start_s("2999-01-01").unwrap_err().to_string(), "`2999-01-01` is in the future");
         assert!(moment_s("soon").unwrap_err().hint.unwrap().contains("2026-11-25"));
     }
 }

@@ -105,7 +105,7 @@ mod tests {
         let (one, other) = (split(), split());
         let refuse = |files: &[&PathBuf], words: &[&str]| {
             let files: Vec<PathBuf> = files.iter().map(|file| (*file).clone()).collect();
-            let why = read_kit(&files, nobody).unwrap_err().text;
+            let why = read_kit(&files, nobody).unwrap_err().to_string();
             for word in words {
                 assert!(why.contains(word), "`{word}` is not in: {why}");
             }
@@ -167,8 +167,8 @@ mod tests {
         let piped = |text: String| read_kit(&["-".into()], move |_| Ok((text.clone(), false)));
         let both = format!("{}\n\n{}\n", split.words[0], split.words[1]);
         assert_eq!(piped(both).unwrap().kit, split.kit);
-        assert!(piped(split.words[0].clone()).unwrap_err().text.contains("one more share"));
-        assert!(piped(String::new()).unwrap_err().text.contains("but 0 were given"));
+        assert!(piped(split.words[0].clone()).unwrap_err().to_string().contains("one more share"));
+        assert!(piped(String::new()).unwrap_err().to_string().contains("but 0 were given"));
         let files = [split.files[1].clone(), "-".into()];
         let mixed = read_kit(&files, |_| Ok((split.words[0].clone(), false)));
         assert_eq!(mixed.unwrap().kit, split.kit, "one out of a file, one piped in");

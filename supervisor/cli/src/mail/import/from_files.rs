@@ -69,7 +69,7 @@ pub(super) fn import(
         eprintln!("{error}; trying again");
         std::thread::sleep(PAUSE);
         // The last access may have run out, and a refused login would end the import.
-        access = ask(false).map_err(|e| ImportError::Broken(e.text));
+        access = ask(false).map_err(|e| ImportError::Broken(e.to_string()));
     };
     counts.known = counts.known.saturating_sub(copied);
     counts.copied += copied;

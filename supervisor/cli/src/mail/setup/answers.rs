@@ -310,7 +310,7 @@ mod tests {
         };
         let line =
             |file: &str| flags.answered(false, &folder.path().join(file)).map(|key| key.unwrap().key.value);
-        assert!(line("home.yaml").unwrap_err().text.contains("there is no file"));
+        assert!(line("home.yaml").unwrap_err().to_string().contains("there is no file"));
         std::fs::write(&root, "").unwrap();
         assert_eq!(line("home.yaml").unwrap(), r#"{ host: "relay.lan:587", root: "root.crt" }"#);
         assert!(line("below/home.yaml").unwrap().contains(root.to_str().unwrap()));

@@ -376,7 +376,7 @@ mod tests {
             mail.accounts.contains_key("marie") && mail.features.dns.is_some() && secrets == "mail/marie"
         );
         let refused = drafted(&text, "post", "example.org --account dns --dns desec").unwrap_err();
-        assert!(refused.text.contains("mail/dns would have two uses"), "{refused}");
+        assert!(refused.to_string().contains("mail/dns would have two uses"), "{refused}");
     }
 
     #[test]

@@ -124,7 +124,7 @@ async fn a_friend_takes_the_new_kit_while_a_spread_backup_stays_with_the_old_one
 #[tokio::test(flavor = "multi_thread")]
 async fn a_new_kit_comes_to_a_friend_who_holds_to_the_old_one_until_its_person_has_confirmed() {
     let home = KitHome { home: SmallHome::new().await, queue: BackupQueue::default() };
-    let none = replace_kit(&home.node).await.unwrap_err().text;
+    let none = replace_kit(&home.node).await.unwrap_err().to_string();
     assert!(none.contains("`thermidor kit print` creates one"), "{none}");
     let alpes = home.pair("alpes", &crate::recovery_kit::ensure_kit(&home.node).await.unwrap()).await;
     let source = home.dir.path().join("source");
@@ -135,7 +135,7 @@ async fn a_new_kit_comes_to_a_friend_who_holds_to_the_old_one_until_its_person_h
 
     let said = replace_kit(&home.node).await.unwrap();
     assert_eq!(said.waits[0].friend, "alpes");
-    let again = replace_kit(&home.node).await.unwrap_err().text;
+    let again = replace_kit(&home.node).await.unwrap_err().to_string();
     assert!(again.contains("alpes must confirm that first"), "{again}");
     let (state, new) = (home.state(), kit(&home.node).unwrap().unwrap());
     assert_ne!(new, old);
