@@ -6,7 +6,7 @@ use crate::event::{Event, Fact, Weight};
 use crate::name::UnixMs;
 use crate::notification::Review;
 use crate::state::{EVENTS_MAX, OUTBOX_MAX, State};
-use std::mem::discriminant;
+use std::mem::{Discriminant, discriminant};
 
 impl State {
     /// Records an event. Routine events and the others are limited apart, so that no daily work pushes out a failure.
@@ -27,14 +27,14 @@ impl State {
     /// so a busy feature pushes out only its own.
     fn surplus_event(&self, is_routine: bool) -> Option<usize> {
         // Each topic has the index of its oldest event and its count.
-        let mut topics = Vec::new();
+        let mut topics: Vec<(Discriminant<Fact>, usize, usize)> = Vec::new();
         for (index, event) in
             self.events.iter().enumerate().filter(|(_, event)| event.is_routine() == is_routine)
         {
             let topic = discriminant(&event.fact);
             match topics.iter_mut().find(|(known, ..)| *known == topic) {
                 Some((_, _, count)) => *count += 1,
-                None => topics.push((topic, index, 1_usize)),
+                None => topics.push((topic, index, 1)),
             }
         }
 

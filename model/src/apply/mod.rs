@@ -47,7 +47,6 @@ pub use declare::{CONTEXT_MAX_BYTES, VOLUME_PORT_FIRST};
 
 use crate::command::{Command, Outcome, Proposal, Refusal};
 use crate::name::{NodeId, UnixMs};
-use crate::problem::{Problem, ProblemCode};
 use crate::state::State;
 
 type Applied = Result<Outcome, Refusal>;

@@ -156,9 +156,15 @@ impl From<String> for CommandError {
 }
 
 /// The text has all causes. The code and the hint are those of the last one.
+impl From<&anyhow::Error> for CommandError {
+    fn from(error: &anyhow::Error) -> Self {
+        error.chain().rev().skip(1).fold(Self::of_cause(error.root_cause()), Self::context)
+    }
+}
+
 impl From<anyhow::Error> for CommandError {
     fn from(error: anyhow::Error) -> Self {
-        error.chain().rev().skip(1).fold(Self::of_cause(error.root_cause()), Self::context)
+        Self::from(&error)
     }
 }
 

@@ -10,11 +10,5 @@ pub(crate) fn advised(text: impl Into<String>, separator: &str, hint: impl Into<
 
 /// The error for a command, with all of its context.
 pub(crate) fn command_error(error: &anyhow::Error) -> CommandError {
-    if let Some(missing) = error.downcast_ref::<MissingPath>() {
-        return missing.command_error();
-    }
-    match error.downcast_ref::<CommandError>() {
-        Some(cause) if error.chain().count() == 1 => cause.clone(),
-        _ => CommandError::new(format!("{error:#}")),
-    }
+    error.downcast_ref::<MissingPath>().map_or_else(|| error.into(), MissingPath::command_error)
 }

@@ -385,7 +385,7 @@ mod tests {
             snapshot: None,
             keeps_data: false,
             undo: Default::default(),
-            why: String::new(),
+            why: Default::default(),
             applied: None,
         };
         state.updates.insert(wiki.clone(), going_back);

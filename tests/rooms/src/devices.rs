@@ -2,7 +2,7 @@
 //! small computer.
 
 use super::{GAINS_W, NIGHT, RoomTrial, SUN_M2, TARGET_C, radiator};
-use thermidor_model::heat::{Decision, Inputs};
+use thermidor_model::heat::{Decision, Disbelief, HeatFault, Inputs};
 use thermidor_model::spec::{ComfortSpec, ElementSpec, SensorSpec, SwitchSpec};
 use thermidor_model::testing::without_readings;
 use thermidor_regulator::{Memory, Regulator};
@@ -61,7 +61,7 @@ pub struct DeviceFigures {
     /// The room's highest temperature in each hour, °C.
     pub hourly_c: Vec<f64>,
     /// The hour in which each trouble began.
-    pub troubles: Vec<(usize, String)>,
+    pub troubles: Vec<(usize, HeatFault)>,
 }
 
 impl DeviceTrial {
@@ -103,7 +103,7 @@ impl DeviceTrial {
     /// The same until a stuck sensor is given up. From then on the room gets the fallback's floor, whatever it needs.
     pub fn overheated_until_found_k(&self, weather: &[(f64, f64)]) -> f64 {
         let troubles = self.regulated(weather).troubles;
-        let found = troubles.iter().find(|(_, words)| words.contains("no longer changes"));
+        let found = troubles.iter().find(|(_, fault)| *fault == HeatFault::Disbelieved(Disbelief::Stuck));
         self.overheated_k(&weather[..found.map_or(weather.len(), |(hour, _)| hour + 1)])
     }
 
@@ -165,8 +165,8 @@ impl DeviceTrial {
                 figures.under_kh += (comfort.target_at(inputs.minute_of_day) - air_c).max(0.0) * hours;
                 figures.switchings += u32::from(decision.element_on != last.element_on);
                 figures.lowest_c = figures.lowest_c.min(air_c);
-                let begun = decision.troubles.iter().filter(|words| !last.troubles.contains(words));
-                figures.troubles.extend(begun.map(|words| (hour, words.clone())));
+                let begun = decision.faults.iter().filter(|fault| !last.faults.contains(fault));
+                figures.troubles.extend(begun.map(|fault| (hour, *fault)));
             }
             last = decision;
         }

@@ -10,6 +10,7 @@ use serde_json::json;
 use std::os::unix::fs::PermissionsExt;
 use std::process::Command;
 use std::time::Duration;
+use thermidor_api::events::Wording;
 use thermidor_api::{client, request};
 use thermidor_lab::command::until;
 use thermidor_lab::home::Home;
@@ -218,7 +219,7 @@ fn a_standbys_image_is_taken_by_all_and_a_broken_one_is_taken_back_while_the_mai
     ensure!(updating.record().failed.contains_key("postfix"), "{:?}", updating.record());
     let events = updating.state().events;
     let is_told =
-        events.iter().any(|event| event.weight == Weight::Mail && event.text.contains("with all its mail"));
+        events.iter().any(|event| event.fact.weight() == Weight::Mail && Wording::of(&event.fact).text.contains("with all its mail"));
     ensure!(is_told, "{events:#?}");
     Ok(())
 }

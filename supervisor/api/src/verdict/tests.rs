@@ -552,7 +552,7 @@ fn a_new_service_may_wait_for_its_image_but_not_for_ever() {
     home.add_problems([
         Problem::new(ProblemCode::ServiceWaiting, "mail is down: no image yet").about(&mail())
     ]);
-    let after = |ms| Verdict::of(&home, Some(&state), state.last_told("apply").unwrap().at_ms + ms).level;
+    let after = |ms| Verdict::of(&home, Some(&state), state.applied_ms.unwrap() + ms).level;
     assert_eq!([after(60_000), after(FIRST_START_MAX_MS)], [Level::Changing, Level::Down]);
     let report = view.reports.get_mut(&1).unwrap();
     report.images.insert(mail(), Readiness::Preparing("in any words".into()));

@@ -47,7 +47,7 @@ impl ContainerSpecs {
         }
         match self.export_plan(state, name).await {
             Ok(plan) => Ok(ExportAnswer::Ready { plan: Box::new(plan), is_current: current.is_some() }),
-            Err(e) => Err(CommandError::from(e).context(&format!("can't export {name}"))),
+            Err(e) => Err(CommandError::from(e).context(format!("can't export {name}"))),
         }
     }
 
@@ -356,7 +356,7 @@ mod tests {
             snapshot: None,
             keeps_data: false,
             undo: Default::default(),
-            why: String::new(),
+            why: Default::default(),
             applied: Some(AppliedChange { images: vec![], rolls_back: true, former: Some(Box::new(former)) }),
         };
         for (stage, why) in [(UpdateStage::Swapping, "is put back"), (UpdateStage::Fetching, "--cancel")] {

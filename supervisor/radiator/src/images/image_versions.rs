@@ -341,7 +341,7 @@ mod tests {
             snapshot: None,
             keeps_data: false,
             undo: Default::default(),
-            why: String::new(),
+            why: Default::default(),
             applied: None,
         };
         let old = running(1).remove(&mail()).unwrap().found;

@@ -1,5 +1,6 @@
 //! Real devices in the reference room.
 
+use thermidor_model::heat::{Disbelief, HeatFault};
 use thermidor_planner::simulate::WeatherYear;
 use thermidor_rooms::RoomTrial;
 use thermidor_rooms::devices::{DeviceTrial, SensorFault, Thermometer};
@@ -70,7 +71,7 @@ fn a_stuck_sensor_overheats_no_room_by_more_than_3_k_and_is_found() {
                 assert!(overheated_k <= 3.0, "{trial:?}: {overheated_k}");
                 let troubles = trial.regulated(weather).troubles;
                 assert!(
-                    troubles.iter().any(|(_, words)| words.contains("no longer changes")),
+                    troubles.iter().any(|(_, fault)| *fault == HeatFault::Disbelieved(Disbelief::Stuck)),
                     "{trial:?}: {troubles:?}"
                 );
             }

@@ -3,7 +3,6 @@
 
 use super::{LOOK_EVERY, moment_s, past_start_s, replaced_text, wait_until_heard};
 use crate::apps::container_path::for_restore;
-use crate::arguments::refused;
 use thermidor_api::events::Wording;
 use thermidor_api::page::deed::in_field;
 use thermidor_api::{CommandError, RestoreRequest, client, request};
