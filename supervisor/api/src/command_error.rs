@@ -38,7 +38,7 @@ pub struct CommandError {
     /// the text.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub separator: Option<char>,
-    /// 1 refused or failed, 2 wrong usage, 3 no quorum.
+    /// 1 refused or failed, 2 wrong usage, 3 no majority.
     pub exit: u8,
     /// The home's refusal, if it is one. The page has its own words for it.
     #[serde(default, skip_serializing_if = "Option::is_none")]

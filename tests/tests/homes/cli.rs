@@ -363,7 +363,7 @@ fn every_verb_does_what_it_says() {
     }
     for line in ["service stop record", "explain record"] {
         let said = code_and_stderr(salon, line).1;
-        assert!(said.contains("no quorum: no answer from bureau, ballon"), "{line}: {said}");
+        assert!(said.contains("no majority: no answer from bureau, ballon"), "{line}: {said}");
     }
     let shown: Value = serde_json::from_slice(&ask(salon, "status -o json").stdout).unwrap();
     assert_eq!((&shown["quorum"], &shown["services"][0]["name"]), (&false.into(), &SERVICE.into()));

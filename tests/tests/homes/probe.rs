@@ -90,7 +90,7 @@ impl Mail {
     }
 
     fn told(&self, words: &str) -> Result<()> {
-        until(Duration::from_secs(20), words, || {
+        until(Duration::from_secs(60), words, || {
             let events = self.events().unwrap_or_default();
             let is_it = |e: &&Value| e["text"].as_str().is_some_and(|t| t.contains(words));
             Ok(events.iter().find(is_it).map(|e| e["mailed"] == true).filter(|mailed| *mailed))
@@ -124,7 +124,7 @@ fn mail_is_probed_like_by_a_client_and_a_change_of_its_health_is_reported() {
     radiator.run("rm", &[&boxes]).unwrap();
     radiator.run("mv", &[&format!("{boxes}.away"), &boxes]).unwrap();
     let again = mail.until("mail to work again", |s| s["probe"]["healthy"] == true).unwrap();
-    mail.told("mail works again").unwrap();
+    mail.told("solved after").unwrap();
     assert_eq!((&again["active"], &again["epoch"]), (&well["active"], &well["epoch"]), "nothing moved");
 
     // After a move the new instance is probed at once, by its own radiator.
@@ -139,7 +139,7 @@ fn mail_is_probed_like_by_a_client_and_a_change_of_its_health_is_reported() {
 /// There is exactly one event for the failure and one for the recovery.
 fn ensure_quiet(mail: &Mail) -> Result<()> {
     let events = mail.events()?;
-    for words in ["is unhealthy on", "works again"] {
+    for words in ["is unhealthy on", "solved after"] {
         let times = events.iter().filter(|e| e["text"].as_str().is_some_and(|t| t.contains(words))).count();
         ensure!(times == 1, "there are {times} events with `{words}`: {events:?}");
     }

@@ -148,7 +148,7 @@ fn another_radiator_switches_it_off_and_tells_the_household_also_without_a_major
     soon("a mail", || is_mailed("salon is silent, so its room has no frost protection"));
     assert_eq!(household.lock().offs_by_bureau, offs, "an `off` that has succeeded was repeated");
     home.lab.heal().unwrap();
-    soon("a mail about the end", || is_mailed("salon answers again"));
+    soon("a mail about the end", || is_mailed("salon does not answer (ended)"));
 
     household.lock().plug_fails = true;
     for name in ["router", "salon"] {

@@ -227,7 +227,7 @@ impl AgeingHome {
         let said = String::from_utf8_lossy(&ended.stderr);
         // The second, if it does not know yet that the voter is unreachable.
         let reasons = [
-            format!("the home has no quorum: no answer from {voter},"),
+            format!("the home has no majority: no answer from {voter},"),
             "no record was written: ".to_owned(),
         ];
         ensure!(

@@ -153,7 +153,7 @@ fn when_the_majority_is_gone_for_good_one_radiator_is_the_home_and_the_old_ones_
         home.home.wait(30, "the majority to be missed", |s| !s.quorum)?;
         let said = home.home.expect_refusal_on(alone, &["move", SERVICE, alone])?;
         ensure!(
-            said.contains("no quorum")
+            said.contains("no majority")
                 || said.contains("no majority")
                 || said.contains("leader")
                 || said.contains("may have taken effect"),

@@ -64,7 +64,7 @@ fn an_app_is_not_simply_running_while_one_of_its_ports_leads_nowhere() -> Result
         Condition::Running,
         "half: nothing listens on port 80 of web, which listens on 7000",
     )?;
-    ensure!(!home.run_here(&["events"])?.contains("works again"));
+    ensure!(!home.run_here(&["events"])?.contains("solved after"));
     Ok(home.lab.ensure_no_panic()?)
 }
 

@@ -34,14 +34,14 @@ impl MissingVoters {
     pub fn error(&self) -> CommandError {
         let (names, needed, voters) = (&self.names, self.needed(), self.voters);
         if voters == 1 {
-            let text = format!("the home has no quorum: no answer from {names}, which has the only vote");
+            let text = format!("the home has no majority: no answer from {names}, which has the only vote");
             let hint = format!(
                 "switch {names} on, and check its network. `thermidor status` shows what to do if it is broken"
             );
             return CommandError::no_quorum(text).with_hint(hint);
         }
         CommandError::no_quorum(format!(
-            "the home has no quorum: no answer from {names}, and {needed} of {voters} votes are needed"
+            "the home has no majority: no answer from {names}, and {needed} of {voters} votes are needed"
         ))
         .with_hint(
             "switch on what is off, and check the network. `thermidor status` shows what to do if a majority will \

@@ -26,7 +26,7 @@ pub(super) fn of_home(state: &State, leader: Option<&LeaderView>, home: &HomeSta
         Some(leader) => leader.warning.as_ref().map(|text| Problem::new(ProblemCode::Voters, text)),
         None => Some(Problem::new(
             ProblemCode::NoQuorum,
-            "no quorum: this is the last state known here, and may be out of date",
+            "no majority: this is the last state known here, and may be out of date",
         )),
     });
     all.extend(state.spec().is_none().then(|| {

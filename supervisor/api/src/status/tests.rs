@@ -139,7 +139,7 @@ fn without_a_majority_the_missing_radiators_and_the_way_out_are_named() {
         home.warnings
     };
     let two = warnings(&[2, 3]);
-    assert_eq!(two[0], "no quorum: this is the last state known here, and may be out of date");
+    assert_eq!(two[0], "no majority: this is the last state known here, and may be out of date");
     assert!(two[1].starts_with("no answer from bureau, cave: switch on"), "{two:?}");
     assert!(two[1].ends_with("2 of 3 votes are needed"), "{two:?}");
     assert!(two[2].starts_with("only if bureau, cave will never come back"), "{two:?}");
@@ -211,7 +211,7 @@ fn a_command_without_a_majority_names_the_missing_radiators() {
     let error = MissingVoters::of(&state, 3, &[2, 3].into()).unwrap().error();
     assert_eq!(
         error.text,
-        "the home has no quorum: no answer from bureau, cave, and 2 of 3 votes are needed"
+        "the home has no majority: no answer from bureau, cave, and 2 of 3 votes are needed"
     );
     assert!(error.is_no_quorum());
 }

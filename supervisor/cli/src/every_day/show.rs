@@ -26,7 +26,7 @@ const USUAL_LOG_LINES: u32 = 100;
 /// No topic's events push out so many of the last ones.
 const EVENTS_SURELY_KEPT: usize = 30;
 
-/// Fails with exit code 3 if the home has no quorum: what was printed may be out of date.
+/// Fails with exit code 3 if the home has no majority: what was printed may be out of date.
 pub fn require_quorum(home: &HomeStatus) -> Result<(), CommandError> {
     if let Some(why) = &home.refused {
         return Err(CommandError { exit: 3, ..refusal::error(why) });
@@ -458,7 +458,7 @@ mod tests {
     fn a_status_without_quorum_shows_that() {
         let state = thermidor_model::testing::serving_home(3, 1);
         let text = status_text(&HomeStatus::of(&state, None));
-        assert!(text.contains("no quorum"), "{text}");
+        assert!(text.contains("no majority"), "{text}");
         assert!(text.contains("salon") && text.contains("mail") && text.contains("box"), "{text}");
         let named = pick(HomeStatus::of(&state, None).volumes, Some("nope"), |v| &v.name, "volume");
         assert!(named.unwrap_err().hint.unwrap().contains("thermidor volume ls"));

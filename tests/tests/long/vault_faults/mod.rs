@@ -99,13 +99,15 @@ fn frozen(homes: &FriendHomes) -> Result<()> {
     let status = || -> Result<Value> {
         Ok(serde_json::from_slice(&ferme.thermidor(&["status", "-o", "json"], 60)?.stdout)?)
     };
+    let events = || -> Result<String> { Ok(String::from_utf8(ferme.thermidor(&["events"], 60)?.stdout)?) };
     homes.wait_for("the vault to be well", || {
         Ok((vault_line(&status()?)["probe"]["healthy"] == true).then_some(()))
     })?;
     signal(ferme, Signal::STOP)?;
     let told = homes.wait_for("a warning about the silent vault", || {
         let warnings = status()?["warnings"].to_string();
-        Ok(warnings.contains("vault runs on ferme but is sick").then_some(warnings))
+        let is_recorded = events()?.contains("vault is unhealthy on ferme");
+        Ok((is_recorded && warnings.contains("vault runs on ferme but is sick")).then_some(warnings))
     });
     signal(ferme, Signal::CONT)?;
     let told = told?;
@@ -115,12 +117,11 @@ fn frozen(homes: &FriendHomes) -> Result<()> {
         let is_calm = !status["warnings"].to_string().contains("is sick");
         Ok((is_calm && vault_line(&status)["probe"]["healthy"] == true).then_some(()))
     })?;
-    let events = ferme.thermidor(&["events"], 60)?.stdout;
-    let events = String::from_utf8_lossy(&events);
-    ensure!(
-        events.contains("vault is unhealthy on ferme") && events.contains("vault works again"),
-        "{events}"
-    );
+    homes.wait_for("the all-clear", || {
+        let is_all_clear =
+            |line: &str| line.contains("solved after") && line.ends_with("vault is not working properly");
+        Ok(events()?.lines().any(is_all_clear).then_some(()))
+    })?;
     taken_by_plaine(homes)
 }
 
