@@ -89,7 +89,8 @@ pub async fn run(parts: &WorkParts, lane: Lane, troubles: &LaneTroubles) {
         );
         if let Err(why) = &worked {
             let whose = if lane == Lane::Friends { "friends' jobs" } else { "jobs" };
-            let error = thermidor_api::CommandError::from(why).context(format!("can't run {whose}")).problem();
+            let error =
+                thermidor_api::CommandError::from(why).context(format!("can't run {whose}")).problem();
             all.push(Problem { code: ProblemCode::Jobs, severity: ProblemCode::Jobs.severity(), ..error });
         }
         if troubles.lock().insert(name(lane), all.clone()).unwrap_or_default() != all {

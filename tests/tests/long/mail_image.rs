@@ -218,8 +218,9 @@ fn a_standbys_image_is_taken_by_all_and_a_broken_one_is_taken_back_while_the_mai
 
     ensure!(updating.record().failed.contains_key("postfix"), "{:?}", updating.record());
     let events = updating.state().events;
-    let is_told =
-        events.iter().any(|event| event.fact.weight() == Weight::Mail && Wording::of(&event.fact).text.contains("with all its mail"));
+    let is_told = events.iter().any(|event| {
+        event.fact.weight() == Weight::Mail && Wording::of(&event.fact).text.contains("with all its mail")
+    });
     ensure!(is_told, "{events:#?}");
     Ok(())
 }

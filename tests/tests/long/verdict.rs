@@ -149,7 +149,8 @@ fn each_failure_is_in_the_verdict_and_is_sent_once_when_it_begins_and_when_it_en
     soon("the home to record that", || {
         let state =
             client::ask(&home.lab.radiator("salon").unwrap().paths().unwrap(), request::State).unwrap();
-        state.is_reported(&"radiator-unreachable/radiator/ballon".to_owned().into()) && state.outbox.is_empty()
+        state.is_reported(&"radiator-unreachable/radiator/ballon".to_owned().into())
+            && state.outbox.is_empty()
     });
     home.lab.radiator("bureau").unwrap().power_off().unwrap();
     agrees(&record, Level::Down, 3);

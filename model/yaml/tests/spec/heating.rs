@@ -313,7 +313,14 @@ fn the_return_to_the_declared_target_is_an_event() {
     for celsius in [Some(21.0), None, None] {
         done(&mut state, Command::Target { radiator: "salon".parse().unwrap(), celsius });
     }
-    assert_eq!(state.events.iter().filter(|event| matches!(event.fact, thermidor_model::event::Fact::Setting(_))).count(), 2);
+    assert_eq!(
+        state
+            .events
+            .iter()
+            .filter(|event| matches!(event.fact, thermidor_model::event::Fact::Setting(_)))
+            .count(),
+        2
+    );
 }
 
 #[test]

@@ -165,8 +165,9 @@ fn an_unplugged_heater_is_reported_within_two_days_by_whole_degrees_alone() {
     let trial = DeviceTrial { unplugged: Some(100), ..DeviceTrial::mini_pc(room, Thermometer::WHOLES) };
     for day in [0, 10, 20, 30, 40, 320, 330, 340, 350] {
         let troubles = trial.regulated(&weather[day * 24..][..148]).troubles;
-        let is_reported =
-            troubles.first().is_some_and(|(hour, words)| *hour >= 100 && words.contains("keeps cooling"));
+        let is_reported = troubles
+            .first()
+            .is_some_and(|(hour, fault)| *hour >= 100 && matches!(fault, HeatFault::KeepsCooling { .. }));
         assert!(is_reported, "day {day}: {troubles:?}");
     }
 }
