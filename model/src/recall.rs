@@ -16,7 +16,7 @@ impl State {
         self.memory.has_left(name)
     }
 
-    /// The last event whose fact matches. The list is limited, but no topic pushes out the last events of another.
+    /// The last event whose fact matches. The list is limited, but no kind of event pushes out the last ones of another.
     pub fn last_event(&self, matches: impl Fn(&Fact) -> bool) -> Option<&Event> {
         self.events.iter().rfind(|event| matches(&event.fact))
     }

@@ -72,7 +72,7 @@ pub fn summarize(wish: &BackupSchedule, records: &BTreeMap<JobKey, BackupRecord>
     };
     let (of_age, mut of_failure, mut of_test) = (text.clone(), None, None);
     if let Some(asked) = best.and_then(|(_, friend)| of(friend)?.asked.as_ref()).filter(|a| a.ranges > 0) {
-        text += &format!(";  {}", asked.describe());
+        text += &format!("; {}", asked.describe());
     }
     let (mut failing, mut person) = (Vec::new(), false);
     for friend in &wish.friends {

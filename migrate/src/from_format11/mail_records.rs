@@ -4,15 +4,9 @@ use super::find;
 use serde_json::{Value, json};
 
 pub(super) fn convert(state: &mut Value) {
-    for checks in find(state, "mail/*/checks") {
-        // The next check finds these faults again, and the household knows of them.
-        if let Some(keys) = remove(checks, "problems") {
-            checks["shown"] = keys;
-        }
-    }
-
-    // The home finds each of these out again within minutes, with its reason.
+    // The home finds each of these out again within a day, with its reason.
     for (path, field) in [
+        ("mail/*/checks", "problems"),
         ("mail/*/checks", "is_unwritten"),
         ("mail/*/relays", "is_failing"),
         ("mail/*/holding/held_by/*", "trouble"),
@@ -45,7 +39,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn sentences_become_values_and_known_faults_stay_known() {
+    fn sentences_become_values_or_are_found_out_again() {
         let mut state = json!({"mail": {"post": {
             "checks": {"problems": ["reverse-name"], "is_unwritten": true},
             "relays": {"refusing": {}, "is_failing": true},
@@ -59,7 +53,7 @@ mod tests {
         convert(&mut state);
 
         let expected = json!({
-            "checks": {"shown": ["reverse-name"]},
+            "checks": {},
             "relays": {"refusing": {}},
             "holding": {"held_by": {"alpes": {"host": "mail.alpes.example"}}},
             "imports": {"jobs": [

@@ -5,6 +5,7 @@ use super::house_limit::Draw;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use thermidor_model::event::{HeatEvent, SilentHeater, SilentRadiator};
+use thermidor_model::problem::{ProblemCode, ProblemId, ProblemSubject};
 use thermidor_model::spec::{Heats, RadiatorSpec, SensorSpec};
 use thermidor_model::state::Role;
 use thermidor_model::{NodeId, State};
@@ -262,9 +263,11 @@ fn message(
     let is_expected = state.is_powered_off(radiator);
 
     if notice == HeaterNotice::Back {
-        // The home sends an all-clear for each radiator that it has missed, but it does not miss one that is off.
-        let may_be_on = seen.told.is_some_and(|(_, told)| told == HeaterNotice::MayBeOn);
-        let is_sent = may_be_on && is_expected && !seen.was_warned_directly;
+        let was_warned = seen.told.is_some_and(|(_, told)| told == HeaterNotice::MayBeOn || !is_expected);
+        // The home has an all-clear of its own for a radiator that it has reported as missing.
+        let missing =
+            ProblemId::new(ProblemCode::RadiatorUnreachable, ProblemSubject::Radiator { name: name.clone() });
+        let is_sent = was_warned && !seen.was_warned_directly && !state.is_reported(&missing);
         let event = HeatEvent::RadiatorIsBack { radiator: name, is_tank: spec.heats != Heats::Room, is_sent };
         return HeaterMessage { notice, event, is_direct_all_clear: seen.was_warned_directly };
     }

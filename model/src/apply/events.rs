@@ -6,7 +6,14 @@ use crate::event::{Event, Fact, Weight};
 use crate::name::UnixMs;
 use crate::notification::Review;
 use crate::state::{EVENTS_MAX, OUTBOX_MAX, State};
-use std::mem::{Discriminant, discriminant};
+
+/// The events of one kind in the list.
+struct Kind<'a> {
+    example: &'a Fact,
+    /// The index of the first.
+    oldest: usize,
+    count: usize,
+}
 
 impl State {
     /// Records an event. Routine events and the others are limited apart, so that no daily work pushes out a failure.
@@ -23,25 +30,23 @@ impl State {
         }
     }
 
-    /// The index of the event to drop, if there are too many of this sort. It is the oldest of the topic that has the most,
-    /// so a busy feature pushes out only its own.
+    /// The index of the event to drop, if there are too many routine ones, or too many others. It is the oldest of the kind
+    /// that has the most, so an app that keeps crashing pushes out only crashes.
     fn surplus_event(&self, is_routine: bool) -> Option<usize> {
-        // Each topic has the index of its oldest event and its count.
-        let mut topics: Vec<(Discriminant<Fact>, usize, usize)> = Vec::new();
+        let mut kinds: Vec<Kind<'_>> = Vec::new();
         for (index, event) in
             self.events.iter().enumerate().filter(|(_, event)| event.is_routine() == is_routine)
         {
-            let topic = discriminant(&event.fact);
-            match topics.iter_mut().find(|(known, ..)| *known == topic) {
-                Some((_, _, count)) => *count += 1,
-                None => topics.push((topic, index, 1)),
+            match kinds.iter_mut().find(|kind| kind.example.is_same_kind(&event.fact)) {
+                Some(kind) => kind.count += 1,
+                None => kinds.push(Kind { example: &event.fact, oldest: index, count: 1 }),
             }
         }
 
-        if topics.iter().map(|(_, _, count)| count).sum::<usize>() <= EVENTS_MAX {
+        if kinds.iter().map(|kind| kind.count).sum::<usize>() <= EVENTS_MAX {
             return None;
         }
-        topics.into_iter().max_by_key(|(_, _, count)| *count).map(|(_, oldest, _)| oldest)
+        kinds.iter().max_by_key(|kind| kind.count).map(|kind| kind.oldest)
     }
 
     /// A review that another one has overtaken changes nothing. Its proposer decides again in a few seconds anyway.
@@ -92,9 +97,9 @@ mod tests {
     }
 
     #[test]
-    fn a_busy_topic_pushes_out_only_its_own_events() {
+    fn a_frequent_kind_pushes_out_only_its_own_events() {
         let mut state = State::default();
-        let rare = Fact::Migrated { weight: Weight::Mail, text: "cave left the home".into() };
+        let rare = Fact::from(OutageEvent::RadiatorIsBack { radiator: "cave".into(), lasted_ms: 1 });
         state.record(1, rare.clone());
         for lasted_ms in 0..2 * EVENTS_MAX as u64 {
             state.record(2, outage(lasted_ms));

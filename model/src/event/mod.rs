@@ -34,6 +34,7 @@ pub use volume::*;
 
 use crate::name::UnixMs;
 use serde::{Deserialize, Serialize};
+use std::mem::discriminant;
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Event {
@@ -75,6 +76,14 @@ macro_rules! facts {
                 match self {
                     $(Self::$topic(event) => event.weight(),)*
                     Self::Migrated { weight, .. } => *weight,
+                }
+            }
+
+            /// Whether both are the same variant of the same topic, such as two crashes.
+            pub(crate) fn is_same_kind(&self, other: &Self) -> bool {
+                match (self, other) {
+                    $((Self::$topic(one), Self::$topic(other)) => discriminant(one) == discriminant(other),)*
+                    _ => discriminant(self) == discriminant(other),
                 }
             }
         }

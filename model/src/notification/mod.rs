@@ -19,6 +19,7 @@ use crate::state::State;
 use news::News;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
+use std::iter::once;
 
 const HOUR_MS: u64 = 3_600_000;
 
@@ -89,10 +90,25 @@ fn notifiable(seen: &[Problem]) -> BTreeMap<ProblemId, (&Problem, Delays)> {
     let (causes, consequences): (Vec<_>, Vec<_>) = seen.iter().partition(|problem| problem.cause.is_none());
     for problem in causes.into_iter().chain(consequences) {
         if let Some(delays) = Delays::of(problem) {
-            all.entry(problem.id()).or_insert((problem, delays));
+            for id in own_ids(problem) {
+                all.entry(id).or_insert((problem, delays));
+            }
         }
     }
     all
+}
+
+/// The verdict merges the same failure of several radiators or services into one problem. Each begins and ends by itself.
+fn own_ids(problem: &Problem) -> impl Iterator<Item = ProblemId> {
+    let is_merged = |other: &&ProblemSubject| match (&problem.subject, other) {
+        (ProblemSubject::Radiator { .. }, ProblemSubject::Radiator { .. }) => true,
+        (ProblemSubject::Service { .. }, ProblemSubject::Service { .. }) => {
+            problem.code == ProblemCode::ServiceDown
+        }
+        _ => false,
+    };
+    let others = problem.affects.iter().filter(is_merged);
+    once(problem.id()).chain(others.map(|subject| ProblemId { subject: subject.clone(), ..problem.id() }))
 }
 
 struct Reviewer<'a> {

@@ -6,6 +6,8 @@ crate::open_enum! {
         Refused = "refused",
         /// The state has changed since the command was decided.
         Stale = "stale",
+        /// A command was proposed, and no answer came. It may have taken effect.
+        OutcomeUnknown = "outcome-unknown",
         Usage = "usage",
         UnknownName = "unknown-name",
         NameTaken = "name-taken",
@@ -186,6 +188,7 @@ impl ProblemCode {
         match self {
             Refused
             | Stale
+            | OutcomeUnknown
             | Usage
             | NoLogin
             | NotAllowed

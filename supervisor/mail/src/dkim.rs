@@ -73,8 +73,12 @@ pub(super) async fn run(parts: &MailParts) {
                 last => take(parts, service, settings, step, last.and_then(|last| last.failure)).await,
             };
             wakes.push(newest.again);
-            if let Some(failure) = newest.failure.as_ref().filter(|failure| failure.is_reported) {
-                problems.push(problem(&state, service, &failure.why));
+            if let Some(failure) = &newest.failure {
+                let problem = problem(&state, service, &failure.why);
+                // It may have begun before this daemon did, or on another radiator.
+                if failure.is_reported || state.is_reported(&problem.id()) {
+                    problems.push(problem);
+                }
             }
             taken.insert(service.clone(), newest);
         }
@@ -131,7 +135,9 @@ fn problem(state: &State, service: &ServiceName, why: &str) -> Problem {
         "No account can send without a key"
     };
     let text = format!("{service}: can't make or change its DKIM key, and keeps trying: {why}. {meanwhile}");
-    Problem::new(ProblemCode::MailSignature, text).about(service).notified_after(Delays::SHORT)
+    Problem::new(ProblemCode::MailSignature, text)
+        .about(service)
+        .notified_after(Delays { end_ms: Delays::USUAL.end_ms, ..Delays::SHORT })
 }
 
 /// Returns how long to pause.

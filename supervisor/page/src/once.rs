@@ -1,7 +1,7 @@
 //! A change that is sent twice is made once. The script gives each form that it sends an id, and the answer is kept under it.
 //!
 //! A repetition waits for the first request and gets the same answer. So does a reload, which names the id as `?done=ID`.
-//! A refusal is not kept, because it has changed nothing and its cause may end.
+//! A refusal is not kept, because its cause may end. It has changed nothing, or tells its reader to check that first.
 
 use crate::visit::{Visit, bearer, header};
 use axum::body::Bytes;

@@ -15,7 +15,9 @@ use thermidor_model::placement::StopReason;
 use thermidor_model::state::{Phase, Volume};
 use thermidor_model::tie_breaker::round_of;
 use thermidor_model::timing::CLOCKS_APART_MAX_MS;
-use thermidor_model::{Command, NodeId, Outcome, RadiatorName, ServiceName, State, VolumeName};
+use thermidor_model::{
+    Command, NodeId, Outcome, Problem, ProblemCode, RadiatorName, ServiceName, State, VolumeName,
+};
 use thermidor_raft::{Node, ProposeError};
 use tokio::net::UnixStream;
 use tokio::time::timeout;
@@ -64,11 +66,11 @@ pub async fn propose_command_at(node: &Node, at_ms: UnixMs, command: Command) ->
         Ok(outcome) => outcome.try_into(),
         Err(e @ ProposeError::Unknown(_)) => {
             let why = missing_voters(node).map_or_else(|| e.to_string(), |missing| missing.error().text);
-            Err(CommandError::advised(
+            let unknown = Problem::new(
+                ProblemCode::OutcomeUnknown,
                 format!("{why}. The command may have taken effect"),
-                ": ",
-                "check with `thermidor status` before you try again",
-            ))
+            );
+            Err(unknown.advise(": ", "check with `thermidor status` before you try again").into())
         }
         Err(ProposeError::NoLeader(_)) => Err(no_quorum(node)),
         Err(e) => Err(CommandError::no_quorum(e.to_string())),
@@ -84,7 +86,7 @@ pub async fn record(node: &Node, command: Command) -> anyhow::Result<()> {
 }
 
 /// Records something that has happened, or logs why it can't. Returns whether the home has the event. What lasts and
-/// ends is reported as a [`Problem`](thermidor_model::Problem) instead.
+/// ends is reported as a [`Problem`] instead.
 pub async fn record_event(node: &Node, fact: impl Into<Fact>) -> bool {
     let fact = fact.into();
     let recorded = propose_command(node, Command::Record { fact: Box::new(fact.clone()) }).await;

@@ -134,10 +134,13 @@ impl<'a> Outbox<'a> {
             by_code.entry(&beginning.id.code).or_default().push(beginning);
         }
         let mut paragraphs = Vec::new();
-        for alike in by_code.values() {
-            let (shown, others) = alike.split_at(if alike.len() > NAMED_MAX { 1 } else { alike.len() });
-            let others: Vec<_> = others.iter().map(|it| it.id).collect();
-            paragraphs.extend(shown.iter().map(|it| self.problem_paragraph(it, &others)));
+        for same_code in by_code.values() {
+            let is_crowd = same_code.len() > NAMED_MAX;
+            let groups = same_code.chunk_by(|a, b| is_crowd || a.details == b.details);
+            for (first, others) in groups.filter_map(<[_]>::split_first) {
+                let others: Vec<_> = others.iter().map(|it| it.id).collect();
+                paragraphs.push(self.problem_paragraph(first, &others));
+            }
         }
         paragraphs.sort_by_key(|it| std::cmp::Reverse(it.headline.urgency));
 
@@ -157,7 +160,8 @@ impl<'a> Outbox<'a> {
     }
 
     fn problem(&self, id: &ProblemId) -> Problem {
-        self.present.iter().find(|it| it.id() == *id).cloned().unwrap_or_else(|| usual_problem(id))
+        let exact = self.present.iter().find(|it| it.id() == *id);
+        exact.cloned().unwrap_or_else(|| usual_problem(id))
     }
 
     /// `alike` are other problems with the same code, which are only named.

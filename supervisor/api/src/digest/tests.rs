@@ -83,6 +83,10 @@ fn cave(code: ProblemCode, remedy: &str) -> Problem {
     problem(code, ProblemSubject::Radiator { name: "cave".into() }, remedy)
 }
 
+fn salon() -> ProblemSubject {
+    ProblemSubject::Radiator { name: "salon".into() }
+}
+
 fn away() -> Problem {
     cave(RadiatorUnreachable, "switch it on")
 }
@@ -248,10 +252,21 @@ fn each_sequence_of_faults_has_its_messages() {
         ("a problem that can no longer be observed", vec![(0, Sees(vec![full()])), (600, Unknown)], vec![FULL.into()]),
         (
             "a service that is stopped instead of mended",
-            vec![(0, Sees(vec![down()])), (600, Unknown), (600, Does(|state| drop(state.overrides.stopped.insert(mail()))))],
+            vec![(0, Sees(vec![down()])), (600, Unknown), (600, Does(|state| state.overrides.stopped.extend([mail()])))],
             vec![
                 "120 s, 4: mail can't start. Read its logs.".into(),
                 "660 s, 2: closed after 10 min, because mail was stopped: mail can't start".into(),
+            ],
+        ),
+        (
+            "one failure of two radiators, which the verdict has merged, and of which the first ends",
+            vec![
+                (0, Sees(vec![full().affecting([salon()])])),
+                (600, Sees(vec![problem(DiskFull, salon(), "free some space")])),
+            ],
+            vec![
+                "120 s, 3: cave is running out of space (also salon). Free some space.".into(),
+                "660 s, 2: solved after 10 min: cave is running out of space".into(),
             ],
         ),
         (

@@ -38,7 +38,9 @@ impl<'a> Group<'a> {
             (Some(reason), Some(other_reason)) => reason == other_reason,
             _ => first.text == other.text,
         };
-        is_alike && first.code == other.code && first.hint == other.hint
+        // A feature that tells its problems apart this finely has a message for each room or place.
+        let is_apart = (first.aspect.is_some() || other.aspect.is_some()) && first.id() != other.id();
+        is_alike && !is_apart && first.code == other.code && first.hint == other.hint
     }
 
     fn radiators(&self) -> Vec<&'a str> {

@@ -23,7 +23,7 @@ macro_rules! table {
                 // The verdict says this as a to-do.
                 Voters => words(&NoFailover),
                 // Refusals are never in a verdict.
-                Refused | Stale | Usage | UnknownName | NameTaken | LastMember | NoLogin | NotAllowed | NeedsTls
+                Refused | Stale | OutcomeUnknown | Usage | UnknownName | NameTaken | LastMember | NoLogin | NotAllowed | NeedsTls
                 | NotRunning                | Other(_) => words(&Unclassified),
             }
         }

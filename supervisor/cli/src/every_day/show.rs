@@ -23,9 +23,6 @@ use thermidor_model::state::EVENTS_MAX;
 
 const USUAL_LOG_LINES: u32 = 100;
 
-/// No topic's events push out so many of the last ones.
-const EVENTS_SURELY_KEPT: usize = 30;
-
 /// Fails with exit code 3 if the home has no majority: what was printed may be out of date.
 pub fn require_quorum(home: &HomeStatus) -> Result<(), CommandError> {
     if let Some(why) = &home.refused {
@@ -363,19 +360,15 @@ pub fn events(paths: &Paths, args: EventsArgs) -> Result<(), CommandError> {
         }
         printed.is_ok()
     };
+
     let mut all = Vec::new();
     let mut next_number = 1;
-    let mut is_cut = false;
+    // How many lines came before the last events that the home has dropped.
+    let mut last_gap = None;
     client::follow(paths, request::Events { follow }, None, |line| {
         if let Ok(event) = serde_json::from_str::<EventLine>(&line) {
-            if event.number > next_number && !is_cut {
-                is_cut = true;
-                // The last few events are always there.
-                if tail.is_none_or(|count| count > EVENTS_SURELY_KEPT) {
-                    eprintln!(
-                        "note: this list is cut: the home keeps its last {EVENTS_MAX} routine events, and {EVENTS_MAX} others"
-                    );
-                }
+            if event.number > next_number && last_gap.replace(all.len()).is_none() && tail.is_none() {
+                note_cut_events();
             }
             next_number = event.number + 1;
             if name.is_some_and(|name| !names(&event.text, name)) {
@@ -388,8 +381,18 @@ pub fn events(paths: &Paths, args: EventsArgs) -> Result<(), CommandError> {
         all.push(line);
         true
     })?;
-    all.split_off(all.len().saturating_sub(tail.unwrap_or(0))).into_iter().all(show);
+
+    if let Some(count) = tail {
+        if last_gap.is_some_and(|before| all.len() - before < count) {
+            note_cut_events();
+        }
+        all.split_off(all.len().saturating_sub(count)).into_iter().all(show);
+    }
     printed
+}
+
+fn note_cut_events() {
+    eprintln!("note: this list is cut: the home keeps {EVENTS_MAX} routine events, and {EVENTS_MAX} others");
 }
 
 #[cfg(test)]

@@ -7,6 +7,7 @@ use super::wanted::{backup_candidates, wanted_backups};
 use crate::friends::vault_connection::connect_to_vault;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
+use thermidor_backup::place::PlaceError;
 use thermidor_backup::schedule::JobKey;
 use thermidor_host::clock::unix_ms;
 use thermidor_host::disk_space::DiskSpace;
@@ -58,6 +59,8 @@ impl EndedCauses {
 struct Probed {
     /// The least free space since the last improvement; `None`: it could not be used.
     room: Option<u64>,
+    /// It has failed in a way that must not be repeated, as by refusing the login.
+    has_other_fault: bool,
 }
 
 impl Probed {
@@ -100,11 +103,19 @@ pub(super) async fn probe(backups: &Backups) {
         let failing = worth_probing(&state, is_mine);
         places.retain(|place, _| failing.contains(place));
         for place in failing.difference(&busy) {
+            let probed = places.entry(place.clone()).or_default();
+            if probed.has_other_fault {
+                continue;
+            }
+
             let room = room_at(backups, place).await.unwrap_or_else(|e| {
                 tracing::debug!(%place, "it still can't be used: {e:#}");
+                let fault = e.chain().find_map(|cause| cause.downcast_ref::<PlaceError>()?.fault());
+                probed.has_other_fault = fault.is_some_and(|fault| !is_harmless_to_repeat(fault));
                 None
             });
-            if places.entry(place.clone()).or_default().has_improved(room, ROOM_STEP) {
+            // A real attempt records that other fault, so that `status` names it.
+            if probed.has_improved(room, ROOM_STEP) || probed.has_other_fault {
                 backups.queue.lock().ended_causes.at_places.insert(place.clone(), unix_ms());
             }
         }
@@ -132,11 +143,16 @@ fn worth_probing(state: &State, is_mine: impl Fn(&Subject) -> bool) -> BTreeSet<
 fn can_be_probed(failure: &BackupFailure, is_place: bool) -> bool {
     match failure.place_fault {
         _ if failure.lacks_room() => true,
-        Some(fault) => {
-            matches!(fault, PlaceFault::NotMounted | PlaceFault::RadiatorSilent | PlaceFault::Unreachable)
-        }
+        Some(fault) => is_harmless_to_repeat(fault),
         None => !is_place && (failure.passes == FailureEnds::ByItself || failure.last_passes),
     }
+}
+
+fn is_harmless_to_repeat(fault: PlaceFault) -> bool {
+    matches!(
+        fault,
+        PlaceFault::NotMounted | PlaceFault::RadiatorSilent | PlaceFault::Unreachable | PlaceFault::Full
+    )
 }
 
 /// The free bytes, or 0 if they are unknown. `None`: it takes no backups yet.

@@ -76,6 +76,11 @@ impl IdleSince {
             let hint =
                 format!("`thermidor backup run {subject} --to {place}` starts one, or says why it can't");
             let problem = at_risk(subject, place.to_string(), &text).advise("; ", hint);
+            // Without a subject it would be the problem of whichever radiator reports it.
+            let problem = match subject {
+                Subject::HomeItself => problem.about(place).with_aspect("first"),
+                Subject::Service(_) => problem,
+            };
 
             let since = *self.0.entry(pair).or_insert(now);
             if now - since > allowed || state.is_reported(&problem.id()) {

@@ -55,6 +55,7 @@ pub(super) fn explained(refused: &FormError, is_admin: bool, locale: &Locale) ->
     let only = |word| framed("", locale.say(word), html! {});
     match problem.code {
         ProblemCode::NoQuorum => only(Word::NoChangesNow),
+        ProblemCode::OutcomeUnknown => only(Word::MayHaveWorked),
         ProblemCode::NeedsTls => framed("", locale.say(Word::NotAllowed), without_https(locale)),
         ProblemCode::NotAllowed | ProblemCode::NoLogin => only(Word::NotAllowed),
         _ if is_admin => {

@@ -89,6 +89,7 @@ words! {
     NotAllowed: "This device may not do that. Ask the admin.", "Cet appareil n’en a pas le droit. Demandez à l’admin.", "Dieses Gerät darf das nicht. Frag den Admin.";
     CannotBeShown: "This can’t be shown now.", "Impossible d’afficher ceci pour l’instant.", "Das kann gerade nicht angezeigt werden.";
     NoLongerThere: "The home does not have that, or no longer.", "Cela n’existe pas, ou plus, dans la maison.", "Das gibt es im Haus nicht oder nicht mehr.";
+    MayHaveWorked: "The home did not confirm that. Check whether it has worked before you try again.", "La maison n’a pas confirmé. Vérifiez si cela a fonctionné avant de réessayer.", "Das Haus hat das nicht bestätigt. Prüfe, ob es geklappt hat, bevor du es noch einmal versuchst.";
     TryAgain: "Something has changed meanwhile. Try again.", "Quelque chose a changé entre-temps. Réessayez.", "Inzwischen hat sich etwas geändert. Versuche es noch einmal.";
     FillThisIn: "Fill this in.", "Remplissez ce champ.", "Fülle dieses Feld aus.";
     NoNumber: "Enter a number.", "Saisissez un nombre.", "Gib eine Zahl ein.";

@@ -133,7 +133,10 @@ impl Review<'_> {
         // A first backup that is under way needs nobody, and neither does a friend that is away while another one has a
         // backup in time.
         let delays = self.delays(wish, place);
-        let is_shown = delays != ONLY_SHOWN || delays::is_late_everywhere(wish, self.known, self.now);
+        let is_shown = delays != ONLY_SHOWN
+            || delays::is_late_everywhere(wish, self.known, self.now)
+            // A backup that succeeds elsewhere does not end a problem here of which the household has heard.
+            || self.state.is_reported(&at_risk(subject, place.to_string(), "").id());
         let text = there.failure.or_else(|| there.too_old.map(|text| text + self.pause_remark(subject)));
         if is_shown
             && !is_shared
