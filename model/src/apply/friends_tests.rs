@@ -110,7 +110,7 @@ fn invite_as(name: &str) -> Command {
 #[test]
 fn a_clash_of_names_is_refused_with_the_way_out() {
     let mut state = with_alice();
-    refused(&mut state, 1, meet("maison", 2), "`--as NAME` in both");
+    refused(&mut state, 1, meet("maison", 2), "--as NAME` in the other");
     refused(&mut state, 1, meet("alice", 2), "give it another one here with `--as NAME`");
     refused(&mut state, 1, meet("annas", 1), "pair again with `--as alice`");
     refused(&mut state, 1, invite_as("maison"), "this home's own name");

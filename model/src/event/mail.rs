@@ -30,7 +30,7 @@ pub enum MailEventKind {
     ChangedOnPage {
         address: String,
         client: IpAddr,
-        change: PageChange,
+        change: MailboxChangeKind,
     },
     /// A domain refuses the home's address, so its mail goes through the relay.
     Relayed {
@@ -136,7 +136,7 @@ pub struct NamedPackages {
 }
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub enum PageChange {
+pub enum MailboxChangeKind {
     Password,
     AppPassword { label: String },
 }

@@ -190,7 +190,8 @@ mod tests {
     #[test]
     fn a_late_command_names_the_service_and_what_to_do() {
         assert_eq!(
-            CommandError::from(ToolError::from(ToolFailure::of(&mail(), &ExecError::Late(RUN_MAX)))).text,
+            CommandError::from(ToolError::from(ToolFailure::of(&mail(), &ExecError::Late(RUN_MAX))))
+                .to_string(),
             "mail has not answered within 20 s, perhaps because its radiator is busy: try again, or see \
              `thermidor logs mail`"
         );

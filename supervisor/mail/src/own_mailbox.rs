@@ -4,7 +4,7 @@ use crate::daemon_parts::MailParts;
 use crate::people::{PasswordRefusal, change_own_password, new_own_app_password, notify_of_change};
 use std::time::{Duration, Instant};
 use thermidor_api::mail::people::{MailboxChange, MailboxForm, MailboxOutcome, deed};
-use thermidor_model::event::PageChange;
+use thermidor_model::event::MailboxChangeKind;
 use tracing::{info, warn};
 
 /// A wrong login is answered this long after it began, so that the time does not tell whether the account exists.
@@ -23,13 +23,13 @@ pub async fn change_own_mailbox(parts: &MailParts, form: MailboxForm) -> Mailbox
     let (done, change) = match &change {
         MailboxChange::Password { new } => {
             let done = change_own_password(parts, &service, account, &password, new).await;
-            (done.map(|()| MailboxOutcome::Changed), PageChange::Password)
+            (done.map(|()| MailboxOutcome::Changed), MailboxChangeKind::Password)
         }
         MailboxChange::AppPassword { label } => {
             let done = new_own_app_password(parts, &service, account, &password, label).await;
             (
                 done.map(MailboxOutcome::AppPassword),
-                PageChange::AppPassword { label: label.trim().to_owned() },
+                MailboxChangeKind::AppPassword { label: label.trim().to_owned() },
             )
         }
     };

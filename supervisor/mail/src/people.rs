@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use thermidor_api::mail::people::{AliasLine, AppPasswordLine, PeopleRequest, deed};
 use thermidor_api::{CommandError, Done, EncodedAnswer};
-use thermidor_model::event::{MailEvent, MailEventKind, PageChange};
+use thermidor_model::event::{MailEvent, MailEventKind, MailboxChangeKind};
 use thermidor_model::mail::MailChange;
 use thermidor_model::mail::people::{GUESSABLE_PASSWORD, PASSWORD_MIN, PeopleChange, is_guessable};
 use thermidor_model::spec::HomeSpec;
@@ -150,7 +150,7 @@ pub(super) async fn notify_of_change(
     service: &ServiceName,
     address: String,
     client: IpAddr,
-    change: PageChange,
+    change: MailboxChangeKind,
 ) {
     let notice = Tool::SendPasswordNotice { to: address.clone(), client, deed: deed(&change) };
     let event = MailEventKind::ChangedOnPage { address: address.clone(), client, change };

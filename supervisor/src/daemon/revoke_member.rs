@@ -99,7 +99,7 @@ mod tests {
         assert!(stolen_member(&state, &nobody).unwrap_err().to_string().contains("thermidor radiator ls"));
         assert_eq!(stolen_member(&state, &bureau).unwrap(), Some(2));
         let unknown = check_steps(&state, Some(2)).unwrap_err();
-        assert!(unknown.text.contains("switch it on"), "{unknown}");
+        assert!(unknown.to_string().contains("switch it on"), "{unknown}");
         for node in [1, 3] {
             let pin = Command::PinKey { node, key: format!("key {node}") };
             state.apply(&Proposal { at_ms: 0, command: pin });

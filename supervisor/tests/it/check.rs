@@ -135,7 +135,8 @@ fn all_missing_secret_files_are_named() {
 fn no_control_character_of_a_file_or_of_its_name_is_printed() {
     let dir = tempfile::tempdir().unwrap();
     let files = [
-        ("raw.yaml", "home: mai\x1b[2Json\0\u{9b}\rx\n"),
+        ("raw.yaml", "home: mai\x1b[2Json\u{9b}\rx\n"),
+        ("zero.yaml", "home: mai\x1b[2Json\0\n"),
         ("escaped.yaml", "home: \"mai\\e[2Json\"\n\"key\\a\": 1\n"),
         ("name\x1b[2J.yaml", "home: 7 7\n"),
     ];
@@ -146,7 +147,8 @@ fn no_control_character_of_a_file_or_of_its_name_is_printed() {
     for name in files.map(|(name, _)| name).into_iter().chain(["missing\x1b[2J.yaml"]) {
         let done = thermidor(dir.path(), &["check", name]).output().unwrap();
         let said = String::from_utf8([done.stdout, done.stderr].concat()).unwrap();
-        assert!(!done.status.success() && said.contains("?[2J"), "{said:?}");
+        // A file with a zero byte is no text, and none of its lines is shown.
+        assert!(!done.status.success() && (said.contains("?[2J") || name == "zero.yaml"), "{said:?}");
         assert!(!said.contains(|letter: char| letter.is_control() && letter != '\n'), "{said:?}");
     }
 }

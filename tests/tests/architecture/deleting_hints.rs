@@ -7,12 +7,12 @@ use std::collections::BTreeSet;
 const DELETING: [&str; 5] = ["volume rm", "rm -r`", "--delete-data", "down --volumes", "system prune"];
 
 /// The files that may name them, and why.
-const ALLOWED: [(&str, &str); 14] = [
-    ("model/src/apply/members.rs", "it says first how to keep the data"),
+const ALLOWED: [(&str, &str); 15] = [
+    ("model/src/refusal/member.rs", "it says first how to keep the data"),
     ("supervisor/api/src/status/behind.rs", "it says first how to keep the data of a removed service"),
     ("supervisor/api/src/verdict/table.rs", "it has the usual words of those problems"),
     ("model/src/problem/mod.rs", "it lists the commands that a problem never names"),
-    ("model/src/apply/volume_deletion.rs", "it answers that command"),
+    ("model/src/refusal/volume.rs", "it answers that command"),
     ("supervisor/cli/src/volumes/volume_control.rs", "it answers that command"),
     (
         "supervisor/cli/src/backups/friends/remove.rs",
@@ -21,6 +21,7 @@ const ALLOWED: [(&str, &str); 14] = [
     ("supervisor/cli/src/change/apply/apps.rs", "it says first that another name keeps the data"),
     ("model/yaml/src/diff/mounts.rs", "it says that the data is kept until then"),
     ("model/yaml/src/diff/volumes.rs", "it says that the data is kept until then"),
+    ("supervisor/page/src/screens/apps.rs", "it says first how to get the data back"),
     ("supervisor/page/src/screens/store.rs", "it says that the data is kept until then"),
     ("supervisor/api/src/repair.rs", "it deletes only a snapshot, and says first to check the files"),
     ("supervisor/radiator/src/health/own_volumes.rs", "it says first how to get the data back"),

@@ -1,10 +1,7 @@
-//! The program does not read its own English, and decides nothing from the list of events. Otherwise rewording a message,
-//! or a feature with many events, would change what it does.
+//! The state holds no sentences, and the program does not read its own English. Otherwise rewording a message would change
+//! what is stored, or what the program does.
 
 use super::{code, rust};
-
-/// The one module that may do both.
-const SENTENCES: &str = "model/src/sentences/";
 
 /// Files that read what other programs write.
 const FOREIGN_OUTPUT: [&str; 8] = [
@@ -17,10 +14,6 @@ const FOREIGN_OUTPUT: [&str; 8] = [
     "supervisor/mail/src/relays.rs",
     "supervisor/work/src/lending.rs",
 ];
-
-/// Files that show events to people, or mail them.
-const SHOW_EVENTS: [&str; 2] =
-    ["supervisor/radiator/src/notify/outbox.rs", "supervisor/src/daemon/api_server.rs"];
 
 const SEARCHES: [&str; 8] =
     ["contains", "starts_with", "ends_with", "strip_prefix", "strip_suffix", "split_once", "split", "find"];
@@ -39,7 +32,7 @@ fn files_that(does: impl Fn(&str) -> bool, allowed: &[&str]) -> Vec<String> {
     let is_judged = |path: &str| {
         let is_own = (path.starts_with("model/") || path.starts_with("supervisor/"))
             && !path.starts_with("model/yaml");
-        is_own && path.contains("/src/") && !path.contains("test") && !path.starts_with(SENTENCES)
+        is_own && path.contains("/src/") && !path.contains("test")
     };
     let all = rust().map(|(path, text)| (path.display().to_string(), text));
     all.filter(|(path, _)| is_judged(path) && !allowed.contains(&path.as_str()))
@@ -49,15 +42,29 @@ fn files_that(does: impl Fn(&str) -> bool, allowed: &[&str]) -> Vec<String> {
 }
 
 #[test]
-fn only_one_module_reads_sentences() {
+fn no_code_reads_sentences() {
     assert!(
         searches_for_words(r#"why.contains("is not open")"#) && !searches_for_words(r#"list.split(", ")"#)
     );
     assert_eq!(files_that(searches_for_words, &FOREIGN_OUTPUT), [""; 0], "give it a code or a field");
 }
 
+/// Whether code has a literal of three words or more, or asks a value for its sentence.
+fn makes_sentences(code: &str) -> bool {
+    let mut literals = code.split('"').skip(1).step_by(2);
+    literals.any(|literal| literal.split_whitespace().count() >= 3) || code.contains(".problem()")
+}
+
 #[test]
-fn events_are_not_used_as_memory() {
-    let reads_events = |code: &str| code.split_whitespace().collect::<String>().contains("state.events.");
-    assert_eq!(files_that(reads_events, &SHOW_EVENTS), [""; 0], "ask what model/src/recall.rs has");
+fn the_state_machine_formats_no_sentence() {
+    assert!(
+        makes_sentences(r#"format!("{name} has left")"#) && !makes_sentences(r#"format!("mail/{name}")"#)
+    );
+
+    let mut found = files_that(makes_sentences, &[]);
+    let is_of_state_machine = |path: &String| {
+        ["apply", "event", "notification"].iter().any(|it| path.starts_with(&format!("model/src/{it}/")))
+    };
+    found.retain(is_of_state_machine);
+    assert_eq!(found, [""; 0], "record a value, and word it where it is shown");
 }

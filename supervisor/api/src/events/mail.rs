@@ -186,7 +186,7 @@ fn send_limit(refusal: &LimitRefusal) -> Wording {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use thermidor_model::event::PageChange;
+    use thermidor_model::event::MailboxChangeKind;
     use thermidor_model::mail::imports::{ImportEnd, ImportEndReason, ImportTotals};
     use thermidor_model::testing::mail;
 
@@ -236,7 +236,7 @@ mod tests {
                 MailEventKind::ChangedOnPage {
                     address: "lea@example.org".into(),
                     client,
-                    change: PageChange::Password,
+                    change: MailboxChangeKind::Password,
                 },
                 "mail: on the page, somebody at 192.0.2.1 changed the password for lea@example.org",
             ),

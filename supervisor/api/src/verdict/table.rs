@@ -201,7 +201,7 @@ table! {
         "The server that sends it on does not take it.",
         "check `relay:` in home.yaml and its password, then run `thermidor mail queue retry`";
     MailSignature: "Mail gets no new key for its signatures", "Le courrier n’a pas de nouvelle clé de signature", "Mail bekommt keinen neuen Signaturschlüssel",
-        "An older key goes on signing. Without one, no account can send.",
+        "An older key goes on signing, and without one no account can send.",
         "read `thermidor logs {}`. With `dkim: false`, mail is sent without a signature";
     MailRecords: "Mail has a problem with its DNS or its line", "Le courrier a un problème de DNS ou de connexion", "Mail hat ein Problem mit DNS oder Anschluss",
         "Mail may not arrive, or be taken for spam.",

@@ -66,7 +66,7 @@ async fn a_person_can_let_a_restore_finish_without_a_damaged_file() {
     home.until_stage(Some(RestoreStage::Swapped)).await;
     assert_eq!(home.read("small").as_deref(), Some("early"));
     assert!(!home.root().join("large").exists() && !home.root().join("large.damaged").exists());
-    assert!(home.last_event().ends_with("and left out: box/large"), "{}", home.last_event());
+    assert!(home.last_event().contains("and left out: box/large;"), "{}", home.last_event());
 }
 
 #[tokio::test(flavor = "multi_thread")]

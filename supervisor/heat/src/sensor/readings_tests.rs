@@ -220,8 +220,10 @@ async fn a_command_s_arguments_are_in_no_trouble() {
 #[tokio::test]
 async fn a_long_list_of_prices_is_asked_for_once_and_outlasts_stale() {
     let (now_ms, asked) = (unix_ms(), Arc::new(AtomicUsize::new(0)));
+    // A slot that begins in the last second of a minute is taken to begin with the next one.
+    let first_ms = now_ms - 2000;
     let entry = |hour: u64| {
-        format!(r#"{{"start_timestamp":{},"marketprice":250,"unit":"Eur/MWh"}}"#, now_ms + hour * 3_600_000)
+        format!(r#"{{"start_timestamp":{},"marketprice":250,"unit":"Eur/MWh"}}"#, first_ms + hour * 3_600_000)
     };
     let body = format!("[{}]", (0..2000).map(entry).collect::<Vec<_>>().join(","));
     assert!(body.len() > ANSWER_MAX);
