@@ -164,11 +164,11 @@ fn a_stale_failover_or_set_change_is_refused() {
         "by now",
     );
     assert_eq!(home.activate(1, 2, ActivationReason::Failover), Outcome::Epoch(2));
-    home.refuses(Command::Stopped { service: mail(), epoch_was: 1, node: 1 }, "epoch 2");
+    home.refuses(Command::Stopped { service: mail(), epoch_was: 1, node: 1 }, "moved or restarted");
     let set_was = home.set();
     home.refuses(
         Command::DropFromSet { volume: box_volume(), epoch: 1, set_was, node: 1, passed_over_at: None },
-        "epoch 2",
+        "moved or restarted",
     );
     home.refuses(
         Command::DropFromSet {

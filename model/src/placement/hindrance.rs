@@ -59,7 +59,7 @@ pub enum Hindrance {
     NoReport,
     #[display("its guard does not answer")]
     NoGuard,
-    #[display("it keeps losing its lease")]
+    #[display("it keeps losing contact with the home")]
     LosesLease,
     BrokenVolume(BrokenVolume),
     #[display("volume {volume} is not ready")]

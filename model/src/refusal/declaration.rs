@@ -101,9 +101,9 @@ impl DeclarationRefusal {
 
     pub(super) fn problem(&self) -> Problem {
         match self {
-Self::OtherRevision { revision } => refused(format!("the home was changed meanwhile (revision {revision})")).advise(": ", "run the command again"),
+Self::OtherRevision { .. } => refused("the home was changed meanwhile").advise(": ", "run the command again"),
 Self::HomeKeyChanged  => refused("the home key has been changed meanwhile").advise(": ", "run the command again"),
-Self::SealedMeanwhile  => refused("the declaration was replaced or sealed meanwhile"),
+Self::SealedMeanwhile  => refused("home.yaml was replaced or sealed meanwhile"),
 Self::NoHome { declared } => refused(format!("this home is not created yet, but the file declares {declared}")),
 Self::OtherHome { home, declared } => refused(format!("this home is {home}, but the file declares {declared}")),
 Self::RenamedWithFriend { old, new, friend } => refused(format!("{old} can't be renamed to {new}: its friend {friend} knows it by that name")).advise(". ", format!("if they keep no backups of each other yet, run `thermidor friend rm {friend}` and pair again afterwards")),

@@ -139,7 +139,7 @@ impl MailRefusal {
             Self::TooManyImports => refused(format!("{IMPORTS_MAX} imports are running"))
                 .advise(": ", "end one with `thermidor mail import ACCOUNT --stop`"),
             Self::InvalidDkimKey => refused("this is not a new DKIM key".into()),
-            Self::NoRelay { domain } => refused(format!("no relay is declared for {domain:?}")),
+            Self::NoRelay { domain } => refused(format!("no relay is declared for `{domain}`")),
             Self::InvalidHolder(friend) => refused(format!("{friend} names no valid mail server")),
             Self::InvalidHoldOrder(error) => refused(error.to_string()),
             Self::DomainNotRequested(friend) => refused(format!("{friend} has not asked for that domain")),

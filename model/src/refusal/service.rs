@@ -63,8 +63,8 @@ impl ServiceRefusal {
                 refused(format!("{radiator} is not in sync for {service}"))
                     .advise(": ", "see `thermidor volume ls`")
             }
-            Self::OtherEpoch { service, epoch, expected } => {
-                refused(format!("{service} is in epoch {epoch}, not {expected}"))
+            Self::OtherEpoch { service, .. } => {
+                refused(format!("{service} has been moved or restarted meanwhile"))
             }
             Self::StillActive { service, radiator } => {
                 refused(format!("{service} is active on {radiator}: it must stop first"))
@@ -76,7 +76,7 @@ impl ServiceRefusal {
             Self::RunsNowhere { service } => refused(format!("{service} runs nowhere")),
             Self::NotStopping { service } => refused(format!("{service} was not asked to stop")),
             Self::Changed { service } => refused(format!("{service} has been changed or moved meanwhile")),
-            Self::AddressMoved { epoch } => refused(format!("the address is in epoch {epoch}")),
+            Self::AddressMoved { .. } => refused("the floating address has moved meanwhile"),
         }
     }
 }

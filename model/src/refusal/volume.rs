@@ -100,8 +100,8 @@ impl VolumeRefusal {
 
     pub(super) fn problem(&self) -> Problem {
         match self {
-Self::OtherEpoch { volume, epoch } => refused(format!("{volume} is in epoch {epoch}")),
-Self::OtherSet { volume, version } => refused(format!("the in-sync set of {volume} is version {version} by now")),
+Self::OtherEpoch { volume, .. } => refused(format!("the service of {volume} has been moved or restarted meanwhile")),
+Self::OtherSet { volume, .. } => refused(format!("{volume} has other up-to-date copies by now")),
 Self::NotReleased { volume, by } => refused(format!("{volume} is still in use by {by}")),
 Self::NotInSync { volume, radiator } => refused(format!("{radiator} is not in sync for {volume}")),
 Self::ReplicaExists { volume, radiator } => refused(format!("{radiator} holds a replica of {volume} already")),
@@ -111,7 +111,7 @@ Self::NothingToRemove { radiator, id } => refused(format!("no image {id} is to b
 Self::IdInUse { id } => refused(format!("replica {id} is in use")),
 Self::NoRadiator { name } => refused(format!("{name} is not a radiator")),
 Self::Active { volume, radiator } => refused(format!("{volume} is active on {radiator}: move its service first")),
-Self::LastInSync { volume, radiator } => refused(format!("{radiator} holds the last in-sync replica of {volume}")),
+Self::LastInSync { volume, radiator } => refused(format!("{radiator} holds the last up-to-date copy of {volume}")),
 Self::PromotedWithoutReplica { volume, radiator } => refused(format!("{radiator} holds no replica of {volume}")),
 Self::PromotedFolder { volume, driver } => refused(format!("{volume} is {driver}: it has no older replica")),
 Self::PromotedWhileActive { volume, active } => refused(format!("{volume} is active on {active}: nothing needs promoting")).advise(". ", format!("if {active} has just failed, try again in ten seconds")),

@@ -303,7 +303,7 @@ pub(crate) async fn admit(node: &Node, body: &[u8], deadline: Instant) -> Result
     let joined = match node.propose_once_at(at_ms, command, deadline).await.map_err(|e| failed(&e))? {
         Outcome::Joined(joined) => joined,
         Outcome::Refused(refusal) => return encode(&JoinRefusal { refused: Box::new(refusal.problem()) }),
-        other => return Err(RequestError::Failed(format!("unexpected outcome of the join: {other:?}"))),
+        _ => return Err(RequestError::Failed("the home gave an unexpected answer to the join".into())),
     };
     // Refused: the member has left again. If this fails, the member sends its key itself.
     let key = key_of_request(&request.request_pem).map_err(|e| failed(&e))?;

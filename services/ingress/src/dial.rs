@@ -31,7 +31,7 @@ pub enum ConnectError {
     Paused,
     #[error("member {node} did not answer in time")]
     Silent { node: NodeId },
-    #[error("another peer ({found:?}) answered at the address of member {wanted}")]
+    #[error("{} answered at the address of member {wanted}", .found.as_ref().map_or("a stranger".to_owned(), |it| format!("member {it}")))]
     Stranger {
         wanted: NodeId,
         /// The member that the certificate belongs to; `None`: none of this home's.

@@ -190,10 +190,7 @@ async fn receive(
     let mut tls = TlsAcceptor::from(link.server.clone()).accept(stream).await?;
     let peer = tls.get_ref().1.peer_certificates().and_then(|c| c.first()).and_then(|c| (link.peer_of)(c));
     let Some(member) = peer.filter(|peer| shared.routes().members.contains_key(peer)) else {
-        return Err(io::Error::new(
-            io::ErrorKind::PermissionDenied,
-            format!("the peer ({peer:?}) is not a member of this home"),
-        ));
+        return Err(io::Error::new(io::ErrorKind::PermissionDenied, "the peer is not a member of this home"));
     };
     let opening = Opening::read(&mut tls).await?;
     Ok((tls, member, opening))

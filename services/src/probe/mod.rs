@@ -209,7 +209,10 @@ async fn health(service: &ServiceName, engine: &Engine) -> Probed {
             Some(false) => (Some(false), "its health check fails".to_owned()),
             known => (known, String::new()),
         },
-        Ok(Some(found)) => (Some(false), format!("it does not run (exit code {:?})", found.exit_code)),
+        Ok(Some(found)) => {
+            let code = found.exit_code.map(|code| format!(" (exit code {code})")).unwrap_or_default();
+            (Some(false), format!("it does not run{code}"))
+        }
         Ok(None) => (Some(false), "it has no container on this radiator".to_owned()),
         Err(e) => (None, e.to_string()),
     };

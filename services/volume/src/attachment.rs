@@ -62,7 +62,7 @@ pub enum AttachError {
     NeverUsed,
     #[error("the device has failed: {0}")]
     Fenced(String),
-    #[error("not every in-sync replica confirmed the last writes within {HAND_OVER_MAX:?}")]
+    #[error("not every up-to-date copy confirmed the last writes within {} s", HAND_OVER_MAX.as_secs())]
     Unconfirmed,
 }
 

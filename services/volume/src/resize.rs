@@ -58,7 +58,7 @@ enum Unfinished {
     Told(#[source] io::Error),
     #[error(transparent)]
     Device(#[from] DeviceError),
-    #[error("enlarging the image took longer than {LENGTHEN_MAX:?}")]
+    #[error("enlarging the image took longer than {} s", LENGTHEN_MAX.as_secs())]
     Slow,
     #[error("the device no longer accepts requests")]
     Failed(#[from] Fault),

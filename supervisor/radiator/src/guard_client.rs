@@ -168,7 +168,7 @@ impl GuardConnection {
     async fn status(&self) -> anyhow::Result<StatusReply> {
         match self.call(&Call::Status).await? {
             GuardReply::Status(status) => Ok(status),
-            other => bail!("the guard runs another version, and answers: {other:?}"),
+            _ => bail!("the guard runs another version, and gives an unexpected answer"),
         }
     }
 

@@ -110,7 +110,7 @@ fn the_engines_words_are_masked(home: &Home) -> Result<()> {
 fn the_witness_has_no_password(home: &Home) -> Result<()> {
     eventually("the last revision on the witness", || {
         let events = home.run_on(WITNESS, &["events"])?;
-        events.contains("revision 3 was applied").then_some(()).context("it is not there")
+        events.contains("version 3 of home.yaml was applied").then_some(()).context("it is not there")
     })?;
     let mut has_declaration = false;
     for (path, _) in files(&home.lab.radiator(WITNESS)?.dir().join("data/raft"))? {
@@ -159,7 +159,7 @@ fn the_files_outlive_a_theft(home: &mut Home) -> Result<()> {
     let file = home.run_here(&["home-yaml", "--to", &folder.to_string_lossy()])?;
     ensure!(fs::read_to_string(folder.join("apps/wiki/.env"))? == ENV);
     ensure!(home.run_here(&["apply", file.trim()])?.trim() == "nothing changes");
-    ensure!(!home.run_here(&["events"])?.contains("revision 4"), "the same files were stored again");
+    ensure!(!home.run_here(&["events"])?.contains("version 4 of"), "the same files were stored again");
 
     // The home keeps a file of which only a comment has changed, and seals its values under the new key.
     let edited = format!("# for the wiki\n{ENV}");

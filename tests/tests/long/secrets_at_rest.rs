@@ -55,7 +55,7 @@ fn propose(home: &Home, command: Command) -> Result<()> {
 
 fn ensure_unknown_to_witness(home: &Home, password: &str, revision: u64) -> Result<()> {
     let events = home.run_on(WITNESS, &["events"])?;
-    ensure!(events.contains(&format!("revision {revision} was applied")), "{events}");
+    ensure!(events.contains(&format!("version {revision} of home.yaml was applied")), "{events}");
 
     let witness = home.lab.radiator(WITNESS)?;
     let state: State = client::ask(&witness.paths()?, request::State)?;

@@ -47,7 +47,7 @@ pub(super) fn wording(event: &FriendEvent) -> Wording {
             joined(subjects)
         )),
         FriendEvent::OldKitDropped { has_places: false } => {
-            Wording::new("no friend accepts the old recovery kit now: its paper opens nothing, destroy it")
+            Wording::new("no friend accepts the old recovery kit now: its paper opens nothing, so destroy it")
         }
         FriendEvent::OldKitDropped { has_places: true } => Wording::new("the home no longer uses the old recovery kit").advise(
             "destroy its paper once `thermidor backup run` has succeeded, unless you keep backups that `thermidor backup \

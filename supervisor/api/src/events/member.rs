@@ -36,9 +36,9 @@ fn applied(revision: u64, changes: [(&str, &[ServiceName]); 3]) -> String {
     let changes = changes.iter().filter(|(_, names)| !names.is_empty());
     let clauses = Vec::from_iter(changes.map(|(verb, names)| format!("{verb} {}", joined(*names))));
     if clauses.is_empty() {
-        return format!("revision {revision} was applied");
+        return format!("version {revision} of home.yaml was applied");
     }
-    format!("revision {revision} was applied; it {}", clauses.join(" and "))
+    format!("version {revision} of home.yaml was applied; it {}", clauses.join(" and "))
 }
 
 #[cfg(test)]
@@ -59,8 +59,11 @@ mod tests {
                 MemberEvent::LeftOut(LaterWrites { radiator: "cave".into(), volumes: vec![box_volume()] }),
                 "cave may have later writes of box: keep its disk until you have checked the data here",
             ),
-            (applied(vec![], vec![]), "revision 3 was applied"),
-            (applied(vec![wiki], vec![mail()]), "revision 3 was applied; it adds wiki and changes mail"),
+            (applied(vec![], vec![]), "version 3 of home.yaml was applied"),
+            (
+                applied(vec![wiki], vec![mail()]),
+                "version 3 of home.yaml was applied; it adds wiki and changes mail",
+            ),
         ];
         for (event, sentence) in table {
             assert_eq!(wording(&event).to_string(), sentence);

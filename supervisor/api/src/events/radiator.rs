@@ -33,9 +33,9 @@ pub(super) fn wording(event: &RadiatorEvent) -> Wording {
             };
             Wording::new(format!("{service} {why}, so {radiator} restarts it"))
         }
-        NetworkHolderStopped { service, radiator } => {
-            Wording::new(format!("{service} restarts on {radiator}, because its network holder was stopped"))
-        }
+        NetworkHolderStopped { service, radiator } => Wording::new(format!(
+            "{service} restarts on {radiator}, because the container that holds its network was stopped"
+        )),
         Paused { radiator, services, lasted_ms } => pause(services, radiator, *lasted_ms),
         StopCutShort { service, grace_s } => {
             Wording::new(format!("{service} has not finished saving its index and queue in {grace_s} s"))

@@ -176,7 +176,7 @@ fn stuck(restore: &RestoreLine) -> Option<Problem> {
 fn sick(service: &ServiceLine) -> Option<Problem> {
     let probe = service.probe.as_ref().filter(|probe| probe.healthy == Some(false))?;
     let at = service.active.as_ref().map(|radiator| format!(" on {radiator}")).unwrap_or_default();
-    let text = format!("{} runs{at} but is sick: {}", service.name, probe.trouble);
+    let text = format!("{} runs{at} but is unhealthy: {}", service.name, probe.trouble);
     Some(
         Problem::new(ProblemCode::ServiceSick, text)
             .about(ProblemSubject::Service { name: service.name.clone() }),

@@ -132,7 +132,7 @@ table! {
         "run `thermidor doctor` on {}, and install what it finds missing";
 
     // Heating
-    Heat: "{} may not be heated properly", "Chauffage à vérifier : {}", "{} wird vielleicht falsch geheizt",
+    Heat: "{} may not be heated properly", "Chauffage à vérifier : {}", "{} wird vielleicht nicht richtig geheizt",
         "The temperature there may not follow its target.",
         "check the battery and the connection of its sensors and its plug, then run `thermidor sensor test {}`";
     Price: "{} lacks a reliable price of power", "Prix de l’électricité à vérifier : {}", "{} fehlt ein verlässlicher Strompreis",
@@ -161,7 +161,7 @@ table! {
     ServiceWaiting: "{} is waiting to start", "{} attend de démarrer", "{} wartet auf den Start",
         "Nobody can use it yet.",
         "wait: it starts as soon as a radiator can run it. `thermidor explain {}` shows what it waits for";
-    StepFailed: "{} can't be set up on a computer", "{} ne peut pas être installé", "{} lässt sich nicht einrichten",
+    StepFailed: "{} can't be set up on a computer", "Impossible d’installer {}", "{} lässt sich nicht einrichten",
         "That radiator keeps trying, and can't run it as declared until then.",
         "run `thermidor doctor` on that radiator. If the image or a Compose file is wrong, correct that and run `thermidor apply home.yaml`";
     ServiceEnded: "{} has stopped by itself", "{} s’est arrêté tout seul", "{} hat sich selbst beendet",

@@ -88,12 +88,12 @@ words! {
     Refused: "That did not work", "Cela n’a pas fonctionné", "Das hat nicht geklappt";
     NotAllowed: "This device may not do that. Ask the admin.", "Cet appareil n’en a pas le droit. Demandez à l’admin.", "Dieses Gerät darf das nicht. Frag den Admin.";
     CannotBeShown: "This can’t be shown now.", "Impossible d’afficher ceci pour l’instant.", "Das kann gerade nicht angezeigt werden.";
-    NoLongerThere: "The home does not have that, or no longer.", "Cela n’existe pas, ou plus, dans la maison.", "Das gibt es im Haus nicht oder nicht mehr.";
+    NoLongerThere: "The home does not have that, or no longer has it.", "Cela n’existe pas, ou plus, dans la maison.", "Das gibt es im Haus nicht oder nicht mehr.";
     MayHaveWorked: "The home did not confirm that. Check whether it has worked before you try again.", "La maison n’a pas confirmé. Vérifiez si cela a fonctionné avant de réessayer.", "Das Haus hat das nicht bestätigt. Prüfe, ob es geklappt hat, bevor du es noch einmal versuchst.";
     TryAgain: "Something has changed meanwhile. Try again.", "Quelque chose a changé entre-temps. Réessayez.", "Inzwischen hat sich etwas geändert. Versuche es noch einmal.";
     FillThisIn: "Fill this in.", "Remplissez ce champ.", "Fülle dieses Feld aus.";
     NoNumber: "Enter a number.", "Saisissez un nombre.", "Gib eine Zahl ein.";
-    OnlyOneLine: "Use only letters, digits, signs and spaces.", "Utilisez seulement des lettres, des chiffres, des signes et des espaces.", "Verwende nur Buchstaben, Ziffern, Zeichen und Leerzeichen.";
+    OnlyOneLine: "Use only letters, digits, symbols and spaces.", "Utilisez seulement des lettres, des chiffres, des symboles et des espaces.", "Verwende nur Buchstaben, Ziffern, Sonderzeichen und Leerzeichen.";
     ChooseBetween: "Choose a temperature from {} to {}.", "Choisissez une température entre {} et {}.", "Wähle eine Temperatur von {} bis {}.";
     ChooseLaterDay: "Choose a day after today.", "Choisissez un jour après aujourd’hui.", "Wähle einen Tag nach heute.";
     HomeModeHasNoEnd: "“At home” has no end.", "« Présent » n’a pas de fin.", "„Zu Hause“ hat kein Ende.";
@@ -123,7 +123,7 @@ words! {
     ByHand: "set by hand", "réglé à la main", "von Hand";
     RunsHere: "Runs here", "Tourne ici", "Läuft hier";
     NoAnswer: "No answer", "Sans réponse", "Keine Antwort";
-    LastHeard: "Last heard: {}", "Dernier signe : {}", "Zuletzt gehört: {}";
+    LastHeard: "Last heard: {}", "Dernier contact : {}", "Letzter Kontakt: {}";
     LastReading: "Last reading: {}", "Dernière mesure : {}", "Letzter Messwert: {}";
     NotKnownNow: "Not known at the moment", "Inconnu pour le moment", "Zurzeit unbekannt";
     NotJoined: "Its computer has not joined yet", "Son ordinateur n’est pas encore ajouté", "Der Computer ist noch nicht verbunden";
@@ -152,8 +152,8 @@ words! {
     LastDay: "Last 24 hours: {} to {}", "Dernières 24 heures : de {} à {}", "Letzte 24 Stunden: {} bis {}";
     HeatToday: "Heat today", "Chaleur du jour", "Wärme heute";
     Given: "given", "fournis", "abgegeben";
-    UsefulNow: "useful now", "utile à présent", "jetzt nützlich";
-    PriceNow: "a kWh now", "le kWh actuel", "je kWh jetzt";
+    UsefulNow: "useful now", "utile en ce moment", "jetzt nützlich";
+    PriceNow: "a kWh now", "le kWh en ce moment", "je kWh jetzt";
     ByTheHour: "Heat by the hour; at most {}", "Chaleur par heure ; au plus {}", "Wärme je Stunde; höchstens {}";
     BaseLoad: "Base load and apps", "Charge de base et applis", "Grundlast und Apps";
     UsefulWork: "Search and science", "Recherche et science", "Suche und Forschung";
@@ -176,7 +176,7 @@ words! {
     Target: "Target", "Consigne", "Sollwert";
     Heat: "Heat", "Chaleur", "Wärme";
     FromTo: "{}: {} to {}", "{} : de {} à {}", "{}: {} bis {}";
-    ChangeFor: "Change it for a while", "Modifier pour un temps", "Für eine Weile ändern";
+    ChangeFor: "Change it for a while", "Modifier temporairement", "Für eine Weile ändern";
     HowLong: "How long", "Durée", "Wie lange";
     UntilNextStep: "Until the next step", "Jusqu’au prochain palier", "Bis zum nächsten Wechsel";
     ForAnHour: "For 1 hour", "Pendant 1 heure", "Für 1 Stunde";
@@ -195,7 +195,7 @@ words! {
     PeriodTo: "To", "Fin", "Bis";
     PeriodHasNoDay: "Choose at least one day.", "Choisissez au moins un jour.", "Wähle mindestens einen Tag.";
     PeriodHasNoTarget: "Give the new period a target.", "Donnez une consigne à la nouvelle plage.", "Gib dem neuen Zeitraum einen Sollwert.";
-    TooManyPeriods: "A schedule may have {} periods.", "Un programme peut avoir {} plages.", "Ein Zeitplan kann {} Zeiträume haben.";
+    TooManyPeriods: "A schedule may have {} periods.", "Un programme peut avoir {} plages au plus.", "Ein Zeitplan kann höchstens {} Zeiträume haben.";
     ScheduleHasChanged: "Somebody has changed this schedule meanwhile, so yours is not saved.", "Quelqu’un a modifié ce programme entre-temps : le vôtre n’est pas enregistré.", "Jemand hat diesen Zeitplan inzwischen geändert. Deiner ist deshalb nicht gespeichert.";
     LoadNewSchedule: "Start again from the new schedule", "Repartir du nouveau programme", "Mit dem neuen Zeitplan neu beginnen";
     PeriodsOverlap: "This period overlaps period {}. Let one end where the other begins, or choose other days.", "Cette plage chevauche la plage {}. Faites finir l’une là où l’autre commence, ou choisissez d’autres jours.", "Dieser Zeitraum überschneidet sich mit Zeitraum {}. Lass den einen enden, wo der andere beginnt, oder wähle andere Tage.";
@@ -237,10 +237,10 @@ words! {
     PasswordTooShort: "A password needs at least {} characters.", "Un mot de passe doit avoir au moins {} caractères.", "Ein Passwort braucht mindestens {} Zeichen.";
     PasswordGuessable: "This password is too easy to guess.", "Ce mot de passe est trop facile à deviner.", "Dieses Passwort ist zu leicht zu erraten.";
     ChooseAnotherPassword: "This password can’t be set. Choose another one, or ask the admin.", "Ce mot de passe ne peut pas être enregistré. Choisissez-en un autre, ou demandez à l’admin.", "Dieses Passwort lässt sich nicht setzen. Wähle ein anderes oder frag den Admin.";
-    NameTooLong: "A name may have {} characters.", "Un nom peut avoir {} caractères.", "Ein Name darf {} Zeichen haben.";
+    NameTooLong: "A name may have {} characters.", "Un nom peut avoir {} caractères au plus.", "Ein Name darf höchstens {} Zeichen haben.";
     DeviceNameTaken: "You have an app password with this name already.", "Vous avez déjà un mot de passe d’application de ce nom.", "Du hast schon ein App-Passwort mit diesem Namen.";
     TooManyAppPasswords: "You can have no more app passwords. The admin can remove some.", "Vous ne pouvez plus en créer. L’admin peut en supprimer.", "Mehr App-Passwörter kannst du nicht haben. Der Admin kann welche löschen.";
-    ChooseAnotherName: "No app password with this name can be made. Choose another name, or ask the admin.", "Impossible de créer un mot de passe de ce nom. Choisissez-en un autre, ou demandez à l’admin.", "Mit diesem Namen lässt sich kein App-Passwort erstellen. Wähle einen anderen oder frag den Admin.";
+    ChooseAnotherName: "No app password with this name can be made. Choose another name, or ask the admin.", "Impossible de créer un mot de passe de ce nom. Choisissez un autre nom, ou demandez à l’admin.", "Mit diesem Namen lässt sich kein App-Passwort erstellen. Wähle einen anderen oder frag den Admin.";
     WrongPassword: "The address or the password is wrong. An app password does not work here.", "L’adresse ou le mot de passe est incorrect. Un mot de passe d’application ne convient pas ici.", "Adresse oder Passwort ist falsch. Ein App-Passwort gilt hier nicht.";
     TooManyTries: "Too many wrong passwords came from this device. Try again in {} seconds.", "Trop de mots de passe incorrects. Réessayez dans {} secondes.", "Zu viele falsche Passwörter. Versuche es in {} Sekunden wieder.";
     TryLater: "Try again in a few minutes.", "Réessayez dans quelques minutes.", "Versuche es in ein paar Minuten wieder.";
@@ -251,7 +251,7 @@ words! {
 
     // Getting in
     HowToGetIn: "To see the rooms, you need a link", "Pour voir les pièces, il vous faut un lien", "Für die Räume brauchst du einen Link";
-    AskForLink: "Ask whoever looks after the home’s computers for an invitation.", "Demandez une invitation à la personne qui s’occupe des ordinateurs.", "Bitte die Person um eine Einladung, die sich um die Computer kümmert.";
+    AskForLink: "Ask whoever looks after the home’s computers for an invitation.", "Demandez une invitation à la personne qui s’occupe des ordinateurs.", "Bitte die Person, die sich um die Computer kümmert, um eine Einladung.";
     IfThatIsYou: "If that is you, run this on one of them:", "Si c’est vous, lancez ceci sur l’un d’eux :", "Wenn du das bist, führe dies auf einem davon aus:";
     Welcome: "Welcome, {}", "Bienvenue, {}", "Willkommen, {}";
     LinkWorksOnce: "This link works once. This device then stays logged in.", "Ce lien ne sert qu’une fois. Cet appareil reste ensuite connecté.", "Dieser Link gilt einmal. Dieses Gerät bleibt dann angemeldet.";

@@ -138,7 +138,7 @@ async fn list(node: &Node, state: &State, volume: &VolumeName, holders: Vec<Node
 
 fn nobody(volume: &VolumeName) -> CommandError {
     CommandError::advised(
-        format!("no radiator has an in-sync replica of {volume}"),
+        format!("no radiator has an up-to-date copy of {volume}"),
         ": ",
         format!("see `thermidor volume show {volume}`"),
     )

@@ -107,14 +107,14 @@ fn frozen(homes: &FriendHomes) -> Result<()> {
     let told = homes.wait_for("a warning about the silent vault", || {
         let warnings = status()?["warnings"].to_string();
         let is_recorded = events()?.contains("vault is unhealthy on ferme");
-        Ok((is_recorded && warnings.contains("vault runs on ferme but is sick")).then_some(warnings))
+        Ok((is_recorded && warnings.contains("vault runs on ferme but is unhealthy")).then_some(warnings))
     });
     signal(ferme, Signal::CONT)?;
     let told = told?;
     ensure!(told.contains("no friend can connect") && told.contains("has not answered"), "{told}");
     homes.wait_for("the vault to work again", || {
         let status = status()?;
-        let is_calm = !status["warnings"].to_string().contains("is sick");
+        let is_calm = !status["warnings"].to_string().contains("but is unhealthy");
         Ok((is_calm && vault_line(&status)["probe"]["healthy"] == true).then_some(()))
     })?;
     homes.wait_for("the all-clear", || {

@@ -108,7 +108,7 @@ impl Review<'_> {
         let problem = match worst.place_fault.zip(self.state.backup_place(place)) {
             Some((fault, spec)) => problem.advise("; ", fault.remedy(place, spec)),
             None if worst.names_command => {
-                problem.with_hint(format!("do what the details say, then run {run}"))
+                problem.with_hint(format!("after the command in the details, run {run}"))
             }
             // The error says how to make room.
             None if worst.lacks_room() => problem.advise("; ", format!("then run {run}")),
