@@ -111,7 +111,10 @@ pub async fn run(options: RunOptions) -> anyhow::Result<()> {
     }
     let ended = tokio::select! {
         ended = &mut stop => ended,
-        Some(task) = tasks.join_next() => Err(anyhow::anyhow!("a task of the daemon ended unexpectedly: {task:?}")),
+        Some(task) = tasks.join_next() => Err(match task {
+            Ok(()) => anyhow::anyhow!("a task of the daemon ended unexpectedly"),
+            Err(panic) => anyhow::anyhow!("a task of the daemon ended unexpectedly: {panic}"),
+        }),
     };
     systemd::notify("STOPPING=1");
     match ended {

@@ -162,7 +162,10 @@ fn every_route_is_open_to_its_roles_and_to_no_other() {
                     &Vec::from_iter(more.iter().map(String::as_str)),
                 )
                 .unwrap();
-            let is_refused = [401, 403].contains(&answer.status) || answer.body.contains("event: gone");
+            // A temperature beyond the family's range is refused as input, beside its field.
+            let is_out_of_range = answer.status == 400 && answer.body.contains(r#"data-field="celsius""#);
+            let is_refused =
+                [401, 403].contains(&answer.status) || answer.body.contains("event: gone") || is_out_of_range;
             if is_refused == allowed.contains(*letter) || answer.status >= 500 {
                 wrong.push(format!("{letter}: {method} {route}: {}", answer.status));
             }

@@ -57,7 +57,7 @@ pub fn problem(socket: &Path, podman: Option<PathBuf>, limit: Duration) -> Optio
 async fn info(stream: UnixStream) -> anyhow::Result<EngineInfo> {
     let head = Request::get("/info").version(Version::HTTP_10).header(HOST, "localhost");
     let answer = http_client::answer(stream, head.body(Default::default())?, ANSWER_MAX_BYTES).await?;
-    anyhow::ensure!(answer.status() == StatusCode::OK, "{:?} {}", answer.version(), answer.status());
+    anyhow::ensure!(answer.status() == StatusCode::OK, "it answers {}", answer.status());
     Ok(serde_json::from_slice(answer.body())?)
 }
 
