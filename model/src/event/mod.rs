@@ -60,9 +60,9 @@ pub enum Weight {
     Mail,
 }
 
-/// Defines [`Fact`] with one variant for each topic.
+/// Defines [`Fact`] with one variant for each topic. A topic that is a struct also names the field with its enum.
 macro_rules! facts {
-    ($($topic:ident($event:ty),)*) => {
+    ($($topic:ident($event:ty $(, $kind:ident)?),)*) => {
         /// What an event says. It names radiators, and does not number them, because it may outlast a member.
         #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
         pub enum Fact {
@@ -82,7 +82,9 @@ macro_rules! facts {
             /// Whether both are the same variant of the same topic, such as two crashes.
             pub(crate) fn is_same_kind(&self, other: &Self) -> bool {
                 match (self, other) {
-                    $((Self::$topic(one), Self::$topic(other)) => discriminant(one) == discriminant(other),)*
+                    $((Self::$topic(one), Self::$topic(other)) => {
+                        discriminant(&(*one)$(.$kind)?) == discriminant(&(*other)$(.$kind)?)
+                    })*
                     _ => discriminant(self) == discriminant(other),
                 }
             }
@@ -105,7 +107,7 @@ facts! {
     Backup(BackupEvent),
     Friend(FriendEvent),
     Restore(RestoreEvent),
-    Mail(MailEvent),
+    Mail(MailEvent, kind),
     Site(SiteEvent),
     Heat(HeatEvent),
     Setting(SettingEvent),

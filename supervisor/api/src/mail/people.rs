@@ -3,7 +3,7 @@
 use crate::answer::{Done, requests};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
-use thermidor_model::event::PageChange;
+use thermidor_model::event::MailboxChangeKind;
 
 requests! {
     pub enum PeopleRequest {
@@ -84,9 +84,9 @@ pub enum MailboxOutcome {
 }
 
 /// What somebody has done on the page, as it follows "somebody".
-pub fn deed(change: &PageChange) -> String {
+pub fn deed(change: &MailboxChangeKind) -> String {
     match change {
-        PageChange::Password => "changed the password".to_owned(),
-        PageChange::AppPassword { label } => format!("made the app password `{label}`"),
+        MailboxChangeKind::Password => "changed the password".to_owned(),
+        MailboxChangeKind::AppPassword { label } => format!("made the app password `{label}`"),
     }
 }
