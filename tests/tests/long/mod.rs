@@ -41,6 +41,7 @@ mod openapi;
 mod package_upgrade;
 mod page_admin;
 mod page_browser;
+mod pulled_plug;
 mod real_apps;
 mod remedies;
 mod router_forwards;
