@@ -242,10 +242,7 @@ fn a_service_whose_degraded_volume_is_to_stop_it_stops_says_why_and_heals_by_its
         let status = home.home.wait(60, "the ledger to stop and the service beside it to run", stopped)?;
         println!("{:?}", status.service("ledger"));
         let said = home.home.run_here(&["status", "--wide"])?;
-        ensure!(
-            said.contains("ledger is stopped until it has enough again (on_degraded: stop)"),
-            "nobody says why: {said}"
-        );
+        ensure!(said.contains("so ledger is stopped"), "nobody says why: {said}");
         home.radiator(standby)?.power_on()?;
         home.home.wait(90, "the ledger to run again", whole)?;
         Ok(())

@@ -294,7 +294,8 @@ fn broker_fails(bureau: &Heater<'_>, broker: &mut Mosquitto) {
     };
     let told = || {
         let events = bureau.radiator.thermidor(&["events", "-o", "json"], PATIENCE_S).unwrap();
-        String::from_utf8_lossy(&events.stdout).matches("bureau may not be heated properly").count()
+        let is_about_heat = |line: &&str| line.contains("bureau may not be heated properly");
+        String::from_utf8_lossy(&events.stdout).lines().filter(is_about_heat).count()
     };
     hears(broker);
     broker.kill().unwrap();

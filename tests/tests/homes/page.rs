@@ -125,8 +125,8 @@ fn every_route_is_open_to_its_roles_and_to_no_other() {
         ("POST", r#"/do {"do":"set-ntfy","url":""}"#, admin),
         ("POST", "/invite", admin),
         ("POST", r#"/do {"do":"set-mode","mode":"home"}"#, heat),
-        ("POST", r#"/do {"do":"set-mode","mode":"summer"}"#, admin),
         ("POST", r#"/do {"do":"target","radiator":"salon","celsius":26}"#, admin),
+        ("POST", r#"/do {"do":"set-mode","mode":"summer"}"#, admin),
         ("POST", r#"/do {"do":"revoke","who":"nobody"}"#, admin),
         ("POST", r#"/do {"do":"edit","revision":0,"text":"","apply":true}"#, admin),
         ("POST", "/logout", look),
@@ -162,20 +162,20 @@ fn every_route_is_open_to_its_roles_and_to_no_other() {
                     &Vec::from_iter(more.iter().map(String::as_str)),
                 )
                 .unwrap();
-            // A temperature beyond the family's range is refused as input, beside its field.
-            let is_out_of_range = answer.status == 400 && answer.body.contains(r#"data-field="celsius""#);
-            let is_refused =
-                [401, 403].contains(&answer.status) || answer.body.contains("event: gone") || is_out_of_range;
+            let is_refused = [401, 403].contains(&answer.status) || answer.body.contains("event: gone");
             if is_refused == allowed.contains(*letter) || answer.status >= 500 {
                 wrong.push(format!("{letter}: {method} {route}: {}", answer.status));
             }
         }
         wrong
     };
-    let wrong: Vec<String> = std::thread::scope(|scope| {
-        let threads = Vec::from_iter(clients.iter().map(|client| scope.spawn(|| admitted(client))));
+    // The admin comes last, because nobody can set a target once it is summer.
+    let (admins, others): (Vec<_>, Vec<_>) = clients.iter().partition(|(letter, _)| *letter == 'A');
+    let mut wrong: Vec<String> = std::thread::scope(|scope| {
+        let threads = Vec::from_iter(others.into_iter().map(|client| scope.spawn(|| admitted(client))));
         threads.into_iter().flat_map(|thread| thread.join().unwrap()).collect()
     });
+    wrong.extend(admins.into_iter().flat_map(admitted));
     assert_eq!(wrong, [""; 0]);
     assert_eq!(page_command(&home, &["ls"]).unwrap()["items"], json!([]), "all have logged out");
 }
