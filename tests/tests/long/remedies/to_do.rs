@@ -84,7 +84,7 @@ fn notifications_and_heat(home: &Home) -> Result<()> {
     let advice = shown(home, Heat)?;
     let sent = hears("title=%5Bmaison%5D+salon+may+not+be+heated+properly&priority=3")?;
     ensure!(sent.contains("&click=https%3A%2F%2Fmaison.local%3A"), "{sent}");
-    advice.says("check the battery")?;
+    advice.says("check the sensor's battery")?;
     fs::write(&sensor, "21.5")?;
     advice.is_cured()?;
     ensure!(advice.run("thermidor sensor test", "")?.contains("21.5"));
