@@ -119,8 +119,8 @@ fn a_disk_is_moved_swapped_filled_and_given_a_new_kit() -> Result<()> {
                 &format!("find {USB}/thermidor/notes/keys {USB}/thermidor/home-itself/keys -type f | wc -l")
             )? == "2"
     );
-    home.apply(&yaml.replace("to: [ disk ]", "to: [ disk, dsik ]"))?;
-    expect(typed(salon, &["backup", "run", "notes"], "")?, false, "there is no friend dsik")?;
+    let misspelt = home.apply(&yaml.replace("to: [ disk ]", "to: [ disk, dsik ]"));
+    ensure!(misspelt.is_err_and(|e| format!("{e:#}").contains("names dsik, but there is no such place")));
     let words = write_words(&home)?;
     salon.power_off()?;
     bureau.power_off()?;

@@ -170,7 +170,7 @@ fn every_route_is_open_to_its_roles_and_to_no_other() {
         wrong
     };
     // The admin comes last, because nobody can set a target once it is summer.
-    let (admins, others): (Vec<_>, Vec<_>) = clients.iter().partition(|(letter, _)| *letter == 'A');
+    let (admins, others): (Vec<_>, Vec<_>) = clients.iter().partition(|(letter, ..)| *letter == 'A');
     let mut wrong: Vec<String> = std::thread::scope(|scope| {
         let threads = Vec::from_iter(others.into_iter().map(|client| scope.spawn(|| admitted(client))));
         threads.into_iter().flat_map(|thread| thread.join().unwrap()).collect()

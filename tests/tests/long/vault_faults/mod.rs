@@ -44,7 +44,7 @@ fn refused_by_plaine(homes: &FriendHomes, words: &[&str]) -> Result<()> {
     ensure!(alpes.state == BackupState::Proved && alpes.made_ms > before.made_ms, "{alpes:?}");
     // There is a warning although alpes has a current backup.
     let warnings = homes.warnings()?;
-    ensure!(warnings.contains("plaine has failed") && warnings.contains(words[0]), "{warnings}");
+    ensure!(warnings.contains("backed up to plaine") && warnings.contains(words[0]), "{warnings}");
     Ok(())
 }
 
@@ -54,7 +54,7 @@ fn taken_by_plaine(homes: &FriendHomes) -> Result<()> {
     let line = homes.backup_line("plaine")?;
     ensure!(line.state == BackupState::Proved && line.failure.is_none(), "{line:?}");
     let warnings = homes.warnings()?;
-    ensure!(!warnings.contains("plaine has failed"), "{warnings}");
+    ensure!(!warnings.contains("backed up to plaine"), "{warnings}");
     Ok(())
 }
 
