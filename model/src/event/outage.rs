@@ -21,8 +21,11 @@ pub enum OutageEvent {
 pub enum OutageCause {
     PowerCut,
     NoLeader,
-    /// These voters did not answer.
-    Silent(Vec<String>),
+    /// A member could not reach these voters. It can't tell whether they were off, or it was cut off itself.
+    Unreached {
+        from: String,
+        voters: Vec<String>,
+    },
 }
 
 impl OutageEvent {

@@ -166,14 +166,16 @@ impl Reviewer<'_> {
                 self.open.insert(id.clone(), OpenProblem { absent_since_ms: None, ..entry.clone() });
                 continue;
             }
-            if !entry.is_reported() {
+            // An app that keeps crashing is well for a moment after each start, which must not start its count anew.
+            let may_flicker = matches!(id.code, ProblemCode::ServiceSick | ProblemCode::PartUnwell);
+            if !entry.is_reported() && !may_flicker {
                 self.open.remove(id);
                 continue;
             }
 
             let absent_since_ms = entry.absent_since_ms.unwrap_or(self.now_ms).min(self.now_ms);
             let delay_ms = match how {
-                Ending::Solved if has_relapsed(state, id, entry) => {
+                Ending::Solved if entry.is_reported() && has_relapsed(state, id, entry) => {
                     entry.delays.end_ms.max(RELAPSE_END_DELAY_MS)
                 }
                 Ending::Solved => entry.delays.end_ms,
@@ -188,12 +190,14 @@ impl Reviewer<'_> {
             }
 
             self.open.remove(id);
-            self.events.push(ProblemEvent::Ended {
-                id: id.clone(),
-                lasted_ms: absent_since_ms.saturating_sub(entry.since_ms),
-                how,
-                is_sent: entry.notified == Notified::Sent,
-            });
+            if entry.is_reported() {
+                self.events.push(ProblemEvent::Ended {
+                    id: id.clone(),
+                    lasted_ms: absent_since_ms.saturating_sub(entry.since_ms),
+                    how,
+                    is_sent: entry.notified == Notified::Sent,
+                });
+            }
         }
     }
 

@@ -236,7 +236,7 @@ fn after_solitude(state: &State, me: NodeId, alone: &Solitude, ended: Instant) -
     } else if alone.missing.is_empty() {
         OutageCause::NoLeader
     } else {
-        OutageCause::Silent(alone.missing.iter().cloned().collect())
+        OutageCause::Unreached { from: state.name_of(me), voters: alone.missing.iter().cloned().collect() }
     };
     let mut active = state.services.values().filter(|it| it.active.is_some());
     let were_only_paused = off.is_none() && active.all(|it| it.since_ms < ended_ms);

@@ -8,7 +8,7 @@ use crate::events::Wording;
 use crate::format::listed;
 use crate::verdict::{title, titles, usual_problem};
 use std::collections::BTreeMap;
-use thermidor_model::event::{Event, Fact, ProblemEvent, ServiceEvent};
+use thermidor_model::event::{Event, Fact, OutageCause, OutageEvent, ProblemEvent, ServiceEvent};
 use thermidor_model::name::UnixMs;
 use thermidor_model::problem::{ProblemId, Severity, with_full_stop};
 use thermidor_model::{Problem, ProblemCode};
@@ -88,6 +88,22 @@ impl Digest {
     }
 }
 
+/// The events of the outbox that go into the next message. All-clears leave first and by themselves, so that none hides in an
+/// alarm, unless the outbox also has the beginning of one of their problems.
+pub fn next_events(outbox: &[Event]) -> Vec<Event> {
+    let ended = |event: &Event| match &event.fact {
+        Fact::Problem(ProblemEvent::Ended { id, .. }) => Some(id.clone()),
+        _ => None,
+    };
+    let ended_ids: Vec<ProblemId> = outbox.iter().filter_map(ended).collect();
+    let is_their_beginning = |event: &Event| matches!(&event.fact, Fact::Problem(ProblemEvent::Began { id, .. }) if ended_ids.contains(id));
+
+    if ended_ids.is_empty() || outbox.iter().any(is_their_beginning) {
+        return outbox.to_vec();
+    }
+    outbox.iter().filter(|event| ended(event).is_some()).cloned().collect()
+}
+
 struct Paragraph {
     text: String,
     headline: Headline,
@@ -147,7 +163,7 @@ impl<'a> Outbox<'a> {
         let unexplained = self.news.iter().filter(|fact| !has_paragraph(fact.cause().as_ref()));
         paragraphs.extend(
             unexplained
-                .map(|fact| Paragraph { text: Wording::of(fact).to_string(), headline: Headline::default() }),
+                .map(|fact| Paragraph { text: Wording::of(fact).to_string(), headline: news_headline(fact) }),
         );
 
         paragraphs.extend(self.ends.iter().map(|(id, fact)| Paragraph {
@@ -191,6 +207,18 @@ impl<'a> Outbox<'a> {
         };
         let sentences: Vec<_> = sentences.iter().map(|it| with_full_stop(it)).collect();
         Paragraph { text: sentences.join(" "), headline: Headline { urgency, title: Some(title(id)) } }
+    }
+}
+
+/// The end of an outage is the all-clear of what a radiator without a majority has sent. Nobody was told of a power cut.
+fn news_headline(fact: &Fact) -> Headline {
+    match fact {
+        Fact::Outage(OutageEvent::Ended { cause: OutageCause::PowerCut, .. }) => Headline::default(),
+        Fact::Outage(_) => {
+            let [title, ..] = titles(&ProblemCode::NoQuorum, None);
+            Headline { urgency: Urgency::AllClear, title: Some(format!("{title} (ended)")) }
+        }
+        _ => Headline::default(),
     }
 }
 

@@ -1,7 +1,6 @@
 //! The messages that a household gets for each sequence of faults: [`review`] decides, and [`Digest::of`] words them.
 
 use super::*;
-use thermidor_model::event::{OutageCause, OutageEvent};
 use thermidor_model::notification::review;
 use thermidor_model::problem::Delays;
 use thermidor_model::testing::{flood, mail, plain_service, record, serving_home};
@@ -60,14 +59,15 @@ fn messages(steps: &[(u64, Step)]) -> Vec<String> {
             // Each review may be a new leader's, which has only the stored state.
             state = serde_json::from_str(&serde_json::to_string(&state).unwrap()).unwrap();
         }
-        if channels_work && !state.outbox.is_empty() {
-            let digest = Digest::of("maison", &state.outbox, &seen);
+        while channels_work && !state.outbox.is_empty() {
+            let events = next_events(&state.outbox);
+            let digest = Digest::of("maison", &events, &seen);
             messages.push(format!(
                 "{second} s, {}: {}",
                 digest.headline.urgency as u8,
                 digest.body.trim_end()
             ));
-            let numbers = state.outbox.iter().map(|event| event.number).collect();
+            let numbers = events.iter().map(|event| event.number).collect();
             state.apply(&Proposal { at_ms, command: Command::Delivered { numbers } });
         }
     }
@@ -211,6 +211,24 @@ fn each_sequence_of_faults_has_its_messages() {
                 "130 s, 4: cave is running out of space. As a result: mail is not working properly. Free some space.".into(),
                 "670 s, 2: solved after 10 min: cave is running out of space".into(),
                 "730 s, 4: mail is not working properly. Read its logs.".into(),
+            ],
+        ),
+        (
+            "an app that crashes, and is well for a moment after each start",
+            flapping(10, 9, Sees(vec![sick()]), nothing()),
+            vec![
+                "20 s, 4: mail is not working properly. Read its logs.".into(),
+                "185 s, 2: solved after 2 min: mail is not working properly".into(),
+            ],
+        ),
+        ("a service that is unhealthy for a moment", vec![(0, Sees(vec![sick()])), (15, nothing())], vec![]),
+        (
+            "one problem that ends just as another one is due",
+            vec![(0, Sees(vec![full()])), (300, nothing()), (340, Sees(vec![sick()]))],
+            vec![
+                FULL.into(),
+                "360 s, 2: solved after 5 min: cave is running out of space".into(),
+                "360 s, 4: mail is not working properly. Read its logs.".into(),
             ],
         ),
         (

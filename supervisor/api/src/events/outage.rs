@@ -14,7 +14,9 @@ pub(super) fn wording(event: &OutageEvent) -> Wording {
             let cause = match cause {
                 OutageCause::PowerCut => "its radiators were off".to_owned(),
                 OutageCause::NoLeader => "no leader was elected".to_owned(),
-                OutageCause::Silent(voters) => format!("{} did not answer", listed(voters)),
+                OutageCause::Unreached { from, voters } => {
+                    format!("{from} could not reach {}", listed(voters))
+                }
             };
             let were = if *were_only_paused { "paused" } else { "down" };
             let lasted = rounded_duration(*lasted_ms);

@@ -261,8 +261,11 @@ fn unanswered(home: &HomeStatus, line: &ServiceLine, now: UnixMs) -> Option<Prob
 
 fn unreachable(home: &HomeStatus, line: &RadiatorLine, now: UnixMs) -> Problem {
     let name = &line.name;
-    let has_copy =
-        |volume: &&crate::status::VolumeLine| volume.replicas.iter().any(|it| it.radiator == *name);
+    // The volume of a removed service is no news.
+    let has_copy = |volume: &&crate::status::VolumeLine| {
+        volume.replicas.iter().any(|it| it.radiator == *name)
+            && home.services.iter().any(|service| service.name == volume.service)
+    };
     let mut by_copies = BTreeMap::<String, Vec<&str>>::new();
     for volume in home.volumes.iter().filter(has_copy) {
         copies(home, volume)

@@ -73,7 +73,10 @@ impl Endpoint {
                 anyhow::anyhow!("{host} answers {}", answer.status()),
             ),
             Err(why) => {
-                (TopicFailure::of_error(&why), anyhow::Error::new(why.without_url()).context(host.to_owned()))
+                // The outer errors only name the layers of the library.
+                let failure = TopicFailure::of_error(&why);
+                let why = anyhow::Error::new(why.without_url());
+                (failure, anyhow::anyhow!("can't reach {host}: {}", why.root_cause()))
             }
         };
         if self.checked.is_none() {

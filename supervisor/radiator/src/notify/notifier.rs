@@ -11,7 +11,7 @@ use futures::future::join_all;
 use std::collections::BTreeMap;
 use std::time::Duration;
 use thermidor_api::CommandError;
-use thermidor_api::digest::Digest;
+use thermidor_api::digest::{Digest, next_events};
 use thermidor_api::notify::{Channel, ChannelTest};
 use thermidor_host::clock::unix_ms;
 use thermidor_host::ticks::{tick, within};
@@ -133,6 +133,7 @@ pub async fn run(
         if !state.outbox.is_empty() && speaks_for_home(&node, &leader).await {
             let unsent: Vec<_> =
                 state.outbox.iter().filter(|it| !delivered.contains(&it.number)).cloned().collect();
+            let unsent = next_events(&unsent);
             let digest = Digest::of(&home_name(&state), &unsent, &problems.borrow());
             if !unsent.is_empty() && backlogs.deliver(&sealed, &state, &digest).await {
                 delivered.extend(unsent.iter().map(|event| event.number));
