@@ -314,12 +314,14 @@ const unsentTaps = new Map();
 
 // Shows a tap at once, and sends only the last of several.
 function step(form, button) {
+  // Without contact a tap would wait long for an answer, and show a target that nobody has set.
+  if (body.classList.contains("lost")) return tell({ text: body.dataset.notSent });
   const { celsius, lowest, highest } = form.dataset;
   const wanted = Math.min(Math.max(Number(celsius) + Number(button.dataset.by), lowest), highest);
   if ((wanted - celsius) * button.dataset.by <= 0 || body.classList.contains("asleep")) return;
   form.dataset.celsius = wanted;
   form.dataset.keep = "";
-  form.querySelector("b").textContent = `${wanted.toLocaleString(document.documentElement.lang)}°`;
+  form.querySelector("b").textContent = `${wanted.toLocaleString(document.documentElement.lang, { maximumFractionDigits: 1 })}°`;
   // The home says when the change ends.
   form.querySelector("small").textContent = "…";
   const fields = new URLSearchParams(new FormData(form));

@@ -70,6 +70,10 @@ pub fn checked(mut deed: Deed, view: &HomeView, locale: &Locale) -> Result<Optio
             if !day.parse::<jiff::civil::Date>().is_ok_and(|day| day > today) {
                 return Err(FormError::input("until", Word::ChooseLaterDay));
             }
+            let latest = today.saturating_add(jiff::Span::new().years(2));
+            if day.parse::<jiff::civil::Date>().is_ok_and(|day| day > latest) {
+                return Err(FormError::input("until", Word::ChooseEarlierDay));
+            }
         }
         Deed::AddMailAccount { password, .. } => check_password("password", password)?,
         _ => {}
@@ -166,6 +170,7 @@ mod tests {
             (TARGET, "celsius=warm", "celsius", Word::NoNumber),
             (TARGET, "celsius=NaN", "celsius", Word::NoNumber),
             (MODE, "until=1970-01-01", "until", Word::ChooseLaterDay),
+            (MODE, "until=9999-01-01", "until", Word::ChooseEarlierDay),
             (ACCOUNT, "account=++", "account", Word::FillThisIn),
             (ACCOUNT, "account=lea&password=short", "password", Word::PasswordTooShort),
         ] {

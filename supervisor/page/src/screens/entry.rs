@@ -118,11 +118,16 @@ pub fn trust(site: &SiteFacts, locale: &Locale) -> Html {
 
 pub(super) fn me(scene: &Scene<'_>) -> Html {
     let (viewer, locale) = (&scene.view.viewer, scene.locale);
+    let role = match viewer.role {
+        PageRole::Family => scene.say(Word::FamilyRole).to_owned(),
+        PageRole::Read => scene.say(Word::ReadRole).to_owned(),
+        PageRole::Admin => viewer.role.to_string(),
+    };
     html! {
         .narrow {
             h1 { (scene.say(Word::ThisDevice)) }
             section.card {
-                p { (locale.fill(Word::LoggedInAs, &[&viewer.person, &viewer.role])) }
+                p { (locale.fill(Word::LoggedInAs, &[&viewer.person, &role])) }
                 @if !viewer.is_secure { (without_https(locale)) }
             }
             form.card method="post" action="/language" {

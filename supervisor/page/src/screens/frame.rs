@@ -115,16 +115,19 @@ fn lost_contact(view: &HomeView, site: &SiteFacts, locale: &Locale) -> Html {
         .filter(|line| line.heats != RadiatorUse::Witness && line.state != RadiatorState::PoweredOff);
     let computers =
         expected.filter_map(|line| Some((line, line.address.as_ref()?.parse::<SocketAddr>().ok()?.ip())));
+    let has_mail = view.apps.values().any(|app| app.kind == AppKind::Mail);
+    let unknown = if has_mail { Word::StateIsUnknown } else { Word::AppsMayBeDown };
     html! {
         aside #lost .card.warn hidden aria-label=(locale.say(Word::NoAnswer)) data-since=(locale.say(Word::NoContact)) {
             p role="alert" {}
-            p { (locale.say(Word::StateIsUnknown)) " " (locale.say(Word::KeepsTrying)) }
+            p { (locale.say(unknown)) " " (locale.say(Word::KeepsTrying)) }
             p #none-answers hidden { (locale.say(Word::CheckWifi)) }
             p { (locale.say(Word::SwitchOnWhatIsOff)) }
             ul.rows.loose {
                 @for (line, ip) in computers {
                     li data-ping={ (site.plain_url(ip)) "/ping" } {
-                        a href=(site.plain_url(ip)) {
+                        // No link: a login holds only at the address where it was made.
+                        div {
                             b { (title(view, &line.name)) }
                             span.state.bad.off { (locale.say(Word::NoAnswer)) } span.state.on { (locale.say(Word::Answers)) }
                         }

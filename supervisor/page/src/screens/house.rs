@@ -172,6 +172,7 @@ pub(super) fn room(scene: &Scene<'_>, line: &RadiatorLine) -> Html {
     let celsius =
         if heat_w.is_some() { line.temperature_c } else { day.last().and_then(|point| point.temperature_c) };
     let has_sensor = plan.is_some_and(|plan| plan.has_sensor);
+    let is_in_watts = celsius.is_none() && shown_w.is_some() && !has_sensor;
     let mark = if line.is_estimated() { "~" } else { "" };
     let is_shown = |name: &str| scene.is_admin() || scene.kind(name) != AppKind::Background;
     let is_here = |active: &Option<String>| {
@@ -186,7 +187,7 @@ pub(super) fn room(scene: &Scene<'_>, line: &RadiatorLine) -> Html {
                 span.fins aria-hidden="true" { @for fin in 0..FINS { i.on[fin < fins] {} } }
                 @if let Some(heat_w) = heat_w.filter(|_| has_sensor) { (mark) (locale.watts(heat_w)) }
             }
-            p.temp {
+            p class=(if is_in_watts { "temp in-watts" } else { "temp" }) {
                 @match (celsius, heat_w) {
                     (Some(celsius), _) => {
                         @let text = locale.number(celsius, usize::from(!is_tank));

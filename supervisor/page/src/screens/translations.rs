@@ -28,6 +28,7 @@ words! {
     NoContact: "No contact since {}", "Aucun contact depuis {}", "Kein Kontakt seit {}";
     StateIsUnknown: "Mail and apps may be down.", "Le courrier et les applis sont peut-être arrêtés.", "E-Mail und Apps sind vielleicht ausgefallen.";
     KeepsTrying: "The page keeps trying, so don’t reload it.", "La page réessaie toute seule : ne la rechargez pas.", "Die Seite versucht es von selbst weiter. Lade sie nicht neu.";
+    AppsMayBeDown: "The apps may be down.", "Les applis sont peut-être arrêtées.", "Die Apps sind vielleicht ausgefallen.";
     CheckWifi: "No computer answers. Check first that this device is in the home’s network.", "Aucun ordinateur ne répond. Vérifiez d’abord que cet appareil est sur le réseau de la maison.", "Kein Computer antwortet. Prüfe zuerst, ob dieses Gerät im Netz des Hauses ist.";
     SwitchOnWhatIsOff: "If one of these computers is off, switch it on:", "Si l’un de ces ordinateurs est éteint, allumez-le :", "Wenn einer dieser Computer aus ist, schalte ihn ein:";
     Answers: "Answers", "Répond", "Antwortet";
@@ -95,6 +96,7 @@ words! {
     NoNumber: "Enter a number.", "Saisissez un nombre.", "Gib eine Zahl ein.";
     OnlyOneLine: "Use only letters, digits, symbols and spaces.", "Utilisez seulement des lettres, des chiffres, des symboles et des espaces.", "Verwende nur Buchstaben, Ziffern, Sonderzeichen und Leerzeichen.";
     ChooseBetween: "Choose a temperature from {} to {}.", "Choisissez une température entre {} et {}.", "Wähle eine Temperatur von {} bis {}.";
+    ChooseEarlierDay: "Choose a day within the next two years.", "Choisissez un jour dans les deux ans à venir.", "Wähle einen Tag in den nächsten zwei Jahren.";
     ChooseLaterDay: "Choose a day after today.", "Choisissez un jour après aujourd’hui.", "Wähle einen Tag nach heute.";
     HomeModeHasNoEnd: "“At home” has no end.", "« Présent » n’a pas de fin.", "„Zu Hause“ hat kein Ende.";
     BadName: "Enter a name of at most {} characters that is no number.", "Saisissez un nom de {} caractères au plus, qui ne soit pas un nombre.", "Gib einen Namen mit höchstens {} Zeichen ein, der keine Zahl ist.";
@@ -269,6 +271,8 @@ words! {
     OnComputer: "A computer: import it as an authority in the browser’s or the system’s certificates.", "Ordinateur : importez-le comme autorité dans les certificats du navigateur ou du système.", "Computer: Importiere es als Zertifizierungsstelle im Browser oder im System.";
     AfterTrust: "Then open your link that begins with https. If you have none, ask the admin for one.", "Ouvrez ensuite votre lien qui commence par https. Si vous n’en avez pas, demandez-en un à l’admin.", "Öffne danach deinen Link, der mit https beginnt. Wenn du keinen hast, bitte den Admin darum.";
     LoggedInAs: "This device is logged in as {}, with the role {}.", "Cet appareil est connecté en tant que {}, avec le rôle {}.", "Dieses Gerät ist als {} angemeldet, mit der Rolle {}.";
+    FamilyRole: "family", "famille", "Familie";
+    ReadRole: "read", "lecture", "Lesen";
     Language: "Language", "Langue", "Sprache";
     LogOut: "Log out", "Se déconnecter", "Abmelden";
     LogOutNow: "Log out now?", "Se déconnecter maintenant ?", "Jetzt abmelden?";
