@@ -131,13 +131,13 @@ impl HomeClient {
                     return Ok(answer);
                 }
                 // The deadline may cut the last round short, which must not hide what a member has answered.
-                Err(_) if matches!(last, RequestError::Failed(_)) => {}
+                Err(_) if last.is_answer() => {}
                 Err(e) => last = e,
             }
             sleep_until(deadline.min(Instant::now() + LOOK_AGAIN)).await;
         }
         Err(match last {
-            RequestError::Failed(why) => ClientError::Failed(why),
+            e if e.is_answer() => ClientError::Failed(e.to_string()),
             e => ClientError::NoLeader(e.to_string()),
         })
     }
@@ -169,8 +169,7 @@ impl HomeClient {
                     let Some((id, answer)) = answer else { continue };
                     match answer {
                         Ok(bytes) => return Ok((id, bytes)),
-                        Err(e @ RequestError::Failed(_)) => why = e,
-                        Err(e) if !matches!(why, RequestError::Failed(_)) => why = e,
+                        Err(e) if e.is_answer() || !why.is_answer() => why = e,
                         Err(_) => {}
                     }
                     asked.extend(others.take().into_iter().flatten().map(ask));

@@ -82,7 +82,7 @@ pub(crate) fn attempt_from(answer: Result<Bytes, RequestError>) -> Attempt {
         }
         Err(RequestError::NotSent(why)) => Attempt::Elsewhere(None, why),
         Err(RequestError::Lost(why)) => Attempt::Over(Err(ProposeError::Unknown(why))),
-        Err(e @ (RequestError::Failed(_) | RequestError::Expelled)) => {
+        Err(e @ (RequestError::Failed(_) | RequestError::Refused(_) | RequestError::Expelled)) => {
             Attempt::Over(Err(ProposeError::Refused(e.to_string())))
         }
     }

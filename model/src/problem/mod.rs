@@ -12,6 +12,14 @@ use crate::name::{HomeName, RadiatorName, ServiceName, UnixMs, VolumeName};
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
+/// The aspects of problems with a heater that readers tell apart.
+pub mod heater_aspect {
+    /// A person should unplug it.
+    pub const MAY_BE_ON: &str = "may-be-on";
+    /// The silent radiator heats only with its computer.
+    pub const ABSENT: &str = "no-heater";
+}
+
 /// It is displayed as the one sentence that `warnings` and `troubles` have of it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 pub struct Problem {

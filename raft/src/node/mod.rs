@@ -45,7 +45,9 @@ use tokio_util::sync::CancellationToken;
 
 /// Answers a request of another member: takes its number and the request, and returns an answer or an error text.
 /// Those for `lease` and `report` run on the thread of consensus, and must not block.
-pub type Handler = Arc<dyn Fn(NodeId, Bytes) -> BoxFuture<'static, Result<Bytes, String>> + Send + Sync>;
+pub type Handler = Arc<
+    dyn Fn(NodeId, Bytes) -> BoxFuture<'static, Result<Bytes, Box<thermidor_model::Problem>>> + Send + Sync,
+>;
 
 /// Whether this member still belongs to its home.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

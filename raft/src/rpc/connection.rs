@@ -88,12 +88,22 @@ pub(crate) enum RequestError {
     /// The member returned this error.
     #[error("{0}")]
     Failed(String),
+    /// A handler of the member's daemon has refused it.
+    #[error("{0}")]
+    Refused(Box<thermidor_model::Problem>),
     /// The member is not the leader and did not handle the request. With the leader, if it knows one.
     #[error("not the leader")]
     NotLeader(Option<NodeId>),
     /// The request was not handled, because this member has left the home.
     #[error("this member has left the home")]
     Expelled,
+}
+
+impl RequestError {
+    /// Whether the member has answered with an error of its own.
+    pub(crate) fn is_answer(&self) -> bool {
+        matches!(self, Self::Failed(_) | Self::Refused(_))
+    }
 }
 
 type Pending = Mutex<HashMap<u64, oneshot::Sender<Result<Bytes, RequestError>>>>;
@@ -501,6 +511,7 @@ async fn read_answers(
                 let (id, result) = match frame {
                     Frame::Answer { id, body } => (id, Ok(body)),
                     Frame::Failure { id, text } => (id, Err(RequestError::Failed(text))),
+                    Frame::Refusal { id, problem } => (id, Err(RequestError::Refused(problem))),
                     Frame::NotLeader { id, leader } => (id, Err(RequestError::NotLeader(leader))),
                     Frame::Expelled { id } => (id, Err(RequestError::Expelled)),
                     Frame::Pong => continue,

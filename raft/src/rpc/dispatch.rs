@@ -125,7 +125,7 @@ pub(crate) fn serve<'a>(
     }
     match verb {
         "home/propose" => Box::pin(node.handle_proposal(from, body, deadline)),
-        "home/unborn" if is_witness(&state, from) => failed(&witness_limits::refusal()),
+        "home/unborn" if is_witness(&state, from) => failed(&witness_limits::refusal().to_string()),
         "raft/append" => Box::pin(append(node, from, body)),
         "raft/vote" | "raft/pre-vote" | "raft/transfer" | "raft/snapshot" => {
             Box::pin(raft(node, from, verb, body))

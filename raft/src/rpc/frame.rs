@@ -2,6 +2,7 @@
 //! body. Invalid input closes the connection.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
+use thermidor_model::Problem;
 use tokio_util::codec::LengthDelimitedCodec;
 
 /// Version of the frames.
@@ -23,10 +24,15 @@ pub(crate) enum Frame {
         id: u64,
         body: Bytes,
     },
-    /// The request failed; with the error's text.
+    /// The request has not reached a handler, or is one that every release speaks; with the error's text.
     Failure {
         id: u64,
         text: String,
+    },
+    /// The request's handler has refused it; with a [`Problem`] as JSON.
+    Refusal {
+        id: u64,
+        problem: Box<Problem>,
     },
     /// The request was not handled, because this member is not the leader. With the leader, if known.
     NotLeader {
@@ -52,6 +58,8 @@ pub(crate) enum WireError {
     Kind(u8),
     #[error("a frame's text is not UTF-8")]
     Text,
+    #[error("a frame's refusal can't be read")]
+    Refusal,
 }
 
 pub(crate) fn framing(frame_max: usize) -> LengthDelimitedCodec {
@@ -81,6 +89,11 @@ impl Frame {
                 out.put_u64(*id);
                 out.put_slice(text.as_bytes());
             }
+            Self::Refusal { id, problem } => {
+                out.put_u8(7);
+                out.put_u64(*id);
+                out.put_slice(&serde_json::to_vec(problem).expect("a problem has only strings and numbers"));
+            }
             Self::NotLeader { id, leader } => {
                 out.put_u8(3);
                 out.put_u64(*id);
@@ -101,7 +114,11 @@ impl Frame {
             Self::Request { verb, body, .. } => verb.len() + body.len(),
             Self::Answer { body, .. } => body.len(),
             Self::Failure { text, .. } => text.len(),
-            Self::NotLeader { .. } | Self::Expelled { .. } | Self::Ping | Self::Pong => 0,
+            Self::Refusal { .. }
+            | Self::NotLeader { .. }
+            | Self::Expelled { .. }
+            | Self::Ping
+            | Self::Pong => 0,
         }
     }
 
@@ -134,6 +151,10 @@ impl Frame {
                 Ok(Self::NotLeader { id, leader: (leader != 0).then_some(leader) })
             }
             6 => Ok(Self::Expelled { id }),
+            7 => Ok(Self::Refusal {
+                id,
+                problem: serde_json::from_slice(&bytes).map_err(|_| WireError::Refusal)?,
+            }),
             other => Err(WireError::Kind(other)),
         }
     }
@@ -150,6 +171,12 @@ mod tests {
             Frame::Request { id: 7, deadline_ms: 900, verb: "raft/vote".into(), body: body.clone() },
             Frame::Answer { id: u64::MAX, body },
             Frame::Failure { id: 1, text: "salon n'est pas là".into() },
+            Frame::Refusal {
+                id: 1,
+                problem: Box::new(
+                    Problem::new(thermidor_model::ProblemCode::Stale, "it is over").with_hint("wait"),
+                ),
+            },
             Frame::NotLeader { id: 2, leader: Some(3) },
             Frame::NotLeader { id: 2, leader: None },
             Frame::Expelled { id: 4 },

@@ -13,7 +13,7 @@ use bytes::Bytes;
 use openraft::RaftMetrics;
 use std::sync::Arc;
 use std::time::Duration;
-use thermidor_model::{NodeId, State};
+use thermidor_model::{NodeId, Problem, State};
 use tokio::time::{Instant, timeout_at};
 
 /// Why a call failed.
@@ -31,7 +31,10 @@ pub enum CallError {
     /// The member was reached and did not answer: the request may have been handled.
     #[error("no answer: {0}")]
     Lost(String),
-    /// The member's handler returned this error.
+    /// The member's handler has refused it, with a code and perhaps a hint.
+    #[error("{0}")]
+    Refused(Box<Problem>),
+    /// The member has answered, but no handler has. A step of an upgrade fails so too.
     #[error("{0}")]
     Failed(String),
     #[error("this member is shutting down")]
@@ -44,6 +47,7 @@ impl From<RequestError> for CallError {
             RequestError::NotSent(why) => Self::Unreachable(why),
             RequestError::Lost(why) => Self::Lost(why),
             RequestError::Failed(why) => Self::Failed(why),
+            RequestError::Refused(problem) => Self::Refused(problem),
             RequestError::NotLeader(leader) => Self::NotLeader(leader),
             e @ RequestError::Expelled => Self::Failed(e.to_string()),
         }
@@ -114,16 +118,25 @@ impl Node {
     }
 
     pub(crate) async fn handle(&self, from: NodeId, kind: &str, body: Bytes) -> Result<Bytes, RequestError> {
+        let is_upgrade = UPGRADE.strip_prefix("app/") == Some(kind);
         if is_witness(&self.state().borrow(), from) && !may_call(from, kind, &body) {
-            return Err(RequestError::Failed(witness_limits::refusal()));
+            return Err(RequestError::Refused(Box::new(witness_limits::refusal())));
         }
-        if !self.has_begun() && UPGRADE.strip_prefix("app/") != Some(kind) {
+        if !self.has_begun() && !is_upgrade {
             return Err(RequestError::Failed(ON_TRIAL.into()));
         }
-        match self.0.handlers.get(kind) {
-            Some(handler) => handler(from, body).await.map_err(RequestError::Failed),
-            None => Err(RequestError::Failed(format!("this member does not know the request `{kind}`"))),
-        }
+        let Some(handler) = self.0.handlers.get(kind) else {
+            return Err(RequestError::Failed(format!("this member does not know the request `{kind}`")));
+        };
+
+        handler(from, body).await.map_err(|problem| {
+            // Every release speaks an upgrade's requests with every other, and 0.2.0 reads only a text.
+            if is_upgrade {
+                RequestError::Failed(problem.to_string())
+            } else {
+                RequestError::Refused(problem)
+            }
+        })
     }
 
     pub(crate) async fn handle_as_leader(

@@ -243,6 +243,7 @@ fn frame_of(id: u64, result: Result<Bytes, RequestError>) -> Frame {
         Err(RequestError::NotLeader(leader)) => Frame::NotLeader { id, leader },
         Err(RequestError::Expelled) => Frame::Expelled { id },
         Err(RequestError::Failed(text)) => Frame::Failure { id, text },
+        Err(RequestError::Refused(problem)) => Frame::Refusal { id, problem },
         Err(e @ (RequestError::NotSent(_) | RequestError::Lost(_))) => {
             Frame::Failure { id, text: e.to_string() }
         }

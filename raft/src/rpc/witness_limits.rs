@@ -3,11 +3,11 @@
 
 use thermidor_model::refusal::MemberRefusal;
 use thermidor_model::state::Role;
-use thermidor_model::{Command, NodeId, Refusal, State};
+use thermidor_model::{Command, NodeId, Problem, Refusal, State};
 
 /// The error of a request that a witness may not send.
-pub(crate) fn refusal() -> String {
-    Refusal::from(MemberRefusal::WitnessOnlyVotes).to_string()
+pub(crate) fn refusal() -> Problem {
+    Refusal::from(MemberRefusal::WitnessOnlyVotes).problem()
 }
 
 /// The daemon's requests with which a witness's guard finds the leader, and `status` and `energy` work there. The

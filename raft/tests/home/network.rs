@@ -32,7 +32,7 @@ async fn members_call_one_another_and_the_leader() {
         assert_eq!(answer, format!("someone hears {}: chef", from.id()));
         assert_eq!(
             from.call_leader("grumble", Bytes::new(), deadline()).await,
-            Err(CallError::Failed("not today".into()))
+            Err(CallError::Refused(crate::harness::not_today()))
         );
     }
     let unknown = nodes[0].call(2, "nonsense", Bytes::new(), time).await;

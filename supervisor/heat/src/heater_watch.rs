@@ -13,6 +13,7 @@ use thermidor_host::clock::boottime_ns;
 use thermidor_host::slowness;
 use thermidor_host::ticks::{tick, within};
 use thermidor_model::event::{Fact, SilentHeater, SilentRadiator, Weight};
+use thermidor_model::problem::heater_aspect::{ABSENT, MAY_BE_ON};
 use thermidor_model::{Command, NodeId, Problem, ProblemCode, ProblemSubject, State};
 use thermidor_radiator::home_keys::open_named;
 use thermidor_radiator::member_call::{MemberCall, MemberError, call};
@@ -31,9 +32,6 @@ impl MemberCall for ShowHeaters {
     const NAME: &'static str = "heaters";
     type Answer = HeaterNews;
 }
-
-/// The aspect of each problem for which a person should unplug the heater.
-pub const MAY_BE_ON: &str = "may-be-on";
 
 const ASK_EVERY: Duration = Duration::from_secs(2);
 
@@ -71,7 +69,7 @@ pub fn problems(shared: &SharedHeat, state: &State, me: NodeId) -> Vec<Problem> 
 
 fn problem(silent: &SilentRadiator) -> Problem {
     let aspect = match silent.heater {
-        SilentHeater::Absent => "no-heater",
+        SilentHeater::Absent => ABSENT,
         SilentHeater::SwitchedOff => "switched-off",
         SilentHeater::PlugUnreachable | SilentHeater::SwitchIsLocal => MAY_BE_ON,
     };
@@ -139,7 +137,7 @@ async fn ask(node: &Node, other: NodeId) -> Option<(NodeId, Option<HeaterNews>)>
             debug!(other, "can't read the news of heaters: {e}");
             Some((other, None))
         }
-        Err(MemberError::Call(CallError::Failed(_))) => Some((other, None)),
+        Err(MemberError::Call(CallError::Refused(_) | CallError::Failed(_))) => Some((other, None)),
         Err(MemberError::Call(_)) => None,
     }
 }

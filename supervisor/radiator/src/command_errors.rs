@@ -1,7 +1,19 @@
 //! The errors that several commands of a radiator have.
 
 use thermidor_api::CommandError;
+use thermidor_volume::control::{ControlError, Refused};
 
 pub(crate) fn not_on_a_witness() -> CommandError {
     CommandError::advised("a witness only votes", ": ", "run this on a radiator")
+}
+
+/// The error of an order to a volume's process. The command has named the volume already.
+pub(crate) fn order_error(error: ControlError) -> CommandError {
+    match error {
+        ControlError::Refused { why: Refused::Advised { text, hint }, .. } => {
+            CommandError::advised(text, ": ", hint)
+        }
+        ControlError::Refused { why, .. } => CommandError::new(why.to_string()),
+        other => CommandError::new(other.to_string()),
+    }
 }

@@ -5,11 +5,11 @@ use futures::FutureExt;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
-use std::fmt::Display;
 use std::future::ready;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
-use thermidor_model::NodeId;
+use thermidor_api::CommandError;
+use thermidor_model::{NodeId, Problem};
 use thermidor_raft::{CallError, Handler, Node};
 use tokio::time::Instant;
 
@@ -104,22 +104,24 @@ impl<P: Send + Sync + 'static> Handlers<P> {
         Self { parts, by_name: BTreeMap::new() }
     }
 
-    /// Adds the handler of the call `C`. Its error travels as text, and reaches the caller as [`CallError::Failed`].
+    /// Adds the handler of the call `C`. Its error reaches the caller as [`CallError::Refused`], with its code and hint.
     pub fn with<C, E, F>(mut self, answer: impl Fn(Arc<P>, NodeId, C) -> F + Send + Sync + 'static) -> Self
     where
         C: MemberCall,
-        E: Display + 'static,
+        E: Into<anyhow::Error> + 'static,
         F: Future<Output = Result<C::Answer, E>> + Send + 'static,
     {
         let (parts, namesake) = (self.parts.clone(), self.by_name.remove(C::NAME));
         let handler: Handler = Arc::new(move |from, body: Bytes| {
             let Some(parts) = parts.get() else {
-                return ready(Err("this member has just started: try again in a moment".to_owned())).boxed();
+                let early =
+                    CommandError::advised("this member has just started", ": ", "try again in a moment");
+                return ready(Err(refusal(early))).boxed();
             };
             match (C::from_bytes(body.clone()), &namesake) {
                 (Ok(request), _) => answer(parts.clone(), from, request).map(encoded::<C::Answer, E>).boxed(),
                 (Err(_), Some(namesake)) => namesake(from, body),
-                (Err(e), None) => ready(Err(e.to_string())).boxed(),
+                (Err(e), None) => ready(Err(refusal(e))).boxed(),
             }
         });
         self.by_name.insert(C::NAME, handler);
@@ -131,8 +133,21 @@ impl<P: Send + Sync + 'static> Handlers<P> {
     }
 }
 
-fn encoded<A: Body, E: Display>(answer: Result<A, E>) -> Result<Bytes, String> {
-    answer.map_err(|e| format!("{e:#}"))?.to_bytes().map_err(|e| e.to_string())
+fn encoded<A: Body, E: Into<anyhow::Error>>(answer: Result<A, E>) -> Result<Bytes, Box<Problem>> {
+    answer.map_err(refusal)?.to_bytes().map_err(refusal)
+}
+
+fn refusal(error: impl Into<anyhow::Error>) -> Box<Problem> {
+    Box::new(CommandError::from(error.into()).problem())
+}
+
+impl From<MemberError> for CommandError {
+    fn from(error: MemberError) -> Self {
+        match error {
+            MemberError::Call(CallError::Refused(problem)) => Self::from(*problem),
+            other => Self::new(other.to_string()),
+        }
+    }
 }
 
 #[cfg(test)]
@@ -160,16 +175,23 @@ mod tests {
         let parts = Arc::new(OnceLock::new());
         let handlers = Handlers::new(Arc::clone(&parts))
             .with(|_, _, Halve(number)| {
-                ready(if number % 2 == 0 { Ok(number / 2) } else { Err("it is odd") })
+                ready(if number % 2 == 0 {
+                    Ok(number / 2)
+                } else {
+                    Err(CommandError::advised("it is odd", ": ", "add one"))
+                })
             })
-            .with(|_, _, Greet(name)| ready(if name.is_empty() { Err("nobody") } else { Ok(Acknowledged) }))
+            .with(|_, _, Greet(name)| {
+                ready(if name.is_empty() { Err(anyhow::anyhow!("nobody")) } else { Ok(Acknowledged) })
+            })
             .by_name();
         let ask = |body: &'static str| handlers["shared"](1, Bytes::from(body));
-        assert!(ask("4").await.unwrap_err().contains("has just started"));
+        assert!(ask("4").await.unwrap_err().text.contains("has just started"));
         parts.set(Arc::new(())).unwrap();
         assert_eq!(ask("4").await.unwrap(), "2");
-        assert_eq!(ask("3").await.unwrap_err(), "it is odd");
+        let odd = ask("3").await.unwrap_err();
+        assert_eq!((odd.text.as_str(), odd.hint.as_deref()), ("it is odd", Some("add one")));
         assert_eq!(ask("\"salon\"").await.unwrap(), "null");
-        assert!(ask("{}").await.unwrap_err().contains("invalid type"));
+        assert!(ask("{}").await.unwrap_err().text.contains("invalid type"));
     }
 }

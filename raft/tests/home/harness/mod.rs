@@ -67,6 +67,13 @@ impl Machine {
     }
 }
 
+pub fn not_today() -> Box<thermidor_model::Problem> {
+    Box::new(
+        thermidor_model::Problem::new(thermidor_model::ProblemCode::Stale, "not today")
+            .with_hint("come tomorrow"),
+    )
+}
+
 /// Handlers for requests; `echo` returns the caller and the request, `slow` how often it was asked. `sulk` fails
 /// once, and then answers no more.
 pub fn handlers(who: &'static str) -> BTreeMap<&'static str, Handler> {
@@ -75,7 +82,7 @@ pub fn handlers(who: &'static str) -> BTreeMap<&'static str, Handler> {
             async move { Ok(Bytes::from(format!("{who} hears {from}: {}", String::from_utf8_lossy(&body)))) },
         )
     });
-    let grumble: Handler = Arc::new(|_, _| Box::pin(async { Err("not today".to_string()) }));
+    let grumble: Handler = Arc::new(|_, _| Box::pin(async { Err(not_today()) }));
     let sleep: Handler = Arc::new(|_, _| {
         Box::pin(async {
             tokio::time::sleep(Duration::from_secs(60)).await;
@@ -97,7 +104,7 @@ pub fn handlers(who: &'static str) -> BTreeMap<&'static str, Handler> {
             if is_silent {
                 std::future::pending::<()>().await;
             }
-            Err("not today".to_string())
+            Err(not_today())
         })
     });
     BTreeMap::from([

@@ -145,7 +145,7 @@ fn each_sequence_of_faults_has_its_messages() {
             .collect()
     };
 
-    let table: Vec<(&str, Vec<(u64, Step)>, Vec<String>)> = vec![
+    let table: Vec<(&str, _, Vec<String>)> = vec![
         ("a problem that passes by itself", vec![(0, Sees(vec![full()])), (115, nothing())], vec![]),
         (
             "a problem that lasts, while routine events flood the list",

@@ -26,7 +26,7 @@ use crate::status::{HomeStatus, RadiatorLine, ServiceLine};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use thermidor_model::name::UnixMs;
-use thermidor_model::problem::{Notified, ProblemId, Severity};
+use thermidor_model::problem::{Notified, ProblemId, Severity, heater_aspect};
 use thermidor_model::{Problem, ProblemCode, ProblemSubject, State, open_enum};
 
 /// How long a service may take until it answers before that is a problem, ms.
@@ -309,8 +309,11 @@ fn silent_names(home: &HomeStatus) -> Vec<&str> {
 /// Without a majority the state may be out of date, so only what this radiator sees by itself counts.
 fn known_here(home: &HomeStatus, now: UnixMs) -> Vec<Problem> {
     use ProblemCode::*;
-    let is_own = |it: &Problem| {
-        matches!(it.code, AddressMissing | DiskRolledBack | DiskFull | Heat | HeaterUnwatched | Superseded)
+    let is_own = |it: &Problem| match it.code {
+        AddressMissing | DiskRolledBack | DiskFull | Heat | Superseded => true,
+        // The standstill says all about a silent radiator that has no heater, and it may be this one that is cut off.
+        HeaterUnwatched => it.aspect.as_deref() != Some(heater_aspect::ABSENT),
+        _ => false,
     };
     [no_majority(home, now)].into_iter().chain(merged_problems(home).into_iter().filter(is_own)).collect()
 }

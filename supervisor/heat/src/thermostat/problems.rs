@@ -2,9 +2,9 @@
 //! household hears of it once, however its details change.
 
 use crate::element::{ElementState, PlugFault};
-use crate::heater_watch::MAY_BE_ON;
 use crate::sensor::{Readings, SensorRole, SensorTrouble};
 use thermidor_model::heat::{Diagnosis, Disbelief, Doubt, HeatFault};
+use thermidor_model::problem::heater_aspect::MAY_BE_ON;
 use thermidor_model::problem::{Delays, Severity};
 use thermidor_model::{Problem, ProblemCode, ProblemSubject, State};
 use thermidor_regulator::FROST_C;

@@ -7,6 +7,7 @@ use super::widgets::icon;
 use maud::{Html, html};
 use thermidor_api::states::RadiatorUse;
 use thermidor_api::verdict::is_unreachable;
+use thermidor_model::problem::heater_aspect::MAY_BE_ON;
 use thermidor_model::{Problem, ProblemCode};
 
 const URGENT_MAX: usize = 3;
@@ -16,7 +17,7 @@ fn warning(title: &str, lines: &[&str]) -> Html {
 }
 
 fn heater_may_be_on(problem: &Problem) -> bool {
-    problem.code == ProblemCode::HeaterUnwatched && problem.aspect.as_deref() == Some("may-be-on")
+    problem.code == ProblemCode::HeaterUnwatched && problem.aspect.as_deref() == Some(MAY_BE_ON)
 }
 
 /// Everybody reads this first, whatever has caused it and whatever else is wrong.

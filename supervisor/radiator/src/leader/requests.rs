@@ -56,6 +56,7 @@ impl From<LeaderError> for CommandError {
         match error {
             LeaderError::Refused(refusal) => refusal.into(),
             LeaderError::Membership(error) => error.into(),
+            LeaderError::Elsewhere(error) => error.into(),
             other => Self::new(other.to_string()),
         }
     }
@@ -139,7 +140,8 @@ impl Leader {
     pub async fn answer_removal(
         &self,
         RemoveMember(member): RemoveMember,
-    ) -> Result<Acknowledged, LeaderError> {
-        self.remove_member(member).await.map(|()| Acknowledged)
+    ) -> Result<Acknowledged, CommandError> {
+        self.remove_member(member).await?;
+        Ok(Acknowledged)
     }
 }

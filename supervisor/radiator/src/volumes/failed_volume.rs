@@ -2,8 +2,8 @@
 //! process does the work.
 
 use super::super::command_support::{find_volume, member};
-use super::remote_order::{OrderAnswer, order_answer, send_order};
-use crate::member_call::MemberCall;
+use crate::command_errors::order_error;
+use crate::member_call::{MemberCall, call};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -15,7 +15,7 @@ use thermidor_model::state::Volume;
 use thermidor_model::telemetry::ReplicaState;
 use thermidor_model::{NodeId, RadiatorName, State, VolumeName};
 use thermidor_raft::Node;
-use thermidor_volume::control::{ControlError, VolumeControl};
+use thermidor_volume::control::VolumeControl;
 use thermidor_volume::image_check::{CheckOptions, ImageCheck};
 
 /// How long a radiator may take to answer; the check itself goes on.
@@ -27,15 +27,15 @@ pub struct ReplicaQuery(VolumeName, Option<CheckOptions>);
 
 impl MemberCall for ReplicaQuery {
     const NAME: &'static str = "check-image";
-    type Answer = OrderAnswer<ImageCheck>;
+    type Answer = ImageCheck;
 }
 
 /// Answers a request of another member.
 pub async fn answer(
     paths: &Paths,
     ReplicaQuery(volume, begin): ReplicaQuery,
-) -> Result<OrderAnswer<ImageCheck>, ControlError> {
-    order_answer(VolumeControl::new(&paths.run, volume).check_image(begin).await)
+) -> Result<ImageCheck, CommandError> {
+    VolumeControl::new(&paths.run, volume).check_image(begin).await.map_err(order_error)
 }
 
 /// Begins to check a replica, or asks for the progress.
@@ -46,8 +46,8 @@ pub async fn ask_holder(
     holder: NodeId,
     begin: Option<CheckOptions>,
 ) -> Result<ImageCheck, CommandError> {
-    let checked = send_order(node, holder, &ReplicaQuery(volume.clone(), begin), ANSWER_MAX).await;
-    checked.map_err(|e| e.on(&state.name_of(holder)))
+    let checked = call(node, holder, &ReplicaQuery(volume.clone(), begin), ANSWER_MAX).await;
+    checked.map_err(|e| CommandError::from(e).context(state.name_of(holder)))
 }
 
 /// Begins to check the last copy of a volume. `None`: it has not failed, so the replicas can be compared.

@@ -5,7 +5,6 @@
 pub mod deletion;
 pub mod failed_volume;
 pub(crate) mod former_images;
-pub mod remote_order;
 pub mod repair;
 pub mod scrub;
 pub mod snapshots;

@@ -3,9 +3,9 @@
 
 use super::super::command_support::{find_volume, record_event};
 use super::OrderError;
-use super::remote_order::{OrderAnswer, order_answer, send_order};
+use crate::command_errors::order_error;
 use crate::command_support::{record, restart_here};
-use crate::member_call::MemberCall;
+use crate::member_call::{MemberCall, call};
 use crate::observed::SharedObserved;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -40,13 +40,13 @@ pub struct RepairQuery(VolumeName, Option<FullCheck>);
 
 impl MemberCall for RepairQuery {
     const NAME: &'static str = "repair";
-    type Answer = OrderAnswer<RepairStatus>;
+    type Answer = RepairStatus;
 }
 
 type RepairStatus = (Health, Option<LostAndFound>, Option<RepairLosses>);
 
-pub async fn answer(paths: &Paths, query: RepairQuery) -> Result<OrderAnswer<RepairStatus>, ControlError> {
-    order_answer(carry_out(paths, query).await)
+pub async fn answer(paths: &Paths, query: RepairQuery) -> Result<RepairStatus, CommandError> {
+    carry_out(paths, query).await.map_err(order_error)
 }
 
 async fn carry_out(
@@ -109,8 +109,8 @@ pub async fn ask_active(
         return Err(refusal.with_hint(format!("`thermidor explain {service}` shows why")));
     };
     let radiator = state.name_of(active);
-    let answer = send_order(node, active, &RepairQuery(volume.clone(), begin), ANSWER_MAX).await;
-    let (health, lost_and_found, losses) = answer.map_err(|e| e.on(&radiator))?;
+    let answer = call(node, active, &RepairQuery(volume.clone(), begin), ANSWER_MAX).await;
+    let (health, lost_and_found, losses) = answer.map_err(|e| CommandError::from(e).context(&radiator))?;
     Ok(Some(RepairProgress { radiator, service, health, lost_and_found, losses }))
 }
 

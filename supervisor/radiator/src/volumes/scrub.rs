@@ -55,9 +55,9 @@ pub async fn check_volume(node: &Node, volume: &VolumeName) -> Result<StartedChe
             format!("see `thermidor explain {}`", record.service),
         ));
     };
-    let pass = call(node, active, &BeginCheck(volume.clone()), BEGIN_MAX)
-        .await
-        .map_err(|e| CommandError::new(format!("{} did not start the check: {e}", state.name_of(active))))?;
+    let pass = call(node, active, &BeginCheck(volume.clone()), BEGIN_MAX).await.map_err(|e| {
+        CommandError::from(e).context(format!("{} did not start the check", state.name_of(active)))
+    })?;
     Ok(StartedCheck::Pass(pass))
 }
 

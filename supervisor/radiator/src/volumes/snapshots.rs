@@ -2,9 +2,9 @@
 //! process does the work.
 
 use super::super::command_support::{find_volume, member};
-use super::remote_order::{OrderAnswer, RemoteOrderError, order_answer, send_order};
 use super::write_back;
-use crate::member_call::MemberCall;
+use crate::command_errors::order_error;
+use crate::member_call::{MemberCall, MemberError, call};
 use serde::{Deserialize, Serialize};
 use std::path::PathBuf;
 use std::time::Duration;
@@ -33,7 +33,7 @@ pub struct SnapshotRequest {
 
 impl MemberCall for SnapshotRequest {
     const NAME: &'static str = "snapshot";
-    type Answer = OrderAnswer<SnapshotAnswer>;
+    type Answer = SnapshotAnswer;
 }
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
@@ -44,11 +44,8 @@ pub struct SnapshotAnswer {
 }
 
 /// Answers a request of another member.
-pub async fn answer(
-    paths: &Paths,
-    request: SnapshotRequest,
-) -> Result<OrderAnswer<SnapshotAnswer>, ControlError> {
-    order_answer(carry_out(paths, request).await)
+pub async fn answer(paths: &Paths, request: SnapshotRequest) -> Result<SnapshotAnswer, CommandError> {
+    carry_out(paths, request).await.map_err(order_error)
 }
 
 async fn carry_out(paths: &Paths, request: SnapshotRequest) -> Result<SnapshotAnswer, ControlError> {
@@ -70,9 +67,9 @@ pub async fn ask_radiator(
     holder: NodeId,
     volume: &VolumeName,
     order: SnapshotCommand,
-) -> Result<SnapshotAnswer, RemoteOrderError> {
+) -> Result<SnapshotAnswer, MemberError> {
     let within = if order == SnapshotCommand::List { LIST_MAX } else { DO_MAX };
-    send_order(node, holder, &SnapshotRequest { volume: volume.clone(), order }, within).await
+    call(node, holder, &SnapshotRequest { volume: volume.clone(), order }, within).await
 }
 
 /// Carries out a request about snapshots. Returns a [`SnapshotList`] with all of them, or with the one that was
@@ -114,7 +111,7 @@ pub async fn snapshot(
         _ => None,
     };
     let done = ask_radiator(node, holder, volume, order).await;
-    let done = done.map_err(|e| e.on(&radiator))?;
+    let done = done.map_err(|e| CommandError::from(e).context(&radiator))?;
     let items = done.snapshots.into_iter().map(|s| SnapshotLine::of(&radiator, s)).collect();
     Ok(SnapshotList { items, silent: vec![], radiator: Some(radiator), mount: done.mount, warning })
 }

@@ -45,6 +45,6 @@ pub async fn trim(node: &Node, state: &State, volume: &VolumeName) -> Result<Tri
     };
     let radiator = state.name_of(active);
     let freed = call(node, active, &TrimVolume(volume.clone()), TRIM_MAX).await;
-    let bytes = freed.map_err(|e| CommandError::new(format!("{radiator}: {e}")))?;
+    let bytes = freed.map_err(|e| CommandError::from(e).context(&radiator))?;
     Ok(Trimmed { radiator, bytes })
 }
