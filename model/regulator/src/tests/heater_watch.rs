@@ -6,8 +6,8 @@ use std::collections::BTreeMap;
 use thermidor_model::event::{Fact, SilentHeater};
 use thermidor_model::spec::FillerSpec;
 use thermidor_model::state::{Off, Weight};
-use thermidor_model::testing::home_of;
-use thermidor_model::{NodeId, State};
+use thermidor_model::testing::{home_of, report_problem};
+use thermidor_model::{NodeId, Problem, ProblemCode, ProblemSubject, State};
 
 const ALL: [NodeId; 3] = [1, 2, 3];
 
@@ -113,13 +113,24 @@ fn each_silence_brings_one_off_and_one_mail_and_a_restart_brings_none() {
     let mut home = Watchers::with_plug("plug.lan");
     assert_eq!(home.run(6, &[2, 3]), []);
     assert_eq!(home.run(60, &ALL), []);
-    for _ in 0..2 {
+    for is_reported in [false, true] {
         assert_eq!(home.run(10, &[2, 3]), [Deed::Off(2)]);
         assert_eq!(home.run(3600, &[2, 3]), [Mailed(2, SentOff)]);
         home.watches.insert(2, HeaterWatch::default());
         assert_eq!(home.run(3600, &[2, 3]), [], "the other one remembers");
         assert_eq!(home.silent_heaters(), [SilentHeater::SwitchedOff]);
-        assert_eq!(home.run(60, &ALL), [Noted(2, Back)]);
+
+        // The home has an all-clear of its own for a radiator that it has reported as missing.
+        if is_reported {
+            let missing = Problem::new(ProblemCode::RadiatorUnreachable, "salon does not answer");
+            report_problem(
+                &mut home.state,
+                0,
+                &missing.about(ProblemSubject::Radiator { name: "salon".into() }),
+            );
+        }
+        let all_clear = if is_reported { Noted(2, Back) } else { Mailed(2, Back) };
+        assert_eq!(home.run(60, &ALL), [all_clear]);
         assert_eq!(home.silent_heaters(), []);
     }
 }
@@ -211,5 +222,5 @@ fn only_a_warning_that_was_sent_directly_gets_a_direct_all_clear() {
     assert_eq!(home.run(60, &ALL), [SentDirectly(2, Back)]);
 
     assert_eq!(home.run(60, &[2, 3]), [Deed::Off(3), Mailed(2, SentOff)]);
-    assert_eq!(home.run(60, &ALL), [Noted(2, Back)]);
+    assert_eq!(home.run(60, &ALL), [Mailed(2, Back)]);
 }
