@@ -1,6 +1,7 @@
 //! Restores from friends, as part of the home's state: what was asked for, and the stage of each. The radiator on which
 //! the service is active copies and swaps the files; after a failover the next active continues at the same stage.
 
+use crate::backup_check::BackupCheck;
 use crate::backup_check::BackupVerdict;
 use crate::backup_images::PartImage;
 use crate::event::{Fact, RestoreEvent, RestoreStep};
@@ -373,7 +374,10 @@ impl State {
     /// Whether a service has no data to back up until a backup has arrived, or a person has decided.
     pub fn waits_for_restore(&self, service: &ServiceName) -> bool {
         let stage = self.restores.get(service).map(|restore| restore.stage);
-        stage == Some(RestoreStage::Filling { held: true }) || self.backup_check(service).is_some()
+        // A comparison with the backups that has found nothing so far ends by itself in a moment.
+        let is_held =
+            |check: &BackupCheck| check.question.is_some() || self.fetching_restore(service).is_some();
+        stage == Some(RestoreStage::Filling { held: true }) || self.backup_check(service).is_some_and(is_held)
     }
 
     /// The folder with all mailboxes of a mail service, `VOLUME/PATH`: it can be merged message by message.

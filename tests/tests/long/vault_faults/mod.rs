@@ -44,8 +44,13 @@ fn refused_by_plaine(homes: &FriendHomes, words: &[&str]) -> Result<()> {
     ensure!(alpes.state == BackupState::Proved && alpes.made_ms > before.made_ms, "{alpes:?}");
     // There is a warning although alpes has a current backup.
     let warnings = homes.warnings()?;
-    ensure!(warnings.contains("backed up to plaine") && warnings.contains(words[0]), "{warnings}");
+    ensure!(blames_plaine(&warnings) && warnings.contains(words[0]), "{warnings}");
     Ok(())
+}
+
+/// A lack of room is one problem for all backups at a friend. Any other failure is a problem of one backup.
+fn blames_plaine(warnings: &str) -> bool {
+    warnings.contains("can't be backed up to plaine") || warnings.contains("plaine has failed")
 }
 
 /// The next backup to plaine succeeds, and the warning disappears.
@@ -54,7 +59,7 @@ fn taken_by_plaine(homes: &FriendHomes) -> Result<()> {
     let line = homes.backup_line("plaine")?;
     ensure!(line.state == BackupState::Proved && line.failure.is_none(), "{line:?}");
     let warnings = homes.warnings()?;
-    ensure!(!warnings.contains("backed up to plaine"), "{warnings}");
+    ensure!(!blames_plaine(&warnings), "{warnings}");
     Ok(())
 }
 
