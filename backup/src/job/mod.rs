@@ -8,13 +8,13 @@ mod deletion;
 mod error;
 mod forget;
 mod metered;
+mod proof;
 mod rekey;
 mod repair;
 mod retention;
 mod signed_head;
 mod test_restore;
 mod tidying;
-mod unchanged;
 
 pub use error::{JobError, OldBackups};
 pub use test_restore::TestRestoreResult;
@@ -26,12 +26,12 @@ use crate::restic::{
     Backup, FilesRead, Progress, Repository, Restic, ResticError, RetentionPolicy, SamplingProxy, Secret,
     Snapshot, SnapshotId, Source,
 };
-use crate::vault::{Folder, Head, ReachedLimit, VaultClient, VaultClientError};
+use crate::vault::{Folder, Head, Listing, ReachedLimit, VaultClient, VaultClientError};
 use hyper::StatusCode;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
-use thermidor_model::backup::{BackupFailure, BackupRecord, BackupSize, FailureEnds, Subject};
+use thermidor_model::backup::{BackupFailure, BackupRecord, BackupSize, Subject};
 use thermidor_model::backup_images::PartImage;
 use thermidor_model::backup_order::BackupOrder;
 use thermidor_model::name::{HomeName, NodeId, UnixMs};
@@ -39,10 +39,6 @@ use thermidor_model::volume_history::VolumePosition;
 use tokio::net::TcpStream;
 use tokio::sync::watch;
 
-/// How much is read back after a backup, in MiB.
-const PROVE_MIB: u32 = 32;
-/// With a larger index, in bytes, only the first backup of each day is proved without the cache.
-const SMALL_INDEX: u64 = 1 << 20;
 const DAY_MS: u64 = 24 * 3_600_000;
 /// How long to wait for each answer of the vault, apart from restic's.
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -99,17 +95,17 @@ pub struct Repaired {
 
 /// What the proof of a new backup has to know.
 struct MadeBackup {
+    snapshot: String,
+    /// The snapshot that the record had before.
+    parent: Option<String>,
+    /// What the repository has now.
+    listing: Listing,
     /// The previous head.
     before: Head,
-    /// Whether that head is the recorded one, and no file has new content.
+    /// Whether that head is the recorded one. Otherwise there may be backups that were never proved.
+    is_recorded: bool,
+    /// Whether no file has new content.
     is_unchanged: bool,
-}
-
-/// Where a proof takes the index and the trees from. Both kinds read random packs from the vault.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Proof {
-    Full,
-    Cached,
 }
 
 impl VaultJob<'_> {
@@ -132,8 +128,8 @@ impl VaultJob<'_> {
         now: impl Fn() -> UnixMs,
     ) -> BackupRecord {
         let mut record = was.clone();
-        let may_skip_sample = unchanged::may_skip_sample(was, files);
-        let done = self.make_and_prove(files, may_skip_sample, &mut record, &now).await;
+        let is_routine = proof::is_routine(was, files);
+        let done = self.make_and_prove(files, is_routine, &mut record, &now).await;
         complete_record(record, was, done, now())
     }
 
@@ -148,12 +144,12 @@ impl VaultJob<'_> {
     ) -> BackupRecord {
         let mut record = was.clone();
         // The daily deletion always follows a proof with random packs.
-        let mut may_skip_sample = unchanged::may_skip_sample(was, files) && !tidying::is_untidy(was, now());
-        let mut done = self.make_and_prove(files, may_skip_sample, &mut record, &now).await;
+        let mut is_routine = proof::is_routine(was, files) && !tidying::is_untidy(was, now());
+        let mut done = self.make_and_prove(files, is_routine, &mut record, &now).await;
         if done.as_ref().is_err_and(JobError::is_for_room) && record.made.is_some() {
-            may_skip_sample = false;
+            is_routine = false;
             match self.make_room(keep, &mut record, &now).await {
-                Ok(true) => done = self.make_and_prove(files, may_skip_sample, &mut record, &now).await,
+                Ok(true) => done = self.make_and_prove(files, is_routine, &mut record, &now).await,
                 Ok(false) => {}
                 // The used-up quota is what a person has to know.
                 Err(e) => {
@@ -166,7 +162,7 @@ impl VaultJob<'_> {
         // `keep` does not know of this shrinking yet.
         let has_shrunk = record.shrinking_since(was).is_some();
         if record.failure.is_none()
-            && !may_skip_sample
+            && !is_routine
             && !may_have_jumped
             && !has_shrunk
             && tidying::is_untidy(&record, now())
@@ -196,27 +192,13 @@ impl VaultJob<'_> {
     async fn make_and_prove(
         &self,
         files: &FrozenFiles<'_>,
-        may_skip_sample: bool,
+        is_routine: bool,
         record: &mut BackupRecord,
         now: &impl Fn() -> UnixMs,
     ) -> Result<(), JobError> {
         let done = async {
             let made = self.make(files, FilesRead::Changed, record, now).await?;
-
-            // A small sample must not end a failure that a larger one has found.
-            let needs_person = record.failure.as_ref().is_some_and(|it| it.passes == FailureEnds::ByAPerson);
-            if !needs_person && self.is_metered().await? {
-                return Box::pin(self.prove_sparingly(&made.before, files.taken, record)).await;
-            }
-            if made.is_unchanged
-                && may_skip_sample
-                && let Some(added) = self.few_additions(&made.before, record).await?
-            {
-                return Box::pin(self.read_additions(&added, record)).await;
-            }
-            let index_size = self.vault_client().await?.index_size(&self.folder()?).await?;
-            let proof = proof_after_backup(record.proven, files.taken, index_size);
-            self.read_back(record, proof).await
+            Box::pin(self.prove_new(made, files.taken, is_routine, record)).await
         };
         let mut done = self.explain(done.await).await;
         if let Err(
@@ -259,7 +241,7 @@ impl VaultJob<'_> {
     /// first.
     async fn compare_and_read_back(&self, record: &mut BackupRecord, now: UnixMs) -> Result<(), JobError> {
         self.compare(&self.folder()?, record, now).await?;
-        self.read_back(record, Proof::Full).await
+        self.check_all(record).await
     }
 
     /// Adds to restic's errors what a person can do. restic reports only that there is no space, so the vault is asked
@@ -381,15 +363,23 @@ impl VaultJob<'_> {
         record.made = Some(taken);
         record.order = order;
         record.positions = files.positions.to_vec();
-        record.snapshot = Some(made.snapshot.to_string());
+        let snapshot = made.snapshot.to_string();
+        let parent = record.snapshot.replace(snapshot.clone());
         record.size = Some(BackupSize { files: made.files, bytes: made.bytes });
-        let mark = self.sign_head(&folder, record, &known, &[], None, now).await?;
+        let (mark, listing) = self.list_and_sign_head(&folder, record, &known, &[], None, now).await?;
         let mut store = watch.challenge_store();
         store.set_head_number(mark.number);
         self.update_challenge_store(|there| *there = store);
         record.head = Some(mark);
         record.by = Some(by);
-        Ok(MadeBackup { before: known, is_unchanged: is_recorded && made.is_unchanged })
+        Ok(MadeBackup {
+            snapshot,
+            parent,
+            listing,
+            before: known,
+            is_recorded,
+            is_unchanged: made.is_unchanged,
+        })
     }
 
     /// The highest order in the repository.
@@ -436,42 +426,6 @@ impl VaultJob<'_> {
         let patience = if self.is_place { PLACE_PATIENCE } else { PATIENCE };
         Ok(VaultClient::handshake(stream, self.home.clone(), self.vault.clone(), patience).await?)
     }
-
-    async fn read_back(&self, record: &mut BackupRecord, proof: Proof) -> Result<(), JobError> {
-        let watch = SamplingProxy::begin(&self.repository(None)?, self.challenge_store()).await?;
-        let seen = watch.repository();
-        let checked = match proof {
-            Proof::Full => self.unlocking(seen, || self.restic.check(seen, PROVE_MIB)).await,
-            Proof::Cached => self.unlocking(seen, || self.restic.check_with_cache(seen, PROVE_MIB)).await,
-        };
-        self.record_proof(record, checked).await?;
-        // The packs that were read match their names, so their challenges can be kept.
-        self.update_challenge_store(|there| *there = watch.challenge_store());
-        Ok(())
-    }
-
-    async fn record_proof(
-        &self,
-        record: &mut BackupRecord,
-        checked: Result<(), ResticError>,
-    ) -> Result<(), JobError> {
-        // Only the first time, since the vault has to read everything for it.
-        if matches!(checked, Err(ResticError::Damaged(_)))
-            && record.failure.as_ref().is_none_or(|failure| failure.passes == FailureEnds::ByItself)
-            && let Err(e) = self.doubt_damaged_packs(record).await
-        {
-            tracing::warn!(subject = %self.subject, vault = %self.vault, "can't look for damaged packs: {e}");
-        }
-        checked?;
-        record.proven = record.made;
-        Ok(())
-    }
-}
-
-/// A full proof fetches the whole index and all trees: for millions of files that takes a friend's uplink half an hour.
-fn proof_after_backup(proven: Option<UnixMs>, taken: UnixMs, index_size: u64) -> Proof {
-    let is_proved_today = proven.is_some_and(|proven| proven / DAY_MS == taken / DAY_MS);
-    if is_proved_today && index_size > SMALL_INDEX { Proof::Cached } else { Proof::Full }
 }
 
 /// Completes a record with the result of a job. `schedule::settle` decides whether a success ends an earlier failure.
@@ -491,21 +445,4 @@ pub(crate) fn complete_record(
         }),
     };
     record
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_large_repository_is_proved_without_the_cache_once_a_day() {
-        let hours = (0..72).map(|hour| 100 * DAY_MS + hour * DAY_MS / 24);
-        let full = |size| {
-            let is_full =
-                |taken: &u64| proof_after_backup(Some(taken - DAY_MS / 24), *taken, size) == Proof::Full;
-            hours.clone().filter(is_full).count()
-        };
-        assert_eq!((full(SMALL_INDEX), full(SMALL_INDEX + 1)), (72, 3));
-        assert_eq!(proof_after_backup(None, DAY_MS, u64::MAX), Proof::Full);
-    }
 }

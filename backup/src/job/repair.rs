@@ -4,7 +4,7 @@
 //! be repeated.
 
 use super::tidying::UNFINISHED;
-use super::{FrozenFiles, JobError, Proof, Repaired, VaultJob, complete_record};
+use super::{FrozenFiles, JobError, Repaired, VaultJob, complete_record};
 use crate::restic::{FilesRead, Snapshot};
 use crate::vault::{BlobKind, BlobName, Head, Listing};
 use std::collections::BTreeSet;
@@ -34,7 +34,7 @@ impl VaultJob<'_> {
         let Some(listing) = self.listing_if_there().await? else {
             *record = BackupRecord::default();
             self.make(files, FilesRead::All, record, now).await?;
-            return self.read_back(record, Proof::Full).await;
+            return self.check_all(record).await;
         };
         self.ensure_deletable().await?;
         let damaged = self.damaged_blobs(&listing, record).await?;
@@ -66,7 +66,7 @@ impl VaultJob<'_> {
             Err(JobError::DeletionsWait(_)) => record.tidied = UNFINISHED,
             deleted => deleted?,
         }
-        self.read_back(record, Proof::Full).await
+        self.check_all(record).await
     }
 
     /// The vault reads each file itself. Doubtful packs are fetched.

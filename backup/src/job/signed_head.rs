@@ -2,8 +2,8 @@
 
 use super::{JobError, VaultJob};
 use crate::vault::{
-    BlobKind, BlobName, DeletionScope, Finding, Folder, Head, HomeKey, SignatureError, SignedStatement,
-    Statement, StatementBody, VERSION, VaultClient, VaultClientError,
+    BlobKind, BlobName, DeletionScope, Finding, Folder, Head, HomeKey, Listing, SignatureError,
+    SignedStatement, Statement, StatementBody, VERSION, VaultClient, VaultClientError,
 };
 use thermidor_model::backup::{BackupRecord, HeadMark};
 use thermidor_model::name::UnixMs;
@@ -78,19 +78,35 @@ impl VaultJob<'_> {
         partial: Option<&str>,
         now: &impl Fn() -> UnixMs,
     ) -> Result<HeadMark, JobError> {
+        Ok(self.list_and_sign_head(folder, record, expected, deleted, partial, now).await?.0)
+    }
+
+    /// The same, and returns the listing too.
+    pub(super) async fn list_and_sign_head(
+        &self,
+        folder: &Folder,
+        record: &BackupRecord,
+        expected: &Head,
+        deleted: &[(BlobKind, BlobName)],
+        partial: Option<&str>,
+        now: &impl Fn() -> UnixMs,
+    ) -> Result<(HeadMark, Listing), JobError> {
         // All radiators send statements to this vault, and their numbers must rise. The clock gives such a number,
         // unless a clock was ahead once; then the vault's refusal contains the last number.
         let mut number = next_number(record.head.as_ref().map(|mark| mark.number), now());
         let mut refused = 0;
         loop {
             let mut client = self.vault_client().await?;
-            let mut head = client.list(folder, now()).await?.without(deleted);
+            // In this order the listing has all that its files refer to, although another radiator may be adding some.
+            let kinds = [BlobKind::Snapshots, BlobKind::Index, BlobKind::Data, BlobKind::Keys];
+            let listing = client.listing_of(folder, &kinds).await?;
+            let mut head = listing.head(now()).without(deleted);
             self.ensure_none_missing(expected.compare(&head))?;
             self.drop_incomplete(&mut client, folder, &mut head, (expected, record, partial)).await?;
             let hash = hash(&head)?;
             let signed = self.sign_statement(folder, number, StatementBody::Head(head), None)?;
             match client.send_head(folder, &signed).await {
-                Ok(()) => return Ok(HeadMark { number, hash }),
+                Ok(()) => return Ok((HeadMark { number, hash }, listing)),
                 // Another radiator was faster and may have added something, so the listing is read again.
                 Err(e @ VaultClientError::Refused { .. }) if refused < REFUSED_MAX => {
                     refused += 1;

@@ -16,6 +16,7 @@ mod prune;
 pub(crate) mod reader;
 mod repair;
 mod repository;
+mod session;
 mod source_files;
 mod stall_detector;
 
@@ -249,29 +250,16 @@ impl Restic {
 
     /// Checks the structure of the repository and reads `read_mib` MiB of random data back.
     pub async fn check(&self, repository: &Repository, read_mib: u32) -> Result<(), ResticError> {
-        self.run_check(repository, vec!["check".into()], read_mib).await
-    }
-
-    /// Like [`Self::check`], but takes the index and the trees from the cache instead of fetching all of them.
-    pub async fn check_with_cache(&self, repository: &Repository, read_mib: u32) -> Result<(), ResticError> {
-        self.run_check(repository, vec!["check".into(), "--with-cache".into()], read_mib).await
-    }
-
-    /// Checks with the cache that the repository lacks nothing that a snapshot needs. It writes and downloads nothing.
-    pub(crate) async fn check_structure(&self, repository: &Repository) -> Result<(), ResticError> {
-        self.output(repository, &["check", "--with-cache", NO_LOCK]).await.map(drop)
-    }
-
-    async fn run_check(
-        &self,
-        repository: &Repository,
-        mut arguments: Vec<String>,
-        read_mib: u32,
-    ) -> Result<(), ResticError> {
+        let mut arguments = vec!["check".to_owned()];
         if read_mib > 0 {
             arguments.push(format!("--read-data-subset={read_mib}M"));
         }
         self.output(repository, &arguments).await.map(drop)
+    }
+
+    /// Checks with the cache that the repository lacks nothing that a snapshot needs. It writes and downloads nothing.
+    pub async fn check_structure(&self, repository: &Repository) -> Result<(), ResticError> {
+        self.output(repository, &["check", "--with-cache", NO_LOCK]).await.map(drop)
     }
 
     /// All snapshots, the oldest first. Commands that only read take no lock: a vault with a full disk has no space for
@@ -307,8 +295,13 @@ impl Restic {
 
     /// Opens a repository for reading its folders and files. `cache` is a folder for this repository alone.
     pub async fn open(&self, repository: &Repository, cache: &Path) -> Result<Reader, ResticError> {
+        self.reader(repository, cache).await?.with_present_index().await
+    }
+
+    /// A reader that has no index yet.
+    async fn reader(&self, repository: &Repository, cache: &Path) -> Result<Reader, ResticError> {
         let key = Secret::new(self.output(repository, &["cat", "masterkey", NO_LOCK]).await?);
-        Reader::open(repository, key.expose(), cache, self.patience_with(repository)).await
+        Reader::new(repository, key.expose(), cache, self.patience_with(repository))
     }
 
     /// Restores a snapshot, with owners and permissions as far as this process may set them.

@@ -11,7 +11,6 @@ use crate::vault::{BlobKind, BlobName};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
-use thermidor_host::durable_file::remove_dir_if_there;
 
 /// From this version on `rebuild-index` is called `repair index`.
 const REPAIR_COMMAND: (u32, u32) = (0, 16);
@@ -91,19 +90,6 @@ impl Restic {
             Ok(broken)
         };
         self.with_session(repository, work).await
-    }
-
-    /// Works on the repository with its present index, and with a cache that is deleted afterwards.
-    async fn with_session<T: Send + 'static>(
-        &self,
-        repository: &Repository,
-        work: impl FnOnce(&mut ReadSession) -> Result<T, ResticError> + Send + 'static,
-    ) -> Result<T, ResticError> {
-        let _in_use = self.cache.read().await;
-        let cache = self.settings.cache.join(BlobName::of(&rand::random::<[u8; 32]>()).to_string());
-        let done = async { self.open(repository, &cache).await?.on_own_thread(work).await }.await;
-        remove_dir_if_there(&cache).map_err(|e| ResticError::of_file(&cache, e))?;
-        done
     }
 }
 

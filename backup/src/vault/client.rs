@@ -177,13 +177,6 @@ impl VaultClient {
         Ok(listing)
     }
 
-    /// The size of a repository's index, in bytes.
-    pub async fn index_size(&mut self, folder: &Folder) -> Result<u64, VaultClientError> {
-        let listed =
-            self.entries(&format!("{}{}/", repository_path(folder), BlobKind::Index.as_str())).await?;
-        Ok(listed.iter().fold(0, |sum, entry| entry.size.saturating_add(sum)))
-    }
-
     /// The head that the vault keeps, with its number.
     pub async fn head(
         &mut self,

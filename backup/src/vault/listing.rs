@@ -15,7 +15,11 @@ pub struct Listing {
 
 impl Listing {
     pub fn names(&self, kind: BlobKind) -> impl Iterator<Item = BlobName> + '_ {
-        self.sizes.keys().filter(move |(of, _)| *of == kind).map(|(_, name)| *name)
+        self.sizes_of(kind).map(|(name, _)| name)
+    }
+
+    pub fn sizes_of(&self, kind: BlobKind) -> impl Iterator<Item = (BlobName, u64)> + '_ {
+        self.sizes.iter().filter(move |((of, _), _)| *of == kind).map(|((_, name), size)| (*name, *size))
     }
 
     /// Whether restic may be using the repository.

@@ -151,7 +151,7 @@ async fn challenges_detect_a_rolled_back_vault() {
 }
 
 /// Forwards connections, and shows each piece of a request beforehand.
-async fn passed_on(
+pub async fn passed_on(
     onto: std::net::SocketAddr,
     see: impl Fn(&[u8]) + Clone + Send + 'static,
 ) -> std::net::SocketAddr {

@@ -535,5 +535,5 @@ async fn a_cache_beyond_its_limit_is_not_fetched_again_by_the_next_backup_and_ch
         std::fs::write(&path, vec![0; path.metadata().unwrap().len() as usize]).unwrap();
     }
     backup(&restic, &bobs, &mail).await.unwrap();
-    restic.check_with_cache(&bobs, 1).await.unwrap();
+    restic.check_structure(&bobs).await.unwrap();
 }

@@ -29,9 +29,9 @@ const LIST_MAX: usize = 64 << 20;
 
 /// A file of a repository.
 #[derive(Deserialize)]
-pub(super) struct StoredFile {
-    pub name: BlobName,
-    pub size: u64,
+struct StoredFile {
+    name: BlobName,
+    size: u64,
 }
 
 /// What a thread needs to download.
@@ -88,14 +88,20 @@ impl Route {
 pub(super) struct Connection(Option<SendRequest<Full<Bytes>>>);
 
 impl Connection {
-    /// Lists the index files.
-    pub fn list_index(&mut self, route: &Route) -> Result<Vec<StoredFile>, ResticError> {
-        let list = route.persist(async || {
-            let body = self.get(&route.repository, "index/", None).await?;
+    /// The names and sizes of the index files.
+    pub fn list_index(&mut self, route: &Route) -> Result<Vec<(BlobName, u64)>, ResticError> {
+        let files: Vec<StoredFile> = serde_json::from_slice(&self.read_whole(route, "index/")?)
+            .map_err(|e| ResticError::Damaged(format!("the list of its index files is invalid: {e}")))?;
+        Ok(files.into_iter().map(|file| (file.name, file.size)).collect())
+    }
+
+    /// Downloads a list or a small file at a path below the repository.
+    pub fn read_whole(&mut self, route: &Route, path: &str) -> Result<Bytes, ResticError> {
+        let content = route.persist(async || {
+            let body = self.get(&route.repository, path, None).await?;
             Limited::new(body, LIST_MAX).collect().await.map_err(unreachable)
         })?;
-        serde_json::from_slice(&list.to_bytes())
-            .map_err(|e| ResticError::Damaged(format!("the list of its index files is invalid: {e}")))
+        Ok(content.to_bytes())
     }
 
     /// Begins to download a range of the file at a path below the repository.

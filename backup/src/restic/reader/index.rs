@@ -4,10 +4,11 @@ use super::master_key::OVERHEAD;
 use crate::vault::BlobName;
 use ruzstd::decoding::StreamingDecoder;
 use serde::Deserialize;
+use serde::de::DeserializeOwned;
 use std::collections::HashMap;
 use std::io::Read;
 
-/// First byte of an index file that is compressed.
+/// First byte of an index file or a snapshot that is compressed.
 const COMPRESSED: u8 = 2;
 
 /// Where a blob is stored.
@@ -74,10 +75,7 @@ struct IndexedBlob {
 impl Index {
     /// Adds a decrypted index file; `None` if it is invalid.
     pub fn add(&mut self, plain: &[u8]) -> Option<()> {
-        let file: IndexFile = match plain.split_first()? {
-            (&COMPRESSED, packed) => serde_json::from_slice(&decompress(packed, 0)?).ok()?,
-            _ => serde_json::from_slice(plain).ok()?,
-        };
+        let file: IndexFile = parse_json(plain)?;
         for IndexedPack { id: name, blobs } in file.packs.unwrap_or_default() {
             let pack = u32::try_from(self.packs.len()).ok()?;
             self.packs.push(name);
@@ -114,6 +112,16 @@ impl Index {
         blobs
     }
 
+    /// For each pack: the offset after its last blob.
+    pub fn pack_ends(&self) -> HashMap<BlobName, u64> {
+        let mut ends = HashMap::new();
+        for blob in &self.blobs {
+            let end = ends.entry(self.pack_of(blob)).or_default();
+            *end = blob.end().max(*end);
+        }
+        ends
+    }
+
     pub fn pack_of(&self, location: &Location) -> BlobName {
         self.packs[location.pack as usize]
     }
@@ -121,6 +129,14 @@ impl Index {
     /// How many bytes at the start of a pack contain its folders; `None` if it has none.
     pub fn tree_end(&self, pack: BlobName) -> Option<u64> {
         self.tree_ends.get(&pack).copied()
+    }
+}
+
+/// Parses a decrypted file of the repository that is no pack.
+pub(super) fn parse_json<T: DeserializeOwned>(plain: &[u8]) -> Option<T> {
+    match plain.split_first()? {
+        (&COMPRESSED, packed) => serde_json::from_slice(&decompress(packed, 0)?).ok(),
+        _ => serde_json::from_slice(plain).ok(),
     }
 }
 

@@ -4,6 +4,7 @@
 mod connection;
 mod index;
 mod master_key;
+mod proof;
 mod salvage;
 mod tree;
 mod writer;
@@ -19,6 +20,7 @@ use crate::vault::BlobName;
 use connection::{Connection, Route};
 use index::Index;
 use master_key::MasterKey;
+use serde::Deserialize;
 use std::collections::HashSet;
 use std::fs::File;
 use std::io;
@@ -45,24 +47,48 @@ pub struct Reader {
     index: Arc<Index>,
     /// Folder for index files and for packs with folders, encrypted as they are in the vault.
     cache: PathBuf,
+    /// restic's cache of this repository, which is searched first and never written.
+    restic_cache: Option<PathBuf>,
     /// Further repositories, for the blobs that this one lacks.
     others: Vec<Reader>,
 }
 
 impl Reader {
-    /// Loads the index. `master_key` is the output of `restic cat masterkey`.
-    pub(super) async fn open(
+    /// A reader with an empty index. `master_key` is the output of `restic cat masterkey`.
+    pub(super) fn new(
         repository: &Repository,
         master_key: &str,
         cache: &Path,
         patience: ResticTimeouts,
     ) -> Result<Self, ResticError> {
         let key = MasterKey::parse(master_key);
-        let key = Arc::new(key.ok_or_else(|| ResticError::Unreadable("it printed no master key".into()))?);
-        let (repository, cache) = (repository.clone(), cache.to_owned());
-        let empty = Self { repository, patience, key, index: Arc::default(), cache, others: Vec::new() };
-        let index = empty.on_own_thread(ReadSession::load_index).await?;
-        Ok(Self { index: Arc::new(index), ..empty })
+        Ok(Self {
+            repository: repository.clone(),
+            patience,
+            key: Arc::new(key.ok_or_else(|| ResticError::Unreadable("it printed no master key".into()))?),
+            index: Arc::default(),
+            cache: cache.to_owned(),
+            restic_cache: None,
+            others: Vec::new(),
+        })
+    }
+
+    /// Takes what it can from restic's caches in that folder.
+    pub(super) async fn with_restic_cache(self, caches: &Path) -> Result<Self, ResticError> {
+        let id = self.on_own_thread(ReadSession::repository_id).await?;
+        Ok(Self { restic_cache: Some(caches.join(id.to_string())), ..self })
+    }
+
+    /// Loads the index files that the repository has now.
+    pub(super) async fn with_present_index(self) -> Result<Self, ResticError> {
+        let files = self.on_own_thread(|session| session.connection.list_index(&session.route)).await?;
+        self.with_index(files).await
+    }
+
+    /// Loads these index files, given with their sizes.
+    pub(super) async fn with_index(self, files: Vec<(BlobName, u64)>) -> Result<Self, ResticError> {
+        let index = self.on_own_thread(move |session| session.load_index(&files)).await?;
+        Ok(Self { index: Arc::new(index), ..self })
     }
 
     /// Reads several repositories as one. A blob has the same name in each of them.
@@ -238,14 +264,24 @@ impl ReadSession {
         Err(damage)
     }
 
-    fn load_index(&mut self) -> Result<Index, ResticError> {
+    fn repository_id(&mut self) -> Result<BlobName, ResticError> {
+        #[derive(Deserialize)]
+        struct Config {
+            id: BlobName,
+        }
+        let mut stored = self.connection.read_whole(&self.route, "config")?.to_vec();
+        let config = self.reader.key.decrypt(&mut stored).and_then(index::parse_json::<Config>);
+        Ok(config.ok_or_else(|| changed("config"))?.id)
+    }
+
+    fn load_index(&mut self, files: &[(BlobName, u64)]) -> Result<Index, ResticError> {
         let cache = self.reader.cache.clone();
         std::fs::create_dir_all(&cache).map_err(|e| ResticError::of_file(&cache, e))?;
-        let (files, mut index) = (self.connection.list_index(&self.route)?, Index::default());
-        for stored in files.iter().filter(|stored| stored.size <= INDEX_MAX) {
+        let mut index = Index::default();
+        for &(name, size) in files.iter().filter(|(_, size)| *size <= INDEX_MAX) {
             self.ensure_wanted()?;
-            let added = self.cached("index", stored.name, stored.size, |session, file| {
-                let mut content = vec![0; stored.size as usize];
+            let added = self.cached("index", name, size, |session, file| {
+                let mut content = vec![0; size as usize];
                 file.read_exact_at(&mut content, 0).ok()?;
                 index.add(session.reader.key.decrypt(&mut content)?)
             });
@@ -257,7 +293,7 @@ impl ReadSession {
         }
         index.sort();
         if self.reader.repository.as_of.is_none() {
-            let listed: HashSet<BlobName> = files.iter().map(|stored| stored.name).collect();
+            let listed: HashSet<BlobName> = files.iter().map(|(name, _)| *name).collect();
             let is_used = |name| listed.contains(&name) || index.tree_end(name).is_some();
             remove_unused(&cache, is_used).map_err(|e| ResticError::of_file(&cache, e))?;
         }
@@ -273,10 +309,16 @@ impl ReadSession {
         length: u64,
         mut read: impl FnMut(&Self, &File) -> Option<T>,
     ) -> Result<T, ResticError> {
-        let place = self.reader.cache.join(name.to_string());
-        if let Some(found) = File::open(&place).ok().and_then(|file| read(self, &file)) {
-            return Ok(found);
+        let text = name.to_string();
+        let place = self.reader.cache.join(&text);
+        let of_restic =
+            self.reader.restic_cache.as_ref().map(|dir| dir.join(kind).join(&text[..2]).join(&text));
+        for cached in of_restic.iter().chain([&place]) {
+            if let Some(found) = File::open(cached).ok().and_then(|file| read(self, &file)) {
+                return Ok(found);
+            }
         }
+
         let path = format!("{kind}/{name}");
         let content = self.connection.download(&self.route, path.clone(), 0..length).take(length as usize)?;
         // Not truncated: another reader may be writing the same bytes, or reading them.

@@ -100,9 +100,10 @@ struct TreeRewriter<'a> {
 
 /// The blobs that an entry of a folder needs.
 #[derive(Deserialize)]
-struct References {
-    content: Option<Vec<BlobName>>,
-    subtree: Option<BlobName>,
+pub(super) struct References {
+    pub name: String,
+    pub content: Option<Vec<BlobName>>,
+    pub subtree: Option<BlobName>,
 }
 
 impl TreeRewriter<'_> {
@@ -129,7 +130,7 @@ impl TreeRewriter<'_> {
         let mut stand_ins = Vec::new();
         let mut has_changed = false;
         for mut node in nodes.unwrap_or_default() {
-            let References { content, subtree } = References::deserialize(&node).map_err(invalid)?;
+            let References { content, subtree, .. } = References::deserialize(&node).map_err(invalid)?;
             match subtree.map(|subtree| self.salvage(subtree)).transpose()? {
                 Some(SalvagedTree::Lost) => {
                     stand_ins.push(stand_in(node, &[]));

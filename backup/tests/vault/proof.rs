@@ -1,0 +1,164 @@
+//! The proofs of scheduled backups, with the real restic: what they download, and what they notice.
+
+use crate::challenges::passed_on;
+use crate::fixture::random_bytes;
+use crate::job::{Bob, NOW, ONE_A_DAY, why};
+use crate::lossy_link::LossyLink;
+use crate::repair::{flip_a_bit, packs};
+use crate::restic_process::backup;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use thermidor_backup::job::FrozenFiles;
+use thermidor_backup::restic::Progress;
+use thermidor_model::backup::BackupRecord;
+use tokio::sync::watch;
+
+pub const HOUR: u64 = 3_600_000;
+/// The beginning of one of the weeks in which all backups are checked.
+pub const MIDNIGHT: u64 = NOW - NOW % (7 * 24 * HOUR);
+
+/// Bob's files for a scheduled backup, some hours after [`MIDNIGHT`].
+pub fn files_at<'a>(bob: &'a Bob, hour: u64, progress: &'a watch::Sender<Progress>) -> FrozenFiles<'a> {
+    FrozenFiles {
+        dir: &bob.mail,
+        taken: MIDNIGHT + hour * HOUR,
+        order: None,
+        by: 2,
+        is_scheduled: true,
+        progress,
+        positions: &[],
+        images: &[],
+        exclude: &[],
+    }
+}
+
+pub async fn scheduled(bob: &Bob, was: &BackupRecord, hour: u64) -> BackupRecord {
+    let progress = watch::Sender::default();
+    let files = files_at(bob, hour, &progress);
+    bob.round().back_up_files(&files, was, || files.taken).await
+}
+
+/// Counts the requests that begin with this text from now on.
+pub async fn count_requests(bob: &mut Bob, beginning: &'static str) -> Arc<AtomicU64> {
+    let count = Arc::new(AtomicU64::new(0));
+    let counter = count.clone();
+    let note = move |piece: &[u8]| {
+        counter.fetch_add(piece.starts_with(beginning.as_bytes()).into(), Ordering::SeqCst);
+    };
+    bob.at = passed_on(bob.at, note).await;
+    count
+}
+
+/// Does something each time restic is about to end a backup.
+async fn before_snapshots(bob: &mut Bob, action: impl Fn() + Clone + Send + Sync + 'static) {
+    let watch = move |piece: &[u8]| {
+        if piece.starts_with(b"POST /bob/mail/snapshots/") {
+            action();
+        }
+    };
+    bob.at = passed_on(bob.at, watch).await;
+}
+
+fn index_files(bob: &Bob) -> Vec<PathBuf> {
+    std::fs::read_dir(bob.kept().join("index")).unwrap().map(|entry| entry.unwrap().path()).collect()
+}
+
+/// Stores a content with a backup that no head has. Returns its index file and its pack.
+async fn store_unsigned(bob: &Bob, content: &[u8]) -> [PathBuf; 2] {
+    let earlier = index_files(bob);
+    let folder = bob.dir.path().join("other");
+    std::fs::create_dir(&folder).unwrap();
+    std::fs::write(folder.join("file"), content).unwrap();
+    backup(&bob.restic, &bob.round().repository(None).unwrap(), &folder).await.unwrap();
+
+    let index = index_files(bob).into_iter().find(|file| !earlier.contains(file)).unwrap();
+    [index, packs(bob).pop().unwrap()]
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_proof_of_one_new_message_costs_the_same_after_one_backup_and_after_ten() {
+    let mut bob = Bob::new().await;
+    for number in 0..2000 {
+        std::fs::write(bob.mail.join(format!("volumes/mail/marie/cur/old-{number}")), number.to_string())
+            .unwrap();
+    }
+    let mut record = scheduled(&bob, &BackupRecord::default(), 0).await;
+    let pack_lists = count_requests(&mut bob, "GET /bob/mail/data/ ").await;
+    let link = LossyLink::for_downloads_from(bob.at).await;
+    bob.at = link.at;
+
+    let mut received = Vec::new();
+    for hour in 1..=10 {
+        bob.message(10 + hour);
+        let before = link.sent();
+        record = scheduled(&bob, &record, hour).await;
+        assert_eq!((&record.failure, record.proven), (&None, Some(MIDNIGHT + hour * HOUR)));
+        received.push(link.sent() - before);
+    }
+    println!("{received:?} bytes, and {pack_lists:?} lists of the packs");
+    // Only the lists grow.
+    assert!(received[0] > 50_000 && received[9] < received[0] + 20_000, "{received:?}");
+    assert_eq!(pack_lists.load(Ordering::SeqCst), 2 * 10);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_routine_proof_notices_that_the_new_backup_relies_on_what_has_just_been_deleted() {
+    for (lost, words) in [(0, "no index has blob"), (1, "is missing or too short")] {
+        let mut bob = Bob::new().await;
+        let first = scheduled(&bob, &BackupRecord::default(), 1).await;
+        let content = random_bytes(40, 300_000);
+        let lost = store_unsigned(&bob, &content).await[lost].clone();
+        before_snapshots(&mut bob, move || std::fs::remove_file(&lost).unwrap()).await;
+
+        std::fs::write(bob.mail.join("volumes/mail/marie/cur/new"), content).unwrap();
+        let second = scheduled(&bob, &first, 2).await;
+        assert!(why(&second).0.contains(words), "{second:?}");
+        assert_eq!(second.proven, first.proven);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_routine_proof_reads_the_new_packs_back() {
+    let mut bob = Bob::new().await;
+    let first = scheduled(&bob, &BackupRecord::default(), 1).await;
+    let content = random_bytes(41, 300_000);
+    let [_, pack] = store_unsigned(&bob, &content).await;
+    before_snapshots(&mut bob, move || flip_a_bit(&pack)).await;
+
+    std::fs::write(bob.mail.join("volumes/mail/marie/cur/new"), content).unwrap();
+    let second = scheduled(&bob, &first, 2).await;
+    assert!(why(&second).0.contains("backup repair mail --at alice"), "{second:?}");
+    assert_eq!((second.proven, second.asked.unwrap().doubtful.len()), (first.proven, 1));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn older_packs_are_read_by_the_first_backup_of_a_day_and_before_a_prune() {
+    let bob = Bob::new().await;
+    let first = scheduled(&bob, &BackupRecord::default(), 1).await;
+    flip_a_bit(packs(&bob).last().unwrap());
+    let routine = scheduled(&bob, &first, 2).await;
+    assert_eq!(routine.failure, None);
+
+    let progress = watch::Sender::default();
+    let files = files_at(&bob, 3, &progress);
+    let untidy = bob.round().back_up_and_tidy(&files, &ONE_A_DAY, &routine, || files.taken).await;
+    assert!(why(&untidy).0.contains("backup repair mail --at alice"), "{untidy:?}");
+    assert_eq!((untidy.proven, untidy.tidied), (routine.proven, None));
+
+    let next_day = scheduled(&bob, &BackupRecord { head: untidy.head, ..routine }, 24).await;
+    assert!(why(&next_day).0.contains("backup repair mail --at alice"), "{next_day:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_first_backup_of_a_week_checks_the_structure_of_all_others() {
+    let bob = Bob::new().await;
+    let first = scheduled(&bob, &BackupRecord::default(), 1).await;
+    let [index, _] = store_unsigned(&bob, &random_bytes(42, 300_000)).await;
+    std::fs::remove_file(index).unwrap();
+
+    let same_week = scheduled(&bob, &first, 7 * 24 - 1).await;
+    assert_eq!(same_week.failure, None);
+    let next_week = scheduled(&bob, &same_week, 7 * 24).await;
+    assert!(why(&next_week).0.contains("backup repair mail --at alice"), "{next_week:?}");
+}
