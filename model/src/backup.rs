@@ -383,7 +383,8 @@ impl std::fmt::Display for TestRestore {
 pub struct BackupRecord {
     /// Time of the last snapshot.
     pub made: Option<UnixMs>,
-    /// Time of the last snapshot of which a part was read back without an error.
+    /// Time of the last snapshot of which a part was read back without an error. It is later than `made` if backups
+    /// were skipped since, because that snapshot still had everything.
     pub proven: Option<UnixMs>,
     /// The `host:` folders that the last snapshot has.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]

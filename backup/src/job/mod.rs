@@ -15,6 +15,7 @@ mod retention;
 mod signed_head;
 mod test_restore;
 mod tidying;
+mod unchanged;
 
 pub use error::{JobError, OldBackups};
 pub use test_restore::TestRestoreResult;
@@ -234,6 +235,8 @@ impl VaultJob<'_> {
     pub async fn prove(&self, was: &BackupRecord, now: impl Fn() -> UnixMs) -> BackupRecord {
         let mut record = was.clone();
         let done = self.compare_and_read_back(&mut record, now()).await;
+        // The backup may have been confirmed since it was made. A time in the future comes from a wrong clock.
+        record.proven = record.proven.max(was.proven.filter(|proven| *proven <= now()));
         complete_record(record, was, self.explain(done).await, now())
     }
 
@@ -361,6 +364,7 @@ impl VaultJob<'_> {
             made => made?,
         };
         record.made = Some(taken);
+        record.content = None;
         record.order = order;
         record.positions = files.positions.to_vec();
         let snapshot = made.snapshot.to_string();

@@ -51,9 +51,13 @@ pub(super) fn is_routine(was: &BackupRecord, files: &FrozenFiles<'_>) -> bool {
     let Some(proven) = was.proven else { return false };
     let is_recent = proven / DAY_MS == files.taken / DAY_MS
         && (1..=PAUSE_MAX_MS).contains(&files.taken.saturating_sub(proven));
-    let is_sound = was.made == was.proven && was.failure.is_none();
     let is_pruned_since = was.tidied.is_some() && was.tidied >= was.made;
-    files.is_scheduled && was.by == Some(files.by) && is_recent && is_sound && !is_pruned_since
+    files.is_scheduled && was.by == Some(files.by) && is_recent && is_sound(was) && !is_pruned_since
+}
+
+/// Whether the last backup was proved, and nothing has failed since.
+pub(super) fn is_sound(record: &BackupRecord) -> bool {
+    record.made.is_some() && record.made <= record.proven && record.failure.is_none()
 }
 
 /// Whether no backup has been proved yet in the day or week in which this one was taken.

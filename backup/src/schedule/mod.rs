@@ -197,9 +197,11 @@ fn next_task(
             format!("it is unknown when {subject} was last backed up to {friend}, since a clock was ahead");
         return (Task::Backup, 0, why);
     };
-    let backup = made.saturating_add(wish.every).saturating_sub(jitter(wish, friend, made));
+    // A backup that was skipped has only moved the time of the proof.
+    let last = record.proven.and_then(|proven| plausible_time(proven, now)).unwrap_or_default().max(made);
+    let backup = last.saturating_add(wish.every).saturating_sub(jitter(wish, friend, last));
     if backup <= now {
-        let age = duration_text(now - made);
+        let age = duration_text(now - last);
         return (Task::Backup, backup, format!("{subject} was last backed up to {friend} {age} ago"));
     }
     if record.proven.is_none_or(|proven| proven < made) {

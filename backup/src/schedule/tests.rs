@@ -89,6 +89,15 @@ fn the_first_backup_is_due_at_once_and_each_is_proved() {
 }
 
 #[test]
+fn a_skipped_backup_counts_unless_its_clock_was_ahead() {
+    let hourly = wish(HOUR, &["alice"]);
+    let confirmed = |at| records_of(&[("alice", BackupRecord { proven: Some(at), ..made(NOW) })]);
+    let now = NOW + 5 * HOUR;
+    assert!(short(&hourly, &confirmed(now), now)[0].2 >= 54 * MINUTE);
+    assert_eq!(short(&hourly, &confirmed(now + DAY), now), [one("alice", Task::Backup, 0)]);
+}
+
+#[test]
 fn test_restores_are_due_periodically() {
     let mut daily = wish(DAY, &["alice"]);
     daily.test_restore_every = 7 * DAY;

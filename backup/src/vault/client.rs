@@ -177,6 +177,14 @@ impl VaultClient {
         Ok(listing)
     }
 
+    /// Whether the repository has restic's config, which is in no head because it has no hash for a name.
+    pub async fn has_config(&mut self, folder: &Folder) -> Result<bool, VaultClientError> {
+        match self.ask(Method::GET, &format!("{}config", repository_path(folder)), Vec::new()).await {
+            Err(e) if e.is_not_found() => Ok(false),
+            config => Ok(!config?.is_empty()),
+        }
+    }
+
     /// The head that the vault keeps, with its number.
     pub async fn head(
         &mut self,

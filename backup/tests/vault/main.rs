@@ -34,3 +34,4 @@ mod source_files;
 mod spread;
 mod tie_breaker;
 mod transport;
+mod unchanged;

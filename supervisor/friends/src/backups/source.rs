@@ -37,6 +37,8 @@ pub struct BackupSource {
     pub volumes: Vec<(VolumeName, PathBuf)>,
     /// Where the replicated ones were.
     pub positions: Vec<VolumePosition>,
+    /// Whether the snapshots have all that the service had written, and nothing beyond these positions.
+    is_at_positions: bool,
     /// The images that have written them.
     pub images: Vec<PartImage>,
     /// The `host:` folders, which are read in place.
@@ -87,6 +89,7 @@ impl BackupSource {
             taken,
             volumes: Vec::new(),
             positions: Vec::new(),
+            is_at_positions: false,
             images: Vec::new(),
             folders: BTreeSet::new(),
             exclude: Vec::new(),
@@ -153,16 +156,20 @@ impl BackupSource {
             Ok(())
         };
         // A hold does that itself. After a failure, which is logged, the snapshots have what was fsynced.
+        let mut is_written_back = true;
         if mode == BackupMode::Running {
-            write_back::before_snapshot(&backups.node, state, service).await;
+            is_written_back = write_back::before_snapshot(&backups.node, state, service).await.is_none();
         }
-        let hold = match HoldClaim::make(&backups.node, state, service, mode, limit).await {
+        let hold = HoldClaim::make(&backups.node, state, service, mode, limit).await;
+        is_written_back &= hold.is_ok();
+        let hold = match hold {
             Ok(hold) => hold,
             Err(e) => tolerate(e).map(|()| None)?,
         };
         // Read first, so that a backup never claims a write that it lacks.
         let positions = self.read_positions(paths, state).await;
         let frozen = self.freeze().await;
+        let positions_after = self.read_positions(paths, state).await;
         let copied = self.databases.make().await;
         let released = match hold {
             Some(hold) => hold.release(&backups.node).await,
@@ -170,6 +177,7 @@ impl BackupSource {
         };
         frozen?;
         self.positions = positions?;
+        self.is_at_positions = is_written_back && positions_after? == self.positions;
         let now = backups.node.state().borrow();
         let is_torn = now.has_swapped_since(state, service);
         anyhow::ensure!(!is_torn, "a restore has exchanged the files of {service} meanwhile");
@@ -237,6 +245,21 @@ impl BackupSource {
         Ok(())
     }
 
+    /// A hash that two sources share only if their backups would be the same. `None` if the replicas don't prove what
+    /// this one contains: nothing counts the writes to a folder.
+    pub fn content(&self, state: &State) -> Option<String> {
+        let has_folders = !self.folders.is_empty() || self.volumes.len() > self.positions.len();
+        if has_folders || !self.is_at_positions {
+            return None;
+        }
+
+        // A volume of the same name may have been created anew, and a new epoch reaches the header only with its first flush.
+        let identity = |at: &VolumePosition| state.volumes.get(&at.volume).map(|it| (it.epoch, &it.replicas));
+        let identities = Vec::from_iter(self.positions.iter().map(identity));
+        let all = (state.generation, identities, &self.positions, &self.images, &self.exclude);
+        Some(blake3::hash(format!("{all:?}").as_bytes()).to_hex().to_string())
+    }
+
     /// Why the files can no longer be read, if a snapshot was given up or its process has ended.
     pub async fn loss(&self) -> Option<String> {
         for (name, control) in &self.snapshots {
@@ -292,9 +315,39 @@ mod tests {
     use super::*;
     use futures::FutureExt as _;
     use std::sync::Arc;
+    use thermidor_model::replica::Position;
     use thermidor_model::restore::{Restore, RestoreStage};
     use thermidor_model::testing::{box_volume, mail, serving_home};
     use tokio::sync::watch;
+
+    #[test]
+    fn the_content_is_known_only_of_replicated_volumes_and_changes_with_all_that_a_backup_depends_on() {
+        let content = |change: fn(&mut BackupSource, &mut State)| {
+            let mut state = serving_home(3, 2);
+            let mut source = BackupSource::empty(&BackupQueue::default()).unwrap();
+            source.volumes.push((box_volume(), "snapshot".into()));
+            source.positions.push(state.volume_position(&box_volume(), Position { epoch: 1, seq: 40 }));
+            source.is_at_positions = true;
+            change(&mut source, &mut state);
+            source.content(&state)
+        };
+        let same = content(|_, _| ());
+        assert!(same.is_some());
+        assert_eq!(content(|source, _| source.taken += 1), same);
+
+        assert_eq!(content(|source, _| source.is_at_positions = false), None);
+        assert_eq!(content(|source, _| source.folders = ["/mnt/photos".into()].into()), None);
+        assert_eq!(
+            content(|source, _| source.volumes.push(("plain".parse().unwrap(), "plain".into()))),
+            None
+        );
+
+        assert_ne!(content(|source, _| source.positions[0].position.seq += 1), same);
+        assert_ne!(content(|source, _| source.exclude.push("*/thumbs".into())), same);
+        assert_ne!(content(|_, state| state.generation += 1), same);
+        assert_ne!(content(|_, state| state.volumes.get_mut(&box_volume()).unwrap().epoch += 1), same);
+        assert_ne!(content(|_, state| state.volumes.get_mut(&box_volume()).unwrap().replicas.clear()), same);
+    }
 
     #[tokio::test]
     async fn a_folder_that_is_read_in_place_is_given_up_when_a_restore_exchanges_its_files() {

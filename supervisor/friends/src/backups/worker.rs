@@ -357,6 +357,23 @@ impl JobContext<'_> {
         was: &BackupRecord,
     ) -> BackupRecord {
         let (node, state) = (&self.backups.node, self.state);
+        let is_restoring = matches!(&pair.subject, Subject::Service(service) if state.is_restoring(service));
+        let content = match pair.subject {
+            Subject::HomeItself => Some(content_hash(state)),
+            Subject::Service(_) => source.content(state),
+        };
+
+        // Whoever asks for a backup may rely on a new one, as an update does. The home's hash leaves out what may wait.
+        let is_scheduled = pair.task == Task::Backup && !pair.is_requested;
+        if is_scheduled
+            && pair.subject != Subject::HomeItself
+            && !is_restoring
+            && let Some(content) = &content
+            && let Some(record) = round.confirm_unchanged(content, source.taken, was, unix_ms).await
+        {
+            return record;
+        }
+
         let stage = match BackupStage::set_up(self.backups, state, &pair.subject, connection, source).await {
             Ok(stage) => stage,
             Err(e) => return failed(was, FailureEnds::ByItself, format!("{e:#}")),
@@ -366,7 +383,7 @@ impl JobContext<'_> {
             taken: source.taken,
             order: Some(state.next_backup_order(&pair.subject)),
             by: node.id(),
-            is_scheduled: !pair.is_requested,
+            is_scheduled,
             progress: &pair.progress,
             positions: &source.positions,
             images: &source.images,
@@ -374,9 +391,7 @@ impl JobContext<'_> {
         };
         let mut record = if pair.task == Task::Repair {
             repair(node, round, &files, was).await
-        } else if matches!(&pair.subject, Subject::Service(service) if state.is_restoring(service))
-            || connection.spread().is_some_and(|server| !server.may_prune())
-        {
+        } else if is_restoring || connection.spread().is_some_and(|server| !server.may_prune()) {
             // The backup that is being restored may have expired, and what is deleted could return with an absent friend.
             round.back_up_files(&files, was, unix_ms).await
         } else {
@@ -395,9 +410,7 @@ impl JobContext<'_> {
         }
         if record.made == Some(source.taken) {
             record.folders.clone_from(&source.folders);
-        }
-        if pair.subject == Subject::HomeItself && record.made == Some(source.taken) {
-            record.content = Some(content_hash(state));
+            record.content = content;
         }
         record
     }
