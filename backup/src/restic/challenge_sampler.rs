@@ -5,6 +5,7 @@
 use crate::job::challenge_store::ChallengeStore;
 use crate::vault::{BlobKind, BlobName, Challenge, ChallengeBuilder};
 use bytes::Bytes;
+use http_body_util::{Either, Full};
 use hyper::HeaderMap;
 use hyper::body::{Body, Frame, Incoming, SizeHint};
 use hyper::header::{CONTENT_LENGTH, CONTENT_RANGE};
@@ -28,14 +29,19 @@ enum ChallengeAction {
 }
 
 pub(super) struct SampledBody {
-    body: Incoming,
+    body: Either<Incoming, Full<Bytes>>,
     drawing: Option<(ChallengeBuilder, ChallengeAction)>,
 }
 
 impl SampledBody {
     /// A body that is only passed on.
     pub fn pass_through(body: Incoming) -> Self {
-        Self { body, drawing: None }
+        Self { body: Either::Left(body), drawing: None }
+    }
+
+    /// A body of the proxy's own.
+    pub fn whole(content: Bytes) -> Self {
+        Self { body: Either::Right(Full::new(content)), drawing: None }
     }
 
     /// The upload of a pack. The challenge is in `pending` once the body has passed.
@@ -60,7 +66,7 @@ impl SampledBody {
             let is_upload = matches!(then, ChallengeAction::Wait(_));
             (if is_upload { builder.for_upload() } else { builder }, then)
         };
-        Self { body, drawing: size.filter(|size| *size > 0).map(begin) }
+        Self { body: Either::Left(body), drawing: size.filter(|size| *size > 0).map(begin) }
     }
 }
 
@@ -73,12 +79,12 @@ fn full_size(range: &str) -> Option<u64> {
 
 impl Body for SampledBody {
     type Data = Bytes;
-    type Error = hyper::Error;
+    type Error = Box<dyn std::error::Error + Send + Sync>;
 
     fn poll_frame(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<Bytes>, hyper::Error>>> {
+    ) -> Poll<Option<Result<Frame<Bytes>, Self::Error>>> {
         let frame = ready!(Pin::new(&mut self.body).poll_frame(context));
         let piece = frame.as_ref().and_then(|frame| frame.as_ref().ok()?.data_ref());
         let is_whole =

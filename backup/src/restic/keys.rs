@@ -5,6 +5,7 @@
 use super::error::ResticError;
 use super::process;
 use super::process::{LineUse, ResticCommand};
+use super::proxy::ResticProxy;
 use super::repository::{Repository, Secret};
 use super::{NO_LOCK, Restic};
 use crate::vault::BlobName;
@@ -40,6 +41,9 @@ impl Restic {
     /// Adds a key for another password. restic reads the password from a pipe, so that it is in no command line and no
     /// file.
     pub async fn add_key(&self, repository: &Repository, password: &Secret) -> Result<(), ResticError> {
+        let proxy = ResticProxy::rewriting_keys(repository, password).await?;
+        let repository = &proxy.repository;
+
         self.trim().await?;
         let _in_use = self.cache.read().await;
         let (settings, patience) = (&self.settings, self.patience_with(repository));

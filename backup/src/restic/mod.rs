@@ -5,6 +5,7 @@ mod cache;
 mod challenge_sampler;
 mod error;
 mod images;
+mod key_file;
 mod keys;
 mod line_reader;
 mod output;
@@ -33,6 +34,7 @@ pub use stall_detector::ResticTimeouts;
 
 use output::Line;
 use process::{LineUse, ProcessResult, ResticCommand};
+use proxy::ResticProxy;
 use std::ffi::{OsStr, OsString};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -173,7 +175,8 @@ impl Restic {
     }
 
     pub async fn init(&self, repository: &Repository) -> Result<(), ResticError> {
-        self.output(repository, &["init", "--repository-version", "2"]).await.map(drop)
+        let proxy = ResticProxy::rewriting_keys(repository, &repository.key).await?;
+        self.output(&proxy.repository, &["init", "--repository-version", "2"]).await.map(drop)
     }
 
     /// Backs up a folder and sends its progress to `progress`.

@@ -1,9 +1,10 @@
-//! A local HTTP proxy between restic and a vault, with two uses. Either it only records deletions: restic's own `prune`
-//! runs against it and so shows what can be deleted, which only restic knows. Or it passes everything on and draws
-//! retention challenges from the packs that pass.
+//! A local HTTP proxy between restic and a vault, with three uses. It may only record deletions: restic's own `prune`
+//! runs against it and so shows what can be deleted, which only restic knows. It may pass everything on and draw
+//! retention challenges from the packs that pass. Or it lowers the cost of the key that restic creates.
 
 use super::challenge_sampler::{PendingChallenge, SampledBody, SharedChallenges};
 use super::error::ResticError;
+use super::key_file;
 use super::repository::{Repository, Secret};
 use crate::job::challenge_store::ChallengeStore;
 use crate::vault::request_path::{RequestPath, Resource, View};
@@ -30,6 +31,8 @@ use tokio::task::JoinSet;
 
 /// The longest list that is read, in bytes: half a million names.
 const LIST_MAX: usize = 64 << 20;
+/// The longest key file that is read, in bytes; restic writes about 450.
+const KEY_FILE_MAX: usize = 64 << 10;
 /// Connections at the same time; restic uses five.
 const CONNECTIONS_MAX: usize = 32;
 
@@ -47,6 +50,8 @@ struct ProxyState {
     deleted: Option<Mutex<Deleted>>,
     /// The drawn challenges; `None` if none are drawn.
     drawn: Option<SharedChallenges>,
+    /// The password of the key that restic is about to create.
+    new_password: Option<Secret>,
 }
 
 /// The running proxy. Dropping it stops it.
@@ -60,7 +65,7 @@ pub(super) struct ResticProxy {
 impl ResticProxy {
     /// A proxy that records deletions. It has its own password, so that other local programs can't record any.
     pub async fn recording_deletions(over: &Repository) -> Result<Self, ResticError> {
-        Self::start(over, Some(Mutex::default()), None).await
+        Self::start(over, Some(Mutex::default()), None, None).await
     }
 
     /// The same, with some snapshots hidden from the start.
@@ -73,13 +78,19 @@ impl ResticProxy {
 
     /// The same with blobs of any kind, which count as recorded deletions.
     pub async fn hiding(over: &Repository, hidden: Deleted) -> Result<Self, ResticError> {
-        Self::start(over, Some(Mutex::new(hidden)), None).await
+        Self::start(over, Some(Mutex::new(hidden)), None, None).await
+    }
+
+    /// A proxy that stores a new key for this password with the smallest cost: see [`key_file`].
+    pub async fn rewriting_keys(over: &Repository, password: &Secret) -> Result<Self, ResticError> {
+        Self::start(over, None, None, Some(password.clone())).await
     }
 
     async fn start(
         over: &Repository,
         deleted: Option<Mutex<Deleted>>,
         drawn: Option<SharedChallenges>,
+        new_password: Option<Secret>,
     ) -> Result<Self, ResticError> {
         let failed = |e| ResticError::Io("the loopback interface".into(), e);
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.map_err(failed)?;
@@ -91,6 +102,7 @@ impl ResticProxy {
             authorization: format!("Basic {credentials}"),
             deleted,
             drawn,
+            new_password,
         });
         let at = listener.local_addr().map_err(failed)?;
         let repository = Repository { at, password: Some(password), ..over.clone() };
@@ -175,6 +187,9 @@ async fn answer(
         (Resource::Config | Resource::Whole, &Method::DELETE) => {
             Ok(plain(StatusCode::FORBIDDEN, Bytes::new()))
         }
+        (Resource::Blob(BlobKind::Keys, _), &Method::POST) if let Some(password) = &state.new_password => {
+            upload_key(state, upstream, request, password.clone()).await
+        }
         (Resource::Blob(kind, name), method) => {
             let is_gone = state.is_gone((kind, name));
             match *method {
@@ -217,6 +232,29 @@ async fn upload(
         drawn.lock().add(challenge, &mut rand::rng());
     }
     Ok(pass_through(reply))
+}
+
+/// Stores a key with the smallest cost, and so under another name than restic has given it.
+async fn upload_key(
+    state: &ProxyState,
+    upstream: &Upstream,
+    request: Request<Incoming>,
+    password: Secret,
+) -> Result<ProxyResponse, Failure> {
+    let (parts, body) = request.into_parts();
+    let original = Limited::new(body, KEY_FILE_MAX).collect().await?.to_bytes();
+    let rewrite = move || match key_file::with_smallest_cost(&original, &password) {
+        Some(rewritten) => Bytes::from(rewritten),
+        None => {
+            tracing::warn!("this restic writes keys in an unknown format, so each start of it stays slow");
+            original
+        }
+    };
+    let content = tokio::task::spawn_blocking(rewrite).await?;
+
+    let folder = parts.uri.path().rsplit_once('/').unwrap_or_default().0;
+    let request = Request::post(format!("{folder}/{}", BlobName::of(&content)));
+    pass(state, upstream, request.body(SampledBody::whole(content))?).await.map(pass_through)
 }
 
 async fn download(
@@ -312,7 +350,7 @@ impl SamplingProxy {
     pub async fn begin(over: &Repository, store: ChallengeStore) -> Result<Self, ResticError> {
         let proxy = match over.folder.is_spread() {
             true => None,
-            false => Some(ResticProxy::start(over, None, Some(Arc::new(Mutex::new(store)))).await?),
+            false => Some(ResticProxy::start(over, None, Some(Arc::new(Mutex::new(store))), None).await?),
         };
         Ok(Self { proxy, over: over.clone() })
     }

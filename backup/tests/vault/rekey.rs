@@ -186,3 +186,27 @@ async fn old_keys_are_deleted_later_if_refused_and_never_the_last_one() {
     );
     assert_eq!(opens(&bob, &new, None).await.unwrap(), 1);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_keys_of_both_kits_have_the_smallest_cost_and_plain_restic_opens_the_folder_with_each() {
+    let (bob, new) = (Bob::new().await, Kit::generate().unwrap());
+    assert_eq!(bob.back_up(&BackupRecord::default(), NOW).await.failure, None);
+    assert!(by(&bob, &new).add_password(&bob.kit).await.unwrap());
+
+    let cost = |name: BlobName| {
+        let file = std::fs::read(bob.kept().join(format!("keys/{name}"))).unwrap();
+        let key: serde_json::Value = serde_json::from_slice(&file).unwrap();
+        ["N", "r", "p"].map(|parameter| key[parameter].as_u64().unwrap())
+    };
+    assert_eq!(Vec::from_iter(keys(&bob).into_iter().map(cost)), [[2, 1, 1]; 2]);
+
+    for kit in [&bob.kit, &new] {
+        let checked = std::process::Command::new("restic")
+            .args(["check", "--read-data", "--no-lock", "--no-cache"])
+            .env("RESTIC_REPOSITORY", bob.kept())
+            .env("RESTIC_PASSWORD", by(&bob, kit).repository(None).unwrap().key.expose())
+            .output()
+            .unwrap();
+        assert!(checked.status.success(), "{checked:?}");
+    }
+}

@@ -13,8 +13,8 @@ const BLOCK: usize = 16;
 /// By how many bytes an encrypted text is longer.
 pub(super) const OVERHEAD: u32 = 2 * BLOCK as u32;
 
-/// The keys of one repository.
-pub(super) struct MasterKey {
+/// The keys of one repository, or those of a key file.
+pub(in crate::restic) struct MasterKey {
     encrypt: Zeroizing<[u8; 32]>,
     mac_k: Zeroizing<[u8; BLOCK]>,
     mac_r: Zeroizing<[u8; BLOCK]>,
@@ -39,6 +39,17 @@ impl MasterKey {
         Some(Self { encrypt: decode(encrypt)?, mac_k: decode(mac.k)?, mac_r: decode(mac.r)? })
     }
 
+    /// From the 64 bytes that scrypt makes of a password.
+    pub fn from_bytes(bytes: &[u8]) -> Option<Self> {
+        let (encrypt, mac) = bytes.split_first_chunk()?;
+        let (mac_k, mac_r) = mac.split_first_chunk()?;
+        Some(Self {
+            encrypt: Zeroizing::new(*encrypt),
+            mac_k: Zeroizing::new(*mac_k),
+            mac_r: Zeroizing::new(mac_r.try_into().ok()?),
+        })
+    }
+
     /// Decrypts in place, and returns the plain text; `None` if the data were changed, or encrypted with another key.
     pub fn decrypt<'a>(&self, stored: &'a mut [u8]) -> Option<&'a [u8]> {
         let (nonce, rest) = stored.split_first_chunk_mut::<BLOCK>()?;
@@ -53,7 +64,11 @@ impl MasterKey {
     }
 
     pub fn encrypt(&self, plain: &[u8]) -> Vec<u8> {
-        let nonce: [u8; BLOCK] = rand::random();
+        self.encrypt_with(rand::random(), plain)
+    }
+
+    /// A nonce must never serve two texts under one key.
+    pub fn encrypt_with(&self, nonce: [u8; BLOCK], plain: &[u8]) -> Vec<u8> {
         let mut encrypted = plain.to_vec();
         self.apply_keystream(&nonce, &mut encrypted);
         [&nonce, encrypted.as_slice(), &self.tag(&nonce, &encrypted)].concat()

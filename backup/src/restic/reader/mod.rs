@@ -10,6 +10,7 @@ mod tree;
 mod writer;
 
 pub(crate) use index::Location;
+pub(super) use master_key::MasterKey;
 pub(crate) use salvage::SalvagedTree;
 pub(crate) use tree::{Entry, EntryKind};
 
@@ -19,7 +20,6 @@ use super::stall_detector::ResticTimeouts;
 use crate::vault::BlobName;
 use connection::{Connection, Route};
 use index::Index;
-use master_key::MasterKey;
 use serde::Deserialize;
 use std::collections::HashSet;
 use std::fs::File;
