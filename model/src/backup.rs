@@ -7,7 +7,7 @@ use crate::place_fault::PlaceFault;
 use crate::problem::{Delays, Problem, ProblemCode};
 use crate::spread::SpreadRecord;
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 const DAY_MS: u64 = 86_400_000;
 
@@ -422,6 +422,9 @@ pub struct BackupRecord {
     /// What the last snapshot contains.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub size: Option<BackupSize>,
+    /// What the snapshots there contain, by the beginnings of their ids, where restic does not store that in them.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub sizes: BTreeMap<String, BackupSize>,
     /// The place of the last snapshot among those at all friends.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub order: Option<BackupOrder>,

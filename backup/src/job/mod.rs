@@ -13,6 +13,7 @@ mod rekey;
 mod repair;
 mod retention;
 mod signed_head;
+mod sizes;
 mod test_restore;
 mod tidying;
 mod unchanged;
@@ -369,7 +370,11 @@ impl VaultJob<'_> {
         record.positions = files.positions.to_vec();
         let snapshot = made.snapshot.to_string();
         let parent = record.snapshot.replace(snapshot.clone());
-        record.size = Some(BackupSize { files: made.files, bytes: made.bytes });
+        let size = BackupSize { files: made.files, bytes: made.bytes };
+        record.size = Some(size);
+        if !self.restic.stores_summaries() {
+            sizes::note(&mut record.sizes, &known, &made.snapshot, size);
+        }
         let (mark, listing) = self.list_and_sign_head(&folder, record, &known, &[], None, now).await?;
         let mut store = watch.challenge_store();
         store.set_head_number(mark.number);

@@ -51,6 +51,8 @@ const OLDEST: (u32, u32) = (0, 14);
 const STUCK_REQUESTS: (u32, u32) = (0, 18);
 /// From this version on the target of a link need not be UTF-8.
 const RAW_LINKS: (u32, u32) = (0, 17);
+/// From this version on a snapshot has the number and the size of its files.
+const SUMMARIES: (u32, u32) = (0, 17);
 /// How many times as long restic may show no progress with a spread backup.
 const SPREAD_SILENCE_TIMES: u32 = 6;
 /// Exit code of a backup that lacks some of the files.
@@ -163,6 +165,11 @@ impl Restic {
     /// Version 0.14 is `(0, 14)`.
     pub fn version(&self) -> (u32, u32) {
         self.version
+    }
+
+    /// Whether its snapshots have a [`SnapshotSummary`].
+    pub fn stores_summaries(&self) -> bool {
+        self.version >= SUMMARIES
     }
 
     /// A symbolic link below a folder that this version would store with a wrong target.

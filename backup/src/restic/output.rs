@@ -53,6 +53,11 @@ impl SnapshotId {
     pub fn as_str(&self) -> &str {
         &self.0
     }
+
+    /// The first eight digits, as restic shows them.
+    pub fn short(&self) -> &str {
+        &self.0[..8]
+    }
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

@@ -171,6 +171,10 @@ async fn a_backup_job_creates_proves_and_signs_and_the_next_one_verifies_it() {
     let second = bob.back_up(&first, NOW + 1000).await;
     assert_eq!((second.made, second.failure.clone()), (Some(NOW + 995), None));
     assert_eq!(second.size.map(|size| size.files), Some(4));
+    for record in [&first, &second] {
+        let recorded = second.sizes.get(&record.snapshot.as_ref().unwrap()[..8]);
+        assert_eq!(recorded.copied(), if bob.restic.stores_summaries() { None } else { record.size });
+    }
     assert!(second.head.as_ref().unwrap().number > first.head.as_ref().unwrap().number);
 
     let aside = bob.dir.path().join("aside");

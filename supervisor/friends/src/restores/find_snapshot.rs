@@ -418,7 +418,7 @@ fn path_options(wish: &RestoreOptions) -> String {
 
 /// The beginning of a snapshot's id, as people type it.
 pub(super) fn short_id(snapshot: &Snapshot) -> &str {
-    snapshot.id.as_str().get(..8).unwrap_or_default()
+    snapshot.id.short()
 }
 
 /// A backup as the home's state and commands name it.

@@ -1,4 +1,5 @@
-//! `backup ls SERVICE`: asks every friend for all backups of a service, and counts their files.
+//! `backup ls SERVICE`: asks every friend for all backups of a service, and counts the files of those whose size
+//! nobody has recorded.
 
 use super::Restores;
 use super::friend_backups::{BackupPlace, FriendBackups, ReadPurpose, tree_of};
@@ -7,11 +8,11 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 use thermidor_api::CommandError;
 use thermidor_api::backups::{BackupHistory, StoredBackupLine};
-use thermidor_backup::restic::kept_snapshots;
+use thermidor_backup::restic::{Snapshot, kept_snapshots};
 use thermidor_backup::vault::BlobName;
 use thermidor_host::durable_file::{read_if_there, write_atomic};
 use thermidor_model::State;
-use thermidor_model::backup::Subject;
+use thermidor_model::backup::{BackupRecord, Subject};
 use thermidor_model::name::HomeName;
 use thermidor_model::spec::nearest;
 
@@ -71,7 +72,8 @@ impl Restores {
             read_if_there(&backups.cache.join(COUNTS))?.and_then(|json| serde_json::from_slice(&json).ok());
         let mut counts: Counts = stored.unwrap_or_default();
         counts.retain(|tree, _| backups.snapshots.iter().any(|snapshot| snapshot.tree == Some(*tree)));
-        let warning = match tokio::time::timeout(COUNTING_MAX, count(&backups, &mut counts)).await {
+        let record = state.backup_record(subject, friend);
+        let warning = match tokio::time::timeout(COUNTING_MAX, count(&backups, &record, &mut counts)).await {
             Ok(Ok(())) => None,
             Ok(Err(e)) => Some(format!("the files of some backups at {friend} can't be counted: {e:#}")),
             Err(_) => {
@@ -84,7 +86,7 @@ impl Restores {
         let kept = Vec::from_iter(kept);
         let (mut items, mut before) = (Vec::new(), None);
         for snapshot in &backups.snapshots {
-            let recorded = snapshot.summary.map(|summary| (summary.files, summary.bytes));
+            let recorded = recorded_size(snapshot, &record);
             let (files, bytes) = recorded.or_else(|| counts.get(&snapshot.tree?).copied()).unzip();
             items.push(StoredBackupLine {
                 snapshot: snapshot.id.to_string(),
@@ -108,11 +110,18 @@ impl Restores {
     }
 }
 
-/// Counts the snapshots for which restic has recorded no numbers, the newest first. A damaged one does not keep the
+/// The files and bytes of a snapshot, as restic or the home has recorded them.
+fn recorded_size(snapshot: &Snapshot, record: &BackupRecord) -> Option<(u64, u64)> {
+    let by_restic = snapshot.summary.map(|summary| (summary.files, summary.bytes));
+    by_restic.or_else(|| record.sizes.get(snapshot.id.short()).map(|size| (size.files, size.bytes)))
+}
+
+/// Counts the snapshots without a recorded size, the newest first. A damaged one does not keep the
 /// others from being counted.
-async fn count(backups: &FriendBackups, counts: &mut Counts) -> anyhow::Result<()> {
+async fn count(backups: &FriendBackups, record: &BackupRecord, counts: &mut Counts) -> anyhow::Result<()> {
     let mut result = Ok(());
-    for snapshot in backups.snapshots.iter().rev().filter(|it| it.summary.is_none() && !it.is_damaged()) {
+    let is_unknown = |it: &&Snapshot| recorded_size(it, record).is_none() && !it.is_damaged();
+    for snapshot in backups.snapshots.iter().rev().filter(is_unknown) {
         let tree = tree_of(snapshot)?;
         if counts.contains_key(&tree) {
             continue;

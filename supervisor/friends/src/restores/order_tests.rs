@@ -4,7 +4,7 @@ use super::tests::MailHome;
 use super::*;
 use thermidor_backup::restore::STAGING;
 use thermidor_host::clock::unix_ms;
-use thermidor_model::backup::{BackupRecord, Subject};
+use thermidor_model::backup::{BackupRecord, BackupSize, Subject};
 use thermidor_model::backup_order::BackupOrder;
 use thermidor_model::restore::{RestoreOptions, RestoreSource};
 use thermidor_model::testing::mail;
@@ -132,4 +132,25 @@ async fn a_recovered_service_goes_on_with_its_backup_when_another_friend_goes_aw
     state.restores.insert(mail(), restore.clone());
     home.restores.do_stage(&state, &mail(), &restore).await.unwrap();
     assert_eq!(home.read(&format!("{STAGING}/volumes/box/a")).as_deref(), Some("newest"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn backups_with_recorded_sizes_are_listed_without_fetching_an_index_or_a_folder() {
+    let home = MailHome::new().await;
+    let alice = home.add_friend("alice").await;
+    let subject = Subject::Service(mail());
+    for count in 1..=3 {
+        home.put(&count.to_string(), "x");
+        let id = home.back_up(&alice).await;
+        let was = Box::new(home.state().backup_record(&subject, &alice.name));
+        let mut record = was.clone();
+        record.sizes.insert(id[..8].to_owned(), BackupSize { files: count, bytes: count });
+        let friend = alice.name.clone();
+        home.apply(Command::NoteBackup { subject: subject.clone(), friend, was, record }).await;
+    }
+
+    let listed = home.restores.history(&home.state(), &subject).await.unwrap();
+    assert_eq!(Vec::from_iter(listed.items.iter().map(|line| line.files)), [1, 2, 3].map(Some));
+    let caches = std::fs::read_dir(home.paths.data.join("restore")).unwrap();
+    assert_eq!(Vec::from_iter(caches.map(|entry| entry.unwrap().file_name())), ["answer-mail-alice"]);
 }
