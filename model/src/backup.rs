@@ -7,7 +7,7 @@ use crate::place_fault::PlaceFault;
 use crate::problem::{Delays, Problem, ProblemCode};
 use crate::spread::SpreadRecord;
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 const DAY_MS: u64 = 86_400_000;
 
@@ -383,7 +383,8 @@ impl std::fmt::Display for TestRestore {
 pub struct BackupRecord {
     /// Time of the last snapshot.
     pub made: Option<UnixMs>,
-    /// Time of the last snapshot of which a part was read back without an error.
+    /// Time of the last snapshot of which a part was read back without an error. It is later than `made` if backups
+    /// were skipped since, because that snapshot still had everything.
     pub proven: Option<UnixMs>,
     /// The `host:` folders that the last snapshot has.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
@@ -421,6 +422,9 @@ pub struct BackupRecord {
     /// What the last snapshot contains.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub size: Option<BackupSize>,
+    /// What the snapshots there contain, by the beginnings of their ids, where restic does not store that in them.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub sizes: BTreeMap<String, BackupSize>,
     /// The place of the last snapshot among those at all friends.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub order: Option<BackupOrder>,

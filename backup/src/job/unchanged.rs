@@ -1,103 +1,96 @@
-//! The proof of a backup in which no file has new content. It reads back the little that the backup has added, and leaves
-//! the random packs to the first backup of each day.
+//! Skips a backup of files that have not changed, and confirms the last one instead.
+//!
+//! The first backup of a day is never skipped. So the deeper proofs, the deletion of old backups and all that counts
+//! days need not know of this.
 
-use super::{DAY_MS, FrozenFiles, JobError, VaultJob};
-use crate::restic::ResticError;
-use crate::vault::{BlobKind, BlobName, Head};
+use super::{DAY_MS, JobError, VaultJob, complete_record, proof, tidying};
+use crate::vault::BlobKind;
 use thermidor_model::backup::BackupRecord;
-
-/// A backup that has added more bytes than this is proved like any other.
-const ADDED_MAX: u64 = 512 << 10;
-/// So is one after a longer pause: two daily backups can fall on the same day.
-const PAUSE_MAX_MS: u64 = DAY_MS / 4;
-
-/// Whether a backup needs no random packs if its files turn out to be unchanged.
-pub(super) fn may_skip_sample(was: &BackupRecord, files: &FrozenFiles<'_>) -> bool {
-    let Some(proven) = was.proven else { return false };
-    let is_recent = proven / DAY_MS == files.taken / DAY_MS
-        && (1..=PAUSE_MAX_MS).contains(&files.taken.saturating_sub(proven));
-    let is_sound = was.made == was.proven && was.failure.is_none();
-    let is_pruned_since = was.tidied.is_some_and(|tidied| tidied >= proven);
-    files.is_scheduled && was.by == Some(files.by) && is_recent && is_sound && !is_pruned_since
-}
+use thermidor_model::name::UnixMs;
 
 impl VaultJob<'_> {
-    /// The files that the repository has gained since that head, unless they are too large or lack the new snapshot.
-    pub(super) async fn few_additions(
+    /// Takes the place of a scheduled backup of files that were frozen at `taken`, if the last one has the same
+    /// [`content`](BackupRecord::content). It starts no restic. `None`: a backup has to be made.
+    pub async fn confirm_unchanged(
         &self,
-        before: &Head,
-        record: &BackupRecord,
-    ) -> Result<Option<Vec<(BlobKind, BlobName)>>, JobError> {
-        let mut added = self.vault_client().await?.listing(&self.folder()?).await?.sizes;
-        added.retain(|(kind, name), _| *kind != BlobKind::Locks && !before.names(*kind).contains(name));
-        let bytes = added.values().copied().fold(0, u64::saturating_add);
-        let has_snapshot = record.snapshot.as_deref().is_some_and(|id| {
-            added.keys().any(|(kind, name)| *kind == BlobKind::Snapshots && name.to_string().starts_with(id))
-        });
-        Ok((has_snapshot && bytes <= ADDED_MAX).then(|| added.into_keys().collect()))
+        content: &str,
+        taken: UnixMs,
+        was: &BackupRecord,
+        now: impl Fn() -> UnixMs,
+    ) -> Option<BackupRecord> {
+        if !may_skip(was, content, taken) {
+            return None;
+        }
+
+        let mut record = was.clone();
+        let done = match self.has_last_backup(&mut record, now()).await {
+            Ok(true) => {
+                record.proven = Some(taken);
+                Ok(())
+            }
+            Ok(false) => return None,
+            Err(error) => Err(error),
+        };
+        Some(complete_record(record, was, done, now()))
     }
 
-    /// Reads these files completely, and checks that the repository lacks nothing that a snapshot needs.
-    pub(super) async fn read_additions(
-        &self,
-        added: &[(BlobKind, BlobName)],
-        record: &mut BackupRecord,
-    ) -> Result<(), JobError> {
-        let (mut client, folder) = (self.vault_client().await?, self.folder()?);
-        for &(kind, name) in added {
+    /// Whether the vault has all that it was given, can be opened, and has the recorded backup as its last one.
+    async fn has_last_backup(&self, record: &mut BackupRecord, now: UnixMs) -> Result<bool, JobError> {
+        let folder = self.folder()?;
+        let noted = record.head.clone();
+        let Some(head) = self.compare(&folder, record, now).await? else { return Ok(false) };
+        // A later head has a backup that was never recorded, and that a restore would take.
+        if record.head != noted {
+            return Ok(false);
+        }
+        let Some(id) = &record.snapshot else { return Ok(false) };
+        let Some(snapshot) = head.snapshots().iter().find(|name| name.to_string().starts_with(id)) else {
+            return Ok(false);
+        };
+
+        let mut client = self.vault_client().await?;
+        let keys = head.names(BlobKind::Keys).iter().map(|key| (BlobKind::Keys, *key));
+        for (kind, name) in keys.chain([(BlobKind::Snapshots, *snapshot)]).collect::<Vec<_>>() {
             if !client.is_blob_intact(&folder, kind, name).await? {
-                let why = format!("{}/{name} is not what was sent", kind.as_str());
-                return self.record_proof(record, Err(ResticError::Damaged(why))).await;
+                return Ok(false);
             }
         }
-        // Challenges about these tiny packs would crowd out those about the files' data.
-        self.update_challenge_store(|store| store.forget(added));
-        let repository = self.repository(None)?;
-        let checked = self.unlocking(&repository, || self.restic.check_with_cache(&repository, 0)).await;
-        self.record_proof(record, checked).await
+        Ok(client.has_config(&folder).await?)
     }
+}
+
+fn may_skip(was: &BackupRecord, content: &str, taken: UnixMs) -> bool {
+    let is_same = was.content.as_deref() == Some(content);
+    let is_made_today = was.made.is_some_and(|made| made / DAY_MS == taken / DAY_MS);
+    let is_later = was.proven < Some(taken);
+    let has_deletions_due = tidying::is_untidy(was, taken) || !was.old_keys.is_empty();
+    is_same && proof::is_sound(was) && is_made_today && is_later && !has_deletions_due
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::path::Path;
     use thermidor_model::backup::FailureEnds;
-    use tokio::sync::watch;
 
     #[test]
-    fn only_a_scheduled_backup_soon_after_a_proof_of_the_same_day_skips_the_sample() {
-        let at = |hour: u64| hour * DAY_MS / 24;
-        let proved = |hour| {
-            let made = Some(at(hour));
-            BackupRecord { made, proven: made, by: Some(1), ..BackupRecord::default() }
-        };
-        let (dir, progress) = (Path::new(""), &watch::Sender::default());
-        let files = |hour| FrozenFiles {
-            dir,
-            taken: at(hour),
-            order: None,
-            by: 1,
-            is_scheduled: true,
-            progress,
-            positions: &[],
-            images: &[],
-            exclude: &[],
-        };
-        let sampled: Vec<u64> =
-            (1..=72).filter(|&hour| !may_skip_sample(&proved(hour - 1), &files(hour))).collect();
-        assert_eq!(sampled, [24, 48, 72]);
-        for (case, was, files) in [
-            ("the first", BackupRecord::default(), files(2)),
-            ("daily", proved(0), files(23)),
-            ("the clock went back", proved(3), files(2)),
-            ("by hand", proved(1), FrozenFiles { is_scheduled: false, ..files(2) }),
-            ("moved", proved(1), FrozenFiles { by: 2, ..files(2) }),
-            ("not proved", BackupRecord { made: Some(at(2)), ..proved(1) }, files(3)),
-            ("pruned", BackupRecord { tidied: Some(at(2)), ..proved(1) }, files(3)),
-            ("failed", proved(1).after_failure(at(2), FailureEnds::ByItself, "away".into()), files(3)),
+    fn only_a_backup_of_the_same_content_after_a_sound_one_of_the_same_day_is_skipped() {
+        let at = |hour: u64| Some(100 * DAY_MS + hour * DAY_MS / 24);
+        let content = Some("same".to_owned());
+        let sound = BackupRecord { made: at(2), proven: at(5), tidied: at(2), content, ..Default::default() };
+        let skips = |was: &BackupRecord, hour| may_skip(was, "same", at(hour).unwrap());
+        assert!(skips(&sound, 6) && skips(&sound, 23));
+
+        for (case, was, hour) in [
+            ("the next day", sound.clone(), 24),
+            ("the clock went back", sound.clone(), 4),
+            ("other content", BackupRecord { content: Some("other".into()), ..sound.clone() }, 6),
+            ("unknown content", BackupRecord { content: None, ..sound.clone() }, 6),
+            ("not proved", BackupRecord { proven: at(1), ..sound.clone() }, 6),
+            ("failed", sound.after_failure(0, FailureEnds::ByItself, "away".into()), 6),
+            ("untidy", BackupRecord { tidied: None, ..sound.clone() }, 6),
+            ("old keys", BackupRecord { old_keys: ["key".into()].into(), ..sound.clone() }, 6),
         ] {
-            assert!(!may_skip_sample(&was, &files), "{case}");
+            assert!(!skips(&was, hour), "{case}");
         }
     }
 }

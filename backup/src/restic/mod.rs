@@ -5,6 +5,7 @@ mod cache;
 mod challenge_sampler;
 mod error;
 mod images;
+mod key_file;
 mod keys;
 mod line_reader;
 mod output;
@@ -16,6 +17,7 @@ mod prune;
 pub(crate) mod reader;
 mod repair;
 mod repository;
+mod session;
 mod source_files;
 mod stall_detector;
 
@@ -32,6 +34,7 @@ pub use stall_detector::ResticTimeouts;
 
 use output::Line;
 use process::{LineUse, ProcessResult, ResticCommand};
+use proxy::ResticProxy;
 use std::ffi::{OsStr, OsString};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -48,6 +51,8 @@ const OLDEST: (u32, u32) = (0, 14);
 const STUCK_REQUESTS: (u32, u32) = (0, 18);
 /// From this version on the target of a link need not be UTF-8.
 const RAW_LINKS: (u32, u32) = (0, 17);
+/// From this version on a snapshot has the number and the size of its files.
+const SUMMARIES: (u32, u32) = (0, 17);
 /// How many times as long restic may show no progress with a spread backup.
 const SPREAD_SILENCE_TIMES: u32 = 6;
 /// Exit code of a backup that lacks some of the files.
@@ -162,6 +167,11 @@ impl Restic {
         self.version
     }
 
+    /// Whether its snapshots have a [`SnapshotSummary`].
+    pub fn stores_summaries(&self) -> bool {
+        self.version >= SUMMARIES
+    }
+
     /// A symbolic link below a folder that this version would store with a wrong target.
     pub async fn spoiled_link(&self, dir: &Path) -> std::io::Result<Option<PathBuf>> {
         if self.version >= RAW_LINKS {
@@ -172,7 +182,8 @@ impl Restic {
     }
 
     pub async fn init(&self, repository: &Repository) -> Result<(), ResticError> {
-        self.output(repository, &["init", "--repository-version", "2"]).await.map(drop)
+        let proxy = ResticProxy::rewriting_keys(repository, &repository.key).await?;
+        self.output(&proxy.repository, &["init", "--repository-version", "2"]).await.map(drop)
     }
 
     /// Backs up a folder and sends its progress to `progress`.
@@ -249,29 +260,16 @@ impl Restic {
 
     /// Checks the structure of the repository and reads `read_mib` MiB of random data back.
     pub async fn check(&self, repository: &Repository, read_mib: u32) -> Result<(), ResticError> {
-        self.run_check(repository, vec!["check".into()], read_mib).await
-    }
-
-    /// Like [`Self::check`], but takes the index and the trees from the cache instead of fetching all of them.
-    pub async fn check_with_cache(&self, repository: &Repository, read_mib: u32) -> Result<(), ResticError> {
-        self.run_check(repository, vec!["check".into(), "--with-cache".into()], read_mib).await
-    }
-
-    /// Checks with the cache that the repository lacks nothing that a snapshot needs. It writes and downloads nothing.
-    pub(crate) async fn check_structure(&self, repository: &Repository) -> Result<(), ResticError> {
-        self.output(repository, &["check", "--with-cache", NO_LOCK]).await.map(drop)
-    }
-
-    async fn run_check(
-        &self,
-        repository: &Repository,
-        mut arguments: Vec<String>,
-        read_mib: u32,
-    ) -> Result<(), ResticError> {
+        let mut arguments = vec!["check".to_owned()];
         if read_mib > 0 {
             arguments.push(format!("--read-data-subset={read_mib}M"));
         }
         self.output(repository, &arguments).await.map(drop)
+    }
+
+    /// Checks with the cache that the repository lacks nothing that a snapshot needs. It writes and downloads nothing.
+    pub async fn check_structure(&self, repository: &Repository) -> Result<(), ResticError> {
+        self.output(repository, &["check", "--with-cache", NO_LOCK]).await.map(drop)
     }
 
     /// All snapshots, the oldest first. Commands that only read take no lock: a vault with a full disk has no space for
@@ -307,8 +305,13 @@ impl Restic {
 
     /// Opens a repository for reading its folders and files. `cache` is a folder for this repository alone.
     pub async fn open(&self, repository: &Repository, cache: &Path) -> Result<Reader, ResticError> {
+        self.reader(repository, cache).await?.with_present_index().await
+    }
+
+    /// A reader that has no index yet.
+    async fn reader(&self, repository: &Repository, cache: &Path) -> Result<Reader, ResticError> {
         let key = Secret::new(self.output(repository, &["cat", "masterkey", NO_LOCK]).await?);
-        Reader::open(repository, key.expose(), cache, self.patience_with(repository)).await
+        Reader::new(repository, key.expose(), cache, self.patience_with(repository))
     }
 
     /// Restores a snapshot, with owners and permissions as far as this process may set them.

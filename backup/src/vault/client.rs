@@ -177,11 +177,12 @@ impl VaultClient {
         Ok(listing)
     }
 
-    /// The size of a repository's index, in bytes.
-    pub async fn index_size(&mut self, folder: &Folder) -> Result<u64, VaultClientError> {
-        let listed =
-            self.entries(&format!("{}{}/", repository_path(folder), BlobKind::Index.as_str())).await?;
-        Ok(listed.iter().fold(0, |sum, entry| entry.size.saturating_add(sum)))
+    /// Whether the repository has restic's config, which is in no head because it has no hash for a name.
+    pub async fn has_config(&mut self, folder: &Folder) -> Result<bool, VaultClientError> {
+        match self.ask(Method::GET, &format!("{}config", repository_path(folder)), Vec::new()).await {
+            Err(e) if e.is_not_found() => Ok(false),
+            config => Ok(!config?.is_empty()),
+        }
     }
 
     /// The head that the vault keeps, with its number.

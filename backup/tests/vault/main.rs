@@ -23,6 +23,7 @@ mod memory;
 mod place;
 mod places;
 mod power_loss;
+mod proof;
 mod protocol;
 mod prune;
 mod rekey;

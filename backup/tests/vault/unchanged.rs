@@ -1,58 +1,75 @@
-//! Scheduled backups in which no file has changed, with the real restic: what they download, and what they notice.
+//! Backups that are skipped because nothing was written: what they cost, and what they notice.
 
-use crate::fixture::random_bytes;
-use crate::job::{Bob, NOW, ONE_A_DAY, why};
-use crate::lossy_link::LossyLink;
+use crate::job::{Bob, why};
+use crate::proof::{HOUR, MIDNIGHT, count_requests, scheduled};
 use crate::repair::{flip_a_bit, packs};
-use thermidor_backup::job::FrozenFiles;
+use std::path::PathBuf;
+use std::sync::atomic::Ordering;
 use thermidor_model::backup::BackupRecord;
-use tokio::sync::watch;
 
-const HOUR: u64 = 3_600_000;
-const MIDNIGHT: u64 = NOW - NOW % (24 * HOUR);
+const CONTENT: &str = "the same positions";
 
-async fn scheduled(bob: &Bob, was: &BackupRecord, hour: u64) -> BackupRecord {
-    // The daemon's mount points change this folder before each backup, so restic always adds a tree.
-    let mount_point = bob.mail.join("volumes/mount-point");
-    std::fs::create_dir(&mount_point).unwrap();
-    std::fs::remove_dir(&mount_point).unwrap();
-    let (taken, progress) = (MIDNIGHT + hour * HOUR, &watch::Sender::default());
-    let files = FrozenFiles {
-        dir: &bob.mail,
-        taken,
-        order: None,
-        by: 2,
-        is_scheduled: true,
-        progress,
-        positions: &[],
-        images: &[],
-        exclude: &[],
-    };
-    bob.round().back_up_and_tidy(&files, &ONE_A_DAY, was, || taken).await
+async fn backed_up(bob: &Bob) -> BackupRecord {
+    let record = scheduled(bob, &BackupRecord::default(), 1).await;
+    BackupRecord { content: Some(CONTENT.into()), tidied: record.made, ..record }
+}
+
+async fn confirm(bob: &Bob, was: &BackupRecord, hour: u64) -> Option<BackupRecord> {
+    let taken = MIDNIGHT + hour * HOUR;
+    bob.round().confirm_unchanged(CONTENT, taken, was, || taken).await
+}
+
+fn only_file(bob: &Bob, folder: &str) -> PathBuf {
+    std::fs::read_dir(bob.kept().join(folder)).unwrap().next().unwrap().unwrap().path()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_unchanged_backup_downloads_little_but_reads_a_sample_before_pruning() {
-    let mut bob = Bob::new().await;
-    let link = LossyLink::for_downloads_from(bob.at).await;
-    bob.at = link.at;
-    std::fs::write(bob.mail.join("volumes/mail/large"), random_bytes(1, 2 << 20)).unwrap();
-    let mut record = bob.back_up(&BackupRecord::default(), MIDNIGHT + HOUR).await;
-    record.tidied = Some(MIDNIGHT);
-    for (hour, has_changed) in [(2, true), (3, false)] {
-        if has_changed {
-            bob.message(7);
+async fn a_skipped_backup_writes_nothing_and_makes_eight_requests_however_many_files_there_are() {
+    for count in [100, 1000] {
+        let mut bob = Bob::new().await;
+        for number in 0..count {
+            std::fs::write(bob.mail.join(format!("volumes/mail/{number}")), number.to_string()).unwrap();
         }
-        let before = link.sent();
-        record = scheduled(&bob, &record, hour).await;
-        let received = link.sent() - before;
-        assert_eq!((&record.failure, record.proven), (&None, Some(MIDNIGHT + hour * HOUR)));
-        assert_eq!(received > (1 << 20), has_changed, "{received} bytes");
+        let first = backed_up(&bob).await;
+        let reads = count_requests(&mut bob, "GET ").await;
+        let writes = count_requests(&mut bob, "POST ").await;
+
+        let confirmed = confirm(&bob, &first, 2).await.unwrap();
+        assert_eq!(confirmed, BackupRecord { proven: Some(MIDNIGHT + 2 * HOUR), ..first });
+        assert_eq!([reads, writes].map(|count| count.load(Ordering::SeqCst)), [8, 0]);
+
+        // Otherwise `backup check` would make the backup look older.
+        let checked = bob.round().prove(&confirmed, || MIDNIGHT + 3 * HOUR).await;
+        assert_eq!(checked, confirmed);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn no_backup_is_confirmed_that_the_vault_has_lost_or_that_is_not_its_last() {
+    let bob = Bob::new().await;
+    let first = backed_up(&bob).await;
+    let aside = bob.dir.path().join("aside");
+
+    for file in [packs(&bob).remove(0), only_file(&bob, "index"), only_file(&bob, "snapshots")] {
+        std::fs::rename(&file, &aside).unwrap();
+        let lost = confirm(&bob, &first, 2).await.unwrap();
+        assert!(why(&lost).0.contains("files missing") && lost.proven == first.proven, "{lost:?}");
+        std::fs::rename(&aside, &file).unwrap();
     }
 
-    flip_a_bit(packs(&bob).last().unwrap());
-    record.tidied = None;
-    let damaged = scheduled(&bob, &record, 4).await;
-    assert!(why(&damaged).0.contains("backup repair mail --at alice"), "{damaged:?}");
-    assert_eq!((damaged.proven, damaged.tidied), (record.proven, None));
+    for file in [only_file(&bob, "keys"), only_file(&bob, "snapshots")] {
+        flip_a_bit(&file);
+        assert_eq!(confirm(&bob, &first, 2).await, None, "{file:?}");
+        flip_a_bit(&file);
+    }
+
+    std::fs::rename(bob.kept().join("config"), &aside).unwrap();
+    assert_eq!(confirm(&bob, &first, 2).await, None);
+    std::fs::rename(&aside, bob.kept().join("config")).unwrap();
+    assert_eq!(confirm(&bob, &first, 2).await.unwrap().failure, None);
+
+    // A radiator fails before it has recorded its backup.
+    bob.message(7);
+    assert_eq!(scheduled(&bob, &first, 2).await.failure, None);
+    assert_eq!(confirm(&bob, &first, 3).await, None);
 }
