@@ -425,6 +425,9 @@ pub struct BackupRecord {
     /// What the snapshots there contain, by the beginnings of their ids, where restic does not store that in them.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub sizes: BTreeMap<String, BackupSize>,
+    /// The bytes of all files that the repository had after the last snapshot.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stored_bytes: Option<u64>,
     /// The place of the last snapshot among those at all friends.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub order: Option<BackupOrder>,

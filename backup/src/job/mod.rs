@@ -200,6 +200,7 @@ impl VaultJob<'_> {
     ) -> Result<(), JobError> {
         let done = async {
             let made = self.make(files, FilesRead::Changed, record, now).await?;
+            record.stored_bytes = Some(made.listing.stored_bytes());
             Box::pin(self.prove_new(made, files.taken, is_routine, record)).await
         };
         let mut done = self.explain(done.await).await;

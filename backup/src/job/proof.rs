@@ -51,8 +51,12 @@ pub(super) fn is_routine(was: &BackupRecord, files: &FrozenFiles<'_>) -> bool {
     let Some(proven) = was.proven else { return false };
     let is_recent = proven / DAY_MS == files.taken / DAY_MS
         && (1..=PAUSE_MAX_MS).contains(&files.taken.saturating_sub(proven));
-    let is_pruned_since = was.tidied.is_some() && was.tidied >= was.made;
-    files.is_scheduled && was.by == Some(files.by) && is_recent && is_sound(was) && !is_pruned_since
+    files.is_scheduled && was.by == Some(files.by) && is_recent && is_sound(was) && !is_pruned_since(was)
+}
+
+/// Whether old backups were deleted since the last one was made.
+pub(super) fn is_pruned_since(record: &BackupRecord) -> bool {
+    record.tidied.is_some() && record.tidied >= record.made
 }
 
 /// Whether the last backup was proved, and nothing has failed since.

@@ -1,6 +1,6 @@
 //! Skips a backup of files that have not changed, and confirms the last one instead.
 //!
-//! The first backup of a day is never skipped. So the deeper proofs, the deletion of old backups and all that counts
+//! The first backup of a day is never skipped, nor the one after a prune. So the deeper proofs, the deletion of old backups and all that counts
 //! days need not know of this.
 
 use super::{DAY_MS, JobError, VaultJob, complete_record, proof, tidying};
@@ -38,7 +38,9 @@ impl VaultJob<'_> {
     async fn has_last_backup(&self, record: &mut BackupRecord, now: UnixMs) -> Result<bool, JobError> {
         let folder = self.folder()?;
         let noted = record.head.clone();
-        let Some(head) = self.compare(&folder, record, now).await? else { return Ok(false) };
+        let Some((head, listing)) = self.compare_with_listing(&folder, record, now).await? else {
+            return Ok(false);
+        };
         // A later head has a backup that was never recorded, and that a restore would take.
         if record.head != noted {
             return Ok(false);
@@ -47,6 +49,11 @@ impl VaultJob<'_> {
         let Some(snapshot) = head.snapshots().iter().find(|name| name.to_string().starts_with(id)) else {
             return Ok(false);
         };
+
+        // A head has only names, and a power cut at the place may have left a file too short.
+        if Some(listing.stored_bytes()) != record.stored_bytes {
+            return Ok(false);
+        }
 
         let mut client = self.vault_client().await?;
         let keys = head.names(BlobKind::Keys).iter().map(|key| (BlobKind::Keys, *key));
@@ -64,7 +71,9 @@ fn may_skip(was: &BackupRecord, content: &str, taken: UnixMs) -> bool {
     let is_made_today = was.made.is_some_and(|made| made / DAY_MS == taken / DAY_MS);
     let is_later = was.proven < Some(taken);
     let has_deletions_due = tidying::is_untidy(was, taken) || !was.old_keys.is_empty();
-    is_same && proof::is_sound(was) && is_made_today && is_later && !has_deletions_due
+    // A prune rewrites files, and only the proof of a real backup reads those.
+    let is_proved = proof::is_sound(was) && !proof::is_pruned_since(was);
+    is_same && is_proved && is_made_today && is_later && !has_deletions_due
 }
 
 #[cfg(test)]
@@ -76,7 +85,7 @@ mod tests {
     fn only_a_backup_of_the_same_content_after_a_sound_one_of_the_same_day_is_skipped() {
         let at = |hour: u64| Some(100 * DAY_MS + hour * DAY_MS / 24);
         let content = Some("same".to_owned());
-        let sound = BackupRecord { made: at(2), proven: at(5), tidied: at(2), content, ..Default::default() };
+        let sound = BackupRecord { made: at(2), proven: at(5), tidied: at(1), content, ..Default::default() };
         let skips = |was: &BackupRecord, hour| may_skip(was, "same", at(hour).unwrap());
         assert!(skips(&sound, 6) && skips(&sound, 23));
 
@@ -87,6 +96,7 @@ mod tests {
             ("unknown content", BackupRecord { content: None, ..sound.clone() }, 6),
             ("not proved", BackupRecord { proven: at(1), ..sound.clone() }, 6),
             ("failed", sound.after_failure(0, FailureEnds::ByItself, "away".into()), 6),
+            ("pruned since", BackupRecord { tidied: at(3), ..sound.clone() }, 6),
             ("untidy", BackupRecord { tidied: None, ..sound.clone() }, 6),
             ("old keys", BackupRecord { old_keys: ["key".into()].into(), ..sound.clone() }, 6),
         ] {

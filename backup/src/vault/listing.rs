@@ -22,6 +22,12 @@ impl Listing {
         self.sizes.iter().filter(move |((of, _), _)| *of == kind).map(|((_, name), size)| (*name, *size))
     }
 
+    /// The bytes of all files but the locks.
+    pub fn stored_bytes(&self) -> u64 {
+        let stored = self.sizes.iter().filter(|((kind, _), _)| *kind != BlobKind::Locks);
+        stored.fold(0, |sum, (_, size)| sum.saturating_add(*size))
+    }
+
     /// Whether restic may be using the repository.
     pub fn is_locked(&self) -> bool {
         self.names(BlobKind::Locks).next().is_some()

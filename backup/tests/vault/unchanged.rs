@@ -11,7 +11,7 @@ const CONTENT: &str = "the same positions";
 
 async fn backed_up(bob: &Bob) -> BackupRecord {
     let record = scheduled(bob, &BackupRecord::default(), 1).await;
-    BackupRecord { content: Some(CONTENT.into()), tidied: record.made, ..record }
+    BackupRecord { content: Some(CONTENT.into()), tidied: Some(MIDNIGHT), ..record }
 }
 
 async fn confirm(bob: &Bob, was: &BackupRecord, hour: u64) -> Option<BackupRecord> {
@@ -62,6 +62,12 @@ async fn no_backup_is_confirmed_that_the_vault_has_lost_or_that_is_not_its_last(
         assert_eq!(confirm(&bob, &first, 2).await, None, "{file:?}");
         flip_a_bit(&file);
     }
+
+    let pack = packs(&bob).remove(0);
+    std::fs::rename(&pack, &aside).unwrap();
+    std::fs::write(&pack, "cut").unwrap();
+    assert_eq!(confirm(&bob, &first, 2).await, None, "a pack is too short");
+    std::fs::rename(&aside, &pack).unwrap();
 
     std::fs::rename(bob.kept().join("config"), &aside).unwrap();
     assert_eq!(confirm(&bob, &first, 2).await, None);

@@ -60,8 +60,12 @@ pub fn text(view: &HomeView) -> String {
             .iter()
             .map(|it| (vec![("subject", &*it.line.subject), ("friend", &*it.line.friend)], &it.line))
     };
-    let made = backups().map(|(labels, line)| (labels, seconds(line.made_ms)));
-    out.add("backup_last_success_timestamp_seconds", "When the last backup was made.", made);
+    let made = backups().map(|(labels, line)| (labels, seconds(line.made_ms.max(line.proved_ms))));
+    out.add(
+        "backup_last_success_timestamp_seconds",
+        "When the last backup was made, or found to be current.",
+        made,
+    );
     let tested = backups().map(|(labels, line)| (labels, seconds(line.drilled_ms)));
     out.add("restore_test_last_success_timestamp_seconds", "When a test restore last succeeded.", tested);
     let ends = view

@@ -44,7 +44,7 @@ fn away(homes: &FriendHomes) -> Result<()> {
     ensure!(!failed.person && failed.made_ms == before[1], "the failure is temporary: {failed:?}");
     homes.wait_for("alpes to be served meanwhile", || {
         let line = homes.backup_line("alpes")?;
-        Ok((line.made_ms > before[0] && line.proved_ms == line.made_ms).then_some(()))
+        Ok((line.made_ms > before[0] && line.proved_ms >= line.made_ms).then_some(()))
     })?;
     let status = homes.run_json(&["status", "-o", "json"])?["backups"].to_string();
     ensure!(status.contains("plaine has failed for") && status.contains(&address), "{status}");

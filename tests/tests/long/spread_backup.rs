@@ -3,7 +3,6 @@
 
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
-use std::cell::Cell;
 use std::path::PathBuf;
 use std::time::Duration;
 use thermidor_api::backups::{BackupLine, SpreadLine};
@@ -11,7 +10,7 @@ use thermidor_lab::command::until;
 use thermidor_lab::home::Home;
 use thermidor_lab::{Lab, Options};
 use thermidor_tests::homes::friends::{PATIENCE, files};
-use thermidor_tests::homes::recovery::{confirm_on, in_notes, json_output, wrap_restic};
+use thermidor_tests::homes::recovery::{confirm_on, in_notes, json_output};
 
 /// Each home has one radiator of the same name.
 const FRIENDS: [&str; 5] = ["alpes", "plaine", "lac", "port", "colline"];
@@ -20,7 +19,7 @@ const FRIENDS: [&str; 5] = ["alpes", "plaine", "lac", "port", "colline"];
 fn a_spread_backup_outlasts_absent_and_damaged_friends_a_new_kit_and_a_fire() {
     let mut home = form().unwrap();
     first_backup(&home).unwrap();
-    an_unchanged_volume_is_proved_without_a_sample(&home).unwrap();
+    the_backup_of_an_unchanged_volume_is_skipped(&home).unwrap();
     one_friend_is_away(&home).unwrap();
     a_friend_damages_its_shares(&home).unwrap();
     the_kit_is_replaced(&home).unwrap();
@@ -144,32 +143,13 @@ fn first_backup(home: &Home) -> Result<()> {
     Ok(())
 }
 
-fn an_unchanged_volume_is_proved_without_a_sample(home: &Home) -> Result<()> {
-    const LOG_CALLS: &str = r#"case $RESTIC_REPOSITORY in */notes.spread/) echo "$*" >> "$restic.log";; esac
-exec "$restic" "$@""#;
-    let salon = home.lab.radiator("salon")?;
-    wrap_restic(salon, LOG_CALLS)?;
-    let has_sampled = || -> Result<bool> {
-        let calls = std::fs::read_to_string(salon.dir().join("restic.log"))?;
-        let proof = calls.lines().rfind(|call| call.starts_with("check")).context("there was no proof")?;
-        Ok(proof.contains("--read-data-subset"))
-    };
-    let proved = Cell::new(None::<u64>);
-    let next_proof = || {
-        wait_for_spread(home, "salon", "another proved backup", |line, spread| {
-            is_whole(line, spread) && proved.replace(line.proved_ms) != line.proved_ms
-        })
-    };
+fn the_backup_of_an_unchanged_volume_is_skipped(home: &Home) -> Result<()> {
     home.run_on("salon", &["backup", "run", "notes"])?;
-    next_proof()?;
-    ensure!(has_sampled()?, "a requested backup has read no sample");
     spread_every(home, "1m")?;
-    next_proof()?;
-    // That may have been the first backup of a day.
-    if has_sampled()? {
-        next_proof()?;
-    }
-    ensure!(!has_sampled()?, "an unchanged backup has read a sample");
+    // The first backup of a day is made, and so is the one after a prune.
+    wait_for_spread(home, "salon", "a backup to be skipped", |line, spread| {
+        is_whole(line, spread) && line.proved_ms > line.made_ms
+    })?;
     spread_every(home, "12h")
 }
 

@@ -62,7 +62,7 @@ fn goes_on(homes: &FriendHomes, acknowledged: &BTreeSet<String>, before: Option<
     );
     let line = homes.wait_for("a proved backup after the failover", || {
         let line = homes.backup_line("alpes")?;
-        Ok(Some(line).filter(|line| line.made_ms > before && line.proved_ms == line.made_ms))
+        Ok(Some(line).filter(|line| line.made_ms > before && line.proved_ms >= line.made_ms))
     })?;
     ensure!(line.failure.is_none() && !line.person, "{line:?}");
     homes.set_backup_interval(LONG_INTERVAL)?;

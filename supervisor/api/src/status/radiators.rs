@@ -136,7 +136,7 @@ fn radiator_line(
 fn backup_disks(state: &State, node: NodeId) -> Vec<String> {
     let is_here = |place: &&HomeName| {
         let records = state.backups.values().filter_map(|records| records.get(*place));
-        records.max_by_key(|record| record.made).is_some_and(|last| {
+        records.max_by_key(|record| record.made.max(record.proven)).is_some_and(|last| {
             let fault = last.failure.as_ref().and_then(|failure| failure.place_fault.as_ref());
             last.disk_on == Some(node) && fault != Some(&PlaceFault::NotMounted)
         })

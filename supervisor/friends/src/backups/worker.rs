@@ -509,7 +509,7 @@ impl JobContext<'_> {
                 return failed(was, FailureEnds::ByAPerson, why);
             }
         };
-        if record.made > was.made {
+        if record.made > was.made || record.proven > was.proven {
             record.disk_on = connection.place().and_then(|place| radiator_with_disk(&backups.node, place));
         }
         if matches!(work.task, Task::TestRestore | Task::Fill) || record.failure == was.failure {

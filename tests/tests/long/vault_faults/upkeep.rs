@@ -15,7 +15,7 @@ pub fn rotten_pack(homes: &FriendHomes) -> Result<()> {
     ensure!(warnings.contains("`thermidor backup repair notes --at plaine`"), "{warnings}");
     homes.run_ok(&["backup", "repair", NOTES, "--at", "plaine", "--yes"])?;
     let line = homes.backup_line("plaine")?;
-    ensure!(line.failure.is_none() && line.proved_ms == line.made_ms, "{line:?}");
+    ensure!(line.failure.is_none() && line.proved_ms >= line.made_ms, "{line:?}");
     let events = homes.run_ok(&["events"])?;
     ensure!(
         events.contains(
