@@ -55,6 +55,7 @@ mod mark_allowance;
 mod messages;
 mod primary;
 mod secondary;
+mod write_streams;
 
 pub use local_image::{LocalEffect, LocalEvent};
 pub use messages::{
@@ -96,6 +97,8 @@ pub struct Limits {
     pub marked_max: usize,
     /// So many more may stay marked, and in the map, while the device keeps returning to them, as a database does.
     pub marked_more_max: usize,
+    /// Extents ahead of large sequential writes that are marked together with theirs.
+    pub marked_ahead_max: u64,
     /// Extents that may stay in the map although every replica has them. So many are compared needlessly when a replica
     /// returns, and so many can be written again without a durable write for the map.
     pub noted_max: usize,
@@ -121,6 +124,7 @@ impl Default for Limits {
             window_bytes: 8 << 20,
             marked_max: 128,
             marked_more_max: 384,
+            marked_ahead_max: 32,
             noted_max: 256,
             copies_max: 4,
             resync_percent: 50,

@@ -3,9 +3,11 @@
 
 use super::mark_allowance::MarkAllowance;
 use super::messages::{Extents, Image, ImageHeader, ImageHistory, Op, OpKind};
+use super::write_streams::WriteStreams;
 use super::{Limits, Rules};
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, VecDeque};
+use std::ops::Range;
 use thermidor_model::replica::{EXTENT_BYTES, Position};
 use thermidor_model::scrub::{ExtentScan, ScrubRecord};
 
@@ -22,6 +24,8 @@ pub enum LocalEffect {
     Mark {
         /// Extents to mark, durable before the answer.
         mark: Vec<u64>,
+        /// Extents to mark too, although no write waits for them. The shell declines those whose checksum protects data.
+        ahead: Vec<u64>,
         /// Extents to unmark, durable at any time.
         unmark: Vec<u64>,
         /// Extents to add to the map, durable before the answer.
@@ -66,7 +70,10 @@ pub enum LocalEvent {
         id: u64,
     },
     /// The `Mark` is durable.
-    Marked,
+    Marked {
+        /// The extents of `ahead` that have kept their checksum, and got no mark.
+        declined: Vec<u64>,
+    },
     /// The `Sync` is done.
     Synced {
         id: u64,
@@ -128,6 +135,7 @@ pub(super) struct LocalImage {
     marked_max: usize,
     noted_max: usize,
     allowance: MarkAllowance,
+    streams: WriteStreams,
     /// Whether a mark or map entry may have the number `UNKNOWN`.
     has_unknown: bool,
     mark_first: bool,
@@ -179,6 +187,7 @@ impl LocalImage {
             marked_max: limits.marked_max,
             noted_max: limits.noted_max,
             allowance: MarkAllowance::new(limits.marked_more_max),
+            streams: WriteStreams::new(limits.marked_ahead_max),
             has_unknown: touched == UNKNOWN,
             mark_first: rules.mark_first,
             marked: image.marked.into_iter().map(|extent| (extent, touched)).collect(),
@@ -217,6 +226,31 @@ impl LocalImage {
             }
         }
         self.queue.push_back(Queued { id, op, mark, note, scrub: false });
+
+        // Marks ahead only join a durable write that is needed anyway.
+        let ahead = self.streams.record(&op);
+        if mark && op.extents().any(|extent| self.to_mark.contains_key(&extent)) {
+            self.mark_ahead(ahead, seq);
+        }
+    }
+
+    /// Marks and notes extents as if they were written at `seq`, unless they have their mark or map entry.
+    fn mark_ahead(&mut self, extents: Range<u64>, seq: u64) {
+        let end = extents.end.min(self.header.size_bytes.div_ceil(EXTENT_BYTES));
+        let marking = self.marking.as_ref();
+        for extent in extents.start..end {
+            if !self.marked.contains_key(&extent) && marking.is_none_or(|m| !m.marks.contains_key(&extent)) {
+                self.to_mark.insert(extent, seq);
+            }
+            if !self.noted.contains_key(&extent) && marking.is_none_or(|m| !m.notes.contains_key(&extent)) {
+                self.to_note.insert(extent, seq);
+            }
+        }
+    }
+
+    /// Whether a queued change needs the mark of this extent.
+    fn needs_mark(&self, extent: u64) -> bool {
+        self.queue.iter().any(|queued| queued.mark && queued.op.extents().contains(&extent))
     }
 
     /// The image is equal to the primary's at `seq`: with the next header its map belongs to that line, and contains
@@ -384,8 +418,16 @@ impl LocalImage {
             LocalEvent::Stored { id } => {
                 self.outstanding.remove(id);
             }
-            LocalEvent::Marked => {
-                if let Some(marking) = self.marking.take() {
+            LocalEvent::Marked { declined } => {
+                if let Some(mut marking) = self.marking.take() {
+                    for extent in declined {
+                        // A write to it may have come meanwhile.
+                        if let Some(seq) = marking.marks.remove(extent)
+                            && self.needs_mark(*extent)
+                        {
+                            self.to_mark.insert(*extent, seq);
+                        }
+                    }
                     self.marked.extend(marking.marks);
                     self.noted.extend(marking.notes);
                 }
@@ -525,10 +567,10 @@ impl LocalImage {
             self.looked = everywhere;
             forget = take_oldest(&mut self.noted, notes.len(), kept(noted_max), everywhere);
         }
-        let keys = |extents: &BTreeMap<u64, u64>| extents.keys().copied().collect::<Vec<_>>();
-        let (mark, note) = (keys(&marks), keys(&notes));
-        if [&mark, &unmark, &note, &forget].iter().any(|extents| !extents.is_empty()) {
-            out.push(LocalEffect::Mark { mark, unmark, note, forget });
+        let (mark, ahead): (Vec<u64>, Vec<u64>) = marks.keys().partition(|extent| self.needs_mark(**extent));
+        let note: Vec<u64> = notes.keys().copied().collect();
+        if [&mark, &ahead, &unmark, &note, &forget].iter().any(|extents| !extents.is_empty()) {
+            out.push(LocalEffect::Mark { mark, ahead, unmark, note, forget });
             self.marking = Some(Marking { marks, notes });
         }
     }

@@ -184,9 +184,12 @@ impl Disk {
                     );
                 });
             }
-            LocalEffect::Mark { mark, unmark, note, forget } => self.queue(MARKS, move |image| {
+            LocalEffect::Mark { mut mark, ahead, unmark, note, forget } => self.queue(MARKS, move |image| {
+                let (declined, accepted): (Vec<u64>, Vec<u64>) =
+                    ahead.into_iter().partition(|extent| image.has_protected_data(*extent));
+                mark.extend(accepted);
                 let done = image.set_dirty(&note, &forget).and_then(|()| image.mark(&mark, &unmark));
-                answer(done.map_or_else(fail, |()| LocalEvent::Marked));
+                answer(done.map_or_else(fail, |()| LocalEvent::Marked { declined }));
             }),
             LocalEffect::SaveHeader { header, note } => {
                 let writer = self.headers.writer();
@@ -303,7 +306,7 @@ mod tests {
         let header = ImageHeader { promised: 4, ..ImageHeader::new(name, ReplicaId(1), 1 << 20) };
         for effect in [
             LocalEffect::Sync { id: 8, header: header.clone() },
-            LocalEffect::Mark { mark: vec![0], unmark: vec![], note: vec![0], forget: vec![] },
+            LocalEffect::Mark { mark: vec![0], ahead: vec![], unmark: vec![], note: vec![0], forget: vec![] },
             LocalEffect::SaveHeader { header, note: vec![] },
         ] {
             let sender = sender.clone();
@@ -312,7 +315,9 @@ mod tests {
         }
         drop(sender);
         let answers: Vec<_> = receiver.iter().take(3).collect();
-        for answer in [LocalEvent::Synced { id: 8 }, LocalEvent::Marked, LocalEvent::HeaderSaved] {
+        for answer in
+            [LocalEvent::Synced { id: 8 }, LocalEvent::Marked { declined: vec![] }, LocalEvent::HeaderSaved]
+        {
             assert!(answers.contains(&answer), "{answer:?} in {answers:?}");
         }
         assert_eq!(disk.image().state().header.promised, 4);
@@ -336,6 +341,37 @@ mod tests {
         disk.read_extent(0, move |read| sender.send(read.unwrap()).unwrap());
         assert_eq!(receiver.recv().unwrap(), bytes);
         assert_eq!(disk.progress(), record);
+    }
+
+    #[test]
+    fn marking_ahead_spares_the_checksums_of_data_and_uses_no_space() {
+        let dir = tempfile::tempdir().unwrap();
+        let name = VolumeName::new("mail").unwrap();
+        let image = Image::create(&dir.path().join("image"), &name, ReplicaId(1), 4 << 20).unwrap();
+        for extent in [0, 1, 2] {
+            image.store(&Op { kind: OpKind::Write, offset: extent << 20, len: 2 }, b"ab").unwrap();
+        }
+        for extent in [0, 1, 3] {
+            image.store_checksum(extent, &image.hash(extent).unwrap()).unwrap();
+        }
+        let disk = Disk::start(Arc::new(image), dir.path().join("scrub")).unwrap();
+
+        let (sender, receiver) = channel();
+        let mark = LocalEffect::Mark {
+            mark: vec![0],
+            ahead: vec![1, 2, 3],
+            unmark: vec![],
+            note: vec![],
+            forget: vec![],
+        };
+        disk.execute(mark, &Bytes::new(), move |event| sender.send(event).unwrap());
+        assert_eq!(receiver.recv().unwrap(), LocalEvent::Marked { declined: vec![1] });
+
+        let image = disk.image();
+        assert_eq!(image.marked(), [0, 2, 3].into());
+        let is_whole = [0, 1, 2, 3].map(|extent| image.scrub_extent(extent).checksum == ChecksumState::Whole);
+        assert_eq!(is_whole, [false, true, false, false]);
+        assert_eq!(image.data_in(3 << 20, 1 << 20).unwrap(), None);
     }
 
     #[test]

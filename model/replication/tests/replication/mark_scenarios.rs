@@ -1,10 +1,14 @@
 //! How many marks a replica keeps, and which of them the next epoch has to compare.
 
-use crate::primary_fixture::{EPOCH, PrimaryFixture, config, image, write};
+use crate::primary_fixture::{EPOCH, PrimaryFixture, SIZE, config, image, write};
 use crate::secondary_fixture::{SecondaryFixture, local, sent};
+use std::ops::Range;
 use thermidor_replication::{
-    Frame, Limits, LocalEffect, LocalEvent, PrimaryEvent, Rules, Secondary, SecondaryEffect,
+    EXTENT_BYTES, Frame, Limits, LocalEffect, LocalEvent, Op, PrimaryEvent, Rules, Secondary, SecondaryEffect,
 };
+
+/// The size of a device that has room for streams, in extents.
+const EXTENTS: u64 = 4096;
 
 /// A secondary whose disk answers at once.
 struct Follower {
@@ -13,14 +17,26 @@ struct Follower {
     flushed: u64,
     /// Durable writes to the activity log so far.
     marks_written: usize,
+    /// Extents whose checksum protects data.
+    sealed: Range<u64>,
 }
 
 impl Follower {
     fn new(marked_max: usize, marked_more_max: usize) -> Self {
         let limits = Limits { marked_max, marked_more_max, ..Limits::default() };
-        let replica = SecondaryFixture { follower: Secondary::start(image(2, &[]), limits), handle: 0 };
-        let mut follower = Self { replica, seq: 1, flushed: 0, marks_written: 0 };
-        let effects = follower.replica.hello(1, EPOCH);
+        Self::start(limits, SIZE)
+    }
+
+    fn large() -> Self {
+        Self::start(Limits::default(), EXTENTS * EXTENT_BYTES)
+    }
+
+    fn start(limits: Limits, size_bytes: u64) -> Self {
+        let mut image = image(2, &[]);
+        image.header.size_bytes = size_bytes;
+        let replica = SecondaryFixture { follower: Secondary::start(image, limits), handle: 0 };
+        let mut follower = Self { replica, seq: 1, flushed: 0, marks_written: 0, sealed: 0..0 };
+        let effects = follower.replica.hello_of(1, EPOCH, size_bytes);
         follower.answer(&effects);
         follower.receive(Frame::Begin { torn: false });
         follower.flush();
@@ -35,9 +51,10 @@ impl Follower {
                 LocalEffect::Store { id, .. } => LocalEvent::Stored { id },
                 LocalEffect::Sync { id, .. } => LocalEvent::Synced { id },
                 LocalEffect::SaveHeader { .. } => LocalEvent::HeaderSaved,
-                LocalEffect::Mark { mark, .. } => {
-                    self.marks_written += usize::from(!mark.is_empty());
-                    LocalEvent::Marked
+                LocalEffect::Mark { mark, mut ahead, .. } => {
+                    self.marks_written += usize::from(!mark.is_empty() || !ahead.is_empty());
+                    ahead.retain(|extent| self.sealed.contains(extent));
+                    LocalEvent::Marked { declined: ahead }
                 }
                 other => panic!("{other:?}"),
             });
@@ -67,9 +84,89 @@ impl Follower {
         }
     }
 
+    /// Writes whole extents, one after the other.
+    fn fill(&mut self, extents: impl IntoIterator<Item = u64>) {
+        for extent in extents {
+            self.seq += 1;
+            self.receive(Frame::Op { seq: self.seq, op: whole(extent) });
+        }
+    }
+
     fn marked(&self) -> Vec<u64> {
         self.replica.follower.clone().into_image().marked.into_iter().collect()
     }
+
+    fn noted(&self) -> Vec<u64> {
+        self.replica.follower.clone().into_image().noted.into_iter().collect()
+    }
+}
+
+fn whole(extent: u64) -> Op {
+    Op { len: EXTENT_BYTES, ..write(extent) }
+}
+
+#[test]
+fn a_stream_waits_for_marks_once_in_32_extents_and_leaves_at_most_32_needless_ones() {
+    for extents in [100, 1000] {
+        let mut follower = Follower::large();
+        follower.fill(0..extents);
+        assert!(follower.marks_written as u64 <= 2 + extents.div_ceil(32), "{}", follower.marks_written);
+        assert!(follower.marked().len() as u64 <= extents + 32);
+        assert_eq!(follower.noted(), follower.marked());
+    }
+}
+
+#[test]
+fn photos_from_two_writers_share_marks_and_no_more_stay_marked_than_usual() {
+    for photos in [40, 400] {
+        let mut follower = Follower::large();
+        for photo in 0..photos {
+            // ext4 begins each file of 3 MiB at a multiple of 4 MiB.
+            let first = photo % 2 * EXTENTS / 2 + photo / 2 * 4;
+            follower.fill(first..first + 3);
+            follower.flush();
+        }
+        assert!(follower.marks_written as u64 <= 4 + photos / 6, "{}", follower.marks_written);
+        assert!(follower.marked().len() <= Limits::default().marked_max);
+    }
+}
+
+#[test]
+fn small_writes_mark_only_their_own_extents() {
+    let mut follower = Follower::large();
+    let extents: Vec<u64> = (0..100).map(|number| 2 * number).collect();
+    follower.write_and_flush(extents.clone());
+    assert_eq!(follower.marked(), extents);
+    assert_eq!(follower.noted(), extents);
+}
+
+#[test]
+fn nothing_is_marked_beyond_the_end_of_the_device() {
+    let mut follower = Follower::large();
+    follower.fill([EXTENTS - 2]);
+    assert_eq!(follower.marked(), [EXTENTS - 2, EXTENTS - 1]);
+}
+
+#[test]
+fn an_extent_that_keeps_its_checksum_is_marked_only_for_a_write() {
+    let mut follower = Follower::large();
+    follower.sealed = 2..4;
+    follower.fill([0]);
+    assert_eq!(follower.marked(), [0, 1, 4]);
+    follower.fill([1, 2]);
+    assert_eq!(follower.marked()[..4], [0, 1, 2, 4]);
+}
+
+#[test]
+fn a_write_that_comes_while_its_mark_is_declined_waits_for_the_next_one() {
+    let mut replica = Follower::large().replica;
+    replica.handle(1, Frame::Op { seq: 10, op: whole(0) });
+    replica.handle(1, Frame::Op { seq: 11, op: whole(1) });
+    let effects = local(&replica.disk(LocalEvent::Marked { declined: vec![1, 2] }));
+    assert!(
+        matches!(&effects[..], [LocalEffect::Mark { mark, .. }, LocalEffect::Store { op, .. }] if *mark == [1] && *op == whole(0)),
+        "{effects:?}"
+    );
 }
 
 #[test]
@@ -159,7 +256,7 @@ fn adopts_a_map_during_a_mark(rules: Rules) -> bool {
         local(&effects).iter().any(|e| matches!(e, LocalEffect::SaveHeader { note, .. } if note == &[7]))
     };
     let during = adopts(replica.disk(LocalEvent::Synced { id: 5 }));
-    assert_ne!(during, adopts(replica.disk(LocalEvent::Marked)), "it is adopted once");
+    assert_ne!(during, adopts(replica.disk(LocalEvent::Marked { declined: vec![] })), "it is adopted once");
     during
 }
 

@@ -89,7 +89,7 @@ impl PrimaryFixture {
         for effect in effects {
             let answer = match &effect {
                 PrimaryEffect::Local(LocalEffect::Store { id, .. }) => LocalEvent::Stored { id: *id },
-                PrimaryEffect::Local(LocalEffect::Mark { .. }) => LocalEvent::Marked,
+                PrimaryEffect::Local(LocalEffect::Mark { .. }) => LocalEvent::Marked { declined: vec![] },
                 PrimaryEffect::Local(LocalEffect::Sync { id, .. }) if !self.slow => {
                     LocalEvent::Synced { id: *id }
                 }

@@ -79,7 +79,7 @@ fn nothing_is_stored_before_the_longer_image_is_durable() {
     assert_eq!(local(&begun), [], "neither marked nor stored");
     let effects = replica.disk(LocalEvent::HeaderSaved);
     assert!(matches!(local(&effects)[..], [LocalEffect::Mark { .. }]), "{effects:?}");
-    let effects = replica.disk(LocalEvent::Marked);
+    let effects = replica.disk(LocalEvent::Marked { declined: vec![] });
     assert!(matches!(local(&effects)[..], [LocalEffect::Store { .. }]), "{effects:?}");
     // The same on the primary.
     let mut bench = PrimaryFixture::of_three();

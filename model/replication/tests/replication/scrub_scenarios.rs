@@ -371,7 +371,7 @@ fn a_secondary_scrubs_an_extent_in_stream_order_and_stores_only_valid_checksums(
     let (look, effects) = hear(&mut follower, Frame::Scrub { seq: 3, extent: 3 });
     assert!(local(effects).is_empty(), "the write before is not stored");
     let (later, _) = hear(&mut follower, Frame::Op { seq: 4, op: write(3) });
-    follower.handle(0, SecondaryEvent::Local(LocalEvent::Marked));
+    follower.handle(0, SecondaryEvent::Local(LocalEvent::Marked { declined: vec![] }));
     let effects = follower.handle(0, SecondaryEvent::Local(LocalEvent::Stored { id: store }));
     assert_eq!(local(effects), [LocalEffect::Scrub { id: look, extent: 3 }]);
     let effects =

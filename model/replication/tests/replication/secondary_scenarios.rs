@@ -35,9 +35,9 @@ fn an_extent_is_durably_marked_before_the_first_write_to_it() {
     let effects = replica.handle(1, Frame::Op { seq: 2, op: write(3) });
     assert_eq!(
         local(&effects),
-        [LocalEffect::Mark { mark: vec![3], unmark: vec![], note: vec![3], forget: vec![] }]
+        [LocalEffect::Mark { mark: vec![3], ahead: vec![], unmark: vec![], note: vec![3], forget: vec![] }]
     );
-    let effects = replica.disk(LocalEvent::Marked);
+    let effects = replica.disk(LocalEvent::Marked { declined: vec![] });
     assert_eq!(local(&effects), [LocalEffect::Store { id: replica.handle, op: write(3) }]);
     let effects = replica.handle(1, Frame::Op { seq: 3, op: write(4) });
     assert!(matches!(&local(&effects)[..], [LocalEffect::Mark { mark, .. }] if *mark == [4]));
@@ -47,7 +47,7 @@ fn an_extent_is_durably_marked_before_the_first_write_to_it() {
 fn marks_are_cleared_only_when_all_replicas_have_everything() {
     let mut replica = SecondaryFixture::following(image(2, &[]), false);
     replica.handle(1, Frame::Op { seq: 2, op: write(3) });
-    replica.disk(LocalEvent::Marked);
+    replica.disk(LocalEvent::Marked { declined: vec![] });
     let id = replica.handle;
     replica.disk(LocalEvent::Stored { id });
     // The others may not have it yet.
@@ -57,7 +57,7 @@ fn marks_are_cleared_only_when_all_replicas_have_everything() {
     assert!(replica.follower.is_idle(), "no mark is under way");
     // They have it, but something was written after it.
     replica.handle(1, Frame::Op { seq: 4, op: write(5) });
-    replica.disk(LocalEvent::Marked);
+    replica.disk(LocalEvent::Marked { declined: vec![] });
     let id = replica.handle;
     replica.disk(LocalEvent::Stored { id });
     replica.handle(1, Frame::Flush { seq: 5, all_durable: 3, everywhere: 0 });
@@ -74,7 +74,7 @@ fn marks_are_cleared_only_when_all_replicas_have_everything() {
         local(&effects).iter().any(|e| matches!(e, LocalEffect::Mark { unmark, .. } if *unmark == [3, 5])),
         "{effects:?}"
     );
-    replica.disk(LocalEvent::Marked);
+    replica.disk(LocalEvent::Marked { declined: vec![] });
     replica.disk(LocalEvent::HeaderSaved);
     assert!(replica.follower.is_idle());
     assert!(replica.follower.into_image().marked.is_empty());
@@ -85,7 +85,7 @@ fn overlapping_writes_are_stored_in_order() {
     let mut replica = SecondaryFixture::following(image(2, &[]), false);
     replica.handle(1, Frame::Op { seq: 2, op: write(3) });
     let first = replica.handle;
-    replica.disk(LocalEvent::Marked);
+    replica.disk(LocalEvent::Marked { declined: vec![] });
     assert!(local(&replica.handle(1, Frame::Op { seq: 3, op: write(3) })).is_empty());
     let effects = replica.disk(LocalEvent::Stored { id: first });
     assert_eq!(local(&effects), [LocalEffect::Store { id: first + 1, op: write(3) }]);
@@ -96,7 +96,7 @@ fn a_flush_is_acknowledged_only_with_data_and_position_durable() {
     let mut replica = SecondaryFixture::following(image(2, &[]), false);
     replica.handle(1, Frame::Op { seq: 2, op: write(3) });
     let id = replica.handle;
-    replica.disk(LocalEvent::Marked);
+    replica.disk(LocalEvent::Marked { declined: vec![] });
     assert!(
         local(&replica.handle(1, Frame::Flush { seq: 3, all_durable: 0, everywhere: 0 })).is_empty(),
         "the write comes first"
@@ -120,9 +120,10 @@ fn a_replica_is_marked_incomplete_during_a_resync() {
     let no_vote = LocalEffect::SetCopy { extent: 1, is_copy: true };
     assert_eq!(local(&replica.handle(1, copy)), [no_vote], "torn is durable first");
     let effects = replica.disk(LocalEvent::HeaderSaved);
-    let noted = LocalEffect::Mark { mark: vec![], unmark: vec![], note: vec![1], forget: vec![] };
+    let noted =
+        LocalEffect::Mark { mark: vec![], ahead: vec![], unmark: vec![], note: vec![1], forget: vec![] };
     assert_eq!(local(&effects), [noted], "it is noted, but not marked");
-    let effects = replica.disk(LocalEvent::Marked);
+    let effects = replica.disk(LocalEvent::Marked { declined: vec![] });
     assert!(matches!(local(&effects)[..], [LocalEffect::Store { .. }]));
     let id = replica.handle;
     replica.disk(LocalEvent::Stored { id });
@@ -149,7 +150,7 @@ fn writes_after_the_final_flush_of_a_resync_keep_their_marks() {
     let effects = replica.handle(1, Frame::Op { seq: 8, op: write(4) });
     assert_eq!(
         local(&effects),
-        [LocalEffect::Mark { mark: vec![4], unmark: vec![], note: vec![4], forget: vec![] }],
+        [LocalEffect::Mark { mark: vec![4], ahead: vec![], unmark: vec![], note: vec![4], forget: vec![] }],
         "6 is not durable"
     );
 }

@@ -382,6 +382,14 @@ impl Image {
         self.change_bits(&self.marks, MARKS_OFFSET, mark, unmark)
     }
 
+    /// Whether a mark would cost an extent the checksum of data that could rot. In doubt it would.
+    pub fn has_protected_data(&self, extent: u64) -> bool {
+        let (at, length) = self.place(extent);
+        let check =
+            || Ok::<_, io::Error>(self.checksums.contains(extent)? && self.data_in(at, length)?.is_some());
+        check().inspect_err(|e| tracing::debug!(extent, error = %e, "not marking ahead")).unwrap_or(true)
+    }
+
     /// Durably adds extents to the dirty-extent map; others are removed whenever the disk gets to it.
     pub fn set_dirty(&self, note: &[u64], forget: &[u64]) -> io::Result<()> {
         self.change_bits(&self.map, MAP_OFFSET, note, forget)

@@ -118,7 +118,9 @@ impl SmallHome {
                     None => return self.violate(format!("{id} has no payload for {number} {op:?}")),
                 }
             }
-            LocalEffect::Mark { mark, unmark, note, forget } => Job::Mark { mark, unmark, note, forget },
+            LocalEffect::Mark { mark, ahead, unmark, note, forget } => {
+                Job::Mark { mark, ahead, declined: vec![], unmark, note, forget }
+            }
             LocalEffect::Sync { id, header } => Job::Sync { id, header: Some(header), seen: vec![] },
             LocalEffect::SaveHeader { header, note } => Job::Save { header, note },
             LocalEffect::SetCopy { .. } => return,
@@ -137,7 +139,7 @@ impl SmallHome {
                 LocalEvent::Stored { id: number }
             }
             Some(Job::Sync { id, .. }) => LocalEvent::Synced { id },
-            Some(Job::Mark { .. }) => LocalEvent::Marked,
+            Some(Job::Mark { declined, .. }) => LocalEvent::Marked { declined },
             Some(Job::Save { .. }) => LocalEvent::HeaderSaved,
             Some(_) | None => return,
         };

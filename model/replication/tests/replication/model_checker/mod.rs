@@ -35,6 +35,7 @@ const LIMITS: Limits = Limits {
     window_bytes: 16 * BLOCK,
     marked_max: 3,
     marked_more_max: 0,
+    marked_ahead_max: 0,
     noted_max: 0,
     copies_max: 2,
     resync_percent: 50,

@@ -30,6 +30,9 @@ pub enum Job {
     },
     Mark {
         mark: Vec<u64>,
+        /// [`Disk::begin`] moves each of these to `mark` or to `declined`.
+        ahead: Vec<u64>,
+        declined: Vec<u64>,
         unmark: Vec<u64>,
         note: Vec<u64>,
         forget: Vec<u64>,
@@ -133,6 +136,16 @@ impl Disk {
         if let Job::Sync { seen, .. } = &mut job {
             *seen = self.cached.iter().map(Vec::len).collect();
         }
+        if let Job::Mark { mark, ahead, declined, .. } = &mut job {
+            for extent in ahead.drain(..) {
+                let has_data = self.extent(extent).iter().any(|tag| *tag != 0);
+                if has_data && self.checksums.contains_key(&extent) {
+                    declined.push(extent);
+                } else {
+                    mark.push(extent);
+                }
+            }
+        }
         self.jobs.insert(token, job);
     }
 
@@ -170,7 +183,7 @@ impl Disk {
                     self.note(header);
                 }
             }
-            Job::Mark { mark, unmark, note, forget } => {
+            Job::Mark { mark, unmark, note, forget, .. } => {
                 self.checksums.retain(|extent, _| !mark.contains(extent));
                 self.marked.extend(mark);
                 self.marked.retain(|extent| !unmark.contains(extent));
@@ -273,7 +286,7 @@ impl Disk {
                     }
                     self.noted.extend(first);
                 }
-                Job::Mark { mark, unmark, note, forget } => {
+                Job::Mark { mark, unmark, note, forget, .. } => {
                     self.checksums.retain(|extent, _| !mark.contains(extent));
                     self.marked.extend(mark.into_iter().filter(|_| dice.permille(500)));
                     self.marked.retain(|extent| !unmark.contains(extent) || dice.permille(500));

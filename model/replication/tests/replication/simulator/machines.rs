@@ -266,7 +266,9 @@ impl World {
                     other => return self.violate(format!("{id} has {other:?} for {number} {op:?}")),
                 }
             }
-            LocalEffect::Mark { mark, unmark, note, forget } => Job::Mark { mark, unmark, note, forget },
+            LocalEffect::Mark { mark, ahead, unmark, note, forget } => {
+                Job::Mark { mark, ahead, declined: vec![], unmark, note, forget }
+            }
             LocalEffect::Sync { id, header } => Job::Sync { id, header: Some(header), seen: vec![] },
             LocalEffect::SaveHeader { header, note } => Job::Save { header, note },
             LocalEffect::Scrub { id, extent } => Job::Scrub { id, extent },
@@ -334,7 +336,7 @@ impl World {
                 LocalEvent::Stored { id: number }
             }
             Some(Job::Sync { id, .. }) => LocalEvent::Synced { id },
-            Some(Job::Mark { .. }) => LocalEvent::Marked,
+            Some(Job::Mark { declined, .. }) => LocalEvent::Marked { declined },
             Some(Job::Save { .. }) => LocalEvent::HeaderSaved,
             Some(Job::Scrub { id: number, extent }) => {
                 let found = disk.scrub_extent(extent);

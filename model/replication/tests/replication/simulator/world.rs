@@ -31,6 +31,7 @@ const LIMITS: Limits = Limits {
     window_bytes: 8 * BLOCK,
     marked_max: 3,
     marked_more_max: 0,
+    marked_ahead_max: 0,
     noted_max: 4,
     copies_max: 2,
     resync_percent: 50,
@@ -175,7 +176,11 @@ impl World {
             has_slow_links: true,
             size_bytes: most_bytes,
             rules,
-            limits: Limits { marked_more_max: if seed % 3 == 1 { 2 } else { 0 }, ..LIMITS },
+            limits: Limits {
+                marked_more_max: if seed % 3 == 1 { 2 } else { 0 },
+                marked_ahead_max: if seed % 5 == 2 { 2 } else { 0 },
+                ..LIMITS
+            },
             rot: Rot::new(seed % 4 == 3),
             connections: BTreeMap::new(),
             agenda: BTreeMap::new(),

@@ -1,5 +1,6 @@
 //! Volume processes with real FUSE, loop devices and ext4, and what they do when something breaks. Needs root.
 
+mod costs;
 mod idle;
 mod in_use;
 mod pause;
