@@ -32,13 +32,12 @@ const SUPERBLOCK: (u64, usize) = (1024, 1024);
 #[derive(Debug, thiserror::Error)]
 pub enum ImageResizeError {
     #[error(
-        "the volume grows by {} MiB and this disk has {} MiB left: free some space, and it continues automatically",
-        .more_bytes >> 20,
+        "the volume needs {} MiB to grow and this disk has {} MiB left: free some space, and it continues automatically",
+        .needed_bytes.div_ceil(1 << 20),
         .free_bytes >> 20
     )]
     NoRoom {
-        /// What the volume needs in addition, bytes.
-        more_bytes: u64,
+        needed_bytes: u64,
         /// Free space, bytes.
         free_bytes: u64,
     },
@@ -232,7 +231,7 @@ mod tests {
 
     #[test]
     fn the_error_for_a_lack_of_space_has_both_sizes() {
-        let none = ImageResizeError::NoRoom { more_bytes: 5 << 30, free_bytes: 3 << 20 };
-        assert!(none.to_string().contains("grows by 5120 MiB and this disk has 3 MiB left"), "{none}");
+        let none = ImageResizeError::NoRoom { needed_bytes: 40 << 20, free_bytes: 3 << 20 };
+        assert!(none.to_string().contains("needs 40 MiB to grow and this disk has 3 MiB left"), "{none}");
     }
 }

@@ -12,6 +12,8 @@ use thermidor_replication::{ImageHeader, Op, OpKind};
 
 /// Free space at which a disk that was full is tried again, bytes.
 const ROOM_MIN_BYTES: u64 = 32 << 20;
+/// Growing ext4 writes less than one byte in this many of the new part: bitmaps, and copies of its group descriptors.
+const GROWTH_METADATA_SHARE: u64 = 4096;
 
 impl Image {
     /// Writes the protocol's part of the header durably, with an error message if there is none yet. The device gets
@@ -51,15 +53,17 @@ impl Image {
         self.file.sync_all().map_err(direct_read::sync_error)
     }
 
-    /// Checks whether the device may grow to this size: the disk must have room for all of the difference.
+    /// Checks whether the device may grow to this size. The new part is a hole, so the disk needs room only for what the
+    /// file system writes when it grows.
     pub fn check_growth(&self, size_bytes: u64) -> Result<(), ImageResizeError> {
         let more_bytes = size_bytes.saturating_sub(self.size_bytes());
         if size_bytes > SIZE_MAX_BYTES {
             return Err(ImageResizeError::TooLarge(size_bytes));
         }
         let free_bytes = DiskSpace::of_file(&self.file)?.free;
-        if more_bytes > free_bytes {
-            return Err(ImageResizeError::NoRoom { more_bytes, free_bytes });
+        let needed_bytes = more_bytes.min(ROOM_MIN_BYTES + more_bytes / GROWTH_METADATA_SHARE);
+        if needed_bytes > free_bytes {
+            return Err(ImageResizeError::NoRoom { needed_bytes, free_bytes });
         }
         Ok(())
     }

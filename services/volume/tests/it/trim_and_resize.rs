@@ -16,6 +16,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
+use thermidor_host::disk_space::DiskSpace;
 use thermidor_model::NodeId;
 use thermidor_model::telemetry::ReplicaState;
 
@@ -350,6 +351,27 @@ fn remount(disk: &Path, mib: u64) {
     assert!(Command::new("mount").args(["-o", &options]).arg(disk).status().unwrap().success());
 }
 
+/// Shrinks a disk in memory until it has room for some letters, but not for growing a volume.
+fn leave_little_room(disk: &Path) {
+    remount(disk, DiskSpace::of(disk).unwrap().used / MIB + 16);
+}
+
+#[test]
+fn a_volume_grows_by_far_more_than_its_disks_have_free() {
+    let home = Home::on_disks(171, 2, SIZE, &[(1, 100), (2, 100)]);
+    let mount = home.attach(1).unwrap();
+    home.until_in_sync(&[1, 2]);
+    let set = home.record().set_version;
+    for size in [1024 * MIB, 10_240 * MIB] {
+        home.grow(size);
+        until_grown(&home, 1, &mount, size);
+        home.until("the secondary has grown", || device_bytes(&home, 2) == size);
+        deliver(&mount, 0..5).unwrap();
+        assert!(used_mib(&home, 2) < 32, "{} MiB", used_mib(&home, 2));
+    }
+    assert_eq!(home.record().set_version, set, "nobody is dropped for it");
+}
+
 #[test]
 fn a_replica_without_space_to_grow_is_reported_and_dropped() {
     let home = Home::on_disks(156, 2, SIZE, &[(2, 100)]);
@@ -357,11 +379,14 @@ fn a_replica_without_space_to_grow_is_reported_and_dropped() {
     home.until_in_sync(&[1, 2]);
     let mut writer = Writer::go_on(&mount, 0);
     writer.goes_on(&home, 5);
+    let letters = writer.end();
+    leave_little_room(&home.disks[0]);
     home.grow(4 * SIZE);
     until_grown(&home, 1, &mount, 4 * SIZE);
     home.until_in_sync(&[1]);
+    let mut writer = Writer::go_on(&mount, letters);
     let words = home.status(2).short.unwrap();
-    assert!(words.contains("grows by 192 MiB") && words.contains("MiB left"), "{words}");
+    assert!(words.contains("needs 33 MiB to grow") && words.contains("MiB left"), "{words}");
     assert!(!matches!(home.status(2).state, ReplicaState::Failed(_)), "it is a replica still");
     writer.goes_on(&home, 5);
     remount(home.radiators[&2].places.dir.parent().unwrap(), 1000);
@@ -379,21 +404,20 @@ fn an_active_without_space_keeps_its_size_until_there_is_some() {
     let home = Home::on_disks(157, 2, SIZE, &[(1, 100)]);
     let mount = home.attach(1).unwrap();
     home.until_in_sync(&[1, 2]);
-    let mut writer = Writer::go_on(&mount, 0);
+    leave_little_room(&home.disks[0]);
     let was = mib_of(&mount);
     home.grow(4 * SIZE);
     home.until("it says so", || home.status(1).short.is_some());
     let words = home.status(1).short.unwrap();
-    assert!(words.contains("grows by 192 MiB"), "{words}");
-    writer.goes_on(&home, 5);
+    assert!(words.contains("needs 33 MiB to grow"), "{words}");
+    deliver(&mount, 0..5).unwrap();
     assert_eq!((mib_of(&mount), device_bytes(&home, 1)), (was, SIZE));
     home.until_in_sync(&[1, 2]);
     remount(home.radiators[&1].places.dir.parent().unwrap(), 1000);
     until_grown(&home, 1, &mount, 4 * SIZE);
-    let room = |words: String| words.contains("grows by");
+    let room = |words: String| words.contains("to grow and");
     home.until("it says nothing of room any more", || !home.status(1).short.is_some_and(room));
     home.until_in_sync(&[1, 2]);
-    writer.end();
     home.detach(1).unwrap();
     all_alike(&home);
 }
