@@ -7,6 +7,7 @@ use rustix::mount::{MountFlags, mount};
 use std::ffi::OsStr;
 use std::fs::File;
 use std::io;
+use std::ops::Range;
 use std::os::fd::AsRawFd;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
@@ -25,6 +26,11 @@ const LOOP_CONTROL: &str = "/dev/loop-control";
 /// How long to wait for that lock, and how often to try it: whoever has it may hang on a failed volume.
 const TURN_MAX: Duration = Duration::from_millis(500);
 const TURN_EVERY: Duration = Duration::from_millis(1);
+/// Another program may take a free loop device first, or its last user may not have left yet.
+const LOOP_ATTEMPTS_MAX: usize = 4;
+const SNAPSHOT_LOOPS_PER_VOLUME: u32 = 4;
+/// The numbers of the loop devices that snapshots prefer. One byte of a hash says where those of a volume begin.
+const SNAPSHOT_LOOPS: Range<u32> = 256..256 + u8::MAX as u32 + SNAPSHOT_LOOPS_PER_VOLUME;
 const MIB: u64 = 1 << 20;
 /// After an error ext4 stops writing.
 const MOUNT_DATA: &std::ffi::CStr = c"errors=remount-ro,data_err=abort";
@@ -180,38 +186,44 @@ impl VolumePaths {
 
     /// Does the same read-only. The journal is first replayed into the device.
     pub fn attach_read_only(&self) -> Result<(), DeviceError> {
-        let device = self.make_snapshot_loop().map_or_else(|| self.make_loop(), Ok)?;
+        let device = self.make_loop_among(self.snapshot_loops()).map_or_else(|| self.make_loop(), Ok)?;
         self.mount_device(&device, MountFlags::RDONLY | MountFlags::NOEXEC)?;
         detach_loop(&device)
     }
 
+    /// Keeps off the numbers that snapshots prefer. The kernel would offer one of those rather than add a device.
     pub(super) fn make_loop(&self) -> Result<PathBuf, DeviceError> {
-        let exported = self.exported();
-        let arguments =
-            [OsStr::new("--find"), OsStr::new("--show"), OsStr::new("--direct-io=on"), exported.as_os_str()];
-        // Two that run at once find the same free device, and the one that loses it sleeps for 200 ms.
+        // Two that run at once find the same free device, and one of them loses it.
         let _turn = take_turn(Path::new(LOOP_CONTROL), TURN_MAX)
             .inspect_err(|e| tracing::debug!(error = %e, "taking a loop device out of turn"));
-        tool("losetup", arguments).map(PathBuf::from)
+        let numbers = (0..SNAPSHOT_LOOPS.start).chain(SNAPSHOT_LOOPS.end..);
+        self.make_loop_among(numbers).map_or_else(|| self.set_up_loop("--find"), Ok)
     }
 
-    /// restic records each file's device, so with another one a backup would send all its lists of files again.
-    /// `None`: any free device has to do.
-    fn make_snapshot_loop(&self) -> Option<PathBuf> {
+    /// Takes the first free one of these devices. `None`: any free device has to do.
+    fn make_loop_among(&self, numbers: impl Iterator<Item = u32>) -> Option<PathBuf> {
         let is_free = |name: &String| !Path::new(BLOCK).join(name).join("loop").exists();
-        let name = self.snapshot_loops().map(|number| format!("loop{number}")).find(is_free)?;
-        let (device, exported) = (Path::new("/dev").join(name), self.exported());
-        tool("losetup", [OsStr::new("--direct-io=on"), device.as_os_str(), exported.as_os_str()])
-            .inspect_err(|e| tracing::debug!(error = %e, "a snapshot does not get its usual loop device"))
-            .ok()?;
-        Some(device)
+        let free = numbers.map(|number| format!("loop{number}")).filter(is_free);
+        free.take(LOOP_ATTEMPTS_MAX).find_map(|name| {
+            self.set_up_loop(&format!("/dev/{name}"))
+                .inspect_err(|e| tracing::debug!(error = %e, "can't take a loop device that looked free"))
+                .ok()
+        })
     }
 
-    /// The numbers that all snapshots of this one's volume prefer, above those that the kernel hands out first.
-    fn snapshot_loops(&self) -> std::ops::Range<u32> {
+    /// `device` is a path, or `--find`.
+    fn set_up_loop(&self, device: &str) -> Result<PathBuf, DeviceError> {
+        let exported = self.exported();
+        let arguments = ["--show", "--direct-io=on", device].map(OsStr::new);
+        tool("losetup", arguments.into_iter().chain([exported.as_os_str()])).map(PathBuf::from)
+    }
+
+    /// The numbers that all snapshots of this one's volume prefer. restic records each file's device, so with another one a
+    /// backup would send all its lists of files again.
+    fn snapshot_loops(&self) -> Range<u32> {
         let volume = self.dir.ancestors().nth(2).and_then(Path::file_name).unwrap_or_default();
-        let first = 256 + u32::from(blake3::hash(volume.as_encoded_bytes()).as_bytes()[0]);
-        first..first + 4
+        let first = SNAPSHOT_LOOPS.start + u32::from(blake3::hash(volume.as_encoded_bytes()).as_bytes()[0]);
+        first..first + SNAPSHOT_LOOPS_PER_VOLUME
     }
 
     fn mount_device(&self, device: &Path, more: MountFlags) -> Result<(), DeviceError> {
@@ -449,6 +461,27 @@ mod tests {
         let mail = of("/here/mail", "backup-1");
         assert_eq!(mail, of("/there/mail", "backup-2"));
         assert!(["/here/notes", "/here/photos"].into_iter().any(|other| of(other, "backup-1") != mail));
+    }
+
+    #[test]
+    fn volumes_keep_off_a_snapshots_loop_device_even_if_no_other_is_free() {
+        let dir = tempfile::tempdir().unwrap();
+        let paths = VolumePaths { dir: dir.path().into() };
+        std::fs::create_dir(paths.fuse()).unwrap();
+        File::create(paths.exported()).unwrap().set_len(MIB).unwrap();
+        // A snapshot leaves its device behind, free.
+        paths.make_loop_among(paths.snapshot_loops()).unwrap();
+        paths.release_loops(RELEASE_MAX).unwrap();
+
+        let exists = |number: &u32| Path::new(BLOCK).join(format!("loop{number}")).exists();
+        let low_devices = (0..SNAPSHOT_LOOPS.start).filter(exists).count();
+        let taken: Vec<_> = (0..=low_devices).map(|_| paths.make_loop()).collect();
+        paths.release_loops(RELEASE_MAX).unwrap();
+
+        for device in taken.into_iter().map(Result::unwrap) {
+            let number = device.to_str().unwrap().strip_prefix("/dev/loop").unwrap().parse().unwrap();
+            assert!(!SNAPSHOT_LOOPS.contains(&number), "{device:?}");
+        }
     }
 
     #[test]
