@@ -281,10 +281,6 @@ pub struct VolumeControl {
 #[derive(Debug, Default)]
 pub struct Connection(Option<BufReader<UnixStream>>);
 
-/// Settings for glibc's allocator (mallopt(3)). Each attach allocates buffers of 16 MiB. They return to the kernel only
-/// while the threshold for separate mappings is fixed; by default it follows the size of what was last freed.
-const MEMORY: [(&str, &str); 2] = [("MALLOC_MMAP_THRESHOLD_", "4194304"), ("MALLOC_ARENA_MAX", "2")];
-
 impl VolumeControl {
     /// For that volume's process, no matter which daemon started it.
     pub fn new(run_dir: &Path, volume: VolumeName) -> Self {
@@ -303,7 +299,12 @@ impl VolumeControl {
         }
         let log = std::fs::OpenOptions::new().create(true).append(true).open(log)?;
         let mut apart = std::process::Command::new(program);
-        apart.args(arguments).envs(MEMORY).stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
+        apart
+            .args(arguments)
+            .envs(super::memory::ALLOCATOR_SETTINGS)
+            .stdin(Stdio::null())
+            .stdout(log.try_clone()?)
+            .stderr(log);
         Ok(apart)
     }
 

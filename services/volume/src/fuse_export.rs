@@ -8,7 +8,6 @@ use fuser::{
     ReplyData, ReplyDirectory, ReplyEmpty, ReplyEntry, ReplyOpen, ReplyWrite, Request, Session, SessionACL,
     SessionUnmounter, SetAttr, WriteFlags,
 };
-use std::cell::RefCell;
 use std::ffi::OsStr;
 use std::io;
 use std::path::Path;
@@ -28,11 +27,6 @@ const FILE_INODE: INodeNo = INodeNo(2);
 
 const PUNCH_HOLE: i32 = libc::FALLOC_FL_PUNCH_HOLE | libc::FALLOC_FL_KEEP_SIZE;
 const ZERO_RANGE: i32 = libc::FALLOC_FL_ZERO_RANGE;
-
-thread_local! {
-    /// One buffer per serving thread, allocated once: a lack of memory must not stop a read.
-    static BUFFER: RefCell<Vec<u8>> = RefCell::new(vec![0; REQUEST_MAX_BYTES]);
-}
 
 impl From<Fault> for Errno {
     fn from(fault: Fault) -> Self {
@@ -210,10 +204,11 @@ impl Filesystem for Export {
     ) {
         let end = self.device.size_bytes().min(offset.saturating_add(u64::from(size)));
         let length = (end.saturating_sub(offset) as usize).min(REQUEST_MAX_BYTES);
-        BUFFER.with_borrow_mut(|buffer| match self.device.read(&mut buffer[..length], offset) {
-            Ok(()) => reply.data(&buffer[..length]),
+        let mut buffer = vec![0; length];
+        match self.device.read(&mut buffer, offset) {
+            Ok(()) => reply.data(&buffer),
             Err(fault) => reply.error(fault.into()),
-        });
+        }
     }
 
     fn write(

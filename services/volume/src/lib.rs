@@ -25,6 +25,7 @@ pub mod io_threads;
 mod last_copy;
 mod log_limit;
 pub mod loop_device;
+mod memory;
 mod owner_lock;
 pub mod primary;
 pub mod process;

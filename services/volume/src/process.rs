@@ -110,6 +110,10 @@ pub fn prepare(volume: &VolumeName) -> Vec<String> {
         std::fs::write("/proc/self/oom_score_adj", "-1000"),
     );
     try_it(
+        "can't switch huge pages off, so each buffer may take 2 MiB",
+        rustix::thread::disable_transparent_huge_pages(true).map_err(io::Error::from),
+    );
+    try_it(
         "can't enter a memory control group of its own, so a service that runs out of memory may hang",
         memory_cgroup::enter_own_group(&format!("volume-{volume}")),
     );
@@ -145,6 +149,7 @@ pub async fn run(options: VolumeOptions) -> Result<(), ProcessError> {
         tokio::spawn(process.clone().reopen_when_space()),
         tokio::spawn(process.clone().trim_at_times()),
         tokio::spawn(process.clone().watch_for_damage()),
+        tokio::spawn(super::memory::release_periodically()),
         tokio::spawn(super::log_limit::keep_short(process.places.dir.join("log"))),
     ];
     let mut asked_to_end = signal(SignalKind::terminate()).map_err(io(&process.options.dir))?;

@@ -419,6 +419,10 @@ impl Wire {
             let closed = self.decrypt(&mut fresh, &mut received)?;
             if fresh.is_empty() {
                 while let Some((frame, payload)) = decode(&mut received)? {
+                    // An idle session would keep the room for its largest frames.
+                    if matches!(frame, Frame::Ping) && received.is_empty() {
+                        received = BytesMut::new();
+                    }
                     if !self.is_fetched(&frame, &payload) && !handler.frame(frame, payload) {
                         return Ok(());
                     }

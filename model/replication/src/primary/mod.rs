@@ -320,9 +320,13 @@ impl Primary {
 
     /// Whether it is settled, nothing was written for a while, and every member has answered the last ping.
     fn is_at_rest(&self) -> bool {
-        self.now_ms >= self.changed_ms + self.limits.flush_timeout_ms / PINGS
+        !self.is_write_recent()
             && self.is_settled()
             && self.peers.values().all(|peer| peer.stream.is_none() || peer.alive_ms >= self.pinged_ms)
+    }
+
+    fn is_write_recent(&self) -> bool {
+        self.now_ms < self.changed_ms + self.limits.flush_timeout_ms / PINGS
     }
 
     fn next_ping_ms(&self) -> u64 {
@@ -396,6 +400,7 @@ impl Primary {
             self.continue_resyncs();
             self.process_requests();
             self.answer_durable_flushes();
+            self.trim_idle_ring();
             self.propose_set_change();
             self.continue_scrub();
         }

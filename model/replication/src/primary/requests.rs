@@ -65,22 +65,29 @@ impl Primary {
         let mut out = Vec::new();
         self.local.start_ready(&mut out);
         self.out.extend(out.into_iter().map(PrimaryEffect::Local));
-        self.trim_ring();
+        self.trim_ring(0);
     }
 
-    /// Drops old writes from the ring once their `Store` was returned.
-    fn trim_ring(&mut self) {
+    /// An idle device keeps only the writes with which a replica could still resume. The others would take memory for good.
+    pub(super) fn trim_idle_ring(&mut self) {
+        if self.is_write_recent() {
+            return;
+        }
+        let resumable = self.peers.values().map(|peer| peer.durable).filter(|seq| *seq >= self.ring_after);
+        self.trim_ring(resumable.fold(self.all_durable, u64::min));
+    }
+
+    /// Drops the writes up to `needless` from the ring, and old ones beyond its size, once their `Store` was returned.
+    fn trim_ring(&mut self, needless: u64) {
         let queued = self.local.first_queued().unwrap_or(u64::MAX);
         let before = self.ring_after;
-        while self.ring_bytes > self.limits.ring_bytes {
-            match self.ring.front() {
-                Some((seq, op)) if *seq < queued => {
-                    self.ring_bytes -= op.payload() + RING_ENTRY;
-                    self.ring_after = *seq;
-                    self.ring.pop_front();
-                }
-                _ => break,
-            }
+        while let Some((seq, op)) = self.ring.front().copied()
+            && seq < queued
+            && (seq <= needless || self.ring_bytes > self.limits.ring_bytes)
+        {
+            self.ring_bytes -= op.payload() + RING_ENTRY;
+            self.ring_after = seq;
+            self.ring.pop_front();
         }
         if self.ring_after != before {
             self.out.push(PrimaryEffect::Forget { up_to: self.ring_after });

@@ -522,3 +522,26 @@ fn after_a_rest_a_member_has_the_usual_time_to_answer_a_write_or_a_ping() {
         assert!(bench.active.sleeps_until_ms().is_some(), "an absent replica keeps it awake");
     }
 }
+
+#[test]
+fn an_idle_device_forgets_a_write_once_no_replica_could_resume_with_it() {
+    let forgets =
+        |bench: &PrimaryFixture| bench.effects.iter().any(|e| matches!(e, PrimaryEffect::Forget { .. }));
+    let idle_for_a_second = |bench: &mut PrimaryFixture| {
+        for _ in 0..10 {
+            bench.wait(100);
+            for node in [2, 3] {
+                bench.receive(node, Frame::Ack { frames: 1000, durable: 0 });
+            }
+        }
+    };
+    let mut bench = PrimaryFixture::of_three();
+    bench.write(0);
+    bench.flush();
+    bench.acknowledge(2);
+    idle_for_a_second(&mut bench);
+    assert!(!forgets(&bench), "replica 3 may still lose it");
+
+    bench.acknowledge(3);
+    assert!(forgets(&bench));
+}

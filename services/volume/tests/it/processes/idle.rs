@@ -1,9 +1,11 @@
 //! A replica that has nothing to do.
 
-use super::SIZE;
+use super::{MIB, SIZE, own_memory_kib};
 use crate::home::Home;
+use rustix::fs::{Advice, fadvise};
 use rustix::process::Signal;
 use std::collections::BTreeMap;
+use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 use thermidor_model::telemetry::ReplicaState;
@@ -65,4 +67,30 @@ fn an_idle_volume_sleeps_and_a_secondary_still_reports_the_loss_of_its_primary()
     let (changed, ()) = home.wait(async { tokio::join!(control.changed(&seen, &mut connection), kill) });
     assert_eq!((seen.state, changed.unwrap().state), (ReplicaState::Following, ReplicaState::Waiting));
     assert!(began.elapsed() < AWAIT_MAX, "the change was not announced: the wait ran out");
+}
+
+#[test]
+fn an_idle_volume_gives_back_the_memory_of_its_requests() {
+    let home = Home::new(175, 2, 4 * SIZE);
+    let at_start_kib = own_memory_kib(home.pid(1));
+    let path = home.attach(1).unwrap().join("film");
+    home.until_in_sync(&[1, 2]);
+
+    for mib in [8, 80] {
+        std::fs::write(&path, vec![7; (mib * MIB) as usize]).unwrap();
+        let file = File::open(&path).unwrap();
+        file.sync_all().unwrap();
+        fadvise(&file, 0, None, Advice::DontNeed).unwrap();
+        std::fs::read(&path).unwrap();
+
+        // Each of the four threads of the FUSE library keeps the pages of its largest request.
+        for (node, most_kib) in [(1, 7 * 1024), (2, 1024)] {
+            let more_kib = || own_memory_kib(home.pid(node)).saturating_sub(at_start_kib);
+            home.until("the process is small again", || more_kib() <= most_kib);
+            println!(
+                "after {mib} MiB, {node} has {} KiB more than the {at_start_kib} at its start",
+                more_kib()
+            );
+        }
+    }
 }
