@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
+use thermidor_model::name::HomeName;
 use thermidor_model::spec::AppSpec;
 use thermidor_model::{RadiatorName, VolumeName};
 
@@ -19,6 +20,7 @@ pub enum ExportAnswer {
 
 #[derive(PartialEq, Serialize, Deserialize)]
 pub struct ExportPlan {
+    pub home: HomeName,
     /// The one that was asked.
     pub radiator: RadiatorName,
     pub volumes: BTreeMap<VolumeName, ExportSource>,
@@ -30,10 +32,20 @@ pub struct ExportPlan {
 
 #[derive(PartialEq, Serialize, Deserialize)]
 pub enum ExportSource {
-    Snapshot,
-    /// It is read in place. Its epoch changes if the service starts meanwhile.
-    Folder {
-        path: PathBuf,
-        epoch: u64,
+    Snapshot {
+        /// The volume's epoch, unless the service may write. Two snapshots with the same one are equal.
+        idle_epoch: Option<u64>,
     },
+    /// It is read in place. Its epoch changes if the service starts meanwhile.
+    Folder { path: PathBuf, epoch: u64 },
+}
+
+impl ExportSource {
+    /// The volume's epoch, unless the service may write.
+    pub fn idle_epoch(&self) -> Option<u64> {
+        match self {
+            Self::Snapshot { idle_epoch } => *idle_epoch,
+            Self::Folder { epoch, .. } => Some(*epoch),
+        }
+    }
 }

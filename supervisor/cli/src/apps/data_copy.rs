@@ -1,6 +1,6 @@
 //! The command line's end of a copy into an app's volume: its connection to the daemon, its progress and its patience.
 
-use crate::backups::restore::progress_bar::ProgressBar;
+use crate::backups::restore::progress_bar::{DRAW_INTERVAL, ProgressBar, seconds_left};
 use crate::standard_streams::write_progress;
 use anyhow::{bail, ensure};
 use std::io::{self, IsTerminal, Read, Write};
@@ -28,8 +28,6 @@ const AGAIN_EVERY: Duration = Duration::from_millis(250);
 
 /// A shorter wait is not mentioned, and no reason follows another sooner.
 const WAIT_TOLD: Duration = Duration::from_secs(3);
-
-const DRAW_EVERY: Duration = Duration::from_millis(250);
 
 /// Writes to standard error. A terminal that is gone must not end the command while containers are stopped.
 pub fn say(text: &str) {
@@ -129,13 +127,12 @@ impl Destination for CopyConnection<'_> {
     }
 
     fn show_progress(&mut self, bytes: u64) {
-        if self.total_bytes == 0 || self.drawn.elapsed() < DRAW_EVERY {
+        if self.total_bytes == 0 || self.drawn.elapsed() < DRAW_INTERVAL {
             return;
         }
         self.drawn = Instant::now();
         let (taken, total) = (self.began.elapsed(), self.total_bytes.max(bytes));
-        let left_s = (bytes > 0 && taken.as_secs() >= 5)
-            .then(|| ((total - bytes) as f64 / bytes as f64 * taken.as_secs_f64()) as u64);
+        let left_s = seconds_left(total - bytes, bytes, taken);
         say(&self.bar.update(taken, bytes, total, left_s).unwrap_or_default());
     }
 

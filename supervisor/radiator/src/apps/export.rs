@@ -8,6 +8,7 @@ use thermidor_api::CommandError;
 use thermidor_api::export::{ExportAnswer, ExportPlan, ExportSource};
 use thermidor_api::sources::SOURCES_MAX_BYTES;
 use thermidor_model::failure::Failure;
+use thermidor_model::name::HomeName;
 use thermidor_model::restore::RestoreStage;
 use thermidor_model::spec::{
     AppPort, AppSpec, EngineOptions, EnvValue, HomeSpec, MountSource, PartMount, PartNetwork, PartSpec,
@@ -85,6 +86,7 @@ impl ContainerSpecs {
         }
         let mut owners = project.as_ref().map(AppSpec::shared_folders).unwrap_or_default();
         owners.insert(name);
+        let home = state.home.clone().context("this home is not created yet")?;
         let mut volumes = BTreeMap::new();
         for owner in owners {
             let is_restored = state.restores.get(owner).is_none_or(|it| it.stage == RestoreStage::Swapped);
@@ -97,16 +99,17 @@ impl ContainerSpecs {
                 warnings.push(format!("the shared folder {owner} is left out, because it was deleted"));
             }
             for (volume, record) in state.volumes_of(owner) {
-                volumes.insert(volume.clone(), self.source(state, volume, record).await?);
+                volumes.insert(volume.clone(), self.source(state, &home, volume, record).await?);
             }
         }
         let radiator = RadiatorName::new(state.name_of(self.node.id()))?;
-        Ok(ExportPlan { radiator, volumes, project, warnings })
+        Ok(ExportPlan { home, radiator, volumes, project, warnings })
     }
 
     async fn source(
         &self,
         state: &State,
+        home: &HomeName,
         name: &VolumeName,
         volume: &Volume,
     ) -> anyhow::Result<ExportSource> {
@@ -118,7 +121,9 @@ impl ContainerSpecs {
             bail!(CommandError::advised(text, ": ", format!("run this on {holders}")));
         }
         if !volume.driver.is_folder() {
-            return Ok(ExportSource::Snapshot);
+            return Ok(ExportSource::Snapshot {
+                idle_epoch: volume.active.is_none().then_some(volume.epoch),
+            });
         }
         if volume.active.is_some() {
             let text = format!("volume {name} is in use, and only replicated volumes have snapshots");
@@ -128,8 +133,8 @@ impl ContainerSpecs {
                 format!("run `thermidor stop {}` first", volume.service)
             ));
         }
-        let home = state.home.clone().context("this home is not created yet")?;
-        let folder = Folder::new(self.paths.volume(name.as_str()), home, name.clone(), &volume.driver);
+        let folder =
+            Folder::new(self.paths.volume(name.as_str()), home.clone(), name.clone(), &volume.driver);
         folder.check(false).await?.usable?;
         Ok(ExportSource::Folder { path: folder.path(), epoch: volume.epoch })
     }
@@ -323,6 +328,11 @@ mod tests {
             );
         }
         state.volumes.get_mut("text").unwrap().driver = VolumeDriver::Replicated;
+        for (active, idle_epoch) in [(None, Some(1)), (Some(me), None)] {
+            state.volumes.get_mut("text").unwrap().active = active;
+            let plan = specs.export_plan(&state, &notes).await.unwrap();
+            assert_eq!(plan.volumes["text"].idle_epoch(), idle_epoch);
+        }
         let project = specs.export_plan(&state, &notes).await.unwrap().project.unwrap();
         assert_eq!(project.parts["notes"].environment["PW"], EnvValue::Plain("warm".into()));
         assert_eq!(

@@ -46,8 +46,8 @@ pub fn move_out(home: &Home, notes: &[String]) -> Result<()> {
 
 fn fail_to_export(home: &Home) -> Result<()> {
     let salon = home.lab.radiator(RADIATORS[0])?;
-    let interrupting_cp = "mkdir slow; printf '#!/bin/sh\\nkill -INT $PPID; exec sleep 600\\n' > slow/cp; \
-                           chmod +x slow/cp; PATH=$PWD/slow:$PATH";
+    let interrupting_du = "mkdir slow; printf '#!/bin/sh\\nkill -INT $PPID; exec sleep 600\\n' > slow/du; \
+                           chmod +x slow/du; PATH=$PWD/slow:$PATH";
     for (before, folder, why) in [
         ("true", "apps", "is not empty"),
         (
@@ -55,7 +55,7 @@ fn fail_to_export(home: &Home) -> Result<()> {
             "small",
             "is too small",
         ),
-        (interrupting_cp, "cut", "was interrupted"),
+        (interrupting_du, "cut", "was interrupted"),
     ] {
         let script = format!(
             "cd '{}'; {before}; {} export blog {folder}",

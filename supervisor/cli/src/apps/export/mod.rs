@@ -1,8 +1,12 @@
 //! `thermidor export`: writes a service's data into a folder, with a Compose file that runs on it.
 
 mod compose_file;
+mod folder;
+mod journal;
+mod progress;
 mod salvage;
 mod snapshots;
+mod volume_copy;
 
 use crate::apps::compose_project::ProjectEngine;
 use crate::arguments::{refused, until_signal};
@@ -10,17 +14,20 @@ use crate::change::home_yaml;
 use crate::console::question::ensure_confirmed;
 use anyhow::{Context as _, anyhow, ensure};
 use clap::Args;
+use folder::{ExportFolder, ExportOwner};
+use journal::{CopyJournal, SourceState};
+use progress::ExportProgress;
+use salvage::Unreadable;
 use std::collections::BTreeSet;
-use std::fs::{self, File, Permissions};
+use std::fs::{self, File};
 use std::io::Write as _;
-use std::os::unix::fs::{PermissionsExt, chown};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 use thermidor_api::export::{ExportAnswer, ExportPlan, ExportSource};
 use thermidor_api::format::bytes;
 use thermidor_api::{CommandError, SnapshotCommand, client, request};
 use thermidor_app_data::volume_files::{completion_record, read_record};
-use thermidor_backup::restore::{BEFORE, OpenFolder};
+use thermidor_backup::restore::{BEFORE, OpenFolder, remove};
 use thermidor_host::disk_space::DiskSpace;
 use thermidor_host::paths::Paths;
 use thermidor_host::{clock, durable_file};
@@ -30,11 +37,16 @@ use thermidor_model::spec::app_paths::clean;
 use thermidor_model::spec::{APP_RECORDS, AppSpec, MountSource, PartMount, PartSpec};
 use thermidor_model::{ServiceName, SnapshotName, VolumeName};
 use thermidor_services::docker::Engine;
-use thermidor_volume::host_path::copy_folder;
 use thermidor_volume::snapshot::SnapshotPurpose;
+use volume_copy::VolumeCopy;
 
 /// The folder of an export that has one folder for each volume.
 const DATA: &str = "data";
+
+const COMPOSE: &str = "compose.yaml";
+
+/// Has what an interrupted run has copied, and a later one could no longer read.
+const EARLIER_COPIES: &str = "earlier-copies";
 
 /// The name of a Compose file that would start its app without an image or some of its data. Compose does not look for it.
 const INCOMPLETE: &str = "compose.incomplete.yaml";
@@ -59,7 +71,7 @@ const MAIL_QUEUES: [&str; 5] =
 pub struct ExportArgs {
     /// Name of the app or service; also of one that was removed, if its volume is kept.
     app: ServiceName,
-    /// A new or empty folder on this radiator.
+    /// A new or empty folder on this radiator, or that of an interrupted export.
     folder: PathBuf,
     /// Do not ask before exporting a copy that may be out of date.
     #[arg(long, short)]
@@ -71,11 +83,19 @@ pub fn main(paths: &Paths, args: &ExportArgs) -> Result<(), CommandError> {
     let ask = || client::ask(paths, request::Export { service: args.app.clone() });
     let accept_outdated = || if args.yes { Ok(()) } else { ensure_confirmed("Export this copy?", None) };
     let plan = plan_after_end(&args.app, ask, accept_outdated, ENDING_MAX)?;
-    let name = SnapshotName::new(SnapshotPurpose::export_name(clock::unix_ms())).map_err(refused)?;
-    let export = Export { paths, args, plan, name };
-    let unreadable = export.run().map_err(|e| refused(format!("{e:#}; nothing was exported")))?;
+
+    let began_ms = clock::unix_ms();
+    let name = SnapshotName::new(SnapshotPurpose::export_name(began_ms)).map_err(refused)?;
+    let export = Export { paths, args, plan, name, began_ms };
+    let unreadable = export.run()?;
+
     export.plan.warnings.iter().for_each(|words| eprintln!("warning: {words}"));
     let (app, folder) = (&args.app, args.folder.display());
+    if args.folder.join(EARLIER_COPIES).exists() {
+        eprintln!(
+            "warning: {folder}/{EARLIER_COPIES} has files that an interrupted run has copied, and a later one could not read"
+        );
+    }
     if !unreadable.is_empty() {
         unreadable.iter().take(UNREADABLE_SHOWN).for_each(|line| eprintln!("unreadable: {line}"));
         let text = format!(
@@ -175,37 +195,61 @@ struct Export<'a> {
     plan: ExportPlan,
     /// That of its snapshots. It also ends the project's name, so that Compose adopts nothing of an earlier project.
     name: SnapshotName,
+    began_ms: u64,
 }
 
 impl Export<'_> {
     /// Returns a line for each file or folder that could not be read.
-    fn run(&self) -> anyhow::Result<Vec<String>> {
+    fn run(&self) -> Result<Vec<String>, CommandError> {
+        let shown = self.args.folder.display();
+        let owner = ExportOwner { home: self.plan.home.clone(), service: self.args.app.clone() };
+        let folder = ExportFolder::open(&self.args.folder, &owner)
+            .map_err(|e| refused(format!("can't export into {shown}: {e:#}")))?;
+
+        let unfinished = |error: anyhow::Error| {
+            CommandError::new(format!("{error:#}; the export in {shown} is unfinished"))
+                .with_hint("run the same command again to resume it")
+        };
+        let error = match self.write_until_signal(&folder) {
+            Ok(unreadable) => return folder.finish().map(|()| unreadable).map_err(unfinished),
+            Err(error) => error,
+        };
+        match folder.keep_if_begun() {
+            Ok(true) => Err(unfinished(error)),
+            Ok(false) => Err(refused(format!("{error:#}; nothing was exported"))),
+            Err(e) => {
+                eprintln!("warning: can't clean up {shown}: {e}");
+                Err(unfinished(error))
+            }
+        }
+    }
+
+    fn write_until_signal(&self, folder: &ExportFolder) -> anyhow::Result<Vec<String>> {
         let ProjectEngine { runtime, engine } = ProjectEngine::new(self.paths)?;
-        let (folder, interrupted) = (&self.args.folder, until_signal(&runtime)?);
-        make_private(folder).with_context(|| format!("can't export into {}", folder.display()))?;
+        let interrupted = until_signal(&runtime)?;
         let _running = self.remove_abandoned_snapshots()?;
-        let unfinished = tempfile::Builder::new().prefix("unfinished-").tempdir_in(folder)?;
+        let mut journal = CopyJournal::open(&folder.journal())?;
+        let to = folder.partial();
+
         let written = runtime.block_on(async {
             tokio::select! {
                 biased;
                 () = interrupted => Err(anyhow!("the command was interrupted")),
-                written = self.write(&engine, unfinished.path()) => written,
+                written = self.write(&engine, &to, &mut journal) => written,
             }
         });
+
         for volume in self.replicated() {
             if let Err(e) = self.remove_snapshot(volume, &self.name) {
                 eprintln!("warning: the snapshot {} of {volume} may stay for a day: {e}", self.name);
             }
         }
-        let unreadable = written?;
-        // The next command may delete the original.
-        rustix::fs::syncfs(File::open(folder)?)?;
-        for entry in fs::read_dir(unfinished.path())? {
-            let entry = entry?;
-            fs::rename(entry.path(), folder.join(entry.file_name()))?;
+        if written.is_err()
+            && let Err(e) = journal.commit()
+        {
+            eprintln!("warning: can't record what was copied, so the next run compares more: {e}");
         }
-        durable_file::sync_dir(folder)?;
-        Ok(unreadable)
+        written
     }
 
     /// An update, a restore or a start could leave data that does not fit the plan.
@@ -225,7 +269,7 @@ impl Export<'_> {
         self.ensure_unchanged()?;
         let sources = self.plan.volumes.iter().map(|(volume, source)| match source {
             ExportSource::Folder { path, .. } => Ok(path.clone()),
-            ExportSource::Snapshot => {
+            ExportSource::Snapshot { .. } => {
                 let mounted = self.snapshot(volume, SnapshotCommand::Mount { name: self.name.clone() })?;
                 mounted.mount.context("the daemon's answer has no mount point")
             }
@@ -233,48 +277,110 @@ impl Export<'_> {
         sources.collect()
     }
 
-    async fn write(&self, engine: &Engine, to: &Path) -> anyhow::Result<Vec<String>> {
-        let (sources, mut needed) = (self.sources()?, 0);
-        for source in &sources {
-            needed += used_bytes(source).await?;
+    /// A snapshot that was given up leaves an empty folder, which can be read without an error.
+    fn ensure_source(&self, volume: &VolumeName, source: &Path) -> anyhow::Result<()> {
+        if matches!(self.plan.volumes[volume], ExportSource::Folder { .. }) {
+            return self.ensure_unchanged();
         }
+        let all = self.snapshot(volume, SnapshotCommand::List)?.items;
+        let is_whole = all.iter().any(|it| it.mounted.as_deref() == Some(source) && it.lost.is_none());
+        ensure!(is_whole, "the snapshot of {volume} ended before the copy did");
+        Ok(())
+    }
+
+    /// Of an interrupted run only the volumes stay. Images and Compose files may have changed since.
+    fn remove_outdated(&self, to: &Path) -> std::io::Result<()> {
+        for name in durable_file::names_in(to)? {
+            if name != DATA && name != EARLIER_COPIES {
+                remove(&to.join(name))?;
+            }
+        }
+        for name in durable_file::names_in(&to.join(DATA))? {
+            if !self.plan.volumes.contains_key(name.as_str()) {
+                remove(&to.join(DATA).join(name))?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Makes sure that the export fits, and says what it will do. Returns the bytes of the volumes.
+    async fn measure(&self, engine: &Engine, sources: &[PathBuf], to: &Path) -> anyhow::Result<u64> {
+        let folder = self.args.folder.display();
+        let mut data_bytes = 0;
+        for source in sources {
+            let is_inside = to.canonicalize()?.starts_with(source.canonicalize()?);
+            ensure!(!is_inside, "{folder} is inside of the data that is exported");
+            data_bytes += used_bytes(source).await?;
+        }
+        let mut needed = data_bytes;
         for image in self.plan.project.iter().flat_map(images_to_save) {
             needed += engine.image_bytes(image).await?;
         }
-        let (free, folder) = (DiskSpace::of(to)?.free, self.args.folder.display());
+
+        let data = to.join(DATA);
+        let present = if data.try_exists()? { used_bytes(&data).await? } else { 0 };
+        let missing = needed.saturating_sub(present);
+        let free = DiskSpace::of(to)?.free;
         ensure!(
-            needed < free,
-            "{folder} is too small: it has {} free, and the export takes {}",
+            missing < free,
+            "{folder} is too small: it has {} free, and the export needs {}",
             bytes(free),
-            bytes(needed)
+            bytes(missing)
         );
-        eprintln!("Copying {}.", bytes(needed));
-        fs::create_dir(to.join(DATA))?;
+
+        if present == 0 {
+            eprintln!("Copying {}.", bytes(needed));
+        } else {
+            eprintln!("Resuming: {folder} has {} of {}.", bytes(present), bytes(needed));
+        }
+        Ok(data_bytes)
+    }
+
+    async fn write(
+        &self,
+        engine: &Engine,
+        to: &Path,
+        journal: &mut CopyJournal,
+    ) -> anyhow::Result<Vec<String>> {
+        let sources = self.sources()?;
+        self.remove_outdated(to)?;
+        let mut progress = ExportProgress::new(self.measure(engine, &sources, to).await?);
+
+        fs::create_dir_all(to.join(DATA))?;
         let mut project = self.plan.project.clone();
         let mut unreadable = Vec::new();
         for ((volume, kind), source) in self.plan.volumes.iter().zip(&sources) {
-            let copy = to.join(DATA).join(volume.as_str());
-            let copied = copy_volume(volume, source, &copy).await;
-            unreadable.extend(copied.with_context(|| format!("can't copy volume {volume}"))?);
-            if let Some(project) = project.as_mut().filter(|_| volume.as_str() == self.args.app.as_str()) {
-                project.once = completed(&project.once, &copy)?;
+            let target = to.join(DATA).join(volume.as_str());
+            let rescued = to.join(EARLIER_COPIES).join(self.name.as_str()).join(volume.as_str());
+            let ensure_source = || self.ensure_source(volume, source);
+            let copy = VolumeCopy {
+                source,
+                state: SourceState { idle_epoch: kind.idle_epoch(), time_s: (self.began_ms / 1000) as i64 },
+                ensure_source: &ensure_source,
+                target: &target,
+                rescued: &rescued,
+                journal,
+                progress: &mut progress,
+            };
+            let damaged = copy.run().await.with_context(|| format!("can't copy volume {volume}"))?;
+            ensure_source()?;
+
+            unreadable.extend(damaged.iter().map(|it| unreadable_line(volume, it)));
+            if let Some(project) = &mut project
+                && volume.as_str() == self.args.app.as_str()
+            {
+                project.once = completed(&project.once, &target)?;
             }
-            remove_records(&copy)?;
-            if *kind == ExportSource::Snapshot {
-                // One that was given up leaves an empty folder, which is copied without an error.
-                let all = self.snapshot(volume, SnapshotCommand::List)?.items;
-                let is_whole = all.iter().any(|it| it.mounted.as_ref() == Some(source) && it.lost.is_none());
-                ensure!(is_whole, "the snapshot of {volume} ended before the copy did");
-            } else {
-                self.ensure_unchanged()?;
-            }
+            remove_records(&target)?;
         }
+        // This clears the bar.
+        drop(progress);
 
         if !unreadable.is_empty() {
             fs::write(to.join(UNREADABLE), unreadable.join("\n") + "\n")?;
         }
         if let Some(project) = project {
-            let file_name = if unreadable.is_empty() { "compose.yaml" } else { INCOMPLETE };
+            let file_name = if unreadable.is_empty() { COMPOSE } else { INCOMPLETE };
             self.write_project(engine, project, to, file_name).await?;
         }
         Ok(unreadable)
@@ -355,25 +461,8 @@ fn loss_without(image: &str, unnamed: &Path) -> Option<&'static str> {
     (!image.contains('@')).then_some("which has no digest in a registry")
 }
 
-/// Nobody else may enter it: it gets passwords, and an app's files with their set-ID bits.
-fn make_private(folder: &Path) -> anyhow::Result<()> {
-    fs::create_dir_all(folder)?;
-    ensure!(folder.read_dir()?.next().is_none(), "it is not empty");
-    chown(folder, Some(rustix::process::geteuid().as_raw()), None)?;
-    Ok(fs::set_permissions(folder, Permissions::from_mode(0o700))?)
-}
-
-/// Copies all that is readable, and returns a line for each file or folder that is not.
-async fn copy_volume(volume: &VolumeName, source: &Path, copy: &Path) -> anyhow::Result<Vec<String>> {
-    let Err(failure) = copy_folder(source, copy).await else { return Ok(Vec::new()) };
-    let unreadable = salvage::complete_copy(source, copy).await.with_context(|| failure.to_string())?;
-    if unreadable.is_empty() {
-        return Err(failure.into());
-    }
-    let line = |salvage::Unreadable { path, error, saved }| {
-        format!("{DATA}/{volume}/{}: {error}; {saved}", path.display()).replace(char::is_control, "?")
-    };
-    Ok(unreadable.into_iter().map(line).collect())
+fn unreadable_line(volume: &VolumeName, Unreadable { path, error, saved }: &Unreadable) -> String {
+    format!("{DATA}/{volume}/{}: {error}; {saved}", path.display()).replace(char::is_control, "?")
 }
 
 /// Of a damaged volume `du` counts what is readable, and then fails.
@@ -426,6 +515,75 @@ async fn save_image(engine: &Engine, image: &str, to: &Path) -> anyhow::Result<(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::io::{BufRead as _, BufReader};
+    use std::os::unix::net::UnixListener;
+    use thermidor_services::docker::EngineConfig;
+
+    fn plan_of_folder(path: &Path, epoch: u64) -> ExportPlan {
+        ExportPlan {
+            home: "maison".parse().unwrap(),
+            radiator: "salon".parse().unwrap(),
+            volumes: [("wiki".parse().unwrap(), ExportSource::Folder { path: path.into(), epoch })].into(),
+            project: None,
+            warnings: Vec::new(),
+        }
+    }
+
+    /// A daemon that gives these answers, one to each request.
+    fn answer_with(paths: &Paths, plans: Vec<ExportPlan>) {
+        let listener = UnixListener::bind(paths.api_socket()).unwrap();
+        std::thread::spawn(move || {
+            for plan in plans {
+                let (stream, _) = listener.accept().unwrap();
+                BufReader::new(&stream).read_line(&mut String::new()).unwrap();
+                let answer = ExportAnswer::Ready { plan: Box::new(plan), is_current: true };
+                writeln!(&stream, "{}", serde_json::json!({ "ok": answer })).unwrap();
+            }
+        });
+    }
+
+    #[tokio::test]
+    async fn an_export_whose_app_has_started_meanwhile_stays_unfinished_and_is_resumed() {
+        let dir = tempfile::tempdir().unwrap();
+        let paths = Paths { data: dir.path().into(), run: dir.path().into() };
+        let volume = dir.path().join("volume");
+        fs::create_dir_all(volume.join(APP_RECORDS)).unwrap();
+        fs::write(volume.join("db"), "old").unwrap();
+        fs::write(volume.join("db-wal"), "old").unwrap();
+        answer_with(&paths, [1, 2, 2, 2, 2].map(|epoch| plan_of_folder(&volume, epoch)).into());
+
+        let args = ExportArgs { app: "wiki".parse().unwrap(), folder: dir.path().join("out"), yes: false };
+        let owner = ExportOwner { home: "maison".parse().unwrap(), service: args.app.clone() };
+        let folder = ExportFolder::open(&args.folder, &owner).unwrap();
+        let config = EngineConfig { socket: dir.path().join("none"), ..EngineConfig::new("", dir.path()) };
+        let engine = Engine::new(config).unwrap();
+        let write = async |epoch| {
+            let name = "export-1".parse().unwrap();
+            let export = Export {
+                paths: &paths,
+                args: &args,
+                plan: plan_of_folder(&volume, epoch),
+                name,
+                began_ms: 0,
+            };
+            export.write(&engine, &folder.partial(), &mut CopyJournal::open(&folder.journal()).unwrap()).await
+        };
+
+        assert_eq!(write(1).await.unwrap_err().to_string(), "wiki was changed or started meanwhile");
+        assert!(folder.keep_if_begun().unwrap());
+        assert_eq!(durable_file::names_in(&args.folder).unwrap(), ["unfinished-export"]);
+
+        fs::write(volume.join("db"), "new").unwrap();
+        fs::remove_file(volume.join("db-wal")).unwrap();
+        fs::write(folder.partial().join("image.tar"), "half").unwrap();
+        fs::create_dir(folder.partial().join("data/former-volume")).unwrap();
+        assert!(write(2).await.unwrap().is_empty());
+        folder.finish().unwrap();
+        for (path, only_name) in [("", "data"), ("data", "wiki"), ("data/wiki", "db")] {
+            assert_eq!(durable_file::names_in(&args.folder.join(path)).unwrap(), [only_name]);
+        }
+        assert_eq!(fs::read(args.folder.join("data/wiki/db")).unwrap(), b"new");
+    }
 
     #[test]
     fn only_an_app_that_is_ending_is_waited_for() {
@@ -442,7 +600,9 @@ mod tests {
         let is_exported = |is_current: bool, agrees: bool| {
             let ready = || {
                 let radiator = "salon".parse().unwrap();
-                let plan = ExportPlan { radiator, volumes: [].into(), project: None, warnings: Vec::new() };
+                let home = "maison".parse().unwrap();
+                let plan =
+                    ExportPlan { home, radiator, volumes: [].into(), project: None, warnings: Vec::new() };
                 Ok(ExportAnswer::Ready { plan: Box::new(plan), is_current })
             };
             let answer = || if agrees { Ok(()) } else { Err(CommandError::new("no")) };

@@ -14,13 +14,13 @@ use thermidor_volume::snapshot::SnapshotPurpose;
 /// In the run folder. Each running export holds a shared lock on it.
 const LOCK_FILE: &str = "export.lock";
 
-/// A copy that was just killed may keep a snapshot busy for a moment.
+/// A `du` that was just killed may keep a snapshot busy for a moment.
 const UNMOUNT_RETRIES: usize = 10;
 
 impl Export<'_> {
     pub(super) fn replicated(&self) -> impl Iterator<Item = &VolumeName> {
         let all = self.plan.volumes.iter();
-        all.filter(|(_, source)| **source == ExportSource::Snapshot).map(|(name, _)| name)
+        all.filter(|(_, source)| matches!(source, ExportSource::Snapshot { .. })).map(|(name, _)| name)
     }
 
     pub(super) fn snapshot(

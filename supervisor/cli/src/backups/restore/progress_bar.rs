@@ -5,6 +5,8 @@ use thermidor_api::recovery::progress_text;
 
 /// Clears the current line of a terminal.
 pub const CLEAR_LINE: &str = "\r\u{1b}[K";
+/// How often a copy draws its progress.
+pub const DRAW_INTERVAL: Duration = Duration::from_millis(250);
 /// Without a terminal a line is printed for every ten percent, and at least this often.
 const SILENT_MAX: Duration = Duration::from_secs(60);
 /// Width of the bar, characters.
@@ -44,6 +46,12 @@ impl ProgressBar {
     pub fn clear(&mut self) -> &'static str {
         if std::mem::take(&mut self.is_drawn) { CLEAR_LINE } else { "" }
     }
+}
+
+/// How long the remaining bytes take at the speed so far; `None` while that speed is unknown.
+pub fn seconds_left(remaining: u64, transferred: u64, elapsed: Duration) -> Option<u64> {
+    (transferred > 0 && elapsed.as_secs() >= 5)
+        .then(|| (remaining as f64 / transferred as f64 * elapsed.as_secs_f64()) as u64)
 }
 
 /// How many of `of` equal parts are done.

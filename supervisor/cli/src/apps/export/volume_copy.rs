@@ -1,0 +1,384 @@
+//! Makes a folder equal to a volume, whatever an interrupted run has left in it. Owners, modes, times, extended attributes,
+//! links and holes are kept. Of a damaged volume everything readable is copied.
+
+use super::journal::{CopyJournal, SourceState};
+use super::progress::ExportProgress;
+use super::salvage::{self, Saved, Unreadable};
+use anyhow::{Context as _, ensure};
+use rustix::fs::{Advice, CWD, FileType, Mode, SeekFrom};
+use rustix::io::Errno;
+use std::collections::{BTreeSet, HashMap, HashSet};
+use std::ffi::OsString;
+use std::fs::{self, File, Metadata};
+use std::io;
+use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt};
+use std::path::{Path, PathBuf};
+use thermidor_app_data::attributes::FileAttributes;
+use thermidor_backup::restore::{OpenFolder, remove};
+use thermidor_host::durable_file;
+use thermidor_volume::repair::damaged_folder::FolderListing;
+
+const CHUNK_BYTES: u64 = 1 << 20;
+
+/// The journal is committed after so many bytes. A kill or a power cut costs the comparison of that much.
+const COMMIT_BYTES: u64 = 1 << 30;
+
+/// The unit of `st_blocks`.
+const BLOCK_BYTES: u64 = 512;
+
+/// The copy of one volume. Its future may be dropped at any point.
+pub(super) struct VolumeCopy<'a> {
+    pub source: &'a Path,
+    pub state: SourceState,
+    /// Fails if the source is gone. A snapshot that was given up looks empty or damaged, which must not cost the copy.
+    pub ensure_source: &'a dyn Fn() -> anyhow::Result<()>,
+    pub target: &'a Path,
+    /// Gets what an earlier run has copied and this one can't read, since that may be the only good copy.
+    pub rescued: &'a Path,
+    pub journal: &'a mut CopyJournal,
+    pub progress: &'a mut ExportProgress,
+}
+
+impl VolumeCopy<'_> {
+    /// Returns what could not be read. Fails if something readable can't be copied, as on a full disk.
+    pub async fn run(self) -> anyhow::Result<Vec<Unreadable>> {
+        durable_file::make_dir(self.target)?;
+        let mut walk = CopyWalk {
+            source_root: OpenFolder::open(self.source)?,
+            target_root: OpenFolder::open(self.target)?,
+            committed_bytes: self.progress.done,
+            copy: self,
+            folders: Vec::new(),
+            first_names: HashMap::new(),
+            linked_copies: HashSet::new(),
+            unreadable: Vec::new(),
+        };
+
+        walk.visit(Path::new("")).await?;
+        while let Some(folder) = walk.folders.last_mut() {
+            if let Some(name) = folder.names.pop_first() {
+                let path = folder.path.join(name);
+                walk.visit(&path).await.with_context(|| format!("can't copy {}", path.display()))?;
+            } else if let Some(EnteredFolder { path, original, .. }) = walk.folders.pop() {
+                // Each new entry has changed the folder's time.
+                let given = walk.copy_attributes(&path, &original);
+                given.with_context(|| format!("can't copy {} with its owner and mode", path.display()))?;
+            }
+        }
+        walk.unreadable.sort_by(|one, other| one.path.cmp(&other.path));
+        Ok(walk.unreadable)
+    }
+}
+
+struct EnteredFolder {
+    path: PathBuf,
+    original: Metadata,
+    /// Those that are still to be copied.
+    names: BTreeSet<OsString>,
+}
+
+/// Damage of the original is only reported, whereas a failure of the copy ends the export.
+enum FileFailure {
+    Original(io::Error),
+    Copy(io::Error),
+}
+
+/// All paths in here start at the root of the volume.
+struct CopyWalk<'a> {
+    copy: VolumeCopy<'a>,
+    source_root: OpenFolder,
+    target_root: OpenFolder,
+    /// From the root to the current one.
+    folders: Vec<EnteredFolder>,
+    /// Where each original with several names was copied.
+    first_names: HashMap<(u64, u64), PathBuf>,
+    /// The inodes of earlier copies with several names that this run has already given to an original.
+    linked_copies: HashSet<(u64, u64)>,
+    committed_bytes: u64,
+    unreadable: Vec<Unreadable>,
+}
+
+impl CopyWalk<'_> {
+    async fn visit(&mut self, path: &Path) -> anyhow::Result<()> {
+        let original = match self.source_root.hold(path) {
+            Ok(held) => held.about,
+            Err(error) => return self.leave_out(path, error),
+        };
+
+        let first_name = self.first_names.get(&inode(&original)).cloned();
+        let blocks = if first_name.is_some() { 0 } else { original.blocks() };
+        let done = self.copy.progress.done + blocks * BLOCK_BYTES;
+        if original.is_dir() {
+            self.enter_folder(path, original)?;
+        } else if let Some(first_name) = first_name {
+            self.link(&first_name, path)?;
+            self.remember(path, &original)?;
+        } else if self.copy_entry(path, &original).await? {
+            self.remember(path, &original)?;
+            if original.nlink() > 1 {
+                self.first_names.insert(inode(&original), path.into());
+            }
+        }
+
+        self.copy.progress.done = done;
+        if done - self.committed_bytes >= COMMIT_BYTES {
+            self.copy.journal.commit()?;
+            self.committed_bytes = done;
+        }
+        self.show_progress().await;
+        Ok(())
+    }
+
+    /// This is also where Ctrl-C ends the copy.
+    async fn show_progress(&mut self) {
+        self.copy.progress.show();
+        tokio::task::yield_now().await;
+    }
+
+    fn enter_folder(&mut self, path: &Path, original: Metadata) -> anyhow::Result<()> {
+        // Damage may have made a folder its own ancestor.
+        if self.folders.iter().any(|folder| inode(&folder.original) == inode(&original)) {
+            return self.leave_out(path, Errno::LOOP.into());
+        }
+        let target = self.copy.target.join(path);
+        if !self.earlier_copy(path)?.is_some_and(|earlier| earlier.is_dir()) {
+            remove(&target)?;
+            durable_file::make_dir(&target)?;
+        }
+
+        let FolderListing { names, error } = FolderListing::read(&self.copy.source.join(path));
+        let mut surplus = self.target_root.existing_folder(path)?.names()?;
+        surplus.retain(|name| !names.contains(name));
+        if error.is_some() || !surplus.is_empty() {
+            (self.copy.ensure_source)()?;
+        }
+        for name in surplus {
+            if error.is_some() {
+                self.rescue(&path.join(name))?;
+            } else {
+                remove(&target.join(name))?;
+            }
+        }
+
+        if let Some(error) = error {
+            self.unreadable.push(Unreadable { path: path.into(), error, saved: Saved::SomeEntries });
+        }
+        self.folders.push(EnteredFolder { path: path.into(), original, names });
+        Ok(())
+    }
+
+    fn link(&self, first_name: &Path, path: &Path) -> io::Result<()> {
+        let first = self.target_root.hold(first_name)?.about;
+        if self.earlier_copy(path)?.is_some_and(|earlier| inode(&earlier) == inode(&first)) {
+            return Ok(());
+        }
+        let target = self.copy.target.join(path);
+        remove(&target)?;
+        fs::hard_link(self.copy.target.join(first_name), target)
+    }
+
+    /// Copies anything but a folder. Returns whether it was readable.
+    async fn copy_entry(&mut self, path: &Path, original: &Metadata) -> anyhow::Result<bool> {
+        let target = self.copy.target.join(path);
+        if original.is_file() {
+            return self.copy_file(path, original).await;
+        }
+
+        if original.is_symlink() {
+            let destination = match fs::read_link(self.copy.source.join(path)) {
+                Ok(destination) => destination,
+                Err(error) => return self.leave_out(path, error).map(|()| false),
+            };
+            remove(&target)?;
+            std::os::unix::fs::symlink(destination, &target)?;
+        } else {
+            remove(&target)?;
+            let kind = FileType::from_raw_mode(original.mode());
+            rustix::fs::mknodat(CWD, &target, kind, Mode::empty(), original.rdev())?;
+        }
+        self.copy_attributes(path, original)
+    }
+
+    async fn copy_file(&mut self, path: &Path, original: &Metadata) -> anyhow::Result<bool> {
+        let target = self.copy.target.join(path);
+        if let Some(earlier) = self.earlier_copy(path)? {
+            // Two names that were one file may be two by now.
+            let is_taken = earlier.nlink() > 1 && !self.linked_copies.insert(inode(&earlier));
+            let fingerprint = self.copy.state.fingerprint(path, original, &earlier);
+            if is_taken || !earlier.is_file() {
+                remove(&target)?;
+            } else if fingerprint.is_some_and(|it| self.copy.journal.contains(&it)) {
+                return Ok(true);
+            }
+        }
+
+        let file = match self.source_root.file(path, false) {
+            Ok(file) => file,
+            Err(error) => return self.leave_out(path, error).map(|()| false),
+        };
+        let is_new = self.earlier_copy(path)?.is_none();
+        let copy = File::options().read(true).write(true).create_new(is_new).mode(0o600).open(&target)?;
+        match self.copy_content(&file, original.len(), &copy).await {
+            Ok(()) => self.copy_attributes(path, original),
+            Err(FileFailure::Copy(error)) => Err(error.into()),
+            Err(FileFailure::Original(error)) => {
+                if is_new {
+                    remove(&target)?;
+                }
+                self.save_pieces(path, &file, original.len(), error).map(|()| false)
+            }
+        }
+    }
+
+    /// Keeps the beginning that is right already, and writes the rest.
+    async fn copy_content(&mut self, file: &File, length: u64, copy: &File) -> Result<(), FileFailure> {
+        let mut offset = self.equal_bytes(file, length, copy).await?;
+        copy.set_len(offset).map_err(FileFailure::Copy)?;
+        // Only some file systems can share blocks, and only with their own files.
+        if offset == 0 && rustix::fs::ioctl_ficlone(copy, file).is_ok() {
+            return Ok(());
+        }
+
+        let mut buffer = vec![0; length.min(CHUNK_BYTES) as usize];
+        while let Some(start) = next_data(file, offset).map_err(FileFailure::Original)? {
+            let hole = rustix::fs::seek(file, SeekFrom::Hole(start));
+            let end = hole.map_err(|e| FileFailure::Original(e.into()))?.min(length);
+            if start >= end {
+                break;
+            }
+            offset = start;
+            while offset < end {
+                let chunk = &mut buffer[..(end - offset).min(CHUNK_BYTES) as usize];
+                file.read_exact_at(chunk, offset).map_err(FileFailure::Original)?;
+                copy.write_all_at(chunk, offset).map_err(FileFailure::Copy)?;
+
+                let bytes = chunk.len() as u64;
+                offset += bytes;
+                self.copy.progress.copied += bytes;
+                self.copy.progress.done += bytes;
+                self.show_progress().await;
+            }
+        }
+        copy.set_len(length).map_err(FileFailure::Copy)
+    }
+
+    /// How far an earlier copy equals its original, in whole chunks.
+    async fn equal_bytes(&mut self, file: &File, length: u64, copy: &File) -> Result<u64, FileFailure> {
+        let length = length.min(copy.metadata().map_err(FileFailure::Copy)?.len());
+        if length == 0 {
+            return Ok(0);
+        }
+        // After a failed write the cache may have bytes that the disk lacks.
+        rustix::fs::fadvise(copy, 0, None, Advice::DontNeed).map_err(|e| FileFailure::Copy(e.into()))?;
+
+        let mut wanted = vec![0; length.min(CHUNK_BYTES) as usize];
+        let mut present = wanted.clone();
+        let mut offset = 0;
+        loop {
+            // A hole that both have needs no reading.
+            let in_original = next_data(file, offset).map_err(FileFailure::Original)?;
+            let in_copy = next_data(copy, offset).map_err(FileFailure::Copy)?;
+            offset = in_original.unwrap_or(length).min(in_copy.unwrap_or(length));
+            if offset >= length {
+                return Ok(length);
+            }
+
+            let bytes = (length - offset).min(CHUNK_BYTES);
+            let size = bytes as usize;
+            file.read_exact_at(&mut wanted[..size], offset).map_err(FileFailure::Original)?;
+            copy.read_exact_at(&mut present[..size], offset).map_err(FileFailure::Copy)?;
+            if wanted[..size] != present[..size] {
+                return Ok(offset);
+            }
+
+            offset += bytes;
+            self.copy.progress.compared += bytes;
+            self.copy.progress.done += bytes;
+            self.show_progress().await;
+        }
+    }
+
+    /// Returns whether all of them were readable.
+    fn copy_attributes(&mut self, path: &Path, original: &Metadata) -> anyhow::Result<bool> {
+        let read = self.source_root.hold(path).and_then(|held| FileAttributes::of(&held));
+        let is_readable = read.is_ok();
+        let attributes = match read {
+            Ok(attributes) => attributes,
+            Err(error) => {
+                (self.copy.ensure_source)()?;
+                self.unreadable.push(Unreadable { path: path.into(), error, saved: Saved::Content });
+                FileAttributes::plain(original)
+            }
+        };
+        attributes.give_to(&self.target_root.hold(path)?, (original.atime(), original.atime_nsec()))?;
+        Ok(is_readable)
+    }
+
+    fn remember(&mut self, path: &Path, original: &Metadata) -> io::Result<()> {
+        let copy = self.target_root.hold(path)?.about;
+        if let Some(fingerprint) = self.copy.state.fingerprint(path, original, &copy) {
+            self.copy.journal.add(fingerprint);
+        }
+        Ok(())
+    }
+
+    fn earlier_copy(&self, path: &Path) -> io::Result<Option<Metadata>> {
+        match self.target_root.hold(path) {
+            Ok(held) => Ok(Some(held.about)),
+            Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(None),
+            Err(e) => Err(e),
+        }
+    }
+
+    fn leave_out(&mut self, path: &Path, error: io::Error) -> anyhow::Result<()> {
+        (self.copy.ensure_source)()?;
+        ensure!(!self.folders.is_empty(), "can't read its root: {error}");
+        self.rescue(path)?;
+        self.unreadable.push(Unreadable { path: path.into(), error, saved: Saved::Nothing });
+        Ok(())
+    }
+
+    fn save_pieces(&mut self, path: &Path, file: &File, length: u64, error: io::Error) -> anyhow::Result<()> {
+        (self.copy.ensure_source)()?;
+        self.rescue(path)?;
+
+        let marked = path.with_added_extension("damaged");
+        let is_name_taken = self.copy.source.join(&marked).symlink_metadata().is_ok();
+        let saved = if is_name_taken {
+            Saved::Nothing
+        } else {
+            let is_damaged = salvage::save_pieces(file, length, &self.copy.target.join(marked))?;
+            // An error that does not come again is no damage, so the next run can copy the file.
+            ensure!(is_damaged, error);
+            Saved::SomePieces
+        };
+        self.unreadable.push(Unreadable { path: path.into(), error, saved });
+        Ok(())
+    }
+
+    /// An earlier run's copy is from another time, so it can't stay among the data.
+    fn rescue(&self, path: &Path) -> io::Result<()> {
+        if self.earlier_copy(path)?.is_none() {
+            return Ok(());
+        }
+        let place = self.copy.rescued.join(path);
+        durable_file::make_dir(place.parent().unwrap_or(self.copy.rescued))?;
+        fs::rename(self.copy.target.join(path), place)
+    }
+}
+
+fn inode(metadata: &Metadata) -> (u64, u64) {
+    (metadata.dev(), metadata.ino())
+}
+
+/// The first offset from here on that is not in a hole.
+fn next_data(file: &File, offset: u64) -> io::Result<Option<u64>> {
+    match rustix::fs::seek(file, SeekFrom::Data(offset)) {
+        Ok(found) => Ok(Some(found)),
+        Err(Errno::NXIO) => Ok(None),
+        Err(e) => Err(e.into()),
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,244 @@
+//! Copies that are interrupted and resumed, of volumes that change or are damaged in between.
+
+use super::*;
+use futures::FutureExt as _;
+use std::process::Command;
+use tempfile::TempDir;
+
+const MIB: u64 = 1 << 20;
+
+/// The service runs, and all its files were written long ago.
+const RUNNING: SourceState = SourceState { idle_epoch: None, time_s: i64::MAX };
+const STOPPED: SourceState = SourceState { idle_epoch: Some(7), ..RUNNING };
+
+/// A folder with `volume`, `copy` and the journal.
+struct CopyScene(TempDir);
+
+struct CopyCounts {
+    compared: u64,
+    copied: u64,
+    done: u64,
+    /// `None` if it was interrupted.
+    result: Option<anyhow::Result<Vec<Unreadable>>>,
+}
+
+impl CopyScene {
+    fn new(script: &str) -> Self {
+        let scene = Self(tempfile::tempdir().unwrap());
+        scene.shell(&format!("mkdir volume; {script}"));
+        scene
+    }
+
+    fn shell(&self, script: &str) -> String {
+        let ran = Command::new("sh").args(["-ec", script]).current_dir(self.0.path()).output().unwrap();
+        assert!(ran.status.success(), "{ran:?}");
+        String::from_utf8_lossy(&ran.stdout).into_owned()
+    }
+
+    /// Copies until the end, or is interrupted after so many chunks and files.
+    fn run(&self, state: SourceState, steps: usize, ensure_source: fn() -> anyhow::Result<()>) -> CopyCounts {
+        let [source, target, rescued, journal] =
+            ["volume", "copy", "rescued", "journal"].map(|name| self.0.path().join(name));
+        let mut journal = CopyJournal::open(&journal).unwrap();
+        let mut progress = ExportProgress::new(0);
+        let copy = VolumeCopy {
+            source: &source,
+            state,
+            ensure_source: &ensure_source,
+            target: &target,
+            rescued: &rescued,
+            journal: &mut journal,
+            progress: &mut progress,
+        };
+
+        let mut running = Box::pin(copy.run());
+        let result = (0..steps).find_map(|_| running.as_mut().now_or_never());
+        drop(running);
+        journal.commit().unwrap();
+        CopyCounts { compared: progress.compared, copied: progress.copied, done: progress.done, result }
+    }
+
+    fn interrupt(&self, state: SourceState, steps: usize) -> CopyCounts {
+        self.run(state, steps, || Ok(()))
+    }
+
+    /// Copies to the end, and requires an exact copy.
+    fn finish(&self, state: SourceState) -> CopyCounts {
+        let mut counts = self.interrupt(state, usize::MAX);
+        assert!(counts.result.take().unwrap().unwrap().is_empty());
+        let list =
+            "find . -printf '%p %y %m %U %G %n %T@ %l\\n' | sort; find . -type f -exec cksum {} + | sort";
+        assert_eq!(self.shell(&format!("cd copy; {list}")), self.shell(&format!("cd volume; {list}")));
+        counts
+    }
+}
+
+fn files(count: u64, extension: &str) -> String {
+    format!("for n in $(seq {count}); do yes $n | head -c 65536 >volume/$n.{extension}; done")
+}
+
+#[test]
+fn a_resumed_copy_neither_reads_nor_writes_what_it_has() {
+    for (count, state, extension) in [(10, STOPPED, "db"), (100, STOPPED, "db"), (100, RUNNING, "JPG")] {
+        let scene = CopyScene::new(&files(count, extension));
+        // The root takes one step, and each file two.
+        let first = scene.interrupt(state, 1 + 2 * (count as usize - 3));
+        assert!(first.result.is_none());
+        scene.shell(&format!("echo edited >volume/1.{extension}; printf torn >>journal"));
+
+        let second = scene.finish(state);
+        assert_eq!((second.compared, second.copied), (0, 3 * 65536 + 7), "{count} {extension}");
+        assert_eq!(second.done.to_string(), scene.shell("du -s -B1 volume | cut -f1").trim());
+        let third = scene.finish(state);
+        assert_eq!((third.compared, third.copied), (0, 0));
+    }
+}
+
+#[test]
+fn a_large_file_goes_on_where_it_was_interrupted_and_keeps_its_holes() {
+    let scene = CopyScene::new(
+        "truncate -s 20m volume/disk; yes | head -c 8m >>volume/disk; truncate -s 40m volume/disk",
+    );
+    assert_eq!(scene.interrupt(RUNNING, 1 + 5).copied, 5 * MIB);
+    let resumed = scene.finish(RUNNING);
+    assert_eq!((resumed.compared, resumed.copied), (5 * MIB, 3 * MIB));
+    assert!(scene.0.path().join("copy/disk").metadata().unwrap().blocks() * BLOCK_BYTES < 9 * MIB);
+
+    scene.shell("fallocate --punch-hole --offset 21m --length 1m volume/disk");
+    scene.finish(RUNNING);
+}
+
+#[test]
+fn times_prove_nothing_of_a_file_that_may_be_written() {
+    let restarted = SourceState { idle_epoch: Some(8), ..STOPPED };
+    let just_written = SourceState { time_s: 0, ..RUNNING };
+    for (extension, before, after) in [
+        ("db", RUNNING, RUNNING),
+        ("db", RUNNING, STOPPED),
+        ("db", STOPPED, RUNNING),
+        ("db", STOPPED, restarted),
+        ("jpg", just_written, RUNNING),
+    ] {
+        let scene = CopyScene::new(&files(2, extension));
+        scene.finish(before);
+        let resumed = scene.finish(after);
+        assert_eq!((resumed.compared, resumed.copied), (2 * 65536, 0));
+    }
+}
+
+#[test]
+fn a_copy_that_has_changed_or_lost_its_bytes_is_written_again() {
+    let scene = CopyScene::new(&files(2, "jpg"));
+    scene.finish(STOPPED);
+    scene.shell("truncate -s 0 copy/1.jpg; truncate -s 65536 copy/1.jpg; touch -r volume/1.jpg copy/1.jpg");
+    assert_eq!(scene.finish(STOPPED).copied, 65536);
+}
+
+const BEFORE: &str = "mkdir outside; cd volume; mkdir -p becomes-file/inner gone/inner swapped-a swapped-b
+    for name in db db-wal becomes-folder becomes-link joined-a joined-b split-a gone/inner/file swapped-a/1.jpg \
+        swapped-b/1.jpg; do echo $name >$name; touch -d 2020-01-01 $name; done
+    ln split-a split-b; ln split-a split-c; ln -s ../outside was-link; ln -s db was-file-link; mkfifo pipe
+    chown 12:34 db; chmod 2750 db; chown -h 5:6 was-link";
+
+const CHANGES: &str = "cd volume; rm -r db-wal gone becomes-* was-* joined-b split-a
+    echo DB >db; touch -d 2020-01-01 db; chmod 600 split-b
+    mkdir becomes-folder was-link; echo new | tee was-link/file was-file-link becomes-file split-a
+    ln -s nowhere becomes-link; ln joined-a joined-b
+    mv swapped-a swapped; mv swapped-b swapped-a; mv swapped swapped-b";
+
+#[test]
+fn wherever_it_is_interrupted_the_copy_ends_as_the_later_volume() {
+    for steps in 1.. {
+        let scene = CopyScene::new(BEFORE);
+        let first = scene.interrupt(RUNNING, steps);
+        scene.shell(CHANGES);
+        scene.interrupt(RUNNING, steps / 2);
+        scene.finish(RUNNING);
+        assert_eq!(scene.shell("ls outside"), "");
+        if first.result.is_some() {
+            break;
+        }
+    }
+}
+
+#[test]
+fn extended_attributes_follow_the_volume() {
+    let scene = CopyScene::new("touch volume/1.jpg");
+    let [original, copy] = ["volume/1.jpg", "copy/1.jpg"].map(|name| scene.0.path().join(name));
+    rustix::fs::setxattr(&original, "user.tag", b"summer", rustix::fs::XattrFlags::empty()).unwrap();
+    scene.finish(RUNNING);
+    assert_eq!(rustix::fs::getxattr(&copy, "user.tag", &mut [0_u8; 16]), Ok(6));
+
+    rustix::fs::removexattr(&original, "user.tag").unwrap();
+    scene.finish(RUNNING);
+    assert_eq!(rustix::fs::getxattr(&copy, "user.tag", &mut [0_u8; 16]), Err(Errno::NODATA));
+}
+
+#[test]
+fn a_snapshot_that_was_given_up_does_not_empty_the_copy() {
+    let scene = CopyScene::new(&files(2, "db"));
+    scene.finish(RUNNING);
+    scene.shell("rm volume/*");
+    assert!(scene.run(RUNNING, usize::MAX, || anyhow::bail!("it is gone")).result.unwrap().is_err());
+    assert_eq!(scene.shell("ls copy"), "1.db\n2.db\n");
+}
+
+#[test]
+fn a_full_disk_is_an_error_and_no_damage() {
+    let scene =
+        CopyScene::new(&format!("{}; mkdir copy; mount -t tmpfs -o size=100k none copy", files(2, "db")));
+    let full = scene.interrupt(STOPPED, usize::MAX);
+    scene.shell("mount -o remount,size=1m copy");
+    let resumed = scene.interrupt(STOPPED, usize::MAX);
+    let difference = scene.shell("diff -r volume copy || true; umount copy");
+
+    assert_eq!(full.result.unwrap().unwrap_err().to_string(), "can't copy 2.db");
+    assert!(resumed.result.unwrap().unwrap().is_empty());
+    assert_eq!(difference, "");
+}
+
+/// An ext4 with a large folder of which one block is destroyed, a destroyed inode, and a file with a destroyed list of
+/// extents. `in-block` has the number of names that were in that block.
+const DAMAGED_EXT4: &str = r#"
+    mkdir -p files/cur
+    for n in $(seq 600); do echo "letter $n" >files/cur/a-letter-with-a-long-name-$n; done
+    echo gone >files/note
+    for n in $(seq 0 19); do echo piece | dd of=files/film bs=64k seek=$n conv=notrunc status=none; done
+    mkfs.ext4 -q -b 1024 -d files image 16m
+    e2fsck -fyD image >/dev/null || [ $? = 1 ]
+    ask() { debugfs -R "$1" image 2>/dev/null; }
+    destroy() { head -c $2 /dev/urandom | dd of=image bs=1 seek=$1 conv=notrunc status=none; }
+    block=$(ask "bmap /cur 5")
+    dd if=image bs=1024 skip=$block count=1 status=none | grep -ao 'a-letter-with-a-long-name' | wc -l >in-block
+    destroy $((block * 1024)) 1024
+    set -- $(ask "imap /note" | sed -n 's/.*block \([0-9]*\), offset \(.*\)/\1 \2/p')
+    destroy $(($1 * 1024 + $2)) 128
+    destroy $(($(ask "stat /film" | sed -n 's/.*(ETB0):\([0-9]*\).*/\1/p') * 1024)) 1024
+    mount -o loop,ro image volume"#;
+
+#[test]
+fn everything_readable_of_a_damaged_file_system_is_saved_and_the_rest_is_named() {
+    for is_resumed in [false, true] {
+        let scene = CopyScene::new(DAMAGED_EXT4);
+        if is_resumed {
+            scene.shell("cp -a files copy");
+        }
+        let result = scene.interrupt(RUNNING, usize::MAX).result;
+        scene.shell("umount volume");
+
+        let unreadable = result.unwrap().unwrap();
+        let named = Vec::from_iter(unreadable.iter().map(|it| it.path.to_str().unwrap()));
+        assert_eq!(named, ["cur", "film", "note"]);
+        assert_eq!(scene.shell("ls copy"), "cur\nfilm.damaged\nlost+found\n");
+        let number = |script: &str| scene.shell(script).trim().parse::<usize>().unwrap();
+        let lost = number("cat in-block");
+        assert_eq!(number("cat copy/cur/* | sort -u | grep -c '^letter [0-9]*$'"), 600 - lost);
+
+        if is_resumed {
+            scene.shell("cmp rescued/film files/film; cmp rescued/note files/note");
+            assert_eq!(number("ls rescued/cur | wc -l"), lost);
+        } else {
+            assert!(!scene.0.path().join("rescued").exists());
+        }
+    }
+}
