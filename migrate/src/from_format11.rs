@@ -6,6 +6,7 @@
 mod app_caveats;
 mod events;
 mod heating;
+mod mail_probe;
 mod mail_records;
 mod mail_updates;
 mod replica_counts;
@@ -23,6 +24,7 @@ const STEPS: &[fn(&mut Value)] = &[
     app_caveats::mark,
     events::convert,
     heating::record_omissions,
+    mail_probe::lengthen_default_interval,
     mail_records::convert,
     mail_updates::turn_on_mail_updates,
     replica_counts::mark_given,

@@ -392,8 +392,8 @@ pub struct MailSpec {
     pub features: Box<MailFeatures>,
 }
 
-/// Default interval of the mail probe, s.
-pub const PROBE_EVERY_DEFAULT_S: u64 = 300;
+/// Default interval between the mail probe's messages, s.
+pub const PROBE_EVERY_DEFAULT_S: u64 = 3600;
 
 const fn probe_every_default_s() -> u64 {
     PROBE_EVERY_DEFAULT_S

@@ -1,12 +1,14 @@
 //! The mail round trip: submit a message with a token over TLS as a logged-in user, wait until IMAP finds it, delete
-//! it.
+//! it. Its short form only logs in. That writes nothing, except that Dovecot updates its index once after a delivery.
 
 use super::{Legs, ProbeError, connect, within};
 use crate::imap::{ImapSession, client_config};
 use lettre::message::Mailbox;
 use lettre::transport::smtp::authentication::{Credentials, Mechanism};
-use lettre::transport::smtp::client::{Certificate, Tls, TlsParameters};
-use lettre::{Address, AsyncSmtpTransport, AsyncTransport, Message, Tokio1Executor};
+use lettre::transport::smtp::client::{AsyncSmtpConnection, Certificate, TlsParameters};
+use lettre::transport::smtp::commands::Mail;
+use lettre::transport::smtp::extension::ClientId;
+use lettre::{Address, Message};
 use rand::Rng;
 use rustls::pki_types::ServerName;
 use std::fmt;
@@ -61,19 +63,34 @@ impl MailProbe {
         let mut random = [0; 12];
         rand::rng().fill_bytes(&mut random);
         let token = hex::encode(random);
-        if let Some(smtp) = self.smtp {
-            let stream = self.leg("connection", connect(smtp)).await?;
-            self.leg(GREETING_LEG, greet_over(stream, smtp)).await?;
-            legs.pass("greet");
-        }
+
+        self.greet_smtp(legs).await?;
         self.leg("submission", self.submit(&token)).await?;
         legs.pass("submit");
-        let mut imap = self.leg("login", self.login()).await?;
+        let mut imap = self.leg("login", self.open_inbox("SELECT")).await?;
         legs.pass("login");
         let number = self.leg("delivery", wait_for(&mut imap, &token)).await?;
         legs.pass("deliver");
         self.leg("deletion", self.delete(imap, number)).await?;
         legs.pass("delete");
+        Ok(())
+    }
+
+    pub(super) async fn log_in_only(&self, legs: &mut Legs) -> Result<(), ProbeError> {
+        self.greet_smtp(legs).await?;
+        self.leg("submission", self.name_sender()).await?;
+        legs.pass("sender");
+        self.leg("login", self.open_inbox("EXAMINE")).await?.log_out().await;
+        legs.pass("login");
+        Ok(())
+    }
+
+    async fn greet_smtp(&self, legs: &mut Legs) -> Result<(), ProbeError> {
+        if let Some(smtp) = self.smtp {
+            let stream = self.leg("connection", connect(smtp)).await?;
+            self.leg(GREETING_LEG, greet_over(stream, smtp)).await?;
+            legs.pass("greet");
+        }
         Ok(())
     }
 
@@ -87,8 +104,7 @@ impl MailProbe {
     }
 
     async fn submit(&self, token: &str) -> Result<(), ProbeError> {
-        let address: Address = self.address.parse().map_err(|e| ProbeError::invalid(&self.address, e))?;
-        let mailbox = Mailbox::new(Some("Thermidor".into()), address);
+        let mailbox = Mailbox::new(Some("Thermidor".into()), self.parsed_address()?);
         let message = Message::builder()
             .from(mailbox.clone())
             .to(mailbox)
@@ -96,21 +112,41 @@ impl MailProbe {
             .raw_header(token_header(token))
             .body("This message tests mail delivery. Thermidor deletes it automatically.\n".to_owned())
             .map_err(ProbeError::Message)?;
+
+        let mut smtp = self.connect_submission().await?;
+        smtp.send(message.envelope(), &message.formatted()).await.map_err(ProbeError::Smtp)?;
+        smtp.abort().await;
+        Ok(())
+    }
+
+    /// Postfix refuses a sender if its volume is full or its filter is down. Only a recipient would make it write a file.
+    async fn name_sender(&self) -> Result<(), ProbeError> {
+        let sender = Mail::new(Some(self.parsed_address()?), Vec::new());
+        let mut smtp = self.connect_submission().await?;
+        smtp.command(sender).await.map_err(ProbeError::Smtp)?;
+        smtp.abort().await;
+        Ok(())
+    }
+
+    fn parsed_address(&self) -> Result<Address, ProbeError> {
+        self.address.parse().map_err(|e| ProbeError::invalid(&self.address, e))
+    }
+
+    /// Returns a session that has logged in.
+    async fn connect_submission(&self) -> Result<AsyncSmtpConnection, ProbeError> {
         let certificate = Certificate::from_pem(self.authority_pem.as_bytes())
             .map_err(|e| ProbeError::invalid("authority", e))?;
         let tls = TlsParameters::builder(self.server_name.clone())
             .add_root_certificate(certificate)
             .build()
             .map_err(ProbeError::Smtp)?;
-        let transport =
-            AsyncSmtpTransport::<Tokio1Executor>::builder_dangerous(self.submission.ip().to_string())
-                .port(self.submission.port())
-                .tls(Tls::Wrapper(tls))
-                .credentials(Credentials::new(self.user.clone(), self.password.clone()))
-                .authentication(vec![Mechanism::Plain])
-                .timeout(Some(self.limit))
-                .build();
-        transport.send(message).await.map(drop).map_err(ProbeError::Smtp)
+
+        let name = ClientId::default();
+        let connecting = AsyncSmtpConnection::connect_tokio1(self.submission, None, &name, Some(tls), None);
+        let mut smtp = connecting.await.map_err(ProbeError::Smtp)?;
+        let credentials = Credentials::new(self.user.clone(), self.password.clone());
+        smtp.auth(&[Mechanism::Plain], &credentials).await.map_err(ProbeError::Smtp)?;
+        Ok(smtp)
     }
 
     /// Also deletes messages that earlier, interrupted probes left.
@@ -122,10 +158,10 @@ impl MailProbe {
         Ok(())
     }
 
-    async fn login(&self) -> Result<ImapSession, ProbeError> {
+    async fn open_inbox(&self, command: &str) -> Result<ImapSession, ProbeError> {
         let mut imap = greet_imap(self.imap, &self.server_name, &self.authority_pem).await?;
         imap.log_in(&self.user, &self.password).await?;
-        imap.ask("SELECT INBOX").await?;
+        imap.ask(&format!("{command} INBOX")).await?;
         Ok(imap)
     }
 }

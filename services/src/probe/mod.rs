@@ -3,6 +3,7 @@
 
 mod error;
 mod mail;
+pub mod mail_queue;
 pub mod mailboxes;
 pub mod web;
 
@@ -44,6 +45,8 @@ pub enum Probe {
     Health,
     /// A message is sent, delivered, read and deleted.
     Mail(Box<MailProbe>),
+    /// Submission accepts a login and a sender, and IMAP opens the inbox. No message is written.
+    MailLogin(Box<MailProbe>),
 }
 
 /// One timed part of a probe.
@@ -137,6 +140,7 @@ impl Probe {
         let result = match self {
             Self::Health => return health(service, engine).await,
             Self::Mail(probe) => probe.round_trip(&mut legs).await,
+            Self::MailLogin(probe) => probe.log_in_only(&mut legs).await,
             Self::Greeting { port, begins, limit } => {
                 within(*limit, greeting(SocketAddr::new(address, *port), begins, &mut legs)).await
             }

@@ -2,8 +2,12 @@
 
 use super::*;
 use crate::docker::EngineConfig;
-use tokio::io::AsyncWriteExt;
+use rustls::pki_types::PrivateKeyDer;
+use std::sync::Arc;
+use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufStream};
 use tokio::net::TcpListener;
+use tokio::task::JoinHandle;
+use tokio_rustls::TlsAcceptor;
 
 /// A server that sends a text to its first client, and may then close the connection.
 async fn server(reply: &'static str, hangs_up: bool) -> u16 {
@@ -84,8 +88,12 @@ async fn health_is_unknown_while_docker_is_gone() {
 
 /// A mail probe whose submission and IMAP server is the test's own.
 fn mail_probe(port: u16, authority_pem: &str) -> Probe {
+    Probe::Mail(Box::new(mail_account(port, authority_pem)))
+}
+
+fn mail_account(port: u16, authority_pem: &str) -> MailProbe {
     let address = SocketAddr::from(([127, 0, 0, 1], port));
-    Probe::Mail(Box::new(MailProbe {
+    MailProbe {
         smtp: None,
         submission: address,
         imap: address,
@@ -96,7 +104,7 @@ fn mail_probe(port: u16, authority_pem: &str) -> Probe {
         password: "sesame".into(),
         own_mailbox: false,
         limit: SOON,
-    }))
+    }
 }
 
 #[tokio::test]
@@ -112,4 +120,81 @@ async fn failures_of_a_mail_server_are_explained_without_the_password() {
     assert!(closed.trouble.starts_with("submission: "), "{closed}");
     let paperless = probed(mail_probe(server("", false).await, "no certificate")).await;
     assert_eq!(paperless.healthy, Some(false), "{paperless}");
+}
+
+/// Serves one client over TLS, and answers each of its lines. The task returns those lines.
+async fn tls_server(
+    tls: TlsAcceptor,
+    greeting: &'static str,
+    answer: impl Fn(&str) -> String + Send + 'static,
+) -> (SocketAddr, JoinHandle<Vec<String>>) {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = listener.local_addr().unwrap();
+    let task = tokio::spawn(async move {
+        let mut stream = BufStream::new(tls.accept(listener.accept().await.unwrap().0).await.unwrap());
+        let mut lines = Vec::new();
+        let mut reply = greeting.to_owned();
+        loop {
+            stream.write_all(reply.as_bytes()).await.unwrap();
+            stream.flush().await.unwrap();
+            let mut line = String::new();
+            if !matches!(stream.read_line(&mut line).await, Ok(1..)) {
+                return lines;
+            }
+            reply = answer(line.trim_end());
+            lines.push(line.trim_end().to_owned());
+        }
+    });
+    (address, task)
+}
+
+/// Probes a mail server that gives this answer to a sender. Returns the commands that it got, by SMTP and then by IMAP.
+async fn probe_mail_server(kind: fn(Box<MailProbe>) -> Probe, to_sender: &'static str) -> (Probed, String) {
+    let certified = rcgen::generate_simple_self_signed(["mail.example.org".to_owned()]).unwrap();
+    let key = PrivateKeyDer::Pkcs8(certified.signing_key.serialize_der().into());
+    let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
+    let config = rustls::ServerConfig::builder_with_provider(provider);
+    let config = config.with_safe_default_protocol_versions().unwrap().with_no_client_auth();
+    let config = config.with_single_cert(vec![certified.cert.der().clone()], key).unwrap();
+    let tls = TlsAcceptor::from(Arc::new(config));
+
+    let answer_smtp = move |line: &str| {
+        let answer = match line.split(' ').next().unwrap() {
+            "EHLO" => "250-mail\r\n250 AUTH PLAIN\r\n",
+            "AUTH" => "235 ok\r\n",
+            "MAIL" => to_sender,
+            "RCPT" | "." | "QUIT" => "250 ok\r\n",
+            "DATA" => "354 go on\r\n",
+            _ => "",
+        };
+        answer.to_owned()
+    };
+    let answer_imap = |line: &str| {
+        let (tag, command) = line.split_once(' ').unwrap();
+        let data = if command.starts_with("UID SEARCH") { "* SEARCH 1" } else { "* CAPABILITY IMAP4rev1" };
+        format!("{data}\r\n{tag} OK done\r\n")
+    };
+    let (submission, smtp_lines) = tls_server(tls.clone(), "220 mail\r\n", answer_smtp).await;
+    let (imap, imap_lines) = tls_server(tls, "* OK ready\r\n", answer_imap).await;
+    let account = MailProbe { imap, limit: LIMIT, ..mail_account(submission.port(), &certified.cert.pem()) };
+    let result = probed(kind(Box::new(account))).await;
+    if result.healthy != Some(true) {
+        return (result, String::new());
+    }
+
+    let lines = [smtp_lines.await.unwrap(), imap_lines.await.unwrap()].concat();
+    let known = ["AUTH", "MAIL", "RCPT", "DATA", "QUIT", "LOGIN", "SELECT", "EXAMINE", "EXPUNGE", "LOGOUT"];
+    let words = lines.iter().flat_map(|line| line.split(' ').take(3));
+    (result, Vec::from_iter(words.filter(|word| known.contains(word))).join(" "))
+}
+
+#[tokio::test]
+async fn a_login_sends_no_command_that_writes_and_notices_a_full_volume() {
+    let (delivery, commands) = probe_mail_server(Probe::Mail, "250 ok\r\n").await;
+    assert_eq!(commands, "AUTH MAIL RCPT DATA QUIT LOGIN SELECT EXPUNGE LOGOUT", "{delivery}");
+    let (login, commands) = probe_mail_server(Probe::MailLogin, "250 ok\r\n").await;
+    assert_eq!(commands, "AUTH MAIL QUIT LOGIN EXAMINE LOGOUT", "{login}");
+
+    let (full, _) = probe_mail_server(Probe::MailLogin, "452 4.3.1 Insufficient system storage\r\n").await;
+    assert!(full.healthy == Some(false) && full.is_refusal, "{full}");
 }

@@ -187,7 +187,13 @@ fn start_radiator(tasks: &mut JoinSet<()>, context: Context, thermostat_stop: &T
     tasks.spawn(disk_space::run(node.clone(), paths.clone(), shared.clone()));
     let thermostat =
         Thermostat::new(node.clone(), engine.clone(), &paths, shared.clone(), heat.clone(), thermostat_stop);
-    let probes = Probes { node: node.clone(), paths: paths.clone(), engine, shared: shared.clone() };
+    let probes = Probes {
+        node: node.clone(),
+        paths: paths.clone(),
+        engine,
+        shared: shared.clone(),
+        deliveries: Default::default(),
+    };
     tasks.spawn(probes::run(probes));
     tasks.spawn(thermidor_radiator::health::silent_services::run(node.clone(), shared.clone()));
     tasks.spawn(thermidor_radiator::notify::restart_events::run(node.clone(), shared.clone()));

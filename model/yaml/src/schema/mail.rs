@@ -18,7 +18,7 @@ pub(super) struct MailSettings {
     message_max: Option<String>,
     /// `acme`: from the authority of the recipe `web`. `home`: signed by the home. Or one of your own. Default: `home`.
     certificate: Option<MailCertificate>,
-    /// How often the probe sends a test message. Default: 5m.
+    /// How often the probe sends a test message. Default: 1h.
     probe_every: Option<String>,
     /// More domains. Each account has its name in all of them.
     domains: Option<OneOrMany<String>>,

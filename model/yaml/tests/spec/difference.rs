@@ -287,7 +287,7 @@ fn renaming_an_account_or_domain_shows_the_loss_and_needs_consent() {
 - services.mail.settings.accounts.marie.aliases: info  (mail to it is refused)
 + services.mail.settings.accounts.marie.aliases: post
 ~ services.mail.settings.message_max: 10 MiB -> 50 MiB
-~ services.mail.settings.probe_every: 1m -> 5m
+~ services.mail.settings.probe_every: 1m -> 1h
 ";
     assert_eq!(fewer.to_string(), expected);
 }

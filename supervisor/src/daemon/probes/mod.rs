@@ -1,6 +1,7 @@
 //! Probes the services that are active here as a client would: through their published ports, at the home's address. A
 //! failure is shown in `status`. Nothing moves because of it.
 
+mod mail;
 pub(in crate::daemon) mod vault;
 mod web;
 
@@ -11,9 +12,7 @@ use thermidor_host::paths::Paths;
 use thermidor_host::slowness;
 use thermidor_host::ticks::tick;
 use thermidor_mail::config::probe_password;
-use thermidor_model::spec::{
-    JOBS_PORT, MailSpec, PROBE_ACCOUNT, PROBE_EVERY_DEFAULT_S, RecipeSpec, ServiceSpec, WEB_HTTPS,
-};
+use thermidor_model::spec::{JOBS_PORT, MailSpec, PROBE_ACCOUNT, RecipeSpec, ServiceSpec, WEB_HTTPS};
 use thermidor_model::{ServiceName, State};
 use thermidor_radiator::health::probe_health::{Health, ProbeSchedule};
 use thermidor_radiator::ingress::routes::client_address;
@@ -21,8 +20,8 @@ use thermidor_radiator::observed::SharedObserved;
 use thermidor_raft::Node;
 use thermidor_services::docker::{self, Engine};
 use thermidor_services::probe::{MailProbe, Probe, Probed};
-use thermidor_services::recipe::mail::mail_authority;
-use thermidor_services::recipe::{jobs, mail, yacy};
+use thermidor_services::recipe::mail::{PROXY_OFFSET, mail_authority};
+use thermidor_services::recipe::{jobs, yacy};
 use tokio::sync::mpsc;
 use tracing::{debug, info};
 
@@ -43,6 +42,9 @@ const PATIENCE_YACY: Duration = Duration::from_secs(24 * 3600);
 
 /// How often YaCy is probed: it may accept clients and then hang, which only a probe shows.
 const YACY_EVERY: Duration = Duration::from_secs(30);
+
+/// How often the web server is probed.
+const WEB_INTERVAL: Duration = Duration::from_secs(300);
 
 /// How often a vault is probed: its friends connect every few minutes.
 const VAULT_EVERY: Duration = Duration::from_secs(30);
@@ -73,7 +75,7 @@ pub async fn run(probes: Probes) {
             let (probes, state, done) = (probes.clone(), state.clone(), done.clone());
             tokio::spawn(async move {
                 let limit = slowness::stretched_less(PROBE_MAX);
-                let probed = tokio::time::timeout(limit, probes.probe_with_present_trust(&state, &service))
+                let probed = tokio::time::timeout(limit, probes.probe_with_present_trust(&state, &found))
                     .await
                     .unwrap_or_else(|_| {
                         Probed::of(vec![], Some(format!("no answer in {} s", limit.as_secs())))
@@ -88,11 +90,11 @@ pub async fn run(probes: Probes) {
 /// How often a service is probed; `None`: there is nothing to probe.
 fn rhythm(spec: &ServiceSpec) -> Option<ProbeSchedule> {
     let every = match &spec.recipe {
-        Some(RecipeSpec::Mail(mail)) => Duration::from_secs(mail.probe_every_s),
+        Some(RecipeSpec::Mail(settings)) => mail::round_interval(Duration::from_secs(settings.probe_every_s)),
         Some(RecipeSpec::Yacy(_)) => {
             return Some(ProbeSchedule { every: YACY_EVERY, patience: PATIENCE_YACY });
         }
-        Some(RecipeSpec::Web(_)) => Duration::from_secs(PROBE_EVERY_DEFAULT_S),
+        Some(RecipeSpec::Web(_)) => WEB_INTERVAL,
         Some(RecipeSpec::Vault(_) | RecipeSpec::Jobs) => VAULT_EVERY,
         None => spec.is_probed().then_some(HEALTH_EVERY)?,
     };
@@ -106,6 +108,7 @@ pub struct Probes {
     pub paths: Paths,
     pub engine: Engine,
     pub shared: SharedObserved,
+    pub deliveries: mail::Deliveries,
 }
 
 impl Probes {
@@ -161,24 +164,26 @@ impl Probes {
     }
 
     /// Mail may take a new certificate while it is probed: then it is probed again.
-    async fn probe_with_present_trust(&self, state: &State, service: &ServiceName) -> Probed {
-        let probed = self.probe(state, service).await;
+    async fn probe_with_present_trust(&self, state: &State, instance: &docker::ContainerStatus) -> Probed {
+        let service = &instance.service;
+        let probed = self.probe(state, instance).await;
         let now = self.node.state().borrow();
         let trusted = |state: &State| state.mail_settings(service).map(|mail| mail_authority(state, mail));
         if probed.healthy == Some(false) && trusted(state) != trusted(&now) {
-            return self.probe(&now, service).await;
+            return self.probe(&now, instance).await;
         }
         probed
     }
 
-    async fn probe(&self, state: &State, service: &ServiceName) -> Probed {
+    async fn probe(&self, state: &State, instance: &docker::ContainerStatus) -> Probed {
+        let service = &instance.service;
         let Some(spec) = state.declared_service(service) else {
             return Probed::unknown("it is not declared");
         };
         let own = self.node.address().ip();
         match &spec.recipe {
             Some(RecipeSpec::Mail(settings)) => match self.mail_probe(state, service, spec, settings) {
-                Ok(probe) => Probe::Mail(Box::new(probe)).run(service, own, &self.engine).await,
+                Ok(probe) => self.mail_round(instance, spec, settings, Box::new(probe)).await,
                 Err(e) => Probed::unknown(format!("{e:#}")),
             },
             Some(RecipeSpec::Yacy(_)) => match client_address(state, own, spec, &[yacy::http_port(spec)]) {
@@ -198,6 +203,25 @@ impl Probes {
         }
     }
 
+    async fn mail_round(
+        &self,
+        instance: &docker::ContainerStatus,
+        spec: &ServiceSpec,
+        settings: &MailSpec,
+        probe: Box<MailProbe>,
+    ) -> Probed {
+        let interval = Duration::from_secs(settings.probe_every_s);
+        let queue = mail::read_queue(&self.paths, spec);
+        let round = self.deliveries.begin(instance, interval, Instant::now(), queue).await;
+
+        let probe = if round.delivers { Probe::Mail(probe) } else { Probe::MailLogin(probe) };
+        let probed = probe.run(&instance.service, self.node.address().ip(), &self.engine).await;
+        if probed.healthy == Some(true) {
+            self.deliveries.succeed(&instance.service, round);
+        }
+        probed
+    }
+
     fn mail_probe(
         &self,
         state: &State,
@@ -207,7 +231,7 @@ impl Probes {
     ) -> anyhow::Result<MailProbe> {
         let own = self.node.address().ip();
         let client_address = |port: u16| {
-            let found = client_address(state, own, spec, &[port, port + mail::PROXY_OFFSET]);
+            let found = client_address(state, own, spec, &[port, port + PROXY_OFFSET]);
             found.with_context(|| format!("its port {port} is not published, so no client can reach it"))
         };
         Ok(MailProbe {

@@ -37,6 +37,7 @@ use thermidor_model::spec::app_paths::clean;
 use thermidor_model::spec::{APP_RECORDS, AppSpec, MountSource, PartMount, PartSpec};
 use thermidor_model::{ServiceName, SnapshotName, VolumeName};
 use thermidor_services::docker::Engine;
+use thermidor_services::probe::mail_queue::queued_messages;
 use thermidor_volume::snapshot::SnapshotPurpose;
 use volume_copy::VolumeCopy;
 
@@ -62,10 +63,6 @@ const WRITE_MAX: Duration = Duration::from_secs(600);
 
 /// How long a stopped or removed service may take to end.
 const ENDING_MAX: Duration = Duration::from_secs(600);
-
-/// The folders of a mail volume in which Postfix has one file for each undelivered message.
-const MAIL_QUEUES: [&str; 5] =
-    ["queue/maildrop", "queue/incoming", "queue/active", "queue/deferred", "queue/hold"];
 
 #[derive(Debug, Args)]
 pub struct ExportArgs {
@@ -126,7 +123,7 @@ pub fn main(paths: &Paths, args: &ExportArgs) -> Result<(), CommandError> {
     let copies = export.plan.volumes.keys().map(|it| args.folder.join(DATA).join(it.as_str()));
     for copy in copies.filter(|copy| copy.join(MAIL_BOXES).is_dir()) {
         eprintln!("Each account's mail is in {}/ACCOUNT/Maildir.", copy.join(MAIL_BOXES).display());
-        match queued_messages(&copy) {
+        match queued_messages(&copy).map(|ids| ids.len()) {
             Ok(0) => {}
             Ok(count) => eprintln!(
                 "warning: the queue has undelivered messages ({count}), which are in {}/queue in Postfix's format. Let \
@@ -172,21 +169,6 @@ fn plan_after_end(
         }
         std::thread::sleep(Duration::from_millis(500));
     }
-}
-
-fn queued_messages(copy: &Path) -> std::io::Result<usize> {
-    let mut folders = Vec::from_iter(MAIL_QUEUES.iter().map(|it| copy.join(it)).filter(|it| it.is_dir()));
-    let mut count = 0;
-    while let Some(folder) = folders.pop() {
-        for entry in fs::read_dir(folder)? {
-            let entry = entry?;
-            match entry.file_type()?.is_dir() {
-                true => folders.push(entry.path()),
-                false => count += 1,
-            }
-        }
-    }
-    Ok(count)
 }
 
 struct Export<'a> {
@@ -620,16 +602,6 @@ mod tests {
             });
         let project = AppSpec { parts: parts.into(), ..AppSpec::default() };
         assert_eq!(Vec::from_iter(images_to_save(&project)), ["built:1"]);
-    }
-
-    #[test]
-    fn only_messages_count_as_queued() {
-        let copy = tempfile::tempdir().unwrap();
-        for folder in ["queue/incoming", "queue/deferred/A", "queue/defer/A", "queue/pid"] {
-            fs::create_dir_all(copy.path().join(folder)).unwrap();
-            fs::write(copy.path().join(folder).join("A1"), "").unwrap();
-        }
-        assert_eq!(queued_messages(copy.path()).unwrap(), 2);
     }
 
     #[test]
