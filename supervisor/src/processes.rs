@@ -150,6 +150,7 @@ pub fn claim_tie_breaker(paths: &Paths) -> Result<TieOutcome, CommandError> {
 }
 
 fn run_daemon(paths: &Paths, args: RunArgs) -> Result<(), CommandError> {
+    daemon::allocator::configure();
     // A restore writes to volumes. In a memory group of its own the daemon can't block the volume processes.
     if let Err(e) = memory_cgroup::enter_own_group("daemon") {
         tracing::warn!(

@@ -1,5 +1,6 @@
 //! The daemon: decides, reconciles, stores. `run` starts its tasks, one module each.
 
+pub mod allocator;
 mod api_server;
 mod auto_update;
 #[cfg(test)]
@@ -76,6 +77,7 @@ pub async fn run(options: RunOptions) -> anyhow::Result<()> {
     let mut tasks = JoinSet::new();
     tasks.spawn(api_server::run(context.clone(), listener));
     tasks.spawn(systemd::run(node.clone()));
+    tasks.spawn(allocator::run());
     tasks.spawn(time_zone::follow(node.clone(), paths.clone()));
     tasks.spawn(context.upgrades.clone().run());
 
