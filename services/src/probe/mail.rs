@@ -1,12 +1,12 @@
 //! The mail round trip: submit a message with a token over TLS as a logged-in user, wait until IMAP finds it, delete
-//! it. Its short form only logs in. That writes nothing, except that Dovecot updates its index once after a delivery.
+//! it. Its short form logs in and names sender and recipient, but sends no message.
 
 use super::{Legs, ProbeError, connect, within};
 use crate::imap::{ImapSession, client_config};
 use lettre::message::Mailbox;
 use lettre::transport::smtp::authentication::{Credentials, Mechanism};
 use lettre::transport::smtp::client::{AsyncSmtpConnection, Certificate, TlsParameters};
-use lettre::transport::smtp::commands::Mail;
+use lettre::transport::smtp::commands::{Mail, Rcpt, Rset};
 use lettre::transport::smtp::extension::ClientId;
 use lettre::{Address, Message};
 use rand::Rng;
@@ -78,8 +78,8 @@ impl MailProbe {
 
     pub(super) async fn log_in_only(&self, legs: &mut Legs) -> Result<(), ProbeError> {
         self.greet_smtp(legs).await?;
-        self.leg("submission", self.name_sender()).await?;
-        legs.pass("sender");
+        self.leg("submission", self.offer_envelope()).await?;
+        legs.pass("envelope");
         self.leg("login", self.open_inbox("EXAMINE")).await?.log_out().await;
         legs.pass("login");
         Ok(())
@@ -119,11 +119,14 @@ impl MailProbe {
         Ok(())
     }
 
-    /// Postfix refuses a sender if its volume is full or its filter is down. Only a recipient would make it write a file.
-    async fn name_sender(&self) -> Result<(), ProbeError> {
-        let sender = Mail::new(Some(self.parsed_address()?), Vec::new());
+    /// Postfix refuses a sender if its volume is full or its filter is down. Only for a recipient does it ask its policy
+    /// service and create a queue file, which the reset removes.
+    async fn offer_envelope(&self) -> Result<(), ProbeError> {
+        let address = self.parsed_address()?;
         let mut smtp = self.connect_submission().await?;
-        smtp.command(sender).await.map_err(ProbeError::Smtp)?;
+        smtp.command(Mail::new(Some(address.clone()), Vec::new())).await.map_err(ProbeError::Smtp)?;
+        smtp.command(Rcpt::new(address, Vec::new())).await.map_err(ProbeError::Smtp)?;
+        smtp.command(Rset).await.map_err(ProbeError::Smtp)?;
         smtp.abort().await;
         Ok(())
     }

@@ -45,7 +45,7 @@ pub enum Probe {
     Health,
     /// A message is sent, delivered, read and deleted.
     Mail(Box<MailProbe>),
-    /// Submission accepts a login and a sender, and IMAP opens the inbox. No message is written.
+    /// Submission accepts a login, a sender and a recipient, and IMAP opens the inbox. No message is written.
     MailLogin(Box<MailProbe>),
 }
 

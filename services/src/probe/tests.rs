@@ -148,8 +148,11 @@ async fn tls_server(
     (address, task)
 }
 
-/// Probes a mail server that gives this answer to a sender. Returns the commands that it got, by SMTP and then by IMAP.
-async fn probe_mail_server(kind: fn(Box<MailProbe>) -> Probe, to_sender: &'static str) -> (Probed, String) {
+/// Probes a mail server that refuses this command, if any. Returns the commands that it got, by SMTP and then by IMAP.
+async fn probe_mail_server(
+    kind: fn(Box<MailProbe>) -> Probe,
+    refused: Option<&'static str>,
+) -> (Probed, String) {
     let certified = rcgen::generate_simple_self_signed(["mail.example.org".to_owned()]).unwrap();
     let key = PrivateKeyDer::Pkcs8(certified.signing_key.serialize_der().into());
     let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
@@ -160,10 +163,10 @@ async fn probe_mail_server(kind: fn(Box<MailProbe>) -> Probe, to_sender: &'stati
 
     let answer_smtp = move |line: &str| {
         let answer = match line.split(' ').next().unwrap() {
+            command if Some(command) == refused => "451 4.3.0 try again later\r\n",
             "EHLO" => "250-mail\r\n250 AUTH PLAIN\r\n",
             "AUTH" => "235 ok\r\n",
-            "MAIL" => to_sender,
-            "RCPT" | "." | "QUIT" => "250 ok\r\n",
+            "MAIL" | "RCPT" | "RSET" | "." | "QUIT" => "250 ok\r\n",
             "DATA" => "354 go on\r\n",
             _ => "",
         };
@@ -183,18 +186,21 @@ async fn probe_mail_server(kind: fn(Box<MailProbe>) -> Probe, to_sender: &'stati
     }
 
     let lines = [smtp_lines.await.unwrap(), imap_lines.await.unwrap()].concat();
-    let known = ["AUTH", "MAIL", "RCPT", "DATA", "QUIT", "LOGIN", "SELECT", "EXAMINE", "EXPUNGE", "LOGOUT"];
+    let known =
+        ["AUTH", "MAIL", "RCPT", "RSET", "DATA", "QUIT", "LOGIN", "SELECT", "EXAMINE", "EXPUNGE", "LOGOUT"];
     let words = lines.iter().flat_map(|line| line.split(' ').take(3));
     (result, Vec::from_iter(words.filter(|word| known.contains(word))).join(" "))
 }
 
 #[tokio::test]
-async fn a_login_sends_no_command_that_writes_and_notices_a_full_volume() {
-    let (delivery, commands) = probe_mail_server(Probe::Mail, "250 ok\r\n").await;
+async fn a_login_sends_no_message_and_notices_a_refused_sender_or_recipient() {
+    let (delivery, commands) = probe_mail_server(Probe::Mail, None).await;
     assert_eq!(commands, "AUTH MAIL RCPT DATA QUIT LOGIN SELECT EXPUNGE LOGOUT", "{delivery}");
-    let (login, commands) = probe_mail_server(Probe::MailLogin, "250 ok\r\n").await;
-    assert_eq!(commands, "AUTH MAIL QUIT LOGIN EXAMINE LOGOUT", "{login}");
+    let (login, commands) = probe_mail_server(Probe::MailLogin, None).await;
+    assert_eq!(commands, "AUTH MAIL RCPT RSET QUIT LOGIN EXAMINE LOGOUT", "{login}");
 
-    let (full, _) = probe_mail_server(Probe::MailLogin, "452 4.3.1 Insufficient system storage\r\n").await;
-    assert!(full.healthy == Some(false) && full.is_refusal, "{full}");
+    for command in ["MAIL", "RCPT"] {
+        let (result, _) = probe_mail_server(Probe::MailLogin, Some(command)).await;
+        assert!(result.healthy == Some(false) && result.is_refusal, "{command}: {result}");
+    }
 }

@@ -1,8 +1,9 @@
 //! Decides which rounds of mail's probe deliver a message. A delivery writes about 2 MB on each replica, so the others only
 //! log in.
 //!
-//! A login notices a server that is down, a bad certificate, a full volume and a dead filter. It misses a fault between the
-//! queue and the mailboxes. Such a fault keeps people's mail in the queue, so a new message there brings the delivery forward.
+//! A login notices a server that is down, a bad certificate, a full volume, an unwritable queue, and a dead filter or policy
+//! service. It misses a refusal of the message itself, and a fault between the queue and the mailboxes. The latter keeps people's
+//! mail in the queue, so a new message there brings the delivery forward.
 
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
