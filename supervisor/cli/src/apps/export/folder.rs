@@ -27,6 +27,10 @@ const COMPLETE: &str = "complete";
 #[derive(PartialEq, Serialize, Deserialize)]
 pub(super) struct ExportOwner {
     pub home: HomeName,
+    /// A home that was founded anew has the same name, but another authority.
+    pub authority_pem: String,
+    /// A home that was recovered has the same authority, but perhaps older data.
+    pub generation: u64,
     pub service: ServiceName,
 }
 
@@ -63,16 +67,25 @@ impl ExportFolder {
     }
 
     fn ensure_resumable(&self, names: &[String], owner: &ExportOwner) -> anyhow::Result<()> {
+        ensure!(names.iter().any(|name| name == UNFINISHED), "it is not empty");
         // Whoever else can write here could have planted the files, or a link that leads elsewhere.
-        let is_ours = names.iter().any(|name| name == UNFINISHED)
-            && is_private_folder(&self.handle.metadata()?)
-            && is_private_folder(&self.unfinished.symlink_metadata()?);
-        ensure!(is_ours, "it is not empty");
+        ensure!(
+            self.is_private()?,
+            "its unfinished export can't be resumed, because other users have access to it"
+        );
 
         if let Some(record) = durable_file::read_if_there(&self.unfinished.join(OWNER))? {
             let earlier: ExportOwner = serde_json::from_slice(&record)?;
-            let ExportOwner { home, service } = &earlier;
-            ensure!(earlier == *owner, "it has an unfinished export of {service} from the home {home}");
+            let ExportOwner { home, service, .. } = &earlier;
+            ensure!(
+                *home == owner.home && *service == owner.service,
+                "it has an unfinished export of {service} from the home {home}"
+            );
+            ensure!(
+                earlier == *owner,
+                "it has an unfinished export from before {home} was founded anew, rescued, recovered or given a new \
+                 authority. That may be the only copy of its files, so use another folder"
+            );
         } else {
             // A crash may have come while the record was written.
             let inside = durable_file::names_in(&self.unfinished)?;
@@ -86,6 +99,12 @@ impl ExportFolder {
         }
         ensure!(names.len() == 1, "it has other files besides {UNFINISHED}");
         Ok(())
+    }
+
+    /// Some file systems, such as NTFS and CIFS, accept an owner and a mode without keeping them.
+    pub fn is_private(&self) -> io::Result<bool> {
+        Ok(is_private_folder(&self.handle.metadata()?)
+            && is_private_folder(&self.unfinished.symlink_metadata()?))
     }
 
     /// Where the export is written.
@@ -148,13 +167,17 @@ fn is_private_folder(metadata: &fs::Metadata) -> bool {
 }
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     use super::*;
     use durable_file::names_in;
 
+    pub(in super::super) fn owner_of(home: &str, service: &str) -> ExportOwner {
+        let (home, service) = (home.parse().unwrap(), service.parse().unwrap());
+        ExportOwner { home, authority_pem: "first".into(), generation: 1, service }
+    }
+
     fn open(path: &Path, home: &str, service: &str) -> anyhow::Result<ExportFolder> {
-        let owner = ExportOwner { home: home.parse().unwrap(), service: service.parse().unwrap() };
-        ExportFolder::open(path, &owner)
+        ExportFolder::open(path, &owner_of(home, service))
     }
 
     fn refusal(path: &Path, home: &str, service: &str) -> String {
@@ -179,13 +202,16 @@ mod tests {
         first.handle.unlock().unwrap();
         assert_eq!(names_in(path).unwrap(), [UNFINISHED]);
 
-        let owner = ExportOwner { home: "maison".parse().unwrap(), service: "wiki".parse().unwrap() };
+        let owner = owner_of("maison", "wiki");
         let check = |owner: &ExportOwner| {
             first.ensure_resumable(&names_in(path).unwrap(), owner).map_err(|e| e.to_string())
         };
-        let other_home = ExportOwner { home: "chalet".parse().unwrap(), service: owner.service.clone() };
-        let other_service = ExportOwner { home: owner.home.clone(), service: "blog".parse().unwrap() };
-        for other in [other_home, other_service] {
+        let founded_anew = ExportOwner { authority_pem: "second".into(), ..owner_of("maison", "wiki") };
+        let recovered = ExportOwner { generation: 2, ..owner_of("maison", "wiki") };
+        for namesake in [founded_anew, recovered] {
+            assert!(check(&namesake).unwrap_err().contains("from before maison was founded anew"));
+        }
+        for other in [owner_of("chalet", "wiki"), owner_of("maison", "blog")] {
             assert_eq!(
                 check(&other).unwrap_err(),
                 "it has an unfinished export of wiki from the home maison"
@@ -208,13 +234,17 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let [unmarked, linked, shared] = ["unmarked", "linked", "shared"].map(|name| dir.path().join(name));
         durable_file::make_dir(&unmarked.join(UNFINISHED).join(PARTIAL)).unwrap();
-        written(&shared).handle.unlock().unwrap();
+        let folder = written(&shared);
+        folder.handle.unlock().unwrap();
+        assert!(folder.is_private().unwrap());
         fs::set_permissions(&shared, Permissions::from_mode(0o777)).unwrap();
+        assert!(!folder.is_private().unwrap());
         durable_file::make_dir(&linked).unwrap();
         std::os::unix::fs::symlink(shared.join(UNFINISHED), linked.join(UNFINISHED)).unwrap();
 
-        for path in [unmarked, linked, shared] {
-            assert_eq!(refusal(&path, "maison", "wiki"), "it is not empty", "{path:?}");
+        assert_eq!(refusal(&unmarked, "maison", "wiki"), "it is not empty");
+        for path in [linked, shared] {
+            assert!(refusal(&path, "maison", "wiki").ends_with("other users have access to it"), "{path:?}");
         }
     }
 

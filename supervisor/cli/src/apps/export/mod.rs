@@ -4,6 +4,7 @@ mod compose_file;
 mod folder;
 mod journal;
 mod progress;
+mod rejected_attributes;
 mod salvage;
 mod snapshots;
 mod volume_copy;
@@ -17,6 +18,7 @@ use clap::Args;
 use folder::{ExportFolder, ExportOwner};
 use journal::{CopyJournal, SourceState};
 use progress::ExportProgress;
+use rejected_attributes::RejectedAttributes;
 use salvage::Unreadable;
 use std::collections::BTreeSet;
 use std::fs::{self, File};
@@ -27,7 +29,7 @@ use thermidor_api::export::{ExportAnswer, ExportPlan, ExportSource};
 use thermidor_api::format::bytes;
 use thermidor_api::{CommandError, SnapshotCommand, client, request};
 use thermidor_app_data::volume_files::{completion_record, read_record};
-use thermidor_backup::restore::{BEFORE, OpenFolder, remove};
+use thermidor_backup::restore::{BEFORE, OpenFolder};
 use thermidor_host::disk_space::DiskSpace;
 use thermidor_host::paths::Paths;
 use thermidor_host::{clock, durable_file};
@@ -39,14 +41,14 @@ use thermidor_model::{ServiceName, SnapshotName, VolumeName};
 use thermidor_services::docker::Engine;
 use thermidor_services::probe::mail_queue::queued_messages;
 use thermidor_volume::snapshot::SnapshotPurpose;
-use volume_copy::VolumeCopy;
+use volume_copy::{VolumeCopy, move_aside};
 
 /// The folder of an export that has one folder for each volume.
 const DATA: &str = "data";
 
 const COMPOSE: &str = "compose.yaml";
 
-/// Has what an interrupted run has copied, and a later one could no longer read.
+/// Has what an interrupted run has copied, and a later one has found gone, different or unreadable.
 const EARLIER_COPIES: &str = "earlier-copies";
 
 /// The name of a Compose file that would start its app without an image or some of its data. Compose does not look for it.
@@ -88,11 +90,7 @@ pub fn main(paths: &Paths, args: &ExportArgs) -> Result<(), CommandError> {
 
     export.plan.warnings.iter().for_each(|words| eprintln!("warning: {words}"));
     let (app, folder) = (&args.app, args.folder.display());
-    if args.folder.join(EARLIER_COPIES).exists() {
-        eprintln!(
-            "warning: {folder}/{EARLIER_COPIES} has files that an interrupted run has copied, and a later one could not read"
-        );
-    }
+    warn_of_earlier_copies(&args.folder);
     if !unreadable.is_empty() {
         unreadable.iter().take(UNREADABLE_SHOWN).for_each(|line| eprintln!("unreadable: {line}"));
         let text = format!(
@@ -134,6 +132,17 @@ pub fn main(paths: &Paths, args: &ExportArgs) -> Result<(), CommandError> {
         }
     }
     Ok(())
+}
+
+fn warn_of_earlier_copies(export: &Path) {
+    let folder = export.join(EARLIER_COPIES);
+    if folder.exists() {
+        eprintln!(
+            "warning: {} has files of an interrupted run that have since been deleted, changed or damaged. Delete it \
+             if you need none of them",
+            folder.display()
+        );
+    }
 }
 
 /// Asks again for as long as the app is ending.
@@ -184,13 +193,28 @@ impl Export<'_> {
     /// Returns a line for each file or folder that could not be read.
     fn run(&self) -> Result<Vec<String>, CommandError> {
         let shown = self.args.folder.display();
-        let owner = ExportOwner { home: self.plan.home.clone(), service: self.args.app.clone() };
+        let state = client::ask(self.paths, request::State)?;
+        let owner = ExportOwner {
+            home: self.plan.home.clone(),
+            authority_pem: state.authority_pem.clone(),
+            generation: state.generation,
+            service: self.args.app.clone(),
+        };
         let folder = ExportFolder::open(&self.args.folder, &owner)
             .map_err(|e| refused(format!("can't export into {shown}: {e:#}")))?;
 
+        let hint = if folder.is_private().map_err(refused)? {
+            "run the same command again to resume it"
+        } else {
+            eprintln!(
+                "warning: the file system of {shown} ignores owners or modes. Other users may read the passwords and \
+                 data there, the app may not run on them, and an interrupted export can't be resumed"
+            );
+            "export it again into an empty folder"
+        };
         let unfinished = |error: anyhow::Error| {
-            CommandError::new(format!("{error:#}; the export in {shown} is unfinished"))
-                .with_hint("run the same command again to resume it")
+            warn_of_earlier_copies(&folder.partial());
+            CommandError::new(format!("{error:#}; the export in {shown} is unfinished")).with_hint(hint)
         };
         let error = match self.write_until_signal(&folder) {
             Ok(unreadable) => return folder.finish().map(|()| unreadable).map_err(unfinished),
@@ -270,16 +294,22 @@ impl Export<'_> {
         Ok(())
     }
 
-    /// Of an interrupted run only the volumes stay. Images and Compose files may have changed since.
-    fn remove_outdated(&self, to: &Path) -> std::io::Result<()> {
+    /// Where this run puts what it replaces, at the same paths as in the export.
+    fn earlier_copies(&self, to: &Path) -> PathBuf {
+        to.join(EARLIER_COPIES).join(self.name.as_str())
+    }
+
+    /// Of an interrupted run only the present volumes stay in place. Images and Compose files may have changed since.
+    fn move_outdated_aside(&self, to: &Path) -> std::io::Result<()> {
+        let aside = self.earlier_copies(to);
         for name in durable_file::names_in(to)? {
             if name != DATA && name != EARLIER_COPIES {
-                remove(&to.join(name))?;
+                move_aside(to, &aside, Path::new(&name))?;
             }
         }
         for name in durable_file::names_in(&to.join(DATA))? {
             if !self.plan.volumes.contains_key(name.as_str()) {
-                remove(&to.join(DATA).join(name))?;
+                move_aside(to, &aside, &Path::new(DATA).join(name))?;
             }
         }
         Ok(())
@@ -325,15 +355,17 @@ impl Export<'_> {
         journal: &mut CopyJournal,
     ) -> anyhow::Result<Vec<String>> {
         let sources = self.sources()?;
-        self.remove_outdated(to)?;
+        self.move_outdated_aside(to)?;
         let mut progress = ExportProgress::new(self.measure(engine, &sources, to).await?);
 
         fs::create_dir_all(to.join(DATA))?;
         let mut project = self.plan.project.clone();
         let mut unreadable = Vec::new();
+        let mut warnings = Vec::new();
         for ((volume, kind), source) in self.plan.volumes.iter().zip(&sources) {
             let target = to.join(DATA).join(volume.as_str());
-            let rescued = to.join(EARLIER_COPIES).join(self.name.as_str()).join(volume.as_str());
+            let rescued = self.earlier_copies(to).join(DATA).join(volume.as_str());
+            let mut rejected = RejectedAttributes::default();
             let ensure_source = || self.ensure_source(volume, source);
             let copy = VolumeCopy {
                 source,
@@ -341,12 +373,14 @@ impl Export<'_> {
                 ensure_source: &ensure_source,
                 target: &target,
                 rescued: &rescued,
+                rejected: &mut rejected,
                 journal,
                 progress: &mut progress,
             };
             let damaged = copy.run().await.with_context(|| format!("can't copy volume {volume}"))?;
             ensure_source()?;
 
+            warnings.extend(rejected.warnings(volume.as_str()));
             unreadable.extend(damaged.iter().map(|it| unreadable_line(volume, it)));
             if let Some(project) = &mut project
                 && volume.as_str() == self.args.app.as_str()
@@ -357,6 +391,7 @@ impl Export<'_> {
         }
         // This clears the bar.
         drop(progress);
+        warnings.iter().for_each(|words| eprintln!("warning: {words}"));
 
         if !unreadable.is_empty() {
             fs::write(to.join(UNREADABLE), unreadable.join("\n") + "\n")?;
@@ -535,7 +570,7 @@ mod tests {
         answer_with(&paths, [1, 2, 2, 2, 2].map(|epoch| plan_of_folder(&volume, epoch)).into());
 
         let args = ExportArgs { app: "wiki".parse().unwrap(), folder: dir.path().join("out"), yes: false };
-        let owner = ExportOwner { home: "maison".parse().unwrap(), service: args.app.clone() };
+        let owner = folder::tests::owner_of("maison", "wiki");
         let folder = ExportFolder::open(&args.folder, &owner).unwrap();
         let config = EngineConfig { socket: dir.path().join("none"), ..EngineConfig::new("", dir.path()) };
         let engine = Engine::new(config).unwrap();
@@ -561,10 +596,17 @@ mod tests {
         fs::create_dir(folder.partial().join("data/former-volume")).unwrap();
         assert!(write(2).await.unwrap().is_empty());
         folder.finish().unwrap();
-        for (path, only_name) in [("", "data"), ("data", "wiki"), ("data/wiki", "db")] {
+        for (path, only_name) in [("data", "wiki"), ("data/wiki", "db")] {
             assert_eq!(durable_file::names_in(&args.folder.join(path)).unwrap(), [only_name]);
         }
         assert_eq!(fs::read(args.folder.join("data/wiki/db")).unwrap(), b"new");
+
+        assert!(!args.folder.join("image.tar").exists());
+        let aside = args.folder.join("earlier-copies/export-1");
+        for (path, content) in [("data/wiki/db", "old"), ("data/wiki/db-wal", "old"), ("image.tar", "half")] {
+            assert_eq!(fs::read_to_string(aside.join(path)).unwrap(), content);
+        }
+        assert!(aside.join("data/former-volume").is_dir());
     }
 
     #[test]

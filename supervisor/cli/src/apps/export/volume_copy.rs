@@ -1,11 +1,14 @@
 //! Makes a folder equal to a volume, whatever an interrupted run has left in it. Owners, modes, times, extended attributes,
 //! links and holes are kept. Of a damaged volume everything readable is copied.
+//!
+//! What an earlier run has copied may be the only good copy by now, so it is only ever extended or moved aside.
 
 use super::journal::{CopyJournal, SourceState};
 use super::progress::ExportProgress;
+use super::rejected_attributes::RejectedAttributes;
 use super::salvage::{self, Saved, Unreadable};
 use anyhow::{Context as _, ensure};
-use rustix::fs::{Advice, CWD, FileType, Mode, SeekFrom};
+use rustix::fs::{Advice, CWD, FileType, Mode, SeekFrom, XattrFlags};
 use rustix::io::Errno;
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::ffi::OsString;
@@ -33,8 +36,9 @@ pub(super) struct VolumeCopy<'a> {
     /// Fails if the source is gone. A snapshot that was given up looks empty or damaged, which must not cost the copy.
     pub ensure_source: &'a dyn Fn() -> anyhow::Result<()>,
     pub target: &'a Path,
-    /// Gets what an earlier run has copied and this one can't read, since that may be the only good copy.
+    /// Gets what an earlier run has copied and is gone, different or unreadable now. Each run needs its own.
     pub rescued: &'a Path,
+    pub rejected: &'a mut RejectedAttributes,
     pub journal: &'a mut CopyJournal,
     pub progress: &'a mut ExportProgress,
 }
@@ -51,6 +55,7 @@ impl VolumeCopy<'_> {
             folders: Vec::new(),
             first_names: HashMap::new(),
             linked_copies: HashSet::new(),
+            lacking_attributes: HashSet::new(),
             unreadable: Vec::new(),
         };
 
@@ -94,6 +99,8 @@ struct CopyWalk<'a> {
     first_names: HashMap<(u64, u64), PathBuf>,
     /// The inodes of earlier copies with several names that this run has already given to an original.
     linked_copies: HashSet<(u64, u64)>,
+    /// The inodes of originals whose copies lack an attribute. They stay out of the journal, so the next run warns again.
+    lacking_attributes: HashSet<(u64, u64)>,
     committed_bytes: u64,
     unreadable: Vec<Unreadable>,
 }
@@ -142,7 +149,7 @@ impl CopyWalk<'_> {
         }
         let target = self.copy.target.join(path);
         if !self.earlier_copy(path)?.is_some_and(|earlier| earlier.is_dir()) {
-            remove(&target)?;
+            self.rescue(path)?;
             durable_file::make_dir(&target)?;
         }
 
@@ -153,11 +160,7 @@ impl CopyWalk<'_> {
             (self.copy.ensure_source)()?;
         }
         for name in surplus {
-            if error.is_some() {
-                self.rescue(&path.join(name))?;
-            } else {
-                remove(&target.join(name))?;
-            }
+            self.rescue(&path.join(name))?;
         }
 
         if let Some(error) = error {
@@ -172,9 +175,8 @@ impl CopyWalk<'_> {
         if self.earlier_copy(path)?.is_some_and(|earlier| inode(&earlier) == inode(&first)) {
             return Ok(());
         }
-        let target = self.copy.target.join(path);
-        remove(&target)?;
-        fs::hard_link(self.copy.target.join(first_name), target)
+        self.rescue(path)?;
+        fs::hard_link(self.copy.target.join(first_name), self.copy.target.join(path))
     }
 
     /// Copies anything but a folder. Returns whether it was readable.
@@ -184,19 +186,27 @@ impl CopyWalk<'_> {
             return self.copy_file(path, original).await;
         }
 
+        let is_same_kind = self.earlier_copy(path)?.is_some_and(|earlier| {
+            earlier.file_type() == original.file_type() && earlier.rdev() == original.rdev()
+        });
         if original.is_symlink() {
             let destination = match fs::read_link(self.copy.source.join(path)) {
                 Ok(destination) => destination,
                 Err(error) => return self.leave_out(path, error).map(|()| false),
             };
-            remove(&target)?;
+            self.make_room(path, is_same_kind && fs::read_link(&target)? == destination)?;
             std::os::unix::fs::symlink(destination, &target)?;
         } else {
-            remove(&target)?;
+            self.make_room(path, is_same_kind)?;
             let kind = FileType::from_raw_mode(original.mode());
             rustix::fs::mknodat(CWD, &target, kind, Mode::empty(), original.rdev())?;
         }
         self.copy_attributes(path, original)
+    }
+
+    /// An earlier link or special file is only removed if an equal one replaces it.
+    fn make_room(&self, path: &Path, is_equal: bool) -> io::Result<()> {
+        if is_equal { remove(&self.copy.target.join(path)) } else { self.rescue(path) }
     }
 
     async fn copy_file(&mut self, path: &Path, original: &Metadata) -> anyhow::Result<bool> {
@@ -206,7 +216,7 @@ impl CopyWalk<'_> {
             let is_taken = earlier.nlink() > 1 && !self.linked_copies.insert(inode(&earlier));
             let fingerprint = self.copy.state.fingerprint(path, original, &earlier);
             if is_taken || !earlier.is_file() {
-                remove(&target)?;
+                self.rescue(path)?;
             } else if fingerprint.is_some_and(|it| self.copy.journal.contains(&it)) {
                 return Ok(true);
             }
@@ -216,9 +226,17 @@ impl CopyWalk<'_> {
             Ok(file) => file,
             Err(error) => return self.leave_out(path, error).map(|()| false),
         };
+        let offset = match self.keep_if_beginning(path, &file, original.len()).await {
+            Ok(offset) => offset,
+            Err(FileFailure::Copy(error)) => return Err(error.into()),
+            Err(FileFailure::Original(error)) => {
+                return self.save_pieces(path, &file, original.len(), error).map(|()| false);
+            }
+        };
+
         let is_new = self.earlier_copy(path)?.is_none();
-        let copy = File::options().read(true).write(true).create_new(is_new).mode(0o600).open(&target)?;
-        match self.copy_content(&file, original.len(), &copy).await {
+        let copy = File::options().write(true).create_new(is_new).mode(0o600).open(&target)?;
+        match self.copy_content(&file, original.len(), &copy, offset).await {
             Ok(()) => self.copy_attributes(path, original),
             Err(FileFailure::Copy(error)) => Err(error.into()),
             Err(FileFailure::Original(error)) => {
@@ -230,10 +248,30 @@ impl CopyWalk<'_> {
         }
     }
 
-    /// Keeps the beginning that is right already, and writes the rest.
-    async fn copy_content(&mut self, file: &File, length: u64, copy: &File) -> Result<(), FileFailure> {
-        let mut offset = self.equal_bytes(file, length, copy).await?;
-        copy.set_len(offset).map_err(FileFailure::Copy)?;
+    /// Moves an earlier copy aside unless the original begins with it. Returns how many bytes are in place.
+    async fn keep_if_beginning(&mut self, path: &Path, file: &File, length: u64) -> Result<u64, FileFailure> {
+        let Some(earlier) = self.earlier_copy(path).map_err(FileFailure::Copy)? else {
+            return Ok(0);
+        };
+        let done = self.copy.progress.done;
+        let copy = File::open(self.copy.target.join(path)).map_err(FileFailure::Copy)?;
+        if earlier.len() <= length && self.equal_bytes(file, earlier.len(), &copy).await? == earlier.len() {
+            return Ok(earlier.len());
+        }
+
+        self.copy.progress.done = done;
+        self.rescue(path).map_err(FileFailure::Copy)?;
+        Ok(0)
+    }
+
+    /// Writes the rest of a copy that ends at `offset`.
+    async fn copy_content(
+        &mut self,
+        file: &File,
+        length: u64,
+        copy: &File,
+        mut offset: u64,
+    ) -> Result<(), FileFailure> {
         // Only some file systems can share blocks, and only with their own files.
         if offset == 0 && rustix::fs::ioctl_ficlone(copy, file).is_ok() {
             return Ok(());
@@ -250,7 +288,10 @@ impl CopyWalk<'_> {
             while offset < end {
                 let chunk = &mut buffer[..(end - offset).min(CHUNK_BYTES) as usize];
                 file.read_exact_at(chunk, offset).map_err(FileFailure::Original)?;
-                copy.write_all_at(chunk, offset).map_err(FileFailure::Copy)?;
+                // Some file systems, such as NFS 3, report their holes as data.
+                if chunk.iter().any(|byte| *byte != 0) {
+                    copy.write_all_at(chunk, offset).map_err(FileFailure::Copy)?;
+                }
 
                 let bytes = chunk.len() as u64;
                 offset += bytes;
@@ -264,7 +305,6 @@ impl CopyWalk<'_> {
 
     /// How far an earlier copy equals its original, in whole chunks.
     async fn equal_bytes(&mut self, file: &File, length: u64, copy: &File) -> Result<u64, FileFailure> {
-        let length = length.min(copy.metadata().map_err(FileFailure::Copy)?.len());
         if length == 0 {
             return Ok(0);
         }
@@ -302,7 +342,7 @@ impl CopyWalk<'_> {
     fn copy_attributes(&mut self, path: &Path, original: &Metadata) -> anyhow::Result<bool> {
         let read = self.source_root.hold(path).and_then(|held| FileAttributes::of(&held));
         let is_readable = read.is_ok();
-        let attributes = match read {
+        let mut attributes = match read {
             Ok(attributes) => attributes,
             Err(error) => {
                 (self.copy.ensure_source)()?;
@@ -310,11 +350,28 @@ impl CopyWalk<'_> {
                 FileAttributes::plain(original)
             }
         };
-        attributes.give_to(&self.target_root.hold(path)?, (original.atime(), original.atime_nsec()))?;
+
+        // `give_to` would drop an unsupported attribute silently, and fail on any other that is rejected.
+        let extended = std::mem::take(&mut attributes.extended);
+        let copy = self.target_root.hold(path)?;
+        attributes.give_to(&copy, (original.atime(), original.atime_nsec()))?;
+        for (name, value) in &extended {
+            match rustix::fs::setxattr(copy.path(), &name[..], &value[..], XattrFlags::empty()) {
+                Ok(()) => {}
+                Err(Errno::IO) => return Err(Errno::IO.into()),
+                Err(error) => {
+                    self.copy.rejected.add(&name[..], path, error);
+                    self.lacking_attributes.insert(inode(original));
+                }
+            }
+        }
         Ok(is_readable)
     }
 
     fn remember(&mut self, path: &Path, original: &Metadata) -> io::Result<()> {
+        if self.lacking_attributes.contains(&inode(original)) {
+            return Ok(());
+        }
         let copy = self.target_root.hold(path)?.about;
         if let Some(fingerprint) = self.copy.state.fingerprint(path, original, &copy) {
             self.copy.journal.add(fingerprint);
@@ -361,10 +418,15 @@ impl CopyWalk<'_> {
         if self.earlier_copy(path)?.is_none() {
             return Ok(());
         }
-        let place = self.copy.rescued.join(path);
-        durable_file::make_dir(place.parent().unwrap_or(self.copy.rescued))?;
-        fs::rename(self.copy.target.join(path), place)
+        move_aside(self.copy.target, self.copy.rescued, path)
     }
+}
+
+/// Moves an entry to the same path below another root.
+pub(super) fn move_aside(root: &Path, aside: &Path, path: &Path) -> io::Result<()> {
+    let place = aside.join(path);
+    durable_file::make_dir(place.parent().unwrap_or(aside))?;
+    fs::rename(root.join(path), place)
 }
 
 fn inode(metadata: &Metadata) -> (u64, u64) {

@@ -18,6 +18,7 @@ struct CopyCounts {
     compared: u64,
     copied: u64,
     done: u64,
+    warnings: Vec<String>,
     /// `None` if it was interrupted.
     result: Option<anyhow::Result<Vec<Unreadable>>>,
 }
@@ -39,6 +40,8 @@ impl CopyScene {
     fn run(&self, state: SourceState, steps: usize, ensure_source: fn() -> anyhow::Result<()>) -> CopyCounts {
         let [source, target, rescued, journal] =
             ["volume", "copy", "rescued", "journal"].map(|name| self.0.path().join(name));
+        self.shell("[ ! -e rescued ] || mv rescued $(mktemp -d rescued-XXXXXX)");
+        let mut rejected = RejectedAttributes::default();
         let mut journal = CopyJournal::open(&journal).unwrap();
         let mut progress = ExportProgress::new(0);
         let copy = VolumeCopy {
@@ -47,6 +50,7 @@ impl CopyScene {
             ensure_source: &ensure_source,
             target: &target,
             rescued: &rescued,
+            rejected: &mut rejected,
             journal: &mut journal,
             progress: &mut progress,
         };
@@ -55,7 +59,14 @@ impl CopyScene {
         let result = (0..steps).find_map(|_| running.as_mut().now_or_never());
         drop(running);
         journal.commit().unwrap();
-        CopyCounts { compared: progress.compared, copied: progress.copied, done: progress.done, result }
+        let warnings = rejected.warnings("wiki");
+        CopyCounts {
+            compared: progress.compared,
+            copied: progress.copied,
+            done: progress.done,
+            warnings,
+            result,
+        }
     }
 
     fn interrupt(&self, state: SourceState, steps: usize) -> CopyCounts {
@@ -66,6 +77,11 @@ impl CopyScene {
     fn finish(&self, state: SourceState) -> CopyCounts {
         let mut counts = self.interrupt(state, usize::MAX);
         assert!(counts.result.take().unwrap().unwrap().is_empty());
+
+        // A name that was moved aside still counts as a link of a file that has stayed.
+        self.shell(
+            "for it in rescued*; do [ -d $it ] || continue; cp -a $it new; rm -r $it; mv new $it; done",
+        );
         let list =
             "find . -printf '%p %y %m %U %G %n %T@ %l\\n' | sort; find . -type f -exec cksum {} + | sort";
         assert_eq!(self.shell(&format!("cd copy; {list}")), self.shell(&format!("cd volume; {list}")));
@@ -157,6 +173,66 @@ fn wherever_it_is_interrupted_the_copy_ends_as_the_later_volume() {
         assert_eq!(scene.shell("ls outside"), "");
         if first.result.is_some() {
             break;
+        }
+    }
+}
+
+#[test]
+fn a_resumed_copy_destroys_nothing_that_it_had() {
+    let contents = |scene: &CopyScene, folders: &str| {
+        let listed =
+            scene.shell(&format!("find {folders} -type f -exec cat {{}} + -o -type l -printf 'to %l\\n'"));
+        BTreeSet::from_iter(listed.lines().map(String::from))
+    };
+    for changes in [CHANGES, "rm -r volume/*; touch volume/db; ln -s elsewhere volume/was-link"] {
+        let scene = CopyScene::new(BEFORE);
+        scene.finish(RUNNING);
+        scene.finish(RUNNING);
+        assert!(!scene.0.path().join("rescued").exists());
+
+        let before = contents(&scene, "copy");
+        scene.shell(changes);
+        scene.finish(RUNNING);
+        assert_eq!(&before - &contents(&scene, "copy rescued"), BTreeSet::new());
+    }
+}
+
+#[test]
+fn zeros_that_are_not_reported_as_a_hole_take_no_room() {
+    let scene = CopyScene::new(
+        "mount -t tmpfs none volume; (head -c 2m /dev/zero; echo data; head -c 2m /dev/zero) >volume/disk",
+    );
+    scene.interrupt(RUNNING, usize::MAX);
+    assert_eq!(scene.shell("cmp volume/disk copy/disk 2>&1 || true; umount volume"), "");
+    assert!(scene.0.path().join("copy/disk").metadata().unwrap().blocks() * BLOCK_BYTES < 2 * MIB);
+}
+
+#[test]
+fn each_run_reports_the_attributes_that_are_rejected_and_goes_on() {
+    // Version 2, and then tag, permissions and id for the owner, user 7, the group, the mask and the others.
+    let entries =
+        [(1_u8, 6_u8), (2, 6), (4, 0), (16, 6), (32, 0)].map(|(tag, bits)| [tag, 0, bits, 0, 7, 0, 0, 0]);
+    let acl = [&[2, 0, 0, 0], entries.as_flattened()].concat();
+    let large = vec![1; 8000];
+    for (mount, name, value) in [
+        ("mount -t ramfs none copy", "system.posix_acl_access", acl),
+        (
+            "mkfs.ext4 -q -b 1024 image 4m; mount -o loop image copy; rmdir copy/lost+found",
+            "trusted.large",
+            large,
+        ),
+    ] {
+        let scene = CopyScene::new(&format!(
+            "mkdir copy; {mount}; mount -t tmpfs none volume; echo a >volume/a; ln volume/a volume/b"
+        ));
+        rustix::fs::setxattr(scene.0.path().join("volume/a"), name, &value, XattrFlags::empty()).unwrap();
+        let runs = [(); 2].map(|()| scene.interrupt(STOPPED, usize::MAX));
+        assert_eq!(scene.shell("stat -c %h copy/b || true; umount copy volume"), "2\n");
+
+        for CopyCounts { warnings, result, .. } in runs {
+            assert!(result.unwrap().unwrap().is_empty());
+            let expected = format!("{name} on files of wiki (1), such as ./a");
+            assert!(warnings.len() == 1 && warnings[0].contains(&expected), "{warnings:?}");
         }
     }
 }
