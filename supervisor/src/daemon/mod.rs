@@ -1,5 +1,6 @@
 //! The daemon: decides, reconciles, stores. `run` starts its tasks, one module each.
 
+pub mod allocator;
 mod api_server;
 mod auto_update;
 #[cfg(test)]
@@ -76,6 +77,7 @@ pub async fn run(options: RunOptions) -> anyhow::Result<()> {
     let mut tasks = JoinSet::new();
     tasks.spawn(api_server::run(context.clone(), listener));
     tasks.spawn(systemd::run(node.clone()));
+    tasks.spawn(allocator::run());
     tasks.spawn(time_zone::follow(node.clone(), paths.clone()));
     tasks.spawn(context.upgrades.clone().run());
 
@@ -187,7 +189,13 @@ fn start_radiator(tasks: &mut JoinSet<()>, context: Context, thermostat_stop: &T
     tasks.spawn(disk_space::run(node.clone(), paths.clone(), shared.clone()));
     let thermostat =
         Thermostat::new(node.clone(), engine.clone(), &paths, shared.clone(), heat.clone(), thermostat_stop);
-    let probes = Probes { node: node.clone(), paths: paths.clone(), engine, shared: shared.clone() };
+    let probes = Probes {
+        node: node.clone(),
+        paths: paths.clone(),
+        engine,
+        shared: shared.clone(),
+        deliveries: Default::default(),
+    };
     tasks.spawn(probes::run(probes));
     tasks.spawn(thermidor_radiator::health::silent_services::run(node.clone(), shared.clone()));
     tasks.spawn(thermidor_radiator::notify::restart_events::run(node.clone(), shared.clone()));
