@@ -58,7 +58,7 @@ mod secondary;
 
 pub use local_image::{LocalEffect, LocalEvent};
 pub use messages::{
-    Extents, Frame, Image, ImageHeader, ImageHistory, Op, OpKind, SessionRefusal, WIRE_VERSION,
+    Checkpoint, Extents, Frame, Image, ImageHeader, ImageHistory, Op, OpKind, SessionRefusal, WIRE_VERSION,
 };
 pub use primary::{
     CannotServe, DeviceOp, FetchedExtent, Primary, PrimaryEffect, PrimaryEvent, Progress, ProposalResult,
@@ -106,6 +106,10 @@ pub struct Limits {
     pub resync_percent: u64,
     /// Extents in one [`Frame::AskHashes`].
     pub hashes_max: usize,
+    /// The comparison pauses while more extents wait to be copied, so that their copies come from the page cache.
+    pub compared_ahead_max: usize,
+    /// A resync sends a [`Checkpoint`] after so many comparisons and copies of extents.
+    pub checkpoint_extents: u64,
 }
 
 impl Default for Limits {
@@ -125,6 +129,8 @@ impl Default for Limits {
             copies_max: 4,
             resync_percent: 50,
             hashes_max: 64,
+            compared_ahead_max: 32,
+            checkpoint_extents: 256,
         }
     }
 }
@@ -188,6 +194,12 @@ pub struct Rules {
     pub restart_clocks: bool,
     /// A silent member is dropped only if the lease was renewed during its silence.
     pub drop_when_renewed: bool,
+    /// A replica outside the set is sent an extent only after a comparison, because it may have received it before a cut.
+    pub compare_first: bool,
+    /// A replica records a checkpoint only once everything before it is durable.
+    pub sync_checkpoint: bool,
+    /// A resumed resync goes back to the extents that were written after its checkpoint.
+    pub revisit_written: bool,
 }
 
 impl Default for Rules {
@@ -220,6 +232,9 @@ impl Default for Rules {
             keep_replies: true,
             restart_clocks: true,
             drop_when_renewed: true,
+            compare_first: true,
+            sync_checkpoint: true,
+            revisit_written: true,
         }
     }
 }

@@ -493,7 +493,8 @@ impl LocalImage {
             let last = self.syncs.drain(..ready).next_back();
             if let Some(SyncRequest { seq, .. }) = last {
                 self.syncing = Some(seq);
-                if self.header.epoch == self.header.promised {
+                // A torn image acknowledges nothing. If it was put back, a checkpoint must not make it look current.
+                if self.header.epoch == self.header.promised && !self.header.torn {
                     self.header.past.asked_seq = seq;
                 }
                 self.past_to_be.0 = Some(self.header.past);

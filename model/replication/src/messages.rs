@@ -8,7 +8,7 @@ use thermidor_model::replica::{EXTENT_BYTES, Position};
 use thermidor_model::scrub::{ExtentScan, ScrubRecord};
 
 /// Version of [`Frame`] and [`ImageHeader`].
-pub const WIRE_VERSION: u32 = 2;
+pub const WIRE_VERSION: u32 = 3;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum OpKind {
@@ -68,6 +68,14 @@ impl ImageHistory {
     };
 }
 
+/// How far a resync has come: the extents before `extent` are durably as they were on the primary of `epoch` at `seq`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct Checkpoint {
+    pub epoch: u64,
+    pub seq: u64,
+    pub extent: u64,
+}
+
 /// The durable header of a replica's image.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct ImageHeader {
@@ -94,6 +102,9 @@ pub struct ImageHeader {
     /// Stored and sent separately, because the first header format does not have it.
     #[serde(skip)]
     pub past: ImageHistory,
+    /// Where the resync of a torn image may resume. It is stored and sent separately too.
+    #[serde(skip)]
+    pub checkpoint: Option<Checkpoint>,
 }
 
 impl ImageHeader {
@@ -111,6 +122,7 @@ impl ImageHeader {
             failed: false,
             line: 0,
             past: ImageHistory::default(),
+            checkpoint: None,
         }
     }
 
@@ -200,6 +212,8 @@ pub enum Frame {
         noted: Extents,
         /// `header.past`, which the header's own encoding leaves out. It is always sent.
         past: Option<ImageHistory>,
+        /// `header.checkpoint`, for the same reason.
+        checkpoint: Option<Checkpoint>,
     },
     /// Secondary to primary: the session is refused, and ends.
     Refused(SessionRefusal),
@@ -280,6 +294,8 @@ pub enum Frame {
         /// Its new size, bytes.
         size_bytes: u64,
     },
+    /// Primary to secondary, during a resync: make everything up to here durable, then record this in the header.
+    Checkpoint(Checkpoint),
 }
 
 impl Frame {

@@ -240,7 +240,8 @@ impl Disk {
         answer: impl FnOnce(io::Result<Vec<(u64, [u8; 32])>>) + Send + 'static,
     ) {
         self.queue(HASHES, move |image| {
-            let hashes = extents.into_iter().map(|extent| image.hash(extent).map(|hash| (extent, hash)));
+            let hashes =
+                extents.into_iter().map(|extent| image.hash_for_resync(extent).map(|hash| (extent, hash)));
             answer(hashes.collect());
         });
     }

@@ -24,6 +24,9 @@ pub(super) struct Peer {
     pub failed: bool,
     /// It was refused because it has later writes than the image that is served.
     pub is_later: bool,
+    /// It came with a checkpoint of this epoch, from an earlier process whose disk has lost that. So the numbers in its
+    /// checkpoints may not be this primary's.
+    pub has_foreign_checkpoint: bool,
     pub heard_ms: u64,
     /// When its session began or last delivered a frame.
     pub alive_ms: u64,
@@ -47,6 +50,7 @@ impl Peer {
             proved: false,
             failed: false,
             is_later: false,
+            has_foreign_checkpoint: false,
             heard_ms: now_ms,
             alive_ms: now_ms,
             compared_ms: 0,
@@ -92,6 +96,10 @@ pub(super) struct Stream {
     /// When the session began, ms, and how many extents were to be resynced then.
     pub began: (u64, u64),
     pub copied: u64,
+    /// The extent of the last checkpoint.
+    pub checkpoint_extent: u64,
+    /// Comparisons and copies of extents since then.
+    pub done_since_checkpoint: u64,
     /// Bytes that may be copied before the device has written more.
     pub credit: i64,
     /// When the last copy was sent, ms.
@@ -111,6 +119,21 @@ impl Stream {
             || self.unknown.contains(&extent)
             || self.compare_from.is_some_and(|from| extent >= from)
             || self.asked.as_ref().is_some_and(|(asked, _)| asked.contains(&extent))
+    }
+
+    /// The lowest extent that the replica may lack.
+    pub fn first_lacking(&self) -> Option<u64> {
+        let asked = self.asked.as_ref().and_then(|(asked, _)| asked.first());
+        let listed = [self.dirty.first(), self.unknown.first(), asked];
+        listed.into_iter().flatten().copied().chain(self.compare_from).min()
+    }
+
+    /// Leaves out the extents before a checkpoint's.
+    pub fn resume_at(&mut self, extent: u64) {
+        self.dirty = self.dirty.split_off(&extent);
+        self.unknown = self.unknown.split_off(&extent);
+        self.compare_from = self.compare_from.map(|from| from.max(extent));
+        self.checkpoint_extent = extent;
     }
 
     pub fn is_complete(&self) -> bool {

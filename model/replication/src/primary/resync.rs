@@ -1,7 +1,7 @@
 //! Sessions, and resync: from the ring of recent writes, from the extents that may differ, or by comparing all extents.
 //! The device can be written meanwhile.
 
-use super::super::messages::{Extents, Frame, ImageHeader, ImageHistory, Op, SessionRefusal};
+use super::super::messages::{Checkpoint, Extents, Frame, ImageHeader, ImageHistory, Op, SessionRefusal};
 use super::peer::{Peer, Stream};
 use super::{IDLE_MS, Primary, PrimaryEffect, TAIL};
 use std::collections::BTreeSet;
@@ -102,8 +102,9 @@ impl Primary {
             peer.shorten_grace(self.now_ms);
         }
         match frame {
-            Frame::Present { mut header, marked, noted, past } => {
+            Frame::Present { mut header, marked, noted, past, checkpoint } => {
                 header.past = past.unwrap_or(ImageHistory::UNKNOWN);
+                header.checkpoint = checkpoint;
                 self.handle_header(node, session, &header, &marked, &noted);
             }
             Frame::Ack { frames, durable } => {
@@ -208,6 +209,8 @@ impl Primary {
             return self
                 .close(node, "this radiator waits for the members in sync, which may have later writes");
         }
+        let checkpoint = header.checkpoint.filter(|checkpoint| checkpoint.epoch == epoch);
+        peer.has_foreign_checkpoint |= checkpoint.is_some() && !peer.proved;
         (peer.proved, peer.failed) = (true, false);
         if behind {
             // What it had acknowledged is lost.
@@ -252,6 +255,21 @@ impl Primary {
             stream.grade = Some(ResyncMode::Compare);
             stream.compare_from = Some(0);
         }
+
+        // Flushes wait for a member, so its extents are copied at once.
+        if !in_set && self.rules.compare_first {
+            stream.unknown.append(&mut stream.dirty);
+        }
+        if let Some(Checkpoint { seq, extent, .. }) = checkpoint
+            && !peer.has_foreign_checkpoint
+        {
+            stream.resume_at(extent);
+            if self.rules.revisit_written {
+                let written = self.last_change.range(..extent).filter(|(_, last)| **last > seq);
+                stream.unknown.extend(written.map(|(extent, _)| *extent));
+            }
+        }
+
         stream.torn = !in_set && !stream.is_complete();
         let torn = stream.torn;
         stream.began = (self.now_ms, stream.extents_left(extents));
@@ -299,6 +317,7 @@ impl Primary {
         let Some(peer) = self.peers.get_mut(&node) else { return };
         let Some(stream) = peer.stream_of(session) else { return };
         let Some((asked, seq)) = stream.asked.take() else { return };
+        stream.done_since_checkpoint += asked.len() as u64;
         let changed = |x: &u64| last_change.get(x).is_some_and(|last| *last > seq);
         stream.dirty.extend(asked.into_iter().filter(|x| changed(x) || differing.contains(x)));
         peer.compared_ms = self.now_ms;
@@ -312,6 +331,7 @@ impl Primary {
         for node in nodes {
             self.request_hashes(node);
             self.send_copies(node);
+            self.send_checkpoint(node);
             let stream = self.peers.get(&node).and_then(|p| p.stream.as_ref());
             settle |= stream.is_some_and(|s| s.is_complete() && s.settle.is_none());
         }
@@ -324,7 +344,7 @@ impl Primary {
         let extents = self.extents();
         let Some(peer) = self.peers.get_mut(&node) else { return };
         let (Some(session), Some(stream)) = (peer.session, peer.stream.as_mut()) else { return };
-        if stream.asked.is_some() {
+        if stream.asked.is_some() || stream.dirty.len() > self.limits.compared_ahead_max {
             return;
         }
         let mut ask = BTreeSet::new();
@@ -348,6 +368,23 @@ impl Primary {
         if !ask.is_empty() {
             stream.asked = Some((ask.clone(), self.seq));
             self.send(node, session, Frame::AskHashes { extents: ask.into_iter().collect() });
+        }
+    }
+
+    /// Has the replica record how far it has come, so that the next session continues there.
+    fn send_checkpoint(&mut self, node: NodeId) {
+        let Some(peer) = self.peers.get_mut(&node) else { return };
+        let (Some(session), Some(stream)) = (peer.session, peer.stream.as_mut()) else { return };
+        let is_due = stream.torn && stream.done_since_checkpoint >= self.limits.checkpoint_extents;
+        if is_due
+            && let Some(extent) = stream.first_lacking()
+            && extent > stream.checkpoint_extent
+        {
+            stream.checkpoint_extent = extent;
+            stream.done_since_checkpoint = 0;
+            self.seq += 1;
+            let checkpoint = Checkpoint { epoch: self.config.epoch, seq: self.seq, extent };
+            self.send(node, session, Frame::Checkpoint(checkpoint));
         }
     }
 
@@ -389,6 +426,7 @@ impl Primary {
             // Copies made while the device was idle are not deducted later.
             stream.credit = (stream.credit - len as i64).max(-(EXTENT_BYTES as i64));
             (stream.copied, stream.copied_ms) = (stream.copied + 1, self.now_ms);
+            stream.done_since_checkpoint += 1;
             stream.record_sent(seq, len, true);
             self.send(node, session, Frame::Copy { seq, extent, len, hole: false });
         }

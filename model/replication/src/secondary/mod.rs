@@ -3,7 +3,9 @@
 mod scrub;
 
 use super::local_image::{LocalEffect, LocalEvent, LocalImage, UNKNOWN};
-use super::messages::{Extents, Frame, Image, ImageHeader, Op, OpKind, SessionRefusal, WIRE_VERSION};
+use super::messages::{
+    Checkpoint, Extents, Frame, Image, ImageHeader, Op, OpKind, SessionRefusal, WIRE_VERSION,
+};
 use super::{Limits, Rules};
 use std::collections::VecDeque;
 use thermidor_model::replica::{EXTENT_BYTES, Position};
@@ -83,6 +85,8 @@ struct Session {
     frames: u64,
     unacked: (u64, u64),
     flushes: VecDeque<(u64, u64)>,
+    /// Checkpoints whose sync has not ended.
+    checkpoints: VecDeque<Checkpoint>,
     /// The primary's line and map, to adopt at the end of the resync.
     map: Option<(u64, Extents, Option<Position>)>,
     /// The flush after which everything is durable everywhere: once it is durable here too, no mark is needed.
@@ -307,6 +311,7 @@ impl Secondary {
             frames: 0,
             unacked: (0, 0),
             flushes: VecDeque::new(),
+            checkpoints: VecDeque::new(),
             map: None,
             sweep_at: 0,
             asked: VecDeque::new(),
@@ -358,6 +363,15 @@ impl Secondary {
                 self.local.everywhere = self.local.everywhere.max(everywhere);
                 self.local.sync(seq);
             }
+            Frame::Checkpoint(checkpoint) if self.local.header.torn => {
+                if !self.rules.sync_checkpoint {
+                    self.local.header.checkpoint = Some(checkpoint);
+                }
+                session.checkpoints.push_back(checkpoint);
+                self.local.sync(checkpoint.seq);
+            }
+            // The image has a position, which says more.
+            Frame::Checkpoint(_) => {}
             Frame::AskHashes { extents } => {
                 session.asked.push_back((session.last_handle, extents.clone()));
                 if session.was_torn {
@@ -405,12 +419,19 @@ impl Secondary {
                 self.ack();
             }
         } else if let Some(seq) = synced {
-            let mut begins = None;
-            while let Some((_, flushed)) = session.flushes.pop_front_if(|(flush, _)| *flush <= seq) {
-                begins = Some(flushed);
+            // Like a position, a checkpoint reaches the disk with the next sync.
+            while let Some(checkpoint) = session.checkpoints.pop_front_if(|waiting| waiting.seq <= seq) {
+                self.local.header.checkpoint = Some(checkpoint);
             }
-            if begins == Some(session.begins) {
-                self.settle(seq);
+
+            let mut last = None;
+            while let Some(flush) = session.flushes.pop_front_if(|(flush, _)| *flush <= seq) {
+                last = Some(flush);
+            }
+            if let Some((flush, begins)) = last
+                && begins == session.begins
+            {
+                self.settle(flush);
             }
         } else if *event == LocalEvent::HeaderSaved && self.local.header_saved() {
             let header = &self.local.header;
@@ -445,6 +466,7 @@ impl Secondary {
                 if header.epoch == epoch { (header.durable_seq, header.past.asked_seq) } else { (0, 0) };
             (header.epoch, header.durable_seq, header.torn) = (epoch, seq.max(durable), false);
             header.past.asked_seq = seq.max(asked);
+            header.checkpoint = None;
             self.local.save_header();
         } else {
             header.durable_seq = header.durable_seq.max(seq);
@@ -473,7 +495,8 @@ impl Secondary {
             let (marked, noted) = (self.local.marks().collect(), self.local.map().collect());
             let header = self.local.header.clone();
             let past = Some(header.past);
-            self.send(id, Frame::Present { header, marked, noted, past });
+            let checkpoint = header.checkpoint;
+            self.send(id, Frame::Present { header, marked, noted, past, checkpoint });
         } else if session.asked.front().is_some_and(|(after, _)| self.local.stored_up_to(*after))
             && let Some((_, extents)) = session.asked.pop_front()
         {
@@ -504,5 +527,6 @@ fn kind(frame: &Frame) -> &'static str {
         Frame::Extent { .. } => "Extent",
         Frame::Progress(_) => "Progress",
         Frame::Grow { .. } => "Grow",
+        Frame::Checkpoint(_) => "Checkpoint",
     }
 }

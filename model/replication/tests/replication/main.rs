@@ -3,6 +3,7 @@
 //! `SEEDS=1000000` runs more seeds, `FROM=100000` starts at that one, `SEED=17` repeats one and prints a trace:
 //! `SEED=17 cargo test --workspace --test replication whatever -- --nocapture`.
 
+mod catch_up;
 mod home_scenarios;
 mod mark_scenarios;
 mod model_checker;

@@ -133,7 +133,8 @@ impl PrimaryFixture {
         self.handle(PrimaryEvent::Connected { replica: node, session: node });
         let (marked, noted) = (image.marked.into_iter().collect(), image.noted.into_iter().collect());
         let past = Some(image.header.past);
-        self.receive(node, Frame::Present { header: image.header, marked, noted, past });
+        let checkpoint = image.header.checkpoint;
+        self.receive(node, Frame::Present { header: image.header, marked, noted, past, checkpoint });
     }
 
     pub fn close(&mut self, node: NodeId) {

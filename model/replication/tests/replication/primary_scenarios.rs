@@ -241,6 +241,7 @@ fn a_replica_beyond_the_ring_gets_changed_extents_during_writes_and_joins() {
     (back.header.epoch, back.header.promised, back.header.durable_seq) = (EPOCH, EPOCH, durable);
     bench.connect(3, back);
     assert!(bench.sent(3).contains(&Frame::Begin { torn: true }));
+    bench.handle(PrimaryEvent::Compared { replica: 3, session: 3, differing: (0..8).collect() });
     let during = bench.write(9);
     assert_eq!(bench.replies(during), [true]);
     bench.wait(100);

@@ -3,12 +3,13 @@
 
 use crate::model_checker::{Action, Budget, SmallHome};
 use crate::primary_fixture::{EPOCH, PrimaryFixture, config, image};
+use crate::secondary_fixture::SecondaryFixture;
 use std::collections::BTreeSet;
 use thermidor_model::NodeId;
 use thermidor_model::state::Volume;
 use thermidor_replication::{
-    DeviceOp, Frame, Image, LocalEffect, Op, OpKind, PrimaryEffect, PrimaryEvent, ProposalResult, ResyncMode,
-    Rules,
+    Checkpoint, DeviceOp, Frame, Image, LocalEffect, LocalEvent, Op, OpKind, PrimaryEffect, PrimaryEvent,
+    ProposalResult, ResyncMode, Rules,
 };
 
 /// Plays a replica that differs in these extents: everything that was written since it left.
@@ -19,11 +20,16 @@ fn compare(bench: &mut PrimaryFixture, node: NodeId, differing: &[u64]) -> BTree
     {
         asked.extend(extents.iter().copied());
         bench.receive(node, Frame::Hashes { hashes: extents.iter().map(|x| (*x, [0; 32])).collect() });
-        let differing = extents.into_iter().filter(|x| differing.contains(x)).collect();
-        bench.handle(PrimaryEvent::Compared { replica: node, session: node, differing });
+        differ_in(bench, node, extents.into_iter().filter(|x| differing.contains(x)));
         bench.receive(node, Frame::Ack { frames: 1000, durable: 0 });
     }
     asked
+}
+
+/// Ends the comparison that is under way.
+fn differ_in(bench: &mut PrimaryFixture, node: NodeId, extents: impl Iterator<Item = u64>) {
+    let differing = extents.collect();
+    bench.handle(PrimaryEvent::Compared { replica: node, session: node, differing });
 }
 
 fn is_resync_frame(frame: &Frame) -> bool {
@@ -91,10 +97,8 @@ fn after_a_long_absence_exactly_the_extents_written_meanwhile_are_copied() {
     }
     bench.connect(3, as_it_left(durable));
     assert_eq!(grade(&bench, 3), Some(ResyncMode::Map));
-    bench.receive(3, Frame::Ack { frames: 1000, durable: 0 });
-    bench.receive(3, Frame::Ack { frames: 1000, durable: 0 });
+    assert_eq!(compare(&mut bench, 3, &written), written.into(), "nothing else is compared");
     assert_eq!(bench.copied(3), written.into());
-    assert!(!bench.sent(3).iter().any(is_resync_frame), "nothing is compared");
 }
 
 #[test]
@@ -109,11 +113,11 @@ fn the_map_of_changed_extents_survives_a_restart_of_the_primary() {
     bench.write(7);
     bench.connect(3, as_it_left(durable));
     assert_eq!(grade(&bench, 3), Some(ResyncMode::Map));
-    let asked = compare(&mut bench, 3, &written);
-    assert_eq!(asked, written.into(), "only those are looked at");
+    let lacking = [2, 5, 7, 9, 10, 14];
+    assert_eq!(compare(&mut bench, 3, &lacking), lacking.into(), "only those are looked at");
     bench.wait(100);
     bench.receive(3, Frame::Ack { frames: 1000, durable: 0 });
-    assert_eq!(bench.copied(3), [2, 5, 7, 9, 10, 14].into());
+    assert_eq!(bench.copied(3), lacking.into());
 }
 
 #[test]
@@ -246,6 +250,7 @@ fn a_resync_takes_a_limited_share_of_a_busy_device_and_full_speed_on_an_idle_one
     bench.wait(100);
     bench.write(0);
     bench.connect(3, as_it_left(durable));
+    differ_in(&mut bench, 3, 0..16);
     let copied = |bench: &mut PrimaryFixture, bytes: u64| {
         let before = bench.copied(3).len();
         for _ in 0..10 {
@@ -276,6 +281,7 @@ fn resync_progress_has_amount_speed_and_remaining_time() {
     }
     bench.wait(100);
     bench.connect(3, as_it_left(durable));
+    differ_in(&mut bench, 3, 0..16);
     let begun = bench.active.progress()[&3].clone();
     assert_eq!((begun.extents_total, begun.extents_left, begun.seconds_left), (16, 16, None));
     bench.wait(2000);
@@ -283,4 +289,56 @@ fn resync_progress_has_amount_speed_and_remaining_time() {
     let on = bench.active.progress()[&3].clone();
     assert_eq!((on.extents_total, on.extents_left), (16, 12));
     assert_eq!((on.bytes_per_s, on.seconds_left), (2 << 20, Some(6)));
+}
+
+/// A torn image of no line, which has recorded a checkpoint at extent 10.
+fn half_copied(epoch: u64, seq: u64) -> Image {
+    let mut torn = image(3, &[]);
+    torn.header.torn = true;
+    torn.header.line = 0;
+    torn.header.checkpoint = Some(Checkpoint { epoch, seq, extent: 10 });
+    torn
+}
+
+#[test]
+fn a_resync_resumes_at_its_checkpoint_and_goes_back_to_what_was_written_since() {
+    let (mut bench, _) = without_three();
+    bench.write(1);
+    bench.flush();
+    let seq = bench.last_flush(2);
+    bench.write(4);
+    bench.connect(3, half_copied(EPOCH, seq));
+    assert_eq!(compare(&mut bench, 3, &[]), [4, 10, 11, 12, 13, 14, 15].into());
+}
+
+#[test]
+fn a_checkpoint_that_this_primary_did_not_send_is_ignored() {
+    // The second one is from an earlier process that served the same epoch.
+    for epoch in [EPOCH - 1, EPOCH] {
+        let mut bench = PrimaryFixture::try_new(config(&[1, 3], &[1]), image(1, &[])).unwrap();
+        for _ in 0..2 {
+            bench.connect(3, half_copied(epoch, 1));
+            assert_eq!(bench.active.progress()[&3].extents_left, 16, "epoch {epoch}");
+            bench.close(3);
+        }
+    }
+}
+
+#[test]
+fn a_checkpoint_does_not_advance_the_position_of_a_torn_image() {
+    let mut old = image(2, &[]);
+    old.header.epoch = EPOCH;
+    let position = old.header.latest_position();
+    let mut replica = SecondaryFixture::following(old, true);
+    replica.disk(LocalEvent::HeaderSaved);
+
+    let checkpoint = Checkpoint { epoch: EPOCH, seq: 900, extent: 10 };
+    replica.handle(1, Frame::Checkpoint(checkpoint));
+    assert_eq!(replica.follower.header().checkpoint, None, "its data is not durable yet");
+    replica.disk(LocalEvent::Synced { id: 900 });
+    let header = replica.follower.header();
+    assert_eq!(
+        (header.checkpoint, header.latest_position(), header.torn),
+        (Some(checkpoint), position, true)
+    );
 }

@@ -182,6 +182,7 @@ fn frames_survive_their_encoding() {
             marked: vec![1, 2],
             noted: [3, 70].into_iter().collect(),
             past: None,
+            checkpoint: None,
         },
         Frame::Op { seq: 7, op: write(1) },
         Frame::Hashes { hashes: vec![(1, [9; 32])] },

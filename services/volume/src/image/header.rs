@@ -2,7 +2,7 @@
 //! so a torn write damages only the newer slot.
 
 use serde::{Deserialize, Serialize};
-use thermidor_replication::{ImageHeader, ImageHistory};
+use thermidor_replication::{Checkpoint, ImageHeader, ImageHistory};
 
 /// The first bytes of a slot.
 const MAGIC: [u8; 8] = *b"THERMVOL";
@@ -20,7 +20,7 @@ const PREFIX: usize = 8 + 4;
 const SUM: usize = 32;
 
 /// The header. What the protocol knows of the image's past (`ImageHeader::past`) follows it in the slot; version 2 had
-/// none.
+/// none. A resync's checkpoint comes last, if there is one: earlier programs ignore it, and drop it with their first write.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Header {
     /// Version of this structure.
@@ -55,7 +55,10 @@ impl Header {
             end -= 1;
         }
         cut.words.truncate(end);
-        let body = postcard::to_vec(&(&cut, &cut.image.past)).map_err(std::io::Error::other)?;
+        let mut body = postcard::to_vec(&(&cut, &cut.image.past)).map_err(std::io::Error::other)?;
+        if let Some(checkpoint) = &cut.image.checkpoint {
+            body.extend(postcard::to_vec(checkpoint).map_err(std::io::Error::other)?);
+        }
         let mut slot = [0; SLOT_BYTES];
         slot[..8].copy_from_slice(&MAGIC);
         slot[8..PREFIX].copy_from_slice(&(body.len() as u32).to_le_bytes());
@@ -79,6 +82,16 @@ impl Header {
         Self { version: HEADER_VERSION, image: ImageHeader { past, ..self.image }, ..self }
     }
 
+    fn from_body(body: &[u8]) -> Result<Self, BadHeader> {
+        let ((header, past), rest) = postcard::take_from_bytes(body).map_err(|_| BadHeader::Damaged)?;
+        let mut header = Self::with_past(header, past);
+        if !rest.is_empty() {
+            let checkpoint: Checkpoint = postcard::from_bytes(rest).map_err(|_| BadHeader::Damaged)?;
+            header.image.checkpoint = Some(checkpoint);
+        }
+        Ok(header)
+    }
+
     fn decode(slot: &[u8; SLOT_BYTES]) -> Result<Self, BadHeader> {
         if slot[..8] != MAGIC {
             return Err(BadHeader::NoHeader);
@@ -94,10 +107,13 @@ impl Header {
             return Err(BadHeader::TooNew(version));
         }
         let header = match version {
-            2 => postcard::from_bytes(body).map(|header| Self::with_past(header, ImageHistory::UNKNOWN)),
-            _ => postcard::from_bytes(body).map(|(header, past)| Self::with_past(header, past)),
+            2 => {
+                let header = postcard::from_bytes(body).map_err(|_| BadHeader::Damaged)?;
+                Self::with_past(header, ImageHistory::UNKNOWN)
+            }
+            _ => Self::from_body(body)?,
         };
-        header.map(Self::without_full_disk_failure).map_err(|_| BadHeader::Damaged)
+        Ok(header.without_full_disk_failure())
     }
 
     /// The newer valid header of two slots.
@@ -179,6 +195,16 @@ mod tests {
         };
         let slot = known.encode().unwrap();
         assert_eq!(Header::choose([&slot, &[0; SLOT_BYTES]]), Ok(known));
+    }
+
+    #[test]
+    fn a_checkpoint_is_stored_where_earlier_programs_ignore_it() {
+        let mut torn = header(4);
+        torn.image.checkpoint = Some(Checkpoint { epoch: 3, seq: 900, extent: 512 });
+        let slot = torn.encode().unwrap();
+        assert_eq!(Header::decode(&slot), Ok(torn));
+        let as_before: (Header, ImageHistory) = postcard::from_bytes(&slot[PREFIX..]).unwrap();
+        assert_eq!(as_before, (header(4), ImageHistory::default()));
     }
 
     #[test]

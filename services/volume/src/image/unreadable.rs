@@ -88,9 +88,13 @@ impl Image {
         self.platter.read(&self.file, 0, SLOT_BYTES, |_| ())
     }
 
+    fn is_bad_sector(&self, error: &io::Error) -> bool {
+        error.raw_os_error().is_some() && self.read_header_again().is_ok()
+    }
+
     fn log_unreadable(&self, extent: u64, error: &io::Error) {
         tracing::warn!(extent, %error, "the disk can't read an extent");
-        let is_place = error.raw_os_error().is_some() && self.read_header_again().is_ok();
+        let is_place = self.is_bad_sector(error);
         let error = io::Error::new(error.kind(), error.to_string());
         let unread = FailedRead { extent: is_place.then_some(extent), given: None, error };
         self.lost.lock().unread.push(unread);
@@ -172,6 +176,18 @@ impl Image {
                 Err(e)
             }
             (gathered, _) => Ok(gathered),
+        }
+    }
+
+    /// Hashes an extent for the primary's comparison. A bad sector gives a hash that no data has, so that the extent is
+    /// written anew. Only a disk that reads nothing any longer is an error.
+    pub fn hash_for_resync(&self, extent: u64) -> io::Result<[u8; 32]> {
+        match self.hash(extent) {
+            Err(error) if self.is_bad_sector(&error) => {
+                tracing::warn!(extent, %error, "the disk can't read an extent: it is copied again");
+                Ok([0; 32])
+            }
+            hash => hash,
         }
     }
 

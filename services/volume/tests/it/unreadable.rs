@@ -383,3 +383,29 @@ fn a_snapshot_whose_data_the_disk_has_refused_is_given_up() {
         }
     });
 }
+
+#[test]
+fn a_returning_replica_survives_a_bad_sector_in_an_extent_that_it_has_missed() {
+    let ageing = Ageing::new();
+    let mut home = Home::over(219, 2, SIZE, |node, _, disk| node == 2 && ageing.mount(disk));
+    let mount = home.attach(1).unwrap();
+    home.until_in_sync(&[1, 2]);
+    let path = write_film(&mount);
+    home.kill(2);
+    home.until_in_sync(&[1]);
+
+    let file = File::options().write(true).open(&path).unwrap();
+    file.write_all_at(b"a later scene", MIDDLE as u64).unwrap();
+    // More than the primary keeps of its latest writes.
+    file.write_all_at(&vec![7; 20 * MIB as usize], 3 * MIB).unwrap();
+    file.sync_all().unwrap();
+    drop(file);
+    File::open(home.radiators[&2].places.image()).unwrap().sync_all().unwrap();
+    ageing.spoil(&film()[MIDDLE..MIDDLE + 32]);
+
+    home.start(2);
+    home.until_in_sync(&[1, 2]);
+    assert!(home.describe().contains("it is copied again"), "{}", home.describe());
+    home.detach(1).unwrap();
+    assert!(home.device(1) == home.device(2));
+}

@@ -39,6 +39,8 @@ const LIMITS: Limits = Limits {
     copies_max: 2,
     resync_percent: 50,
     hashes_max: 8,
+    compared_ahead_max: 8,
+    checkpoint_extents: 1,
 };
 
 /// How often each fault may still happen.

@@ -282,6 +282,19 @@ impl World {
         }
     }
 
+    /// A replica that is being resynced loses its connection or its power.
+    pub fn interrupt_resync(&mut self, id: NodeId) {
+        if self.calm {
+            return;
+        }
+        if self.dice.permille(500) {
+            self.crash(id, true, 30);
+        } else {
+            self.note(|| format!("{id} loses its connections"));
+            self.hang_up(id);
+        }
+    }
+
     fn change_replicas(&mut self, id: NodeId) {
         let volume = self.raft.volume().clone();
         if !volume.replicas.contains_key(&id) {

@@ -89,6 +89,10 @@ impl World {
             None => self.ended(session, way, to, from),
             Some((frame, payload)) if way == 0 => {
                 self.check_space(to, &frame);
+                // A resync is too short for other faults to hit it often.
+                if matches!(frame, Frame::Checkpoint(_)) && self.dice.permille(300) {
+                    self.after(0, 15, SimulatedEvent::InterruptResync { node: to });
+                }
                 let node = self.node(to);
                 node.next_handle += 1;
                 let handle = node.next_handle;

@@ -127,7 +127,7 @@ fn the_simulator_detects_a_missing_tail_copy() {
 
 #[test]
 fn the_simulator_detects_acting_before_a_command_is_applied() {
-    noticed(Rules { act_on_applied: false, ..Rules::default() }, 2000);
+    noticed(Rules { act_on_applied: false, ..Rules::default() }, 10_000);
 }
 
 #[test]
@@ -180,21 +180,39 @@ fn the_simulator_detects_serving_without_asking_other_members() {
     noticed(Rules { ask_the_others: false, ..Rules::default() }, 4000);
 }
 
+#[test]
+fn the_simulator_detects_a_checkpoint_before_its_data_is_durable() {
+    noticed(Rules { sync_checkpoint: false, ..Rules::default() }, 4000);
+}
+
+#[test]
+fn the_simulator_detects_a_resumed_resync_that_skips_later_writes() {
+    noticed(Rules { revisit_written: false, ..Rules::default() }, 1000);
+}
+
 // Seeds that need a rule which hardly any run needs. After a change of the simulator other ones may do so.
 const OUTDATED_RECORD: &[u64] = &[2_035_586, 2_041_146, 2_063_646, 2_080_866];
 const MEMBERS_AWAITED: &[u64] = &[399_290, 457_666, 589_166, 605_654];
 const REMOVALS_UNDER_WAY: &[u64] = &[831_891];
 const UNPROVED_EPOCH: &[u64] = &[5_618];
 
+/// Runs one of these seeds with the plain resync under which it was found, because each further frame changes its course.
+fn run_rare(seed: u64, rules: Rules) -> Result<(), String> {
+    let mut world = World::new(seed, Rules { compare_first: false, ..rules }, false);
+    world.limits.compared_ahead_max = usize::MAX;
+    world.limits.checkpoint_extents = u64::MAX;
+    world.run()
+}
+
 #[test]
 fn seeds_that_need_a_rare_rule_break_nothing() {
     for seed in [OUTDATED_RECORD, MEMBERS_AWAITED, REMOVALS_UNDER_WAY, UNPROVED_EPOCH].concat() {
-        assert_eq!(World::new(seed, Rules::default(), false).run(), Ok(()), "seed {seed}");
+        assert_eq!(run_rare(seed, Rules::default()), Ok(()), "seed {seed}");
     }
 }
 
 fn noticed_by(rules: Rules, seeds: &[u64]) {
-    let broken = seeds.iter().any(|seed| World::new(*seed, rules, false).run().is_err());
+    let broken = seeds.iter().any(|seed| run_rare(*seed, rules).is_err());
     assert!(broken, "none of the seeds {seeds:?} noticed {rules:?}");
 }
 
@@ -214,7 +232,7 @@ fn the_simulator_detects_replicas_created_while_members_are_awaited() {
 fn the_simulator_detects_map_entries_adopted_during_removals() {
     // Further checksums would give this seed another course.
     let rules = Rules { copies_abstain: false, ..Rules::default() };
-    assert_eq!(World::new(REMOVALS_UNDER_WAY[0], rules, false).run(), Ok(()));
+    assert_eq!(run_rare(REMOVALS_UNDER_WAY[0], rules), Ok(()));
     noticed_by(Rules { adopt_after_removals: false, ..rules }, REMOVALS_UNDER_WAY);
 }
 

@@ -35,6 +35,8 @@ const LIMITS: Limits = Limits {
     copies_max: 2,
     resync_percent: 50,
     hashes_max: 3,
+    compared_ahead_max: 2,
+    checkpoint_extents: 2,
 };
 
 #[derive(Debug)]
@@ -102,6 +104,7 @@ pub enum SimulatedEvent {
     Ask,
     Plan,
     Fault,
+    InterruptResync { node: NodeId },
     Start { node: NodeId },
 }
 
@@ -292,6 +295,7 @@ impl World {
             SimulatedEvent::Ask => self.ask(),
             SimulatedEvent::Plan => self.plan(),
             SimulatedEvent::Fault => self.fault(),
+            SimulatedEvent::InterruptResync { node } => self.interrupt_resync(node),
             SimulatedEvent::Start { node } => self.start(node),
         }
     }
