@@ -13,8 +13,8 @@
 //!
 //! ## What the shell guarantees
 //! 1. Frames of one session leave in the order of their `Send` effects, on one reliable stream. A [`Frame::Copy`]
-//!    carries the extent's bytes, read from the local image when it is sent, never before the effect was returned. If
-//!    the extent is a hole, the shell may set `hole` and send no bytes.
+//!    carries its bytes, read from the local image when it is sent, never before the effect was returned. If
+//!    they are all zero, the shell may set `hole` and send no bytes.
 //! 2. `Store`s may run in parallel: overlapping ones are never outstanding together. After `Stored` a read or
 //!    `fdatasync` sees the bytes.
 //! 3. `Mark` and `SaveHeader` are durable when they are answered; what `SaveHeader` notes is durable before the header.
@@ -53,6 +53,7 @@
 mod local_image;
 mod mark_allowance;
 mod messages;
+mod pieces;
 mod primary;
 mod secondary;
 
@@ -60,6 +61,7 @@ pub use local_image::{LocalEffect, LocalEvent};
 pub use messages::{
     Checkpoint, Extents, Frame, Image, ImageHeader, ImageHistory, Op, OpKind, SessionRefusal, WIRE_VERSION,
 };
+pub use pieces::{PIECE_BYTES, PieceHashes, Pieces};
 pub use primary::{
     CannotServe, DeviceOp, FetchedExtent, Primary, PrimaryEffect, PrimaryEvent, Progress, ProposalResult,
 };
@@ -99,7 +101,7 @@ pub struct Limits {
     /// Extents that may stay in the map although every replica has them. So many are compared needlessly when a replica
     /// returns, and so many can be written again without a durable write for the map.
     pub noted_max: usize,
-    /// Extents copied to one replica in parallel.
+    /// Copies under way to one replica have at most the bytes of so many extents.
     pub copies_max: usize,
     /// The resync's share of the bytes sent to a replica while the device is being written, percent below 100. While
     /// the device is idle there is no limit.
@@ -200,6 +202,8 @@ pub struct Rules {
     pub sync_checkpoint: bool,
     /// A resumed resync goes back to the extents that were written after its checkpoint.
     pub revisit_written: bool,
+    /// A write to an extent that waits for its copy adds its pieces to that copy.
+    pub copy_written_pieces: bool,
 }
 
 impl Default for Rules {
@@ -235,6 +239,7 @@ impl Default for Rules {
             compare_first: true,
             sync_checkpoint: true,
             revisit_written: true,
+            copy_written_pieces: true,
         }
     }
 }

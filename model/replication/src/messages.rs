@@ -1,5 +1,6 @@
 //! The messages between primary and secondary, and the header of an image.
 
+use super::pieces::PieceHashes;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
@@ -225,11 +226,11 @@ pub enum Frame {
     },
     /// Primary to secondary: an operation. Numbers grow, and may have gaps.
     Op { seq: u64, op: Op },
-    /// Primary to secondary: a whole extent as it is on the primary at this number, without any later write.
+    /// Primary to secondary: a part of one extent as it is on the primary at this number, without any later write.
     Copy {
         seq: u64,
-        extent: u64,
-        /// Length in bytes; the last extent of a volume may be shorter.
+        /// In the device, bytes.
+        offset: u64,
         len: u64,
         /// All bytes are zero, and none follow.
         hole: bool,
@@ -253,8 +254,8 @@ pub enum Frame {
     },
     /// Primary to secondary: hash these extents as they are after all earlier frames.
     AskHashes { extents: Vec<u64> },
-    /// Secondary to primary, answers `AskHashes`: BLAKE3 of each extent.
-    Hashes { hashes: Vec<(u64, [u8; 32])> },
+    /// Secondary to primary, answers `AskHashes`.
+    Hashes { hashes: Vec<(u64, PieceHashes)> },
     /// Secondary to primary: its progress.
     Ack {
         /// How many `Op` and `Copy` frames of this session are stored, at least in the page cache.

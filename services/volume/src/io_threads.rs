@@ -6,6 +6,7 @@ use super::image::direct_read::is_full_disk;
 use super::scrub_progress;
 use bytes::Bytes;
 use parking_lot::Mutex;
+use std::collections::BTreeMap;
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -13,7 +14,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::thread::JoinHandle;
 use thermidor_model::scrub::ScrubRecord;
-use thermidor_replication::{LocalEffect, LocalEvent};
+use thermidor_replication::{LocalEffect, LocalEvent, PieceHashes, Pieces};
 
 /// Longest queue of a thread; the protocol has only a few jobs outstanding.
 const JOBS_MAX: usize = 256;
@@ -233,11 +234,11 @@ impl Disk {
         }
     }
 
-    /// Hashes whole extents of the image.
+    /// Hashes the pieces of these extents.
     pub fn hash(
         &self,
         extents: Vec<u64>,
-        answer: impl FnOnce(io::Result<Vec<(u64, [u8; 32])>>) + Send + 'static,
+        answer: impl FnOnce(io::Result<Vec<(u64, PieceHashes)>>) + Send + 'static,
     ) {
         self.queue(HASHES, move |image| {
             let hashes =
@@ -246,11 +247,16 @@ impl Disk {
         });
     }
 
-    /// Finds the extents of the image that differ from a replica's, by their hashes.
-    pub fn compare(&self, theirs: Vec<(u64, [u8; 32])>, answer: impl FnOnce(Vec<u64>) + Send + 'static) {
+    /// Finds the pieces in which extents of the image differ from a replica's, by their hashes.
+    pub fn compare(
+        &self,
+        theirs: Vec<(u64, PieceHashes)>,
+        answer: impl FnOnce(BTreeMap<u64, Pieces>) + Send + 'static,
+    ) {
         self.queue(HASHES, move |image| {
-            let differing = theirs.iter().filter(|(extent, hash)| image.differs(*extent, hash));
-            answer(differing.map(|(extent, _)| *extent).collect());
+            let differing =
+                theirs.iter().map(|(extent, hashes)| (*extent, image.differing_pieces(*extent, hashes)));
+            answer(differing.collect());
         });
     }
 
@@ -324,7 +330,10 @@ mod tests {
         disk.hash(vec![0], move |hashes| sender.send(hashes.unwrap()).unwrap());
         let mut bytes = vec![0; 1 << 20];
         bytes[..2].copy_from_slice(b"ab");
-        assert_eq!(receiver.recv().unwrap(), vec![(0, *blake3::hash(&bytes).as_bytes())]);
+        let hashes = receiver.recv().unwrap();
+        let (sender, receiver) = channel();
+        disk.compare(hashes, move |differing| sender.send(differing).unwrap());
+        assert_eq!(receiver.recv().unwrap(), BTreeMap::from([(0, Pieces::NONE)]));
         let (sender, receiver) = channel();
         let look = LocalEffect::Scrub { id: 9, extent: 0 };
         disk.execute(look, &Bytes::new(), move |event| sender.send(event).unwrap());

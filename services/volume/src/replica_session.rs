@@ -17,7 +17,7 @@ use std::net::{Shutdown, TcpStream};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use thermidor_model::NodeId;
-use thermidor_replication::Frame;
+use thermidor_replication::{EXTENT_BYTES, Frame};
 use tokio::sync::oneshot;
 use tokio_rustls::TlsStream;
 
@@ -212,7 +212,7 @@ impl Wire {
                 return false;
             }
             let copy = match outgoing.frame {
-                Frame::Copy { extent, .. } => Some(self.copies.queue(extent)),
+                Frame::Copy { offset, .. } => Some(self.copies.queue(offset / EXTENT_BYTES)),
                 _ => None,
             };
             line.frames.push_back(UnsentFrame { outgoing, copy });
@@ -332,18 +332,25 @@ impl Wire {
     /// Adds a frame to the buffer; large payloads are sent in pieces.
     fn write(&self, queued: UnsentFrame, image: &Image, buffer: &mut Vec<u8>) -> io::Result<()> {
         let UnsentFrame { outgoing: Outgoing { mut frame, mut payload }, copy } = queued;
-        if let Frame::Copy { extent, len, hole, .. } | Frame::Extent { extent, len, hole } = &mut frame {
+        let to_read = match &mut frame {
+            Frame::Copy { offset, len, hole, .. } => Some((*offset, *len, hole)),
+            Frame::Extent { extent, len, hole } => Some((*extent * EXTENT_BYTES, *len, hole)),
+            _ => None,
+        };
+        if let Some((offset, len, hole)) = to_read {
+            let extent = offset / EXTENT_BYTES;
             let mut bytes = match self.replica {
-                Some(replica) => self.extent_for(replica, *extent, image, buffer)?,
-                None => image.extent_to_send(*extent)?,
+                Some(replica) => self.extent_for(replica, extent, image, buffer)?,
+                None => image.extent_to_send(extent)?,
             };
             if let Some(copy) = copy {
                 bytes = copy.as_queued(bytes);
             }
             // While a device grows, the image may be shorter or longer than the state machine expects; new space is
             // zero.
-            bytes.resize(*len as usize, 0);
-            payload = bytes.into();
+            let start = (offset % EXTENT_BYTES) as usize;
+            bytes.resize(start + len as usize, 0);
+            payload = Bytes::from(bytes).slice(start..);
             *hole = payload.iter().all(|b| *b == 0);
         }
         encode(&frame, buffer)?;

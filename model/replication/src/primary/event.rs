@@ -2,6 +2,7 @@
 
 use super::super::local_image::{LocalEffect, LocalEvent};
 use super::super::messages::{Frame, Op};
+use super::super::pieces::{PieceHashes, Pieces};
 use std::collections::BTreeMap;
 use thermidor_model::command::Command;
 use thermidor_model::name::NodeId;
@@ -57,8 +58,8 @@ pub enum PrimaryEvent {
     Compared {
         replica: NodeId,
         session: u64,
-        /// Extents whose local hash differs from the given one.
-        differing: Vec<u64>,
+        /// By extent, the pieces whose local hash differs from the given one. Equal extents may be left out.
+        differing: BTreeMap<u64, Pieces>,
     },
     /// The volume's record, each time the local Raft node applies a change of it.
     Config(Volume),
@@ -144,8 +145,8 @@ pub enum PrimaryEffect {
     Compare {
         replica: NodeId,
         session: u64,
-        /// Extents, with the replica's BLAKE3 of each.
-        hashes: Vec<(u64, [u8; 32])>,
+        /// Extents, with the replica's hashes of each.
+        hashes: Vec<(u64, PieceHashes)>,
     },
     /// Read this extent of the local image. Answered by [`PrimaryEvent::Fetched`].
     ReadExtent {
@@ -204,7 +205,7 @@ pub struct Progress {
     pub extents_left: u64,
     /// Extents that had to be compared or copied when the session began.
     pub extents_total: u64,
-    /// Extents copied in this session.
+    /// Extents of which anything was copied in this session.
     pub extents_copied: u64,
     /// Average speed of the resync in this session, bytes a second; 0 once nothing is left.
     pub bytes_per_s: u64,

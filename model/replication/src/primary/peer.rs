@@ -1,7 +1,8 @@
 //! What the primary knows of one secondary, and the stream to it.
 
+use super::super::pieces::Pieces;
 use super::pause::RECONNECT_MS;
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use thermidor_model::name::ReplicaId;
 use thermidor_model::replica::EXTENT_BYTES;
 use thermidor_model::replica::ResyncMode;
@@ -82,9 +83,11 @@ pub(super) struct Sent {
 pub(super) struct Stream {
     pub sent: VecDeque<Sent>,
     pub in_flight: u64,
-    pub copying: usize,
+    /// The part of `in_flight` that is copies.
+    pub copying_bytes: u64,
     pub frames_acked: u64,
-    pub dirty: BTreeSet<u64>,
+    /// The pieces to copy, by extent.
+    pub dirty: BTreeMap<u64, Pieces>,
     /// Extents to compare, and to copy if they differ.
     pub unknown: BTreeSet<u64>,
     /// All extents from here on have to be compared.
@@ -115,16 +118,21 @@ pub(super) struct Stream {
 impl Stream {
     /// Whether the replica may lack this extent, so that its writes need not be sent.
     pub fn lacks(&self, extent: u64) -> bool {
-        self.dirty.contains(&extent)
+        self.dirty.contains_key(&extent)
             || self.unknown.contains(&extent)
             || self.compare_from.is_some_and(|from| extent >= from)
             || self.asked.as_ref().is_some_and(|(asked, _)| asked.contains(&extent))
     }
 
+    /// Has these extents copied completely.
+    pub fn copy_whole(&mut self, extents: impl IntoIterator<Item = u64>) {
+        self.dirty.extend(extents.into_iter().map(|extent| (extent, Pieces::ALL)));
+    }
+
     /// The lowest extent that the replica may lack.
     pub fn first_lacking(&self) -> Option<u64> {
         let asked = self.asked.as_ref().and_then(|(asked, _)| asked.first());
-        let listed = [self.dirty.first(), self.unknown.first(), asked];
+        let listed = [self.dirty.keys().next(), self.unknown.first(), asked];
         listed.into_iter().flatten().copied().chain(self.compare_from).min()
     }
 
@@ -146,7 +154,8 @@ impl Stream {
     /// Extents left to compare or copy, of `extents` in the volume.
     pub fn extents_left(&self, extents: u64) -> u64 {
         let asked = self.asked.as_ref().map_or(0, |(asked, _)| asked.len());
-        (self.dirty.len() + self.unknown.len() + asked + self.copying) as u64
+        (self.dirty.len() + self.unknown.len() + asked) as u64
+            + self.copying_bytes.div_ceil(EXTENT_BYTES)
             + self.compare_from.map_or(0, |from| extents.saturating_sub(from))
     }
 
@@ -167,7 +176,9 @@ impl Stream {
     pub fn record_sent(&mut self, seq: u64, bytes: u64, copy: bool) {
         self.sent.push_back(Sent { seq, bytes, copy });
         self.in_flight += bytes;
-        self.copying += usize::from(copy);
+        if copy {
+            self.copying_bytes += bytes;
+        }
     }
 
     /// Records that `frames` frames are stored there; returns the number of the last one.
@@ -177,7 +188,9 @@ impl Stream {
             let Some(sent) = self.sent.pop_front() else { break };
             self.frames_acked += 1;
             self.in_flight -= sent.bytes;
-            self.copying -= usize::from(sent.copy);
+            if sent.copy {
+                self.copying_bytes -= sent.bytes;
+            }
             last = Some(sent.seq);
         }
         last

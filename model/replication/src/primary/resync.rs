@@ -2,9 +2,10 @@
 //! The device can be written meanwhile.
 
 use super::super::messages::{Checkpoint, Extents, Frame, ImageHeader, ImageHistory, Op, SessionRefusal};
+use super::super::pieces::Pieces;
 use super::peer::{Peer, Stream};
 use super::{IDLE_MS, Primary, PrimaryEffect, TAIL};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use thermidor_model::name::NodeId;
 use thermidor_model::replica::ResyncMode;
 use thermidor_model::replica::{EXTENT_BYTES, Position};
@@ -228,16 +229,16 @@ impl Primary {
                 from_ring = Some(held);
                 stream.grade = Some(ResyncMode::Ring);
             } else {
-                stream.dirty = self.last_change.iter().filter(|(_, s)| **s > held).map(|(x, _)| *x).collect();
+                stream.copy_whole(self.last_change.iter().filter(|(_, s)| **s > held).map(|(x, _)| *x));
             }
         } else if peer.base_in_set && !header.torn && !behind {
             let tail = |seq: &u64| *seq == TAIL;
             let changed = self.last_change.iter();
-            stream.dirty = changed.clone().filter(|(_, s)| !tail(s)).map(|(x, _)| *x).collect();
+            stream.copy_whole(changed.clone().filter(|(_, s)| !tail(s)).map(|(x, _)| *x));
             if self.rules.copy_tail {
                 let mine = changed.filter(|(_, s)| tail(s)).map(|(x, _)| *x);
                 stream.unknown = mine.chain(marked.iter().copied()).collect();
-                stream.unknown.retain(|x| *x < extents && !stream.dirty.contains(x));
+                stream.unknown.retain(|x| *x < extents && !stream.dirty.contains_key(x));
             }
         } else if in_set {
             return self.close(node, "the image there is older than a member's");
@@ -246,10 +247,10 @@ impl Primary {
             && (header.latest_position() >= self.local.header.past.replicas || !self.rules.prove_position)
         {
             let changed = self.last_change.iter().filter(|(_, s)| **s != TAIL);
-            stream.dirty = changed.map(|(x, _)| *x).collect();
+            stream.copy_whole(changed.map(|(x, _)| *x));
             let mine = self.local.map().chain(self.local.marks());
             let theirs = noted.within(extents).chain(marked.iter().copied());
-            stream.unknown = mine.chain(theirs).filter(|x| !stream.dirty.contains(x)).collect();
+            stream.unknown = mine.chain(theirs).filter(|x| !stream.dirty.contains_key(x)).collect();
             stream.unknown.retain(|x| *x < extents);
         } else {
             stream.grade = Some(ResyncMode::Compare);
@@ -258,7 +259,7 @@ impl Primary {
 
         // Flushes wait for a member, so its extents are copied at once.
         if !in_set && self.rules.compare_first {
-            stream.unknown.append(&mut stream.dirty);
+            stream.unknown.extend(std::mem::take(&mut stream.dirty).into_keys());
         }
         if let Some(Checkpoint { seq, extent, .. }) = checkpoint
             && !peer.has_foreign_checkpoint
@@ -292,10 +293,15 @@ impl Primary {
         let Some(peer) = self.peers.get_mut(&node) else { return };
         let (Some(session), Some(stream)) = (peer.session, peer.stream.as_mut()) else { return };
         if op.extents().all(|extent| stream.lacks(extent)) {
+            if self.rules.copy_written_pieces {
+                for (extent, pieces) in stream.dirty.range_mut(op.extents()) {
+                    *pieces |= Pieces::changed_by(&op, *extent);
+                }
+            }
             return;
         }
         if !counted && stream.in_flight > 0 && stream.in_flight + op.payload() > window {
-            stream.dirty.extend(op.extents());
+            stream.copy_whole(op.extents());
             if !stream.torn || stream.settle.is_some() {
                 (stream.torn, stream.settle) = (true, None);
                 self.send(node, session, Frame::Begin { torn: true });
@@ -312,14 +318,20 @@ impl Primary {
         self.send(node, session, Frame::Op { seq, op });
     }
 
-    pub(super) fn compared(&mut self, node: NodeId, session: u64, differing: &[u64]) {
+    pub(super) fn compared(&mut self, node: NodeId, session: u64, differing: &BTreeMap<u64, Pieces>) {
         let last_change = &self.last_change;
         let Some(peer) = self.peers.get_mut(&node) else { return };
         let Some(stream) = peer.stream_of(session) else { return };
         let Some((asked, seq)) = stream.asked.take() else { return };
         stream.done_since_checkpoint += asked.len() as u64;
-        let changed = |x: &u64| last_change.get(x).is_some_and(|last| *last > seq);
-        stream.dirty.extend(asked.into_iter().filter(|x| changed(x) || differing.contains(x)));
+        for extent in asked {
+            let is_changed = last_change.get(&extent).is_some_and(|last| *last > seq);
+            let pieces =
+                if is_changed { Pieces::ALL } else { differing.get(&extent).copied().unwrap_or_default() };
+            if pieces != Pieces::NONE {
+                *stream.dirty.entry(extent).or_default() |= pieces;
+            }
+        }
         peer.compared_ms = self.now_ms;
     }
 
@@ -360,8 +372,8 @@ impl Primary {
             && let Some(extent) = next()
         {
             if self.local.has_unstored_change(extent) {
-                stream.dirty.insert(extent);
-            } else if !stream.dirty.contains(&extent) {
+                stream.dirty.insert(extent, Pieces::ALL);
+            } else if stream.dirty.get(&extent) != Some(&Pieces::ALL) {
                 ask.insert(extent);
             }
         }
@@ -405,7 +417,8 @@ impl Primary {
         loop {
             let Some(peer) = self.peers.get_mut(&node) else { return };
             let (Some(session), Some(stream)) = (peer.session, peer.stream.as_mut()) else { return };
-            if stream.dirty.is_empty() || stream.copying >= self.limits.copies_max {
+            let has_room = stream.copying_bytes.div_ceil(EXTENT_BYTES) < self.limits.copies_max as u64;
+            if stream.dirty.is_empty() || !has_room {
                 return;
             }
             let due = self.now_ms >= stream.copied_ms + 2 * IDLE_MS;
@@ -414,21 +427,25 @@ impl Primary {
             }
             // An extent that is written all the time would never be free: new writes to it wait until the current ones
             // have ended.
-            let Some(extent) = stream.dirty.iter().find(|x| !self.local.has_unstored_change(**x)).copied()
-            else {
-                self.held = stream.dirty.first().copied();
+            let free = stream.dirty.iter().find(|(extent, _)| !self.local.has_unstored_change(**extent));
+            let Some((&extent, &pieces)) = free else {
+                self.held = stream.dirty.keys().next().copied();
                 return;
             };
             stream.dirty.remove(&extent);
-            self.seq += 1;
-            let (seq, offset) = (self.seq, extent * EXTENT_BYTES);
-            let len = EXTENT_BYTES.min(self.config.size_bytes - offset);
-            // Copies made while the device was idle are not deducted later.
-            stream.credit = (stream.credit - len as i64).max(-(EXTENT_BYTES as i64));
-            (stream.copied, stream.copied_ms) = (stream.copied + 1, self.now_ms);
+            stream.copied += 1;
+            stream.copied_ms = self.now_ms;
             stream.done_since_checkpoint += 1;
-            stream.record_sent(seq, len, true);
-            self.send(node, session, Frame::Copy { seq, extent, len, hole: false });
+
+            for run in pieces.runs(extent, self.config.size_bytes) {
+                self.seq += 1;
+                let len = run.end - run.start;
+                // Copies made while the device was idle are not deducted later.
+                stream.credit = (stream.credit - len as i64).max(-(EXTENT_BYTES as i64));
+                stream.record_sent(self.seq, len, true);
+                let frame = Frame::Copy { seq: self.seq, offset: run.start, len, hole: false };
+                self.out.push(PrimaryEffect::Send { replica: node, session, frame });
+            }
         }
     }
 }

@@ -6,6 +6,7 @@ use super::local_image::{LocalEffect, LocalEvent, LocalImage, UNKNOWN};
 use super::messages::{
     Checkpoint, Extents, Frame, Image, ImageHeader, Op, OpKind, SessionRefusal, WIRE_VERSION,
 };
+use super::pieces::PieceHashes;
 use super::{Limits, Rules};
 use std::collections::VecDeque;
 use thermidor_model::replica::{EXTENT_BYTES, Position};
@@ -27,8 +28,7 @@ pub enum SecondaryEvent {
     /// Answers [`SecondaryEffect::Hash`].
     Hashed {
         session: u64,
-        /// BLAKE3 of each requested extent.
-        hashes: Vec<(u64, [u8; 32])>,
+        hashes: Vec<(u64, PieceHashes)>,
     },
     /// The disk had space for an image of this size when it was last checked.
     Room {
@@ -347,10 +347,10 @@ impl Secondary {
             Frame::Ping => self.ack(),
             _ if !session.begun => self.refuse(id, SessionRefusal::Unexpected(kind(&frame).into())),
             Frame::Op { seq, op } => self.store(handle, seq, op),
-            Frame::Copy { seq, extent, len, hole } => {
+            Frame::Copy { seq, offset, len, hole } => {
                 let kind = if hole { OpKind::Zero } else { OpKind::Write };
-                self.set_copy(extent, true);
-                self.store(handle, seq, Op { kind, offset: extent * EXTENT_BYTES, len });
+                self.set_copy(offset / EXTENT_BYTES, true);
+                self.store(handle, seq, Op { kind, offset, len });
             }
             Frame::Map { line, noted, replicas } => session.map = Some((line, noted, replicas)),
             Frame::Flush { seq, all_durable, everywhere } => {

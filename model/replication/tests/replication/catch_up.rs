@@ -94,8 +94,8 @@ impl Pair {
                     }
                     PrimaryEffect::Compare { hashes, .. } => {
                         let extents = hashes.into_iter().map(|(extent, _)| extent);
-                        let differing = extents.filter(|extent| self.lacking.contains(extent)).collect();
-                        self.primary.handle(PrimaryEvent::Compared { replica: 2, session: 2, differing });
+                        let differing = extents.filter(|extent| self.lacking.contains(extent));
+                        self.primary.differ_in(2, differing);
                     }
                     _ => {}
                 }
@@ -117,7 +117,7 @@ impl Pair {
                 }
                 SecondaryEffect::Hash { session, extents } => {
                     self.hashed_extents += extents.len() as u64;
-                    let hashes = extents.into_iter().map(|extent| (extent, [0; 32])).collect();
+                    let hashes = extents.into_iter().map(|extent| (extent, vec![[0; 32]; 16])).collect();
                     Some(SecondaryEvent::Hashed { session, hashes })
                 }
                 SecondaryEffect::Close { .. } | SecondaryEffect::Failed { .. } => None,

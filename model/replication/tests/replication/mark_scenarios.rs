@@ -2,9 +2,7 @@
 
 use crate::primary_fixture::{EPOCH, PrimaryFixture, config, image, write};
 use crate::secondary_fixture::{SecondaryFixture, local, sent};
-use thermidor_replication::{
-    Frame, Limits, LocalEffect, LocalEvent, PrimaryEvent, Rules, Secondary, SecondaryEffect,
-};
+use thermidor_replication::{Frame, Limits, LocalEffect, LocalEvent, Rules, Secondary, SecondaryEffect};
 
 /// A secondary whose disk answers at once.
 struct Follower {
@@ -137,7 +135,7 @@ fn the_time_that_a_slow_disk_takes_to_compare_marks_does_not_count_against_its_f
         }
     };
     answer_pings(&mut primary, 4);
-    primary.handle(PrimaryEvent::Compared { replica: 2, session: 2, differing: vec![] });
+    primary.differ_in(2, []);
     answer_pings(&mut primary, 4);
     assert_eq!(primary.proposed(), []);
     answer_pings(&mut primary, 2);

@@ -7,7 +7,7 @@ use thermidor_model::spec::OnDegraded;
 use thermidor_model::state::Volume;
 use thermidor_replication::{
     CannotServe, DeviceOp, EXTENT_BYTES, Frame, Image, ImageHeader, Limits, LocalEffect, LocalEvent, Op,
-    OpKind, Primary, PrimaryEffect, PrimaryEvent,
+    OpKind, Pieces, Primary, PrimaryEffect, PrimaryEvent,
 };
 
 pub const EPOCH: u64 = 5;
@@ -145,6 +145,12 @@ impl PrimaryFixture {
         self.handle(PrimaryEvent::Frame { replica: node, session: node, frame });
     }
 
+    /// Ends the comparison that is under way: these extents differ completely.
+    pub fn differ_in(&mut self, node: NodeId, extents: impl IntoIterator<Item = u64>) {
+        let differing = extents.into_iter().map(|extent| (extent, Pieces::ALL)).collect();
+        self.handle(PrimaryEvent::Compared { replica: node, session: node, differing });
+    }
+
     /// All frames sent to a replica so far.
     pub fn sent(&self, node: NodeId) -> Vec<Frame> {
         let to = |effect: &PrimaryEffect| match effect {
@@ -187,7 +193,9 @@ impl PrimaryFixture {
     }
 
     pub fn copied(&self, node: NodeId) -> BTreeSet<u64> {
-        let extent = |frame: Frame| if let Frame::Copy { extent, .. } = frame { Some(extent) } else { None };
+        let extent = |frame: Frame| {
+            if let Frame::Copy { offset, .. } = frame { Some(offset / EXTENT_BYTES) } else { None }
+        };
         self.sent(node).into_iter().filter_map(extent).collect()
     }
 }

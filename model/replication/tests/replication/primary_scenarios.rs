@@ -99,8 +99,8 @@ fn joining() -> PrimaryFixture {
     bench.acknowledge(2);
     bench.connect(3, image(3, &[]));
     while let Some(Frame::AskHashes { extents }) = bench.sent(3).pop() {
-        bench.receive(3, Frame::Hashes { hashes: extents.into_iter().map(|x| (x, [0; 32])).collect() });
-        bench.handle(PrimaryEvent::Compared { replica: 3, session: 3, differing: vec![] });
+        bench.receive(3, Frame::Hashes { hashes: extents.into_iter().map(|x| (x, vec![])).collect() });
+        bench.differ_in(3, []);
     }
     bench.acknowledge(2);
     bench.acknowledge(3);
@@ -148,8 +148,8 @@ fn a_new_epoch_copies_what_is_marked_on_any_replica_before_its_first_flush() {
     let asked = bench.sent(2).pop();
     assert_eq!(asked, Some(Frame::AskHashes { extents: vec![3, 7] }));
     assert_eq!(bench.last_flush(2), 0, "it lacks something yet");
-    bench.receive(2, Frame::Hashes { hashes: vec![(3, [1; 32]), (7, [1; 32])] });
-    bench.handle(PrimaryEvent::Compared { replica: 2, session: 2, differing: vec![7] });
+    bench.receive(2, Frame::Hashes { hashes: vec![(3, vec![]), (7, vec![])] });
+    bench.differ_in(2, [7]);
     assert_eq!(bench.copied(2), [7].into());
     assert_eq!(bench.replies(flush), NOT_YET);
     bench.acknowledge(2);
@@ -161,8 +161,8 @@ fn an_extent_written_during_its_comparison_is_copied() {
     let mut bench = PrimaryFixture::try_new(config(&[1, 2], &[1, 2]), image(1, &[3])).unwrap();
     bench.connect(2, image(2, &[]));
     bench.write(3);
-    bench.receive(2, Frame::Hashes { hashes: vec![(3, [1; 32])] });
-    bench.handle(PrimaryEvent::Compared { replica: 2, session: 2, differing: vec![] });
+    bench.receive(2, Frame::Hashes { hashes: vec![(3, vec![])] });
+    bench.differ_in(2, []);
     assert_eq!(bench.copied(2), [3].into());
 }
 
@@ -241,7 +241,7 @@ fn a_replica_beyond_the_ring_gets_changed_extents_during_writes_and_joins() {
     (back.header.epoch, back.header.promised, back.header.durable_seq) = (EPOCH, EPOCH, durable);
     bench.connect(3, back);
     assert!(bench.sent(3).contains(&Frame::Begin { torn: true }));
-    bench.handle(PrimaryEvent::Compared { replica: 3, session: 3, differing: (0..8).collect() });
+    bench.differ_in(3, 0..8);
     let during = bench.write(9);
     assert_eq!(bench.replies(during), [true]);
     bench.wait(100);

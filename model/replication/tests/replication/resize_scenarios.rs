@@ -164,7 +164,7 @@ fn a_running_comparison_continues_to_the_new_end() {
             _ => None,
         });
         asked = last.unwrap().last().copied().unwrap() + 1;
-        bench.handle(PrimaryEvent::Compared { replica: 2, session: 2, differing: vec![] });
+        bench.differ_in(2, []);
     }
     assert_eq!(asked, all);
     assert_eq!(bench.active.progress()[&2].extents_left, 0);

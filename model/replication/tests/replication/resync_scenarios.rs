@@ -8,8 +8,8 @@ use std::collections::BTreeSet;
 use thermidor_model::NodeId;
 use thermidor_model::state::Volume;
 use thermidor_replication::{
-    Checkpoint, DeviceOp, Frame, Image, LocalEffect, LocalEvent, Op, OpKind, PrimaryEffect, PrimaryEvent,
-    ProposalResult, ResyncMode, Rules,
+    Checkpoint, DeviceOp, EXTENT_BYTES, Frame, Image, LocalEffect, LocalEvent, Op, OpKind, PIECE_BYTES,
+    Pieces, PrimaryEffect, PrimaryEvent, ProposalResult, ResyncMode, Rules,
 };
 
 /// Plays a replica that differs in these extents: everything that was written since it left.
@@ -19,17 +19,11 @@ fn compare(bench: &mut PrimaryFixture, node: NodeId, differing: &[u64]) -> BTree
         && !extents.iter().all(|extent| asked.contains(extent))
     {
         asked.extend(extents.iter().copied());
-        bench.receive(node, Frame::Hashes { hashes: extents.iter().map(|x| (*x, [0; 32])).collect() });
-        differ_in(bench, node, extents.into_iter().filter(|x| differing.contains(x)));
+        bench.receive(node, Frame::Hashes { hashes: extents.iter().map(|x| (*x, vec![])).collect() });
+        bench.differ_in(node, extents.into_iter().filter(|x| differing.contains(x)));
         bench.receive(node, Frame::Ack { frames: 1000, durable: 0 });
     }
     asked
-}
-
-/// Ends the comparison that is under way.
-fn differ_in(bench: &mut PrimaryFixture, node: NodeId, extents: impl Iterator<Item = u64>) {
-    let differing = extents.collect();
-    bench.handle(PrimaryEvent::Compared { replica: node, session: node, differing });
 }
 
 fn is_resync_frame(frame: &Frame) -> bool {
@@ -250,7 +244,7 @@ fn a_resync_takes_a_limited_share_of_a_busy_device_and_full_speed_on_an_idle_one
     bench.wait(100);
     bench.write(0);
     bench.connect(3, as_it_left(durable));
-    differ_in(&mut bench, 3, 0..16);
+    bench.differ_in(3, 0..16);
     let copied = |bench: &mut PrimaryFixture, bytes: u64| {
         let before = bench.copied(3).len();
         for _ in 0..10 {
@@ -281,7 +275,7 @@ fn resync_progress_has_amount_speed_and_remaining_time() {
     }
     bench.wait(100);
     bench.connect(3, as_it_left(durable));
-    differ_in(&mut bench, 3, 0..16);
+    bench.differ_in(3, 0..16);
     let begun = bench.active.progress()[&3].clone();
     assert_eq!((begun.extents_total, begun.extents_left, begun.seconds_left), (16, 16, None));
     bench.wait(2000);
@@ -341,4 +335,23 @@ fn a_checkpoint_does_not_advance_the_position_of_a_torn_image() {
         (header.checkpoint, header.latest_position(), header.torn),
         (Some(checkpoint), position, true)
     );
+}
+
+#[test]
+fn only_the_pieces_that_differ_are_copied_and_adjacent_ones_together() {
+    let mut bench = PrimaryFixture::try_new(config(&[1, 2], &[1, 2]), image(1, &[3])).unwrap();
+    bench.connect(2, image(2, &[]));
+    let mut theirs = [[0; 32]; 16];
+    for piece in [1, 2, 15] {
+        theirs[piece] = [1; 32];
+    }
+    let differing = [(3, Pieces::differing(&[[0; 32]; 16], &theirs))].into();
+    bench.handle(PrimaryEvent::Compared { replica: 2, session: 2, differing });
+
+    let place = |frame: Frame| match frame {
+        Frame::Copy { offset, len, .. } => Some((offset - 3 * EXTENT_BYTES, len)),
+        _ => None,
+    };
+    let copies: Vec<_> = bench.sent(2).into_iter().filter_map(place).collect();
+    assert_eq!(copies, [(PIECE_BYTES, 2 * PIECE_BYTES), (15 * PIECE_BYTES, PIECE_BYTES)]);
 }

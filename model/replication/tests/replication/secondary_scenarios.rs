@@ -116,7 +116,7 @@ fn a_flush_is_acknowledged_only_with_data_and_position_durable() {
 fn a_replica_is_marked_incomplete_during_a_resync() {
     let mut replica = SecondaryFixture::following(image(2, &[]), true);
     assert!(replica.follower.header().torn);
-    let copy = Frame::Copy { seq: 2, extent: 1, len: EXTENT_BYTES, hole: false };
+    let copy = Frame::Copy { seq: 2, offset: EXTENT_BYTES, len: EXTENT_BYTES, hole: false };
     let no_vote = LocalEffect::SetCopy { extent: 1, is_copy: true };
     assert_eq!(local(&replica.handle(1, copy)), [no_vote], "torn is durable first");
     let effects = replica.disk(LocalEvent::HeaderSaved);
@@ -185,7 +185,7 @@ fn frames_survive_their_encoding() {
             checkpoint: None,
         },
         Frame::Op { seq: 7, op: write(1) },
-        Frame::Hashes { hashes: vec![(1, [9; 32])] },
+        Frame::Hashes { hashes: vec![(1, vec![[9; 32]])] },
         Frame::Refused(SessionRefusal::OldEpoch(3)),
     ];
     for frame in frames {

@@ -88,22 +88,16 @@ impl Image {
         Ok((from < offset + length).then_some(from.max(offset)))
     }
 
-    /// BLAKE3 of an extent that is completely a hole, without reading it: most of a large volume is unused.
-    pub(super) fn hash_of_hole(&self, at: u64, length: u64) -> io::Result<Option<[u8; 32]>> {
-        static OF_ZEROS: OnceLock<[u8; 32]> = OnceLock::new();
-        if length < EXTENT_BYTES || self.data_in(at, length)?.is_some() {
-            return Ok(None);
-        }
-        let zeros = || *blake3::hash(&vec![0; EXTENT_BYTES as usize]).as_bytes();
-        Ok(Some(*OF_ZEROS.get_or_init(zeros)))
+    /// Whether an extent has its full length and no data, so that it need not be read: most of a large volume is unused.
+    pub(super) fn is_hole(&self, extent: u64) -> io::Result<bool> {
+        let (at, length) = self.place(extent);
+        Ok(length == EXTENT_BYTES && self.data_in(at, length)?.is_none())
     }
 
-    /// BLAKE3 of an extent.
-    pub fn hash(&self, extent: u64) -> io::Result<[u8; 32]> {
-        let (at, length) = self.place(extent);
-        match self.hash_of_hole(at, length)? {
-            Some(hash) => Ok(hash),
-            None => Ok(*blake3::hash(&self.extent(extent)?).as_bytes()),
-        }
+    /// BLAKE3 of an extent, if it is a hole.
+    pub(super) fn hash_of_hole(&self, extent: u64) -> io::Result<Option<[u8; 32]>> {
+        static OF_ZEROS: OnceLock<[u8; 32]> = OnceLock::new();
+        let zeros = || *blake3::hash(&vec![0; EXTENT_BYTES as usize]).as_bytes();
+        Ok(self.is_hole(extent)?.then(|| *OF_ZEROS.get_or_init(zeros)))
     }
 }

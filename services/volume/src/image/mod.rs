@@ -10,6 +10,7 @@ mod fill_ahead;
 pub mod header;
 mod length;
 pub(crate) mod open;
+mod piece_hashes;
 pub mod position;
 pub mod queued_copies;
 pub mod reuse;
@@ -468,7 +469,7 @@ impl Image {
     /// Hashes an extent as it is on the disk and compares it with its stored checksum.
     pub fn scrub_extent(&self, extent: u64) -> ExtentScan {
         let (at, length) = self.place(extent);
-        let hash = self.hash_of_hole(at, length).and_then(|hole| match hole {
+        let hash = self.hash_of_hole(extent).and_then(|hole| match hole {
             // A hole has no data that could rot.
             Some(hash) => Ok(hash),
             None => {

@@ -80,12 +80,15 @@ fn data_beyond_the_end_of_a_shortened_device_does_not_return() {
     image.mark(&[4, 7], &[]).unwrap();
     image.set_dirty(&[4, 7], &[]).unwrap();
     image.store(&write(7 * EXTENT_BYTES, 2), b"ab").unwrap();
-    image.store_checksum(6, &image.hash(6).unwrap()).unwrap();
-    image.store_checksum(3, &image.hash(3).unwrap()).unwrap();
+    image.store_checksum(6, &image.scrub_extent(6).hash.unwrap()).unwrap();
+    image.store_checksum(3, &image.scrub_extent(3).hash.unwrap()).unwrap();
     resize(&image, 5);
     assert!(image.store(&write(7 * EXTENT_BYTES, 2), b"ab").is_err(), "outside");
     assert_eq!((image.marked(), image.dirty_extents()), (BTreeSet::from([4]), BTreeSet::from([4])));
-    assert!(image.extent(7).unwrap().is_empty() && image.hash(7).is_ok(), "a request that came too late");
+    assert!(
+        image.extent(7).unwrap().is_empty() && image.hash_for_resync(7).is_ok(),
+        "a request that came too late"
+    );
     image.sync().unwrap();
     drop(image);
     let image = Image::open(&path, &name(), ReplicaId(1)).unwrap();
@@ -119,12 +122,12 @@ fn holes_are_hashed_as_zeros_without_reading() {
     let zeros = *blake3::hash(&vec![0; EXTENT_BYTES as usize]).as_bytes();
     // Ten thousand of them.
     for extent in (0..last).step_by(375).chain([last]) {
-        assert_eq!(image.hash(extent).unwrap(), zeros);
+        assert!(image.hash_for_resync(extent).unwrap().is_empty());
         assert_eq!(image.scrub_extent(extent).hash, Some(zeros));
     }
     assert!(bytes_read() - before < 10 * EXTENT_BYTES, "holes were read");
     image.store(&write(last * EXTENT_BYTES, 2), b"ab").unwrap();
-    assert_ne!(image.hash(last).unwrap(), zeros);
+    assert_ne!(image.scrub_extent(last).hash, Some(zeros));
     image.mark(&[last], &[]).unwrap();
     image.set_dirty(&[last], &[]).unwrap();
     drop(image);

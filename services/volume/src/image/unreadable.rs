@@ -2,12 +2,12 @@
 //! without them: a replica that receives such an extent keeps its own bytes there.
 
 use super::header::DATA_OFFSET;
-use super::{EXTENT_BYTES, Image, SLOT_BYTES};
+use super::{EXTENT_BYTES, Image, SLOT_BYTES, piece_hashes};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use thermidor_model::NodeId;
 use thermidor_model::scrub::ChecksumState;
-use thermidor_replication::Op;
+use thermidor_replication::{Op, PieceHashes, Pieces};
 
 /// How much is read at once from an extent that cannot be read as a whole, bytes: disks lose at least that much.
 const PIECE_BYTES: usize = 4096;
@@ -181,37 +181,38 @@ impl Image {
 
     /// Hashes an extent for the primary's comparison. A bad sector gives a hash that no data has, so that the extent is
     /// written anew. Only a disk that reads nothing any longer is an error.
-    pub fn hash_for_resync(&self, extent: u64) -> io::Result<[u8; 32]> {
-        match self.hash(extent) {
+    pub fn hash_for_resync(&self, extent: u64) -> io::Result<PieceHashes> {
+        if self.is_hole(extent)? {
+            return Ok(PieceHashes::new());
+        }
+        match self.extent(extent) {
             Err(error) if self.is_bad_sector(&error) => {
                 tracing::warn!(extent, %error, "the disk can't read an extent: it is copied again");
-                Ok([0; 32])
+                Ok(vec![[0; 32]])
             }
-            hash => hash,
+            bytes => Ok(piece_hashes::of(&bytes?)),
         }
     }
 
-    /// Whether a replica's extent differs from the local one. If the local one is unreadable, its stored checksum
-    /// decides. Without a checksum it counts as different, and the failed read is recorded.
-    pub fn differs(&self, extent: u64, theirs: &[u8; 32]) -> bool {
-        let (at, length) = self.place(extent);
-        if let Ok(Some(zeros)) = self.hash_of_hole(at, length) {
-            return zeros != *theirs;
+    /// The pieces in which a replica's extent differs from the local one. If the local one is unreadable, its stored
+    /// checksum decides. Without a checksum all of it counts as different, and the failed read is recorded.
+    pub fn differing_pieces(&self, extent: u64, theirs: &[[u8; 32]]) -> Pieces {
+        let theirs = if theirs.is_empty() { piece_hashes::of_hole() } else { theirs };
+        if let Ok(true) = self.is_hole(extent) {
+            return Pieces::differing(piece_hashes::of_hole(), theirs);
         }
-        match self.read_whole_or_pieces(extent) {
-            (gathered, None) => blake3::hash(&gathered.bytes) != *theirs,
-            (_, Some(_))
-                if self
-                    .checksums
-                    .of(extent, length, theirs)
-                    .is_ok_and(|checksum| checksum == ChecksumState::Whole) =>
-            {
-                false
-            }
-            (_, Some(e)) => {
-                self.log_unreadable(extent, &e);
-                true
-            }
+        let (gathered, error) = self.read_whole_or_pieces(extent);
+        let Some(error) = error else {
+            return Pieces::differing(&piece_hashes::of(&gathered.bytes), theirs);
+        };
+
+        let (_, length) = self.place(extent);
+        if let Some(hash) = piece_hashes::whole(theirs)
+            && let Ok(ChecksumState::Whole) = self.checksums.of(extent, length, &hash)
+        {
+            return Pieces::NONE;
         }
+        self.log_unreadable(extent, &error);
+        Pieces::ALL
     }
 }

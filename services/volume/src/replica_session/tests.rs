@@ -168,7 +168,7 @@ async fn a_copy_that_waits_for_the_connection_has_no_later_write() {
     let image = image(dir.path());
     let store = |byte: u8| image.store(&Op { kind: OpKind::Write, offset: 0, len: 3 }, &[byte; 3]).unwrap();
     let copy = |seq: u64| Outgoing {
-        frame: Frame::Copy { seq, extent: 0, len: 1 << 20, hole: false },
+        frame: Frame::Copy { seq, offset: 0, len: 1 << 20, hole: false },
         payload: Bytes::new(),
     };
     let [near, far] = pair().await;

@@ -55,9 +55,7 @@ impl SmallHome {
                 PrimaryEffect::Send { session, frame, .. } => self.send(id, session, frame),
                 PrimaryEffect::Close { session, .. } => self.hang_up(session, 0),
                 PrimaryEffect::Compare { replica, session, hashes } => {
-                    let disk = &self.nodes[&id].disk;
-                    let differing = hashes.into_iter().filter(|(x, hash)| disk.hash(*x) != *hash);
-                    let differing = differing.map(|(x, _)| x).collect();
+                    let differing = self.nodes[&id].disk.compare(&hashes);
                     compared.push(PrimaryEvent::Compared { replica, session, differing });
                 }
                 PrimaryEffect::ReadExtent { .. } | PrimaryEffect::Differs { .. } => {
@@ -90,7 +88,7 @@ impl SmallHome {
                 SecondaryEffect::Send { session, frame } => self.queue(session, 1, Some((frame, vec![]))),
                 SecondaryEffect::Hash { session, extents } => {
                     let disk = &self.nodes[&id].disk;
-                    let hashes = extents.into_iter().map(|x| (x, disk.hash(x))).collect();
+                    let hashes = extents.into_iter().map(|x| (x, disk.piece_hashes(x))).collect();
                     hashed.push(SecondaryEvent::Hashed { session, hashes });
                 }
                 SecondaryEffect::Close { session, .. } => self.hang_up(session, 1),

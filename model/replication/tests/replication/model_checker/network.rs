@@ -23,8 +23,8 @@ impl SmallHome {
                 Some(tags) => tags.clone(),
                 None => return self.violate(format!("{id} sends {seq} but forgot it")),
             },
-            Frame::Copy { extent, hole, .. } => {
-                let tags = node.disk.extent(*extent);
+            Frame::Copy { offset, len, hole, .. } => {
+                let tags = node.disk.read_copy(*offset, *len);
                 *hole = tags.iter().all(|tag| *tag == 0);
                 tags
             }

@@ -4,7 +4,7 @@ use crate::Chance;
 use std::collections::{BTreeMap, BTreeSet};
 use thermidor_model::NodeId;
 use thermidor_model::scrub::{ChecksumState, ExtentScan, ScrubRecord};
-use thermidor_replication::{EXTENT_BYTES, Image, ImageHeader, Op, OpKind};
+use thermidor_replication::{EXTENT_BYTES, Image, ImageHeader, Op, OpKind, PIECE_BYTES, PieceHashes, Pieces};
 
 /// What the simulator writes at once; four make an extent.
 pub const BLOCK: u64 = EXTENT_BYTES / 4;
@@ -13,7 +13,7 @@ pub fn blocks(op: &Op) -> std::ops::Range<usize> {
     (op.offset / BLOCK) as usize..((op.offset + op.len) / BLOCK) as usize
 }
 
-pub type Hashes = Vec<(u64, [u8; 32])>;
+pub type Hashes = Vec<(u64, PieceHashes)>;
 
 #[derive(Debug, Clone, Hash)]
 pub enum Job {
@@ -127,6 +127,28 @@ impl Disk {
             hash[at * 8..at * 8 + 8].copy_from_slice(&tag.to_le_bytes());
         }
         hash
+    }
+
+    /// The blocks of a copy, which may reach beyond the end of a device that is growing.
+    pub fn read_copy(&self, offset: u64, len: u64) -> Vec<u64> {
+        blocks(&Op { kind: OpKind::Write, offset, len }).map(|block| self.read(block)).collect()
+    }
+
+    pub fn piece_hashes(&self, extent: u64) -> PieceHashes {
+        let pieces_of = |tag: u64| {
+            let mut hash = [0; 32];
+            hash[..8].copy_from_slice(&tag.to_le_bytes());
+            [hash; (BLOCK / PIECE_BYTES) as usize]
+        };
+        self.extent(extent).into_iter().flat_map(pieces_of).collect()
+    }
+
+    /// The extents that differ from another disk's, with their differing pieces.
+    pub fn compare(&self, theirs: &Hashes) -> BTreeMap<u64, Pieces> {
+        let compared = theirs
+            .iter()
+            .map(|(extent, hashes)| (*extent, Pieces::differing(&self.piece_hashes(*extent), hashes)));
+        compared.filter(|(_, pieces)| *pieces != Pieces::NONE).collect()
     }
 
     pub fn begin(&mut self, token: u64, mut job: Job) {

@@ -8,7 +8,7 @@ use thermidor_model::scrub::{ChecksumState, ExtentScan};
 use thermidor_model::state::Volume;
 use thermidor_model::testing::box_volume;
 use thermidor_replication::{
-    EXTENT_BYTES, Frame, Image, ImageHeader, LocalEffect, LocalEvent, OpKind, Primary, PrimaryEffect,
+    EXTENT_BYTES, Frame, Image, ImageHeader, LocalEffect, LocalEvent, OpKind, Pieces, Primary, PrimaryEffect,
     PrimaryEvent, Secondary, SecondaryEffect, SecondaryEvent,
 };
 
@@ -350,7 +350,7 @@ impl World {
                 return self.fetched(id, id, extent, tags);
             }
             Some(Job::Hash { session, extents }) => {
-                let hashes: Vec<_> = extents.into_iter().map(|x| (x, disk.hash(x))).collect();
+                let hashes: Vec<_> = extents.into_iter().map(|x| (x, disk.piece_hashes(x))).collect();
                 if self.is_unreadable(id, hashes.iter().map(|(x, _)| *x)) {
                     return self.give_disk_up(id);
                 }
@@ -358,8 +358,10 @@ impl World {
             }
             Some(Job::Compare { replica, session, hashes }) => {
                 let asked: Vec<u64> = hashes.iter().map(|(x, _)| *x).collect();
-                let differing = hashes.into_iter().filter(|(x, hash)| disk.hash(*x) != *hash);
-                let differing = differing.map(|(x, _)| x).collect();
+                let mut differing = disk.compare(&hashes);
+                if self.copies_whole_extents {
+                    differing.values_mut().for_each(|pieces| *pieces = Pieces::ALL);
+                }
                 if self.is_unreadable(id, asked) {
                     return self.give_disk_up(id);
                 }

@@ -51,15 +51,20 @@ impl World {
         if self.nodes[&id].life != life {
             packet = None;
         }
-        if let Some((Frame::Copy { extent, len, hole, .. } | Frame::Extent { extent, len, hole }, payload)) =
-            &mut packet
-        {
-            if self.is_unreadable(id, [*extent]) {
+        let to_read = match &mut packet {
+            Some((Frame::Copy { offset, len, hole, .. }, payload)) => Some((*offset, *len, hole, payload)),
+            Some((Frame::Extent { extent, len, hole }, payload)) => {
+                Some((*extent * EXTENT_BYTES, *len, hole, payload))
+            }
+            _ => None,
+        };
+        if let Some((offset, len, hole, payload)) = to_read {
+            if self.is_unreadable(id, [offset / EXTENT_BYTES]) {
                 self.give_disk_up(id);
                 return self.queue(session, way, None);
             }
-            *payload = self.nodes[&id].disk.as_ref().map(|d| d.extent(*extent)).unwrap_or_default();
-            payload.resize((*len / BLOCK) as usize, 0);
+            *payload = self.nodes[&id].disk.as_ref().map(|d| d.read_copy(offset, len)).unwrap_or_default();
+            payload.resize((len / BLOCK) as usize, 0);
             *hole = payload.iter().all(|tag| *tag == 0);
         }
         if let Some((Frame::Copy { .. }, payload)) = &packet {

@@ -190,6 +190,11 @@ fn the_simulator_detects_a_resumed_resync_that_skips_later_writes() {
     noticed(Rules { revisit_written: false, ..Rules::default() }, 1000);
 }
 
+#[test]
+fn the_simulator_detects_a_copy_without_the_pieces_written_since_the_comparison() {
+    noticed(Rules { copy_written_pieces: false, ..Rules::default() }, 1000);
+}
+
 // Seeds that need a rule which hardly any run needs. After a change of the simulator other ones may do so.
 const OUTDATED_RECORD: &[u64] = &[2_035_586, 2_041_146, 2_063_646, 2_080_866];
 const MEMBERS_AWAITED: &[u64] = &[399_290, 457_666, 589_166, 605_654];
@@ -199,6 +204,7 @@ const UNPROVED_EPOCH: &[u64] = &[5_618];
 /// Runs one of these seeds with the plain resync under which it was found, because each further frame changes its course.
 fn run_rare(seed: u64, rules: Rules) -> Result<(), String> {
     let mut world = World::new(seed, Rules { compare_first: false, ..rules }, false);
+    world.copies_whole_extents = true;
     world.limits.compared_ahead_max = usize::MAX;
     world.limits.checkpoint_extents = u64::MAX;
     world.run()

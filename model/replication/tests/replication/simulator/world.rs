@@ -128,6 +128,8 @@ pub struct World {
     pub grace_until_us: u64,
     /// Whether some connections are so slow that their replica is dropped.
     pub has_slow_links: bool,
+    /// Whether a comparison reports all pieces of an extent that differs.
+    pub copies_whole_extents: bool,
     /// Of the largest device in this run.
     pub size_bytes: u64,
     pub rules: Rules,
@@ -176,6 +178,7 @@ impl World {
             resumed: 0,
             grace_until_us: 0,
             has_slow_links: true,
+            copies_whole_extents: false,
             size_bytes: most_bytes,
             rules,
             limits: Limits { marked_more_max: if seed % 3 == 1 { 2 } else { 0 }, ..LIMITS },

@@ -4,6 +4,7 @@ use super::{MIB, all_alike};
 use crate::home::Home;
 use std::fs::File;
 use std::io::Write;
+use std::os::unix::fs::FileExt;
 use std::path::Path;
 use thermidor_model::telemetry::ResyncProgress;
 use thermidor_replication::{Limits, ResyncMode};
@@ -48,7 +49,7 @@ fn a_long_missing_replica_gets_only_the_extents_written_meanwhile() {
     let told = resync_progress(&home, 1, 3);
     println!("{written} extents differed: {told:?}");
     assert_eq!(told.grade, ResyncMode::Map);
-    // Extents that were rewritten with the same bytes are copied too: the head of the journal.
+    // The file system commits its journal at a time of its own.
     assert!((written..written + 3).contains(&told.extents_copied), "{written} differed, {told:?}");
     home.detach(1).unwrap();
     all_alike(&home);
@@ -87,5 +88,46 @@ fn the_next_primary_after_a_kill_knows_what_a_missing_replica_lacks() {
         assert!(told.extents_total <= Limits::default().noted_max as u64, "{told:?}");
     }
     home.detach(2).unwrap();
+    all_alike(&home);
+}
+
+/// What a radiator's process has written to files. That is what it has received, and its headers and maps.
+fn written_bytes(home: &Home, node: u64) -> u64 {
+    let counters = std::fs::read_to_string(format!("/proc/{}/io", home.pid(node).as_raw_nonzero())).unwrap();
+    counters.lines().find_map(|line| line.strip_prefix("wchar: ")).unwrap().parse().unwrap()
+}
+
+#[test]
+fn a_catch_up_of_scattered_blocks_transfers_a_tenth_of_their_extents() {
+    let mut home = Home::new(220, 2, 2 * LARGE);
+    let mount = home.attach(1).unwrap();
+    home.until_in_sync(&[1, 2]);
+    let file = File::create(mount.join("scattered")).unwrap();
+    rustix::fs::fallocate(&file, rustix::fs::FallocateFlags::empty(), 0, 400 * MIB).unwrap();
+    file.sync_all().unwrap();
+
+    for blocks in [40, 400] {
+        home.kill(2);
+        home.until_in_sync(&[1]);
+        // One place is rewritten until the first writes have left the primary's ring.
+        for _ in 0..=Limits::default().ring_bytes / (MIB / 4) {
+            file.write_all_at(&vec![blocks as u8; MIB as usize / 4], 0).unwrap();
+            file.sync_data().unwrap();
+        }
+        for block in 0..blocks {
+            file.write_all_at(&[blocks as u8; 4096], block * MIB + block % 200 * 4096).unwrap();
+        }
+        file.sync_all().unwrap();
+
+        home.start(2);
+        home.until_in_sync(&[1, 2]);
+        let received = written_bytes(&home, 2);
+        let told = resync_progress(&home, 1, 2);
+        println!("{blocks} blocks: {} KiB were received, {told:?}", received >> 10);
+        assert!(told.grade == ResyncMode::Map && told.extents_copied >= blocks);
+        assert!(received <= blocks * MIB / 10);
+    }
+    drop(file);
+    home.detach(1).unwrap();
     all_alike(&home);
 }

@@ -1,0 +1,54 @@
+//! The hashes by which a resync compares an extent piece by piece. They are inner nodes of the extent's BLAKE3 tree, so
+//! the hash of the whole extent follows from them without a second pass over the data.
+
+use super::EXTENT_BYTES;
+use blake3::hazmat::{HasherExt, Mode, merge_subtrees_non_root, merge_subtrees_root};
+use std::sync::LazyLock;
+use thermidor_replication::{PIECE_BYTES, PieceHashes};
+
+pub fn of(extent: &[u8]) -> PieceHashes {
+    let hash = |(number, piece): (u64, &[u8])| {
+        blake3::Hasher::new().set_input_offset(number * PIECE_BYTES).update(piece).finalize_non_root()
+    };
+    (0..).zip(extent.chunks(PIECE_BYTES as usize)).map(hash).collect()
+}
+
+/// The hashes of an extent of zeros.
+pub fn of_hole() -> &'static [[u8; 32]] {
+    static OF_ZEROS: LazyLock<PieceHashes> = LazyLock::new(|| of(&vec![0; EXTENT_BYTES as usize]));
+    &OF_ZEROS
+}
+
+/// BLAKE3 of the whole extent. `None`: it has only one piece, whose node does not reveal that.
+pub fn whole(pieces: &[[u8; 32]]) -> Option<[u8; 32]> {
+    let (left, right) = children(pieces)?;
+    Some(merge_subtrees_root(&left, &right, Mode::Hash).into())
+}
+
+/// The two nodes below the one that covers these pieces.
+fn children(pieces: &[[u8; 32]]) -> Option<([u8; 32], [u8; 32])> {
+    if pieces.len() < 2 {
+        return None;
+    }
+    let node = |pieces: &[[u8; 32]]| match children(pieces) {
+        Some((left, right)) => merge_subtrees_non_root(&left, &right, Mode::Hash),
+        None => pieces[0],
+    };
+    let (left, right) = pieces.split_at(pieces.len().next_power_of_two() / 2);
+    Some((node(left), node(right)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_hash_of_an_extent_follows_from_those_of_its_pieces() {
+        let bytes: Vec<u8> = (0..EXTENT_BYTES).map(|n| (n % 251) as u8).collect();
+        for length in [PIECE_BYTES + 1, 3 * PIECE_BYTES, 11 * PIECE_BYTES + 4096, EXTENT_BYTES] {
+            let extent = &bytes[..length as usize];
+            assert_eq!(whole(&of(extent)), Some(*blake3::hash(extent).as_bytes()), "{length} bytes");
+        }
+        assert_eq!(whole(&of(&bytes[..4096])), None);
+    }
+}
