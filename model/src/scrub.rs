@@ -83,12 +83,12 @@ pub fn compare_scans(found: &BTreeMap<NodeId, ExtentScan>) -> Verdict {
 pub struct Pace {
     /// Interval between the beginnings of two passes, ms.
     pub pass_every_ms: u64,
-    /// Interval between two extents in an automatic pass, ms.
-    pub extent_every_ms: u64,
-    /// After a write the device counts as busy for so long, ms.
-    pub quiet_ms: u64,
-    /// While the device is busy, one extent is scrubbed at this interval all the same, ms.
-    pub patience_ms: u64,
+    /// A volume's first pass waits so long for its file system and its replicas, or it would only find holes, ms.
+    pub first_pass_delay_ms: u64,
+    /// The shortest interval between two extents in an automatic pass, ms.
+    pub interval_min_ms: u64,
+    /// The longest one, ms.
+    pub interval_max_ms: u64,
     /// Extents scrubbed in parallel in a pass that a person asked for.
     pub at_once: usize,
     /// Progress is recorded after so many extents ...
@@ -98,17 +98,27 @@ pub struct Pace {
 }
 
 impl Default for Pace {
-    /// One pass a week, at most 10 MiB/s on each disk.
+    /// One pass a week, at 1 to 10 MiB/s on each disk.
     fn default() -> Self {
         Self {
             pass_every_ms: 7 * 24 * 3600 * 1000,
-            extent_every_ms: 100,
-            quiet_ms: 500,
-            patience_ms: 5_000,
+            first_pass_delay_ms: 60_000,
+            interval_min_ms: 100,
+            interval_max_ms: 1_000,
             at_once: 4,
-            note_extents: 256,
-            note_ms: 60_000,
+            note_extents: 4096,
+            note_ms: 600_000,
         }
+    }
+}
+
+impl Pace {
+    /// The interval between two extents with which a pass ends halfway to the next one, even if none of the rest is a
+    /// hole. The other half is for resyncs, and for times in which the service does not run.
+    pub fn interval_ms(&self, record: &ScrubRecord, now_ms: UnixMs) -> u64 {
+        let left_ms = record.began_ms.saturating_add(self.pass_every_ms / 2).saturating_sub(now_ms);
+        let left_extents = record.extents.saturating_sub(record.next).max(1);
+        (left_ms / left_extents).clamp(self.interval_min_ms, self.interval_max_ms)
     }
 }
 

@@ -77,6 +77,9 @@ pub enum LocalEvent {
     Scrubbed {
         id: u64,
         found: ExtentScan,
+        /// So many of the next extents need no scrub here: they are holes, and neither copies nor under a broken checksum.
+        /// Any lower number will do.
+        holes_after: u64,
     },
     /// An operation found no free space. Earlier ones are stored or not, as after a crash.
     Full {

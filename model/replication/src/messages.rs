@@ -276,6 +276,8 @@ pub enum Frame {
         /// The number of the `Scrub`.
         seq: u64,
         found: ExtentScan,
+        /// As in [`LocalEvent::Scrubbed`](crate::LocalEvent::Scrubbed).
+        holes_after: u64,
     },
     /// Primary to secondary: a comparison has verified this extent, as it is after all earlier frames.
     StoreChecksum { extent: u64, hash: [u8; 32] },

@@ -203,7 +203,8 @@ impl Disk {
                 });
             }
             LocalEffect::Scrub { id, extent } => self.queue(SCRUBS, move |image| {
-                answer(LocalEvent::Scrubbed { id, found: image.scrub_extent(extent) });
+                let found = image.scrub_extent(extent);
+                answer(LocalEvent::Scrubbed { id, found, holes_after: image.holes_after(extent) });
             }),
             LocalEffect::StoreChecksum { extent, hash } => self.queue(MARKS, move |image| {
                 // Without a checksum, the search for bit rot only has less evidence.
@@ -339,7 +340,7 @@ mod tests {
         disk.execute(look, &Bytes::new(), move |event| sender.send(event).unwrap());
         let hash = Some(*blake3::hash(&bytes).as_bytes());
         let found = ExtentScan { hash, checksum: ChecksumState::Absent, is_copy: false };
-        assert_eq!(receiver.recv().unwrap(), LocalEvent::Scrubbed { id: 9, found });
+        assert_eq!(receiver.recv().unwrap(), LocalEvent::Scrubbed { id: 9, found, holes_after: 0 });
         let record = ScrubRecord { pass: 3, ..ScrubRecord::default() };
         disk.execute(LocalEffect::Note(record.clone()), &Bytes::new(), |_| {});
         let (sender, receiver) = channel();

@@ -296,11 +296,12 @@ impl Primary {
 
     /// Until when no tick is needed, unless another event comes. `None`: something is in progress.
     pub fn sleeps_until_ms(&self) -> Option<u64> {
-        self.is_settled().then(|| self.next_ping_ms().min(self.lease_until_ms))
+        let next_scrub_ms = self.next_scrub_ms().unwrap_or(u64::MAX);
+        self.is_settled().then(|| self.next_ping_ms().min(self.lease_until_ms).min(next_scrub_ms))
     }
 
-    /// Whether all members have everything and no other replica is connected, so that only pings and the lease depend
-    /// on the time.
+    /// Whether all members have everything and no other replica is connected, so that only pings, the lease and
+    /// the next scrub depend on the time.
     fn is_settled(&self) -> bool {
         let is_settled = |(node, peer): (&NodeId, &Peer)| match self.config.in_sync.contains(node) {
             true => peer.stream.as_ref().is_some_and(|stream| stream.is_complete()),
@@ -314,14 +315,15 @@ impl Primary {
             && !set_changes
             && !self.fenced
             && !self.is_paused()
-            && !self.scrub.record.running
+            && !self.scrub.needs_ticks()
             && self.peers.iter().all(is_settled)
     }
 
-    /// Whether it is settled, nothing was written for a while, and every member has answered the last ping.
+    /// Whether it is settled, nothing was written for a while, and every member has answered the last ping and scrub.
     fn is_at_rest(&self) -> bool {
         self.now_ms >= self.changed_ms + self.limits.flush_timeout_ms / PINGS
             && self.is_settled()
+            && !self.scrub.awaits_answers()
             && self.peers.values().all(|peer| peer.stream.is_none() || peer.alive_ms >= self.pinged_ms)
     }
 
@@ -352,9 +354,9 @@ impl Primary {
             PrimaryEvent::Local(LocalEvent::Full { error } | LocalEvent::Failed { error }) => {
                 self.disk_failed(error)
             }
-            PrimaryEvent::Local(LocalEvent::Scrubbed { id, found }) => {
-                self.answered_locally(&LocalEvent::Scrubbed { id, found });
-                self.extent_scrubbed(self.me, id, found);
+            PrimaryEvent::Local(event @ LocalEvent::Scrubbed { id, found, holes_after }) => {
+                self.answered_locally(&event);
+                self.extent_scrubbed(self.me, id, found, holes_after);
             }
             PrimaryEvent::Local(event) => self.answered_locally(&event),
             PrimaryEvent::Connected { replica, session } => self.connected(replica, session),

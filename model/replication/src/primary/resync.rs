@@ -121,7 +121,9 @@ impl Primary {
                     self.out.push(PrimaryEffect::Compare { replica: node, session, hashes });
                 }
             }
-            Frame::Scrubbed { seq, found } => self.extent_scrubbed(node, seq, found),
+            Frame::Scrubbed { seq, found, holes_after } => {
+                self.extent_scrubbed(node, seq, found, holes_after)
+            }
             // Its bytes come as `Fetched`.
             Frame::Extent { .. } => {}
             Frame::Refused(SessionRefusal::OldEpoch(epoch)) if epoch > self.config.epoch => {

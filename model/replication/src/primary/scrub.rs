@@ -26,6 +26,8 @@ struct ExtentScrub {
     /// Replicas without an answer yet, and their session; 0 for this radiator.
     awaited: BTreeMap<NodeId, u64>,
     found: BTreeMap<NodeId, ExtentScan>,
+    /// How many of the next extents are holes on all that have answered.
+    holes_after: u64,
 }
 
 /// The repair of an extent.
@@ -76,10 +78,8 @@ pub(super) struct Scrub {
     pub lost: BTreeMap<u64, BTreeSet<NodeId>>,
     pub distrusted: Option<u64>,
     own_repairs: u64,
-    /// When the last scrub began.
+    /// The interval to the next scrub counts from here: when the last one began, or when the first pass may.
     looked_ms: u64,
-    /// The device's last write, and when the search noticed it.
-    changed: (u64, u64),
     mark_cleanup: Option<MarkCleanup>,
     /// When progress was last recorded, and the next extent at that time.
     noted: (u64, u64),
@@ -90,6 +90,28 @@ impl Scrub {
     fn scrubbed_up_to(&self) -> u64 {
         let under_way = self.in_flight.keys().chain(self.suspects.keys()).copied();
         under_way.fold(self.record.next, u64::min)
+    }
+
+    /// Whether a pass does more than to scrub an extent from time to time.
+    pub fn needs_ticks(&self) -> bool {
+        self.record.running && (self.record.asked || self.mark_cleanup.is_some() || !self.suspects.is_empty())
+    }
+
+    pub fn awaits_answers(&self) -> bool {
+        !self.in_flight.is_empty()
+    }
+
+    /// Moves the pass beyond the holes that follow an extent on every member, but not beyond anything that is in doubt.
+    fn skip_holes(&mut self, extent: u64, holes_after: u64) {
+        let next = self.record.next;
+        // The scrub may be from before the pass began anew.
+        if next <= extent {
+            return;
+        }
+        let end = (extent + 1).saturating_add(holes_after).min(self.record.extents);
+        let in_doubt = self.record.open.keys().chain(self.lost.keys()).chain(&self.distrusted).copied();
+        let end = in_doubt.filter(|doubted| *doubted >= next).fold(end, u64::min);
+        self.record.next = next.max(end);
     }
 
     /// The extent to which no write may begin.
@@ -186,9 +208,6 @@ impl Primary {
     /// Does everything that can be done now.
     pub(super) fn continue_scrub(&mut self) {
         let Some(pace) = self.scrub.pace else { return };
-        if self.scrub.changed.0 != self.changed {
-            self.scrub.changed = (self.changed, self.now_ms);
-        }
         if self.detaching {
             return self.pause_scrub();
         }
@@ -199,6 +218,9 @@ impl Primary {
             || now_ms >= record.began_ms.saturating_add(pace.pass_every_ms)
             || record.began_ms > now_ms;
         if !record.running && due {
+            if record.pass == 0 {
+                self.scrub.looked_ms = self.now_ms + pace.first_pass_delay_ms;
+            }
             self.begin_pass(false);
         }
         if !self.scrub.record.running {
@@ -229,18 +251,22 @@ impl Primary {
         }
     }
 
+    /// When an automatic pass scrubs its next extent, if one is left.
+    pub(super) fn next_scrub_ms(&self) -> Option<u64> {
+        let record = &self.scrub.record;
+        let interval_ms = self.scrub.pace?.interval_ms(record, self.wall_ms());
+        (record.running && record.next < record.extents).then_some(self.scrub.looked_ms + interval_ms)
+    }
+
     fn may_scrub(&self, pace: &Pace) -> bool {
-        let (scrub, now) = (&self.scrub, self.now_ms);
+        let scrub = &self.scrub;
         if scrub.record.next >= scrub.record.extents || scrub.held.is_some() {
             return false;
         }
         if scrub.record.asked {
             return scrub.in_flight.len() < pace.at_once;
         }
-        let busy =
-            now < scrub.changed.1 + pace.quiet_ms || !self.waiting.is_empty() || !self.flushes.is_empty();
-        scrub.in_flight.is_empty()
-            && now >= scrub.looked_ms + if busy { pace.patience_ms } else { pace.extent_every_ms }
+        scrub.in_flight.is_empty() && self.next_scrub_ms().is_some_and(|due_ms| self.now_ms >= due_ms)
     }
 
     /// Before a pass, marks should go as far as nothing is being written: only data that is durable everywhere can be
@@ -276,9 +302,14 @@ impl Primary {
         awaited.insert(self.me, 0);
         self.scrub.record.compared.retain(|node| awaited.contains_key(node));
         self.scrub.looked_ms = self.now_ms;
-        self.scrub
-            .in_flight
-            .insert(extent, ExtentScrub { seq, since_ms: self.now_ms, awaited, found: BTreeMap::new() });
+        let look = ExtentScrub {
+            seq,
+            since_ms: self.now_ms,
+            awaited,
+            found: BTreeMap::new(),
+            holes_after: u64::MAX,
+        };
+        self.scrub.in_flight.insert(extent, look);
         self.local.scrub_extent(seq, extent);
         for (node, session) in scrub_members {
             self.send(*node, *session, Frame::Scrub { seq, extent });
@@ -344,16 +375,18 @@ impl Primary {
         self.note_progress();
     }
 
-    pub(super) fn extent_scrubbed(&mut self, node: NodeId, seq: u64, found: ExtentScan) {
+    pub(super) fn extent_scrubbed(&mut self, node: NodeId, seq: u64, found: ExtentScan, holes_after: u64) {
         let mut in_flight = self.scrub.in_flight.iter_mut();
         let Some((extent, look)) = in_flight.find(|(_, look)| look.seq == seq) else { return };
         let extent = *extent;
         if look.awaited.remove(&node).is_some() {
             look.found.insert(node, found);
+            look.holes_after = look.holes_after.min(holes_after);
         }
         if look.awaited.is_empty()
             && let Some(look) = self.scrub.in_flight.remove(&extent)
         {
+            self.scrub.skip_holes(extent, look.holes_after);
             self.evaluate(extent, look);
         }
     }

@@ -403,8 +403,8 @@ impl Secondary {
 
     fn answered(&mut self, event: &LocalEvent) {
         let synced = self.local.answered(event);
-        if let LocalEvent::Scrubbed { id, found } = event {
-            return self.extent_scrubbed(*id, *found);
+        if let LocalEvent::Scrubbed { id, found, holes_after } = event {
+            return self.extent_scrubbed(*id, *found, *holes_after);
         }
         let Some(session) = &mut self.session else { return };
         if let LocalEvent::Stored { id } = event {

@@ -21,12 +21,12 @@ impl Secondary {
         }
     }
 
-    pub(super) fn extent_scrubbed(&mut self, handle: u64, found: ExtentScan) {
+    pub(super) fn extent_scrubbed(&mut self, handle: u64, found: ExtentScan, holes_after: u64) {
         let Some(session) = &mut self.session else { return };
         // It belongs to an earlier session, and nobody waits for the result.
         let Some(seq) = session.scrubbing.remove(&handle) else { return };
         let id = session.id;
-        self.send(id, Frame::Scrubbed { seq, found });
+        self.send(id, Frame::Scrubbed { seq, found, holes_after });
     }
 
     pub(super) fn set_copy(&mut self, extent: u64, is_copy: bool) {

@@ -4,6 +4,7 @@ use crate::primary_fixture::{EPOCH, PrimaryFixture, SIZE, config, id_of, image, 
 use std::collections::BTreeMap;
 use thermidor_model::NodeId;
 use thermidor_model::scrub::{ChecksumState, ExtentScan, Pace, ScrubRecord};
+use thermidor_model::state::Volume;
 use thermidor_replication::{
     EXTENT_BYTES, FetchedExtent, Frame, Limits, LocalEffect, LocalEvent, Op, OpKind, PrimaryEffect,
     PrimaryEvent, Secondary, SecondaryEffect, SecondaryEvent, WIRE_VERSION,
@@ -65,8 +66,10 @@ fn answer(bench: &mut PrimaryFixture, extent: u64, all: &[(NodeId, ExtentScan)])
     let id = last_look(bench, extent);
     for (node, found) in all {
         match node {
-            1 => bench.handle(PrimaryEvent::Local(LocalEvent::Scrubbed { id, found: *found })),
-            node => bench.receive(*node, Frame::Scrubbed { seq: id, found: *found }),
+            1 => {
+                bench.handle(PrimaryEvent::Local(LocalEvent::Scrubbed { id, found: *found, holes_after: 0 }))
+            }
+            node => bench.receive(*node, Frame::Scrubbed { seq: id, found: *found, holes_after: 0 }),
         }
     }
 }
@@ -119,7 +122,7 @@ fn all_members_scrub_an_extent_at_the_same_point_of_the_stream() {
         assert!(look < at(&|f| matches!(f, Frame::Op { op, .. } if *op == write(extent))));
     }
     assert!(stores(&bench).is_empty(), "not before it was looked at here too");
-    bench.handle(PrimaryEvent::Local(LocalEvent::Scrubbed { id: seq, found: found(GOOD) }));
+    bench.handle(PrimaryEvent::Local(LocalEvent::Scrubbed { id: seq, found: found(GOOD), holes_after: 0 }));
     assert_eq!(stores(&bench), [write(extent)]);
 }
 
@@ -246,13 +249,17 @@ fn a_member_lost_during_a_repair_delays_writes_only_briefly() {
     let during = bench.write(2);
     assert!(bench.replies(during).is_empty());
     bench.close(3);
-    bench.handle(PrimaryEvent::Local(LocalEvent::Scrubbed { id: last_look(&bench, 2), found: found(GOOD) }));
+    bench.handle(PrimaryEvent::Local(LocalEvent::Scrubbed {
+        id: last_look(&bench, 2),
+        found: found(GOOD),
+        holes_after: 0,
+    }));
     bench.wait(1);
     assert_eq!(bench.replies(during), [true]);
 }
 
 #[test]
-fn scrubbing_yields_to_writers_for_a_limited_time_and_never_starts_during_a_resync() {
+fn a_pass_continues_where_it_was_noted_but_not_during_a_resync() {
     let mut bench = asked(&[1, 2]);
     finish(&mut bench, &[1, 2]);
     bench.effects.clear();
@@ -264,21 +271,11 @@ fn scrubbing_yields_to_writers_for_a_limited_time_and_never_starts_during_a_resy
         ..ScrubRecord::default()
     };
     go_on(&mut bench, due.clone());
-    bench.write(0);
-    let began = looks(&bench).len();
-    for _ in 0..30 {
+    for _ in 0..12 {
         bench.wait(100);
-        bench.write(0);
         bench.acknowledge(2);
     }
-    assert_eq!(looks(&bench).len(), began, "a writer is busy");
-    for _ in 0..30 {
-        bench.wait(100);
-        bench.write(0);
-        bench.acknowledge(2);
-    }
-    assert_eq!(looks(&bench).len(), began + 1, "one extent all the same");
-    assert_eq!(looks(&bench)[began].1, 5, "where it was noted");
+    assert!(matches!(looks(&bench)[..], [(_, 5)]), "{:?}", looks(&bench));
 
     let mut bench = PrimaryFixture::try_new(config(&[1, 2, 3], &[1, 2]), image(1, &[])).unwrap();
     bench.connect(2, image(2, &[]));
@@ -287,7 +284,7 @@ fn scrubbing_yields_to_writers_for_a_limited_time_and_never_starts_during_a_resy
     without_map.header.line = 0;
     bench.connect(3, without_map);
     go_on(&mut bench, due);
-    for _ in 0..3 {
+    for _ in 0..6 {
         bench.wait(300);
         bench.acknowledge(2);
         bench.receive(3, Frame::Ack { frames: 0, durable: 0 });
@@ -327,14 +324,18 @@ fn detaching_does_not_wait_for_a_scrub() {
     bench.handle(PrimaryEvent::Detach);
     bench.wait(1);
     assert!(stores(&bench).is_empty(), "the look comes first");
-    bench.handle(PrimaryEvent::Local(LocalEvent::Scrubbed { id: last_look(&bench, 2), found: found(GOOD) }));
+    bench.handle(PrimaryEvent::Local(LocalEvent::Scrubbed {
+        id: last_look(&bench, 2),
+        found: found(GOOD),
+        holes_after: 0,
+    }));
     for _ in 0..3 {
         acknowledge(&mut bench, &[1, 2, 3]);
         bench.wait(1);
     }
     assert_eq!(bench.replies(during), [true]);
     for id in looks(&bench).into_iter().map(|(id, _)| id) {
-        bench.handle(PrimaryEvent::Local(LocalEvent::Scrubbed { id, found: found(GOOD) }));
+        bench.handle(PrimaryEvent::Local(LocalEvent::Scrubbed { id, found: found(GOOD), holes_after: 0 }));
     }
     acknowledge(&mut bench, &[1, 2, 3]);
     assert!(bench.effects.contains(&PrimaryEffect::Detached));
@@ -374,11 +375,13 @@ fn a_secondary_scrubs_an_extent_in_stream_order_and_stores_only_valid_checksums(
     follower.handle(0, SecondaryEvent::Local(LocalEvent::Marked));
     let effects = follower.handle(0, SecondaryEvent::Local(LocalEvent::Stored { id: store }));
     assert_eq!(local(effects), [LocalEffect::Scrub { id: look, extent: 3 }]);
-    let effects =
-        follower.handle(0, SecondaryEvent::Local(LocalEvent::Scrubbed { id: look, found: found(GOOD) }));
+    let effects = follower.handle(
+        0,
+        SecondaryEvent::Local(LocalEvent::Scrubbed { id: look, found: found(GOOD), holes_after: 0 }),
+    );
     assert!(effects.contains(&SecondaryEffect::Send {
         session: 1,
-        frame: Frame::Scrubbed { seq: 3, found: found(GOOD) }
+        frame: Frame::Scrubbed { seq: 3, found: found(GOOD), holes_after: 0 }
     }));
     assert_eq!(local(effects), [LocalEffect::Store { id: later, op: write(3) }]);
     let (_, effects) = hear(&mut follower, Frame::StoreChecksum { extent: 3, hash: GOOD });
@@ -396,7 +399,7 @@ fn a_secondary_scrubs_an_extent_in_stream_order_and_stores_only_valid_checksums(
 fn scrub_frames_survive_their_encoding() {
     let open: BTreeMap<_, _> = asked(&[1]).active.scrub_record().open.clone();
     let frames = [
-        Frame::Scrubbed { seq: 7, found: found(GOOD) },
+        Frame::Scrubbed { seq: 7, found: found(GOOD), holes_after: 0 },
         Frame::Extent { extent: 7, len: 5, hole: false },
         Frame::Progress(ScrubRecord { pass: 3, open, ..ScrubRecord::default() }),
     ];
@@ -405,4 +408,112 @@ fn scrub_frames_survive_their_encoding() {
         assert_eq!(postcard::from_bytes::<Frame>(&bytes), Ok(frame));
     }
     assert_eq!(Frame::Extent { extent: 7, len: 5, hole: false }.payload(), 5);
+}
+
+/// Every member answers the scrub of an extent, and counts so many holes after it.
+fn answer_with_holes(bench: &mut PrimaryFixture, extent: u64, here: u64, there: u64) {
+    let id = last_look(bench, extent);
+    bench.handle(PrimaryEvent::Local(LocalEvent::Scrubbed { id, found: found(GOOD), holes_after: here }));
+    bench.receive(2, Frame::Scrubbed { seq: id, found: found(GOOD), holes_after: there });
+}
+
+#[test]
+fn only_holes_that_every_member_has_are_skipped() {
+    for (here, there) in [(12, 8), (8, 12)] {
+        let mut bench = asked(&[1, 2]);
+        answer_with_holes(&mut bench, 0, here, there);
+        assert_eq!(looks(&bench).last().unwrap().1, 9);
+    }
+}
+
+#[test]
+fn a_hole_that_is_in_doubt_is_not_skipped() {
+    let mut bench = asked(&[1, 2]);
+    bench.handle(PrimaryEvent::Distrust { extent: 6 });
+    answer_with_holes(&mut bench, 0, 15, 15);
+    assert_eq!(looks(&bench).last().unwrap().1, 6);
+}
+
+#[test]
+fn holes_that_an_earlier_pass_has_found_do_not_move_the_next_one() {
+    let mut bench = asked(&[1, 2]);
+    finish(&mut bench, &[1, 2]);
+    let running = ScrubRecord { running: true, next: 10, ..bench.active.scrub_record().clone() };
+    go_on(&mut bench, running);
+    for _ in 0..12 {
+        bench.wait(100);
+        bench.acknowledge(2);
+    }
+    bench.handle(PrimaryEvent::Check);
+    answer_with_holes(&mut bench, 10, 5, 5);
+    assert_eq!(bench.active.scrub_record().next, 0);
+}
+
+/// What an automatic pass has cost.
+#[derive(Debug, Default)]
+struct PassCost {
+    took_ms: u64,
+    scrubs: u64,
+    ticks: u64,
+}
+
+/// Runs the first pass of a volume whose first extents are used, and ticks only when the volume process would. With
+/// `logs`, an app writes three times a second.
+fn first_pass(pace: Pace, extents: u64, used: u64, logs: bool) -> PassCost {
+    let size_bytes = extents * EXTENT_BYTES;
+    let mut own = image(1, &[]);
+    own.header.size_bytes = size_bytes;
+    let mut bench = PrimaryFixture::try_new(Volume { size_bytes, ..config(&[1], &[1]) }, own).unwrap();
+    bench.handle(PrimaryEvent::Lease { until_ms: u64::MAX });
+    bench.handle(PrimaryEvent::Scrub { record: ScrubRecord::default(), pace, wall_ms: 1_000_000_000_000 });
+
+    let mut cost = PassCost::default();
+    let mut next_line_ms = if logs { 0 } else { u64::MAX };
+    while bench.active.scrub_record().running {
+        let until_ms = bench.active.sleeps_until_ms().unwrap_or(0).min(next_line_ms);
+        bench.wait(until_ms.saturating_sub(bench.now_ms).max(20));
+        cost.ticks += 1;
+        if bench.now_ms >= next_line_ms {
+            next_line_ms += 333;
+            bench.write(0);
+            bench.flush();
+        }
+
+        let begun = looks(&bench);
+        bench.effects.clear();
+        for (id, extent) in begun {
+            cost.scrubs += 1;
+            let holes_after = if extent + 1 >= used { 4096 } else { 0 };
+            bench.handle(PrimaryEvent::Local(LocalEvent::Scrubbed { id, found: found(GOOD), holes_after }));
+        }
+    }
+    PassCost { took_ms: bench.now_ms, ..cost }
+}
+
+#[test]
+fn a_full_volume_is_compared_within_the_week_while_an_app_logs() {
+    // A hundredth of the week and of the volume leaves the intervals as they are.
+    let pace = Pace { pass_every_ms: Pace::default().pass_every_ms / 100, ..Pace::default() };
+    for gib in [200, 2048, 3840] {
+        let extents = gib * 1024 / 100;
+        let cost = first_pass(pace, extents, extents, true);
+        println!("{gib} GiB take {} hours", cost.took_ms / 36_000);
+        assert!(cost.scrubs == extents && cost.took_ms < pace.pass_every_ms * 3 / 4, "{gib} GiB: {cost:?}");
+    }
+}
+
+#[test]
+fn a_pass_costs_by_the_used_extents_and_sleeps_between_them() {
+    for extents in [200 << 10, 2 << 20] {
+        let cost = first_pass(Pace::default(), extents, 1000, false);
+        println!("1000 of {extents} extents are used: {cost:?}");
+        assert!(cost.scrubs <= 1000 + extents / 4096, "{cost:?}");
+        assert!(cost.ticks <= 3 * cost.scrubs, "{cost:?}");
+    }
+}
+
+#[test]
+fn the_first_pass_leaves_a_new_volume_time_to_get_its_file_system() {
+    let cost = first_pass(Pace::default(), EXTENTS, 0, false);
+    assert!(cost.scrubs == 1 && cost.took_ms >= Pace::default().first_pass_delay_ms, "{cost:?}");
 }

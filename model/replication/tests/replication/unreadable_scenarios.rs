@@ -81,8 +81,8 @@ fn looked_at(others: &[NodeId], found: &[(NodeId, Option<[u8; 32]>)]) -> Primary
         for (node, hash) in found {
             let found = ExtentScan { hash: *hash, checksum: ChecksumState::Absent, is_copy: false };
             match node {
-                1 => bench.handle(PrimaryEvent::Local(LocalEvent::Scrubbed { id, found })),
-                node => bench.receive(*node, Frame::Scrubbed { seq: id, found }),
+                1 => bench.handle(PrimaryEvent::Local(LocalEvent::Scrubbed { id, found, holes_after: 0 })),
+                node => bench.receive(*node, Frame::Scrubbed { seq: id, found, holes_after: 0 }),
             }
         }
     }

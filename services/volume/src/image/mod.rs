@@ -47,6 +47,8 @@ const MARKS_OFFSET: u64 = 64 << 10;
 /// Offset of the dirty-extent map, which is as large as the activity log before it.
 const MAP_OFFSET: u64 = MARKS_OFFSET + (DATA_OFFSET - MARKS_OFFSET) / 2;
 const _: () = assert!(SIZE_MAX_BYTES == (DATA_OFFSET - MAP_OFFSET) * 8 * EXTENT_BYTES);
+/// Most holes that are counted for one scrub, because writes to its extent wait meanwhile.
+const HOLE_RUN_MAX: usize = 4096;
 static ZEROS: [u8; 64 << 10] = [0; 64 << 10];
 
 #[derive(Debug, thiserror::Error)]
@@ -485,6 +487,20 @@ impl Image {
             .inspect_err(|e| tracing::warn!(extent, error = %e, "can't read the checksum of an extent"));
         let checksum = checksum.ok().flatten().unwrap_or(ChecksumState::Absent);
         ExtentScan { hash, checksum, is_copy: self.copied.contains(extent) }
+    }
+
+    /// How many of the extents after this one are holes that need no scrub. A copy needs one to get its vote, and a
+    /// hole under the checksum of other data has lost that data.
+    pub fn holes_after(&self, extent: u64) -> u64 {
+        let needs_no_scrub = |extent: &u64| {
+            // The scrub of that extent reports an error.
+            if !matches!(self.is_hole(*extent), Ok(true)) {
+                return false;
+            }
+            let found = self.scrub_extent(*extent);
+            !found.is_copy && found.checksum != ChecksumState::Broken
+        };
+        (extent + 1..).take(HOLE_RUN_MAX).take_while(needs_no_scrub).count() as u64
     }
 
     pub fn set_copy(&self, extent: u64, is_copy: bool) -> io::Result<()> {

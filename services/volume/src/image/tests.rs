@@ -109,6 +109,17 @@ fn data_beyond_the_end_of_a_shortened_device_does_not_return() {
 }
 
 #[test]
+fn a_run_of_holes_ends_at_data_at_a_copy_and_at_lost_data() {
+    let dir = tempfile::tempdir().unwrap();
+    let image = Image::create(&dir.path().join("image"), &name(), ReplicaId(1), 50 * EXTENT_BYTES).unwrap();
+    image.store_checksum(5, &image.scrub_extent(5).hash.unwrap()).unwrap();
+    image.store(&write(10 * EXTENT_BYTES + 5000, 2), b"ab").unwrap();
+    image.set_copy(20, true).unwrap();
+    image.store_checksum(30, &[1; 32]).unwrap();
+    assert_eq!([0, 9, 10, 20, 30, 49].map(|extent| image.holes_after(extent)), [9, 0, 9, 9, 19, 0]);
+}
+
+#[test]
 fn holes_are_hashed_as_zeros_without_reading() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("image");

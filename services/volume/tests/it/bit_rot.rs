@@ -225,14 +225,14 @@ fn comparing_replicas_during_writes_causes_no_false_alarm() {
 
 #[test]
 fn the_background_scrub_finds_bit_rot_and_the_next_primary_continues_it() {
-    // The first primary needs over a minute for the pass, and so leaves it unfinished. The next one is quick.
+    // The first primary needs half a minute for the pass, and so leaves it unfinished. The next one is quick.
     let mut home = Home::at_pace(135, 3, SIZE, &[], Some((1 << 40, 1_500)));
     home.quit(3);
     home.pace_ms = Some((1 << 40, 50));
     home.start(3);
     let mount = home.attach(1).unwrap();
     home.until_in_sync(&[1, 2, 3]);
-    write_marked(&mount, "large");
+    (0..7).for_each(|number| write_marked(&mount, &number.to_string()));
     home.until("some of it was looked at", || scrub_record(&home, 1).next >= 5);
     let begun = scrub_record(&home, 1);
     assert!(begun.running, "{begun:?}");
@@ -259,4 +259,18 @@ fn the_background_scrub_finds_bit_rot_and_the_next_primary_continues_it() {
     std::thread::sleep(Duration::from_millis(100));
     home.detach(1).unwrap();
     all_alike(&home);
+}
+
+#[test]
+fn the_background_scrub_passes_a_large_volume_by_what_it_holds_and_finds_data_in_a_hole() {
+    // Extent by extent, the pass would take over ten minutes.
+    let home = Home::at_pace(221, 3, 32 << 30, &[], Some((1_000, 20)));
+    home.attach(1).unwrap();
+    home.until_in_sync(&[1, 2, 3]);
+    let at = (30 << 30) + 1000 * MIB;
+    flip(&home, 3, at);
+    home.until("it is found and repaired unasked", || scrub_record(&home, 1).repaired_ever == 1);
+    let repair = &scrub_record(&home, 1).repairs[0];
+    assert_eq!((repair.extent, &repair.wrong[..]), (at / MIB, &[3][..]));
+    home.detach(1).unwrap();
 }

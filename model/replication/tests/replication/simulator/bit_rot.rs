@@ -17,9 +17,9 @@ const REQUESTS: u64 = 1 << 40;
 /// Passes follow one another, with pauses that are short enough for a run.
 const PACE: Pace = Pace {
     pass_every_ms: 60,
-    extent_every_ms: 3,
-    quiet_ms: 3,
-    patience_ms: 20,
+    first_pass_delay_ms: 0,
+    interval_min_ms: 3,
+    interval_max_ms: 20,
     at_once: 2,
     note_extents: 2,
     note_ms: 20,

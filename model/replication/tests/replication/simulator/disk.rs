@@ -266,6 +266,15 @@ impl Disk {
         ExtentScan { hash: Some(hash), checksum, is_copy: self.copies.get(&extent) == Some(&true) }
     }
 
+    /// How many of the extents after this one need no scrub.
+    pub fn holes_after(&self, extent: u64) -> u64 {
+        let needs_no_scrub = |extent: &u64| {
+            let found = self.scrub_extent(*extent);
+            self.extent(*extent) == [0; 4] && !found.is_copy && found.checksum != ChecksumState::Broken
+        };
+        (extent + 1..).take_while(needs_no_scrub).count() as u64
+    }
+
     /// Changes a block that is only on the disk, not in the page cache; returns its old value.
     pub fn rot(&mut self, block: usize, tag: u64) -> Option<u64> {
         let on_platter = block < self.count() && self.cached[block].is_empty();

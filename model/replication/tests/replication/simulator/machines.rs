@@ -338,9 +338,10 @@ impl World {
             Some(Job::Save { .. }) => LocalEvent::HeaderSaved,
             Some(Job::Scrub { id: number, extent }) => {
                 let found = disk.scrub_extent(extent);
+                let holes_after = disk.holes_after(extent);
                 let unread = ExtentScan { hash: None, checksum: ChecksumState::Absent, is_copy: false };
                 let found = if self.is_unreadable(id, [extent]) { unread } else { found };
-                LocalEvent::Scrubbed { id: number, found }
+                LocalEvent::Scrubbed { id: number, found, holes_after }
             }
             Some(Job::Read { extent }) => {
                 let tags = disk.extent(extent);

@@ -198,7 +198,6 @@ fn the_simulator_detects_a_copy_without_the_pieces_written_since_the_comparison(
 // Seeds that need a rule which hardly any run needs. After a change of the simulator other ones may do so.
 const OUTDATED_RECORD: &[u64] = &[2_035_586, 2_041_146, 2_063_646, 2_080_866];
 const MEMBERS_AWAITED: &[u64] = &[399_290, 457_666, 589_166, 605_654];
-const REMOVALS_UNDER_WAY: &[u64] = &[831_891];
 const UNPROVED_EPOCH: &[u64] = &[5_618];
 
 /// Runs one of these seeds with the plain resync under which it was found, because each further frame changes its course.
@@ -212,7 +211,7 @@ fn run_rare(seed: u64, rules: Rules) -> Result<(), String> {
 
 #[test]
 fn seeds_that_need_a_rare_rule_break_nothing() {
-    for seed in [OUTDATED_RECORD, MEMBERS_AWAITED, REMOVALS_UNDER_WAY, UNPROVED_EPOCH].concat() {
+    for seed in [OUTDATED_RECORD, MEMBERS_AWAITED, UNPROVED_EPOCH].concat() {
         assert_eq!(run_rare(seed, Rules::default()), Ok(()), "seed {seed}");
     }
 }
@@ -232,14 +231,6 @@ fn the_simulator_detects_a_primary_with_an_outdated_record() {
 fn the_simulator_detects_replicas_created_while_members_are_awaited() {
     let rules = Rules { copy_when_sure: false, ..Rules::default() };
     noticed_by(rules, MEMBERS_AWAITED);
-}
-
-#[test]
-fn the_simulator_detects_map_entries_adopted_during_removals() {
-    // Further checksums would give this seed another course.
-    let rules = Rules { copies_abstain: false, ..Rules::default() };
-    assert_eq!(run_rare(REMOVALS_UNDER_WAY[0], rules), Ok(()));
-    noticed_by(Rules { adopt_after_removals: false, ..rules }, REMOVALS_UNDER_WAY);
 }
 
 #[test]

@@ -44,9 +44,9 @@ pub fn be_a_process() {
     let Orders { node, root, listen, replica_timeout_ms, pace_ms, trim_every_ms } = orders;
     let pace = pace_ms.map_or_else(Pace::default, |(pass_every_ms, extent_every_ms)| Pace {
         pass_every_ms,
-        extent_every_ms,
-        quiet_ms: extent_every_ms,
-        patience_ms: 4 * extent_every_ms,
+        first_pass_delay_ms: 4 * extent_every_ms,
+        interval_min_ms: extent_every_ms,
+        interval_max_ms: extent_every_ms,
         ..Pace::default()
     });
     let raft = root.join("raft.sock");
