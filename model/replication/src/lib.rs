@@ -13,8 +13,8 @@
 //!
 //! ## What the shell guarantees
 //! 1. Frames of one session leave in the order of their `Send` effects, on one reliable stream. A [`Frame::Copy`]
-//!    carries the extent's bytes, read from the local image when it is sent, never before the effect was returned. If
-//!    the extent is a hole, the shell may set `hole` and send no bytes.
+//!    carries its bytes, read from the local image when it is sent, never before the effect was returned. If
+//!    they are all zero, the shell may set `hole` and send no bytes.
 //! 2. `Store`s may run in parallel: overlapping ones are never outstanding together. After `Stored` a read or
 //!    `fdatasync` sees the bytes.
 //! 3. `Mark` and `SaveHeader` are durable when they are answered; what `SaveHeader` notes is durable before the header.
@@ -53,14 +53,16 @@
 mod local_image;
 mod mark_allowance;
 mod messages;
+mod pieces;
 mod primary;
 mod secondary;
 mod write_streams;
 
 pub use local_image::{LocalEffect, LocalEvent};
 pub use messages::{
-    Extents, Frame, Image, ImageHeader, ImageHistory, Op, OpKind, SessionRefusal, WIRE_VERSION,
+    Checkpoint, Extents, Frame, Image, ImageHeader, ImageHistory, Op, OpKind, SessionRefusal, WIRE_VERSION,
 };
+pub use pieces::{PIECE_BYTES, PieceHashes, Pieces};
 pub use primary::{
     CannotServe, DeviceOp, FetchedExtent, Primary, PrimaryEffect, PrimaryEvent, Progress, ProposalResult,
 };
@@ -102,13 +104,17 @@ pub struct Limits {
     /// Extents that may stay in the map although every replica has them. So many are compared needlessly when a replica
     /// returns, and so many can be written again without a durable write for the map.
     pub noted_max: usize,
-    /// Extents copied to one replica in parallel.
+    /// Copies under way to one replica have at most the bytes of so many extents.
     pub copies_max: usize,
     /// The resync's share of the bytes sent to a replica while the device is being written, percent below 100. While
     /// the device is idle there is no limit.
     pub resync_percent: u64,
     /// Extents in one [`Frame::AskHashes`].
     pub hashes_max: usize,
+    /// The comparison pauses while more extents wait to be copied, so that their copies come from the page cache.
+    pub compared_ahead_max: usize,
+    /// A resync sends a [`Checkpoint`] after so many comparisons and copies of extents.
+    pub checkpoint_extents: u64,
 }
 
 impl Default for Limits {
@@ -129,6 +135,8 @@ impl Default for Limits {
             copies_max: 4,
             resync_percent: 50,
             hashes_max: 64,
+            compared_ahead_max: 32,
+            checkpoint_extents: 256,
         }
     }
 }
@@ -192,6 +200,14 @@ pub struct Rules {
     pub restart_clocks: bool,
     /// A silent member is dropped only if the lease was renewed during its silence.
     pub drop_when_renewed: bool,
+    /// A replica outside the set is sent an extent only after a comparison, because it may have received it before a cut.
+    pub compare_first: bool,
+    /// A replica records a checkpoint only once everything before it is durable.
+    pub sync_checkpoint: bool,
+    /// A resumed resync goes back to the extents that were written after its checkpoint.
+    pub revisit_written: bool,
+    /// A write to an extent that waits for its copy adds its pieces to that copy.
+    pub copy_written_pieces: bool,
 }
 
 impl Default for Rules {
@@ -224,6 +240,10 @@ impl Default for Rules {
             keep_replies: true,
             restart_clocks: true,
             drop_when_renewed: true,
+            compare_first: true,
+            sync_checkpoint: true,
+            revisit_written: true,
+            copy_written_pieces: true,
         }
     }
 }

@@ -84,6 +84,9 @@ pub enum LocalEvent {
     Scrubbed {
         id: u64,
         found: ExtentScan,
+        /// So many of the next extents need no scrub here: they are holes, and neither copies nor under a broken checksum.
+        /// Any lower number will do.
+        holes_after: u64,
     },
     /// An operation found no free space. Earlier ones are stored or not, as after a crash.
     Full {
@@ -535,7 +538,8 @@ impl LocalImage {
             let last = self.syncs.drain(..ready).next_back();
             if let Some(SyncRequest { seq, .. }) = last {
                 self.syncing = Some(seq);
-                if self.header.epoch == self.header.promised {
+                // A torn image acknowledges nothing. If it was put back, a checkpoint must not make it look current.
+                if self.header.epoch == self.header.promised && !self.header.torn {
                     self.header.past.asked_seq = seq;
                 }
                 self.past_to_be.0 = Some(self.header.past);

@@ -1,5 +1,6 @@
 //! The messages between primary and secondary, and the header of an image.
 
+use super::pieces::PieceHashes;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
@@ -8,7 +9,7 @@ use thermidor_model::replica::{EXTENT_BYTES, Position};
 use thermidor_model::scrub::{ExtentScan, ScrubRecord};
 
 /// Version of [`Frame`] and [`ImageHeader`].
-pub const WIRE_VERSION: u32 = 2;
+pub const WIRE_VERSION: u32 = 3;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum OpKind {
@@ -68,6 +69,14 @@ impl ImageHistory {
     };
 }
 
+/// How far a resync has come: the extents before `extent` are durably as they were on the primary of `epoch` at `seq`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct Checkpoint {
+    pub epoch: u64,
+    pub seq: u64,
+    pub extent: u64,
+}
+
 /// The durable header of a replica's image.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct ImageHeader {
@@ -94,6 +103,9 @@ pub struct ImageHeader {
     /// Stored and sent separately, because the first header format does not have it.
     #[serde(skip)]
     pub past: ImageHistory,
+    /// Where the resync of a torn image may resume. It is stored and sent separately too.
+    #[serde(skip)]
+    pub checkpoint: Option<Checkpoint>,
 }
 
 impl ImageHeader {
@@ -111,6 +123,7 @@ impl ImageHeader {
             failed: false,
             line: 0,
             past: ImageHistory::default(),
+            checkpoint: None,
         }
     }
 
@@ -200,6 +213,8 @@ pub enum Frame {
         noted: Extents,
         /// `header.past`, which the header's own encoding leaves out. It is always sent.
         past: Option<ImageHistory>,
+        /// `header.checkpoint`, for the same reason.
+        checkpoint: Option<Checkpoint>,
     },
     /// Secondary to primary: the session is refused, and ends.
     Refused(SessionRefusal),
@@ -211,11 +226,11 @@ pub enum Frame {
     },
     /// Primary to secondary: an operation. Numbers grow, and may have gaps.
     Op { seq: u64, op: Op },
-    /// Primary to secondary: a whole extent as it is on the primary at this number, without any later write.
+    /// Primary to secondary: a part of one extent as it is on the primary at this number, without any later write.
     Copy {
         seq: u64,
-        extent: u64,
-        /// Length in bytes; the last extent of a volume may be shorter.
+        /// In the device, bytes.
+        offset: u64,
         len: u64,
         /// All bytes are zero, and none follow.
         hole: bool,
@@ -239,8 +254,8 @@ pub enum Frame {
     },
     /// Primary to secondary: hash these extents as they are after all earlier frames.
     AskHashes { extents: Vec<u64> },
-    /// Secondary to primary, answers `AskHashes`: BLAKE3 of each extent.
-    Hashes { hashes: Vec<(u64, [u8; 32])> },
+    /// Secondary to primary, answers `AskHashes`.
+    Hashes { hashes: Vec<(u64, PieceHashes)> },
     /// Secondary to primary: its progress.
     Ack {
         /// How many `Op` and `Copy` frames of this session are stored, at least in the page cache.
@@ -261,6 +276,8 @@ pub enum Frame {
         /// The number of the `Scrub`.
         seq: u64,
         found: ExtentScan,
+        /// As in [`LocalEvent::Scrubbed`](crate::LocalEvent::Scrubbed).
+        holes_after: u64,
     },
     /// Primary to secondary: a comparison has verified this extent, as it is after all earlier frames.
     StoreChecksum { extent: u64, hash: [u8; 32] },
@@ -280,6 +297,8 @@ pub enum Frame {
         /// Its new size, bytes.
         size_bytes: u64,
     },
+    /// Primary to secondary, during a resync: make everything up to here durable, then record this in the header.
+    Checkpoint(Checkpoint),
 }
 
 impl Frame {

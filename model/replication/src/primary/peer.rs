@@ -1,7 +1,8 @@
 //! What the primary knows of one secondary, and the stream to it.
 
+use super::super::pieces::Pieces;
 use super::pause::RECONNECT_MS;
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use thermidor_model::name::ReplicaId;
 use thermidor_model::replica::EXTENT_BYTES;
 use thermidor_model::replica::ResyncMode;
@@ -24,6 +25,9 @@ pub(super) struct Peer {
     pub failed: bool,
     /// It was refused because it has later writes than the image that is served.
     pub is_later: bool,
+    /// It came with a checkpoint of this epoch, from an earlier process whose disk has lost that. So the numbers in its
+    /// checkpoints may not be this primary's.
+    pub has_foreign_checkpoint: bool,
     pub heard_ms: u64,
     /// When its session began or last delivered a frame.
     pub alive_ms: u64,
@@ -47,6 +51,7 @@ impl Peer {
             proved: false,
             failed: false,
             is_later: false,
+            has_foreign_checkpoint: false,
             heard_ms: now_ms,
             alive_ms: now_ms,
             compared_ms: 0,
@@ -78,9 +83,11 @@ pub(super) struct Sent {
 pub(super) struct Stream {
     pub sent: VecDeque<Sent>,
     pub in_flight: u64,
-    pub copying: usize,
+    /// The part of `in_flight` that is copies.
+    pub copying_bytes: u64,
     pub frames_acked: u64,
-    pub dirty: BTreeSet<u64>,
+    /// The pieces to copy, by extent.
+    pub dirty: BTreeMap<u64, Pieces>,
     /// Extents to compare, and to copy if they differ.
     pub unknown: BTreeSet<u64>,
     /// All extents from here on have to be compared.
@@ -92,6 +99,10 @@ pub(super) struct Stream {
     /// When the session began, ms, and how many extents were to be resynced then.
     pub began: (u64, u64),
     pub copied: u64,
+    /// The extent of the last checkpoint.
+    pub checkpoint_extent: u64,
+    /// Comparisons and copies of extents since then.
+    pub done_since_checkpoint: u64,
     /// Bytes that may be copied before the device has written more.
     pub credit: i64,
     /// When the last copy was sent, ms.
@@ -107,10 +118,30 @@ pub(super) struct Stream {
 impl Stream {
     /// Whether the replica may lack this extent, so that its writes need not be sent.
     pub fn lacks(&self, extent: u64) -> bool {
-        self.dirty.contains(&extent)
+        self.dirty.contains_key(&extent)
             || self.unknown.contains(&extent)
             || self.compare_from.is_some_and(|from| extent >= from)
             || self.asked.as_ref().is_some_and(|(asked, _)| asked.contains(&extent))
+    }
+
+    /// Has these extents copied completely.
+    pub fn copy_whole(&mut self, extents: impl IntoIterator<Item = u64>) {
+        self.dirty.extend(extents.into_iter().map(|extent| (extent, Pieces::ALL)));
+    }
+
+    /// The lowest extent that the replica may lack.
+    pub fn first_lacking(&self) -> Option<u64> {
+        let asked = self.asked.as_ref().and_then(|(asked, _)| asked.first());
+        let listed = [self.dirty.keys().next(), self.unknown.first(), asked];
+        listed.into_iter().flatten().copied().chain(self.compare_from).min()
+    }
+
+    /// Leaves out the extents before a checkpoint's.
+    pub fn resume_at(&mut self, extent: u64) {
+        self.dirty = self.dirty.split_off(&extent);
+        self.unknown = self.unknown.split_off(&extent);
+        self.compare_from = self.compare_from.map(|from| from.max(extent));
+        self.checkpoint_extent = extent;
     }
 
     pub fn is_complete(&self) -> bool {
@@ -123,7 +154,8 @@ impl Stream {
     /// Extents left to compare or copy, of `extents` in the volume.
     pub fn extents_left(&self, extents: u64) -> u64 {
         let asked = self.asked.as_ref().map_or(0, |(asked, _)| asked.len());
-        (self.dirty.len() + self.unknown.len() + asked + self.copying) as u64
+        (self.dirty.len() + self.unknown.len() + asked) as u64
+            + self.copying_bytes.div_ceil(EXTENT_BYTES)
             + self.compare_from.map_or(0, |from| extents.saturating_sub(from))
     }
 
@@ -144,7 +176,9 @@ impl Stream {
     pub fn record_sent(&mut self, seq: u64, bytes: u64, copy: bool) {
         self.sent.push_back(Sent { seq, bytes, copy });
         self.in_flight += bytes;
-        self.copying += usize::from(copy);
+        if copy {
+            self.copying_bytes += bytes;
+        }
     }
 
     /// Records that `frames` frames are stored there; returns the number of the last one.
@@ -154,7 +188,9 @@ impl Stream {
             let Some(sent) = self.sent.pop_front() else { break };
             self.frames_acked += 1;
             self.in_flight -= sent.bytes;
-            self.copying -= usize::from(sent.copy);
+            if sent.copy {
+                self.copying_bytes -= sent.bytes;
+            }
             last = Some(sent.seq);
         }
         last

@@ -234,7 +234,7 @@ fn the_time_that_a_slow_disk_takes_to_compare_marks_does_not_count_against_its_f
         }
     };
     answer_pings(&mut primary, 4);
-    primary.handle(PrimaryEvent::Compared { replica: 2, session: 2, differing: vec![] });
+    primary.differ_in(2, []);
     answer_pings(&mut primary, 4);
     assert_eq!(primary.proposed(), []);
     answer_pings(&mut primary, 2);

@@ -80,12 +80,15 @@ fn data_beyond_the_end_of_a_shortened_device_does_not_return() {
     image.mark(&[4, 7], &[]).unwrap();
     image.set_dirty(&[4, 7], &[]).unwrap();
     image.store(&write(7 * EXTENT_BYTES, 2), b"ab").unwrap();
-    image.store_checksum(6, &image.hash(6).unwrap()).unwrap();
-    image.store_checksum(3, &image.hash(3).unwrap()).unwrap();
+    image.store_checksum(6, &image.scrub_extent(6).hash.unwrap()).unwrap();
+    image.store_checksum(3, &image.scrub_extent(3).hash.unwrap()).unwrap();
     resize(&image, 5);
     assert!(image.store(&write(7 * EXTENT_BYTES, 2), b"ab").is_err(), "outside");
     assert_eq!((image.marked(), image.dirty_extents()), (BTreeSet::from([4]), BTreeSet::from([4])));
-    assert!(image.extent(7).unwrap().is_empty() && image.hash(7).is_ok(), "a request that came too late");
+    assert!(
+        image.extent(7).unwrap().is_empty() && image.hash_for_resync(7).is_ok(),
+        "a request that came too late"
+    );
     image.sync().unwrap();
     drop(image);
     let image = Image::open(&path, &name(), ReplicaId(1)).unwrap();
@@ -106,6 +109,17 @@ fn data_beyond_the_end_of_a_shortened_device_does_not_return() {
 }
 
 #[test]
+fn a_run_of_holes_ends_at_data_at_a_copy_and_at_lost_data() {
+    let dir = tempfile::tempdir().unwrap();
+    let image = Image::create(&dir.path().join("image"), &name(), ReplicaId(1), 50 * EXTENT_BYTES).unwrap();
+    image.store_checksum(5, &image.scrub_extent(5).hash.unwrap()).unwrap();
+    image.store(&write(10 * EXTENT_BYTES + 5000, 2), b"ab").unwrap();
+    image.set_copy(20, true).unwrap();
+    image.store_checksum(30, &[1; 32]).unwrap();
+    assert_eq!([0, 9, 10, 20, 30, 49].map(|extent| image.holes_after(extent)), [9, 0, 9, 9, 19, 0]);
+}
+
+#[test]
 fn holes_are_hashed_as_zeros_without_reading() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("image");
@@ -119,12 +133,12 @@ fn holes_are_hashed_as_zeros_without_reading() {
     let zeros = *blake3::hash(&vec![0; EXTENT_BYTES as usize]).as_bytes();
     // Ten thousand of them.
     for extent in (0..last).step_by(375).chain([last]) {
-        assert_eq!(image.hash(extent).unwrap(), zeros);
+        assert!(image.hash_for_resync(extent).unwrap().is_empty());
         assert_eq!(image.scrub_extent(extent).hash, Some(zeros));
     }
     assert!(bytes_read() - before < 10 * EXTENT_BYTES, "holes were read");
     image.store(&write(last * EXTENT_BYTES, 2), b"ab").unwrap();
-    assert_ne!(image.hash(last).unwrap(), zeros);
+    assert_ne!(image.scrub_extent(last).hash, Some(zeros));
     image.mark(&[last], &[]).unwrap();
     image.set_dirty(&[last], &[]).unwrap();
     drop(image);

@@ -4,7 +4,7 @@ use crate::Chance;
 use std::collections::{BTreeMap, BTreeSet};
 use thermidor_model::NodeId;
 use thermidor_model::scrub::{ChecksumState, ExtentScan, ScrubRecord};
-use thermidor_replication::{EXTENT_BYTES, Image, ImageHeader, Op, OpKind};
+use thermidor_replication::{EXTENT_BYTES, Image, ImageHeader, Op, OpKind, PIECE_BYTES, PieceHashes, Pieces};
 
 /// What the simulator writes at once; four make an extent.
 pub const BLOCK: u64 = EXTENT_BYTES / 4;
@@ -13,7 +13,7 @@ pub fn blocks(op: &Op) -> std::ops::Range<usize> {
     (op.offset / BLOCK) as usize..((op.offset + op.len) / BLOCK) as usize
 }
 
-pub type Hashes = Vec<(u64, [u8; 32])>;
+pub type Hashes = Vec<(u64, PieceHashes)>;
 
 #[derive(Debug, Clone, Hash)]
 pub enum Job {
@@ -130,6 +130,28 @@ impl Disk {
             hash[at * 8..at * 8 + 8].copy_from_slice(&tag.to_le_bytes());
         }
         hash
+    }
+
+    /// The blocks of a copy, which may reach beyond the end of a device that is growing.
+    pub fn read_copy(&self, offset: u64, len: u64) -> Vec<u64> {
+        blocks(&Op { kind: OpKind::Write, offset, len }).map(|block| self.read(block)).collect()
+    }
+
+    pub fn piece_hashes(&self, extent: u64) -> PieceHashes {
+        let pieces_of = |tag: u64| {
+            let mut hash = [0; 32];
+            hash[..8].copy_from_slice(&tag.to_le_bytes());
+            [hash; (BLOCK / PIECE_BYTES) as usize]
+        };
+        self.extent(extent).into_iter().flat_map(pieces_of).collect()
+    }
+
+    /// The extents that differ from another disk's, with their differing pieces.
+    pub fn compare(&self, theirs: &Hashes) -> BTreeMap<u64, Pieces> {
+        let compared = theirs
+            .iter()
+            .map(|(extent, hashes)| (*extent, Pieces::differing(&self.piece_hashes(*extent), hashes)));
+        compared.filter(|(_, pieces)| *pieces != Pieces::NONE).collect()
     }
 
     pub fn begin(&mut self, token: u64, mut job: Job) {
@@ -255,6 +277,15 @@ impl Disk {
             Some(_) => ChecksumState::Broken,
         };
         ExtentScan { hash: Some(hash), checksum, is_copy: self.copies.get(&extent) == Some(&true) }
+    }
+
+    /// How many of the extents after this one need no scrub.
+    pub fn holes_after(&self, extent: u64) -> u64 {
+        let needs_no_scrub = |extent: &u64| {
+            let found = self.scrub_extent(*extent);
+            self.extent(*extent) == [0; 4] && !found.is_copy && found.checksum != ChecksumState::Broken
+        };
+        (extent + 1..).take_while(needs_no_scrub).count() as u64
     }
 
     /// Changes a block that is only on the disk, not in the page cache; returns its old value.

@@ -36,6 +36,8 @@ const LIMITS: Limits = Limits {
     copies_max: 2,
     resync_percent: 50,
     hashes_max: 3,
+    compared_ahead_max: 2,
+    checkpoint_extents: 2,
 };
 
 #[derive(Debug)]
@@ -103,6 +105,7 @@ pub enum SimulatedEvent {
     Ask,
     Plan,
     Fault,
+    InterruptResync { node: NodeId },
     Start { node: NodeId },
 }
 
@@ -126,6 +129,8 @@ pub struct World {
     pub grace_until_us: u64,
     /// Whether some connections are so slow that their replica is dropped.
     pub has_slow_links: bool,
+    /// Whether a comparison reports all pieces of an extent that differs.
+    pub copies_whole_extents: bool,
     /// Of the largest device in this run.
     pub size_bytes: u64,
     pub rules: Rules,
@@ -174,6 +179,7 @@ impl World {
             resumed: 0,
             grace_until_us: 0,
             has_slow_links: true,
+            copies_whole_extents: false,
             size_bytes: most_bytes,
             rules,
             limits: Limits {
@@ -297,6 +303,7 @@ impl World {
             SimulatedEvent::Ask => self.ask(),
             SimulatedEvent::Plan => self.plan(),
             SimulatedEvent::Fault => self.fault(),
+            SimulatedEvent::InterruptResync { node } => self.interrupt_resync(node),
             SimulatedEvent::Start { node } => self.start(node),
         }
     }
