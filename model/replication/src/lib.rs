@@ -62,6 +62,7 @@ pub use messages::{
 };
 pub use primary::{
     CannotServe, DeviceOp, FetchedExtent, Primary, PrimaryEffect, PrimaryEvent, Progress, ProposalResult,
+    SpotCheckProgress,
 };
 pub use secondary::{Secondary, SecondaryEffect, SecondaryEvent};
 pub use thermidor_model::replica::{EXTENT_BYTES, Position, ResyncMode, SIZE_MAX_BYTES};

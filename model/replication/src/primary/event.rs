@@ -2,7 +2,7 @@
 
 use super::super::local_image::{LocalEffect, LocalEvent};
 use super::super::messages::{Frame, Op};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use thermidor_model::command::Command;
 use thermidor_model::name::NodeId;
 use thermidor_model::replica::ResyncMode;
@@ -94,6 +94,8 @@ pub enum PrimaryEvent {
     },
     /// A person asked to compare all replicas now.
     Check,
+    /// Compare these extents of all replicas now. The findings go into the record of the search.
+    SpotCheck(BTreeSet<u64>),
     /// The local data of this extent is damaged, and a snapshot has it: it loses its next comparison, unless other
     /// evidence decides.
     Distrust {

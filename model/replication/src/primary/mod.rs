@@ -13,6 +13,7 @@ mod unreadable;
 pub use event::{
     CannotServe, DeviceOp, FetchedExtent, PrimaryEffect, PrimaryEvent, Progress, ProposalResult,
 };
+pub use scrub::spot_check::SpotCheckProgress;
 
 use super::local_image::{LocalEvent, LocalImage};
 use super::messages::{Frame, Image, Op};
@@ -313,6 +314,7 @@ impl Primary {
         is_durable
             && !set_changes
             && !self.fenced
+            && self.spot_check_progress().extents_left == 0
             && !self.is_paused()
             && !self.scrub.record.running
             && self.peers.iter().all(is_settled)
@@ -370,6 +372,7 @@ impl Primary {
             PrimaryEvent::Detach => self.detach(),
             PrimaryEvent::Scrub { record, pace, wall_ms } => self.begin_to_scrub(record, pace, wall_ms),
             PrimaryEvent::Check => self.scrub_now(),
+            PrimaryEvent::SpotCheck(extents) => self.begin_spot_check(&extents),
             PrimaryEvent::Distrust { extent } => self.scrub.distrusted = Some(extent),
             PrimaryEvent::Fetched(fetched) => self.fetched(fetched),
             PrimaryEvent::Lease { .. } | PrimaryEvent::Tick => {}
@@ -398,6 +401,7 @@ impl Primary {
             self.answer_durable_flushes();
             self.propose_set_change();
             self.continue_scrub();
+            self.continue_spot_check();
         }
         let mut out = Vec::new();
         self.local.start_ready(&mut out);

@@ -1,6 +1,8 @@
 //! The search for bit rot. Every member scrubs an extent at the same place in the stream. If they differ, the extent
 //! is scrubbed again while writes to it wait, and wrong data is overwritten with a numbered operation like any other.
 
+pub(super) mod spot_check;
+
 use super::super::local_image::LocalEffect;
 use super::super::messages::{Frame, Op, OpKind};
 use super::{FetchedExtent, Primary, PrimaryEffect};
@@ -76,6 +78,7 @@ pub(super) struct Scrub {
     pub lost: BTreeMap<u64, BTreeSet<NodeId>>,
     pub distrusted: Option<u64>,
     own_repairs: u64,
+    spot_checks: u64,
     /// When the last scrub began.
     looked_ms: u64,
     /// The device's last write, and when the search noticed it.

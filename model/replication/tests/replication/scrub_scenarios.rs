@@ -124,6 +124,35 @@ fn all_members_scrub_an_extent_at_the_same_point_of_the_stream() {
 }
 
 #[test]
+fn a_spot_check_compares_only_its_extents_and_ends_after_their_repair() {
+    let mut bench = asked(&[1, 2]);
+    finish(&mut bench, &[1, 2]);
+    bench.effects.clear();
+    let left = |bench: &PrimaryFixture| bench.active.spot_check_progress().extents_left;
+
+    bench.handle(PrimaryEvent::SpotCheck([1, 3, EXTENTS].into()));
+    assert_eq!((bench.active.spot_check_progress().asked, left(&bench)), (1, 2));
+    assert_eq!(bench.active.sleeps_until_ms(), None);
+    answer(&mut bench, 1, &[(1, found(GOOD)), (2, found(BAD))]);
+    assert!(bench.active.scrub_record().open[&1].undecided);
+
+    let rotten = ExtentScan { checksum: ChecksumState::Broken, ..found(BAD) };
+    answer(&mut bench, 3, &[(1, rotten), (2, found(GOOD))]);
+    let fetched = FetchedExtent { request: REQUEST, from: 2, extent: 3, hash: Some(GOOD) };
+    bench.handle(PrimaryEvent::Fetched(fetched));
+    // The extent is scrubbed once to verify the repair, and once more to be sealed.
+    for _ in 0..2 {
+        assert_eq!(left(&bench), 1);
+        (0..3).for_each(|_| acknowledge(&mut bench, &[1, 2]));
+        answer(&mut bench, 3, &[(1, found(GOOD)), (2, found(GOOD))]);
+    }
+
+    assert_eq!((left(&bench), bench.active.own_repairs()), (0, 1));
+    assert!(looks(&bench).iter().all(|(_, extent)| [1, 3].contains(extent)));
+    assert!(!bench.active.scrub_record().running);
+}
+
+#[test]
 fn identical_extents_get_checksums_unless_written_meanwhile() {
     let mut bench = asked(&[1, 2, 3]);
     bench.write(1);
