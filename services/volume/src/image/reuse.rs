@@ -106,7 +106,7 @@ fn put_in_place(path: &Path, to: &VolumePaths) -> io::Result<()> {
 
 impl Image {
     /// Shares the blocks where the file system can, and else copies everything but holes.
-    pub(crate) fn copy_to(&self, path: &Path, is_wanted: &dyn Fn() -> bool) -> io::Result<()> {
+    fn copy_to(&self, path: &Path, is_wanted: &dyn Fn() -> bool) -> io::Result<()> {
         let copy = OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(path)?;
         if ioctl_ficlone(&copy, &self.file).is_ok() {
             return copy.sync_all();

@@ -113,6 +113,7 @@ pub struct PrimaryView {
     pub scrub: Option<ScrubRecord>,
     /// How often that search has repaired the local image in this epoch.
     pub own_repairs: u64,
+    pub spot_check: replication::SpotCheckProgress,
     /// The last of the owner's ticks at which the lease was paused.
     pub last_paused: Option<Instant>,
     /// Counts the owner's ticks; if it stops, the owner is stuck.
@@ -296,6 +297,7 @@ impl Primary {
             Some(end) if end <= self.size_bytes() => return done(Ok(())),
             _ => return done(Err(Fault::Refused)),
         }
+        self.disk.image().snapshots().save_ahead(&op);
         let room = self.unanswered.take(data.len());
         let done: Done = Box::new(move |outcome| {
             drop(room);

@@ -389,6 +389,7 @@ impl PrimaryOwner {
         view.in_doubt = self.machine.in_doubt();
         view.progress = progress;
         view.own_repairs = self.machine.own_repairs();
+        view.spot_check = self.machine.spot_check_progress();
         if self.machine.is_paused() {
             view.last_paused = Some(Instant::now());
         }

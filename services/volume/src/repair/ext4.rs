@@ -5,6 +5,7 @@ use crate::image::Image;
 use crate::loop_device::{DeviceError, VolumePaths, is_formatted, step, tool, tool_command};
 use std::ffi::OsStr;
 use std::path::Path;
+use std::process::Command;
 
 /// The offset of the state in the device.
 const STATE: usize = 1024 + 0x3a;
@@ -26,11 +27,17 @@ pub fn recorded_damage(image: &Image) -> Option<Damage> {
     Some(if start[STATE] & VALID == 0 { Damage::Unrepaired(Obstacle::NeedsFullCheck) } else { Damage::Due })
 }
 
+pub fn e2fsck_command(device: &Path, is_full: bool) -> Command {
+    let mut command = tool_command("e2fsck");
+    command.args(["-f", if is_full { "-y" } else { "-p" }]).arg(device);
+    command
+}
+
 /// Runs e2fsck on the exported device, which is not mounted. `None`: the file system is still damaged. The output
 /// goes to the volume's log.
 pub fn e2fsck(places: &VolumePaths, is_full: bool) -> Result<Option<Checked>, DeviceError> {
     let device = places.make_loop()?;
-    let ended = tool_command("e2fsck").args(["-f", if is_full { "-y" } else { "-p" }]).arg(&device).status();
+    let ended = e2fsck_command(&device, is_full).status();
     let checked = ended.map(|status| match status.code() {
         Some(0) => Some(Checked::NoDamage),
         Some(1..=3) => Some(Checked::Repaired),

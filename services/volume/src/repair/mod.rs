@@ -2,9 +2,11 @@
 //! snapshot. What can't be repaired is mounted as it is, because the rest of its files is still of use.
 //! While a volume is attached, a repair becomes due when the kernel finds damage or a person asks for a check.
 
+mod comparison;
 pub mod damaged_folder;
 mod ext4;
 pub mod lost_files;
+mod rehearsal;
 
 use crate::attachment::{AttachError, Attachment};
 use crate::control::Refused;
@@ -25,8 +27,6 @@ use thermidor_model::SnapshotName;
 use thermidor_replication::{EXTENT_BYTES, PrimaryEvent};
 
 const POLL: Duration = Duration::from_millis(100);
-/// How long the service stays down for a comparison that makes no progress.
-const STALL_MAX: Duration = Duration::from_secs(120);
 
 #[derive(Debug, Default)]
 pub(crate) struct RepairState {
@@ -67,8 +67,8 @@ struct BeforeCheck {
 /// One attach. Everything in it blocks.
 pub(crate) struct Repair<'a> {
     pub state: &'a Watched<RepairState>,
-    pub primary: &'a Primary,
-    pub image: &'a Image,
+    pub primary: &'a Arc<Primary>,
+    pub image: &'a Arc<Image>,
     pub attachment: &'a Attachment,
 }
 
@@ -140,37 +140,58 @@ impl Repair<'_> {
         checked_since: &mut Option<BeforeCheck>,
     ) -> Result<Checked, Obstacle> {
         let accept_loss = asked.is_some_and(|it| it.accept_loss);
-        let mut differing = self.compare_replicas()?;
+        let is_full = asked.is_some();
+        let mut comparison = self.compare_replicas(is_full)?;
+        if comparison.differing.len() == 1 && is_found_here && !is_full {
+            // An unattended e2fsck stops at severe damage, and the replicas may differ behind it too.
+            comparison = self.compare_replicas(true)?;
+        }
         // If the replicas differ in one place, and this one is damaged, the others are most likely right.
-        let suspect = differing.first().copied().filter(|_| differing.len() == 1 && is_found_here);
-        if !differing.is_empty() && suspect.is_none() && !accept_loss {
-            return Err(Obstacle::ReplicasDiffer);
-        }
-        let (image, dir) = (self.image, &self.attachment.places.dir);
-        let copy = |path: &_| image.copy_to(path, &|| self.primary.serves_after_pause());
-        let seems_sound = differing.is_empty() && !is_found_here && ext4::recorded_damage(image).is_none();
-        let earlier_attempt = self.snapshot_of_failed_attempt();
-        // The image's own epoch is still the previous one, since nothing has been written yet.
-        let origin = Origin { epoch: self.with_state(|state| state.epoch), ..image.origin(dir) };
-        let snapshot = match image.snapshots().take_before_repair(&origin, copy) {
-            Err(e) if !accept_loss => return Err(Obstacle::NoSnapshot(chain(&e))),
-            taken => {
-                taken.inspect_err(|e| tracing::warn!(error = %chain(e), "repairing without a snapshot")).ok()
-            }
+        let suspect = match comparison.differing[..] {
+            [extent] if is_found_here => Some(extent),
+            _ => None,
         };
-        if let Some(extent) = suspect {
-            self.primary.enqueue(PrimaryEvent::Distrust { extent });
-            differing = self.compare_replicas()?;
-        }
-        if !differing.is_empty() && accept_loss {
-            differing.iter().try_for_each(|extent| self.overwrite_others(*extent))?;
-            differing = self.compare_replicas()?;
-        }
-        if !differing.is_empty() {
+        let are_alike = comparison.differing.is_empty();
+        if !are_alike && suspect.is_none() && !accept_loss {
             return Err(Obstacle::ReplicasDiffer);
         }
 
-        let checked = ext4::e2fsck(&self.attachment.places, asked.is_some()).map_err(unfinished)?;
+        let (image, dir) = (self.image, &self.attachment.places.dir);
+        let seems_sound = are_alike && !is_found_here && ext4::recorded_damage(image).is_none();
+        let earlier_attempt = self.snapshot_of_failed_attempt();
+        // The image's own epoch is still the previous one, since nothing has been written yet.
+        let origin = Origin { epoch: self.with_state(|state| state.epoch), ..image.origin(dir) };
+        let first_changes = match suspect {
+            Some(extent) => Ok(Vec::from_iter(Some(extent * EXTENT_BYTES..(extent + 1) * EXTENT_BYTES))),
+            None => comparison.changes.clone(),
+        };
+        let taken = first_changes.and_then(|changes| {
+            image.snapshots().take_before_repair(&origin, &changes).map_err(|e| chain(&e))
+        });
+        let snapshot = unless_accepted(taken, accept_loss)?;
+
+        if let Some(extent) = suspect {
+            self.primary.enqueue(PrimaryEvent::Distrust { extent });
+            comparison = self.compare_replicas(is_full)?;
+        }
+        if !comparison.differing.is_empty() && accept_loss {
+            comparison.differing.iter().try_for_each(|extent| self.overwrite_others(*extent))?;
+            comparison = self.compare_replicas(is_full)?;
+        }
+        if !comparison.differing.is_empty() {
+            return Err(Obstacle::ReplicasDiffer);
+        }
+
+        if let Some(snapshot) = &snapshot {
+            let prepare = |changes: Vec<_>| {
+                image.snapshots().prepare_for(&origin, &changes)?;
+                // It may have been given up during a comparison.
+                image.snapshots().get(snapshot.name())
+            };
+            let prepared = comparison.changes.and_then(|changes| prepare(changes).map_err(|e| chain(&e)));
+            unless_accepted(prepared, accept_loss)?;
+        }
+        let checked = ext4::e2fsck(&self.attachment.places, is_full).map_err(unfinished)?;
         if checked == Some(Checked::NoDamage) && seems_sound {
             snapshot.map_or(Ok(()), |it| image.snapshots().discard(&it)).map_err(unfinished)?;
             return Ok(Checked::NoDamage);
@@ -217,31 +238,6 @@ impl Repair<'_> {
         lost_files::write(places, before.snapshot.name(), &lost)
     }
 
-    /// Runs a whole pass of the search for bit rot, and returns the extents in which the replicas still differ.
-    fn compare_replicas(&self) -> Result<Vec<u64>, Obstacle> {
-        let before = self.wait_for(|| self.primary.view().scrub).map_err(unfinished)?.pass;
-        if self.primary.view().in_sync.len() < 2 {
-            return Ok(Vec::new());
-        }
-        let mut progress = (0, Instant::now());
-        let ended = self.wait_for(|| {
-            let record = self.primary.view().scrub?;
-            // It is ignored until a pass that a person has asked for has ended.
-            if record.pass == before || (record.running && !record.asked) {
-                self.primary.enqueue(PrimaryEvent::Check);
-            }
-            if record.next != progress.0 {
-                progress = (record.next, Instant::now());
-            }
-            if self.primary.since_last_pause(progress.1.elapsed()) > STALL_MAX {
-                return Some(Err(Obstacle::Unfinished("a replica is resyncing, or its disk hangs".into())));
-            }
-            (record.pass > before && !record.running).then_some(Ok(record.open))
-        });
-        let open = ended.map_err(unfinished)??;
-        Ok(open.into_iter().filter(|(_, found)| found.groups.len() > 1).map(|(extent, _)| extent).collect())
-    }
-
     fn overwrite_others(&self, extent: u64) -> Result<(), Obstacle> {
         let bytes = self.image.extent(extent).map_err(unfinished)?;
         let (done, outcome) = std::sync::mpsc::channel();
@@ -268,6 +264,14 @@ impl Repair<'_> {
 
     fn with_state<T>(&self, change: impl FnOnce(&mut RepairState) -> T) -> T {
         change(&mut self.state.lock())
+    }
+}
+
+/// `None`: the snapshot does not protect the repair, and a person has accepted that.
+fn unless_accepted<T>(protection: Result<T, String>, accept_loss: bool) -> Result<Option<T>, Obstacle> {
+    match protection {
+        Err(why) if !accept_loss => Err(Obstacle::NoSnapshot(why)),
+        other => Ok(other.inspect_err(|why| tracing::warn!(why, "the repair may not be undoable")).ok()),
     }
 }
 

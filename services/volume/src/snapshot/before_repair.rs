@@ -1,51 +1,107 @@
-//! The snapshot before a repair is a whole copy of the image, so it outlives a restart of the machine. It has no age limit.
+//! The snapshot before a repair may have the only good copy of a file. So it is durable: it outlives a power cut at any
+//! moment, and has no age limit. It needs room only for what is overwritten.
 
+use super::copy_on_write::pieces_of;
 use super::metadata::SnapshotMetadata;
-use super::{Origin, Snapshot, SnapshotError, Snapshots, folder, load_one, push, usable_space};
+use super::{
+    Bytes, Origin, PIECE_BYTES, Snapshot, SnapshotError, Snapshots, folder, sync_image, usable_space,
+};
+use std::collections::BTreeSet;
 use std::io;
-use std::os::unix::fs::MetadataExt;
-use std::path::Path;
+use std::ops::Range;
 use std::sync::Arc;
-use thermidor_host::durable_file::{remove_dir_if_there, sync_dir};
+use thermidor_host::durable_file::sync_dir;
+use thermidor_host::error_chain::chain;
 use thermidor_model::SnapshotName;
+use thermidor_replication::Op;
 
 /// They don't count among the others, so that backups go on.
 const KEPT_MAX: usize = 4;
+/// A repair leaves room for the journal and the service's first writes, or they would end the snapshot at once: this share
+/// of the volume (1/16) ...
+const HEADROOM_SHARE: u64 = 16;
+/// ... but at most this many bytes.
+const HEADROOM_MAX_BYTES: u64 = 256 << 20;
 
 impl Snapshots {
-    /// Nothing may write to the image meanwhile. `copy` writes it to a file, durably.
+    /// Takes the snapshot, and [prepares](Self::prepare_for) for the repair's first changes.
     pub fn take_before_repair(
         &self,
         of: &Origin,
-        copy: impl FnOnce(&Path) -> io::Result<()>,
+        changes: &[Range<u64>],
     ) -> Result<Arc<Snapshot>, SnapshotError> {
         let mut names =
             (1..=KEPT_MAX).filter_map(|number| SnapshotName::new(format!("before-repair-{number}")).ok());
         let name = names.find(|name| self.get(name).is_err()).ok_or(SnapshotError::TooMany)?;
-        let dir = folder(of.dir).join(name.as_str());
-        let io = |source| SnapshotError::Io { path: dir.clone(), source };
-        let used_bytes = of.image.metadata().map_err(io)?.blocks() * 512;
-        let mut about = SnapshotMetadata::new(name, of, used_bytes).map_err(io)?;
-        about.before_repair = true;
-        let make = || {
-            self.forget(&about.name)?;
-            std::fs::create_dir_all(&dir)?;
-            copy(&dir.join("bytes"))?;
-            if usable_space(of.image)? == 0 {
-                return Err(io::ErrorKind::StorageFull.into());
-            }
-            sync_dir(&folder(of.dir)).and_then(|()| sync_dir(of.dir))?;
-            load_one(&dir, about, of)
+        let io = |source| SnapshotError::Io { path: folder(of.dir), source };
+        let about =
+            SnapshotMetadata { before_repair: true, ..SnapshotMetadata::new(name, of, 0).map_err(io)? };
+        let snapshot = self.create(about, of)?;
+
+        let complete = || {
+            snapshot.make_durable(of).map_err(io)?;
+            self.prepare_for(of, changes)?;
+            self.commit(&snapshot)
         };
-        match make() {
-            Ok(snapshot) => {
-                let snapshot = push(&mut self.gate.lock(), snapshot);
-                self.commit(&snapshot).map(|()| snapshot)
+        if let Err(e) = complete() {
+            if let Err(left) = self.discard(&snapshot) {
+                tracing::error!(error = %chain(&left), "can't delete an unfinished snapshot");
             }
-            Err(e) => {
-                remove_dir_if_there(&dir).map_err(io)?;
-                Err(if e.kind() == io::ErrorKind::StorageFull { SnapshotError::NoRoomForCopy } else { io(e) })
+            return Err(e);
+        }
+        Ok(snapshot)
+    }
+
+    /// Copies the old data of these ranges now. A repair that lacks room is thus refused before it changes anything, and
+    /// does not lose a snapshot half way. That of an earlier attempt counts too, since it may be the better one.
+    pub fn prepare_for(&self, of: &Origin, changes: &[Range<u64>]) -> Result<(), SnapshotError> {
+        let pieces = BTreeSet::from_iter(changes.iter().cloned().flat_map(pieces_of));
+        let is_durable = |it: &&Arc<Snapshot>| it.about.before_repair && it.lost().is_none();
+        let durable = Vec::from_iter(self.gate.lock().iter().filter(is_durable).cloned());
+
+        let room_bytes =
+            usable_space(of.image).map_err(|source| SnapshotError::Io { path: folder(of.dir), source })?;
+        let headroom_bytes = (of.size_bytes / HEADROOM_SHARE).min(HEADROOM_MAX_BYTES);
+        let needed_bytes = headroom_bytes + durable.iter().map(|it| it.missing_bytes(&pieces)).sum::<u64>();
+        if room_bytes < needed_bytes {
+            return Err(SnapshotError::NoRoomForRepair { lacking_bytes: needed_bytes - room_bytes });
+        }
+
+        for snapshot in durable {
+            if let Bytes::Kept { kept, image } = &snapshot.bytes
+                && let Err(e) = kept.keep_pieces(image, pieces.iter().copied())
+            {
+                snapshot.give_up(&e.to_string());
+                return Err(SnapshotError::Lost { name: snapshot.name().clone(), why: e.to_string() });
             }
         }
+        Ok(())
+    }
+
+    /// Lets the caller's thread wait for the flushes of durable snapshots, before an operation is numbered. Otherwise
+    /// [`Self::change_image`] would, and with it all other requests and the replicas' sessions.
+    pub fn save_ahead(&self, op: &Op) {
+        let durable = Vec::from_iter(self.known.lock().values().filter(|it| it.about.before_repair).cloned());
+        durable.iter().for_each(|snapshot| snapshot.save_old_data(op));
+    }
+}
+
+impl Snapshot {
+    fn make_durable(&self, of: &Origin) -> io::Result<()> {
+        if let Bytes::Kept { kept, image } = &self.bytes {
+            // Most of the snapshot's data is in the image.
+            sync_image(image)?;
+            kept.keep_holes(image)?;
+        }
+        [self.dir.as_path(), &folder(of.dir), of.dir].into_iter().try_for_each(sync_dir)
+    }
+
+    /// How much room it takes to keep the old data of these pieces.
+    fn missing_bytes(&self, pieces: &BTreeSet<u64>) -> u64 {
+        let count = match &self.bytes {
+            Bytes::Kept { kept, .. } => pieces.iter().filter(|piece| !kept.is_kept(**piece)).count(),
+            Bytes::Shared(_) | Bytes::Nothing => pieces.len(),
+        };
+        count as u64 * PIECE_BYTES
     }
 }

@@ -3,24 +3,30 @@
 //!
 //! The order is: first the piece's old bytes, then its bit in the bitmap, then the image. All three go through the page
 //! cache, which outlives the process, so the snapshot is exact even if the process is killed in between. The page cache
-//! does not survive a power loss, so a bitmap from an earlier boot is not trusted.
+//! does not survive a power loss, so a bitmap from an earlier boot is not trusted, unless the snapshot is *durable*: then
+//! each step waits for the disk.
 
+use super::metadata::SnapshotMetadata;
 use crate::image::header::DATA_OFFSET;
 use crate::image::write_back;
 use parking_lot::Mutex;
 use rustix::fs::{FallocateFlags, SeekFrom, fallocate, seek};
 use std::fs::{File, OpenOptions};
 use std::io;
+use std::ops::Range;
 use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt};
 use std::path::Path;
-use std::sync::atomic::{AtomicU8, AtomicU64, Ordering, fence};
+use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering, fence};
 use std::time::{Duration, Instant};
 use thermidor_host::disk_space::DiskSpace;
 
 /// Size of a piece, bytes. Small, because a write waits until it is copied.
 pub const PIECE_BYTES: u64 = 64 << 10;
-/// How long one operation may wait while its old data is copied: less than a replica may be silent.
+/// How long one operation may wait while its old data is copied: less than a replica may be silent. A durable snapshot
+/// may have the only good copy, so for it an operation waits as long as it takes.
 const HOLD_MAX: Duration = Duration::from_millis(400);
+/// So many pieces share their flushes, and other writers wait for them.
+const BATCH_PIECES: usize = 128;
 /// Snapshots leave this share of the disk (1/20) free for the volume ...
 const RESERVE_SHARE: u64 = 20;
 /// ... but at least and at most this many bytes.
@@ -42,7 +48,10 @@ pub struct CopiedBlocks {
     size_bytes: u64,
     kept_bytes: AtomicU64,
     kept_max_bytes: u64,
-    /// A buffer for one piece, allocated in advance, because a write must not wait for memory.
+    is_durable: bool,
+    is_invalidated: AtomicBool,
+    /// A buffer for one piece, allocated in advance, because a write must not wait for memory. Whoever changes the files
+    /// holds its lock.
     buffer: Mutex<Vec<u8>>,
     /// The disk's error, which the kernel tells to one reader only.
     refusal: Mutex<Option<String>>,
@@ -71,46 +80,71 @@ fn is_zero(bytes: &[u8]) -> bool {
     bytes.iter().all(|b| *b == 0)
 }
 
+fn map_bytes(about: &SnapshotMetadata) -> u64 {
+    about.size_bytes.div_ceil(PIECE_BYTES).div_ceil(8)
+}
+
+/// The pieces that a range of the device touches.
+pub fn pieces_of(bytes: Range<u64>) -> Range<u64> {
+    bytes.start / PIECE_BYTES..bytes.end.div_ceil(PIECE_BYTES)
+}
+
 impl CopiedBlocks {
-    /// Creates empty files for a device of that size.
-    pub fn create(bytes: &Path, map: &Path, size_bytes: u64, kept_max_bytes: u64) -> io::Result<Self> {
+    /// Creates empty files.
+    pub fn create(bytes: &Path, map: &Path, about: &SnapshotMetadata) -> io::Result<Self> {
         let (bytes, map) = (open(bytes, true)?, open(map, true)?);
-        bytes.set_len(size_bytes)?;
+        bytes.set_len(about.size_bytes)?;
         // The bitmap's blocks are allocated in advance, so that a full disk cannot damage it.
-        let length = size_bytes.div_ceil(PIECE_BYTES).div_ceil(8);
-        fallocate(&map, FallocateFlags::empty(), 0, length.max(1))?;
-        Self::from_parts(bytes, map, size_bytes, kept_max_bytes)
+        fallocate(&map, FallocateFlags::empty(), 0, map_bytes(about).max(1))?;
+        Self::from_parts(bytes, map, about)
     }
 
     /// Opens existing files; `None`: they are incomplete.
-    pub fn open(bytes: &Path, map: &Path, size_bytes: u64, kept_max_bytes: u64) -> io::Result<Option<Self>> {
+    pub fn open(bytes: &Path, map: &Path, about: &SnapshotMetadata) -> io::Result<Option<Self>> {
         let (bytes, map) = (open(bytes, false)?, open(map, false)?);
-        let map_bytes = size_bytes.div_ceil(PIECE_BYTES).div_ceil(8);
-        if bytes.metadata()?.len() != size_bytes || map.metadata()?.len() < map_bytes {
+        if bytes.metadata()?.len() != about.size_bytes || map.metadata()?.len() < map_bytes(about) {
             return Ok(None);
         }
-        Self::from_parts(bytes, map, size_bytes, kept_max_bytes).map(Some)
+        Self::from_parts(bytes, map, about).map(Some)
     }
 
-    fn from_parts(bytes: File, map: File, size_bytes: u64, kept_max_bytes: u64) -> io::Result<Self> {
-        let mut bits = vec![0; size_bytes.div_ceil(PIECE_BYTES).div_ceil(8) as usize];
+    fn from_parts(bytes: File, map: File, about: &SnapshotMetadata) -> io::Result<Self> {
+        let mut bits = vec![0; map_bytes(about) as usize];
         map.read_exact_at(&mut bits, 0)?;
         let kept_bytes = AtomicU64::new(bytes.metadata()?.blocks() * 512);
-        Ok(Self {
+        let kept = Self {
             bytes,
             map,
             bits: bits.into_iter().map(AtomicU8::new).collect(),
-            size_bytes,
+            size_bytes: about.size_bytes,
             kept_bytes,
-            kept_max_bytes,
+            kept_max_bytes: if about.before_repair { u64::MAX } else { about.kept_max_bytes },
+            is_durable: about.before_repair,
+            is_invalidated: AtomicBool::new(false),
             buffer: Mutex::new(vec![0; PIECE_BYTES as usize]),
             refusal: Mutex::default(),
-        })
+        };
+
+        // The files are new, or the last process may have been killed between setting a bit and its flush.
+        kept.sync_if_durable(&kept.bytes)?;
+        kept.sync_if_durable(&kept.map)?;
+        Ok(kept)
     }
 
-    /// Empties the bitmap, so that the next process sees that the snapshot is incomplete.
+    fn sync_if_durable(&self, file: &File) -> io::Result<()> {
+        if self.is_durable { file.sync_data() } else { Ok(()) }
+    }
+
+    /// Empties the bitmap, so that the next process sees that the snapshot is incomplete. Once that has succeeded, nothing
+    /// is copied any more, and further calls cost nothing.
     pub fn invalidate(&self) -> io::Result<()> {
-        self.map.set_len(0)
+        let _copying = self.buffer.lock();
+        if !self.is_invalidated.load(Ordering::Relaxed) {
+            self.map.set_len(0)?;
+            self.sync_if_durable(&self.map)?;
+            self.is_invalidated.store(true, Ordering::Relaxed);
+        }
+        Ok(())
     }
 
     pub fn kept_bytes(&self) -> u64 {
@@ -122,50 +156,102 @@ impl CopiedBlocks {
         &self.bytes
     }
 
-    fn is_kept(&self, piece: u64) -> bool {
+    pub fn is_kept(&self, piece: u64) -> bool {
         let bits = self.bits.get((piece / 8) as usize);
         bits.is_some_and(|b| b.load(Ordering::SeqCst) & (1 << (piece % 8)) != 0)
     }
 
-    fn set(&self, piece: u64) -> io::Result<()> {
-        let Some(byte) = self.bits.get((piece / 8) as usize) else { return Ok(()) };
-        let with = byte.load(Ordering::SeqCst) | 1 << (piece % 8);
-        self.map.write_all_at(&[with], piece / 8)?;
-        byte.store(with, Ordering::SeqCst);
+    /// Sets the bits of ascending pieces. Writers rely on the bits in memory, so those come last.
+    fn set(&self, pieces: &[u64]) -> io::Result<()> {
+        let bit = |piece: &u64| 1_u8 << (piece % 8);
+        for neighbours in pieces.chunk_by(|one, next| one / 8 == next / 8) {
+            let at = neighbours[0] / 8;
+            let before = self.bits[at as usize].load(Ordering::SeqCst);
+            let after = neighbours.iter().map(bit).fold(before, |byte, bit| byte | bit);
+            self.map.write_all_at(&[after], at)?;
+        }
+        self.sync_if_durable(&self.map)?;
+
+        for piece in pieces {
+            self.bits[(piece / 8) as usize].fetch_or(bit(piece), Ordering::SeqCst);
+        }
+        Ok(())
+    }
+
+    /// Sets the bits of all holes at once, so that writing new data waits for no flush of the bitmap.
+    pub fn keep_holes(&self, image: &File) -> io::Result<()> {
+        let _copying = self.buffer.lock();
+        let mut map = Vec::from_iter(self.bits.iter().map(|byte| byte.load(Ordering::SeqCst)));
+        let mut hole = 0;
+        loop {
+            let data = next_data(image, hole)?.min(self.size_bytes);
+            for piece in hole.div_ceil(PIECE_BYTES)..data / PIECE_BYTES {
+                map[(piece / 8) as usize] |= 1 << (piece % 8);
+            }
+            if data == self.size_bytes {
+                break;
+            }
+            hole = seek(image, SeekFrom::Hole(DATA_OFFSET + data))? - DATA_OFFSET;
+        }
+
+        self.map.write_all_at(&map, 0)?;
+        self.sync_if_durable(&self.map)?;
+        self.bits.iter().zip(map).for_each(|(bits, byte)| bits.store(byte, Ordering::SeqCst));
         Ok(())
     }
 
     /// Copies the old data of a range that is about to change in the image, unless it was copied before.
     pub fn keep(&self, image: &File, offset: u64, length: u64) -> Result<(), CopyError> {
-        let mut buffer = self.buffer.lock();
-        let began = Instant::now();
-        let mut data_from = 0;
         let end = offset.saturating_add(length).min(self.size_bytes);
-        for piece in offset / PIECE_BYTES..end.div_ceil(PIECE_BYTES) {
-            if self.is_kept(piece) {
-                continue;
+        self.keep_pieces(image, pieces_of(offset..end))
+    }
+
+    /// Does the same for ascending pieces.
+    pub fn keep_pieces(&self, image: &File, pieces: impl IntoIterator<Item = u64>) -> Result<(), CopyError> {
+        let began = Instant::now();
+        let is_missing =
+            |piece: &u64| *piece < self.size_bytes.div_ceil(PIECE_BYTES) && !self.is_kept(*piece);
+        let mut missing = pieces.into_iter().filter(is_missing).peekable();
+        while missing.peek().is_some() {
+            let mut buffer = self.buffer.lock();
+            if self.is_invalidated.load(Ordering::Relaxed) {
+                break;
             }
+            // Another thread may have copied the first piece while this one waited for the lock.
+            let batch = Vec::from_iter(missing.by_ref().take(BATCH_PIECES).filter(is_missing));
+            self.copy(image, &batch, &mut buffer, began)?;
+            self.sync_if_durable(&self.bytes)?;
+            self.set(&batch)?;
+        }
+
+        // A reader that sees new data in the image must also see the bits.
+        fence(Ordering::SeqCst);
+        Ok(())
+    }
+
+    fn copy(&self, image: &File, pieces: &[u64], buffer: &mut [u8], began: Instant) -> Result<(), CopyError> {
+        let mut data_from = 0;
+        for piece in pieces {
             let from = piece * PIECE_BYTES;
             let until = (from + PIECE_BYTES).min(self.size_bytes);
             if data_from <= from {
                 data_from = next_data(image, from)?;
             }
             // A hole is not copied: its bit alone means that it was zero.
-            if data_from < until {
-                if began.elapsed() > HOLD_MAX {
-                    return Err(CopyError::Slow);
-                }
-                let old = &mut buffer[..(until - from) as usize];
-                image.read_exact_at(old, DATA_OFFSET + from)?;
-                if !is_zero(old) {
-                    self.reserve_space(old.len() as u64)?;
-                    self.bytes.write_all_at(old, from)?;
-                }
+            if data_from >= until {
+                continue;
             }
-            self.set(piece)?;
+            if !self.is_durable && began.elapsed() > HOLD_MAX {
+                return Err(CopyError::Slow);
+            }
+
+            let old = &mut buffer[..(until - from) as usize];
+            image.read_exact_at(old, DATA_OFFSET + from)?;
+            if !is_zero(old) {
+                self.reserve_space(old.len() as u64)?;
+                self.bytes.write_all_at(old, from)?;
+            }
         }
-        // A reader that sees new data in the image must also see the bits.
-        fence(Ordering::SeqCst);
         Ok(())
     }
 

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use std::io;
 use std::path::{Path, PathBuf};
 use thermidor_host::clock::unix_ms;
-use thermidor_host::durable_file::{read_if_there, remove_if_there, write_atomic};
+use thermidor_host::durable_file::{read_if_there, remove_if_there, sync_dir, write_atomic};
 use thermidor_model::{ReplicaId, SnapshotName};
 
 pub const METADATA_VERSION: u32 = 1;
@@ -23,7 +23,8 @@ pub enum SnapshotMethod {
     /// The file system shares the image's blocks (reflink). Survives a restart of the machine.
     #[display("reflink")]
     Reflink,
-    /// Overwritten data is stored separately. Survives the volume process, but not a restart of the machine.
+    /// Overwritten data is stored separately. Survives the volume process, but a restart of the machine
+    /// only if it was taken before a repair.
     #[display("copy-on-write")]
     CopyOnWrite,
 }
@@ -36,7 +37,7 @@ pub struct SnapshotMetadata {
     /// When it was taken, Unix ms.
     pub taken_ms: u64,
     pub way: SnapshotMethod,
-    /// It has no age limit. It is stored like a reflink, even if it is a plain copy.
+    /// It is durable, and has no limit of age or size. Version 0.2.0 made a plain copy, and called that a reflink.
     #[serde(default)]
     pub before_repair: bool,
     /// The machine's boot id when it was taken.
@@ -46,7 +47,7 @@ pub struct SnapshotMetadata {
     pub size_bytes: u64,
     /// The image's epoch when it was taken.
     pub epoch: u64,
-    /// Limit of the overwritten data that it may store, bytes.
+    /// Limit of the overwritten data that it may store, bytes. Before a repair it is the size of a plain copy, or 0.
     pub kept_max_bytes: u64,
     /// How long the volume's writes waited while it was taken, µs.
     pub held_us: u64,
@@ -91,9 +92,9 @@ impl SnapshotMetadata {
         write_atomic(&dir.join(FILE), &serde_json::to_vec(self)?)
     }
 
-    /// Deletes the metadata, which makes the rest of the folder invalid.
+    /// Durably deletes the metadata, which makes the rest of the folder invalid.
     pub fn remove(dir: &Path) -> io::Result<()> {
-        remove_if_there(&dir.join(FILE)).map(drop)
+        if remove_if_there(&dir.join(FILE))? { sync_dir(dir) } else { Ok(()) }
     }
 }
 

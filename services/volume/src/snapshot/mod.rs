@@ -9,7 +9,7 @@ mod commands;
 mod copy_on_write;
 mod metadata;
 pub(crate) mod mount;
-mod overlay;
+pub(crate) mod overlay;
 mod purpose;
 
 pub use copy_on_write::PIECE_BYTES;
@@ -56,8 +56,8 @@ pub enum SnapshotError {
     TooMany,
     #[error("the disk is nearly full: the rest is reserved for the volume itself")]
     Short,
-    #[error("the disk has no room for a copy")]
-    NoRoomForCopy,
+    #[error("the disk needs {} MiB more free space", lacking_bytes.div_ceil(1 << 20))]
+    NoRoomForRepair { lacking_bytes: u64 },
     #[error("the snapshot {name} was given up: {why}")]
     Lost { name: SnapshotName, why: String },
     #[error("can't use the snapshot's files in {path}")]
@@ -222,6 +222,17 @@ impl Snapshot {
         }
     }
 
+    /// A durable snapshot that was given up must be so on the disk before the image changes. Otherwise a power cut would
+    /// bring it back with newer data.
+    fn ensure_loss_is_durable(&self) -> io::Result<()> {
+        match &self.bytes {
+            Bytes::Kept { kept, .. } if self.about.before_repair && self.lost().is_some() => {
+                kept.invalidate()
+            }
+            _ => Ok(()),
+        }
+    }
+
     fn drop_if_old_or_large(&self, now_ms: u64) {
         if let Some(why) = self.lost() {
             return self.free_space(why);
@@ -275,6 +286,7 @@ impl Snapshots {
         let gate = self.gate.lock();
         for snapshot in &*gate {
             snapshot.save_old_data(op);
+            snapshot.ensure_loss_is_durable()?;
         }
         match change() {
             Err(e) if e.kind() == io::ErrorKind::StorageFull && gate.iter().any(|s| s.uses_space()) => {
@@ -358,11 +370,18 @@ impl Snapshots {
         if room == 0 {
             return Err(SnapshotError::Short);
         }
-        self.forget(name).map_err(io)?;
+        self.create(SnapshotMetadata::new(name.clone(), of, room / 2).map_err(io)?, of)
+    }
+
+    fn create(&self, about: SnapshotMetadata, of: &Origin) -> Result<Arc<Snapshot>, SnapshotError> {
+        let dir = folder(of.dir).join(about.name.as_str());
+        let io = |source| SnapshotError::Io { path: dir.clone(), source };
+        self.forget(&about.name).map_err(io)?;
         // Deletes leftovers in its folder; they belong to no valid snapshot.
         remove_dir_if_there(&dir).map_err(io)?;
         std::fs::create_dir_all(&dir).map_err(io)?;
-        let begun = self.freeze(&dir, name, of, room / 2);
+
+        let begun = self.freeze(&dir, about, of);
         if begun.is_err()
             && let Err(e) = std::fs::remove_dir_all(&dir)
         {
@@ -371,22 +390,12 @@ impl Snapshots {
         begun.map_err(io)
     }
 
-    fn freeze(
-        &self,
-        dir: &Path,
-        name: &SnapshotName,
-        of: &Origin,
-        kept_max_bytes: u64,
-    ) -> io::Result<Arc<Snapshot>> {
-        // Writes dirty data back now, so that the volume does not wait for it later. Uses a file opened only for this:
-        // the kernel reports a disk error once per open file, and the image's own must receive it.
-        if let Err(e) =
-            File::open(format!("/proc/self/fd/{}", of.image.as_raw_fd())).and_then(|f| f.sync_data())
-        {
+    fn freeze(&self, dir: &Path, mut about: SnapshotMetadata, of: &Origin) -> io::Result<Arc<Snapshot>> {
+        // Writes dirty data back now, so that the volume does not wait for it later.
+        if let Err(e) = sync_image(of.image) {
             tracing::warn!(error = %e, "can't write the image back before a snapshot");
         }
         let path = dir.join("bytes");
-        let mut about = SnapshotMetadata::new(name.clone(), of, kept_max_bytes)?;
         let file = OpenOptions::new().read(true).write(true).create_new(true).mode(0o600).open(&path)?;
         {
             let mut gate = self.gate.lock();
@@ -401,7 +410,7 @@ impl Snapshots {
         }
         std::fs::remove_file(&path)?;
         about.way = SnapshotMethod::CopyOnWrite;
-        let kept = CopiedBlocks::create(&path, &dir.join("map"), of.size_bytes, kept_max_bytes)?;
+        let kept = CopiedBlocks::create(&path, &dir.join("map"), &about)?;
         let snapshot = Snapshot::new(dir, about, Bytes::Kept { kept, image: of.image.try_clone()? });
         Ok(push(&mut self.gate.lock(), snapshot))
     }
@@ -454,6 +463,11 @@ impl Snapshots {
     }
 }
 
+/// Uses a file opened only for this: the kernel reports a disk error once per open file, and the image's own must receive it.
+fn sync_image(image: &File) -> io::Result<()> {
+    File::open(format!("/proc/self/fd/{}", image.as_raw_fd()))?.sync_data()
+}
+
 fn push(gate: &mut Vec<Arc<Snapshot>>, snapshot: Snapshot) -> Arc<Snapshot> {
     let snapshot = Arc::new(snapshot);
     gate.retain(|s| s.uses_space());
@@ -476,8 +490,8 @@ fn load_one(dir: &Path, about: SnapshotMetadata, of: &Origin) -> io::Result<Snap
             (Bytes::Shared(file), (!whole).then_some(EMPTIED))
         }
         SnapshotMethod::CopyOnWrite => {
-            let kept = CopiedBlocks::open(&path, &dir.join("map"), size_bytes, about.kept_max_bytes)?;
-            let why = if about.boot != boot_id()? {
+            let kept = CopiedBlocks::open(&path, &dir.join("map"), &about)?;
+            let why = if !about.before_repair && about.boot != boot_id()? {
                 Some("the machine was restarted, which ends copy-on-write snapshots")
             } else if about.replica != of.replica || size_bytes > of.size_bytes {
                 Some("the replica was replaced")

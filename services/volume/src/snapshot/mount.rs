@@ -11,6 +11,9 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use thermidor_host::mountinfo;
 
+/// Limit of what the kernel may write, bytes; a journal is far smaller.
+const WRITTEN_MAX_BYTES: u64 = 256 << 20;
+
 pub struct MountedSnapshot {
     snapshot: Arc<Snapshot>,
     places: VolumePaths,
@@ -32,7 +35,8 @@ impl MountedSnapshot {
                 _ => {}
             }
         }
-        let device = Arc::new(Overlay::new(snapshot.clone()).map_err(AttachError::Export)?);
+        let overlay = Overlay::new(snapshot.clone(), snapshot.dir(), WRITTEN_MAX_BYTES);
+        let device = Arc::new(overlay.map_err(AttachError::Export)?);
         let export = fuse_export::serve(device, &places.fuse(), snapshot.name().as_str())
             .map_err(AttachError::Export)?;
         let mut mounted = Self { snapshot, places, export: Some(export) };

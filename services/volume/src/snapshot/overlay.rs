@@ -1,5 +1,5 @@
-//! Makes a snapshot writable: writes go to an unnamed temporary file. This lets the kernel replay the journal of a file
-//! system that was never unmounted, without changing the snapshot.
+//! Makes something read-only writable: writes go to an unnamed temporary file. This lets the kernel replay the journal of a
+//! snapshot without changing it, and lets e2fsck rehearse a repair.
 
 use super::Snapshot;
 use crate::device::{Device, Done, Fault};
@@ -7,35 +7,70 @@ use parking_lot::RwLock;
 use std::collections::BTreeSet;
 use std::fs::File;
 use std::io;
+use std::ops::Range;
 use std::os::unix::fs::FileExt;
-use std::sync::Arc;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, OnceLock};
 
 const BLOCK_BYTES: u64 = 4096;
-/// Limit of the written data, bytes; a journal is far smaller.
-const WRITTEN_MAX_BYTES: u64 = 256 << 20;
 
-#[derive(Debug)]
+/// What lies below an [`Overlay`]. Every block that is read or written above is read here first.
+pub trait Base: Send + Sync + 'static {
+    fn size_bytes(&self) -> u64;
+    fn read(&self, into: &mut [u8], offset: u64) -> io::Result<()>;
+}
+
+impl Base for Snapshot {
+    fn size_bytes(&self) -> u64 {
+        Snapshot::size_bytes(self)
+    }
+
+    fn read(&self, into: &mut [u8], offset: u64) -> io::Result<()> {
+        Snapshot::read(self, into, offset)
+    }
+}
+
 pub struct Overlay {
-    snapshot: Arc<Snapshot>,
+    base: Arc<dyn Base>,
+    dir: PathBuf,
     file: File,
     /// The blocks that are in the temporary file.
     written: RwLock<BTreeSet<u64>>,
+    written_max_bytes: u64,
+    /// The first write that has failed.
+    write_error: OnceLock<io::ErrorKind>,
 }
 
 impl Overlay {
-    pub fn new(snapshot: Arc<Snapshot>) -> io::Result<Self> {
-        let file = tempfile::tempfile_in(snapshot.dir())?;
-        file.set_len(snapshot.size_bytes().next_multiple_of(BLOCK_BYTES))?;
-        Ok(Self { snapshot, file, written: RwLock::default() })
+    /// The temporary file lies in `dir`.
+    pub fn new(base: Arc<dyn Base>, dir: &Path, written_max_bytes: u64) -> io::Result<Self> {
+        let file = tempfile::tempfile_in(dir)?;
+        file.set_len(base.size_bytes().next_multiple_of(BLOCK_BYTES))?;
+        Ok(Self {
+            base,
+            dir: dir.into(),
+            file,
+            written: RwLock::default(),
+            written_max_bytes,
+            write_error: OnceLock::new(),
+        })
+    }
+
+    /// The ranges that were written. Fails if a write has failed.
+    pub fn changes(&self) -> io::Result<Vec<Range<u64>>> {
+        if let Some(kind) = self.write_error.get() {
+            return Err((*kind).into());
+        }
+        Ok(self.written.read().iter().map(|block| block * BLOCK_BYTES..(block + 1) * BLOCK_BYTES).collect())
     }
 
     fn block_length(&self, block: u64) -> usize {
-        (self.snapshot.size_bytes() - block * BLOCK_BYTES).min(BLOCK_BYTES) as usize
+        (self.base.size_bytes() - block * BLOCK_BYTES).min(BLOCK_BYTES) as usize
     }
 
     fn look(&self, into: &mut [u8], offset: u64) -> io::Result<()> {
         let written = self.written.read();
-        self.snapshot.read(into, offset)?;
+        self.base.read(into, offset)?;
         let end = offset + into.len() as u64;
         for block in written.range(offset / BLOCK_BYTES..end.div_ceil(BLOCK_BYTES)) {
             let from = (block * BLOCK_BYTES).max(offset);
@@ -50,12 +85,12 @@ impl Overlay {
         let end = offset + data.len() as u64;
         for block in offset / BLOCK_BYTES..end.div_ceil(BLOCK_BYTES) {
             if !written.contains(&block) {
-                if (written.len() as u64 + 1) * BLOCK_BYTES > WRITTEN_MAX_BYTES {
+                if (written.len() as u64 + 1) * BLOCK_BYTES > self.written_max_bytes {
                     return Err(io::ErrorKind::StorageFull.into());
                 }
                 let mut whole = [0; BLOCK_BYTES as usize];
                 let whole = &mut whole[..self.block_length(block)];
-                self.snapshot.read(whole, block * BLOCK_BYTES)?;
+                self.base.read(whole, block * BLOCK_BYTES)?;
                 self.file.write_all_at(whole, block * BLOCK_BYTES)?;
                 written.insert(block);
             }
@@ -65,20 +100,20 @@ impl Overlay {
 
     fn inside(&self, offset: u64, length: usize) -> Result<(), Fault> {
         match offset.checked_add(length as u64) {
-            Some(end) if end <= self.snapshot.size_bytes() => Ok(()),
+            Some(end) if end <= self.base.size_bytes() => Ok(()),
             _ => Err(Fault::Refused),
         }
     }
 
     fn failed(&self, error: &io::Error) -> Fault {
-        tracing::warn!(snapshot = %self.snapshot.name(), %error, "can't access the mounted snapshot");
+        tracing::warn!(path = %self.dir.display(), %error, "can't access an overlay");
         Fault::Failed
     }
 }
 
 impl Device for Overlay {
     fn size_bytes(&self) -> u64 {
-        self.snapshot.size_bytes()
+        self.base.size_bytes()
     }
 
     fn read(&self, into: &mut [u8], offset: u64) -> Result<(), Fault> {
@@ -87,8 +122,11 @@ impl Device for Overlay {
     }
 
     fn write(&self, data: &[u8], offset: u64, done: Done) {
-        let outcome = self.inside(offset, data.len());
-        done(outcome.and_then(|()| self.put(data, offset).map_err(|e| self.failed(&e))));
+        let failed = |e: io::Error| {
+            self.write_error.get_or_init(|| e.kind());
+            self.failed(&e)
+        };
+        done(self.inside(offset, data.len()).and_then(|()| self.put(data, offset).map_err(failed)));
     }
 
     fn punch(&self, _: u64, _: u64, done: Done) {

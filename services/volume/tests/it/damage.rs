@@ -2,8 +2,9 @@
 
 use crate::home::Home;
 use crate::home::letters::{deliver, has_all, read, text};
+use crate::repair_snapshot::{fill_disk, pretend_reboot};
 use std::fs::File;
-use std::os::unix::fs::FileExt;
+use std::os::unix::fs::{FileExt, MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use thermidor_model::NodeId;
@@ -70,16 +71,141 @@ fn debugfs(home: &Home, request: &str) -> String {
     String::from_utf8(Command::new("debugfs").args(["-R", request, &image]).output().unwrap().stdout).unwrap()
 }
 
+/// Where a file's inode is in an image.
+fn inode(home: &Home, path: &str) -> u64 {
+    let place = debugfs(home, &format!("imap {path}"));
+    let (block, offset) = place.split_once("located at block ").unwrap().1.split_once(", offset 0x").unwrap();
+    MIB + BLOCK * block.parse::<u64>().unwrap() + u64::from_str_radix(offset.trim(), 16).unwrap()
+}
+
+/// What a volume process and its finished children have read so far.
+fn read_bytes(home: &Home, node: NodeId) -> u64 {
+    let counters = std::fs::read_to_string(format!("/proc/{}/io", home.pid(node).as_raw_nonzero())).unwrap();
+    counters.lines().find_map(|line| line.strip_prefix("rchar: ")).unwrap().parse().unwrap()
+}
+
+/// The bytes that a repair reads on the primary and on the standby, and those that its snapshot takes.
+fn cost_of_a_repair(subnet: u8, film_bytes: u64) -> [u64; 3] {
+    let home = Home::at_pace(subnet, 2, 160 * MIB, &[], NEVER);
+    let at = inbox(&home) + 500;
+    std::fs::write(home.attach(1).unwrap().join("film"), vec![1; film_bytes as usize]).unwrap();
+    home.detach(1).unwrap();
+    overwrite(&home, &[1, 2], at, b"x");
+    home.attach(1).unwrap();
+    ask_for_full_check(&home, 1, false);
+
+    let before = [1, 2].map(|node| read_bytes(&home, node));
+    has_all(&restart(&home, 1, 1).0.join("inbox"), 0..3);
+    let snapshot = home.radiators[&1].places.snapshot(&home.status(1).health.snapshots[0]);
+    let room = snapshot.dir.join("bytes").metadata().unwrap().blocks() * 512;
+    [read_bytes(&home, 1) - before[0], read_bytes(&home, 2) - before[1], room]
+}
+
+#[test]
+fn a_repair_reads_and_keeps_no_more_with_ten_times_the_data() {
+    let small = cost_of_a_repair(211, 12 * MIB);
+    let large = cost_of_a_repair(212, 120 * MIB);
+    println!("primary read, standby read, room: {small:?} with 12 MiB, {large:?} with 120 MiB");
+    assert!(small.iter().zip(large).all(|(small, large)| large < small + small / 2), "{small:?}, {large:?}");
+}
+
+#[test]
+fn the_files_from_before_a_repair_outlive_new_writes_a_trim_and_a_reboot() {
+    let mut home = Home::at_pace(213, 1, SIZE, &[], NEVER);
+    overwrite(&home, &[1], inbox(&home) + 500, b"x");
+    let mount = home.attach(1).unwrap();
+    deliver(&mount, 0..20).unwrap();
+    std::fs::write(mount.join("film"), vec![1; 20 << 20]).unwrap();
+    ask_for_full_check(&home, 1, false);
+    assert_eq!(restart(&home, 1, 1).1, None);
+
+    (0..20).for_each(|number| std::fs::write(mount.join(format!("letter{number}")), "new").unwrap());
+    std::fs::remove_file(mount.join("film")).unwrap();
+    File::open(&mount).unwrap().sync_all().unwrap();
+    home.wait(home.radiators[&1].control.trim()).unwrap();
+    let name = home.status(1).health.snapshots[0].clone();
+    home.kill(1);
+    pretend_reboot(&home.radiators[&1].places.snapshot(&name).dir);
+    home.start(1);
+
+    let before = home.wait(home.radiators[&1].control.mount_snapshot(name)).unwrap();
+    has_all(&before, 0..20);
+    assert!(std::fs::read(before.join("film")).unwrap() == vec![1; 20 << 20]);
+}
+
+#[test]
+fn a_process_that_is_killed_in_the_rehearsal_and_in_the_repair_keeps_the_state_from_before() {
+    let mut home = Home::at_pace(215, 1, SIZE, &[], NEVER);
+    let at = inbox(&home) + 500;
+    overwrite(&home, &[1], at, b"x");
+
+    // The first run is a rehearsal, and the third is the first real one.
+    let tools = home.root.path().join("tools");
+    let script = r#"#!/bin/sh
+        PATH=${PATH#*:} e2fsck "$@"; status=$?
+        echo >> "$0.runs"
+        case $(wc -l < "$0.runs") in 1 | 3) kill -9 $PPID ;; esac
+        exit $status"#;
+    std::fs::create_dir(&tools).unwrap();
+    std::fs::write(tools.join("e2fsck"), script).unwrap();
+    std::fs::set_permissions(tools.join("e2fsck"), PermissionsExt::from_mode(0o755)).unwrap();
+    home.tools = Some(tools);
+    home.kill(1);
+    home.start(1);
+    stumble(&home);
+    home.detach(1).unwrap();
+
+    let snapshots = thermidor_volume::snapshot::folder(&home.radiators[&1].places.dir);
+    for snapshots_left in [0, 1] {
+        home.attach(1).unwrap_err();
+        home.kill(1);
+        home.start(1);
+        assert_eq!(snapshots.read_dir().unwrap().count(), snapshots_left);
+    }
+
+    has_all(&home.attach(1).unwrap().join("inbox"), 0..3);
+    let name = home.status(1).health.snapshots[0].clone();
+    let before = home.wait(home.radiators[&1].control.mount_snapshot(name)).unwrap();
+    assert!(before.join("inbox").is_dir() && read(&before.join("inbox/letter0")).is_err());
+}
+
+#[test]
+fn a_bad_block_that_only_another_bad_block_leads_to_comes_from_the_other_replicas_too() {
+    let home = Home::at_pace(214, 3, SIZE, &[], NEVER);
+    // The folder's block gets the only free place, far from all other metadata.
+    let path = home.attach(1).unwrap().join("filler");
+    let (filler, flags) = (File::create(path).unwrap(), rustix::fs::FallocateFlags::KEEP_SIZE);
+    rustix::fs::fallocate(&filler, rustix::fs::FallocateFlags::empty(), 0, SIZE).unwrap_err();
+    rustix::fs::fallocate(&filler, flags | rustix::fs::FallocateFlags::PUNCH_HOLE, 26 * MIB, 3 * MIB)
+        .unwrap();
+    drop(filler);
+    home.detach(1).unwrap();
+    let block = inbox(&home);
+
+    // After a pass no replica counts as a mere copy, so the majority decides.
+    home.attach(1).unwrap();
+    let pass = home.wait(home.radiators[&1].control.check()).unwrap();
+    home.until("the pass has ended", || {
+        home.status(1).scrub.is_some_and(|it| it.pass == pass && !it.running)
+    });
+    home.detach(1).unwrap();
+
+    overwrite(&home, &[1], inode(&home, "/inbox"), &[0; 256]);
+    overwrite(&home, &[1], block, &[7; BLOCK as usize]);
+    home.attach(1).unwrap();
+    ask_for_full_check(&home, 1, false);
+    let (mount, left) = restart(&home, 1, 1);
+    assert_eq!(left, None);
+    has_all(&mount.join("inbox"), 0..3);
+}
+
 #[test]
 fn a_repair_lists_exactly_the_files_whose_inodes_were_destroyed() {
     let home = Home::at_pace(207, 1, SIZE, &[], NEVER);
     inbox(&home);
     deliver(&home.attach(1).unwrap().join("inbox"), 3..20).unwrap();
     home.detach(1).unwrap();
-    let place = debugfs(&home, "imap /inbox/letter10");
-    let block: u64 =
-        place.split("located at block ").nth(1).unwrap().split(',').next().unwrap().parse().unwrap();
-    overwrite(&home, &[1], MIB + BLOCK * block, &[7; BLOCK as usize]);
+    overwrite(&home, &[1], inode(&home, "/inbox/letter10") / BLOCK * BLOCK, &[7; BLOCK as usize]);
 
     read(&home.attach(1).unwrap().join("inbox/letter10")).unwrap_err();
     home.until("the damage is noticed", || home.status(1).health.damage.is_some());
@@ -174,13 +300,14 @@ fn severe_damage_is_tried_once_and_then_waits_for_a_full_check() {
 #[test]
 fn without_room_for_a_snapshot_nothing_is_repaired_until_a_person_accepts_that() {
     let home = Home::at_pace(205, 1, SIZE, &[(1, 50)], NEVER);
-    std::fs::write(home.attach(1).unwrap().join("large"), vec![1; 25 << 20]).unwrap();
-    home.detach(1).unwrap();
     overwrite(&home, &[1], inbox(&home) + 500, b"x");
     stumble(&home);
+    // This leaves 2 MiB beside the volume's reserve.
+    fill_disk(&home.disks[0], 6 * MIB);
     for accept_loss in [false, true] {
         let (mount, left) = restart(&home, 1, 1);
         assert!(matches!(left, Some(Damage::Unrepaired(Obstacle::NoSnapshot(_)))), "{left:?}");
+        assert_eq!(home.status(1).snapshots, []);
         read(&mount.join("inbox/letter0")).unwrap_err();
         ask_for_full_check(&home, 1, accept_loss);
     }

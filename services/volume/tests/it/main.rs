@@ -8,6 +8,7 @@ mod disk_faults;
 mod home;
 mod hung_export;
 mod processes;
+mod repair_snapshot;
 mod snapshots;
 mod trim_and_resize;
 mod unreadable;

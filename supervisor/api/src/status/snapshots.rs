@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 use thermidor_model::name::UnixMs;
-use thermidor_volume::snapshot::SnapshotView;
+use thermidor_volume::snapshot::{SnapshotMethod, SnapshotView};
 
 /// One snapshot of a volume's replica.
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -25,11 +25,13 @@ pub struct SnapshotLine {
 impl SnapshotLine {
     /// From a radiator's report.
     pub fn of(radiator: &str, view: SnapshotView) -> Self {
+        // Version 0.2.0 copied the whole image before a repair, and stored that like a reflink.
+        let is_copy = view.way == SnapshotMethod::Reflink && view.kept_bytes > 0;
         Self {
             radiator: radiator.into(),
             name: view.name.to_string(),
             taken_ms: view.taken_ms,
-            way: if view.before_repair { "copy".into() } else { view.way.to_string() },
+            way: if is_copy { "copy".into() } else { view.way.to_string() },
             epoch: view.epoch,
             kept_bytes: view.kept_bytes,
             mounted: view.mounted,
