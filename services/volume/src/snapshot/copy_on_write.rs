@@ -7,6 +7,7 @@
 //! each step waits for the disk.
 
 use super::metadata::SnapshotMetadata;
+use crate::image::direct_read::DirectFile;
 use crate::image::header::DATA_OFFSET;
 use crate::image::write_back;
 use parking_lot::Mutex;
@@ -14,6 +15,7 @@ use rustix::fs::{FallocateFlags, SeekFrom, fallocate, seek};
 use std::fs::{File, OpenOptions};
 use std::io;
 use std::ops::Range;
+use std::os::fd::AsRawFd;
 use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt};
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering, fence};
@@ -22,6 +24,8 @@ use thermidor_host::disk_space::DiskSpace;
 
 /// Size of a piece, bytes. Small, because a write waits until it is copied.
 pub const PIECE_BYTES: u64 = 64 << 10;
+/// Disks lose at least so many bytes at once.
+const BLOCK_BYTES: usize = 4096;
 /// How long one operation may wait while its old data is copied: less than a replica may be silent. A durable snapshot
 /// may have the only good copy, so for it an operation waits as long as it takes.
 const HOLD_MAX: Duration = Duration::from_millis(400);
@@ -246,7 +250,11 @@ impl CopiedBlocks {
             }
 
             let old = &mut buffer[..(until - from) as usize];
-            image.read_exact_at(old, DATA_OFFSET + from)?;
+            match image.read_exact_at(old, DATA_OFFSET + from) {
+                // The write may be the one that heals the sector, and must not cost all other files their old state.
+                Err(e) if self.is_durable && is_bad_sector(&e) => read_around_bad_sectors(image, old, from)?,
+                read => read?,
+            }
             if !is_zero(old) {
                 self.reserve_space(old.len() as u64)?;
                 self.bytes.write_all_at(old, from)?;
@@ -294,6 +302,26 @@ impl CopiedBlocks {
         }
         Ok(())
     }
+}
+
+/// A direct read reports a medium error as `ENODATA`, and a failed integrity check as `EILSEQ`.
+fn is_bad_sector(error: &io::Error) -> bool {
+    matches!(error.raw_os_error(), Some(libc::EIO | libc::ENODATA | libc::EILSEQ))
+}
+
+/// Reads block by block, and past the page cache, which would fail the neighbours too. Unreadable blocks become zero.
+fn read_around_bad_sectors(image: &File, into: &mut [u8], offset: u64) -> io::Result<()> {
+    let disk = DirectFile::open(format!("/proc/self/fd/{}", image.as_raw_fd()).as_ref());
+    for (block, at) in into.chunks_mut(BLOCK_BYTES).zip((offset..).step_by(BLOCK_BYTES)) {
+        match disk.read(image, DATA_OFFSET + at, block.len(), |read| block.copy_from_slice(read)) {
+            Err(e) if is_bad_sector(&e) => {
+                tracing::warn!(offset = at, error = %e, "a repair's snapshot keeps zeros for an unreadable block");
+                block.fill(0);
+            }
+            read => read?,
+        }
+    }
+    Ok(())
 }
 
 /// The next offset of the device from `from` on at which the image contains data; `u64::MAX`: none.

@@ -383,3 +383,24 @@ fn a_snapshot_whose_data_the_disk_has_refused_is_given_up() {
         }
     });
 }
+
+#[test]
+fn a_repairs_snapshot_loses_only_the_bad_sector_that_a_write_heals() {
+    with_an_image(|image, dir, ageing| {
+        let mut then = [[1; SECTOR as usize], [2; SECTOR as usize], [3; SECTOR as usize]];
+        let three = Op { len: 3 * SECTOR, ..PLACE };
+        image.store(&three, then.as_flattened()).unwrap();
+        let snapshot = image.snapshots().take_before_repair(&image.origin(dir), &[]).unwrap();
+        let cached = File::open(dir.join("image")).unwrap();
+        rustix::fs::fadvise(&cached, 0, None, rustix::fs::Advice::DontNeed).unwrap();
+        ageing.spoil(&[2; 32]);
+
+        image.store(&three, &[7; 3 * SECTOR as usize]).unwrap();
+        image.sync().unwrap();
+
+        let mut kept = [0; 3 * SECTOR as usize];
+        snapshot.read(&mut kept, PLACE.offset).unwrap();
+        then[1].fill(0);
+        assert!(kept == then.as_flattened());
+    });
+}
