@@ -1,6 +1,7 @@
 //! What a volume process reports about the file system on its volume.
 
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 use thermidor_model::SnapshotName;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -12,6 +13,9 @@ pub struct Health {
     pub has_stale_cache: bool,
     /// The snapshots that were taken before repairs, the oldest first.
     pub snapshots: Vec<SnapshotName>,
+    /// Those of them that were given up, and why. They are listed until a person removes them.
+    #[serde(default)]
+    pub given_up: BTreeMap<SnapshotName, String>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -118,10 +118,11 @@ impl Process {
         }
         drop(state);
         status.snapshots = self.snapshot_views();
-        let mut kept =
-            Vec::from_iter(status.snapshots.iter().filter(|it| it.before_repair && it.lost.is_none()));
-        kept.sort_by_key(|it| it.taken_ms);
-        status.health.snapshots = kept.iter().map(|it| it.name.clone()).collect();
+        let mut of_repairs = Vec::from_iter(status.snapshots.iter().filter(|it| it.before_repair));
+        of_repairs.sort_by_key(|it| it.taken_ms);
+        status.health.snapshots = of_repairs.iter().map(|it| it.name.clone()).collect();
+        status.health.given_up =
+            of_repairs.iter().filter_map(|it| Some((it.name.clone(), it.lost.clone()?))).collect();
         status
     }
 }

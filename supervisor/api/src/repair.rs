@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use thermidor_model::problem::Severity;
 use thermidor_model::scrub::ScrubRecord;
-use thermidor_model::{NodeId, Problem, ProblemCode, ServiceName, State, VolumeName};
+use thermidor_model::{NodeId, Problem, ProblemCode, ServiceName, SnapshotName, State, VolumeName};
 use thermidor_volume::health::{Checked, Damage, Health, Obstacle};
 
 /// A disk is to be replaced after two repairs within so many days.
@@ -71,24 +71,38 @@ pub fn damage_problem(volume: &VolumeName, service: &ServiceName, damage: &Damag
     problem(format!("is damaged, and {obstacle}")).about(volume).advise(". ", hint).without_command()
 }
 
-/// A repair may have cost files, and its snapshot takes room.
-pub fn snapshot_problem(
+/// A repair may have cost files, and its snapshot takes room. A snapshot that was given up is a further problem: if it
+/// replaced the first, people would get an all-clear for that.
+pub fn snapshot_problems(
     state: &State,
     volume: &VolumeName,
     radiator: &str,
     health: &Health,
     losses: Option<&RepairLosses>,
-) -> Option<Problem> {
-    let name = health.snapshots.last()?;
+) -> Vec<Problem> {
+    let Some(last) = health.snapshots.last() else { return Vec::new() };
+    let problem = |name: &SnapshotName, text: String, losses: Option<&RepairLosses>| {
+        let advice = restore_advice(state, volume, losses).map(|advice| advice + ". ").unwrap_or_default();
+        let hint = format!(
+            "{advice}Once you miss nothing, run `thermidor volume rm-snapshot {volume} {name} --on {radiator}`"
+        );
+        Problem::new(ProblemCode::VolumeRepaired, text).about(volume).advise(". ", hint).without_command()
+    };
+
     let text = format!(
-        "the snapshot {name} was taken before a repair of the volume {volume}. {}",
+        "the snapshot {last} was taken before a repair of the volume {volume}. {}",
         losses_text(losses, radiator)
     );
-    let advice = restore_advice(state, volume, losses).map(|advice| advice + ". ").unwrap_or_default();
-    let hint = format!(
-        "{advice}Once you miss nothing, run `thermidor volume rm-snapshot {volume} {name} --on {radiator}`"
-    );
-    Some(Problem::new(ProblemCode::VolumeRepaired, text).about(volume).advise(". ", hint).without_command())
+    let mut problems = vec![problem(last, text, losses)];
+    for (name, why) in &health.given_up {
+        let text = format!(
+            "the snapshot {name} from before a repair of the volume {volume} was given up ({why}), so no file can be \
+             fetched from it"
+        );
+        let its_losses = if name == last { losses } else { None };
+        problems.push(problem(name, text, its_losses).with_aspect(format!("{name}-given-up")));
+    }
+    problems
 }
 
 pub(crate) fn failing_disks(state: &State, leader: &LeaderView) -> Vec<Problem> {
@@ -124,7 +138,33 @@ fn recent_repairs<'a>(records: impl Iterator<Item = &'a ScrubRecord>) -> BTreeMa
 #[cfg(test)]
 mod tests {
     use super::*;
+    use thermidor_model::kept_backups::{Cutoff, KeepReason, KeptBackup};
     use thermidor_model::scrub::Repair;
+    use thermidor_model::testing::{box_volume, mail, serving_home};
+
+    #[test]
+    fn a_snapshot_that_is_given_up_is_news_and_the_advice_stays() {
+        let mut state = serving_home(3, 1);
+        let reason = KeepReason::Repair { volume: box_volume(), epoch: 2 };
+        let backup = KeptBackup { reason, since_ms: 0, before: Cutoff::generation(2), newest: None };
+        state.kept_backups.insert(mail(), vec![backup]);
+        let problems = |health: &Health| snapshot_problems(&state, &box_volume(), "salon", health, None);
+
+        let name = SnapshotName::new("before-repair-1").unwrap();
+        let mut health = Health { snapshots: vec![name.clone()], ..Health::default() };
+        let [kept] = &problems(&health)[..] else { panic!("there is one problem") };
+        health.given_up.insert(name, "the disk became full".into());
+        let [still, given_up] = &problems(&health)[..] else { panic!("there are two problems") };
+
+        assert_eq!(still.id(), kept.id());
+        assert_ne!(given_up.id(), kept.id());
+        let said = format!("{given_up:?}");
+        for part in
+            ["given up (the disk became full)", "thermidor restore mail", "rm-snapshot box before-repair-1"]
+        {
+            assert!(said.contains(part), "{said}");
+        }
+    }
 
     #[test]
     fn the_repairs_of_all_volumes_count_until_a_much_later_comparison() {

@@ -30,9 +30,11 @@ impl Snapshots {
         of: &Origin,
         changes: &[Range<u64>],
     ) -> Result<Arc<Snapshot>, SnapshotError> {
-        let mut names =
+        let names =
             (1..=KEPT_MAX).filter_map(|number| SnapshotName::new(format!("before-repair-{number}")).ok());
-        let name = names.find(|name| self.get(name).is_err()).ok_or(SnapshotError::TooMany)?;
+        // One that was given up still has its list of lost files, so it is replaced last.
+        let free = names.filter(|name| self.get(name).is_err());
+        let name = free.min_by_key(|name| self.find(name).is_ok()).ok_or(SnapshotError::TooMany)?;
         let io = |source| SnapshotError::Io { path: folder(of.dir), source };
         let about =
             SnapshotMetadata { before_repair: true, ..SnapshotMetadata::new(name, of, 0).map_err(io)? };

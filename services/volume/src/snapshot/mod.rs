@@ -443,9 +443,11 @@ impl Snapshots {
         self.known.lock().get(name).cloned().ok_or_else(|| SnapshotError::Unknown(name.clone()))
     }
 
-    /// Deletes the snapshot of that name if it was given up, and the oldest if too many were.
+    /// Deletes the snapshot of that name if it was given up, and the oldest if too many were. That of a repair has the
+    /// list of lost files, so it waits for a person.
     fn forget(&self, name: &SnapshotName) -> io::Result<()> {
         let mut lost: Vec<_> = self.all().into_iter().filter(|s| s.lost().is_some()).collect();
+        lost.retain(|s| !s.about.before_repair || s.name() == name);
         lost.sort_by_key(|s| (s.name() == name, s.about.taken_ms));
         let over = lost.len().saturating_sub(LOST_MAX);
         for (number, snapshot) in lost.iter().enumerate() {

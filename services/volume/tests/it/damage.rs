@@ -327,3 +327,35 @@ fn a_file_system_that_cannot_be_mounted_waits_for_a_full_check() {
     ask_for_full_check(&home, 1, false);
     has_all(&home.wait(attaching).unwrap().unwrap().join("inbox"), 0..3);
 }
+
+/// Repairs a damaged folder on radiator 1, and returns the mountpoint.
+fn repaired(home: &Home) -> PathBuf {
+    overwrite(home, &home.nodes(), inbox(home) + 500, b"x");
+    home.attach(1).unwrap();
+    ask_for_full_check(home, 1, false);
+    let (mount, left) = restart(home, 1, 1);
+    assert_eq!(left, None);
+    mount
+}
+
+#[test]
+fn a_repairs_snapshot_that_is_given_up_stays_listed_until_it_is_removed() {
+    let mut home = Home::at_pace(216, 1, SIZE, &[(1, 50)], NEVER);
+    repaired(&home);
+    let name = home.status(1).health.snapshots[0].clone();
+    let filler = fill_disk(&home.disks[0], 3 * MIB);
+    home.until("it is given up", || home.status(1).health.given_up.contains_key(&name));
+    std::fs::remove_file(filler).unwrap();
+
+    // A check takes a snapshot too, and drops it since it finds nothing.
+    ask_for_full_check(&home, 1, false);
+    restart(&home, 1, 1);
+    home.kill(1);
+    home.start(1);
+    let health = home.status(1).health;
+    assert!(health.snapshots.contains(&name) && health.given_up.contains_key(&name), "{health:?}");
+    assert!(lost_files::read(&home.radiators[&1].places, &name).unwrap().is_some());
+
+    home.wait(home.radiators[&1].control.remove_snapshot(name)).unwrap();
+    assert_eq!(home.status(1).health, Health::default());
+}

@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 use thermidor_api::CommandError;
-use thermidor_api::repair::{LostAndFound, RepairProgress, damage_problem, snapshot_problem};
+use thermidor_api::repair::{LostAndFound, RepairProgress, damage_problem, snapshot_problems};
 use thermidor_api::repair_losses::{RepairLosses, how_to_restore};
 use thermidor_host::paths::Paths;
 use thermidor_host::threads::blocking;
@@ -226,15 +226,21 @@ impl RepairWatch {
         Ok(())
     }
 
-    async fn problem(&mut self, name: &VolumeName, volume: &Volume, health: &Health) -> Option<Problem> {
+    async fn problems(&mut self, name: &VolumeName, volume: &Volume, health: &Health) -> Vec<Problem> {
         if let Some(damage) = &health.damage {
-            return Some(damage_problem(name, &volume.service, damage));
+            return vec![damage_problem(name, &volume.service, damage)];
         }
         let losses = self.losses(name, health).await;
         let losses =
             losses.inspect_err(|e| tracing::warn!(volume = %name, "can't ask what its repair has lost: {e}"));
         let state = self.node.state().borrow();
-        snapshot_problem(&state, name, &state.name_of(self.node.id()), health, losses.ok().flatten().as_ref())
+        snapshot_problems(
+            &state,
+            name,
+            &state.name_of(self.node.id()),
+            health,
+            losses.ok().flatten().as_ref(),
+        )
     }
 }
 
@@ -256,7 +262,7 @@ pub async fn run(node: Node, paths: Paths, shared: SharedObserved) {
             if let Err(e) = watch.record(&name, volume, &health).await {
                 tracing::warn!(volume = %name, "can't record its repair yet: {e:#}");
             }
-            problems.extend(watch.problem(&name, volume, &health).await);
+            problems.extend(watch.problems(&name, volume, &health).await);
 
             let reason = match health.damage {
                 Some(Damage::Due) => StopReason::Repair { volume: name.clone() },
