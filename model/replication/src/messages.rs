@@ -280,6 +280,9 @@ pub enum Frame {
         /// Its new size, bytes.
         size_bytes: u64,
     },
+    /// Secondary to primary: whether it keeps a snapshot for which it must flush old data before a change. A session
+    /// begins without one. The state machines don't see this frame.
+    DurableSnapshot { is_kept: bool },
 }
 
 impl Frame {

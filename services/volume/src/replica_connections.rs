@@ -11,8 +11,8 @@ use bytes::Bytes;
 use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 use thermidor_fence::peer_tls::PeerTls;
 use thermidor_host::slowness;
@@ -77,6 +77,7 @@ pub async fn dial(
                 let handler = PrimaryFrameHandler {
                     replica,
                     session: next_session(),
+                    primary: Arc::downgrade(&primary),
                     owner_lock: primary.owner_lock(),
                 };
                 match run_session(stream, image.clone(), handler).await {
@@ -121,12 +122,19 @@ async fn run_session(
 struct PrimaryFrameHandler {
     replica: NodeId,
     session: u64,
+    primary: Weak<Primary>,
     owner_lock: OwnerLock<owner::PrimaryOwner>,
 }
 
 impl PrimaryFrameHandler {
     fn deliver(&self, arrived: primary::PrimaryInput) -> bool {
         self.owner_lock.deliver(arrived, owner::PrimaryOwner::handle_input).is_ok()
+    }
+
+    fn note_durable_snapshot(&self, is_kept: bool) {
+        if let Some(primary) = self.primary.upgrade() {
+            primary.note_durable_snapshot(self.session, is_kept);
+        }
     }
 }
 
@@ -144,6 +152,10 @@ impl FrameHandler for PrimaryFrameHandler {
     }
 
     fn frame(&mut self, frame: Frame, payload: Bytes) -> bool {
+        if let Frame::DurableSnapshot { is_kept } = frame {
+            self.note_durable_snapshot(is_kept);
+            return true;
+        }
         let (replica, session) = (self.replica, self.session);
         self.deliver(match frame {
             Frame::Extent { extent, len, hole } => {
@@ -159,6 +171,7 @@ impl FrameHandler for PrimaryFrameHandler {
     }
 
     fn closed(&mut self) {
+        self.note_durable_snapshot(false);
         // If the role has ended, it has no sessions.
         let (replica, session) = (self.replica, self.session);
         self.deliver(primary::PrimaryInput::Event(PrimaryEvent::Closed { replica, session }));

@@ -143,6 +143,7 @@ impl SecondaryHandle {
             announced: None,
             changes,
             stream: None,
+            told_of_snapshot: None,
             last_logged: None,
             stopping: None,
         });
@@ -212,6 +213,8 @@ pub(super) struct SecondaryOwner {
     announced: Option<SecondaryView>,
     changes: Changes,
     stream: Option<StreamPosition>,
+    /// The session whose primary knows that a durable snapshot is kept here.
+    told_of_snapshot: Option<u64>,
     /// Why the last session was refused; logged once, not at every attempt.
     last_logged: Option<SessionRefusal>,
     /// Since when the role is ending.
@@ -255,6 +258,7 @@ impl SecondaryOwner {
                     self.payloads.insert(handle, (session, payload));
                 }
                 self.handle(SecondaryEvent::Frame { session, handle, frame });
+                self.tell_of_snapshot(session);
             }
             SecondaryInput::Event(SecondaryEvent::Closed { session }) => {
                 if self.sessions.remove(&session).is_some() {
@@ -335,6 +339,17 @@ impl SecondaryOwner {
                 tracing::error!(%error, "this replica has failed and is no longer used");
                 self.view.lock().failed = Some(error);
             }
+        }
+    }
+
+    /// Tells the primary when it must not trim, and when it may again.
+    fn tell_of_snapshot(&mut self, session: u64) {
+        let is_kept = self.disk.image().snapshots().has_durable_copy_on_write();
+        let told = is_kept.then_some(session);
+        if self.told_of_snapshot != told {
+            self.told_of_snapshot = told;
+            let frame = Frame::DurableSnapshot { is_kept };
+            self.carry_all_out(vec![SecondaryEffect::Send { session, frame }], VecDeque::new());
         }
     }
 

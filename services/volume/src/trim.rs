@@ -37,6 +37,14 @@ impl Process {
         }
     }
 
+    /// A replica with a repair's snapshot would copy and flush all that is trimmed, while the service's writes wait.
+    fn would_trim_stall(&self) -> bool {
+        match &self.state.lock().role {
+            Role::Primary { primary, .. } => primary.has_durable_snapshot_anywhere(),
+            _ => false,
+        }
+    }
+
     /// Frees blocks that the mounted file system does not use and returns their size in bytes. Ends early when the
     /// volume is detached.
     pub(super) async fn trim(&self) -> Result<u64, Refused> {
@@ -80,6 +88,12 @@ impl Process {
             tokio::time::sleep(wait).await;
             wait = every.mul_f64(rand::rng().random_range(0.9..1.1));
             if !self.is_mounted() {
+                continue;
+            }
+            if self.would_trim_stall() {
+                tracing::info!(
+                    "not trimming the file system: a replica keeps the snapshot from before a repair"
+                );
                 continue;
             }
             match self.trim().await {

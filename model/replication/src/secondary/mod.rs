@@ -496,6 +496,7 @@ fn kind(frame: &Frame) -> &'static str {
         Frame::Hashes { .. } => "Hashes",
         Frame::Ack { .. } => "Ack",
         Frame::Ping => "Ping",
+        Frame::DurableSnapshot { .. } => "DurableSnapshot",
         Frame::Failed { .. } => "Failed",
         Frame::Scrub { .. } => "Scrub",
         Frame::Scrubbed { .. } => "Scrubbed",

@@ -129,6 +129,8 @@ pub struct Primary {
     fenced: Arc<Fence>,
     unanswered: Arc<InFlightBytes>,
     view: Arc<Mutex<PrimaryView>>,
+    /// The sessions whose replicas keep a durable snapshot.
+    sessions_with_snapshot: Mutex<BTreeSet<u64>>,
     thread: Mutex<Option<JoinHandle<()>>>,
 }
 
@@ -252,6 +254,7 @@ impl Primary {
             fenced,
             unanswered: Arc::default(),
             view,
+            sessions_with_snapshot: Mutex::default(),
             thread: Mutex::new(None),
         };
         let thread = std::thread::Builder::new()
@@ -315,6 +318,22 @@ impl Primary {
         {
             done(Err(Fault::Failed));
         }
+    }
+
+    /// Records whether the replica of a session keeps a durable snapshot.
+    pub(crate) fn note_durable_snapshot(&self, session: u64, is_kept: bool) {
+        let mut sessions = self.sessions_with_snapshot.lock();
+        if is_kept {
+            sessions.insert(session);
+        } else {
+            sessions.remove(&session);
+        }
+    }
+
+    /// Whether this replica or a connected one must copy and flush old data before it changes.
+    pub(crate) fn has_durable_snapshot_anywhere(&self) -> bool {
+        self.disk.image().snapshots().has_durable_copy_on_write()
+            || !self.sessions_with_snapshot.lock().is_empty()
     }
 
     /// Passes an event to the state machine.

@@ -80,6 +80,11 @@ impl Snapshots {
         Ok(())
     }
 
+    /// Whether a change of old data must wait until that is copied and flushed.
+    pub fn has_durable_copy_on_write(&self) -> bool {
+        self.known.lock().values().any(|it| it.about.is_durable_copy_on_write() && it.lost().is_none())
+    }
+
     /// Lets the caller's thread wait for the flushes of durable snapshots, before an operation is numbered. Otherwise
     /// [`Self::change_image`] would, and with it all other requests and the replicas' sessions.
     pub fn save_ahead(&self, op: &Op) {

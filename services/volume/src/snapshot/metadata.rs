@@ -74,6 +74,11 @@ impl SnapshotMetadata {
         })
     }
 
+    /// Whether it was taken before a repair, and has most of its data in the image.
+    pub fn is_durable_copy_on_write(&self) -> bool {
+        self.before_repair && self.way == SnapshotMethod::CopyOnWrite && self.lost.is_none()
+    }
+
     /// Reads the metadata; `None`: there is none.
     pub fn read(dir: &Path) -> io::Result<Option<Self>> {
         let Some(text) = read_if_there(&dir.join(FILE))? else { return Ok(None) };

@@ -359,3 +359,37 @@ fn a_repairs_snapshot_that_is_given_up_stays_listed_until_it_is_removed() {
     home.wait(home.radiators[&1].control.remove_snapshot(name)).unwrap();
     assert_eq!(home.status(1).health, Health::default());
 }
+
+#[test]
+fn a_repairs_snapshot_on_any_replica_suspends_the_regular_trim() {
+    let mut home = Home::at_pace(217, 2, SIZE, &[(1, 120)], NEVER);
+    repaired(&home);
+    home.detach(1).unwrap();
+    let name = home.status(1).health.snapshots[0].clone();
+    home.trim_every_ms = 100;
+    for node in home.nodes() {
+        home.quit(node);
+        home.start(node);
+    }
+
+    let used_bytes = || home.status(1).used_bytes;
+    for active in [1, 2] {
+        let mount = home.attach(active).unwrap();
+        home.until_in_sync(&home.nodes());
+        let sync = || rustix::fs::syncfs(File::open(&mount).unwrap()).unwrap();
+        std::fs::write(mount.join("film"), vec![1; 20 << 20]).unwrap();
+        sync();
+        let before = used_bytes();
+        std::fs::remove_file(mount.join("film")).unwrap();
+        sync();
+        std::thread::sleep(std::time::Duration::from_secs(1));
+        assert!(used_bytes() >= before, "radiator {active} has trimmed");
+
+        if active == 2 {
+            home.wait(home.radiators[&1].control.remove_snapshot(name.clone())).unwrap();
+            deliver(&mount, 0..1).unwrap();
+            home.until("it trims again", || used_bytes() < before - 10 * MIB);
+        }
+        home.detach(active).unwrap();
+    }
+}
