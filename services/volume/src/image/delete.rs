@@ -7,6 +7,7 @@ use super::header::{Header, SLOT_BYTES};
 use std::fs;
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
+use thermidor_host::durable_file::remove_dir_if_there;
 use thermidor_model::ReplicaId;
 
 /// Why an image could not be deleted.
@@ -64,7 +65,22 @@ pub(super) fn aside_path(path: &Path, id: ReplicaId) -> PathBuf {
     path.with_extension(format!("{id}.aside"))
 }
 
-/// Whether a file in a volume's folder is an image that was set aside.
+/// The folder for the snapshots of an image that was set aside: `snapshots.7.aside` for `image.7.aside`.
+pub(super) fn snapshots_of_aside(image: &Path) -> PathBuf {
+    let name = image.file_name().unwrap_or_default().to_string_lossy();
+    image.with_file_name(name.replacen("image", "snapshots", 1))
+}
+
+/// Deletes an image, and the snapshots that were set aside with it.
+fn remove_image(path: &Path) -> Result<(), RemovalError> {
+    if is_set_aside(&path.to_string_lossy()) {
+        let snapshots = snapshots_of_aside(path);
+        remove_dir_if_there(&snapshots).map_err(at(&snapshots))?;
+    }
+    fs::remove_file(path).map_err(at(path))
+}
+
+/// Whether an entry of a volume's folder is an image that was set aside, or has its snapshots.
 pub fn is_set_aside(file_name: &str) -> bool {
     file_name.ends_with(".aside")
 }
@@ -73,7 +89,7 @@ pub fn is_set_aside(file_name: &str) -> bool {
 pub fn remove_damaged(dir: &Path) -> Result<(), RemovalError> {
     for path in images(dir)? {
         if identity(&path).map_err(at(&path))?.is_none() {
-            fs::remove_file(&path).map_err(at(&path))?;
+            remove_image(&path)?;
         }
     }
     Ok(())
@@ -103,7 +119,7 @@ pub fn remove(dir: &Path, id: ReplicaId, whole: bool) -> Result<(), RemovalError
             Some(found) if found == id && !whole && path.ends_with("image") => {
                 return Err(RemovalError::InUse);
             }
-            Some(found) if found == id => fs::remove_file(&path).map_err(at(&path))?,
+            Some(found) if found == id => remove_image(&path)?,
             _ => others = true,
         }
     }

@@ -1,6 +1,6 @@
 //! Opens the image of a replica, or creates it. Whatever lies in its place is kept.
 
-use super::delete::aside_path;
+use super::delete::{aside_path, snapshots_of_aside};
 use super::{Image, ImageError};
 use crate::snapshot;
 use std::path::{Path, PathBuf};
@@ -16,7 +16,18 @@ pub(crate) fn open_image(
 ) -> Result<Image, ImageError> {
     let io = |source| ImageError::Io { path: path.into(), source };
     let dir = path.parent().unwrap_or(Path::new("/"));
+    let damaged = path.with_extension(format!("{id}.damaged.aside"));
+    let snapshots_aside = |replica| {
+        for image in [&aside_path(path, replica), &damaged] {
+            if image.try_exists()? {
+                return Ok(Some(snapshots_of_aside(image)));
+            }
+        }
+        Ok(None)
+    };
     let create_new = || {
+        // The image may also have been set aside by an earlier process, or when its volume was deleted.
+        snapshot::set_aside(dir, snapshots_aside).map_err(io)?;
         snapshot::invalidate_all(dir, "the image that it depended on is gone").map_err(io)?;
         Image::create(path, name, id, size)
     };
@@ -34,7 +45,7 @@ pub(crate) fn open_image(
         }
         // Nobody can say whose image it is, so it is never deleted with its replica either.
         Err(e) if create && e.is_unidentifiable() => {
-            set_aside(path.with_extension(format!("{id}.damaged.aside")))?;
+            set_aside(damaged.clone())?;
             create_new()
         }
         other => other,
@@ -48,6 +59,7 @@ pub(crate) fn open_image(
 mod tests {
     use super::*;
     use std::fs;
+    use thermidor_replication::{Op, OpKind};
 
     /// The names of all files in the folder.
     fn files(dir: &Path) -> Vec<String> {
@@ -55,6 +67,41 @@ mod tests {
             fs::read_dir(dir).unwrap().map(|e| e.unwrap().file_name().into_string().unwrap()).collect();
         names.sort();
         names
+    }
+
+    #[test]
+    fn a_repairs_snapshot_is_set_aside_with_its_image_and_deleted_with_it() {
+        for is_interrupted in [false, true] {
+            // In memory, where no snapshot is a reflink.
+            let root = tempfile::tempdir_in("/dev/shm").unwrap();
+            let dir = root.path();
+            let name = VolumeName::new("mail").unwrap();
+            let open =
+                |dir: &Path, id| open_image(&dir.join("image"), &name, ReplicaId(id), 1 << 20, true).unwrap();
+            let old = open(dir, 7);
+            old.write(&[1; 1 << 20], 0).unwrap();
+            let snapshot = old.snapshots().take_before_repair(&old.origin(dir), &[]).unwrap().name().clone();
+            old.store(&Op { kind: OpKind::Write, offset: 0, len: 3 }, b"new").unwrap();
+            drop(old);
+
+            let aside = aside_path(&dir.join("image"), ReplicaId(7));
+            if is_interrupted {
+                fs::rename(dir.join("image"), &aside).unwrap();
+            }
+            assert!(open(dir, 8).snapshots().find(&snapshot).unwrap().lost().is_some());
+
+            let back = tempfile::tempdir_in("/dev/shm").unwrap();
+            fs::copy(&aside, back.path().join("image")).unwrap();
+            let mut copy = std::process::Command::new("cp");
+            copy.arg("-r").arg(snapshots_of_aside(&aside)).arg(snapshot::folder(back.path()));
+            assert!(copy.status().unwrap().success());
+            let mut then = vec![0; 1 << 20];
+            open(back.path(), 7).snapshots().get(&snapshot).unwrap().read(&mut then, 0).unwrap();
+            assert!(then.iter().all(|byte| *byte == 1));
+
+            crate::image::delete::remove(dir, ReplicaId(7), false).unwrap();
+            assert!(!aside.exists() && !snapshots_of_aside(&aside).exists());
+        }
     }
 
     #[test]

@@ -29,6 +29,8 @@ pub struct FormerImage {
     pub position: Option<Position>,
     /// Allocated space on the disk, bytes.
     pub used_bytes: u64,
+    /// The snapshot from before a repair has most of its data in this image, which therefore can't be taken.
+    pub backs_snapshot: bool,
 }
 
 impl FormerImage {
@@ -41,7 +43,8 @@ impl FormerImage {
         };
         let Some(Header { image, .. }) = delete::read_header(&folder.image())? else { return Ok(None) };
         let position = (!image.torn && !image.failed).then(|| image.latest_position());
-        Ok(Some(Self { folder, id: image.replica, position, used_bytes }))
+        let backs_snapshot = snapshot::needs_image(&folder.dir)?;
+        Ok(Some(Self { folder, id: image.replica, position, used_bytes, backs_snapshot }))
     }
 
     /// Moves the image into the folder of a new replica, which will overwrite it. After an interruption it is still
@@ -49,6 +52,9 @@ impl FormerImage {
     pub fn take(&self, to: &VolumePaths, volume: &VolumeName, id: ReplicaId) -> Result<(), ImageError> {
         let path = self.folder.image();
         let io = |source| ImageError::Io { path: path.clone(), source };
+        if self.backs_snapshot {
+            return Err(io(io::Error::other("the snapshot from before a repair depends on it")));
+        }
         let _alone = lock(to).map_err(io)?;
         let image = Image::open(&path, volume, self.id)?;
         snapshot::invalidate_all(&self.folder.dir, "its image is used for a new replica").map_err(io)?;
@@ -150,7 +156,8 @@ mod tests {
 
     /// A former replica that was in sync in epoch 5, and the folder of a new one.
     fn folders() -> (tempfile::TempDir, FormerImage, VolumePaths) {
-        let root = tempfile::tempdir().unwrap();
+        // In memory, where no snapshot is a reflink.
+        let root = tempfile::tempdir_in("/dev/shm").unwrap();
         let (old, new) = (root.path().join("former"), root.path().join("box"));
         std::fs::create_dir(&old).unwrap();
         assert!(FormerImage::find(old.clone()).unwrap().is_none());
@@ -185,6 +192,28 @@ mod tests {
         interrupted.take(&to, &volume(), NEW).unwrap();
         has_the_data_and_claims_nothing(&to);
         assert!(!former.folder.image().exists());
+    }
+
+    #[test]
+    fn an_image_with_a_repairs_snapshot_is_copied_but_never_taken() {
+        let (_root, former, to) = folders();
+        let dir = &former.folder.dir;
+        let open = || Image::open(&former.folder.image(), &volume(), former.id).unwrap();
+        let image = open();
+        let name = image.snapshots().take_before_repair(&image.origin(dir), &[]).unwrap().name().clone();
+        drop(image);
+
+        let found = FormerImage::find(dir.clone()).unwrap().unwrap();
+        assert!(found.backs_snapshot && !former.backs_snapshot);
+        assert!(found.take(&to, &volume(), NEW).is_err());
+        found.copy(&to, &volume(), NEW, || true).unwrap();
+        has_the_data_and_claims_nothing(&to);
+
+        let image = open();
+        image.snapshots().load(&image.origin(dir)).unwrap();
+        let mut letter = [0; 8];
+        image.snapshots().get(&name).unwrap().read(&mut letter, 9 * EXTENT_BYTES + 5_000).unwrap();
+        assert_eq!(&letter, b"a letter");
     }
 
     #[test]

@@ -4,15 +4,17 @@
 use super::copy_on_write::pieces_of;
 use super::metadata::SnapshotMetadata;
 use super::{
-    Bytes, Origin, PIECE_BYTES, Snapshot, SnapshotError, Snapshots, folder, sync_image, usable_space,
+    Bytes, Origin, PIECE_BYTES, Snapshot, SnapshotError, Snapshots, folder, for_each_snapshot, sync_image,
+    usable_space,
 };
 use std::collections::BTreeSet;
 use std::io;
 use std::ops::Range;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use thermidor_host::durable_file::sync_dir;
+use thermidor_host::durable_file::{entries_in, sync_dir};
 use thermidor_host::error_chain::chain;
-use thermidor_model::SnapshotName;
+use thermidor_model::{ReplicaId, SnapshotName};
 use thermidor_replication::Op;
 
 /// They don't count among the others, so that backups go on.
@@ -111,4 +113,40 @@ impl Snapshot {
         };
         count as u64 * PIECE_BYTES
     }
+}
+
+/// Whether a repair's snapshot depends on the image in this folder. One whose metadata can't be read may do so.
+pub fn needs_image(volume_dir: &Path) -> io::Result<bool> {
+    let needs_it = |dir: PathBuf| match SnapshotMetadata::read(&dir) {
+        Ok(about) => about.is_some_and(|about| about.is_durable_copy_on_write()),
+        Err(_) => dir.is_dir(),
+    };
+    Ok(entries_in(&folder(volume_dir))?.iter().map(|entry| entry.path()).any(needs_it))
+}
+
+/// Moves the data of repairs' snapshots to the folder that `aside_of` names for their replica, if it names one. They stay
+/// listed as given up, with their lists of lost files. An interrupted call can be repeated.
+pub fn set_aside(
+    volume_dir: &Path,
+    aside_of: impl Fn(ReplicaId) -> io::Result<Option<PathBuf>>,
+) -> io::Result<()> {
+    for_each_snapshot(volume_dir, |dir, about| {
+        if !about.is_durable_copy_on_write() {
+            return Ok(());
+        }
+        let Some(aside) = aside_of(about.replica)? else { return Ok(()) };
+
+        let to = aside.join(about.name.as_str());
+        std::fs::create_dir_all(&to)?;
+        about.write(&to)?;
+        for file in ["bytes", "map"] {
+            if dir.join(file).try_exists()? {
+                std::fs::rename(dir.join(file), to.join(file))?;
+            }
+        }
+        [to.as_path(), &aside, volume_dir].into_iter().try_for_each(sync_dir)?;
+
+        let why = format!("it was set aside with its image, in {}", to.display());
+        SnapshotMetadata { lost: Some(why), ..about }.write(dir)
+    })
 }

@@ -12,6 +12,7 @@ pub(crate) mod mount;
 pub(crate) mod overlay;
 mod purpose;
 
+pub(crate) use before_repair::{needs_image, set_aside};
 pub use copy_on_write::PIECE_BYTES;
 pub(crate) use copy_on_write::{next_data, usable_space};
 pub use metadata::{SnapshotMethod, folder};

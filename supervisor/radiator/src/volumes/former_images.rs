@@ -29,13 +29,16 @@ enum Reuse {
 enum Worth {
     /// The volume has all of its writes.
     Expendable,
+    /// So it has, but the snapshot from before a repair depends on the image.
+    BacksSnapshot,
     MayBeNewer,
     OfAnotherHome,
 }
 
 fn worth_of(state: &State, name: &VolumeName, former: &Former, image: &FormerImage) -> io::Result<Worth> {
+    let without_own_writes = if image.backs_snapshot { Worth::BacksSnapshot } else { Worth::Expendable };
     if state.is_expendable(name, image.id) {
-        return Ok(Worth::Expendable);
+        return Ok(without_own_writes);
     }
     if !former.is_of(&state.authority_pem)? {
         return Ok(Worth::OfAnotherHome);
@@ -51,7 +54,7 @@ fn worth_of(state: &State, name: &VolumeName, former: &Former, image: &FormerIma
         set,
     });
     if returned.is_some_and(|it| state.has_all_writes_of(name, it)) {
-        return Ok(Worth::Expendable);
+        return Ok(without_own_writes);
     }
     Ok(Worth::MayBeNewer)
 }
@@ -64,7 +67,7 @@ fn reuse_of(state: &State, node: NodeId, name: &VolumeName, image: ReplicaId, wo
         _ if image == *id => Some(Reuse::Take),
         Worth::Expendable if volume.active.is_some() => Some(Reuse::Take),
         Worth::Expendable => Some(Reuse::TakeLater),
-        Worth::MayBeNewer => Some(Reuse::Copy),
+        Worth::BacksSnapshot | Worth::MayBeNewer => Some(Reuse::Copy),
         Worth::OfAnotherHome => None,
     }
 }
@@ -217,6 +220,7 @@ mod tests {
         assert_eq!(reuse(&state, 3, Worth::Expendable), Some(Reuse::Take));
         assert_eq!(reuse(&state, 4, Worth::MayBeNewer), Some(Reuse::Take), "it has its new identity already");
         assert_eq!(reuse(&state, 77, Worth::MayBeNewer), Some(Reuse::Copy), "it may have later writes");
+        assert_eq!(reuse(&state, 3, Worth::BacksSnapshot), Some(Reuse::Copy));
         assert_eq!(reuse(&state, 77, Worth::OfAnotherHome), None, "it is of another home");
         state.volumes.get_mut(&volume).unwrap().active = None;
         assert_eq!(reuse(&state, 3, Worth::Expendable), Some(Reuse::TakeLater));
