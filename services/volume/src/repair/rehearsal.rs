@@ -62,7 +62,13 @@ pub fn rehearse(
 ) -> io::Result<Rehearsal> {
     let places = VolumePaths { dir: folder(&volume.dir).join(FOLDER) };
     std::fs::create_dir_all(places.fuse())?;
-    let room_bytes = usable_space(&File::open(&places.dir)?)?.max(WRITTEN_MIN_BYTES);
+    let usable_bytes = usable_space(&File::open(&places.dir)?)?;
+    // A snapshot is given up once no usable space is left, and that of an earlier repair may have the only good copy.
+    let room_bytes = if image.snapshots().has_one_before_repair() {
+        usable_bytes / 2
+    } else {
+        usable_bytes.max(WRITTEN_MIN_BYTES)
+    };
     let recorder =
         Arc::new(ReadRecorder { image: image.clone(), primary: primary.clone(), extents: Mutex::default() });
     let overlay = Arc::new(Overlay::new(recorder.clone(), &places.dir, room_bytes)?);

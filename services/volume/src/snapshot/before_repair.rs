@@ -82,6 +82,11 @@ impl Snapshots {
         Ok(())
     }
 
+    /// Whether the snapshot of an earlier repair can still be read.
+    pub fn has_one_before_repair(&self) -> bool {
+        self.known.lock().values().any(|it| it.about.before_repair && it.lost().is_none())
+    }
+
     /// Whether a change of old data must wait until that is copied and flushed.
     pub fn has_durable_copy_on_write(&self) -> bool {
         self.known.lock().values().any(|it| it.about.is_durable_copy_on_write() && it.lost().is_none())

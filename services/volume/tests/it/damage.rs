@@ -393,3 +393,32 @@ fn a_repairs_snapshot_on_any_replica_suspends_the_regular_trim() {
         home.detach(active).unwrap();
     }
 }
+
+#[test]
+fn a_repairs_snapshot_outlives_a_later_rehearsal_that_would_fill_the_disk() {
+    let mut home = Home::at_pace(218, 1, SIZE, &[(1, 50)], NEVER);
+    repaired(&home);
+    home.detach(1).unwrap();
+
+    // The overlay stays full for long enough that the process looks at its snapshots.
+    let tools = home.root.path().join("tools");
+    let script = r#"#!/bin/sh
+        for device; do :; done
+        dd if=/dev/zero of="$device" bs=1M count=16 conv=fsync
+        sleep 2"#;
+    std::fs::create_dir(&tools).unwrap();
+    std::fs::write(tools.join("e2fsck"), script).unwrap();
+    std::fs::set_permissions(tools.join("e2fsck"), PermissionsExt::from_mode(0o755)).unwrap();
+    home.tools = Some(tools);
+    home.quit(1);
+    home.start(1);
+    home.attach(1).unwrap();
+    // This leaves 2 MiB beside the volume's reserve.
+    fill_disk(&home.disks[0], 6 * MIB);
+
+    ask_for_full_check(&home, 1, false);
+    let left = restart(&home, 1, 1).1;
+    assert!(matches!(left, Some(Damage::Unrepaired(Obstacle::NoSnapshot(_)))), "{left:?}");
+    let health = home.status(1).health;
+    assert!(health.snapshots.len() == 1 && health.given_up.is_empty(), "{health:?}");
+}
