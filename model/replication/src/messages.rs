@@ -299,6 +299,9 @@ pub enum Frame {
     },
     /// Primary to secondary, during a resync: make everything up to here durable, then record this in the header.
     Checkpoint(Checkpoint),
+    /// Secondary to primary: whether it keeps a snapshot for which it must flush old data before a change. A session
+    /// begins without one. The state machines don't see this frame.
+    DurableSnapshot { is_kept: bool },
 }
 
 impl Frame {

@@ -24,8 +24,9 @@ pub(super) async fn release_periodically() {
     }
 }
 
+/// Returns this process's free memory to the kernel.
 #[allow(unsafe_code, reason = "only glibc has this call")]
-fn release() {
+pub fn release() {
     // SAFETY: the call locks the heap, and touches only free blocks. Its result says whether there were any.
     unsafe { libc::malloc_trim(0) };
 }

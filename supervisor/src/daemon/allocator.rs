@@ -6,6 +6,7 @@
 use std::time::Duration;
 use thermidor_host::threads::blocking;
 use thermidor_host::ticks::tick;
+use thermidor_volume::memory::release;
 
 const TRIM_INTERVAL: Duration = Duration::from_secs(30);
 
@@ -35,14 +36,8 @@ pub fn configure() {
 pub(super) async fn run() {
     loop {
         tick(TRIM_INTERVAL).await;
-        blocking(trim).await;
+        blocking(release).await;
     }
-}
-
-#[allow(unsafe_code, reason = "only glibc has this call")]
-fn trim() {
-    // SAFETY: The call locks each heap, and touches only free blocks. Its result says whether there were any.
-    unsafe { libc::malloc_trim(0) };
 }
 
 #[cfg(test)]
@@ -57,7 +52,7 @@ mod tests {
     fn resident_mib() -> usize {
         let status = std::fs::read_to_string("/proc/self/status").unwrap();
         let line = status.lines().find_map(|line| line.strip_prefix("RssAnon:")).unwrap();
-        line.trim_end_matches("kB").trim().parse::<usize>().unwrap() / 1024
+        line.trim_end_matches("kB").release().parse::<usize>().unwrap() / 1024
     }
 
     /// Allocates like a restore: one large file, and then many small records. Returns a few early ones that stay in use.
@@ -84,7 +79,7 @@ mod tests {
         let before = resident_mib();
         for mib in [40, 120] {
             let _in_use = std::thread::spawn(move || read_backup(mib)).join().unwrap();
-            trim();
+            release();
             let kept = resident_mib().saturating_sub(before);
             println!("{kept} MiB of {mib} are kept");
             assert!(kept <= 6);

@@ -134,7 +134,7 @@ impl Pair {
                 self.lacking.remove(&(op.offset / EXTENT_BYTES));
                 Some(LocalEvent::Stored { id })
             }
-            LocalEffect::Mark { .. } => Some(LocalEvent::Marked),
+            LocalEffect::Mark { .. } => Some(LocalEvent::Marked { declined: vec![] }),
             LocalEffect::Sync { id, header } => {
                 self.header = header;
                 Some(LocalEvent::Synced { id })

@@ -4,7 +4,7 @@ use crate::primary_fixture::{EPOCH, PrimaryFixture, SIZE, config, image, write};
 use crate::secondary_fixture::{SecondaryFixture, local, sent};
 use std::ops::Range;
 use thermidor_replication::{
-    EXTENT_BYTES, Frame, Limits, LocalEffect, LocalEvent, Op, PrimaryEvent, Rules, Secondary, SecondaryEffect,
+    EXTENT_BYTES, Frame, Limits, LocalEffect, LocalEvent, Op, Rules, Secondary, SecondaryEffect,
 };
 
 /// The size of a device that has room for streams, in extents.

@@ -113,6 +113,7 @@ pub struct PrimaryView {
     pub scrub: Option<ScrubRecord>,
     /// How often that search has repaired the local image in this epoch.
     pub own_repairs: u64,
+    pub spot_check: replication::SpotCheckProgress,
     /// The last of the owner's ticks at which the lease was paused.
     pub last_paused: Option<Instant>,
     /// Counts the owner's ticks; if it stops, the owner is stuck.
@@ -128,6 +129,8 @@ pub struct Primary {
     fenced: Arc<Fence>,
     unanswered: Arc<InFlightBytes>,
     view: Arc<Mutex<PrimaryView>>,
+    /// The sessions whose replicas keep a durable snapshot.
+    sessions_with_snapshot: Mutex<BTreeSet<u64>>,
     thread: Mutex<Option<JoinHandle<()>>>,
 }
 
@@ -251,6 +254,7 @@ impl Primary {
             fenced,
             unanswered: Arc::default(),
             view,
+            sessions_with_snapshot: Mutex::default(),
             thread: Mutex::new(None),
         };
         let thread = std::thread::Builder::new()
@@ -296,6 +300,7 @@ impl Primary {
             Some(end) if end <= self.size_bytes() => return done(Ok(())),
             _ => return done(Err(Fault::Refused)),
         }
+        self.disk.image().snapshots().save_ahead(&op);
         let room = self.unanswered.take(data.len());
         let done: Done = Box::new(move |outcome| {
             drop(room);
@@ -313,6 +318,22 @@ impl Primary {
         {
             done(Err(Fault::Failed));
         }
+    }
+
+    /// Records whether the replica of a session keeps a durable snapshot.
+    pub(crate) fn note_durable_snapshot(&self, session: u64, is_kept: bool) {
+        let mut sessions = self.sessions_with_snapshot.lock();
+        if is_kept {
+            sessions.insert(session);
+        } else {
+            sessions.remove(&session);
+        }
+    }
+
+    /// Whether this replica or a connected one must copy and flush old data before it changes.
+    pub(crate) fn has_durable_snapshot_anywhere(&self) -> bool {
+        self.disk.image().snapshots().has_durable_copy_on_write()
+            || !self.sessions_with_snapshot.lock().is_empty()
     }
 
     /// Passes an event to the state machine.
