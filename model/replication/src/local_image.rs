@@ -7,7 +7,6 @@ use super::write_streams::WriteStreams;
 use super::{Limits, Rules};
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, VecDeque};
-use std::ops::Range;
 use thermidor_model::replica::{EXTENT_BYTES, Position};
 use thermidor_model::scrub::{ExtentScan, ScrubRecord};
 
@@ -24,7 +23,8 @@ pub enum LocalEffect {
     Mark {
         /// Extents to mark, durable before the answer.
         mark: Vec<u64>,
-        /// Extents to mark too, although no write waits for them. The shell declines those whose checksum protects data.
+        /// Extents to mark and add to the map, although no write waits for them. The shell declines all but holes that
+        /// match their checksum or have none: a resync could copy damage from the others over a good replica.
         ahead: Vec<u64>,
         /// Extents to unmark, durable at any time.
         unmark: Vec<u64>,
@@ -71,7 +71,7 @@ pub enum LocalEvent {
     },
     /// The `Mark` is durable.
     Marked {
-        /// The extents of `ahead` that have kept their checksum, and got no mark.
+        /// The extents of `ahead` that got neither a mark nor a map entry, and have kept their checksum.
         declined: Vec<u64>,
     },
     /// The `Sync` is done.
@@ -113,6 +113,8 @@ struct Queued {
 struct Marking {
     marks: BTreeMap<u64, u64>,
     notes: BTreeMap<u64, u64>,
+    /// These may be declined, so no resync must learn of them before the answer.
+    ahead: BTreeMap<u64, u64>,
 }
 
 #[derive(Debug, Clone, Copy, Hash)]
@@ -144,6 +146,7 @@ pub(super) struct LocalImage {
     noted: BTreeMap<u64, u64>,
     to_mark: BTreeMap<u64, u64>,
     to_note: BTreeMap<u64, u64>,
+    to_mark_ahead: BTreeMap<u64, u64>,
     marking: Option<Marking>,
     /// Extents to add to the map with the next header.
     adopted: Vec<u64>,
@@ -194,6 +197,7 @@ impl LocalImage {
             noted: image.noted.into_iter().map(|extent| (extent, touched)).collect(),
             to_mark: BTreeMap::new(),
             to_note: BTreeMap::new(),
+            to_mark_ahead: BTreeMap::new(),
             marking: None,
             adopted: Vec::new(),
             looked: 0,
@@ -230,27 +234,16 @@ impl LocalImage {
         // Marks ahead only join a durable write that is needed anyway.
         let ahead = self.streams.record(&op);
         if mark && op.extents().any(|extent| self.to_mark.contains_key(&extent)) {
-            self.mark_ahead(ahead, seq);
+            self.to_mark_ahead.extend(ahead.map(|extent| (extent, seq)));
         }
     }
 
-    /// Marks and notes extents as if they were written at `seq`, unless they have their mark or map entry.
-    fn mark_ahead(&mut self, extents: Range<u64>, seq: u64) {
-        let end = extents.end.min(self.header.size_bytes.div_ceil(EXTENT_BYTES));
-        let marking = self.marking.as_ref();
-        for extent in extents.start..end {
-            if !self.marked.contains_key(&extent) && marking.is_none_or(|m| !m.marks.contains_key(&extent)) {
-                self.to_mark.insert(extent, seq);
-            }
-            if !self.noted.contains_key(&extent) && marking.is_none_or(|m| !m.notes.contains_key(&extent)) {
-                self.to_note.insert(extent, seq);
-            }
-        }
-    }
-
-    /// Whether a queued change needs the mark of this extent.
-    fn needs_mark(&self, extent: u64) -> bool {
-        self.queue.iter().any(|queued| queued.mark && queued.op.extents().contains(&extent))
+    /// Records that an extent was marked and noted ahead. That also serves a write to it that has come meanwhile.
+    fn accept_ahead(&mut self, extent: u64, seq: u64) {
+        self.allowance.marked(extent);
+        self.marked.insert(extent, self.to_mark.remove(&extent).unwrap_or(seq));
+        self.noted.entry(extent).or_insert(seq);
+        self.noted.extend(self.to_note.remove_entry(&extent));
     }
 
     /// The image is equal to the primary's at `seq`: with the next header its map belongs to that line, and contains
@@ -280,7 +273,7 @@ impl LocalImage {
         self.header.size_bytes = size_bytes;
         let extents = size_bytes.div_ceil(EXTENT_BYTES);
         let known = [&mut self.marked, &mut self.noted, &mut self.to_mark, &mut self.to_note];
-        let under_way = self.marking.iter_mut().flat_map(|m| [&mut m.marks, &mut m.notes]);
+        let under_way = self.marking.iter_mut().flat_map(|m| [&mut m.marks, &mut m.notes, &mut m.ahead]);
         known.into_iter().chain(under_way).for_each(|of| of.retain(|extent, _| *extent < extents));
         self.adopted.retain(|extent| *extent < extents);
         self.save_header();
@@ -321,7 +314,10 @@ impl LocalImage {
 
     /// Checksums an extent, unless a change of it is under way or may not be durable everywhere.
     pub fn store_checksum(&mut self, extent: u64, hash: [u8; 32]) {
-        let marking = self.marking.as_ref().is_some_and(|m| m.marks.contains_key(&extent));
+        let marking = self
+            .marking
+            .as_ref()
+            .is_some_and(|m| m.marks.contains_key(&extent) || m.ahead.contains_key(&extent));
         let marked = marking || self.marked.contains_key(&extent) || self.to_mark.contains_key(&extent);
         if !marked && !self.has_unstored_change(extent) && !self.header.torn && !self.header.failed {
             self.checksums.push((extent, hash));
@@ -389,6 +385,7 @@ impl LocalImage {
         self.syncs.clear();
         self.to_mark.clear();
         self.to_note.clear();
+        self.to_mark_ahead.clear();
     }
 
     /// All marked extents, including those being marked.
@@ -403,8 +400,10 @@ impl LocalImage {
         if !std::mem::replace(&mut self.has_unknown, seq == UNKNOWN) && !all {
             return;
         }
-        let under_way =
-            self.marking.iter_mut().flat_map(|m| m.marks.values_mut().chain(m.notes.values_mut()));
+        let under_way = self
+            .marking
+            .iter_mut()
+            .flat_map(|m| m.marks.values_mut().chain(m.notes.values_mut()).chain(m.ahead.values_mut()));
         for touched in self.marked.values_mut().chain(self.noted.values_mut()).chain(under_way) {
             if *touched == UNKNOWN || all && *touched < seq {
                 *touched = seq;
@@ -420,16 +419,12 @@ impl LocalImage {
             }
             LocalEvent::Marked { declined } => {
                 if let Some(mut marking) = self.marking.take() {
-                    for extent in declined {
-                        // A write to it may have come meanwhile.
-                        if let Some(seq) = marking.marks.remove(extent)
-                            && self.needs_mark(*extent)
-                        {
-                            self.to_mark.insert(*extent, seq);
-                        }
-                    }
                     self.marked.extend(marking.marks);
                     self.noted.extend(marking.notes);
+                    marking.ahead.retain(|extent, _| !declined.contains(extent));
+                    for (extent, seq) in marking.ahead {
+                        self.accept_ahead(extent, seq);
+                    }
                 }
             }
             LocalEvent::Synced { id } if self.syncing == Some(*id) => {
@@ -548,30 +543,41 @@ impl LocalImage {
         let clean = self.recorded_clean();
         let everywhere = self.recorded_part(self.past.replicas, self.everywhere.min(self.durable));
         let noted_max = self.noted_max + self.allowance.extents();
-        let long = self.noted.len() + self.to_note.len() > noted_max && everywhere > self.looked;
+        if self.to_mark.is_empty() {
+            self.to_mark_ahead.clear();
+        }
+        let long = self.noted.len() + self.to_note.len() + self.to_mark_ahead.len() > noted_max
+            && everywhere > self.looked;
         let nothing_to_do = self.to_mark.is_empty() && self.to_note.is_empty() && !self.sweep && !long;
         if nothing_to_do || self.marking.is_some() || !self.header_saved() {
             return;
         }
         let marks = std::mem::take(&mut self.to_mark);
         let notes = std::mem::take(&mut self.to_note);
+        let mut ahead = std::mem::take(&mut self.to_mark_ahead);
+        let end = self.header.size_bytes.div_ceil(EXTENT_BYTES);
+        ahead.retain(|extent, _| {
+            *extent < end && !self.marked.contains_key(extent) && !marks.contains_key(extent)
+        });
         let sweep = std::mem::take(&mut self.sweep);
         let kept = |max: usize| if sweep { 0 } else { max };
         marks.keys().for_each(|extent| self.allowance.marked(*extent));
         let marked_max = self.marked_max + self.allowance.extents();
-        let unmark = take_oldest(&mut self.marked, marks.len(), kept(marked_max), clean);
+        let unmark = take_oldest(&mut self.marked, marks.len() + ahead.len(), kept(marked_max), clean);
         self.allowance.unmarked(&unmark);
         let mut forget = Vec::new();
         // This goes through the whole map, which may be long while a replica is away.
         if sweep || long {
             self.looked = everywhere;
-            forget = take_oldest(&mut self.noted, notes.len(), kept(noted_max), everywhere);
+            forget = take_oldest(&mut self.noted, notes.len() + ahead.len(), kept(noted_max), everywhere);
+            // One `Mark` must not both add an extent to the map and remove it.
+            ahead.retain(|extent, _| !forget.contains(extent));
         }
-        let (mark, ahead): (Vec<u64>, Vec<u64>) = marks.keys().partition(|extent| self.needs_mark(**extent));
-        let note: Vec<u64> = notes.keys().copied().collect();
-        if [&mark, &ahead, &unmark, &note, &forget].iter().any(|extents| !extents.is_empty()) {
-            out.push(LocalEffect::Mark { mark, ahead, unmark, note, forget });
-            self.marking = Some(Marking { marks, notes });
+        let keys = |extents: &BTreeMap<u64, u64>| extents.keys().copied().collect::<Vec<_>>();
+        let (mark, note) = (keys(&marks), keys(&notes));
+        if [&mark, &unmark, &note, &forget].iter().any(|extents| !extents.is_empty()) {
+            out.push(LocalEffect::Mark { mark, ahead: keys(&ahead), unmark, note, forget });
+            self.marking = Some(Marking { marks, notes, ahead });
         }
     }
 

@@ -184,13 +184,16 @@ impl Disk {
                     );
                 });
             }
-            LocalEffect::Mark { mut mark, ahead, unmark, note, forget } => self.queue(MARKS, move |image| {
-                let (declined, accepted): (Vec<u64>, Vec<u64>) =
-                    ahead.into_iter().partition(|extent| image.has_protected_data(*extent));
-                mark.extend(accepted);
-                let done = image.set_dirty(&note, &forget).and_then(|()| image.mark(&mark, &unmark));
-                answer(done.map_or_else(fail, |()| LocalEvent::Marked { declined }));
-            }),
+            LocalEffect::Mark { mut mark, ahead, unmark, mut note, forget } => {
+                self.queue(MARKS, move |image| {
+                    let (accepted, declined): (Vec<u64>, Vec<u64>) =
+                        ahead.into_iter().partition(|extent| image.is_unused(*extent));
+                    mark.extend(&accepted);
+                    note.extend(&accepted);
+                    let done = image.set_dirty(&note, &forget).and_then(|()| image.mark(&mark, &unmark));
+                    answer(done.map_or_else(fail, |()| LocalEvent::Marked { declined }));
+                })
+            }
             LocalEffect::SaveHeader { header, note } => {
                 let writer = self.headers.writer();
                 self.queue(MARKS, move |image| {
@@ -343,11 +346,19 @@ mod tests {
         assert_eq!(disk.progress(), record);
     }
 
+    /// Asks for extents to be marked ahead of a write to extent 0, and returns the answer.
+    fn mark_ahead(disk: &Disk, ahead: Vec<u64>) -> LocalEvent {
+        let (sender, receiver) = channel();
+        let mark = LocalEffect::Mark { mark: vec![0], ahead, unmark: vec![], note: vec![0], forget: vec![] };
+        disk.execute(mark, &Bytes::new(), move |event| sender.send(event).unwrap());
+        receiver.recv().unwrap()
+    }
+
     #[test]
-    fn marking_ahead_spares_the_checksums_of_data_and_uses_no_space() {
+    fn only_holes_are_marked_and_noted_ahead_and_they_stay_holes() {
         let dir = tempfile::tempdir().unwrap();
         let name = VolumeName::new("mail").unwrap();
-        let image = Image::create(&dir.path().join("image"), &name, ReplicaId(1), 4 << 20).unwrap();
+        let image = Image::create(&dir.path().join("image"), &name, ReplicaId(1), 5 << 20).unwrap();
         for extent in [0, 1, 2] {
             image.store(&Op { kind: OpKind::Write, offset: extent << 20, len: 2 }, b"ab").unwrap();
         }
@@ -356,22 +367,30 @@ mod tests {
         }
         let disk = Disk::start(Arc::new(image), dir.path().join("scrub")).unwrap();
 
-        let (sender, receiver) = channel();
-        let mark = LocalEffect::Mark {
-            mark: vec![0],
-            ahead: vec![1, 2, 3],
-            unmark: vec![],
-            note: vec![],
-            forget: vec![],
-        };
-        disk.execute(mark, &Bytes::new(), move |event| sender.send(event).unwrap());
-        assert_eq!(receiver.recv().unwrap(), LocalEvent::Marked { declined: vec![1] });
+        assert_eq!(mark_ahead(&disk, vec![1, 2, 3, 4]), LocalEvent::Marked { declined: vec![1, 2] });
 
         let image = disk.image();
-        assert_eq!(image.marked(), [0, 2, 3].into());
+        assert_eq!(image.marked(), [0, 3, 4].into());
+        assert_eq!(image.dirty_extents(), [0, 3, 4].into());
         let is_whole = [0, 1, 2, 3].map(|extent| image.scrub_extent(extent).checksum == ChecksumState::Whole);
         assert_eq!(is_whole, [false, true, false, false]);
-        assert_eq!(image.data_in(3 << 20, 1 << 20).unwrap(), None);
+        assert_eq!(image.data_in(3 << 20, 2 << 20).unwrap(), None);
+    }
+
+    #[test]
+    fn data_that_has_become_a_hole_keeps_the_checksum_that_convicts_it() {
+        let dir = tempfile::tempdir().unwrap();
+        let name = VolumeName::new("mail").unwrap();
+        let image = Image::create(&dir.path().join("image"), &name, ReplicaId(1), 2 << 20).unwrap();
+        image.store_checksum(1, blake3::hash(&vec![7; 1 << 20]).as_bytes()).unwrap();
+        let disk = Disk::start(Arc::new(image), dir.path().join("scrub")).unwrap();
+
+        assert_eq!(mark_ahead(&disk, vec![1]), LocalEvent::Marked { declined: vec![1] });
+
+        let image = disk.image();
+        assert_eq!(image.scrub_extent(1).checksum, ChecksumState::Broken);
+        assert_eq!(image.marked(), [0].into());
+        assert_eq!(image.dirty_extents(), [0].into());
     }
 
     #[test]

@@ -17,7 +17,7 @@ struct Follower {
     flushed: u64,
     /// Durable writes to the activity log so far.
     marks_written: usize,
-    /// Extents whose checksum protects data.
+    /// Extents that the disk declines to mark ahead.
     sealed: Range<u64>,
 }
 
@@ -148,13 +148,32 @@ fn nothing_is_marked_beyond_the_end_of_the_device() {
 }
 
 #[test]
-fn an_extent_that_keeps_its_checksum_is_marked_only_for_a_write() {
+fn a_declined_extent_is_marked_and_noted_only_for_a_write() {
     let mut follower = Follower::large();
     follower.sealed = 2..4;
     follower.fill([0]);
     assert_eq!(follower.marked(), [0, 1, 4]);
+    assert_eq!(follower.noted(), [0, 1, 4]);
     follower.fill([1, 2]);
     assert_eq!(follower.marked()[..4], [0, 1, 2, 4]);
+    assert_eq!(follower.noted(), follower.marked());
+}
+
+#[test]
+fn an_extent_that_may_still_be_declined_is_in_neither_marks_nor_map() {
+    let mut follower = Follower::large();
+    follower.replica.handle(1, Frame::Op { seq: 10, op: whole(0) });
+    assert_eq!(follower.marked(), [0]);
+    assert_eq!(follower.noted(), [0]);
+}
+
+#[test]
+fn a_write_that_comes_while_its_mark_is_accepted_needs_no_other() {
+    let mut replica = Follower::large().replica;
+    replica.handle(1, Frame::Op { seq: 10, op: whole(0) });
+    replica.handle(1, Frame::Op { seq: 11, op: whole(1) });
+    let effects = local(&replica.disk(LocalEvent::Marked { declined: vec![] }));
+    assert!(matches!(effects[..], [LocalEffect::Store { .. }, LocalEffect::Store { .. }]), "{effects:?}");
 }
 
 #[test]
@@ -164,7 +183,7 @@ fn a_write_that_comes_while_its_mark_is_declined_waits_for_the_next_one() {
     replica.handle(1, Frame::Op { seq: 11, op: whole(1) });
     let effects = local(&replica.disk(LocalEvent::Marked { declined: vec![1, 2] }));
     assert!(
-        matches!(&effects[..], [LocalEffect::Mark { mark, .. }, LocalEffect::Store { op, .. }] if *mark == [1] && *op == whole(0)),
+        matches!(&effects[..], [LocalEffect::Mark { mark, note, .. }, LocalEffect::Store { op, .. }] if *mark == [1] && *note == [1] && *op == whole(0)),
         "{effects:?}"
     );
 }

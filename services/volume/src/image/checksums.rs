@@ -78,14 +78,6 @@ impl Checksums {
         })
     }
 
-    /// Whether [`Self::invalidate`] would remove something.
-    pub fn contains(&self, extent: u64) -> io::Result<bool> {
-        match &*self.file.lock() {
-            Some(file) => Ok(Self::read(file, extent)? != NONE),
-            None => Ok(false),
-        }
-    }
-
     /// Stores the checksum of an extent, not necessarily durably.
     pub fn put(&self, extent: u64, len: u64, hash: &[u8; 32]) -> io::Result<()> {
         let checksum = self.encode(extent, len, hash);

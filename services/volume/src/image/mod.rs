@@ -382,12 +382,14 @@ impl Image {
         self.change_bits(&self.marks, MARKS_OFFSET, mark, unmark)
     }
 
-    /// Whether a mark would cost an extent the checksum of data that could rot. In doubt it would.
-    pub fn has_protected_data(&self, extent: u64) -> bool {
+    /// Whether an extent is a hole, and no checksum says that it should have data. In doubt it is not.
+    pub fn is_unused(&self, extent: u64) -> bool {
         let (at, length) = self.place(extent);
-        let check =
-            || Ok::<_, io::Error>(self.checksums.contains(extent)? && self.data_in(at, length)?.is_some());
-        check().inspect_err(|e| tracing::debug!(extent, error = %e, "not marking ahead")).unwrap_or(true)
+        let unused = self.hash_of_hole(at, length).and_then(|hole| match hole {
+            Some(zeros) => Ok(self.checksums.of(extent, length, &zeros)? != ChecksumState::Broken),
+            None => Ok(false),
+        });
+        unused.inspect_err(|e| tracing::debug!(extent, error = %e, "not marking ahead")).unwrap_or(false)
     }
 
     /// Durably adds extents to the dirty-extent map; others are removed whenever the disk gets to it.

@@ -30,7 +30,7 @@ pub enum Job {
     },
     Mark {
         mark: Vec<u64>,
-        /// [`Disk::begin`] moves each of these to `mark` or to `declined`.
+        /// [`Disk::begin`] moves each of these to `mark` and `note`, or to `declined`.
         ahead: Vec<u64>,
         declined: Vec<u64>,
         unmark: Vec<u64>,
@@ -136,13 +136,14 @@ impl Disk {
         if let Job::Sync { seen, .. } = &mut job {
             *seen = self.cached.iter().map(Vec::len).collect();
         }
-        if let Job::Mark { mark, ahead, declined, .. } = &mut job {
+        if let Job::Mark { mark, ahead, declined, note, .. } = &mut job {
             for extent in ahead.drain(..) {
                 let has_data = self.extent(extent).iter().any(|tag| *tag != 0);
-                if has_data && self.checksums.contains_key(&extent) {
+                if has_data || self.checksums.get(&extent).is_some_and(|hash| *hash != self.hash(extent)) {
                     declined.push(extent);
                 } else {
                     mark.push(extent);
+                    note.push(extent);
                 }
             }
         }
