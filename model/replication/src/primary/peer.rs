@@ -25,9 +25,9 @@ pub(super) struct Peer {
     pub failed: bool,
     /// It was refused because it has later writes than the image that is served.
     pub is_later: bool,
-    /// It came with a checkpoint of this epoch, from an earlier process whose disk has lost that. So the numbers in its
-    /// checkpoints may not be this primary's.
-    pub has_foreign_checkpoint: bool,
+    /// It came with writes that the image here has never had, or has lost. Its positions and checkpoints up to this
+    /// number are not this primary's.
+    pub foreign_seq: Option<u64>,
     pub heard_ms: u64,
     /// When its session began or last delivered a frame.
     pub alive_ms: u64,
@@ -51,7 +51,7 @@ impl Peer {
             proved: false,
             failed: false,
             is_later: false,
-            has_foreign_checkpoint: false,
+            foreign_seq: None,
             heard_ms: now_ms,
             alive_ms: now_ms,
             compared_ms: 0,

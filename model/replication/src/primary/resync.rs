@@ -213,7 +213,17 @@ impl Primary {
                 .close(node, "this radiator waits for the members in sync, which may have later writes");
         }
         let checkpoint = header.checkpoint.filter(|checkpoint| checkpoint.epoch == epoch);
-        peer.has_foreign_checkpoint |= checkpoint.is_some() && !peer.proved;
+        if !peer.proved && (foreign || checkpoint.is_some()) {
+            // The numbers skip those of an earlier process, so that none of its can pass for one of this primary's.
+            if header.epoch == epoch {
+                self.seq = self.seq.max(header.latest_position().seq);
+            }
+            self.seq = self.seq.max(checkpoint.map_or(0, |checkpoint| checkpoint.seq));
+            peer.foreign_seq = Some(self.seq);
+        }
+        // A cut may have ended the full comparison before the image had a position from this primary.
+        let still_foreign =
+            peer.foreign_seq.is_some_and(|seq| header.latest_position() <= Position { epoch, seq });
         (peer.proved, peer.failed) = (true, false);
         if behind {
             // What it had acknowledged is lost.
@@ -222,7 +232,7 @@ impl Primary {
         let same_line = header.line == self.local.header.line;
         let mut stream = Stream { teach: !same_line, grade: Some(ResyncMode::Map), ..Stream::default() };
         let mut from_ring = None;
-        if foreign {
+        if foreign || still_foreign {
             (stream.grade, stream.compare_from) = (Some(ResyncMode::Compare), Some(0));
         } else if header.epoch == epoch {
             let known = if self.rules.resume_from_durable { peer.durable } else { peer.received };
@@ -264,7 +274,7 @@ impl Primary {
             stream.unknown.extend(std::mem::take(&mut stream.dirty).into_keys());
         }
         if let Some(Checkpoint { seq, extent, .. }) = checkpoint
-            && !peer.has_foreign_checkpoint
+            && peer.foreign_seq.is_none_or(|foreign_seq| seq > foreign_seq)
         {
             stream.resume_at(extent);
             if self.rules.revisit_written {

@@ -319,6 +319,37 @@ fn a_checkpoint_that_this_primary_did_not_send_is_ignored() {
 }
 
 #[test]
+fn a_torn_image_from_an_earlier_process_is_compared_in_full_until_it_has_settled() {
+    let mut bench = PrimaryFixture::try_new(config(&[1, 3], &[1]), image(1, &[])).unwrap();
+    let mut foreign = as_it_left(900);
+    foreign.header.torn = true;
+    for cuts in 0..2 {
+        bench.connect(3, foreign.clone());
+        assert_eq!(bench.active.progress()[&3].extents_left, 16, "after {cuts} cuts");
+        bench.close(3);
+    }
+
+    bench.effects.clear();
+    bench.connect(3, foreign);
+    assert_eq!(compare(&mut bench, 3, &[]).len(), 16);
+    let settled = bench.last_flush(3);
+    assert!(settled > 900, "the replica would acknowledge its old number, and with it later flushes");
+
+    bench.close(3);
+    bench.connect(3, as_it_left(settled));
+    assert_eq!(grade(&bench, 3), Some(ResyncMode::Ring));
+}
+
+#[test]
+fn the_comparison_of_an_image_from_an_earlier_process_resumes_at_a_new_checkpoint() {
+    let mut bench = PrimaryFixture::try_new(config(&[1, 3], &[1]), image(1, &[])).unwrap();
+    bench.connect(3, half_copied(EPOCH, 900));
+    bench.close(3);
+    bench.connect(3, half_copied(EPOCH, 901));
+    assert_eq!(bench.active.progress()[&3].extents_left, 6);
+}
+
+#[test]
 fn a_checkpoint_does_not_advance_the_position_of_a_torn_image() {
     let mut old = image(2, &[]);
     old.header.epoch = EPOCH;
