@@ -77,7 +77,7 @@ pub enum LocalEvent {
     Scrubbed {
         id: u64,
         found: ExtentScan,
-        /// So many of the next extents need no scrub here: they are holes, and neither copies nor under a broken checksum.
+        /// So many of the next extents need no scrub here: they are holes, and not under a broken checksum.
         /// Any lower number will do.
         holes_after: u64,
     },

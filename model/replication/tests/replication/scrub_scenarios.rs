@@ -483,7 +483,7 @@ fn first_pass(pace: Pace, extents: u64, used: u64, logs: bool) -> PassCost {
         bench.effects.clear();
         for (id, extent) in begun {
             cost.scrubs += 1;
-            let holes_after = if extent + 1 >= used { 4096 } else { 0 };
+            let holes_after = if extent >= used { 4096 } else { 0 };
             bench.handle(PrimaryEvent::Local(LocalEvent::Scrubbed { id, found: found(GOOD), holes_after }));
         }
     }

@@ -489,17 +489,17 @@ impl Image {
         ExtentScan { hash, checksum, is_copy: self.copied.contains(extent) }
     }
 
-    /// How many of the extents after this one are holes that need no scrub. A copy needs one to get its vote, and a
-    /// hole under the checksum of other data has lost that data.
+    /// How many of the extents after this one are holes that need no scrub. A hole under the checksum of other data
+    /// needs one, because it has lost that data. Nothing is counted after an extent that has data.
     pub fn holes_after(&self, extent: u64) -> u64 {
-        let needs_no_scrub = |extent: &u64| {
-            // The scrub of that extent reports an error.
-            if !matches!(self.is_hole(*extent), Ok(true)) {
-                return false;
-            }
-            let found = self.scrub_extent(*extent);
-            !found.is_copy && found.checksum != ChecksumState::Broken
-        };
+        // The scrub of an extent reports its errors.
+        let is_hole = |extent: u64| matches!(self.is_hole(extent), Ok(true));
+        if !is_hole(extent) {
+            return 0;
+        }
+
+        let needs_no_scrub =
+            |extent: &u64| is_hole(*extent) && self.scrub_extent(*extent).checksum != ChecksumState::Broken;
         (extent + 1..).take(HOLE_RUN_MAX).take_while(needs_no_scrub).count() as u64
     }
 

@@ -109,14 +109,30 @@ fn data_beyond_the_end_of_a_shortened_device_does_not_return() {
 }
 
 #[test]
-fn a_run_of_holes_ends_at_data_at_a_copy_and_at_lost_data() {
+fn a_run_of_holes_ends_at_data_and_at_lost_data() {
     let dir = tempfile::tempdir().unwrap();
     let image = Image::create(&dir.path().join("image"), &name(), ReplicaId(1), 50 * EXTENT_BYTES).unwrap();
     image.store_checksum(5, &image.scrub_extent(5).hash.unwrap()).unwrap();
     image.store(&write(10 * EXTENT_BYTES + 5000, 2), b"ab").unwrap();
-    image.set_copy(20, true).unwrap();
     image.store_checksum(30, &[1; 32]).unwrap();
-    assert_eq!([0, 9, 10, 20, 30, 49].map(|extent| image.holes_after(extent)), [9, 0, 9, 9, 19, 0]);
+    assert_eq!([0, 9, 10, 11, 30, 49].map(|extent| image.holes_after(extent)), [9, 0, 0, 18, 19, 0]);
+}
+
+#[test]
+fn a_pass_skips_the_holes_that_a_cut_comparison_has_left_as_copies() {
+    for extents in [50, 500] {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("image");
+        let image = Image::create(&path, &name(), ReplicaId(1), extents * EXTENT_BYTES).unwrap();
+        image.store(&write(0, 2), b"ab").unwrap();
+        for extent in 0..extents {
+            image.set_copy(extent, true).unwrap();
+        }
+
+        let next = |extent: &u64| Some(extent + 1 + image.holes_after(*extent));
+        let pass = std::iter::successors(Some(0), next).take_while(|extent| *extent < extents);
+        assert_eq!(pass.collect::<Vec<_>>(), [0, 1]);
+    }
 }
 
 #[test]

@@ -270,7 +270,7 @@ impl Disk {
     pub fn holes_after(&self, extent: u64) -> u64 {
         let needs_no_scrub = |extent: &u64| {
             let found = self.scrub_extent(*extent);
-            self.extent(*extent) == [0; 4] && !found.is_copy && found.checksum != ChecksumState::Broken
+            self.extent(*extent) == [0; 4] && found.checksum != ChecksumState::Broken
         };
         (extent + 1..).take_while(needs_no_scrub).count() as u64
     }
