@@ -374,7 +374,7 @@ mod tests {
             image.store(&Op { kind: OpKind::Write, offset: extent << 20, len: 2 }, b"ab").unwrap();
         }
         for extent in [0, 1, 3] {
-            image.store_checksum(extent, &image.hash(extent).unwrap()).unwrap();
+            image.store_checksum(extent, &image.scrub_extent(extent).hash.unwrap()).unwrap();
         }
         let disk = Disk::start(Arc::new(image), dir.path().join("scrub")).unwrap();
 

@@ -387,8 +387,8 @@ impl Image {
 
     /// Whether an extent is a hole, and no checksum says that it should have data. In doubt it is not.
     pub fn is_unused(&self, extent: u64) -> bool {
-        let (at, length) = self.place(extent);
-        let unused = self.hash_of_hole(at, length).and_then(|hole| match hole {
+        let (_, length) = self.place(extent);
+        let unused = self.hash_of_hole(extent).and_then(|hole| match hole {
             Some(zeros) => Ok(self.checksums.of(extent, length, &zeros)? != ChecksumState::Broken),
             None => Ok(false),
         });
