@@ -52,7 +52,7 @@ mod tests {
     fn resident_mib() -> usize {
         let status = std::fs::read_to_string("/proc/self/status").unwrap();
         let line = status.lines().find_map(|line| line.strip_prefix("RssAnon:")).unwrap();
-        line.trim_end_matches("kB").release().parse::<usize>().unwrap() / 1024
+        line.trim_end_matches("kB").trim().parse::<usize>().unwrap() / 1024
     }
 
     /// Allocates like a restore: one large file, and then many small records. Returns a few early ones that stay in use.
