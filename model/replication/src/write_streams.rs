@@ -15,7 +15,7 @@ const STREAMS_MAX: usize = 4;
 const AHEAD_FACTOR: u64 = 4;
 
 #[derive(Debug, Clone, Default, Hash)]
-struct Stream {
+struct WriteStream {
     end: u64,
     written_bytes: u64,
 }
@@ -24,7 +24,7 @@ struct Stream {
 pub(super) struct WriteStreams {
     ahead_max: u64,
     /// The stream that was written last comes first.
-    streams: VecDeque<Stream>,
+    streams: VecDeque<WriteStream>,
 }
 
 impl WriteStreams {

@@ -65,11 +65,11 @@ impl ReadSession {
     /// Checks that the index has the blobs of a folder's files, and returns its subfolders by their names.
     fn check_files(&mut self, tree: BlobName) -> Result<BTreeMap<String, BlobName>, ResticError> {
         #[derive(Deserialize)]
-        struct Tree {
+        struct TreeReferences {
             nodes: Option<Vec<References>>,
         }
         let invalid = |e| ResticError::Damaged(format!("folder {} is invalid: {e}", tree.short()));
-        let Tree { nodes } = serde_json::from_slice(&self.tree_json(tree)?).map_err(invalid)?;
+        let TreeReferences { nodes } = serde_json::from_slice(&self.tree_json(tree)?).map_err(invalid)?;
 
         let mut subfolders = BTreeMap::new();
         for References { name, content, subtree } in nodes.unwrap_or_default() {
