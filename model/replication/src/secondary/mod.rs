@@ -12,6 +12,7 @@ use std::collections::VecDeque;
 use thermidor_model::replica::{EXTENT_BYTES, Position};
 
 #[derive(Debug, Clone, PartialEq, Eq)]
+#[expect(clippy::large_enum_variant, reason = "most are frames, and a box would cost each an allocation")]
 pub enum SecondaryEvent {
     /// A frame arrived from a primary. The first one of a session is its `Hello`.
     Frame {

@@ -35,6 +35,7 @@ const UNANSWERED_MAX_BYTES: usize = 16 << 20;
 const PAUSE_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// Everything that is passed to the owner.
+#[expect(clippy::large_enum_variant, reason = "many are frames, and a box would cost each an allocation")]
 pub enum PrimaryInput {
     Device {
         op: DeviceOp,
