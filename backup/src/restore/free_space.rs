@@ -70,9 +70,14 @@ pub(super) fn without_reserve(space: DiskSpace) -> DiskSpace {
     }
 }
 
+/// The space that files of that size and number take in a file system.
+pub fn stored_bytes(measured: &ContentSize) -> u64 {
+    measured.bytes.saturating_add(measured.files.saturating_mul(BYTES_PER_FILE))
+}
+
 /// Whether files of that size and number fit.
 pub fn check_space(measured: &ContentSize, space: DiskSpace) -> Result<(), NotEnoughSpace> {
-    let bytes = measured.bytes.saturating_add(measured.files.saturating_mul(BYTES_PER_FILE));
+    let bytes = stored_bytes(measured);
     let needed = bytes.saturating_add((bytes / 20).max(SPARE_MIN));
     if needed > space.free {
         return Err(NotEnoughSpace::Bytes { needed, free: space.free });

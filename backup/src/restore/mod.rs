@@ -32,7 +32,7 @@ pub use contents::{Contents, ListedSize, NeededSpace};
 pub use damage::{Damage, DamagedFiles};
 pub(crate) use excluded::parts_of_kept_databases;
 pub use excluded::put_back_excluded;
-pub use free_space::{NotEnoughSpace, check_space, free_for_restore, free_for_test_restore};
+pub use free_space::{NotEnoughSpace, check_space, free_for_restore, free_for_test_restore, stored_bytes};
 pub use live_databases::{DatabaseFolders, database_folders};
 pub use mail_uids::{PresentMail, prepare_mailboxes, renew_mailboxes};
 pub use merge::{MergeResult, merge};

@@ -8,6 +8,7 @@ use crate::verdict::Verdict;
 pub use apps::{AppLine, PartLine, app_obstacles};
 pub use no_majority::MissingVoters;
 pub use radiators::{RadiatorLine, has_filler};
+pub use replica_disks::LARGE_WRITE_BYTES;
 use serde::{Deserialize, Serialize};
 pub use snapshots::{SnapshotLine, SnapshotList};
 use thermidor_host::clock::unix_ms;
@@ -509,6 +510,7 @@ mod missing_image;
 mod no_majority;
 mod problems;
 mod radiators;
+mod replica_disks;
 mod service_down;
 mod snapshots;
 #[cfg(test)]

@@ -149,6 +149,7 @@ impl Context {
         };
         let restores = Restores {
             node: node.clone(),
+            leader: leader.clone(),
             paths: paths.clone(),
             shared: shared.clone(),
             progress: Default::default(),

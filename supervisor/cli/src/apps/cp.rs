@@ -11,6 +11,7 @@ use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 use thermidor_api::format::bytes;
+use thermidor_api::status::{HomeStatus, LARGE_WRITE_BYTES};
 use thermidor_api::{CommandError, client, request};
 use thermidor_app_data::live::container_paths::rooted;
 use thermidor_app_data::live::copy_in::{CopyEnds, CopyTally, Outgoing, QUIET_S};
@@ -133,6 +134,10 @@ pub fn main(paths: &Paths, args: &CpArgs) -> Result<(), CommandError> {
     }
     if outgoing.entries == 0 {
         return Ok(());
+    }
+    if outgoing.bytes >= LARGE_WRITE_BYTES {
+        let home: HomeStatus = client::ask(paths, request::Status)?;
+        home.check_replica_disks(&[(name.as_str(), outgoing.bytes)]).map_err(|e| failed(e.into()))?;
     }
     let mut line = CopyConnection::waiting(paths, &name, outgoing.bytes, PATIENCE);
     let sent = outgoing.send(

@@ -8,6 +8,7 @@ use std::os::unix::net::UnixStream;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
+use thermidor_api::status::{HomeStatus, LARGE_WRITE_BYTES};
 use thermidor_api::{Ask, client, request};
 use thermidor_app_data::copy::DataCopy;
 use thermidor_app_data::live::edits::FolderEdits;
@@ -42,6 +43,8 @@ pub struct CopyConnection<'a> {
     pub patience: Duration,
     /// Set when a person wants the command to end.
     pub is_cancelled: Arc<AtomicBool>,
+    /// The size of the data for which the app waits, until it has been compared with the replicas' disks.
+    unchecked_bytes: Option<u64>,
     /// The first and the last of the interruptions since something was written.
     waiting: Option<(Instant, Instant)>,
     told: (String, Instant),
@@ -61,6 +64,7 @@ impl<'a> CopyConnection<'a> {
             session: 0,
             patience,
             is_cancelled: Arc::default(),
+            unchecked_bytes: None,
             waiting: None,
             told: (String::new(), now),
             bar: ProgressBar::new(io::stderr().is_terminal()),
@@ -68,6 +72,27 @@ impl<'a> CopyConnection<'a> {
             began: now,
             drawn: now,
         }
+    }
+
+    /// Has this copy refused if the replicas' disks lack the room for it. That shows only when its first session begins,
+    /// because a new volume has no replicas before.
+    pub fn require_room_for(&mut self, copy: &DataCopy) {
+        let stored_bytes: u64 = copy.surveys.iter().map(|survey| survey.stored_bytes).sum();
+        self.unchecked_bytes = (stored_bytes >= LARGE_WRITE_BYTES).then_some(stored_bytes);
+    }
+
+    fn ensure_room_on_disks(&mut self) -> anyhow::Result<()> {
+        let Some(stored_bytes) = self.unchecked_bytes else { return Ok(()) };
+        let home: HomeStatus =
+            client::ask(self.paths, request::Status).map_err(|e| CopyInterrupted(e.text))?;
+        self.unchecked_bytes = None;
+
+        // What the volume holds may be an interrupted copy, which is not written again.
+        let name = self.app.as_str();
+        let replicas =
+            home.volumes.iter().filter(|volume| volume.name == name).flat_map(|volume| &volume.replicas);
+        let present_bytes = replicas.map(|replica| replica.used_bytes).max().unwrap_or(0);
+        Ok(home.check_replica_disks(&[(name, stored_bytes.saturating_sub(present_bytes))])?)
     }
 
     /// Ends a stage: clears the bar, and forgets the interruptions so far.
@@ -120,6 +145,9 @@ impl Destination for CopyConnection<'_> {
             .exchange(&request)
             .map_err(|e| CopyInterrupted(format!("no answer from the daemon: {e}")))?;
         let answer = serde_json::from_slice::<CopyAnswer>(&answer)?.into_result()?;
+        if matches!(&answer, CopyAnswer::Awaited(contents) if !contents.is_empty()) {
+            self.ensure_room_on_disks()?;
+        }
         if !bytes.is_empty() || matches!(answer, CopyAnswer::Live(_)) {
             self.waiting = None;
         }

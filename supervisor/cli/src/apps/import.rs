@@ -288,6 +288,7 @@ fn import(
     until_prepared: impl FnOnce(&mut CopyConnection<'_>) -> anyhow::Result<()>,
 ) -> anyhow::Result<()> {
     say(&format!("Copying {}. The project is not touched until that is done.\n", bytes(copy.bytes())));
+    to.require_room_for(copy);
     let began = Instant::now();
     copy.in_use(to)?;
     until_prepared(to)?;

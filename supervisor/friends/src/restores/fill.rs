@@ -14,6 +14,7 @@ use anyhow::Context as _;
 use std::sync::Arc;
 use std::time::Duration;
 use thermidor_api::format::timestamp;
+use thermidor_api::status::{HomeStatus, LARGE_WRITE_BYTES};
 use thermidor_backup::restic::{ContentSize, ResticError};
 use thermidor_backup::restore::{self, Contents, DamagedFiles, FetchProgress, PresentFiles, Selection};
 use thermidor_host::disk_space::DiskSpace;
@@ -28,12 +29,16 @@ use thermidor_model::{Command, ServiceName, State};
 const DAMAGE_AGAIN: Duration = Duration::from_secs(if cfg!(test) { 0 } else { 60 });
 /// Time limit for recording which files are left out.
 const RECORD_MAX: Duration = Duration::from_secs(10);
+/// Within this time every radiator has reported to a new leader.
+const REPORT_DELAY_MAX: Duration = Duration::from_secs(3);
 
 /// What is fetched for one volume.
 struct VolumeFetch {
     place: Place,
     selection: Selection,
     bytes: u64,
+    /// The space that the files take, beyond what an earlier attempt has written.
+    unwritten_bytes: u64,
 }
 
 impl Restores {
@@ -62,6 +67,7 @@ impl Restores {
         let of_images = self.prepare_images(state, service, wanted, offer).await?;
         let (to_fill, skipped) = self.places_to_fill(state, service, wish, &plan).await?;
         let fetches = self.make_room(state, service, wish, &plan, to_fill).await?;
+        self.ensure_room_on_disks(state, &fetches).await?;
         if !wanted.trouble.is_empty() {
             self.tell_restore(
                 service,
@@ -187,9 +193,32 @@ impl Restores {
                 .into());
             }
             self.hidden_staging(state, service, &place).await?;
-            fetches.push(VolumeFetch { place, selection, bytes: needed.size.bytes });
+
+            // `free` includes what an earlier attempt has written, and the disks hold that already.
+            let staged_bytes = free.free.saturating_sub(place.run(DiskSpace::of).await?.free);
+            let unwritten_bytes = restore::stored_bytes(&needed.size).saturating_sub(staged_bytes);
+            fetches.push(VolumeFetch { place, selection, bytes: needed.size.bytes, unwritten_bytes });
         }
         Ok(fetches)
+    }
+
+    /// Checks that the replicas' disks have room too. The error is no [`NoRoom`], whose remedy is a larger volume.
+    async fn ensure_room_on_disks(&self, state: &State, fetches: &[VolumeFetch]) -> anyhow::Result<()> {
+        if fetches.iter().map(|fetch| fetch.unwritten_bytes).sum::<u64>() < LARGE_WRITE_BYTES {
+            return Ok(());
+        }
+
+        // A disk that is not reported passes, so a new leader gets the time to hear from all.
+        let mut view = self.leader.ask_view().await;
+        if view.as_ref().is_none_or(|view| Duration::from_millis(view.leading_ms) < REPORT_DELAY_MAX) {
+            tokio::time::sleep(REPORT_DELAY_MAX).await;
+            view = self.leader.ask_view().await;
+        }
+        let view = view.context("no leader tells how much room the replicas' disks have")?;
+
+        let writes =
+            Vec::from_iter(fetches.iter().map(|fetch| (fetch.place.volume.as_str(), fetch.unwritten_bytes)));
+        Ok(HomeStatus::of(state, Some(&view)).check_replica_disks(&writes)?)
     }
 }
 

@@ -42,6 +42,7 @@ use thermidor_model::state::Phase;
 use thermidor_model::{Command, Outcome, ServiceName, State};
 use thermidor_radiator::command_support::record_event;
 use thermidor_radiator::containers::Containers;
+use thermidor_radiator::leader::Leader;
 use thermidor_radiator::observed::SharedObserved;
 use thermidor_raft::Node;
 use tokio::task::JoinHandle;
@@ -212,6 +213,7 @@ impl Restores {
 #[derive(Clone)]
 pub struct Restores {
     pub node: Node,
+    pub leader: Leader,
     pub paths: Paths,
     pub shared: SharedObserved,
     pub progress: RestoreProgress,

@@ -55,6 +55,7 @@ impl MailHome {
         let home = SmallHome::new().await;
         let (node, paths) = (home.node.clone(), home.paths.clone());
         let restores = Restores {
+            leader: Leader::new(node.clone()),
             node,
             paths,
             shared: Default::default(),

@@ -296,6 +296,7 @@ impl PendingCopy {
             bytes(copy.bytes())
         ));
         let mut to = CopyConnection::waiting(paths, &name, shown_bytes, COPY_PATIENCE);
+        to.require_room_for(&copy);
         let copied = copy.at_rest(&mut to);
         to.end_stage();
         warn_of_kept(&name, &copy);

@@ -1,0 +1,115 @@
+//! Whether the disks under a volume have room for a large write. An image takes space only as it is written, so a volume
+//! can have more free space than the disks that it shares with other volumes.
+
+use super::{HomeStatus, RadiatorLine};
+use crate::format::bytes;
+use crate::states::{ReplicaCondition, VolumeState};
+use thermidor_host::advised::Advised;
+
+/// A smaller write is not worth asking for the status: any service writes as much without asking.
+pub const LARGE_WRITE_BYTES: u64 = 16 << 20;
+
+/// What has to stay free for a member's log, bytes.
+const RESERVE_BYTES: u64 = 64 << 20;
+
+/// The volume's file system adds up to one byte in this many.
+const OVERHEAD_SHARE: u64 = 20;
+
+impl HomeStatus {
+    /// Checks that each replica's disk has room for so many more bytes in each of these volumes. A disk whose free space
+    /// is unknown passes, so that a radiator that is away holds nothing up.
+    pub fn check_replica_disks(&self, writes: &[(&str, u64)]) -> Result<(), Advised> {
+        for radiator in &self.radiators {
+            let Some(free_bytes) = radiator.disk_free_bytes else { continue };
+            let growth_bytes: u64 =
+                writes.iter().filter_map(|(volume, size)| self.image_growth(radiator, volume, *size)).sum();
+            let needed_bytes = growth_bytes + RESERVE_BYTES;
+            if growth_bytes > 0 && needed_bytes > free_bytes {
+                let text = format!(
+                    "the disk of {} has {} free, and its replica of the data needs {}",
+                    radiator.name,
+                    bytes(free_bytes),
+                    bytes(needed_bytes)
+                );
+                let hint =
+                    "make room on that disk; `thermidor volume trim NAME` frees what was deleted in a volume";
+                return Err(Advised::new(text, hint));
+            }
+        }
+        Ok(())
+    }
+
+    /// By how much a write can grow a volume's image on a radiator; `None`: no image there receives it.
+    fn image_growth(&self, radiator: &RadiatorLine, volume: &str, written_bytes: u64) -> Option<u64> {
+        let volume = self.volumes.iter().find(|line| line.name == volume)?;
+        let replica = volume.replicas.iter().find(|replica| replica.radiator == radiator.name)?;
+        let is_folder = matches!(volume.state, VolumeState::Shared | VolumeState::OnOneRadiatorOnly);
+        if is_folder || matches!(replica.state, ReplicaCondition::Failed(_)) {
+            return None;
+        }
+
+        let holes_bytes = volume.size_bytes.saturating_sub(replica.used_bytes);
+        Some(holes_bytes.min(written_bytes + written_bytes / OVERHEAD_SHARE))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::status::LeaderView;
+    use crate::status::tests::report;
+    use thermidor_model::testing::{box_volume, serving_home};
+
+    const GIB: u64 = 1 << 30;
+
+    /// A home in which salon, bureau and cave have a replica of `box`, which has 100 GiB, and so much free on their disks.
+    fn home_with_free_gib(free_gib: [Option<u64>; 3]) -> HomeStatus {
+        let mut state = serving_home(3, 1);
+        state.volumes.get_mut(&box_volume()).unwrap().size_bytes = 100 * GIB;
+        let mut leader = LeaderView { leader: 1, ..LeaderView::default() };
+        for (node, free_gib) in (1..).zip(free_gib) {
+            let mut reported = report(node, 0);
+            reported.disk_free_bytes = free_gib.map(|gib| gib * GIB);
+            leader.reports.insert(node, reported);
+        }
+        HomeStatus::of(&state, Some(&leader))
+    }
+
+    #[test]
+    fn a_write_that_fits_into_the_volume_is_refused_for_the_disk_of_any_replica() {
+        let home = home_with_free_gib([Some(500), Some(30), Some(500)]);
+        assert_eq!(home.check_replica_disks(&[("box", 20 * GIB)]), Ok(()));
+        let refusal = home.check_replica_disks(&[("box", 40 * GIB)]).unwrap_err();
+        assert_eq!(
+            refusal.text,
+            "the disk of bureau has 30.0 GiB free, and its replica of the data needs 42.1 GiB"
+        );
+    }
+
+    #[test]
+    fn the_volumes_on_one_disk_share_its_free_space() {
+        let mut home = home_with_free_gib([Some(30); 3]);
+        let mut photos = home.volumes[0].clone();
+        photos.name = "photos".into();
+        home.volumes.push(photos);
+        assert!(home.check_replica_disks(&[("box", 20 * GIB), ("photos", 20 * GIB)]).is_err());
+    }
+
+    #[test]
+    fn an_image_needs_no_more_than_its_holes() {
+        let mut home = home_with_free_gib([Some(500), Some(30), Some(500)]);
+        home.volumes[0].replicas[1].used_bytes = 80 * GIB;
+        assert_eq!(home.check_replica_disks(&[("box", 40 * GIB)]), Ok(()));
+    }
+
+    #[test]
+    fn unknown_disks_failed_replicas_and_folders_hold_nothing_up() {
+        let mut home = home_with_free_gib([Some(500), Some(0), None]);
+        home.volumes[0].replicas[1].state = ReplicaCondition::Failed("its disk is full".into());
+        assert_eq!(home.check_replica_disks(&[("box", 40 * GIB)]), Ok(()));
+
+        let mut home = home_with_free_gib([Some(0); 3]);
+        home.volumes[0].state = VolumeState::Shared;
+        assert_eq!(home.check_replica_disks(&[("box", 40 * GIB)]), Ok(()));
+    }
+}
