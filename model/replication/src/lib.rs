@@ -50,6 +50,7 @@
 
 #![forbid(unsafe_code)]
 
+mod checkpoint;
 mod local_image;
 mod mark_allowance;
 mod messages;
@@ -58,9 +59,10 @@ mod primary;
 mod secondary;
 mod write_streams;
 
+pub use checkpoint::{Checkpoint, CheckpointStep};
 pub use local_image::{LocalEffect, LocalEvent};
 pub use messages::{
-    Checkpoint, Extents, Frame, Image, ImageHeader, ImageHistory, Op, OpKind, SessionRefusal, WIRE_VERSION,
+    Extents, Frame, Image, ImageHeader, ImageHistory, Op, OpKind, SessionRefusal, WIRE_VERSION,
 };
 pub use pieces::{PIECE_BYTES, PieceHashes, Pieces};
 pub use primary::{
@@ -116,6 +118,8 @@ pub struct Limits {
     pub compared_ahead_max: usize,
     /// A resync sends a [`Checkpoint`] after so many comparisons and copies of extents.
     pub checkpoint_extents: u64,
+    /// Most steps of a [`Checkpoint`].
+    pub checkpoint_steps_max: usize,
 }
 
 impl Default for Limits {
@@ -138,6 +142,7 @@ impl Default for Limits {
             hashes_max: 64,
             compared_ahead_max: 32,
             checkpoint_extents: 256,
+            checkpoint_steps_max: 8,
         }
     }
 }
@@ -207,6 +212,8 @@ pub struct Rules {
     pub sync_checkpoint: bool,
     /// A resumed resync goes back to the extents that were written after its checkpoint.
     pub revisit_written: bool,
+    /// The number of a checkpoint's step counts only for the extents that this step has reached.
+    pub revisit_by_step: bool,
     /// A write to an extent that waits for its copy adds its pieces to that copy.
     pub copy_written_pieces: bool,
 }
@@ -244,6 +251,7 @@ impl Default for Rules {
             compare_first: true,
             sync_checkpoint: true,
             revisit_written: true,
+            revisit_by_step: true,
             copy_written_pieces: true,
         }
     }

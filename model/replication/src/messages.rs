@@ -1,5 +1,6 @@
 //! The messages between primary and secondary, and the header of an image.
 
+use super::checkpoint::Checkpoint;
 use super::pieces::PieceHashes;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
@@ -67,14 +68,6 @@ impl ImageHistory {
         members: Position { epoch: 0, seq: 0 },
         replicas: Position { epoch: 0, seq: 0 },
     };
-}
-
-/// How far a resync has come: the extents before `extent` are durably as they were on the primary of `epoch` at `seq`.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub struct Checkpoint {
-    pub epoch: u64,
-    pub seq: u64,
-    pub extent: u64,
 }
 
 /// The durable header of a replica's image.

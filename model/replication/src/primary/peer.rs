@@ -1,5 +1,6 @@
 //! What the primary knows of one secondary, and the stream to it.
 
+use super::super::checkpoint::Checkpoint;
 use super::super::pieces::Pieces;
 use super::pause::RECONNECT_MS;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -99,7 +100,9 @@ pub(super) struct Stream {
     /// When the session began, ms, and how many extents were to be resynced then.
     pub began: (u64, u64),
     pub copied: u64,
-    /// The extent of the last checkpoint.
+    /// The checkpoint at which this session resumed, with its own progress since.
+    pub checkpoint: Checkpoint,
+    /// The extent at which this session resumed, or sent its last checkpoint.
     pub checkpoint_extent: u64,
     /// Comparisons and copies of extents since then.
     pub done_since_checkpoint: u64,
@@ -136,12 +139,16 @@ impl Stream {
         listed.into_iter().flatten().copied().chain(self.compare_from).min()
     }
 
-    /// Leaves out the extents before a checkpoint's.
-    pub fn resume_at(&mut self, extent: u64) {
-        self.dirty = self.dirty.split_off(&extent);
-        self.unknown = self.unknown.split_off(&extent);
-        self.compare_from = self.compare_from.map(|from| from.max(extent));
-        self.checkpoint_extent = extent;
+    /// Leaves out the extents that a checkpoint has reached, except those that were written since.
+    pub fn resume_at(&mut self, checkpoint: Checkpoint, written: impl IntoIterator<Item = u64>) {
+        let end = checkpoint.end();
+        self.dirty = self.dirty.split_off(&end);
+        self.unknown = self.unknown.split_off(&end);
+        self.compare_from = self.compare_from.map(|from| from.max(end));
+        self.unknown.extend(written);
+
+        self.checkpoint = checkpoint;
+        self.checkpoint_extent = self.first_lacking().unwrap_or(end);
     }
 
     pub fn is_complete(&self) -> bool {

@@ -1,7 +1,8 @@
 //! Sessions, and resync: from the ring of recent writes, from the extents that may differ, or by comparing all extents.
 //! The device can be written meanwhile.
 
-use super::super::messages::{Checkpoint, Extents, Frame, ImageHeader, ImageHistory, Op, SessionRefusal};
+use super::super::checkpoint::{Checkpoint, CheckpointStep};
+use super::super::messages::{Extents, Frame, ImageHeader, ImageHistory, Op, SessionRefusal};
 use super::super::pieces::Pieces;
 use super::peer::{Peer, Stream};
 use super::{IDLE_MS, Primary, PrimaryEffect, TAIL};
@@ -212,13 +213,13 @@ impl Primary {
             return self
                 .close(node, "this radiator waits for the members in sync, which may have later writes");
         }
-        let checkpoint = header.checkpoint.filter(|checkpoint| checkpoint.epoch == epoch);
+        let checkpoint = header.checkpoint.as_ref().filter(|checkpoint| checkpoint.epoch == epoch);
         if !peer.proved && (foreign || checkpoint.is_some()) {
             // The numbers skip those of an earlier process, so that none of its can pass for one of this primary's.
             if header.epoch == epoch {
                 self.seq = self.seq.max(header.latest_position().seq);
             }
-            self.seq = self.seq.max(checkpoint.map_or(0, |checkpoint| checkpoint.seq));
+            self.seq = self.seq.max(checkpoint.map_or(0, Checkpoint::seq));
             peer.foreign_seq = Some(self.seq);
         }
         // A cut may have ended the full comparison before the image had a position from this primary.
@@ -273,14 +274,20 @@ impl Primary {
         if !in_set && self.rules.compare_first {
             stream.unknown.extend(std::mem::take(&mut stream.dirty).into_keys());
         }
-        if let Some(Checkpoint { seq, extent, .. }) = checkpoint
-            && peer.foreign_seq.is_none_or(|foreign_seq| seq > foreign_seq)
+        if let Some(checkpoint) = checkpoint
+            && peer.foreign_seq.is_none_or(|foreign_seq| checkpoint.seq() > foreign_seq)
         {
-            stream.resume_at(extent);
-            if self.rules.revisit_written {
-                let written = self.last_change.range(..extent).filter(|(_, last)| **last > seq);
-                stream.unknown.extend(written.map(|(extent, _)| *extent));
-            }
+            let is_stale = |extent: u64, last: u64| {
+                if self.rules.revisit_by_step {
+                    !checkpoint.covers(extent, last)
+                } else {
+                    last > checkpoint.seq()
+                }
+            };
+            let reached = self.last_change.range(..checkpoint.end());
+            let written =
+                reached.filter(|(extent, last)| self.rules.revisit_written && is_stale(**extent, **last));
+            stream.resume_at(checkpoint.clone(), written.map(|(extent, _)| *extent));
         }
 
         stream.torn = !in_set && !stream.is_complete();
@@ -407,7 +414,11 @@ impl Primary {
             stream.checkpoint_extent = extent;
             stream.done_since_checkpoint = 0;
             self.seq += 1;
-            let checkpoint = Checkpoint { epoch: self.config.epoch, seq: self.seq, extent };
+            stream.checkpoint.epoch = self.config.epoch;
+            stream
+                .checkpoint
+                .advance(CheckpointStep { seq: self.seq, extent }, self.limits.checkpoint_steps_max);
+            let checkpoint = stream.checkpoint.clone();
             self.send(node, session, Frame::Checkpoint(checkpoint));
         }
     }

@@ -2,10 +2,9 @@
 
 mod scrub;
 
+use super::checkpoint::Checkpoint;
 use super::local_image::{LocalEffect, LocalEvent, LocalImage, UNKNOWN};
-use super::messages::{
-    Checkpoint, Extents, Frame, Image, ImageHeader, Op, OpKind, SessionRefusal, WIRE_VERSION,
-};
+use super::messages::{Extents, Frame, Image, ImageHeader, Op, OpKind, SessionRefusal, WIRE_VERSION};
 use super::pieces::PieceHashes;
 use super::{Limits, Rules};
 use std::collections::VecDeque;
@@ -366,10 +365,10 @@ impl Secondary {
             }
             Frame::Checkpoint(checkpoint) if self.local.header.torn => {
                 if !self.rules.sync_checkpoint {
-                    self.local.header.checkpoint = Some(checkpoint);
+                    self.local.header.checkpoint = Some(checkpoint.clone());
                 }
+                self.local.sync(checkpoint.seq());
                 session.checkpoints.push_back(checkpoint);
-                self.local.sync(checkpoint.seq);
             }
             // The image has a position, which says more.
             Frame::Checkpoint(_) => {}
@@ -421,7 +420,7 @@ impl Secondary {
             }
         } else if let Some(seq) = synced {
             // Like a position, a checkpoint reaches the disk with the next sync.
-            while let Some(checkpoint) = session.checkpoints.pop_front_if(|waiting| waiting.seq <= seq) {
+            while let Some(checkpoint) = session.checkpoints.pop_front_if(|waiting| waiting.seq() <= seq) {
                 self.local.header.checkpoint = Some(checkpoint);
             }
 
@@ -496,7 +495,7 @@ impl Secondary {
             let (marked, noted) = (self.local.marks().collect(), self.local.map().collect());
             let header = self.local.header.clone();
             let past = Some(header.past);
-            let checkpoint = header.checkpoint;
+            let checkpoint = header.checkpoint.clone();
             self.send(id, Frame::Present { header, marked, noted, past, checkpoint });
         } else if session.asked.front().is_some_and(|(after, _)| self.local.stored_up_to(*after))
             && let Some((_, extents)) = session.asked.pop_front()

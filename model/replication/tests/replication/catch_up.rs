@@ -68,11 +68,24 @@ impl Pair {
         pair.primary.handle(PrimaryEvent::Answered(ProposalResult::Set(12)));
         assert!(!pair.primary.active.in_sync().contains(&2));
 
+        pair.miss_writes(extents);
+        Self { transferred_bytes: 0, hashed_extents: 0, ..pair }
+    }
+
+    /// The app writes to the first extents while the secondary is away.
+    fn miss_writes(&mut self, extents: u64) {
         for extent in 0..extents {
-            pair.primary.write(extent);
+            self.primary.write(extent);
         }
-        pair.primary.wait(1000);
-        Self { lacking: (0..extents).collect(), transferred_bytes: 0, hashed_extents: 0, ..pair }
+        self.primary.wait(1000);
+        self.lacking.extend(0..extents);
+    }
+
+    /// Runs a session that is cut after so many extents.
+    fn run_until_cut(&mut self, extents: u64) {
+        self.run_session(extents * EXTENT_BYTES);
+        assert!(self.header.torn);
+        self.primary.close(2);
     }
 
     /// Runs a session until it has nothing more to do, or has carried so many bytes. The frame that exceeds them is lost.
@@ -185,7 +198,48 @@ fn what_a_first_copy_reads_again_after_a_cut_does_not_grow_with_the_volume() {
             let cuts = pair.catch_up(cut, extents * 3 / 10);
             let again = pair.hashed_extents - extents;
             println!("{extents} MiB, {cuts} cuts of the {cut:?}: {again} MiB were read again");
-            assert!(cuts == 3 && again <= cuts * 2 * Limits::default().checkpoint_extents);
+            assert!(cuts == 3 && again <= read_again_max(cuts));
         }
     }
+}
+
+/// What a session may compare in vain: a checkpoint reaches the disk only with the next one.
+fn read_again_max(cuts: u64) -> u64 {
+    cuts * 2 * Limits::default().checkpoint_extents
+}
+
+#[test]
+fn extents_that_were_rewritten_behind_the_checkpoint_are_not_read_again_after_each_cut() {
+    let (extents, copied, rewritten) = (60_000, 55_000, 50_000);
+    for cut in [Cut::Link, Cut::Process] {
+        let mut pair = Pair::before_a_first_copy(extents);
+        pair.run_until_cut(copied);
+        pair.miss_writes(rewritten);
+
+        let cuts = 1 + pair.catch_up(cut, 2_000);
+        let again = pair.hashed_extents - extents - rewritten;
+        println!("{rewritten} MiB rewritten, {cuts} cuts of the {cut:?}: {again} MiB were read again");
+        assert!(cuts > 25 && again <= read_again_max(cuts));
+    }
+}
+
+#[test]
+fn a_checkpoint_with_too_many_steps_forgets_the_shortest() {
+    let steps_max = Limits::default().checkpoint_steps_max;
+    let extents = 40_000;
+    let mut pair = Pair::before_a_first_copy(extents);
+    pair.run_until_cut(39_000);
+
+    // Each session gets less far than the one before it, and so adds a step.
+    let mut most_steps = 0;
+    for reached in (1..=12).rev().map(|round| round * 1_000) {
+        pair.miss_writes(reached + 100);
+        pair.run_until_cut(reached);
+        most_steps = most_steps.max(pair.header.checkpoint.as_ref().unwrap().steps.len());
+    }
+    assert_eq!(most_steps, steps_max);
+
+    pair.hashed_extents = 0;
+    pair.catch_up(Cut::Process, 2_000);
+    assert!(pair.hashed_extents < 20_000, "the first copy was forgotten: {} MiB", pair.hashed_extents);
 }

@@ -133,7 +133,7 @@ impl PrimaryFixture {
         self.handle(PrimaryEvent::Connected { replica: node, session: node });
         let (marked, noted) = (image.marked.into_iter().collect(), image.noted.into_iter().collect());
         let past = Some(image.header.past);
-        let checkpoint = image.header.checkpoint;
+        let checkpoint = image.header.checkpoint.clone();
         self.receive(node, Frame::Present { header: image.header, marked, noted, past, checkpoint });
     }
 

@@ -8,8 +8,8 @@ use std::collections::BTreeSet;
 use thermidor_model::NodeId;
 use thermidor_model::state::Volume;
 use thermidor_replication::{
-    Checkpoint, DeviceOp, EXTENT_BYTES, Frame, Image, LocalEffect, LocalEvent, Op, OpKind, PIECE_BYTES,
-    Pieces, PrimaryEffect, PrimaryEvent, ProposalResult, ResyncMode, Rules,
+    Checkpoint, CheckpointStep, DeviceOp, EXTENT_BYTES, Frame, Image, LocalEffect, LocalEvent, Op, OpKind,
+    PIECE_BYTES, Pieces, PrimaryEffect, PrimaryEvent, ProposalResult, ResyncMode, Rules,
 };
 
 /// Plays a replica that differs in these extents: everything that was written since it left.
@@ -290,7 +290,7 @@ fn half_copied(epoch: u64, seq: u64) -> Image {
     let mut torn = image(3, &[]);
     torn.header.torn = true;
     torn.header.line = 0;
-    torn.header.checkpoint = Some(Checkpoint { epoch, seq, extent: 10 });
+    torn.header.checkpoint = Some(Checkpoint { epoch, steps: vec![CheckpointStep { seq, extent: 10 }] });
     torn
 }
 
@@ -303,6 +303,25 @@ fn a_resync_resumes_at_its_checkpoint_and_goes_back_to_what_was_written_since() 
     bench.write(4);
     bench.connect(3, half_copied(EPOCH, seq));
     assert_eq!(compare(&mut bench, 3, &[]), [4, 10, 11, 12, 13, 14, 15].into());
+}
+
+#[test]
+fn each_step_of_a_checkpoint_vouches_only_for_the_extents_that_it_has_reached() {
+    let (mut bench, _) = without_three();
+    bench.write(8);
+    bench.flush();
+    let first = CheckpointStep { seq: bench.last_flush(2), extent: 10 };
+    for extent in [1, 4, 5, 7] {
+        bench.write(extent);
+    }
+    bench.flush();
+    let second = CheckpointStep { seq: bench.last_flush(2), extent: 5 };
+    bench.write(2);
+
+    let mut torn = half_copied(EPOCH, first.seq);
+    torn.header.checkpoint = Some(Checkpoint { epoch: EPOCH, steps: vec![first, second] });
+    bench.connect(3, torn);
+    assert_eq!(compare(&mut bench, 3, &[]), [2, 5, 7, 10, 11, 12, 13, 14, 15].into());
 }
 
 #[test]
@@ -357,13 +376,13 @@ fn a_checkpoint_does_not_advance_the_position_of_a_torn_image() {
     let mut replica = SecondaryFixture::following(old, true);
     replica.disk(LocalEvent::HeaderSaved);
 
-    let checkpoint = Checkpoint { epoch: EPOCH, seq: 900, extent: 10 };
-    replica.handle(1, Frame::Checkpoint(checkpoint));
+    let checkpoint = Checkpoint { epoch: EPOCH, steps: vec![CheckpointStep { seq: 900, extent: 10 }] };
+    replica.handle(1, Frame::Checkpoint(checkpoint.clone()));
     assert_eq!(replica.follower.header().checkpoint, None, "its data is not durable yet");
     replica.disk(LocalEvent::Synced { id: 900 });
     let header = replica.follower.header();
     assert_eq!(
-        (header.checkpoint, header.latest_position(), header.torn),
+        (header.checkpoint.clone(), header.latest_position(), header.torn),
         (Some(checkpoint), position, true)
     );
 }

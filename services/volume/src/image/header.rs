@@ -137,6 +137,7 @@ impl Header {
 mod tests {
     use super::*;
     use thermidor_model::{ReplicaId, VolumeName};
+    use thermidor_replication::CheckpointStep;
     use thermidor_replication::Position;
 
     fn header(count: u64) -> Header {
@@ -200,7 +201,8 @@ mod tests {
     #[test]
     fn a_checkpoint_is_stored_where_earlier_programs_ignore_it() {
         let mut torn = header(4);
-        torn.image.checkpoint = Some(Checkpoint { epoch: 3, seq: 900, extent: 512 });
+        let steps = vec![CheckpointStep { seq: 900, extent: 512 }, CheckpointStep { seq: 950, extent: 256 }];
+        torn.image.checkpoint = Some(Checkpoint { epoch: 3, steps });
         let slot = torn.encode().unwrap();
         assert_eq!(Header::decode(&slot), Ok(torn));
         let as_before: (Header, ImageHistory) = postcard::from_bytes(&slot[PREFIX..]).unwrap();

@@ -42,6 +42,7 @@ const LIMITS: Limits = Limits {
     hashes_max: 8,
     compared_ahead_max: 8,
     checkpoint_extents: 1,
+    checkpoint_steps_max: 2,
 };
 
 /// How often each fault may still happen.

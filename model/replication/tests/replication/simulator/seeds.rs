@@ -191,6 +191,11 @@ fn the_simulator_detects_a_resumed_resync_that_skips_later_writes() {
 }
 
 #[test]
+fn the_simulator_detects_a_revisit_that_vouches_for_extents_beyond_it() {
+    noticed(Rules { revisit_by_step: false, ..Rules::default() }, 4000);
+}
+
+#[test]
 fn the_simulator_detects_a_copy_without_the_pieces_written_since_the_comparison() {
     noticed(Rules { copy_written_pieces: false, ..Rules::default() }, 1000);
 }

@@ -38,6 +38,7 @@ const LIMITS: Limits = Limits {
     hashes_max: 3,
     compared_ahead_max: 2,
     checkpoint_extents: 2,
+    checkpoint_steps_max: 2,
 };
 
 #[derive(Debug)]
