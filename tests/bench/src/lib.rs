@@ -54,6 +54,7 @@ pub const GROUPS: &[Group] = &[
     volumes::database::GROUP,
     volumes::sync::GROUP,
     backup::GROUP,
+    backup::household::GROUP,
     spread_backup::GROUP,
     friends::GROUP,
     footprint::GROUP,

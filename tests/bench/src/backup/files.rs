@@ -5,10 +5,12 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use std::fs::{self, File};
 use std::io::{self, Read};
+use std::ops::Range;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 const PER_FOLDER: u64 = 2000;
+pub const PHOTO_MIB: u64 = 3;
 
 /// Writes one file that can't be compressed.
 pub fn write_large(dir: &Path, bytes: u64) -> Result<()> {
@@ -29,6 +31,36 @@ pub fn write_small(dir: &Path, count: u64) -> Result<()> {
         let length: usize = drawn.random_range(200..=2000);
         let text: Vec<u8> = (0..length).map(|_| drawn.random_range(b'a'..=b'z')).collect();
         fs::write(folder.join(number.to_string()), text).context("write a small file")?;
+    }
+    Ok(())
+}
+
+/// Writes different files that can't be compressed.
+pub fn write_photos(dir: &Path, count: u64) -> Result<()> {
+    fs::create_dir_all(dir)?;
+    let mut content = blake3::Hasher::new().finalize_xof();
+    let mut photo = vec![0; (PHOTO_MIB << 20) as usize];
+    for number in 0..count {
+        content.fill(&mut photo);
+        fs::write(dir.join(format!("IMG_{number:05}.jpg")), &photo).context("write a photo")?;
+    }
+    Ok(())
+}
+
+/// Writes the short messages with these numbers into one folder, with names like Dovecot's.
+pub fn write_messages(dir: &Path, numbers: Range<u64>) -> Result<()> {
+    fs::create_dir_all(dir)?;
+    for number in numbers {
+        let mut drawn = StdRng::seed_from_u64(number);
+        let body: String = (0..400).map(|_| drawn.random_range('a'..='z')).collect();
+        let text =
+            format!("From: paul@example.net\nTo: marie@example.org\nSubject: note {number}\n\n{body}\n");
+
+        let seconds = 1_500_000_000 + number * 3000;
+        let micros: u32 = drawn.random_range(0..1_000_000);
+        let pid: u32 = drawn.random_range(1..30_000);
+        let name = format!("{seconds}.M{micros}P{pid}.mail,S={},W={}:2,S", text.len(), text.len() + 5);
+        fs::write(dir.join(name), text).context("write a message")?;
     }
     Ok(())
 }

@@ -2,7 +2,7 @@
 
 use crate::vault;
 use crate::vault::{ALICE, BOB, GENERATION};
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,7 +14,7 @@ use thermidor_backup::restore::{Contents, FetchProgress, Selection};
 use thermidor_backup::vault::VaultClient;
 use thermidor_model::ServiceName;
 use thermidor_model::backup::{BackupRecord, Subject};
-use thermidor_model::name::HomeName;
+use thermidor_model::name::{HomeName, UnixMs};
 use thermidor_model::spec::BackupPlaceSpec;
 use tokio::net::TcpStream;
 use tokio::sync::watch;
@@ -24,11 +24,18 @@ pub const COMMAND: &str = "backup-home";
 /// The service, and its folder in the vault.
 pub(super) const SERVICE: &str = "mail";
 const PATIENCE: Duration = Duration::from_secs(60);
+/// Backups are dated a minute apart from a midnight on, so that no run meets the deeper proof of a new day.
+const FIRST_BACKUP_MS: UnixMs = 20_000 * 24 * 3_600_000;
+const BACKUP_INTERVAL_MS: u64 = 60_000;
+/// Stands for the positions of the service's volumes.
+const CONTENT: &str = "nothing was written";
 
 #[derive(Debug, Clone, Copy, clap::ValueEnum)]
 enum HomeStep {
     Init,
     Backup,
+    /// A backup while the replicas show that nothing was written.
+    Unchanged,
     Restore,
 }
 
@@ -66,7 +73,7 @@ async fn take_step(orders: &HomeOrders) -> Result<()> {
         forwarder.at()
     };
     let settings = match step {
-        HomeStep::Init | HomeStep::Backup => ResticSettings::new(cache),
+        HomeStep::Init | HomeStep::Backup | HomeStep::Unchanged => ResticSettings::new(cache),
         HomeStep::Restore => ResticSettings::for_restore(cache),
     };
     let restic = Restic::find(settings).await?;
@@ -82,9 +89,11 @@ async fn take_step(orders: &HomeOrders) -> Result<()> {
         folder_name: SERVICE.into(),
         challenges: state.join("challenges.json"),
     };
+    let record_file = state.join("record.json");
     match step {
         HomeStep::Init => Ok(restic.init(&job.repository(None)?).await?),
-        HomeStep::Backup => back_up(&job, files, &state.join("record.json")).await,
+        HomeStep::Backup => back_up(&job, files, &record_file).await,
+        HomeStep::Unchanged => confirm_unchanged(&job, &record_file).await,
         HomeStep::Restore => restore(&job, files, &state.join("contents")).await,
     }
 }
@@ -103,15 +112,12 @@ async fn open_place(orders: &HomeOrders, kit: &Kit) -> Result<PlaceServer> {
 
 /// A whole job: compare, back up, sign, prove.
 async fn back_up(job: &VaultJob<'_>, files: &Path, record_file: &Path) -> Result<()> {
-    let was: BackupRecord = match record_file.exists() {
-        true => serde_json::from_slice(&std::fs::read(record_file)?)?,
-        false => BackupRecord::default(),
-    };
-    let now = || jiff::Timestamp::now().as_millisecond().unsigned_abs();
+    let was = read_record(record_file)?;
+    let taken = next_time(&was);
     let progress = watch::Sender::new(Progress::default());
     let frozen = FrozenFiles {
         dir: files,
-        taken: now(),
+        taken,
         order: None,
         by: 1,
         is_scheduled: true,
@@ -120,11 +126,38 @@ async fn back_up(job: &VaultJob<'_>, files: &Path, record_file: &Path) -> Result
         images: &[],
         exclude: &[],
     };
-    let record = job.back_up_files(&frozen, &was, now).await;
+    let record = job.back_up_files(&frozen, &was, || taken).await;
+
+    // The daemon notes the content, and has deleted old backups earlier that day.
+    let record = BackupRecord { content: Some(CONTENT.into()), tidied: Some(FIRST_BACKUP_MS - 1), ..record };
+    write_record(record_file, &record)
+}
+
+async fn confirm_unchanged(job: &VaultJob<'_>, record_file: &Path) -> Result<()> {
+    let was = read_record(record_file)?;
+    let taken = next_time(&was);
+    let record = job.confirm_unchanged(CONTENT, taken, &was, || taken).await;
+    write_record(record_file, &record.context("the backup was not skipped")?)
+}
+
+fn next_time(was: &BackupRecord) -> UnixMs {
+    was.proven.map_or(FIRST_BACKUP_MS, |proven| proven + BACKUP_INTERVAL_MS)
+}
+
+fn read_record(file: &Path) -> Result<BackupRecord> {
+    if !file.exists() {
+        return Ok(BackupRecord::default());
+    }
+    Ok(serde_json::from_slice(&std::fs::read(file)?)?)
+}
+
+/// Fails unless the record is that of a proved backup.
+fn write_record(file: &Path, record: &BackupRecord) -> Result<()> {
     if let Some(failure) = &record.failure {
         bail!("the backup failed: {}", failure.why);
     }
-    Ok(std::fs::write(record_file, serde_json::to_vec(&record)?)?)
+    ensure!(record.made.is_some() && record.made <= record.proven, "the backup was not proved");
+    Ok(std::fs::write(file, serde_json::to_vec(record)?)?)
 }
 
 /// Lists the snapshots, asks which are complete, computes the space that the last one needs, and fetches it.

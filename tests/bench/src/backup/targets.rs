@@ -4,31 +4,48 @@
 use super::{files, home};
 use crate::processes::{ChildProcess, free_port};
 use crate::vault;
-use crate::vault::Vault;
-use anyhow::{Context, Result, ensure};
+use crate::vault::{ALICE, BOB, Vault};
+use anyhow::{Context, Result, bail, ensure};
 use std::ffi::OsStr;
+use std::fmt;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::Instant;
+use thermidor_model::name::HomeName;
+
+pub const REST_SERVER: &str = "restic to rest-server";
+const PASSWORD: &str = "of the bench";
 
 /// What one command took.
 #[derive(Debug, Clone, Copy)]
 pub struct StepCost {
     pub seconds: f64,
+    /// Processor time of the command and its children, without the server's.
+    pub cpu_s: f64,
     /// Peak memory: of restic, or of Thermidor's own process where that fetches the files.
     pub peak_mib: f64,
+}
+
+impl fmt::Display for StepCost {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:.2} s, {:.2} s of a core, {:.0} MiB", self.seconds, self.cpu_s, self.peak_mib)
+    }
 }
 
 /// One backup into a new repository, and its restore.
 #[derive(Debug, Clone, Copy)]
 pub struct RoundTrip {
     pub backup: StepCost,
-    /// The seconds of the backup and of reading 32 MiB back. Thermidor's backup includes that.
-    pub proved_s: f64,
     pub restore: StepCost,
     /// Peak memory of the server; 0 for a folder.
     pub server_mib: f64,
+}
+
+impl fmt::Display for RoundTrip {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "backup {}; restore {}", self.backup, self.restore)
+    }
 }
 
 /// The folders of a round trip.
@@ -38,15 +55,39 @@ pub struct TripFolders<'a> {
     pub place: &'a Path,
 }
 
+/// A rest-server on loopback, without TLS and passwords.
+pub struct RestServer {
+    process: ChildProcess,
+    pub url: String,
+}
+
 impl TripFolders<'_> {
-    pub fn restored(&self) -> PathBuf {
+    fn restored(&self) -> PathBuf {
         self.place.join("restored")
     }
 
-    /// A command under GNU time, which notes the peak memory of the largest of its processes.
+    pub fn vault_root(&self) -> PathBuf {
+        self.place.join("vault")
+    }
+
+    pub fn repository_in_vault(&self) -> PathBuf {
+        self.vault_root().join(format!("data/friends/{BOB}/repo/{}", home::SERVICE))
+    }
+
+    fn plain_repository(&self) -> PathBuf {
+        self.place.join("repository")
+    }
+
+    /// Fails unless the restored files have this fingerprint.
+    pub fn ensure_restored(&self, wanted: blake3::Hash) -> Result<()> {
+        ensure!(files::fingerprint(&self.restored())? == wanted, "the restored files differ");
+        Ok(())
+    }
+
+    /// A command under GNU time, which notes its processor time, and the peak memory of the largest of its processes.
     fn command(&self, program: impl AsRef<OsStr>) -> Command {
         let mut command = Command::new("time");
-        command.args(["--format=%M", "--output"]).arg(self.place.join("peak")).arg(program);
+        command.args(["--format=%M %U %S", "--output"]).arg(self.place.join("usage")).arg(program);
         command.stdin(Stdio::null());
         command
     }
@@ -59,8 +100,12 @@ impl TripFolders<'_> {
         files::flush(self.place)?;
         let seconds = begun.elapsed().as_secs_f64();
         ensure!(done.status.success(), "{command:?}: {}", String::from_utf8_lossy(&done.stderr));
-        let kib: f64 = std::fs::read_to_string(self.place.join("peak"))?.trim().parse()?;
-        Ok((StepCost { seconds, peak_mib: kib / 1024.0 }, String::from_utf8(done.stdout)?))
+
+        let usage = std::fs::read_to_string(self.place.join("usage"))?;
+        let numbers: Vec<f64> = usage.split_whitespace().map(str::parse).collect::<Result<_, _>>()?;
+        let [kib, user_s, system_s] = numbers[..] else { bail!("GNU time has printed `{usage}`") };
+        let cost = StepCost { seconds, cpu_s: user_s + system_s, peak_mib: kib / 1024.0 };
+        Ok((cost, String::from_utf8(done.stdout)?))
     }
 
     /// A step of `home`.
@@ -85,51 +130,99 @@ impl TripFolders<'_> {
         self.step_to("init", &disk)?;
         let ((backup, server_mib), (restore, _)) =
             (self.step_to("backup", &disk)?, self.step_to("restore", &disk)?);
-        Ok(RoundTrip { backup, proved_s: backup.seconds, restore, server_mib })
+        Ok(RoundTrip { backup, restore, server_mib })
+    }
+
+    /// Starts a vault with an empty repository.
+    pub fn new_vault(&self) -> Result<Vault> {
+        let vault = Vault::start(&self.vault_root())?;
+        self.home_step("init", vault.at)?;
+        Ok(vault)
     }
 
     /// The vault is left running with the backup.
     pub fn with_vault(&self) -> Result<(RoundTrip, Vault)> {
-        let vault = Vault::start(&self.place.join("vault"))?;
-        self.home_step("init", vault.at)?;
-        let (backup, restore) = (self.home_step("backup", vault.at)?, self.home_step("restore", vault.at)?);
+        let vault = self.new_vault()?;
+        let backup = self.home_step("backup", vault.at)?;
+        let restore = self.home_step("restore", vault.at)?;
         let server_mib = vault::peak_mib(vault.process.id())?;
-        Ok((RoundTrip { backup, proved_s: backup.seconds, restore, server_mib }, vault))
+        Ok((RoundTrip { backup, restore, server_mib }, vault))
     }
 
-    pub fn with_folder(&self) -> Result<RoundTrip> {
-        self.with_plain_restic(&self.place.join("repository").display().to_string())
+    /// The seconds that plain restic takes for a backup into a folder, and for reading 32 MiB back as Thermidor's proof does.
+    pub fn checked_backup_to_folder(&self) -> Result<f64> {
+        let repository = self.plain_repository().display().to_string();
+        let backup = self.first_plain_backup(&repository)?;
+        Ok(backup.seconds + self.restic(&repository, &["check", "--read-data-subset=32M"])?.seconds)
     }
 
-    /// On loopback, without TLS and passwords.
-    pub fn with_rest_server(&self, program: &Path) -> Result<RoundTrip> {
-        let (at, folder) = (free_port()?, self.place.join("repository"));
-        std::fs::create_dir(&folder)?;
-        let (folder, listen) = (folder.display().to_string(), at.to_string());
+    /// The server is left running with the backup.
+    pub fn with_rest_server(&self, program: &Path) -> Result<(RoundTrip, RestServer)> {
+        std::fs::create_dir(self.plain_repository())?;
+        let server = self.start_rest_server(program)?;
+        let backup = self.first_plain_backup(&server.url)?;
+        let target = self.restored().display().to_string();
+        let restore = self.restic(&server.url, &["restore", "latest", "--target", &target])?;
+        let server_mib = vault::peak_mib(server.process.id())?;
+        Ok((RoundTrip { backup, restore, server_mib }, server))
+    }
+
+    /// Gives plain restic copies of the vault's repository and of Thermidor's cache, with a key of its own making.
+    pub fn rest_server_with_copy(&self, program: &Path) -> Result<RestServer> {
+        for (from, to) in [
+            (self.repository_in_vault(), self.plain_repository()),
+            (self.place.join("home/cache-Backup"), self.place.join("cache")),
+        ] {
+            self.timed(self.command("cp").arg("-a").args([from, to]))?;
+        }
+
+        let new_password = self.place.join("password");
+        std::fs::write(&new_password, PASSWORD)?;
+        let old_password = vault::bobs_kit()?.repository(&HomeName::new(ALICE)?)?;
+        let mut command = self.restic_command(&self.plain_repository().display().to_string());
+        command.args(["key", "passwd", "--new-password-file"]).arg(new_password);
+        self.timed(command.env("RESTIC_PASSWORD", old_password.expose()))?;
+
+        self.start_rest_server(program)
+    }
+
+    fn start_rest_server(&self, program: &Path) -> Result<RestServer> {
+        let at = free_port()?;
+        let listen = at.to_string();
+        let folder = self.plain_repository().display().to_string();
         let args = ["--append-only", "--no-auth", "--listen", &listen, "--path", &folder];
-        let server = ChildProcess::start(program, args, &[], &self.place.join("log"))?;
+        let process = ChildProcess::start(program, args, &[], &self.place.join("log"))?;
         vault::wait_for_listener(at)?;
-        let trip = self.with_plain_restic(&format!("rest:http://{at}/"))?;
-        Ok(RoundTrip { server_mib: vault::peak_mib(server.id())?, ..trip })
+        Ok(RestServer { process, url: format!("rest:http://{at}/") })
     }
 
-    fn with_plain_restic(&self, repository: &str) -> Result<RoundTrip> {
-        let restic = |args: &[&str]| -> Result<StepCost> {
-            let mut command = self.command("restic");
-            command
-                .args(args)
-                .current_dir(self.source)
-                .env("RESTIC_REPOSITORY", repository)
-                .env("RESTIC_PASSWORD", "of the bench")
-                // A restore has nothing of what the backup has cached.
-                .env("RESTIC_CACHE_DIR", self.place.join(format!("cache-{}", args[0])))
-                .env("TMPDIR", self.place);
-            Ok(self.timed(&mut command)?.0)
-        };
-        restic(&["init", "--repository-version", "2"])?;
-        let backup = restic(&["backup", "."])?;
-        let proved_s = backup.seconds + restic(&["check", "--read-data-subset=32M"])?.seconds;
-        let restore = restic(&["restore", "latest", "--target", &self.restored().display().to_string()])?;
-        Ok(RoundTrip { backup, proved_s, restore, server_mib: 0.0 })
+    fn first_plain_backup(&self, repository: &str) -> Result<StepCost> {
+        self.restic(repository, &["init", "--repository-version", "2"])?;
+        self.plain_backup(repository)
+    }
+
+    /// It has the host name of Thermidor's backups, so that restic takes one of those as its parent.
+    pub fn plain_backup(&self, repository: &str) -> Result<StepCost> {
+        self.restic(repository, &["backup", "--host", BOB, "."])
+    }
+
+    pub fn restic(&self, repository: &str, args: &[&str]) -> Result<StepCost> {
+        let mut command = self.restic_command(repository);
+        // A restore has nothing of what the backup has cached.
+        if args[0] == "restore" {
+            command.env("RESTIC_CACHE_DIR", self.place.join("empty-cache"));
+        }
+        Ok(self.timed(command.args(args))?.0)
+    }
+
+    fn restic_command(&self, repository: &str) -> Command {
+        let mut command = self.command("restic");
+        command
+            .current_dir(self.source)
+            .env("RESTIC_REPOSITORY", repository)
+            .env("RESTIC_PASSWORD", PASSWORD)
+            .env("RESTIC_CACHE_DIR", self.place.join("cache"))
+            .env("TMPDIR", self.place);
+        command
     }
 }
