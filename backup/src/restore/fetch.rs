@@ -189,7 +189,8 @@ impl<'a> Fetch<'a> {
             blobs => blobs?,
         };
         let length = blobs.iter().map(|blob| blob.size()).sum();
-        let (file, is_new) = self.open_file(path, length, is_linked).map_err(failed)?;
+        let (file, is_new) = self.open_file(path, is_linked).map_err(failed)?;
+        file.set_len(length).map_err(failed)?;
         let (shared, mut offset, mut there) = (Arc::<Path>::from(path), 0, Vec::new());
         for blob in blobs {
             self.session.ensure_wanted()?;
@@ -214,7 +215,11 @@ impl<'a> Fetch<'a> {
     }
 
     /// Opens the file of an earlier attempt, or a new one; returns whether it is new.
-    fn open_file(&mut self, path: &Path, length: u64, is_linked: bool) -> io::Result<(File, bool)> {
+    fn open_file(&mut self, path: &Path, is_linked: bool) -> io::Result<(File, bool)> {
+        if let Some(file) = self.target.new_file(path)? {
+            return Ok((file, true));
+        }
+
         let (above, name) = split(path);
         let above = self.target.existing_folder(above)?;
         // The earlier attempt may have been about another snapshot, in which other files were linked.
@@ -228,7 +233,6 @@ impl<'a> Fetch<'a> {
         } else {
             above.file(name, true)?
         };
-        file.set_len(length)?;
         Ok((file, is_new))
     }
 
@@ -263,10 +267,6 @@ impl<'a> Fetch<'a> {
             self.progress,
             &mut self.damage,
         )?;
-        for (path, entry) in self.unfinished.drain(..) {
-            self.session.ensure_wanted()?;
-            metadata::apply(&self.target, &path, &entry).map_err(|e| ResticError::of_file(&path, e))?;
-        }
-        Ok(())
+        metadata::apply_all(&self.session, &self.target, &std::mem::take(&mut self.unfinished))
     }
 }

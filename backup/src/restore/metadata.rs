@@ -1,16 +1,20 @@
 //! Gives a restored entry its owner, permissions, extended attributes and times.
 
 use super::open_folder::{HeldEntry, OpenFolder, replaced};
-use crate::restic::reader::{Entry, EntryKind};
+use crate::restic::ResticError;
+use crate::restic::reader::{Entry, EntryKind, ReadSession};
 use rustix::fs::{AtFlags, CWD, FileType, Timespec, Timestamps, UTIME_OMIT, XattrFlags};
 use rustix::io::Errno;
 use std::fs::Permissions;
 use std::io;
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
-use std::path::Path;
+use std::panic::resume_unwind;
+use std::path::{Path, PathBuf};
 
 /// Bytes for the names of a file's extended attributes: the most that Linux returns.
 const NAMES_MAX: usize = 64 << 10;
+/// Threads that give files their metadata, which takes seven system calls for each.
+const THREADS: usize = 4;
 
 pub(super) fn file_type(kind: EntryKind) -> FileType {
     match kind {
@@ -24,8 +28,34 @@ pub(super) fn file_type(kind: EntryKind) -> FileType {
     }
 }
 
-/// Applies what a snapshot has recorded to the entry at a path below `root`.
-pub(super) fn apply(root: &OpenFolder, path: &Path, entry: &Entry) -> io::Result<()> {
+/// Applies what a snapshot has recorded to the entries at these paths below `root`. A folder must come after its content.
+pub(super) fn apply_all(
+    session: &ReadSession,
+    root: &OpenFolder,
+    entries: &[(PathBuf, Entry)],
+) -> Result<(), ResticError> {
+    let apply_each = |session: &ReadSession, entries: &[&(PathBuf, Entry)]| {
+        entries.iter().try_for_each(|(path, entry)| {
+            session.ensure_wanted()?;
+            apply(root, path, entry).map_err(|e| ResticError::of_file(path, e))
+        })
+    };
+    let (folders, files): (Vec<_>, Vec<_>) =
+        entries.iter().partition(|(_, entry)| entry.kind == EntryKind::Dir);
+
+    std::thread::scope(|scope| {
+        let threads = Vec::from_iter(files.chunks(files.len().div_ceil(THREADS).max(1)).map(|chunk| {
+            let session = session.another();
+            scope.spawn(move || apply_each(&session, chunk))
+        }));
+        threads.into_iter().try_for_each(|thread| thread.join().unwrap_or_else(|panic| resume_unwind(panic)))
+    })?;
+
+    // Folders come last and in order, because their permissions may shut this process out of them.
+    apply_each(session, &folders)
+}
+
+fn apply(root: &OpenFolder, path: &Path, entry: &Entry) -> io::Result<()> {
     let held = root.hold(path)?;
     if FileType::from_raw_mode(held.about.mode()) != file_type(entry.kind) {
         return Err(replaced());

@@ -3,11 +3,14 @@
 
 use super::volume_root::metadata_if_there;
 use rustix::fs::{Mode, OFlags, ResolveFlags, openat2};
+use rustix::io::Errno;
 use std::ffi::{OsStr, OsString};
 use std::fs::{File, Metadata};
 use std::io;
 use std::os::fd::AsRawFd;
 use std::path::{Path, PathBuf};
+
+const CONFINED: ResolveFlags = ResolveFlags::BENEATH.union(ResolveFlags::NO_SYMLINKS);
 
 #[derive(Debug)]
 pub struct OpenFolder(File);
@@ -38,7 +41,6 @@ impl OpenFolder {
 
     /// Opens a folder below this one; `None` if there is none, or if a part of the path is a link.
     pub fn folder(&self, below: impl AsRef<Path>) -> io::Result<Option<Self>> {
-        use rustix::io::Errno;
         match self.open_below(below.as_ref(), OFlags::RDONLY | OFlags::DIRECTORY) {
             Err(Errno::NOENT | Errno::NOTDIR | Errno::LOOP) => Ok(None),
             opened => Ok(Some(Self(opened?))),
@@ -63,6 +65,16 @@ impl OpenFolder {
             return Err(replaced());
         }
         File::options().read(true).write(for_writing).open(held.path())
+    }
+
+    /// Creates a file below this folder for its owner alone; `None` if the name is taken, or if its folder is missing or
+    /// reached through a link.
+    pub(super) fn new_file(&self, below: &Path) -> io::Result<Option<File>> {
+        let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL | OFlags::CLOEXEC;
+        match openat2(&self.0, below, flags, Mode::RUSR | Mode::WUSR, CONFINED) {
+            Err(Errno::EXIST | Errno::NOENT | Errno::NOTDIR | Errno::LOOP) => Ok(None),
+            created => Ok(Some(created?.into())),
+        }
     }
 
     /// The path of one of its entries, for as long as this is open. Only for operations that do not follow a link in
@@ -90,12 +102,34 @@ impl OpenFolder {
 
     fn open_below(&self, below: &Path, flags: OFlags) -> rustix::io::Result<File> {
         let below = if below.as_os_str().is_empty() { Path::new(".") } else { below };
-        let resolve = ResolveFlags::BENEATH | ResolveFlags::NO_SYMLINKS;
-        openat2(&self.0, below, flags | OFlags::CLOEXEC, Mode::empty(), resolve).map(File::from)
+        openat2(&self.0, below, flags | OFlags::CLOEXEC, Mode::empty(), CONFINED).map(File::from)
     }
 }
 
 /// The error for an entry that is no longer what it was a moment ago.
 pub(super) fn replaced() -> io::Error {
     io::Error::other("something else has moved or replaced it meanwhile")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_new_file_replaces_nothing_and_is_never_created_through_a_link() {
+        let dir = tempfile::tempdir().unwrap();
+        let [root, outside] = ["root", "outside"].map(|name| dir.path().join(name));
+        std::fs::create_dir(&root).unwrap();
+        std::fs::create_dir(&outside).unwrap();
+        std::os::unix::fs::symlink(&outside, root.join("folder")).unwrap();
+        std::os::unix::fs::symlink(outside.join("file"), root.join("link")).unwrap();
+        let folder = OpenFolder::open(&root).unwrap();
+
+        assert!(folder.new_file(Path::new("file")).unwrap().is_some());
+        for path in ["file", "link", "folder/file", "missing/file", "file/file"] {
+            assert!(folder.new_file(Path::new(path)).unwrap().is_none(), "{path}");
+        }
+        assert!(folder.new_file(Path::new("../outside/file")).is_err());
+        assert_eq!(std::fs::read_dir(&outside).unwrap().count(), 0);
+    }
 }

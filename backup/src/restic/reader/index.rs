@@ -2,9 +2,10 @@
 
 use super::master_key::OVERHEAD;
 use crate::vault::BlobName;
-use ruzstd::decoding::StreamingDecoder;
+use ruzstd::decoding::{FrameDecoder, StreamingDecoder};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
+use std::cell::RefCell;
 use std::collections::HashMap;
 use std::io::Read;
 
@@ -142,7 +143,30 @@ pub(super) fn parse_json<T: DeserializeOwned>(plain: &[u8]) -> Option<T> {
 
 /// Decompresses a Zstandard frame that was authenticated.
 pub(super) fn decompress(packed: &[u8], expected_bytes: usize) -> Option<Vec<u8>> {
-    let mut plain = Vec::with_capacity(expected_bytes);
-    StreamingDecoder::new(packed).ok()?.read_to_end(&mut plain).ok()?;
-    Some(plain)
+    thread_local! {
+        /// A new decoder would allocate its tables and its window for each blob. Readers' threads end with their work.
+        static DECODER: RefCell<FrameDecoder> = RefCell::default();
+    }
+    DECODER.with_borrow_mut(|decoder| {
+        let mut plain = Vec::with_capacity(expected_bytes);
+        StreamingDecoder::new_with_decoder(packed, decoder).ok()?.read_to_end(&mut plain).ok()?;
+        Some(plain)
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use ruzstd::encoding::{CompressionLevel, compress_to_vec};
+
+    #[test]
+    fn a_broken_frame_leaves_nothing_in_the_next_one() {
+        let [long, short] = [100_000, 10].map(|times| b"dear Marie\n".repeat(times));
+        let pack = |plain: &[u8]| compress_to_vec(plain, CompressionLevel::Fastest);
+        let packed = pack(&long);
+
+        assert_eq!(decompress(&packed[..packed.len() - 8], 0), None);
+        assert_eq!(decompress(&pack(&short), 0), Some(short));
+        assert_eq!(decompress(&packed, 0), Some(long));
+    }
 }

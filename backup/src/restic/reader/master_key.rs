@@ -5,6 +5,7 @@ use aes::{Aes128, Aes256};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use poly1305::Poly1305;
+use poly1305::universal_hash::UniversalHash;
 use serde::Deserialize;
 use zeroize::Zeroizing;
 
@@ -84,7 +85,12 @@ impl MasterKey {
         let mut mac_key = Zeroizing::new([0; 2 * BLOCK]);
         mac_key[..BLOCK].copy_from_slice(&*self.mac_r);
         mac_key[BLOCK..].copy_from_slice(&mask);
-        Poly1305::new((&*mac_key).into()).compute_unpadded(encrypted).into()
+
+        // Only `update` takes several blocks at once.
+        let (blocks, rest) = poly1305::Block::slice_as_chunks(encrypted);
+        let mut mac = Poly1305::new((&*mac_key).into());
+        mac.update(blocks);
+        mac.compute_unpadded(rest).into()
     }
 }
 
