@@ -63,7 +63,7 @@ pub struct NeededSpace {
 #[derive(Clone)]
 pub struct Contents {
     pub(super) reader: Reader,
-    /// Pieces and entries that a restore collects before it downloads them; this limits its memory.
+    /// Pieces and entries that a restore collects before it downloads them. It holds two such batches at most.
     pub batch: usize,
     /// Sizes of the folders seen so far. Snapshots share most of theirs.
     sizes: Arc<Mutex<HashMap<BlobName, ListedSize>>>,
@@ -71,7 +71,7 @@ pub struct Contents {
 
 impl Contents {
     pub fn new(reader: Reader) -> Self {
-        Self { reader, batch: 20_000, sizes: Arc::default() }
+        Self { reader, batch: 10_000, sizes: Arc::default() }
     }
 
     /// The size of a path in the snapshot with this root folder; zero if nothing is there. A file of a database stands for

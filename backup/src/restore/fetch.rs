@@ -13,15 +13,18 @@ use super::volume_root::remove;
 use crate::restic::ResticError;
 use crate::restic::reader::{Entry, EntryKind, ReadSession};
 use crate::vault::BlobName;
+use parking_lot::Mutex;
 use rustix::fs::{CWD, Mode};
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::ffi::OsStr;
 use std::fs::{DirBuilder, File, Permissions};
 use std::io;
 use std::os::unix::fs::{DirBuilderExt, FileExt, MetadataExt, OpenOptionsExt, PermissionsExt};
+use std::panic::resume_unwind;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::sync::mpsc::{self, SyncSender};
 
 impl Contents {
     /// Restores a selection into `target`, with the paths that it has in the snapshots, and deletes anything else there.
@@ -49,12 +52,29 @@ impl Contents {
             let _alone = FolderClaim::wait_for(&target);
             session.ensure_wanted()?;
             let failed = |e| ResticError::of_file(&target, e);
-            let mut fetch =
-                Fetch::new(session.another(), open_target(&target).map_err(failed)?, &progress, batch);
-            walk(session, &selection, &mut fetch)?;
-            fetch.finish_batch()?;
-            record_left_alone(&fetch.target, &fetch.left_alone).map_err(failed)?;
-            let Fetch { mut damage, target, other_names, .. } = fetch;
+            let target = open_target(&target).map_err(failed)?;
+            let damage = Mutex::new(Damage::default());
+
+            // One batch is downloaded while the files of the next one are created.
+            let (left_alone, other_names) = std::thread::scope(|scope| {
+                let (full_batches, received) = mpsc::sync_channel::<FetchBatch>(0);
+                let (target, progress, damage, downloading) =
+                    (&target, &*progress, &damage, session.another());
+                let downloader = scope.spawn(move || {
+                    received.iter().try_for_each(|batch| batch.finish(&downloading, target, progress, damage))
+                });
+
+                let mut fetch = Fetch::new(session.another(), target, progress, damage, batch, full_batches);
+                let walked = walk(session, &selection, &mut fetch).and_then(|()| fetch.send_batch());
+                drop(fetch.full_batches);
+
+                // The walk ends when a download has failed, so that failure is the one to report.
+                downloader.join().unwrap_or_else(|panic| resume_unwind(panic))?;
+                walked.map(|()| (fetch.left_alone, fetch.other_names))
+            })?;
+            record_left_alone(&target, &left_alone).map_err(failed)?;
+
+            let mut damage = damage.into_inner();
             for (first, other) in other_names {
                 if damage.files.contains(&first) {
                     damage.files.insert(other);
@@ -93,21 +113,42 @@ fn split(path: &Path) -> (&Path, &OsStr) {
     (path.parent().unwrap_or(path), path.file_name().unwrap_or_default())
 }
 
-struct Fetch<'a> {
-    session: ReadSession,
-    target: OpenFolder,
-    progress: &'a FetchProgress,
-    batch: usize,
+/// Entries that exist, and still lack their content or their metadata.
+#[derive(Default)]
+struct FetchBatch {
     missing: MissingPieces,
     /// Entries that get their metadata once the missing pieces are written; a folder comes after its content.
     unfinished: Vec<(PathBuf, Entry)>,
+}
+
+impl FetchBatch {
+    fn finish(
+        self,
+        session: &ReadSession,
+        target: &OpenFolder,
+        progress: &FetchProgress,
+        damage: &Mutex<Damage>,
+    ) -> Result<(), ResticError> {
+        self.missing.download(session, target, progress, damage)?;
+        metadata::apply_all(session, target, &self.unfinished)
+    }
+}
+
+struct Fetch<'a> {
+    session: ReadSession,
+    target: &'a OpenFolder,
+    progress: &'a FetchProgress,
+    damage: &'a Mutex<Damage>,
+    batch: FetchBatch,
+    /// The number of pieces and entries at which a batch is full.
+    batch_max: usize,
+    full_batches: SyncSender<FetchBatch>,
     /// The first path of each file that has several.
     linked: HashMap<BlobName, PathBuf>,
     /// Each further path of these, after the first one.
     other_names: Vec<(PathBuf, PathBuf)>,
     /// Inodes with several names that an earlier attempt has left and this one uses.
     reused: HashSet<u64>,
-    damage: Damage,
     left_alone: BTreeSet<NamedDatabase>,
 }
 
@@ -128,7 +169,7 @@ impl Visitor for Fetch<'_> {
     }
 
     fn damaged_folder(&mut self, path: &Path, why: String) {
-        self.damage.add_folder(path, &why);
+        self.damage.lock().add_folder(path, &why);
     }
 
     fn left_alone(&mut self, database: NamedDatabase) {
@@ -136,8 +177,8 @@ impl Visitor for Fetch<'_> {
     }
 
     fn leave(&mut self, path: &Path, folder: Entry) -> Result<(), ResticError> {
-        self.unfinished.push((path.to_owned(), folder));
-        self.finish_full_batch()
+        self.batch.unfinished.push((path.to_owned(), folder));
+        self.send_full_batch()
     }
 
     fn visit(&mut self, path: &Path, mut entry: Entry) -> Result<(), ResticError> {
@@ -155,24 +196,31 @@ impl Visitor for Fetch<'_> {
             EntryKind::File => self.compare(path, &std::mem::take(&mut entry.content), entry.links > 1)?,
             _ => self.make_special(path, &entry).map_err(failed)?,
         }
-        self.unfinished.push((path.to_owned(), entry));
-        self.finish_full_batch()
+        self.batch.unfinished.push((path.to_owned(), entry));
+        self.send_full_batch()
     }
 }
 
 impl<'a> Fetch<'a> {
-    fn new(session: ReadSession, target: OpenFolder, progress: &'a FetchProgress, batch: usize) -> Self {
+    fn new(
+        session: ReadSession,
+        target: &'a OpenFolder,
+        progress: &'a FetchProgress,
+        damage: &'a Mutex<Damage>,
+        batch_max: usize,
+        full_batches: SyncSender<FetchBatch>,
+    ) -> Self {
         Self {
-            batch,
             session,
             target,
             progress,
-            missing: MissingPieces::default(),
-            unfinished: Vec::new(),
+            damage,
+            batch: FetchBatch::default(),
+            batch_max,
+            full_batches,
             linked: HashMap::new(),
             other_names: Vec::new(),
             reused: HashSet::new(),
-            damage: Damage::default(),
             left_alone: BTreeSet::new(),
         }
     }
@@ -183,7 +231,7 @@ impl<'a> Fetch<'a> {
         let blobs = match content.iter().map(|id| self.session.locate(*id)).collect::<Result<Vec<_>, _>>() {
             // Without the length of one piece the places of the others are unknown, so the file stays empty.
             Err(ResticError::Damaged(why)) => {
-                self.damage.add_file(path, &why);
+                self.damage.lock().add_file(path, &why);
                 Vec::new()
             }
             blobs => blobs?,
@@ -206,8 +254,8 @@ impl<'a> Fetch<'a> {
             } else if !is_blank && BlobName::of(&there) == blob.id {
                 self.progress.kept.fetch_add(blob.size(), Ordering::Relaxed);
             } else {
-                self.missing.add(blob, Piece { file: shared.clone(), offset, is_blank });
-                self.finish_full_batch()?;
+                self.batch.missing.add(blob, Piece { file: shared.clone(), offset, is_blank });
+                self.send_full_batch()?;
             }
             offset += blob.size();
         }
@@ -256,17 +304,15 @@ impl<'a> Fetch<'a> {
         }
     }
 
-    fn finish_full_batch(&mut self) -> Result<(), ResticError> {
-        if self.missing.count() + self.unfinished.len() < self.batch { Ok(()) } else { self.finish_batch() }
+    fn send_full_batch(&mut self) -> Result<(), ResticError> {
+        if self.batch.missing.count() + self.batch.unfinished.len() >= self.batch_max {
+            self.send_batch()?;
+        }
+        Ok(())
     }
 
-    fn finish_batch(&mut self) -> Result<(), ResticError> {
-        std::mem::take(&mut self.missing).download(
-            &self.session,
-            &self.target,
-            self.progress,
-            &mut self.damage,
-        )?;
-        metadata::apply_all(&self.session, &self.target, &std::mem::take(&mut self.unfinished))
+    /// Waits until the batch before this one is finished.
+    fn send_batch(&mut self) -> Result<(), ResticError> {
+        self.full_batches.send(std::mem::take(&mut self.batch)).map_err(|_| ResticError::Cancelled)
     }
 }

@@ -65,7 +65,7 @@ struct Downloads<'a> {
     progress: &'a FetchProgress,
     /// The next one is the last.
     runs: Mutex<Vec<Vec<Location>>>,
-    damage: Mutex<&'a mut Damage>,
+    damage: &'a Mutex<Damage>,
     failure: Mutex<Option<ResticError>>,
 }
 
@@ -85,9 +85,9 @@ impl MissingPieces {
         session: &ReadSession,
         target: &OpenFolder,
         progress: &FetchProgress,
-        damage: &mut Damage,
+        damage: &Mutex<Damage>,
     ) -> Result<(), ResticError> {
-        let (runs, damage) = (Mutex::new(self.runs()), Mutex::new(damage));
+        let runs = Mutex::new(self.runs());
         let shared = Downloads { missing: &self, target, progress, runs, damage, failure: Mutex::default() };
         std::thread::scope(|scope| {
             for _ in 0..session.downloads_at_once() {
