@@ -17,6 +17,7 @@ pub mod gateway;
 mod group;
 pub mod heat;
 pub mod held_replies;
+pub mod household_commands;
 pub mod ingress;
 pub mod install;
 pub mod jobs;
@@ -58,6 +59,7 @@ pub const GROUPS: &[Group] = &[
     friends::GROUP,
     footprint::GROUP,
     scale::GROUP,
+    household_commands::GROUP,
     starts::GROUP,
     ingress::GROUP,
     held_replies::GROUP,

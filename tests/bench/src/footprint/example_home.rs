@@ -11,6 +11,9 @@ pub const STAND_INS: &str = "Knot stands in for Cloudflare, Caddy for Let's Encr
 /// How long steps that are not measured may take, s.
 const PATIENCE_S: u64 = 180;
 
+/// The size of each radiator's own disk, which has ext4 with a journal.
+const DISK_MIB: u64 = 4096;
+
 /// With this `move_gain_w` no service moves for heat.
 const HEAD: &str = r#"home: maison
 radiators:
@@ -31,7 +34,9 @@ radiators:
     sensor: { command: { run: [/bin/echo, "55"], stale: 10m } }
     comfort: { target: 55.0 }
 placement: { move_gain_w: 20000 }
-notify:
+"#;
+
+pub const NOTIFY: &str = r#"notify:
   to: [ marie@post.example.com ]
   from: home@example.org
   smtp: { host: post.example.com, port: 25, tls: false }
@@ -47,12 +52,12 @@ const HTTP_SENSOR: &str = r#"set -e; mkdir /run/sensor; cd /run/sensor; echo '{"
 /usr/bin/python3 -m http.server --bind 203.0.113.20 8000 >log 2>&1 </dev/null &"#;
 
 /// All services run on one radiator, and another one leads: each of the two then takes the most.
-pub fn form() -> Result<Home> {
-    let provider = ProviderHome::form("bench-idle", None)?;
+pub fn form() -> Result<ProviderHome> {
+    let provider = ProviderHome::form("bench-idle", Some(DISK_MIB))?;
     let home = &provider.home;
     output(home.lab.client("sh").args(["-c", HTTP_SENSOR]))?;
     home.lab.radiator("bureau")?.run("sh", &["-c", "echo 20 >/run/temperature"])?;
-    provider.begin_file(&format!("{HEAD}address: {}/24\n", home.lab.floating()), "")?;
+    provider.begin_file(&format!("{HEAD}{NOTIFY}address: {}/24\n", home.lab.floating()), "")?;
     provider.set_up("example.org", &[])?;
     provider.add_paul()?;
     home.set_secret("mail/relay", "the-relay-password")?;
@@ -62,7 +67,12 @@ pub fn form() -> Result<Home> {
         s.radiators.iter().all(|member| member.temperature_c.is_some())
     })?;
     gather(home)?;
-    Ok(provider.home)
+
+    // This replaces a new volume's first search for bit rot, which is slow.
+    for volume in wait_until_healthy(home)?.volumes {
+        home.run_here(&["volume", "check", &volume.name])?;
+    }
+    Ok(provider)
 }
 
 fn gather(home: &Home) -> Result<()> {

@@ -1,6 +1,7 @@
 //! The example home with nothing to do: what its standbys and its active radiator use.
 
 use super::example_home::{self, STAND_INS, wait_until_healthy};
+use super::idle_writes::{self, WriteCounter};
 use super::usage::{self, Usage};
 use crate::figures::{Bound, Figure, quantile};
 use crate::group::BenchEnvironment;
@@ -25,13 +26,16 @@ pub fn measure(ground: &BenchEnvironment) -> Result<Vec<Figure>> {
     let window = Duration::from_secs(setting("THERMIDOR_BENCH_IDLE_S", IDLE_S)?) / WINDOWS;
     ensure!(!window.is_zero(), "THERMIDOR_BENCH_IDLE_S must be at least 1");
     drop_from_cache(&ground.thermidor).context("drop the program from the page cache")?;
-    let home = example_home::form()?;
+    let provider = example_home::form()?;
+    let home = &provider.home;
     ground.log(format!("the home of examples/home-mail.yaml: {STAND_INS}"));
     std::thread::sleep(SETTLE);
-    let before = wait_until_healthy(&home)?;
+    let before = wait_until_healthy(home)?;
     let radiators = home.lab.radiators();
     let active = radiators.iter().position(|radiator| before.runs_on(MAIL) == Some(radiator.name()));
     let active = active.context("mail runs")?;
+
+    let counter = WriteCounter::start(home)?;
     let mut windows = Vec::new();
     for number in 1..=WINDOWS {
         let usages = usage::watch(radiators, &usage::ALL, window)?;
@@ -42,10 +46,17 @@ pub fn measure(ground: &BenchEnvironment) -> Result<Vec<Figure>> {
         }
         windows.push(usages);
     }
-    let after = wait_until_healthy(&home)?;
+    let quiet = counter.stop(home)?;
+
+    let after = wait_until_healthy(home)?;
     let is_same = after.leader == before.leader && after.runs_on(MAIL) == before.runs_on(MAIL);
     ensure!(is_same, "the home was not at rest: mail has moved, or another radiator leads");
-    Ok(figures(&windows, active))
+
+    let mut figures = figures(&windows, active);
+    if super::GROUP.wanted_figures()?.contains(&"idle_disk_writes") {
+        figures.push(idle_writes::measure(ground, &provider, &quiet)?);
+    }
+    Ok(figures)
 }
 
 /// Makes the program come from the disk, as after a boot. Of a file that was just written the kernel has large pieces in
@@ -67,9 +78,6 @@ fn figures(windows: &[Vec<Usage>], active: usize) -> Vec<Figure> {
     };
     let median = |name, unit, samples: Vec<f64>| Figure::new(name, unit, quantile(&samples, 0.5), samples);
     let (is_standby, is_active) = (|index: usize| index != active, |index: usize| index == active);
-    // Writes come in bursts, which a median would hide.
-    let writes = most(&|_| true, |usage| usage.written_kb_s);
-    let mean = writes.iter().sum::<f64>() / writes.len() as f64;
     vec![
         median("idle_cpu", "% of a core", most(&is_standby, |usage| usage.cpu_percent))
             .with_goal(Bound::AtMost(1.0)),
@@ -78,7 +86,6 @@ fn figures(windows: &[Vec<Usage>], active: usize) -> Vec<Figure> {
         median("idle_active_cpu", "% of a core", most(&is_active, |usage| usage.cpu_percent)),
         median("idle_active_rss", "MiB", most(&is_active, |usage| usage.memory_mib))
             .with_goal(Bound::AtMost(MEMORY_MAX_MIB)),
-        Figure::new("idle_disk_writes", "KB/s", mean, writes).with_goal(Bound::AtMost(10.0)),
     ]
 }
 
@@ -89,16 +96,11 @@ mod tests {
     #[test]
     fn the_busier_standby_counts_and_the_active_radiator_apart() {
         let window = |values: [f64; 3]| {
-            let usage = |value| Usage {
-                memory_mib: value,
-                cpu_percent: value,
-                written_kb_s: value,
-                ..Usage::default()
-            };
+            let usage = |value| Usage { memory_mib: value, cpu_percent: value, ..Usage::default() };
             values.map(usage).to_vec()
         };
         let windows = [window([1.0, 9.0, 2.0]), window([3.0, 5.0, 1.0]), window([4.0, 4.0, 1.0])];
         let values: Vec<f64> = figures(&windows, 1).iter().map(|figure| figure.value).collect();
-        assert_eq!(values, [3.0, 3.0, 5.0, 5.0, 6.0]);
+        assert_eq!(values, [3.0, 3.0, 5.0, 5.0]);
     }
 }

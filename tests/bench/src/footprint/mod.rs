@@ -2,8 +2,9 @@
 //! for a dead one.
 
 mod breakdown;
-mod example_home;
+pub(crate) mod example_home;
 mod idle;
+mod idle_writes;
 mod storm;
 mod ten_apps;
 pub mod threads;

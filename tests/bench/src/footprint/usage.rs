@@ -1,4 +1,4 @@
-//! Resources of processes, from the kernel: memory, processor time, writes to the disk.
+//! Resources of processes, from the kernel: memory, processor time and wake-ups.
 
 use super::breakdown::Breakdown;
 use super::threads::{Scheduled, ThreadCounts};
@@ -36,8 +36,6 @@ struct Used {
     ticks: u64,
     /// Of its children that have ended. The kernel has this only in ticks.
     children_ticks: u64,
-    /// Written to disks, bytes.
-    written: u64,
 }
 
 /// The resources of a radiator during a measurement.
@@ -48,8 +46,6 @@ pub struct Usage {
     /// Processor time, % of a core.
     pub cpu_percent: f64,
     pub wakeups_per_s: f64,
-    /// Written to disks, KB/s.
-    pub written_kb_s: f64,
     /// A line with the values of each process.
     pub each: Vec<String>,
 }
@@ -57,10 +53,9 @@ pub struct Usage {
 impl Usage {
     /// Prints it under a heading.
     pub fn log(&self, ground: &BenchEnvironment, heading: &str) {
-        let Self { memory_mib, cpu_percent, wakeups_per_s, written_kb_s, each } = self;
+        let Self { memory_mib, cpu_percent, wakeups_per_s, each } = self;
         ground.log(format!(
-            "{heading}: {memory_mib:.1} MiB, {cpu_percent:.2} % of a core, {wakeups_per_s:.0} wake-ups/s, \
-             {written_kb_s:.1} KB/s written"
+            "{heading}: {memory_mib:.1} MiB, {cpu_percent:.2} % of a core, {wakeups_per_s:.0} wake-ups/s"
         ));
         each.iter().for_each(|line| ground.log(format!("  {line}")));
     }
@@ -131,7 +126,6 @@ impl WatchedProcess {
             threads: self.threads.read(pid)?,
             ticks: ticks(&stat)?,
             children_ticks: ticks_from(&stat, 16)?,
-            written: field(&read("io")?, "write_bytes")?,
         });
         Ok(())
     }
@@ -164,7 +158,6 @@ fn together(processes: &[WatchedProcess], seconds: f64) -> Usage {
         let wakeups_per_s = to.threads.wakeups.saturating_sub(from.threads.wakeups) as f64 / seconds;
         usage.wakeups_per_s += wakeups_per_s;
         usage.cpu_percent += cpu_percent;
-        usage.written_kb_s += (to.written - from.written) as f64 / 1000.0 / seconds;
         usage.each.push(format!(
             "{:<15} {:>4.1} MiB own ({}), {:>4.1} MiB locked, {cpu_percent:.3} %, {wakeups_per_s:.1} wake-ups/s",
             process.verb,
@@ -216,11 +209,10 @@ mod tests {
             ..WatchedProcess::new("run", 1)
         };
         let threads = Scheduled { cpu_ns: 250_000_000, wakeups: 30 };
-        let one =
-            Used { own_kib: 1024, locked_kib: 8192, threads, ticks: 26, children_ticks: 25, written: 2000 };
+        let one = Used { own_kib: 1024, locked_kib: 8192, threads, ticks: 26, children_ticks: 25 };
         let with_unseen_threads = Used { own_kib: 2048, locked_kib: 4096, ticks: 52, ..Used::default() };
         let usage = together(&[process(one), process(with_unseen_threads)], 2.0);
-        assert_eq!((usage.memory_mib, usage.cpu_percent, usage.written_kb_s), (11.0, 50.0, 1.0));
+        assert_eq!((usage.memory_mib, usage.cpu_percent), (11.0, 50.0));
         assert_eq!(usage.wakeups_per_s, 15.0);
         assert!(usage.each[0].ends_with("25.000 %, 15.0 wake-ups/s"), "{:?}", usage.each);
     }

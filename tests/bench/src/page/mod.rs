@@ -1,7 +1,6 @@
 //! `page`: the size of the web page, how soon it shows a change and is back after a power cut, and what it costs.
 
 mod cost;
-mod large_home;
 mod open_page;
 
 use super::failover::plugs::{GREETER, PowerCutHome, RECORD, Victim};
@@ -27,7 +26,6 @@ pub const GROUP: Group = Group {
         "page_stream",
         "page_home_size",
         "page_change_p95",
-        "page_render_large",
         "page_cut_live_max",
         "page_cut_takeover_p50",
     ],
@@ -75,9 +73,6 @@ fn measure(ground: &BenchEnvironment) -> Result<Vec<Figure>> {
     }
     if wants(&["page_change_p95"]) {
         figures.push(changes(ground, home, &token)?);
-    }
-    if wants(&["page_render_large"]) {
-        figures.push(large_home::rendering(ground, home)?);
     }
     if wants(&["page_cut_live_max", "page_cut_takeover_p50"]) {
         // Figures that lack fail the group, after the others were stored.

@@ -96,7 +96,7 @@ impl SizedHome {
         let home = Home::new(Lab::new(&name, &names, options)?, names[0]);
         home.form()?;
         let formed = Self { home, size, power_w: Cell::new(250) };
-        formed.record_history()?;
+        record_events(formed.seat()?, size.history)?;
         let began = Instant::now();
         formed.time_apply()?;
         formed.wait_until_healthy()?;
@@ -106,27 +106,12 @@ impl SizedHome {
             "{size:?}: healthy {seconds:.1} s after the first apply; the first radiator's data take {}",
             used.trim()
         ));
-        formed.wait_until_quiet()?;
+        wait_until_quiet(formed.radiators())?;
         Ok(formed)
     }
 
     pub fn radiators(&self) -> &[Radiator] {
         self.home.lab.radiators()
-    }
-
-    /// Waits until no container has started for a while. Standbys start their network holders last, which would count as
-    /// this home's idle cost, and slow the other home.
-    fn wait_until_quiet(&self) -> Result<()> {
-        Ok(until(Duration::from_secs(2 * WAIT_S), "the last network holder", || {
-            std::thread::sleep(Duration::from_secs(QUIET_S));
-            let since = format!("--since={QUIET_S}s");
-            let mut starts = String::new();
-            for radiator in self.radiators() {
-                starts +=
-                    &radiator.run("docker", &["events", &since, "--until=0s", "--filter=event=start"])?;
-            }
-            Ok(starts.trim().is_empty().then_some(()))
-        })?)
     }
 
     pub fn time_status(&self) -> Result<f64> {
@@ -174,7 +159,7 @@ impl SizedHome {
     /// The same, and then waits until the home no longer slows another measurement.
     pub fn time_start_and_settle(&self) -> Result<f64> {
         let seconds = self.time_start()?;
-        self.wait_until_quiet()?;
+        wait_until_quiet(self.radiators())?;
         Ok(seconds)
     }
 
@@ -199,24 +184,38 @@ impl SizedHome {
         ensure!(output.status.success() && text.contains(expected), "`thermidor {}`: {text}", args.join(" "));
         Ok(seconds)
     }
+}
 
-    fn record_history(&self) -> Result<()> {
-        let (seat, entries) = (self.seat()?, self.size.history);
-        let paths = seat.paths()?;
-        seat.on_network(|| -> Result<()> {
-            let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-            runtime.block_on(async {
-                let home = HomeClient::open(&paths.data)?;
-                let numbers = stream::iter(0..entries).map(anyhow::Ok);
-                numbers.try_for_each_concurrent(CALLERS, |number| record_event(&home, number)).await
-            })
-        })??;
-        let what = "the first radiator to have all events";
-        Ok(until(ENTRY_MAX, what, || {
-            let state = client::ask(&paths, request::State);
-            Ok(state.is_ok_and(|state| state.next_event > u64::from(entries)).then_some(()))
-        })?)
-    }
+/// Waits until no container has started for a while. Standbys start their network holders last, which would count as
+/// the home's idle cost, and slow other measurements.
+pub fn wait_until_quiet(radiators: &[Radiator]) -> Result<()> {
+    Ok(until(Duration::from_secs(2 * WAIT_S), "the last network holder", || {
+        std::thread::sleep(Duration::from_secs(QUIET_S));
+        let since = format!("--since={QUIET_S}s");
+        let mut starts = String::new();
+        for radiator in radiators {
+            starts += &radiator.run("docker", &["events", &since, "--until=0s", "--filter=event=start"])?;
+        }
+        Ok(starts.trim().is_empty().then_some(()))
+    })?)
+}
+
+/// Records events, each by its own entry of the log.
+pub fn record_events(seat: &Radiator, entries: u32) -> Result<()> {
+    let paths = seat.paths()?;
+    seat.on_network(|| -> Result<()> {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+        runtime.block_on(async {
+            let home = HomeClient::open(&paths.data)?;
+            let numbers = stream::iter(0..entries).map(anyhow::Ok);
+            numbers.try_for_each_concurrent(CALLERS, |number| record_event(&home, number)).await
+        })
+    })??;
+    let what = "the first radiator to have all events";
+    Ok(until(ENTRY_MAX, what, || {
+        let state = client::ask(&paths, request::State);
+        Ok(state.is_ok_and(|state| state.next_event > u64::from(entries)).then_some(()))
+    })?)
 }
 
 async fn record_event(home: &HomeClient, number: u32) -> Result<()> {

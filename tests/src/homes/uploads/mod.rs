@@ -79,10 +79,25 @@ pub fn form_with_disks(test: &str, program: &Path) -> Result<Home> {
 /// How many flushes a radiator's own disk has completed.
 pub fn disk_flushes(radiator: &Radiator) -> Result<u64> {
     const FLUSHES_FIELD: usize = 15;
+    disk_counter(radiator, FLUSHES_FIELD)
+}
+
+/// How much has been written to a radiator's own disk.
+pub fn disk_written_bytes(radiator: &Radiator) -> Result<u64> {
+    const SECTORS_WRITTEN_FIELD: usize = 6;
+    const SECTOR_BYTES: u64 = 512;
+    Ok(disk_counter(radiator, SECTORS_WRITTEN_FIELD)? * SECTOR_BYTES)
+}
+
+fn disk_counter(radiator: &Radiator, field: usize) -> Result<u64> {
     let disk = radiator.paths()?.data.metadata()?.dev();
     let path = format!("/sys/dev/block/{}:{}/stat", rustix::fs::major(disk), rustix::fs::minor(disk));
     let counters = std::fs::read_to_string(&path).with_context(|| format!("read {path}"))?;
-    Ok(counters.split_whitespace().nth(FLUSHES_FIELD).context("the kernel counts no flushes")?.parse()?)
+    Ok(counters
+        .split_whitespace()
+        .nth(field)
+        .with_context(|| format!("{path} has no field {field}"))?
+        .parse()?)
 }
 
 /// `joined` is `uploads` with the shared folder `album`, and behind the project `proxy`.
