@@ -1,7 +1,7 @@
 //! The example home with nothing to do: what its standbys and its active radiator use.
 
 use super::example_home::{self, STAND_INS, wait_until_healthy};
-use super::idle_writes::{self, WriteCounter};
+use super::idle_writes;
 use super::usage::{self, Usage};
 use crate::figures::{Bound, Figure, quantile};
 use crate::group::BenchEnvironment;
@@ -35,7 +35,6 @@ pub fn measure(ground: &BenchEnvironment) -> Result<Vec<Figure>> {
     let active = radiators.iter().position(|radiator| before.runs_on(MAIL) == Some(radiator.name()));
     let active = active.context("mail runs")?;
 
-    let counter = WriteCounter::start(home)?;
     let mut windows = Vec::new();
     for number in 1..=WINDOWS {
         let usages = usage::watch(radiators, &usage::ALL, window)?;
@@ -46,7 +45,6 @@ pub fn measure(ground: &BenchEnvironment) -> Result<Vec<Figure>> {
         }
         windows.push(usages);
     }
-    let quiet = counter.stop(home)?;
 
     let after = wait_until_healthy(home)?;
     let is_same = after.leader == before.leader && after.runs_on(MAIL) == before.runs_on(MAIL);
@@ -54,7 +52,7 @@ pub fn measure(ground: &BenchEnvironment) -> Result<Vec<Figure>> {
 
     let mut figures = figures(&windows, active);
     if super::GROUP.wanted_figures()?.contains(&"idle_disk_writes") {
-        figures.push(idle_writes::measure(ground, &provider, &quiet)?);
+        figures.push(idle_writes::measure(ground, &provider)?);
     }
     Ok(figures)
 }

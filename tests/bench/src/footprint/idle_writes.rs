@@ -12,9 +12,10 @@ use thermidor_model::telemetry::ProbeReport;
 use thermidor_tests::homes::provider::{MAIL, ProviderHome};
 use thermidor_tests::homes::uploads::disk_written_bytes;
 
-/// The probe has a round every five minutes, and delivers in one of twelve.
-const DELIVERIES_PER_DAY: f64 = 24.0;
-const LOGINS_PER_DAY: f64 = 264.0;
+/// With this default the probe has a round every five minutes, and delivers in one of twelve. The login after a delivery
+/// writes more than the other ten, because Dovecot then tidies the mailbox's index.
+const HOURLY: &str = "probe_every: 1h";
+const QUIET_TIME: Duration = Duration::from_secs(60);
 const DAY_S: f64 = 86_400.0;
 
 /// The time from an `apply` to a delivery, and from that to a login.
@@ -24,24 +25,24 @@ const APPLY_DELAY: Duration = Duration::from_secs(4);
 const ROUND_DELAY: Duration = Duration::from_secs(12);
 
 /// Counts what each radiator's disk is given from now on.
-pub struct WriteCounter {
+struct WriteCounter {
     began: Instant,
     before: Vec<u64>,
 }
 
 /// What each radiator's disk was given during some time.
-pub struct CountedWrites {
+struct CountedWrites {
     seconds: f64,
     bytes: Vec<f64>,
 }
 
 impl WriteCounter {
-    pub fn start(home: &Home) -> Result<Self> {
+    fn start(home: &Home) -> Result<Self> {
         let before = flushed_counts(home)?;
         Ok(Self { began: Instant::now(), before })
     }
 
-    pub fn stop(self, home: &Home) -> Result<CountedWrites> {
+    fn stop(self, home: &Home) -> Result<CountedWrites> {
         let after = flushed_counts(home)?;
         let bytes = after.iter().zip(&self.before).map(|(after, before)| (after - before) as f64).collect();
         Ok(CountedWrites { seconds: self.began.elapsed().as_secs_f64(), bytes })
@@ -59,21 +60,35 @@ fn flushed_counts(home: &Home) -> Result<Vec<u64>> {
 }
 
 /// The radiator that writes the most counts.
-pub fn measure(ground: &BenchEnvironment, provider: &ProviderHome, quiet: &CountedWrites) -> Result<Figure> {
+pub fn measure(ground: &BenchEnvironment, provider: &ProviderHome) -> Result<Figure> {
+    let home = &provider.home;
     let frequent = format!("probe_every: {}s", ROUND_INTERVAL.as_secs());
     provider.add_setting(&frequent)?;
-    let delivery = count_next_round(&provider.home, "deliver")?;
-    // The next round keeps its time, but no delivery is due in it any more.
-    provider.edit(&frequent, "probe_every: 1h")?;
-    let login = count_next_round(&provider.home, "envelope")?;
+    let delivery = count_next_round(home, "deliver")?;
 
+    // The next round keeps its time, but no delivery is due in it any more.
+    provider.edit(&frequent, HOURLY)?;
+    let first_login = count_next_round(home, "envelope")?;
+
+    // A short interval brings the next round forward, once the daemon has seen it.
+    provider.edit(HOURLY, "probe_every: 12s")?;
+    std::thread::sleep(Duration::from_secs(2));
+    provider.edit("probe_every: 12s", HOURLY)?;
+    let later_login = count_next_round(home, "envelope")?;
+
+    // The quiet comes last, because a single late write of the home's setup would count 1,440 times.
+    let counter = WriteCounter::start(home)?;
+    std::thread::sleep(QUIET_TIME);
+    let quiet = counter.stop(home)?;
+
+    let rounds = [(&delivery, 24.0), (&first_login, 24.0), (&later_login, 240.0)];
     let mut samples = Vec::new();
-    for (index, radiator) in provider.home.lab.radiators().iter().enumerate() {
-        let day_mb = daily_bytes(quiet, &delivery, &login, index) / 1e6;
-        let [quiet, delivery, login] = [quiet, &delivery, &login]
+    for (index, radiator) in home.lab.radiators().iter().enumerate() {
+        let day_mb = daily_bytes(&quiet, &rounds, index) / 1e6;
+        let [quiet, delivery, first, later] = [&quiet, &delivery, &first_login, &later_login]
             .map(|counted| format!("{:.0} kB in {:.0} s", counted.bytes[index] / 1000.0, counted.seconds));
         ground.log(format!(
-            "{}: quiet {quiet}, with a delivery {delivery}, with a login {login}; so {day_mb:.0} MB a day",
+            "{}: quiet {quiet}, a delivery {delivery}, the next login {first}, a later one {later}; so {day_mb:.0} MB a day",
             radiator.name()
         ));
         samples.push(day_mb);
@@ -108,15 +123,12 @@ fn last_round(home: &Home) -> Result<ProbeReport> {
     mail.and_then(|mail| mail.probe).context("mail was never probed")
 }
 
-fn daily_bytes(
-    quiet: &CountedWrites,
-    delivery: &CountedWrites,
-    login: &CountedWrites,
-    radiator: usize,
-) -> f64 {
+/// `rounds` has each kind of round, and how many of it a day has.
+fn daily_bytes(quiet: &CountedWrites, rounds: &[(&CountedWrites, f64)], radiator: usize) -> f64 {
     let quiet_rate = quiet.bytes[radiator] / quiet.seconds;
     let beyond_quiet = |round: &CountedWrites| (round.bytes[radiator] - quiet_rate * round.seconds).max(0.0);
-    quiet_rate * DAY_S + beyond_quiet(delivery) * DELIVERIES_PER_DAY + beyond_quiet(login) * LOGINS_PER_DAY
+    let of_rounds: f64 = rounds.iter().map(|&(round, count)| beyond_quiet(round) * count).sum();
+    quiet_rate * DAY_S + of_rounds
 }
 
 #[cfg(test)]
@@ -126,7 +138,11 @@ mod tests {
     #[test]
     fn the_quiet_during_a_round_counts_once() {
         let counted = |bytes, seconds| CountedWrites { seconds, bytes: vec![bytes] };
-        let day = daily_bytes(&counted(60.0, 60.0), &counted(1030.0, 30.0), &counted(120.0, 20.0), 0);
+        let day = daily_bytes(
+            &counted(60.0, 60.0),
+            &[(&counted(1030.0, 30.0), 24.0), (&counted(120.0, 20.0), 264.0)],
+            0,
+        );
         assert_eq!(day, 86_400.0 + 24.0 * 1000.0 + 264.0 * 100.0);
     }
 }

@@ -235,7 +235,9 @@ fn table(script: &CommandScript, results: &[ScaleResults]) -> Table {
         let ratio = large.median(index).zip(small.median(index)).map(|(more, less)| number(more / less));
         let mut row = vec![script.lines[index].text.clone()];
         row.extend(results.iter().map(cell));
-        row.push(ratio.unwrap_or_default());
+        if results.len() > 1 {
+            row.extend(ratio);
+        }
         table.add_row(row);
     }
     table
