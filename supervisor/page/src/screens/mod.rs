@@ -52,7 +52,7 @@ pub enum Screen {
 }
 
 impl Screen {
-    pub(crate) const PATHS: [&str; 8] =
+    pub const PATHS: [&str; 8] =
         ["/", "/rooms/{name}", "/mail", "/apps", "/apps/{name}", "/backups", "/system", "/me"];
 
     pub fn at(path: &str, query: &str) -> Option<Self> {
