@@ -53,6 +53,7 @@ pub const GROUPS: &[Group] = &[
     volumes::GROUP,
     volumes::database::GROUP,
     volumes::sync::GROUP,
+    volumes::household::GROUP,
     backup::GROUP,
     spread_backup::GROUP,
     friends::GROUP,

@@ -31,6 +31,12 @@ enum Part {
         /// Its arguments.
         orders: String,
     },
+    /// The server of a disk with slow flushes.
+    #[command(hide = true, name = volumes::SLOW_DISK)]
+    SlowDisk {
+        /// The folder with the disk's file.
+        dir: std::path::PathBuf,
+    },
     /// A friend's vault.
     #[command(hide = true, name = vault::COMMAND)]
     Vault {
@@ -58,6 +64,7 @@ fn run(arguments: Arguments) -> Result<()> {
         None => thermidor_bench::run(&arguments.groups),
         Some(Part::Inside(orders)) => volumes::run_inside(&orders),
         Some(Part::Replica { orders }) => volumes::run_replica(&orders),
+        Some(Part::SlowDisk { dir }) => volumes::serve_slow_disk(&dir),
         Some(Part::Vault { root, listen }) => vault::serve(&root, listen),
         Some(Part::Home(orders)) => backup::home::run(&orders),
         Some(Part::SpreadHome(orders)) => spread_backup::home::run(&orders),

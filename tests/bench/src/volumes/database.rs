@@ -15,7 +15,7 @@ use thermidor_tests::setting;
 
 pub const GROUP: Group = Group {
     name: "database",
-    about: "PostgreSQL on a volume of three replicas, compared with GlusterFS and a folder on the same disk",
+    about: "PostgreSQL on a volume of three replicas, compared with GlusterFS and a folder on equal disks",
     figures: &["database_tps_1", "database_tps_16"],
     chosen_by: None,
     run: measure,

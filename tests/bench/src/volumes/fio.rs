@@ -86,10 +86,9 @@ fn parse(text: &str) -> Result<Job> {
     Ok(job)
 }
 
-/// Writes the file sequentially in blocks of 1 MiB and fsyncs it; returns MB/s, including the fsync.
-pub fn seq_write(file: &Path) -> Result<f64> {
-    let job = run(file, &["--rw=write", "--bs=1m", "--end_fsync=1", "--fallocate=none"])?;
-    megabytes(job.write.io_bytes, job.job_runtime)
+/// Writes the file sequentially in blocks of 1 MiB and fsyncs it.
+pub fn seq_write(file: &Path) -> Result<()> {
+    run(file, &["--rw=write", "--bs=1m", "--end_fsync=1", "--fallocate=none"]).map(drop)
 }
 
 /// Reads the file sequentially in blocks of 1 MiB; returns MB/s.

@@ -1,4 +1,4 @@
-//! GlusterFS for comparison: Debian's package, a volume of three replicas with its bricks on the measured disk,
+//! GlusterFS for comparison: Debian's package, a volume of three replicas with each brick on a disk of its own,
 //! default settings otherwise. It runs in a lab and uses the lab's folders instead of the system's, so its mounts and
 //! processes end with the lab.
 
@@ -19,12 +19,14 @@ const PATIENCE: Duration = Duration::from_secs(60);
 /// A mounted volume. Its processes end when this is dropped, at the latest with the lab.
 pub struct Gluster {
     dir: PathBuf,
+    bricks: [PathBuf; 3],
     _daemon: ChildProcess,
 }
 
 impl Gluster {
-    /// Starts it in that folder and mounts it. It needs the machine's address, since it refuses loopback.
-    pub fn start(dir: &Path, address: Ipv4Addr) -> Result<Self> {
+    /// Starts it in that folder, with its bricks in the others, and mounts it. It needs the machine's address, since it
+    /// refuses loopback.
+    pub fn start(dir: &Path, disks: [PathBuf; 3], address: Ipv4Addr) -> Result<Self> {
         for folder in OWN {
             let own = dir.join(folder.trim_start_matches('/').replace('/', "-"));
             std::fs::create_dir_all(&own)?;
@@ -40,17 +42,15 @@ impl Gluster {
             ensure!(began.elapsed() < PATIENCE, "glusterd does not answer: {e:#}");
             std::thread::sleep(Duration::from_millis(100));
         }
-        let brick = |n: usize| format!("{address}:{}", dir.join(format!("brick{n}")).display());
-        for n in 1..=3 {
-            std::fs::create_dir_all(dir.join(format!("brick{n}")))?;
-        }
+        let bricks = disks.map(|disk| disk.join("brick"));
+        bricks.iter().try_for_each(std::fs::create_dir_all)?;
         // It warns about replicas on one machine, but both sides have them here.
         let create = ["--mode=script", "volume", "create", VOLUME, "replica", "3"];
-        let bricks = [brick(1), brick(2), brick(3)];
-        let bricks: Vec<&str> = bricks.iter().map(String::as_str).collect();
-        tool("gluster", &[&create[..], &bricks, &["force"]].concat())?;
+        let names = bricks.each_ref().map(|brick| format!("{address}:{}", brick.display()));
+        let names = names.each_ref().map(String::as_str);
+        tool("gluster", &[&create[..], &names, &["force"]].concat())?;
         tool("gluster", &["--mode=script", "volume", "start", VOLUME])?;
-        let gluster = Self { dir: dir.to_owned(), _daemon: daemon };
+        let gluster = Self { dir: dir.to_owned(), bricks, _daemon: daemon };
         let point = gluster.mount();
         std::fs::create_dir_all(&point)?;
         let (nice, source) = (priority::OTHERS.to_string(), format!("{address}:/{VOLUME}"));
@@ -61,7 +61,7 @@ impl Gluster {
         loop {
             let probe = point.join("probe");
             let written = std::fs::write(&probe, "x").is_ok();
-            let in_all = (1..=3).all(|n| dir.join(format!("brick{n}/probe")).exists());
+            let in_all = gluster.bricks.iter().all(|brick| brick.join("probe").exists());
             if written && in_all {
                 std::fs::remove_file(&probe)?;
                 return Ok(gluster);
@@ -89,8 +89,8 @@ impl Gluster {
         self.dir.join("mnt")
     }
 
-    pub fn bricks(&self) -> Vec<PathBuf> {
-        (1..=3).map(|n| self.dir.join(format!("brick{n}"))).collect()
+    pub fn bricks(&self) -> &[PathBuf] {
+        &self.bricks
     }
 
     /// Its name in the figures, with the version.

@@ -3,6 +3,7 @@
 
 use super::raft::{Raft, propose};
 use super::tls;
+use super::tool::tool;
 use anyhow::{Context, Result, bail, ensure};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -14,23 +15,27 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use thermidor_fence::lease_page::{LeasePage, PageLease};
 use thermidor_host::priority;
-use thermidor_model::scrub::Pace;
+use thermidor_model::scrub::{Pace, ScrubRecord};
 use thermidor_model::spec::OnDegraded;
 use thermidor_model::state::{Member, Role, Volume};
 use thermidor_model::telemetry::ReplicaState;
 use thermidor_model::{Command, NodeId, Outcome, RadiatorName, ReplicaId, ServiceName, State, VolumeName};
-use thermidor_volume::control::{Configuration, VolumeControl};
+use thermidor_volume::control::{Configuration, ControlError, Status, VolumeControl};
 use thermidor_volume::loop_device::VolumePaths;
 use thermidor_volume::process::{VolumeOptions, prepare, run};
 use thermidor_volume::{Unknown, watchdog};
 use tokio::net::UnixListener;
 
 pub const NODES: [NodeId; 3] = [1, 2, 3];
+/// The radiator whose replica is synced.
+pub const STANDBY: NodeId = 3;
 const PORT: u16 = 47_113;
 /// A home's default, ms.
 const REPLICA_TIMEOUT_MS: u64 = 500;
 /// How long steps that are not measured may take.
 const PATIENCE: Duration = Duration::from_secs(60);
+/// A step that goes through all data may be as slow as this, bytes/s.
+const RATE_MIN: u64 = 20 << 20;
 /// How often a step is checked whose time is not measured, and one whose time is.
 const LOOK: Duration = Duration::from_millis(20);
 const LOOK_TIMED: Duration = Duration::from_millis(2);
@@ -50,17 +55,20 @@ pub fn address(node: NodeId) -> IpAddr {
     IpAddr::V4(Ipv4Addr::new(127, 0, 77, node as u8))
 }
 
-/// A radiator's folders. They are where a lab's radiator has its volumes, so that the lab removes them at its end.
-fn places(root: &Path, node: NodeId) -> VolumePaths {
-    VolumePaths { dir: root.join(format!("volumes/mail-{node}")) }
-}
-
 /// The arguments of a volume process.
 #[derive(Debug, Serialize, Deserialize)]
 struct ProcessArguments {
     node: NodeId,
     root: PathBuf,
+    volume_dir: PathBuf,
     listen: IpAddr,
+    /// As in [`VolumeHome::restart_comparing`].
+    scrub_interval_ms: Option<u64>,
+}
+
+/// Passes follow one another at once, with this interval between two extents.
+fn endless_pace(interval_ms: u64) -> Pace {
+    Pace { pass_every_ms: 1, interval_min_ms: interval_ms, interval_max_ms: interval_ms, ..Pace::default() }
 }
 
 /// Runs as a volume process, like `thermidor volume`. Must be called before any thread starts.
@@ -69,12 +77,13 @@ pub fn run_replica(orders: &str) -> Result<()> {
         eprintln!("refused: {refused}");
     }
     priority::raise(priority::OTHERS);
-    let ProcessArguments { node, root, listen } = serde_json::from_str(orders).context("orders")?;
+    let ProcessArguments { node, root, volume_dir, listen, scrub_interval_ms } =
+        serde_json::from_str(orders).context("orders")?;
     tracing_subscriber::fmt().with_writer(std::io::stderr).with_max_level(tracing::Level::INFO).init();
     let (dir, raft) = (root.join(node.to_string()), root.join("raft.sock"));
     let options = VolumeOptions {
         name: volume()?,
-        dir: places(&root, node).dir,
+        dir: volume_dir,
         link: tls::link(&root, node, &NODES)?,
         lease_page: dir.join("leases"),
         run_dir: dir,
@@ -87,7 +96,7 @@ pub fn run_replica(orders: &str) -> Result<()> {
         watchdog: vec![std::env::current_exe()?.into(), WATCHDOG.into()],
         replica_timeout: Duration::from_millis(REPLICA_TIMEOUT_MS),
         lease: Duration::from_millis(thermidor_model::timing::Timing::default().lease_ms),
-        pace: Pace::default(),
+        pace: scrub_interval_ms.map_or_else(Pace::default, endless_pace),
         trim_every: Duration::from_secs(24 * 3600),
     };
     std::fs::create_dir_all(&options.dir)?;
@@ -124,12 +133,14 @@ pub struct VolumeHome {
     root: PathBuf,
     raft: Arc<Raft>,
     radiators: BTreeMap<NodeId, Radiator>,
+    scrub_interval_ms: Option<u64>,
     runtime: tokio::runtime::Runtime,
 }
 
 impl VolumeHome {
-    /// Starts them in that folder, with a volume of this size that is not attached.
-    pub fn start(root: &Path, size_bytes: u64) -> Result<Self> {
+    /// Starts them in that folder, with a volume of this size that is not attached. Each has its replica in one
+    /// of `disks`.
+    pub fn start(root: &Path, disks: [PathBuf; 3], size_bytes: u64) -> Result<Self> {
         tls::issue(root, &NODES)?;
         let mut state = State::default();
         let service = ServiceName::new(SERVICE).map_err(|e| anyhow::anyhow!("{e}"))?;
@@ -151,18 +162,18 @@ impl VolumeHome {
         };
         state.volumes.insert(volume()?, record);
         let mut radiators = BTreeMap::new();
-        for node in NODES {
+        for (node, disk) in NODES.into_iter().zip(disks) {
             let ip = address(node);
             let name = RadiatorName::new(format!("r{node}")).map_err(|e| anyhow::anyhow!("{e}"))?;
             state
                 .members
                 .insert(node, Member { name, address: (ip, 1).into(), role: Role::Radiator, off: None });
             let dir = root.join(node.to_string());
-            for dir in [&dir, &root.join("volumes")] {
+            for dir in [&dir, &disk] {
                 std::fs::create_dir_all(dir).with_context(|| format!("make {}", dir.display()))?;
             }
             let page = LeasePage::create(&dir.join("leases")).context("make a lease page")?;
-            let places = places(root, node);
+            let places = VolumePaths { dir: disk.join(format!("mail-{node}")) };
             let control = VolumeControl::new(&dir, volume()?);
             radiators.insert(node, Radiator { ip, places, control, page, child: None });
         }
@@ -176,7 +187,7 @@ impl VolumeHome {
             UnixListener::bind(root.join("raft.sock")).context("listen for proposals")?
         };
         runtime.spawn(raft.clone().serve(listener));
-        let mut home = Self { root: root.to_owned(), raft, radiators, runtime };
+        let mut home = Self { root: root.to_owned(), raft, radiators, scrub_interval_ms: None, runtime };
         for node in NODES {
             home.launch(node)?;
         }
@@ -189,7 +200,13 @@ impl VolumeHome {
 
     /// Starts a radiator's process and sends it the volume's state.
     pub fn launch(&mut self, node: NodeId) -> Result<()> {
-        let orders = ProcessArguments { node, root: self.root.clone(), listen: self.radiator(node)?.ip };
+        let orders = ProcessArguments {
+            node,
+            root: self.root.clone(),
+            volume_dir: self.radiator(node)?.places.dir.clone(),
+            listen: self.radiator(node)?.ip,
+            scrub_interval_ms: self.scrub_interval_ms,
+        };
         let command: [OsString; 3] =
             [std::env::current_exe()?.into(), REPLICA.into(), serde_json::to_string(&orders)?.into()];
         let log = self.root.join(format!("{node}.log"));
@@ -230,6 +247,63 @@ impl VolumeHome {
         }
         self.configure_all()?;
         Ok(self.runtime.block_on(self.radiator(node)?.control.attach(epoch, epoch))?)
+    }
+
+    /// Sends a request to a radiator's process.
+    pub fn ask<T>(
+        &self,
+        node: NodeId,
+        request: impl AsyncFnOnce(&VolumeControl) -> Result<T, ControlError>,
+    ) -> Result<T> {
+        Ok(self.runtime.block_on(request(&self.radiator(node)?.control))?)
+    }
+
+    pub fn active(&self) -> Result<NodeId> {
+        self.record()?.active.context("the volume is not attached")
+    }
+
+    /// The status of the active's process.
+    pub fn status(&self) -> Result<Status> {
+        self.ask(self.active()?, async |control| control.status().await)
+    }
+
+    fn detach(&self) -> Result<()> {
+        self.ask(self.active()?, async |control| control.detach(false).await)
+    }
+
+    /// Detaches the volume, and attaches it on that radiator. Returns its mount point.
+    pub fn move_to(&self, node: NodeId) -> Result<PathBuf> {
+        self.detach()?;
+        self.promote(node, None)
+    }
+
+    /// Restarts all processes. They then compare the replicas again and again, with this interval between two extents.
+    pub fn restart_comparing(&mut self, scrub_interval_ms: u64) -> Result<()> {
+        self.detach()?;
+        self.scrub_interval_ms = Some(scrub_interval_ms);
+        NODES.into_iter().try_for_each(|node| self.kill9(node))?;
+        NODES.into_iter().try_for_each(|node| self.launch(node))?;
+        self.promote(self.active()?, None)?;
+        self.until_in_sync()
+    }
+
+    /// Compares all replicas at full speed. An error unless they were equal without any repair.
+    pub fn compare_replicas(&self) -> Result<()> {
+        let pass = self.ask(self.active()?, async |control| control.check().await)?;
+        let mut record = ScrubRecord::default();
+        self.until("the comparison to end", LOOK, || {
+            record = self.status()?.scrub.unwrap_or_default();
+            Ok(record.pass >= pass && !record.running)
+        })?;
+        let are_equal = record.replicas_match() && record.repaired_ever == 0;
+        ensure!(are_equal && record.compared.len() == NODES.len(), "the replicas differ: {record:?}");
+        Ok(())
+    }
+
+    /// Ends what only a new volume does in the background: ext4 fills its inode tables, and the first comparison is due.
+    pub fn age(&self, mount: &Path) -> Result<()> {
+        tool("mount", &["-o", "remount,noinit_itable", &mount.to_string_lossy()])?;
+        self.compare_replicas()
     }
 
     /// kill -9 of a radiator's process.
@@ -308,8 +382,9 @@ impl VolumeHome {
 
     fn until(&self, what: &str, look: Duration, mut now: impl FnMut() -> Result<bool>) -> Result<()> {
         let began = Instant::now();
+        let timeout = PATIENCE + Duration::from_secs(self.record()?.size_bytes / RATE_MIN);
         while !now()? {
-            ensure!(began.elapsed() < PATIENCE, "after {} s still waiting for {what}", PATIENCE.as_secs());
+            ensure!(began.elapsed() < timeout, "after {} s still waiting for {what}", timeout.as_secs());
             std::thread::sleep(look);
         }
         Ok(())

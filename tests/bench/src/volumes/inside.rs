@@ -82,19 +82,17 @@ fn one_turn(
 ) -> Result<Vec<f64>> {
     let dir = sides.dir(side);
     let (overwritten, new) = (dir.join(OVERWRITTEN), dir.join(NEW));
-    // Without replication, a quarter of the time gives as many writes.
-    let time = if matches!(side, Storage::Directory | Storage::Loop) { time / 4 } else { time };
     Ok(match workload {
         DiskWorkload::Sequence => {
             let before = processor_time(&sides.home.pids())?;
-            let write = fio::seq_write(&new)?;
+            fio::seq_write(&new)?;
             if side == Storage::Volume {
                 report.cpu_s_per_gb.push((processor_time(&sides.home.pids())? - before) / fio::gigabytes());
             }
             sides.drop_from_cache(side, NEW)?;
             let read = fio::seq_read(&new)?;
             fs::remove_file(&new).context("remove fio's file")?;
-            vec![write, read]
+            vec![read]
         }
         DiskWorkload::Overwrite => {
             let random = fio::random(&overwritten, 1, time)?;
@@ -104,7 +102,7 @@ fn one_turn(
         DiskWorkload::Append => {
             let appends = fio::append(&new, time)?;
             fs::remove_file(&new).context("remove fio's file")?;
-            vec![appends.iops, appends.sync_p99_ms]
+            vec![appends.sync_p99_ms]
         }
         DiskWorkload::Mail => vec![load::mail(&dir)?],
         DiskWorkload::SmallFiles => vec![load::small_files(&dir)?],

@@ -27,6 +27,13 @@ impl GigabitLimit {
         tc(&format!("filter add dev lo parent 1: protocol ip u32 match ip dst {ip}/32 flowid 1:1"))?;
         Ok(limit)
     }
+
+    /// How much was sent to the address so far, with the headers of the packets.
+    pub fn sent_bytes(&self) -> Result<u64> {
+        let counters = tc("-s class show dev lo classid 1:1")?;
+        let mut words = counters.split_whitespace().skip_while(|word| *word != "Sent");
+        Ok(words.nth(1).with_context(|| format!("tc counts no bytes: {counters}"))?.parse()?)
+    }
 }
 
 impl Drop for GigabitLimit {
@@ -37,9 +44,24 @@ impl Drop for GigabitLimit {
     }
 }
 
+/// Waits until a program listens at that address.
+pub fn wait_for_listener(address: SocketAddr) -> Result<()> {
+    let address = address.to_string();
+    let listens =
+        wait_until(PATIENCE, || tool("ss", &["-Hltn", "src", &address]).is_ok_and(|text| !text.is_empty()));
+    ensure!(listens, "nothing listens on {address}");
+    Ok(())
+}
+
+/// Resets the connections to that address, so that what is under way is lost. Returns whether there was one.
+pub fn cut_connections(ip: IpAddr) -> Result<bool> {
+    let cut = tool("ss", &["-HKtn", "state", "established", "dst", &ip.to_string()])?;
+    Ok(!cut.is_empty())
+}
+
 /// Copies a file with `dd` through `socat` to that address, over what `to` holds. Returns the time until it is fsynced.
 pub fn time_dd(from: &Path, ip: IpAddr, to: &Path) -> Result<Duration> {
-    let address = SocketAddr::new(ip, PORT).to_string();
+    let address = SocketAddr::new(ip, PORT);
     let receive = format!(
         r#"socat -u -b 1048576 TCP-LISTEN:{PORT},bind={ip},reuseaddr STDOUT |
            dd of="$0" bs=1M iflag=fullblock conv=notrunc,fsync status=none"#
@@ -51,9 +73,7 @@ pub fn time_dd(from: &Path, ip: IpAddr, to: &Path) -> Result<Duration> {
         .arg(to)
         .spawn()
         .context("start bash")?;
-    let listens =
-        wait_until(PATIENCE, || tool("ss", &["-Hltn", "src", &address]).is_ok_and(|text| !text.is_empty()));
-    ensure!(listens, "socat does not listen on {address}");
+    wait_for_listener(address)?;
     let began = Instant::now();
     tool("bash", &["-o", "pipefail", "-c", &send, &from.to_string_lossy()])?;
     let status = receiver.wait().context("wait for dd")?;

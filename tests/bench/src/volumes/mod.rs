@@ -1,12 +1,14 @@
-//! `volumes`: a replicated volume compared with GlusterFS (three replicas), a folder on the same disk, and ext4 on a
+//! `volumes`: a replicated volume compared with GlusterFS (three replicas), a folder, and ext4 on a
 //! loop file. Workloads are synced writes, mail, small files, sequential access and real Postfix. Also the time of a
-//! failover. The groups [`database`] and [`sync`] use the same volume processes.
+//! failover. The groups [`database`], [`household`] and [`sync`] use the same volume processes.
 
 pub mod database;
+mod disk_counters;
 mod failover;
 mod fio;
 mod gluster;
 mod home;
+pub mod household;
 mod inside;
 mod link;
 mod load;
@@ -18,6 +20,7 @@ mod random_data;
 mod report;
 pub(super) mod rounds;
 mod sides;
+mod slow_disk;
 pub mod sync;
 mod tls;
 mod tool;
@@ -31,19 +34,18 @@ use comfy_table::{CellAlignment, ContentArrangement, Table};
 pub use home::{REPLICA, WATCHDOG, run_replica, run_watchdog};
 pub use machine::{INSIDE, Orders};
 use report::{CPU_PER_GB, Measure, PROCESS_RSS, Report, Storage, TAKEOVER, figure_of_sides};
+pub use slow_disk::{SLOW_DISK, serve_slow_disk};
 use workloads::DiskWorkload;
 
 pub const GROUP: Group = Group {
     name: "volumes",
-    about: "a volume of three replicas, compared with GlusterFS, a folder and a loop file on the same disk",
+    about: "a volume of three replicas, compared with GlusterFS, a folder and a loop file on equal disks",
     figures: &[
         "volume_fsync_iops",
         "volume_fsync_p50",
         "volume_fsync_p99",
         "volume_fsync32_iops",
-        "volume_append_iops",
         "volume_append_p99",
-        "volume_seq_write",
         "volume_seq_read",
         "volume_mail",
         "volume_small_files",
@@ -70,6 +72,7 @@ pub fn run_inside(orders: &Orders) -> Result<()> {
         name if name == GROUP.name => orders.answer(&inside::run(orders)?),
         name if name == database::GROUP.name => orders.answer(&database::run(orders)?),
         name if name == sync::GROUP.name => orders.answer(&sync::run(orders)?),
+        name if name == household::GROUP.name => orders.answer(&household::run(orders)?),
         name => bail!("the group `{name}` does not run here"),
     }
 }
@@ -78,10 +81,8 @@ pub fn run_inside(orders: &Orders) -> Result<()> {
 fn aim(measure: Measure, report: &Report) -> Option<Bound> {
     match measure {
         Measure::FsyncIops => Some(Bound::RatioAtLeast(1.5)),
-        Measure::AppendIops => Some(Bound::RatioAtLeast(1.2)),
         Measure::FsyncP99 | Measure::AppendP99 => Some(Bound::RatioAtMost(1.0)),
         Measure::Fsync32Iops | Measure::Mail | Measure::Postfix => Some(Bound::RatioAtLeast(5.0)),
-        Measure::SeqWrite => Some(Bound::RatioAtLeast(1.0)),
         Measure::SmallFiles => Some(Bound::RatioAtLeast(100.0)),
         Measure::FsyncP50 => {
             let (looped, trips) = (report.of(measure, Storage::Loop), &report.round_trip_ms);

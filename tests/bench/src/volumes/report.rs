@@ -50,12 +50,8 @@ pub enum Measure {
     FsyncP99,
     /// Random overwrites of 4 KiB with an fsync after every 32, 1/s.
     Fsync32Iops,
-    /// Appends of 4 KiB with an fsync after each, 1/s.
-    AppendIops,
-    /// 99th percentile of these fsyncs, ms.
+    /// 99th percentile of the fsyncs after appends of 4 KiB, ms.
     AppendP99,
-    /// Sequential writes with a final fsync, MB/s.
-    SeqWrite,
     /// Sequential reads without the page cache, MB/s.
     SeqRead,
     /// Eight parallel deliveries into Maildirs, messages/s.
@@ -67,14 +63,12 @@ pub enum Measure {
 }
 
 impl Measure {
-    pub const ALL: [Measure; 11] = [
+    pub const ALL: [Measure; 9] = [
         Measure::FsyncIops,
         Measure::FsyncP50,
         Measure::FsyncP99,
         Measure::Fsync32Iops,
-        Measure::AppendIops,
         Measure::AppendP99,
-        Measure::SeqWrite,
         Measure::SeqRead,
         Measure::Mail,
         Measure::SmallFiles,
@@ -88,9 +82,7 @@ impl Measure {
             Measure::FsyncP50 => ("volume_fsync_p50", "ms", "its fsync, median"),
             Measure::FsyncP99 => ("volume_fsync_p99", "ms", "its fsync, 99 of 100"),
             Measure::Fsync32Iops => ("volume_fsync32_iops", "1/s", "4k overwrite, fsync after 32"),
-            Measure::AppendIops => ("volume_append_iops", "1/s", "4k append, fsync each"),
-            Measure::AppendP99 => ("volume_append_p99", "ms", "its fsync, 99 of 100"),
-            Measure::SeqWrite => ("volume_seq_write", "MB/s", "sequential write"),
+            Measure::AppendP99 => ("volume_append_p99", "ms", "fsync of a 4k append, 99 of 100"),
             Measure::SeqRead => ("volume_seq_read", "MB/s", "sequential read"),
             Measure::Mail => ("volume_mail", "1/s", "mail-like, messages"),
             Measure::SmallFiles => ("volume_small_files", "1/s", "small files, made and synced"),

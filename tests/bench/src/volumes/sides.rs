@@ -1,12 +1,14 @@
-//! The compared file systems: a folder on the disk, ext4 on a loop device over a plain file, our volume, GlusterFS.
-//! Each is a folder in which the workloads run.
+//! The compared file systems: a folder, ext4 on a loop device over a plain file, our volume, GlusterFS. Each is a
+//! folder in which the workloads run, and each replica has a [`SlowDisk`] of its own.
 
 use super::gluster::Gluster;
 use super::home::VolumeHome;
 use super::report::Storage;
+use super::slow_disk::SlowDisk;
 use super::tool::tool;
 use anyhow::{Context, Result, ensure};
 use rustix::fs::{Advice, fadvise};
+use std::collections::BTreeMap;
 use std::fs::File;
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
@@ -14,6 +16,7 @@ use std::process::Command;
 
 /// The size of the volume and of the loop file, both sparse.
 pub const SIZE_BYTES: u64 = 2 << 30;
+const DISK_BYTES: u64 = 4 * SIZE_BYTES;
 
 pub struct Sides {
     pub home: VolumeHome,
@@ -23,6 +26,8 @@ pub struct Sides {
     volume: PathBuf,
     /// The version of the in-sync set once it had all three replicas.
     set_version: u64,
+    /// They come last, so that they outlive their users.
+    disks: BTreeMap<Storage, Vec<SlowDisk>>,
 }
 
 /// ext4 on a loop device over a plain file.
@@ -43,7 +48,7 @@ impl Looped {
         let device = Command::new("losetup").args(["--find", "--show", "--direct-io=on", &path]).output()?;
         let device = String::from_utf8(device.stdout).context("the loop device's name")?;
         ensure!(!device.trim().is_empty(), "no loop device for {path}");
-        let mounted = tool("mount", &[device.trim(), &at]);
+        let mounted = tool("mount", &["-o", "noinit_itable", device.trim(), &at]);
         // If it is mounted, the kernel detaches it after the unmount.
         tool("losetup", &["--detach", device.trim()])?;
         mounted?;
@@ -62,19 +67,28 @@ impl Drop for Looped {
 impl Sides {
     /// Creates all four in that folder.
     pub fn make(root: &Path, address: Ipv4Addr) -> Result<Self> {
-        let sub = |name: &str| -> Result<PathBuf> {
-            let dir = root.join(name);
-            std::fs::create_dir_all(&dir).with_context(|| format!("make {}", dir.display()))?;
-            Ok(dir)
-        };
-        let directory = sub("folder")?;
-        let looped = Looped::make(&sub("loop")?)?;
-        let gluster = Gluster::start(&sub("gluster")?, address)?;
-        let home = VolumeHome::start(root, SIZE_BYTES)?;
+        let folder_disk = SlowDisk::make(&root.join("folder"), DISK_BYTES)?;
+        let loop_disk = SlowDisk::make(&root.join("loop"), DISK_BYTES)?;
+        let gluster_disks = SlowDisk::make_three(&root.join("gluster"), DISK_BYTES)?;
+        let volume_disks = SlowDisk::make_three(&root.join("volume"), DISK_BYTES)?;
+
+        let directory = folder_disk.mount();
+        let looped = Looped::make(&loop_disk.mount())?;
+        let bricks = gluster_disks.each_ref().map(SlowDisk::mount);
+        let gluster = Gluster::start(&root.join("gluster"), bricks, address)?;
+        let home = VolumeHome::start(root, volume_disks.each_ref().map(SlowDisk::mount), SIZE_BYTES)?;
         let volume = home.promote(1, None)?;
         home.until_in_sync()?;
+        home.age(&volume)?;
+
+        let disks = BTreeMap::from([
+            (Storage::Directory, vec![folder_disk]),
+            (Storage::Loop, vec![loop_disk]),
+            (Storage::Gluster, gluster_disks.into()),
+            (Storage::Volume, volume_disks.into()),
+        ]);
         let set_version = home.record()?.set_version;
-        Ok(Self { home, gluster, looped, directory, volume, set_version })
+        Ok(Self { home, gluster, looped, directory, volume, set_version, disks })
     }
 
     /// An error if the volume has been without one of its replicas, which would have spared it work.
@@ -85,6 +99,11 @@ impl Sides {
             "a replica left the in-sync set during the measurement"
         );
         Ok(())
+    }
+
+    /// The disks of a side's replicas.
+    pub fn disks(&self, side: Storage) -> &[SlowDisk] {
+        &self.disks[&side]
     }
 
     /// The folder for a side's workloads.

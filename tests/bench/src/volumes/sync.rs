@@ -1,6 +1,6 @@
 //! `sync`: the first sync of a new replica and the resync of one that returns, compared with `dd` over the same link.
 
-use super::home::{VolumeHome, address};
+use super::home::{NODES, STANDBY, VolumeHome, address};
 use super::link::{GIGABIT_MB_PER_S, GigabitLimit, time_dd};
 use super::machine::{self, Orders};
 use super::random_data::RandomData;
@@ -12,7 +12,6 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
-use thermidor_model::NodeId;
 use thermidor_tests::setting;
 
 pub const GROUP: Group = Group {
@@ -37,8 +36,6 @@ const CASES: [SyncCase; 4] = [
     SyncCase { is_first: true, is_gigabit: true },
     SyncCase { is_first: false, is_gigabit: true },
 ];
-/// The radiator whose replica is synced.
-const STANDBY: NodeId = 3;
 /// The size of the data, MiB; `THERMIDOR_BENCH_MIB` overrides it.
 const DATA_MIB: u64 = 512;
 /// Less would be resent from the active's memory of recent writes.
@@ -98,7 +95,9 @@ struct SyncSides {
 
 impl SyncSides {
     fn make(dir: &Path, mib: u64) -> Result<Self> {
-        let home = VolumeHome::start(dir, (2 * mib).max(VOLUME_MIN_MIB) << 20)?;
+        // The lab removes volumes from that folder at its end.
+        let home =
+            VolumeHome::start(dir, NODES.map(|_| dir.join("volumes")), (2 * mib).max(VOLUME_MIN_MIB) << 20)?;
         let in_volume = home.promote(1, None)?.join("data");
         home.until_in_sync()?;
         let (dd_from, dd_to) = (dir.join("dd-from"), dir.join("dd-to"));

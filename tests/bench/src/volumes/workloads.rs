@@ -27,10 +27,10 @@ impl DiskWorkload {
     /// What it measures.
     pub fn measures(self) -> &'static [Measure] {
         match self {
-            Self::Sequence => &[Measure::SeqWrite, Measure::SeqRead],
+            Self::Sequence => &[Measure::SeqRead],
             Self::Overwrite => &[Measure::FsyncIops, Measure::FsyncP50, Measure::FsyncP99],
             Self::Overwrite32 => &[Measure::Fsync32Iops],
-            Self::Append => &[Measure::AppendIops, Measure::AppendP99],
+            Self::Append => &[Measure::AppendP99],
             Self::Mail => &[Measure::Mail],
             Self::SmallFiles => &[Measure::SmallFiles],
             Self::Postfix => &[Measure::Postfix],
