@@ -49,7 +49,8 @@ pub fn measure<T: DeserializeOwned>(
 ) -> Result<T> {
     let options =
         if with_engine { thermidor_tests::options(&home_images())? } else { thermidor_tests::options(&[])? };
-    let lab = Lab::new(&format!("bench-{group}-{}", std::process::id()), &[MACHINE], options)?;
+    let name = format!("bench-{}-{}", group.replace('_', "-"), std::process::id());
+    let lab = Lab::new(&name, &[MACHINE], options)?;
     lab.engines_ready()?;
     let machine = lab.radiator(MACHINE)?;
     // The data folder as a path on the machine: on the measured disk, and short enough for sockets.
