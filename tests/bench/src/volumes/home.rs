@@ -267,14 +267,8 @@ impl VolumeHome {
         self.ask(self.active()?, async |control| control.status().await)
     }
 
-    fn detach(&self) -> Result<()> {
+    pub fn detach(&self) -> Result<()> {
         self.ask(self.active()?, async |control| control.detach(false).await)
-    }
-
-    /// Detaches the volume, and attaches it on that radiator. Returns its mount point.
-    pub fn move_to(&self, node: NodeId) -> Result<PathBuf> {
-        self.detach()?;
-        self.promote(node, None)
     }
 
     /// Restarts all processes. They then compare the replicas again and again, with this interval between two extents.

@@ -86,6 +86,7 @@ impl PhotoLibrary {
     pub fn check_standby(mut self) -> Result<()> {
         self.home.check_running()?;
         self.home.until_in_sync()?;
-        self.check_photos(&self.home.move_to(STANDBY)?)
+        self.home.detach()?;
+        self.check_photos(&self.home.promote(STANDBY, None)?)
     }
 }

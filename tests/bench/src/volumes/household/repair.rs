@@ -6,12 +6,14 @@ use crate::volumes::rounds::{in_turn, rounds};
 use crate::volumes::slow_disk::write_back;
 use crate::volumes::tool::tool;
 use anyhow::{Context, Result, ensure};
+use std::fs::File;
 use std::os::unix::fs::MetadataExt;
-use std::path::Path;
+use std::path::PathBuf;
 use std::process::Command;
-use std::time::Instant;
+use std::time::{Duration, Instant, SystemTime};
 use thermidor_host::disk_space::DiskSpace;
 use thermidor_volume::health::{Checked, FullCheck};
+use thermidor_volume::image::header::DATA_OFFSET;
 
 pub const PAUSE: &str = "repair_pause";
 pub const ROOM: &str = "repair_room";
@@ -33,9 +35,13 @@ pub fn measure(library: &PhotoLibrary, report: &mut HouseholdReport) -> Result<(
         let mut costs = [RepairCost::default(); 2];
         for side in in_turn(round, [0, 1]) {
             let mount = &library.mounts()[side];
-            damage_first_photo(mount)?;
+            let photo = mount.join(PHOTOS).join("0");
+            // This invalidates the checksum over its inode, by which the damage would pass for bit rot on every replica.
+            File::open(&photo)?.set_modified(SystemTime::now())?;
+            write_back(mount)?;
+
             costs[side] = if side == 0 { repair_volume(library)? } else { repair_folder(library)? };
-            let links = mount.join(PHOTOS).join("0").metadata()?.nlink();
+            let links = photo.metadata()?.nlink();
             ensure!(links == 1, "the first photo still has {links} links in {}", mount.display());
         }
 
@@ -47,13 +53,17 @@ pub fn measure(library: &PhotoLibrary, report: &mut HouseholdReport) -> Result<(
     Ok(())
 }
 
-/// Writes a wrong count of links to the device below the mounted file system, and so to all replicas.
-fn damage_first_photo(mount: &Path) -> Result<()> {
-    write_back(mount)?;
-    let device = tool("findmnt", &["--noheadings", "--output", "SOURCE", &mount.to_string_lossy()])?;
+/// Writes a wrong count of links into file systems that are not mounted. Returns how long that took, since it is no part
+/// of a pause.
+fn damage_first_photo(devices: &[String]) -> Result<Duration> {
+    let began = Instant::now();
+    // All replicas must stay equal, whatever times debugfs records.
+    let now = format!("E2FSPROGS_FAKE_TIME={}", jiff::Timestamp::now().as_second());
     let request = format!("set_inode_field /{PHOTOS}/0 links_count 7");
-    tool("debugfs", &["-w", "-n", "-R", &request, &device])?;
-    write_back(mount)
+    for device in devices {
+        tool("env", &[&now, "debugfs", "-w", "-R", &request, device])?;
+    }
+    Ok(began.elapsed())
 }
 
 fn repair_volume(library: &PhotoLibrary) -> Result<RepairCost> {
@@ -64,9 +74,14 @@ fn repair_volume(library: &PhotoLibrary) -> Result<RepairCost> {
     let used_before = DiskSpace::of(&disk.mount())?.used;
     home.ask(active, async |control| control.full_check(FullCheck { accept_loss: false }).await)?;
 
+    let in_image = |image: &PathBuf| format!("{}?offset={DATA_OFFSET}", image.display());
+    let devices: Vec<_> = home.images().iter().map(in_image).collect();
+
     let began = Instant::now();
-    home.move_to(active)?;
-    let pause_s = began.elapsed().as_secs_f64();
+    home.detach()?;
+    let damage_time = damage_first_photo(&devices)?;
+    home.promote(active, None)?;
+    let pause_s = began.elapsed().saturating_sub(damage_time).as_secs_f64();
 
     write_back(&disk.mount())?;
     let room_bytes = DiskSpace::of(&disk.mount())?.used.saturating_sub(used_before);
@@ -83,9 +98,10 @@ fn repair_folder(library: &PhotoLibrary) -> Result<RepairCost> {
 
     let began = Instant::now();
     disk.detach()?;
+    let damage_time = damage_first_photo(&[disk.device().display().to_string()])?;
     let checked = Command::new("e2fsck").args(["-f", "-y", "-z"]).arg(&undo).arg(disk.device()).output()?;
     disk.attach()?;
-    let pause_s = began.elapsed().as_secs_f64();
+    let pause_s = began.elapsed().saturating_sub(damage_time).as_secs_f64();
 
     ensure!(checked.status.code() == Some(ERRORS_CORRECTED), "e2fsck has repaired nothing: {checked:?}");
     let room_mib = undo.metadata()?.len() as f64 / MIB as f64;
