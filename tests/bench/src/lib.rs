@@ -54,6 +54,7 @@ pub const GROUPS: &[Group] = &[
     volumes::GROUP,
     volumes::database::GROUP,
     volumes::sync::GROUP,
+    volumes::household::GROUP,
     backup::GROUP,
     backup::household::GROUP,
     spread_backup::GROUP,
