@@ -80,19 +80,22 @@ mutants:
 
 # BENCH=main has fewer rounds and smaller sizes, so that it ends within half an hour on two cores.
 ifeq ($(BENCH),main)
-override BENCH := takeover volumes mail backup footprint
+override BENCH := takeover volumes mail household_backups footprint
 export THERMIDOR_BENCH_ROUNDS ?= 3
 export THERMIDOR_BENCH_RUNS ?= 6
 export THERMIDOR_BENCH_PERCENT ?= 25
 export THERMIDOR_BENCH_STORM_S ?= 30
 export THERMIDOR_BENCH_VOLUMES ?= volume_fsync,volume_fsync32,volume_append,volume_seq,volume_mail,volume_small,volume_takeover
-export THERMIDOR_BENCH_BACKUP ?= backup_large,restore_large,disk_large
+export THERMIDOR_BENCH_MIB ?= 3000
+export THERMIDOR_BENCH_HOUSEHOLD_BACKUPS ?= backup_photos_small
+else ifeq ($(BENCH),household)
+override BENCH := household_backups household_volumes household_commands
 endif
 
-# Measures, beside other programs in the same run; BENCH=main runs the five main groups, and BENCH=consensus one group.
+# Measures, beside other programs in the same run; BENCH=main or BENCH=household runs several groups, and BENCH=consensus one.
 bench:
 	scripts/setup etcd:etcd-server etcdctl:etcd-client /usr/bin/time:time glusterd:glusterfs-server fio:fio haproxy:haproxy
-	scripts/setup --only pg_createcluster:postgresql socat:socat ssh:openssh-client rclone:rclone
+	scripts/setup --only pg_createcluster:postgresql socat:socat ssh:openssh-client rclone:rclone rsync:rsync
 	cargo build --release -p thermidor -p thermidor-lab -p thermidor-bench
 	target/release/thermidor-bench $(BENCH)
 
