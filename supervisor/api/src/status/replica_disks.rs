@@ -44,7 +44,13 @@ impl HomeStatus {
         let volume = self.volumes.iter().find(|line| line.name == volume)?;
         let replica = volume.replicas.iter().find(|replica| replica.radiator == radiator.name)?;
         let is_folder = matches!(volume.state, VolumeState::Shared | VolumeState::OnOneRadiatorOnly);
-        if is_folder || matches!(replica.state, ReplicaCondition::Failed(_)) {
+        // A replica whose disk is full first fails, and then waits outside the in-sync set.
+        let is_left_out = match replica.state {
+            ReplicaCondition::Failed(_) => true,
+            ReplicaCondition::Waiting => !replica.in_sync,
+            _ => false,
+        };
+        if is_folder || is_left_out {
             return None;
         }
 
@@ -106,6 +112,10 @@ mod tests {
     fn unknown_disks_failed_replicas_and_folders_hold_nothing_up() {
         let mut home = home_with_free_gib([Some(500), Some(0), None]);
         home.volumes[0].replicas[1].state = ReplicaCondition::Failed("its disk is full".into());
+        assert_eq!(home.check_replica_disks(&[("box", 40 * GIB)]), Ok(()));
+
+        home.volumes[0].replicas[1].state = ReplicaCondition::Waiting;
+        home.volumes[0].replicas[1].in_sync = false;
         assert_eq!(home.check_replica_disks(&[("box", 40 * GIB)]), Ok(()));
 
         let mut home = home_with_free_gib([Some(0); 3]);
