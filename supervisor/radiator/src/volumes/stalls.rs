@@ -25,18 +25,27 @@ const STALL_LIMIT: Duration = Duration::from_secs(45);
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(3);
 
+/// A file system is tested only if its device has answered no write for so long. A test writes it back, so more of them
+/// would undo the slow timer of a quiet volume.
+const TEST_AFTER: Duration = Duration::from_secs(8);
+
 /// When a volume last showed each kind of progress.
 #[derive(Debug)]
 struct Progress {
     process_answered: Instant,
     /// When the file system last accepted writes, or the device answered one.
     wrote: Instant,
+    device_wrote: Instant,
     writes_answered: u64,
 }
 
 impl Progress {
     fn new(now: Instant) -> Self {
-        Self { process_answered: now, wrote: now, writes_answered: 0 }
+        Self { process_answered: now, wrote: now, device_wrote: now, writes_answered: 0 }
+    }
+
+    fn needs_test(&self, now: Instant) -> bool {
+        now - self.device_wrote >= TEST_AFTER
     }
 
     /// `activity` is the answer of the volume's process. `is_writable` is false while the last test of the file system
@@ -54,7 +63,11 @@ impl Progress {
         self.process_answered = now;
 
         // Writing much data back takes long, but the device answers all the while.
-        if is_writable || activity.writes_answered != self.writes_answered {
+        let has_written = activity.writes_answered != self.writes_answered;
+        if has_written {
+            self.device_wrote = now;
+        }
+        if is_writable || has_written {
             self.wrote = now;
         }
         self.writes_answered = activity.writes_answered;
@@ -147,7 +160,7 @@ async fn wait_for_stall(containers: &Containers, volumes: &Volumes, served: &Ser
     loop {
         // A test keeps the file system open, which would delay the unmounting after a stop.
         let is_writable = write_test.as_ref().is_none_or(JoinHandle::is_finished);
-        if is_writable && is_running(containers, &served.service) {
+        if is_writable && progress.needs_test(Instant::now()) && is_running(containers, &served.service) {
             let paths = paths.clone();
             write_test = Some(tokio::spawn(async move {
                 // An error is an answer too, and the volume's process deals with its cause.
@@ -201,6 +214,20 @@ mod tests {
 
         let seldom = |second: u64| if second.is_multiple_of(30) { activity(0, 0) } else { None };
         assert_eq!(first_stall(|second| (seldom(second), true)), None, "a starved process");
+    }
+
+    #[test]
+    fn a_volume_is_tested_only_once_its_write_backs_have_ceased() {
+        let began = Instant::now();
+        let mut progress = Progress::new(began);
+        let first_test = (0..180).step_by(3).find(|second: &u64| {
+            let now = began + Duration::from_secs(*second);
+            let is_tested = progress.needs_test(now);
+            let write_backs = (*second).min(60) / 5;
+            progress.check(activity(0, write_backs), true, now, STALL_LIMIT);
+            is_tested
+        });
+        assert_eq!(first_test, Some(69));
     }
 
     #[test]
