@@ -60,7 +60,7 @@ enum BackupSide {
 const SIDES: [BackupSide; 2] = [BackupSide::Thermidor, BackupSide::Restic];
 
 #[derive(Debug, Clone, Copy)]
-enum Workload {
+enum BackedUpData {
     SmallFiles(u64),
     Photos(u64),
 }
@@ -83,8 +83,12 @@ fn measure(ground: &BenchEnvironment) -> Result<Vec<Figure>> {
     let mut all = Vec::new();
     for (size, divisor) in SIZES {
         let scaled = |count: u64| count * percent / 100 / divisor;
-        all.extend(bench.round_trips(&format!("backup_files_{size}"), Workload::SmallFiles(scaled(FILES)))?);
-        all.extend(bench.round_trips(&format!("backup_photos_{size}"), Workload::Photos(photos / divisor))?);
+        all.extend(
+            bench.round_trips(&format!("backup_files_{size}"), BackedUpData::SmallFiles(scaled(FILES)))?,
+        );
+        all.extend(
+            bench.round_trips(&format!("backup_photos_{size}"), BackedUpData::Photos(photos / divisor))?,
+        );
         for earlier in EARLIER_BACKUPS {
             if let Some(name) = bench.wanted_name(&format!("backup_inbox_{size}_{earlier}")) {
                 all.push(bench.new_message(name, scaled(MESSAGES), earlier)?);
@@ -108,7 +112,7 @@ impl HouseholdBackups<'_> {
     }
 
     /// The wanted figures of [`STEPS`] whose names begin with `prefix`.
-    fn round_trips(&self, prefix: &str, workload: Workload) -> Result<Vec<Figure>> {
+    fn round_trips(&self, prefix: &str, workload: BackedUpData) -> Result<Vec<Figure>> {
         let names = STEPS.map(|(step, _)| self.wanted_name(&format!("{prefix}_{step}")));
         if names.iter().all(Option::is_none) {
             return Ok(Vec::new());
@@ -117,11 +121,11 @@ impl HouseholdBackups<'_> {
         let source = self.new_folder()?;
         let volume = source.path().join("volumes/files");
         match workload {
-            Workload::SmallFiles(count) => {
+            BackedUpData::SmallFiles(count) => {
                 self.ground.log(format!("{count} small files"));
                 files::write_small(&volume, count)?;
             }
-            Workload::Photos(count) => {
+            BackedUpData::Photos(count) => {
                 self.ground.log(format!("{count} photos, {} MiB", count * files::PHOTO_MIB));
                 files::write_photos(&volume, count)?;
             }
@@ -137,7 +141,7 @@ impl HouseholdBackups<'_> {
                 seconds[side as usize].push(self.round_trip(side, &folders)?);
                 folders.ensure_restored(fingerprint).with_context(|| format!("{side:?}"))?;
                 // ext4 without a journal avoids inodes that were just freed, which would slow the next restore down.
-                if let Workload::SmallFiles(_) = workload {
+                if let BackedUpData::SmallFiles(_) = workload {
                     kept.push(place);
                 }
             }
