@@ -3,6 +3,7 @@
 
 #![forbid(unsafe_code)]
 
+pub mod disk_counters;
 pub mod homes;
 pub mod image_registry;
 pub mod mail_load;

@@ -9,8 +9,8 @@ use std::time::{Duration, Instant};
 use thermidor_api::{client, request};
 use thermidor_lab::home::Home;
 use thermidor_model::telemetry::ProbeReport;
+use thermidor_tests::disk_counters::DiskCounters;
 use thermidor_tests::homes::provider::{MAIL, ProviderHome};
-use thermidor_tests::homes::uploads::disk_written_bytes;
 
 /// With this default the probe has a round every five minutes, and delivers in one of twelve. The login after a delivery
 /// writes more than the other ten, because Dovecot then tidies the mailbox's index.
@@ -53,8 +53,9 @@ impl WriteCounter {
 fn flushed_counts(home: &Home) -> Result<Vec<u64>> {
     let mut counts = Vec::new();
     for radiator in home.lab.radiators() {
-        flush(&radiator.paths()?.data)?;
-        counts.push(disk_written_bytes(radiator)?);
+        let data = radiator.paths()?.data;
+        flush(&data)?;
+        counts.push(DiskCounters::of(&data)?.written_bytes);
     }
     Ok(counts)
 }

@@ -3,7 +3,6 @@
 //! failover. The groups [`database`], [`household`] and [`sync`] use the same volume processes.
 
 pub mod database;
-mod disk_counters;
 mod failover;
 mod fio;
 mod gluster;

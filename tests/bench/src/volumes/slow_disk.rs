@@ -3,7 +3,6 @@
 //! The device's file is served by FUSE with passthrough. So the kernel reads and writes the page cache of a plain file
 //! directly, and the server is asked only to flush and to discard. It never waits for the real disk, which all share.
 
-use super::disk_counters::DiskCounters;
 use super::load::wait_until;
 use super::tool::tool;
 use crate::processes::ChildProcess;
@@ -19,6 +18,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 use std::time::{Duration, UNIX_EPOCH};
+use thermidor_tests::disk_counters::DiskCounters;
 
 /// The command with which this program serves a disk. It is a process of its own, because one that is killed while it
 /// waits for its own file system never ends.

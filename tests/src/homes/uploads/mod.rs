@@ -5,11 +5,11 @@ use super::apps::{
     request_page, wait_until_whole, write_project_file,
 };
 use super::three_radiators::RADIATORS;
+use crate::disk_counters::DiskCounters;
 use anyhow::{Context, Result, ensure};
 use std::collections::BTreeMap;
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
-use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
@@ -78,26 +78,7 @@ pub fn form_with_disks(test: &str, program: &Path) -> Result<Home> {
 
 /// How many flushes a radiator's own disk has completed.
 pub fn disk_flushes(radiator: &Radiator) -> Result<u64> {
-    const FLUSHES_FIELD: usize = 15;
-    disk_counter(radiator, FLUSHES_FIELD)
-}
-
-/// How much has been written to a radiator's own disk.
-pub fn disk_written_bytes(radiator: &Radiator) -> Result<u64> {
-    const SECTORS_WRITTEN_FIELD: usize = 6;
-    const SECTOR_BYTES: u64 = 512;
-    Ok(disk_counter(radiator, SECTORS_WRITTEN_FIELD)? * SECTOR_BYTES)
-}
-
-fn disk_counter(radiator: &Radiator, field: usize) -> Result<u64> {
-    let disk = radiator.paths()?.data.metadata()?.dev();
-    let path = format!("/sys/dev/block/{}:{}/stat", rustix::fs::major(disk), rustix::fs::minor(disk));
-    let counters = std::fs::read_to_string(&path).with_context(|| format!("read {path}"))?;
-    Ok(counters
-        .split_whitespace()
-        .nth(field)
-        .with_context(|| format!("{path} has no field {field}"))?
-        .parse()?)
+    Ok(DiskCounters::of(&radiator.paths()?.data)?.flushes)
 }
 
 /// `joined` is `uploads` with the shared folder `album`, and behind the project `proxy`.

@@ -3,13 +3,13 @@
 use super::{FOLDER, HouseholdReport, RowSize};
 use crate::figures::quantile;
 use crate::group::BenchEnvironment;
-use crate::volumes::disk_counters::DiskCounters;
 use anyhow::{Result, ensure};
 use std::fs::File;
 use std::io::Write;
 use std::path::Path;
 use std::time::{Duration, Instant};
 use thermidor_lab::disk::mount_script;
+use thermidor_tests::disk_counters::DiskCounters;
 use thermidor_tests::homes::apps::{declare_apps, radiator_of, wait_for_address_at, wait_until_whole};
 use thermidor_tests::homes::uploads::{PLAIN_APP, form_with_disks};
 use thermidor_volume::loop_device::VolumePaths;
