@@ -138,12 +138,15 @@ impl EngineError {
         matches!(self, Self::Refused { why, .. } if why.contains("is already in use"))
     }
 
-    /// After a restart of Docker, containerd or runc may keep a task or a folder of a container that has ended. A
-    /// container with that id then never starts again.
+    /// After a restart of Docker, containerd or runc may keep a task or a folder of a container that has ended. They also
+    /// keep its first process if the lease is paused in the middle of a start. A container with that id then never
+    /// starts again.
     pub(super) fn is_leftover_of(&self, id: &str) -> bool {
-        let sayings =
+        let Self::Refused { why, .. } = self else { return false };
+        let with_id =
             [format!("{id}: already exists"), format!("{id}: file exists"), format!("id exists: {id}")];
-        matches!(self, Self::Refused { why, .. } if sayings.iter().any(|words| why.contains(words)))
+        let without_id = ["cannot start a container in the paused state", "id already in use"];
+        with_id.iter().map(String::as_str).chain(without_id).any(|words| why.contains(words))
     }
 
     pub(super) fn from_bollard(what: &str, error: bollard::errors::Error) -> Self {

@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::net::IpAddr;
 use std::path::Path;
 use std::time::Duration;
-use thermidor_fence::ServiceClock;
+use thermidor_fence::{FenceTarget, ServiceClock};
 use thermidor_host::mountinfo;
 use thermidor_host::threads::blocking;
 use thermidor_model::ServiceName;
@@ -23,6 +23,9 @@ const SILENCE_EVERY: Duration = Duration::from_secs(1);
 
 /// How often a stop checks whether the container's first process has ended.
 const ENDED_EVERY: Duration = Duration::from_millis(10);
+
+/// How long the kernel may take to end what a failed start has left.
+const LEFTOVER_KILL_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A container of this home, running or not, or an app as a whole. An app has the id of its control group, runs while any
 /// part does, and has the pid of the part that has run longest.
@@ -156,6 +159,7 @@ impl Engine {
         let started = self.start_named(&inspected.id, shown).await;
         if started.as_ref().is_err_and(|e| e.is_leftover_of(&inspected.id)) {
             self.unstartable.lock().insert(inspected.id.clone());
+            kill_leftover(&inspected.id).await?;
         } else if matches!(started, Err(EngineError::Refused { .. })) {
             self.note_lost_network(inspected).await?;
         }
@@ -416,6 +420,16 @@ impl Engine {
             ..ContainerStatus::new(service, id)
         }
     }
+}
+
+/// Kills what is in the control group of a container that the engine could not start. The engine does not know of those
+/// processes, and they would keep the volumes mounted.
+async fn kill_leftover(id: &str) -> Result<(), EngineError> {
+    let container = FenceTarget::Container(id.to_owned());
+    blocking(move || container.kill(LEFTOVER_KILL_TIMEOUT)).await.map_err(|e| EngineError::Files {
+        what: "can't end what a failed start has left".into(),
+        source: std::io::Error::other(e),
+    })
 }
 
 /// The planned mounts, from the container's label.

@@ -40,6 +40,59 @@ async fn a_container_of_which_containerd_has_a_leftover_is_replaced() {
     assert_ne!(stage.engine.start(&plan.service, 1).await.unwrap().id, id, "{refusal}");
 }
 
+/// The guard freezes a container whose lease is paused, whatever the engine is doing with it.
+#[tokio::test]
+async fn a_container_that_is_frozen_in_the_middle_of_its_start_is_ended_and_replaced() {
+    let (stage, plan) = (set().await, script("frozen-start", "sleep 600"));
+    for _attempt in 0..20 {
+        assert_eq!(stage.engine.prepare(&plan).await, Readiness::Ready);
+        let id = stage.engine.find(&plan.service).await.unwrap().unwrap().id;
+        let freezer = std::thread::spawn({
+            let id = id.clone();
+            move || freeze_once_created(&id)
+        });
+        let started = stage.engine.start(&plan.service, 1).await;
+        freezer.join().unwrap();
+
+        // The freezer may have come too early or too late.
+        let Err(refusal) = started else {
+            stage.engine.remove(&plan.service).await.unwrap();
+            continue;
+        };
+        assert!(thermidor_fence::FenceTarget::Container(id.clone()).is_empty().unwrap(), "{refusal}");
+        assert_eq!(stage.engine.prepare(&plan).await, Readiness::Ready);
+        assert_ne!(stage.engine.start(&plan.service, 1).await.unwrap().id, id, "{refusal}");
+        return;
+    }
+    panic!("no start was hit between its creation and its first instruction");
+}
+
+/// Freezes a container for two seconds, as soon as containerd has learned of its first process.
+fn freeze_once_created(id: &str) {
+    let pid_file = format!("/run/docker/containerd/daemon/io.containerd.runtime.v2.task/moby/{id}/init.pid");
+    let began = std::time::Instant::now();
+    let pid = loop {
+        if let Some(pid) = std::fs::read_to_string(&pid_file).ok().and_then(|text| text.parse().ok()) {
+            break pid;
+        }
+        assert!(began.elapsed() < Duration::from_secs(60), "{pid_file} does not appear");
+        std::thread::sleep(Duration::from_micros(200));
+    };
+
+    let cgroup = thermidor_services::docker::cgroup_of(pid).unwrap();
+    let (file, frozen, thawed) = if cgroup.folder().join("freezer.state").exists() {
+        ("freezer.state", "FROZEN", "THAWED")
+    } else {
+        ("cgroup.freeze", "1", "0")
+    };
+    let file = cgroup.folder().join(file);
+    std::fs::write(&file, frozen).unwrap();
+    std::thread::sleep(Duration::from_secs(2));
+    if let Err(e) = std::fs::write(&file, thawed) {
+        println!("the control group is gone: {e}");
+    }
+}
+
 #[tokio::test]
 async fn an_image_that_is_built_again_takes_no_step_from_the_cache() {
     let mut stage = set().await;

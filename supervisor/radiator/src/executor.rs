@@ -141,11 +141,9 @@ pub async fn execute(
     Ok(())
 }
 
-/// The engine may have started a container and then hung, so that it was never listed. The guard has it registered.
+/// The engine may have begun a start and then hung or failed, so that it lists nothing. The guard has the container
+/// registered, and hands the service over only once its control group is empty.
 async fn end_unlisted(containers: &Containers, service: &ServiceName) -> anyhow::Result<()> {
-    if containers.shared.lock().engine_trouble.is_none() {
-        return Ok(());
-    }
     containers.kill_registered(service).await.context("ending what the engine has not listed")
 }
 
