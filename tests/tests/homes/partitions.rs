@@ -191,9 +191,15 @@ fn freeze_guard(home: &mut RecordHome, thaw_when: impl FnOnce(&RecordHome, &str)
     } else {
         ensure_ended(&before, &now).unwrap();
     }
-    let holder = status.address_holder().expect("a radiator holds the address");
-    let addresses = home.radiator(holder).unwrap().run("ip", &["-brief", "address"]).unwrap();
-    assert!(addresses.contains(&format!("{}/", home.home.lab.floating())), "{holder} has {addresses}");
+
+    // The address follows the service, and has no holder while it moves.
+    let floating = format!("{}/", home.home.lab.floating());
+    let is_at_service = |s: &Status| {
+        let Some(holder) = s.address_holder() else { return false };
+        let addresses = home.radiator(holder).unwrap().run("ip", &["-brief", "address"]).unwrap();
+        s.runs_on("record") == Some(holder) && addresses.contains(&floating)
+    };
+    home.home.wait(60, "the service's radiator to have the address", is_at_service).unwrap();
 }
 
 #[test]
