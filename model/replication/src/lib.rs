@@ -135,7 +135,7 @@ impl Default for Limits {
             window_bytes: 8 << 20,
             marked_max: 128,
             marked_more_max: 384,
-            marked_ahead_max: 32,
+            marked_ahead_max: 64,
             noted_max: 256,
             copies_max: 4,
             resync_percent: 50,

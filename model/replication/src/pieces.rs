@@ -4,7 +4,7 @@ use super::messages::Op;
 use std::ops::{BitOrAssign, Range};
 use thermidor_model::replica::EXTENT_BYTES;
 
-const PIECES: u64 = u16::BITS as u64;
+const PIECES: u64 = u32::BITS as u64;
 pub const PIECE_BYTES: u64 = EXTENT_BYTES / PIECES;
 
 /// The hash of each piece of an extent. It is empty for a hole.
@@ -12,14 +12,14 @@ pub type PieceHashes = Vec<[u8; 32]>;
 
 /// Some pieces of one extent.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash)]
-pub struct Pieces(u16);
+pub struct Pieces(u32);
 
 impl Pieces {
     pub const NONE: Self = Self(0);
-    pub const ALL: Self = Self(u16::MAX);
+    pub const ALL: Self = Self(u32::MAX);
 
     fn matching(is_wanted: impl Fn(u64) -> bool) -> Self {
-        Self((0..PIECES).filter(|piece| is_wanted(*piece)).map(|piece| 1_u16 << piece).sum())
+        Self((0..PIECES).filter(|piece| is_wanted(*piece)).map(|piece| 1_u32 << piece).sum())
     }
 
     /// The pieces whose hashes differ, or that only one side has.

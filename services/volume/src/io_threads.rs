@@ -42,6 +42,10 @@ pub struct Disk {
     progress: PathBuf,
 }
 
+/// The primary's side of a comparison. The thread that hashes fills it before it compares.
+#[derive(Debug, Default)]
+pub struct LocalHashes(Arc<Mutex<BTreeMap<u64, io::Result<PieceHashes>>>>);
+
 /// Two threads write headers; an older one must not overwrite a newer one.
 #[derive(Debug, Default)]
 struct Headers {
@@ -191,7 +195,7 @@ impl Disk {
                         ahead.into_iter().partition(|extent| image.is_unused(*extent));
                     mark.extend(&accepted);
                     note.extend(&accepted);
-                    let done = image.set_dirty(&note, &forget).and_then(|()| image.mark(&mark, &unmark));
+                    let done = image.mark_and_set_dirty(&mark, &unmark, &note, &forget);
                     answer(done.map_or_else(fail, |()| LocalEvent::Marked { declined }));
                 })
             }
@@ -254,15 +258,29 @@ impl Disk {
         });
     }
 
+    /// Begins to hash the extents that a replica was asked for, so that both sides work at the same time.
+    pub fn begin_comparison(&self, extents: Vec<u64>) -> LocalHashes {
+        let hashes = LocalHashes::default();
+        let results = hashes.0.clone();
+        self.queue(HASHES, move |image| {
+            results.lock().extend(extents.into_iter().map(|extent| (extent, image.hash_to_compare(extent))));
+        });
+        hashes
+    }
+
     /// Finds the pieces in which extents of the image differ from a replica's, by their hashes.
     pub fn compare(
         &self,
+        ours: LocalHashes,
         theirs: Vec<(u64, PieceHashes)>,
         answer: impl FnOnce(BTreeMap<u64, Pieces>) + Send + 'static,
     ) {
         self.queue(HASHES, move |image| {
-            let differing =
-                theirs.iter().map(|(extent, hashes)| (*extent, image.differing_pieces(*extent, hashes)));
+            let mut ours = std::mem::take(&mut *ours.0.lock());
+            let differing = theirs.iter().map(|(extent, theirs)| match ours.remove(extent) {
+                Some(ours) => (*extent, image.differing_pieces(*extent, ours, theirs)),
+                None => (*extent, Pieces::ALL),
+            });
             answer(differing.collect());
         });
     }
@@ -341,8 +359,11 @@ mod tests {
         bytes[..2].copy_from_slice(b"ab");
         let hashes = receiver.recv().unwrap();
         let (sender, receiver) = channel();
-        disk.compare(hashes, move |differing| sender.send(differing).unwrap());
-        assert_eq!(receiver.recv().unwrap(), BTreeMap::from([(0, Pieces::NONE)]));
+        for (asked, expected) in [(vec![0], Pieces::NONE), (vec![], Pieces::ALL)] {
+            let (ours, sender) = (disk.begin_comparison(asked), sender.clone());
+            disk.compare(ours, hashes.clone(), move |differing| sender.send(differing).unwrap());
+            assert_eq!(receiver.recv().unwrap(), BTreeMap::from([(0, expected)]));
+        }
         let (sender, receiver) = channel();
         let look = LocalEffect::Scrub { id: 9, extent: 0 };
         disk.execute(look, &Bytes::new(), move |event| sender.send(event).unwrap());

@@ -143,7 +143,7 @@ pub enum PrimaryEffect {
         session: u64,
         why: String,
     },
-    /// Hash these extents of the local image. Answered by [`PrimaryEvent::Compared`].
+    /// Compare these extents with the local image, as it was at any time since the `AskHashes` for them. Answered by [`PrimaryEvent::Compared`].
     Compare {
         replica: NodeId,
         session: u64,

@@ -5,7 +5,7 @@ use super::{EXTENT_BYTES, Image};
 use std::io;
 
 /// A hole is filled up to the next multiple of this.
-const FILL_BYTES: u64 = 256 << 10;
+const FILL_BYTES: u64 = 512 << 10;
 // So only an extent that the write has changed is touched, which is marked if need be, and is not being scrubbed.
 const _: () = assert!(EXTENT_BYTES.is_multiple_of(FILL_BYTES));
 /// Larger writes would save too few commits to pay for writing their blocks twice.

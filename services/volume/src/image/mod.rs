@@ -381,8 +381,25 @@ impl Image {
     /// Durably adds extents to the activity log; others are removed whenever the disk gets to it. The checksums of the
     /// added extents are invalidated first.
     pub fn mark(&self, mark: &[u64], unmark: &[u64]) -> io::Result<()> {
+        self.mark_and_set_dirty(mark, unmark, &[], &[])
+    }
+
+    /// Does the work of [`Self::mark`] and [`Self::set_dirty`], with one flush for both bitmaps.
+    pub fn mark_and_set_dirty(
+        &self,
+        mark: &[u64],
+        unmark: &[u64],
+        note: &[u64],
+        forget: &[u64],
+    ) -> io::Result<()> {
         self.checksums.invalidate(mark)?;
-        self.change_bits(&self.marks, MARKS_OFFSET, mark, unmark)
+
+        let has_new_marks = self.change_bits(&self.marks, MARKS_OFFSET, mark, unmark)?;
+        let has_new_notes = self.change_bits(&self.map, MAP_OFFSET, note, forget)?;
+        if has_new_marks || has_new_notes {
+            write_back::sync_range(&self.file, MARKS_OFFSET..DATA_OFFSET).map_err(direct_read::sync_error)?;
+        }
+        Ok(())
     }
 
     /// Whether an extent is a hole, and no checksum says that it should have data. In doubt it is not.
@@ -397,15 +414,16 @@ impl Image {
 
     /// Durably adds extents to the dirty-extent map; others are removed whenever the disk gets to it.
     pub fn set_dirty(&self, note: &[u64], forget: &[u64]) -> io::Result<()> {
-        self.change_bits(&self.map, MAP_OFFSET, note, forget)
+        self.mark_and_set_dirty(&[], &[], note, forget)
     }
 
-    fn change_bits(&self, of: &Mutex<Bitmap>, offset: u64, set: &[u64], unset: &[u64]) -> io::Result<()> {
+    /// Returns whether the change has to become durable.
+    fn change_bits(&self, of: &Mutex<Bitmap>, offset: u64, set: &[u64], unset: &[u64]) -> io::Result<bool> {
         let mut bits = of.lock();
-        let Some(bytes) = bits.change(set, unset) else { return Ok(()) };
+        let Some(bytes) = bits.change(set, unset) else { return Ok(false) };
         let at = offset + bytes.start as u64;
-        let flags = if set.is_empty() { ReadWriteFlags::empty() } else { ReadWriteFlags::DSYNC };
-        self.write_through(&bits.bytes()[bytes], at, flags)
+        self.file.write_all_at(&bits.bytes()[bytes], at)?;
+        Ok(!set.is_empty())
     }
 
     /// The extents in the dirty-extent map.

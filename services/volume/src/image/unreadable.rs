@@ -194,16 +194,29 @@ impl Image {
         }
     }
 
+    /// Hashes an extent on the primary, for [`Self::differing_pieces`]. Fails if a part of it is unreadable.
+    pub fn hash_to_compare(&self, extent: u64) -> io::Result<PieceHashes> {
+        if let Ok(true) = self.is_hole(extent) {
+            return Ok(piece_hashes::of_hole().to_vec());
+        }
+        match self.read_whole_or_pieces(extent) {
+            (gathered, None) => Ok(piece_hashes::of(&gathered.bytes)),
+            (_, Some(error)) => Err(error),
+        }
+    }
+
     /// The pieces in which a replica's extent differs from the local one. If the local one is unreadable, its stored
     /// checksum decides. Without a checksum all of it counts as different, and the failed read is recorded.
-    pub fn differing_pieces(&self, extent: u64, theirs: &[[u8; 32]]) -> Pieces {
+    pub fn differing_pieces(
+        &self,
+        extent: u64,
+        ours: io::Result<PieceHashes>,
+        theirs: &[[u8; 32]],
+    ) -> Pieces {
         let theirs = if theirs.is_empty() { piece_hashes::of_hole() } else { theirs };
-        if let Ok(true) = self.is_hole(extent) {
-            return Pieces::differing(piece_hashes::of_hole(), theirs);
-        }
-        let (gathered, error) = self.read_whole_or_pieces(extent);
-        let Some(error) = error else {
-            return Pieces::differing(&piece_hashes::of(&gathered.bytes), theirs);
+        let error = match ours {
+            Ok(ours) => return Pieces::differing(&ours, theirs),
+            Err(error) => error,
         };
 
         let (_, length) = self.place(extent);

@@ -1,7 +1,9 @@
-//! Begins the kernel's write-back of a file, and asks how it went, without a flush of the disk.
+//! Steers the kernel's write-back of a file where an `fdatasync` of all of it would wait too long.
 
+use rustix::mm::{MapFlags, MsyncFlags, ProtFlags, mmap, msync, munmap};
 use std::fs::File;
 use std::io;
+use std::ops::Range;
 use std::os::fd::AsRawFd;
 
 /// Lets the disk begin with what was written so far. An error of the disk is not reported here.
@@ -12,6 +14,20 @@ pub fn begin(file: &File) -> io::Result<()> {
 /// Fails if the disk has refused a write to any part of the file since this open file was last told so.
 pub fn take_error(file: &File) -> io::Result<()> {
     sync_file_range(file, 1, libc::SYNC_FILE_RANGE_WAIT_BEFORE)
+}
+
+/// An `fdatasync` of these bytes alone, which begin at a page. The file must be open for writing, or nothing happens.
+#[allow(unsafe_code, reason = "only `msync` makes a part of a file durable that was written earlier")]
+pub fn sync_range(file: &File, range: Range<u64>) -> io::Result<()> {
+    let length = (range.end - range.start) as usize;
+    // SAFETY: the kernel chooses where the mapping goes. It can't be read or written, and ends in this block.
+    unsafe {
+        let mapping =
+            mmap(std::ptr::null_mut(), length, ProtFlags::empty(), MapFlags::SHARED, file, range.start)?;
+        let synced = msync(mapping, length, MsyncFlags::SYNC);
+        munmap(mapping, length)?;
+        Ok(synced?)
+    }
 }
 
 /// For the first `length` bytes; 0: for all.

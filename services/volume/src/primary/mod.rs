@@ -243,6 +243,7 @@ impl Primary {
             kept_replies: Vec::new(),
             payloads: BTreeMap::new(),
             sessions: BTreeMap::new(),
+            local_hashes: BTreeMap::new(),
             last_logged: BTreeMap::new(),
         });
         let begun = owner_lock.deliver(effects, PrimaryOwner::begin);

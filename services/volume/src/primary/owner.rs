@@ -3,7 +3,7 @@
 
 use super::super::framing::Outgoing;
 use super::super::image::FailedRead;
-use super::super::io_threads::{Disk, error_text, failed};
+use super::super::io_threads::{Disk, LocalHashes, error_text, failed};
 use super::super::owner_lock::OwnerLock;
 use super::super::replica_session::Session;
 use super::super::watched::Changes;
@@ -65,6 +65,8 @@ pub(crate) struct PrimaryOwner {
     /// Payloads by the operation's number, until the protocol no longer needs them.
     pub(crate) payloads: BTreeMap<u64, Bytes>,
     pub(crate) sessions: BTreeMap<(NodeId, u64), Session>,
+    /// The hashes here of the extents that each replica was last asked for.
+    pub(crate) local_hashes: BTreeMap<NodeId, LocalHashes>,
     /// Why the last session to each replica ended; logged once, not at every attempt.
     pub(crate) last_logged: BTreeMap<NodeId, String>,
 }
@@ -285,7 +287,8 @@ impl PrimaryOwner {
             }
             PrimaryEffect::Compare { replica, session, hashes } => {
                 let owner_lock = self.owner_lock.clone();
-                self.disk.compare(hashes, move |differing| {
+                let ours = self.local_hashes.remove(&replica).unwrap_or_default();
+                self.disk.compare(ours, hashes, move |differing| {
                     deliver(
                         &owner_lock,
                         PrimaryInput::Event(PrimaryEvent::Compared { replica, session, differing }),
@@ -329,6 +332,10 @@ impl PrimaryOwner {
             Frame::Op { seq, .. } => self.payloads.get(seq).cloned().unwrap_or_default(),
             _ => Bytes::new(),
         };
+        if let Frame::AskHashes { extents } = &frame {
+            self.local_hashes.insert(replica, self.disk.begin_comparison(extents.clone()));
+        }
+
         let key = (replica, session);
         let sent = self.sessions.get(&key).is_some_and(|s| s.send(Outgoing { frame, payload }));
         if !sent && self.sessions.remove(&key).is_some() {
