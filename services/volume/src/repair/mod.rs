@@ -163,6 +163,8 @@ impl Repair<'_> {
         let origin = Origin { epoch: self.with_state(|state| state.epoch), ..image.origin(dir) };
         let first_changes = match suspect {
             Some(extent) => Ok(Vec::from_iter(Some(extent * EXTENT_BYTES..(extent + 1) * EXTENT_BYTES))),
+            // Without a rehearsal the snapshot may lack room later, but it is still better than none.
+            None if accept_loss => Ok(comparison.changes.clone().unwrap_or_default()),
             None => comparison.changes.clone(),
         };
         let taken = first_changes.and_then(|changes| {

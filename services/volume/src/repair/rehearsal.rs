@@ -82,8 +82,10 @@ pub fn rehearse(
     std::fs::remove_dir_all(&places.dir)?;
 
     checked.and(released)?;
-    let extents = recorder.extents.lock().clone();
-    Ok(Rehearsal { extents, changes: overlay.changes()? })
+    let changes = overlay.changes()?;
+    let mut extents = recorder.extents.lock().clone();
+    extents.extend(changes.iter().map(|block| block.start / EXTENT_BYTES));
+    Ok(Rehearsal { extents, changes })
 }
 
 /// Whether e2fsck could repair the file system does not matter yet, only that it has run to its end.

@@ -95,8 +95,23 @@ impl Snapshots {
     /// Lets the caller's thread wait for the flushes of durable snapshots, before an operation is numbered. Otherwise
     /// [`Self::change_image`] would, and with it all other requests and the replicas' sessions.
     pub fn save_ahead(&self, op: &Op) {
-        let durable = Vec::from_iter(self.known.lock().values().filter(|it| it.about.before_repair).cloned());
-        durable.iter().for_each(|snapshot| snapshot.save_old_data(op));
+        let all = self.all();
+        make_room(&all, op.len);
+        all.iter().filter(|it| it.about.before_repair).for_each(|snapshot| snapshot.save_old_data(op));
+    }
+}
+
+/// Gives up the other snapshots if a change of so many bytes could leave no room for that of a repair.
+pub(super) fn make_room(snapshots: &[Arc<Snapshot>], changed_bytes: u64) {
+    let of_repair = snapshots.iter().find(|it| it.about.before_repair && it.lost().is_none());
+    let Some(file) = of_repair.and_then(|snapshot| snapshot.file()) else { return };
+    let others = Vec::from_iter(snapshots.iter().filter(|it| !it.about.before_repair && it.uses_space()));
+
+    // The image may grow by the change, and each snapshot by the pieces that it touches.
+    let needed_bytes = (changed_bytes + 2 * PIECE_BYTES) * (snapshots.len() as u64 + 1);
+    // The snapshots report an error themselves when they ask for room.
+    if !others.is_empty() && usable_space(file).is_ok_and(|room_bytes| room_bytes < needed_bytes) {
+        others.iter().for_each(|snapshot| snapshot.give_up_at_once("the disk became nearly full"));
     }
 }
 

@@ -40,7 +40,12 @@ const RESERVE_MAX_BYTES: u64 = 1 << 30;
 /// The free space that snapshots may use on a file's disk, bytes; 0: only the reserve for the volume is left.
 pub fn usable_space(file: &File) -> io::Result<u64> {
     let DiskSpace { free, size, .. } = DiskSpace::of_file(file)?;
-    Ok(free.saturating_sub((size / RESERVE_SHARE).clamp(RESERVE_MIN_BYTES, RESERVE_MAX_BYTES)))
+    Ok(free.saturating_sub(reserve_bytes(size)))
+}
+
+/// What snapshots leave free on a disk of this size.
+pub fn reserve_bytes(disk_bytes: u64) -> u64 {
+    (disk_bytes / RESERVE_SHARE).clamp(RESERVE_MIN_BYTES, RESERVE_MAX_BYTES)
 }
 
 /// The copied pieces of one snapshot. One thread at a time copies, any thread reads.

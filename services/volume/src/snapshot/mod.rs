@@ -13,7 +13,7 @@ pub(crate) mod overlay;
 mod purpose;
 
 pub(crate) use before_repair::{needs_image, set_aside};
-pub use copy_on_write::PIECE_BYTES;
+pub use copy_on_write::{PIECE_BYTES, reserve_bytes};
 pub(crate) use copy_on_write::{next_data, usable_space};
 pub use metadata::{SnapshotMethod, folder};
 pub use purpose::SnapshotPurpose;
@@ -188,6 +188,23 @@ impl Snapshot {
         }
     }
 
+    /// Gives the snapshot up, and frees its space before it returns.
+    fn give_up_at_once(&self, why: &str) {
+        self.give_up(why);
+        if let Err(e) = self.truncate() {
+            tracing::warn!(snapshot = %self.about.name, error = %e, "can't free the space of a snapshot");
+        }
+    }
+
+    /// The file that takes its space, if it has one.
+    fn file(&self) -> Option<&File> {
+        match &self.bytes {
+            Bytes::Shared(file) => Some(file),
+            Bytes::Kept { kept, .. } => Some(kept.file()),
+            Bytes::Nothing => None,
+        }
+    }
+
     /// Whether it still uses disk space, even if it was just given up.
     fn uses_space(&self) -> bool {
         !self.tidied.load(Ordering::Relaxed)
@@ -195,11 +212,7 @@ impl Snapshot {
 
     /// Frees the space of a snapshot that was given up.
     fn truncate(&self) -> io::Result<()> {
-        match &self.bytes {
-            Bytes::Shared(file) => file.set_len(0),
-            Bytes::Kept { kept, .. } => kept.file().set_len(0),
-            Bytes::Nothing => Ok(()),
-        }
+        self.file().map_or(Ok(()), |file| file.set_len(0))
     }
 
     fn free_space(&self, why: &str) {
@@ -247,11 +260,7 @@ impl Snapshot {
         if age_ms > AGE_MAX.as_millis() as u64 && !self.about.before_repair {
             return self.give_up(&format!("it was older than {} hours", AGE_MAX.as_secs() / 3600));
         }
-        let file = match &self.bytes {
-            Bytes::Shared(file) => file,
-            Bytes::Kept { kept, .. } => kept.file(),
-            Bytes::Nothing => return,
-        };
+        let Some(file) = self.file() else { return };
         match usable_space(file) {
             Ok(0) => self.give_up("the disk became nearly full"),
             Ok(_) => {}
@@ -285,22 +294,23 @@ impl Snapshots {
     /// space, and the change is tried again.
     pub fn change_image(&self, op: &Op, change: impl Fn() -> io::Result<()>) -> io::Result<()> {
         let gate = self.gate.lock();
+        before_repair::make_room(&gate, op.len);
         for snapshot in &*gate {
             snapshot.save_old_data(op);
             snapshot.ensure_loss_is_durable()?;
         }
-        match change() {
-            Err(e) if e.kind() == io::ErrorKind::StorageFull && gate.iter().any(|s| s.uses_space()) => {
-                for snapshot in gate.iter().filter(|s| s.uses_space()) {
-                    snapshot.give_up("the disk became full");
-                    if let Err(e) = snapshot.truncate() {
-                        tracing::warn!(snapshot = %snapshot.about.name, error = %e, "can't free the space of a snapshot");
-                    }
-                }
-                change()
+
+        // Those of repairs go last.
+        let mut done = change();
+        for is_of_repair in [false, true] {
+            let is_full = done.as_ref().is_err_and(|e| e.kind() == io::ErrorKind::StorageFull);
+            let next = gate.iter().filter(|s| s.uses_space() && s.about.before_repair == is_of_repair);
+            if is_full && next.clone().next().is_some() {
+                next.for_each(|snapshot| snapshot.give_up_at_once("the disk became full"));
+                done = change();
             }
-            done => done,
         }
+        done
     }
 
     /// Loads the snapshots from the disk, and gives up those that may be inexact.
@@ -317,7 +327,7 @@ impl Snapshots {
             }
             let read = SnapshotMetadata::read(&dir);
             let unfinished = matches!(read, Ok(None));
-            match read.and_then(|about| about.map(|about| load_one(&dir, about, of)).transpose()) {
+            match read.and_then(|about| about.map(|about| load_or_give_up(&dir, about, of)).transpose()) {
                 Ok(Some(snapshot)) => {
                     let snapshot = Arc::new(snapshot);
                     self.gate.lock().push(snapshot.clone());
@@ -462,7 +472,9 @@ impl Snapshots {
     /// Gives up snapshots that are too old or use space that the volume may need.
     pub fn drop_if_old_or_large(&self) {
         let now_ms = unix_ms();
-        self.all().iter().for_each(|s| s.drop_if_old_or_large(now_ms));
+        let all = self.all();
+        before_repair::make_room(&all, 0);
+        all.iter().for_each(|s| s.drop_if_old_or_large(now_ms));
     }
 }
 
@@ -478,10 +490,23 @@ fn push(gate: &mut Vec<Arc<Snapshot>>, snapshot: Snapshot) -> Arc<Snapshot> {
     snapshot
 }
 
-fn load_one(dir: &Path, about: SnapshotMetadata, of: &Origin) -> io::Result<Snapshot> {
+/// A repair's snapshot that can't be opened stays listed, so that a person learns of it and still has its list of lost files.
+fn load_or_give_up(dir: &Path, about: SnapshotMetadata, of: &Origin) -> io::Result<Snapshot> {
     if dir.file_name() != Some(about.name.as_str().as_ref()) {
         return Err(io::Error::other("the folder has another name than the snapshot in it"));
     }
+    match load_one(dir, about.clone(), of) {
+        Err(e) if about.before_repair => {
+            let lost =
+                SnapshotMetadata { lost: Some(format!("its files could not be opened: {e}")), ..about };
+            lost.write(dir)?;
+            Ok(Snapshot::new(dir, lost, Bytes::Nothing))
+        }
+        loaded => loaded,
+    }
+}
+
+fn load_one(dir: &Path, about: SnapshotMetadata, of: &Origin) -> io::Result<Snapshot> {
     if about.lost.is_some() {
         return Ok(Snapshot::new(dir, about, Bytes::Nothing));
     }

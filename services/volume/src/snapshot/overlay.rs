@@ -14,7 +14,7 @@ use std::sync::{Arc, OnceLock};
 
 const BLOCK_BYTES: u64 = 4096;
 
-/// What lies below an [`Overlay`]. Every block that is read or written above is read here first.
+/// What lies below an [`Overlay`]. A block that was overwritten as a whole is not read here, since it may be unreadable.
 pub trait Base: Send + Sync + 'static {
     fn size_bytes(&self) -> u64;
     fn read(&self, into: &mut [u8], offset: u64) -> io::Result<()>;
@@ -70,12 +70,21 @@ impl Overlay {
 
     fn look(&self, into: &mut [u8], offset: u64) -> io::Result<()> {
         let written = self.written.read();
-        self.base.read(into, offset)?;
         let end = offset + into.len() as u64;
+        let place = |range: Range<u64>| (range.start - offset) as usize..(range.end - offset) as usize;
+
+        let mut done = offset;
         for block in written.range(offset / BLOCK_BYTES..end.div_ceil(BLOCK_BYTES)) {
             let from = (block * BLOCK_BYTES).max(offset);
             let until = (block * BLOCK_BYTES + BLOCK_BYTES).min(end);
-            self.file.read_exact_at(&mut into[(from - offset) as usize..(until - offset) as usize], from)?;
+            if done < from {
+                self.base.read(&mut into[place(done..from)], done)?;
+            }
+            self.file.read_exact_at(&mut into[place(from..until)], from)?;
+            done = until;
+        }
+        if done < end {
+            self.base.read(&mut into[place(done..end)], done)?;
         }
         Ok(())
     }
@@ -88,10 +97,13 @@ impl Overlay {
                 if (written.len() as u64 + 1) * BLOCK_BYTES > self.written_max_bytes {
                     return Err(io::ErrorKind::StorageFull.into());
                 }
-                let mut whole = [0; BLOCK_BYTES as usize];
-                let whole = &mut whole[..self.block_length(block)];
-                self.base.read(whole, block * BLOCK_BYTES)?;
-                self.file.write_all_at(whole, block * BLOCK_BYTES)?;
+                let start = block * BLOCK_BYTES;
+                let length = self.block_length(block);
+                if offset > start || end < start + length as u64 {
+                    let mut whole = [0; BLOCK_BYTES as usize];
+                    self.base.read(&mut whole[..length], start)?;
+                    self.file.write_all_at(&whole[..length], start)?;
+                }
                 written.insert(block);
             }
         }
@@ -135,5 +147,41 @@ impl Device for Overlay {
 
     fn flush(&self, done: Done) {
         done(Ok(()));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Three blocks of ones, of which the second is unreadable.
+    struct BadSector;
+
+    impl Base for BadSector {
+        fn size_bytes(&self) -> u64 {
+            3 * BLOCK_BYTES
+        }
+
+        fn read(&self, into: &mut [u8], offset: u64) -> io::Result<()> {
+            if offset < 2 * BLOCK_BYTES && offset + into.len() as u64 > BLOCK_BYTES {
+                return Err(rustix::io::Errno::IO.into());
+            }
+            into.fill(1);
+            Ok(())
+        }
+    }
+
+    #[test]
+    fn an_unreadable_block_is_healed_by_a_write_of_all_of_it() {
+        let dir = tempfile::tempdir().unwrap();
+        let overlay = Overlay::new(Arc::new(BadSector), dir.path(), u64::MAX).unwrap();
+        let mut all = vec![0; 3 * BLOCK_BYTES as usize];
+        assert!(overlay.look(&mut all, 0).is_err());
+        assert!(overlay.put(&[7; 512], BLOCK_BYTES).is_err());
+
+        overlay.put(&[7; 4096 + 10], BLOCK_BYTES - 10).unwrap();
+
+        overlay.look(&mut all, 0).unwrap();
+        assert!(all == [vec![1; 4096 - 10], vec![7; 4096 + 10], vec![1; 4096]].concat());
     }
 }

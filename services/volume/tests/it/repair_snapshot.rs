@@ -156,3 +156,40 @@ fn new_data_costs_a_repairs_snapshot_no_write() {
     write(&image, SIZE / 2, SIZE / 2, 2);
     assert!(files() == before && snapshot_bytes(&image) == then);
 }
+
+#[test]
+fn other_snapshots_give_their_room_to_that_of_a_repair() {
+    let (disk, image, bytes) = with_snapshot(EXT4);
+    let other = image.snapshots().begin(&"other".parse().unwrap(), &image.origin(&disk.dir())).unwrap();
+    image.snapshots().commit(&other).unwrap();
+    // One of them can keep the 4 MiB of old data, beside the reserve of 4 MiB.
+    fill_disk(&disk.dir(), 9 * MIB);
+
+    for offset in (0..SIZE / 2).step_by(64 << 10) {
+        write(&image, offset, 64 << 10, 2);
+    }
+
+    assert_eq!(other.lost(), Some("the disk became nearly full"));
+    assert!(snapshot_bytes(&image) == bytes);
+}
+
+#[test]
+fn a_repairs_snapshot_that_cannot_be_opened_stays_listed_as_given_up() {
+    let (disk, image, _) = with_snapshot(EXT4);
+    drop(image);
+    let map = disk.snapshot_dir().join("map");
+    std::fs::rename(&map, map.with_extension("aside")).unwrap();
+    std::fs::create_dir(&map).unwrap();
+
+    for _start in 0..2 {
+        let image = Image::open(&disk.dir().join("image"), &volume(), ReplicaId(1)).unwrap();
+        image.snapshots().load(&image.origin(&disk.dir())).unwrap();
+        let snapshot = image.snapshots().find(&name()).unwrap();
+        assert!(snapshot.lost().unwrap().contains("could not be opened"));
+        // It has missed writes by then, so it must not return with its file.
+        if map.is_dir() {
+            std::fs::remove_dir(&map).unwrap();
+            std::fs::rename(map.with_extension("aside"), &map).unwrap();
+        }
+    }
+}

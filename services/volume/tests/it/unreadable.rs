@@ -18,6 +18,7 @@ use thermidor_model::{Outcome, ReplicaId, SnapshotName};
 use thermidor_replication::{Op, OpKind};
 use thermidor_volume::device::{Device, Done, Fault};
 use thermidor_volume::fuse_export;
+use thermidor_volume::health::FullCheck;
 use thermidor_volume::image::Image;
 use thermidor_volume::image::header::Header;
 use thermidor_volume::image_check::{CheckStage, Loss};
@@ -429,4 +430,35 @@ fn a_repairs_snapshot_loses_only_the_bad_sector_that_a_write_heals() {
         then[1].fill(0);
         assert!(kept == then.as_flattened());
     });
+}
+
+#[test]
+fn a_repair_of_an_unreadable_folder_has_a_snapshot() {
+    let ageing = Ageing::new();
+    // From this size on a block of ext4 is a whole sector, so that writing it heals the sector.
+    let home = Home::over(160, 1, 512 * MIB, |_, _, disk| ageing.mount(disk));
+    let mount = home.attach(1).unwrap();
+    let folder = mount.join("inbox");
+    std::fs::create_dir(&folder).unwrap();
+    deliver(&folder, 0..3);
+    home.detach(1).unwrap();
+
+    let image = home.radiators[&1].places.image();
+    let file_system = format!("{}?offset={MIB}", image.display());
+    let mapped = Process::new("debugfs").args(["-R", "bmap /inbox 0", &file_system]).output().unwrap();
+    let block: u64 = String::from_utf8(mapped.stdout).unwrap().trim().parse().unwrap();
+    // The journal has a copy of the block, so the one in its place gets bytes of its own.
+    let file = File::options().write(true).open(&image).unwrap();
+    file.write_all_at(&film()[..32], MIB + block * SECTOR).unwrap();
+    home.attach(1).unwrap();
+    ageing.lose(&film()[..32], &home, &image);
+
+    home.wait(home.radiators[&1].control.full_check(FullCheck { accept_loss: false })).unwrap();
+    home.detach(1).unwrap();
+    home.attach(1).unwrap();
+
+    let health = home.status(1).health;
+    assert_eq!((&health.damage, health.snapshots.len()), (&None, 1), "{health:?}");
+    home.detach(1).unwrap();
+    home.is_clean(1);
 }

@@ -5,6 +5,9 @@ use super::{HomeStatus, RadiatorLine};
 use crate::format::bytes;
 use crate::states::{ReplicaCondition, VolumeState};
 use thermidor_host::advised::Advised;
+use thermidor_model::ProblemCode;
+use thermidor_model::problem::ProblemSubject;
+use thermidor_volume::snapshot;
 
 /// A smaller write is not worth asking for the status: any service writes as much without asking.
 pub const LARGE_WRITE_BYTES: u64 = 16 << 20;
@@ -23,23 +26,37 @@ impl HomeStatus {
             let Some(free_bytes) = radiator.disk_free_bytes else { continue };
             let growth_bytes: u64 =
                 writes.iter().filter_map(|(volume, size)| self.image_growth(radiator, volume, *size)).sum();
-            let needed_bytes = growth_bytes + RESERVE_BYTES;
-            if growth_bytes > 0 && needed_bytes > free_bytes {
-                let text = format!(
-                    "the disk of {} has {} free, and its replica of the data needs {}",
-                    radiator.name,
-                    bytes(free_bytes),
-                    bytes(needed_bytes)
-                );
-                let hint =
-                    "make room on that disk; `thermidor volume trim NAME` frees what was deleted in a volume";
-                return Err(Advised::new(text, hint));
+            let repaired = writes.iter().find(|(volume, _)| has_snapshot_of_repair(radiator, volume));
+            let mut needed_bytes = growth_bytes + RESERVE_BYTES;
+            if repaired.is_some() {
+                needed_bytes += snapshot::reserve_bytes(radiator.disk_size_bytes.unwrap_or(u64::MAX));
             }
+            if growth_bytes == 0 || needed_bytes <= free_bytes {
+                continue;
+            }
+
+            let text = format!(
+                "the disk of {} has {} free, and its replica of the data needs {}",
+                radiator.name,
+                bytes(free_bytes),
+                bytes(needed_bytes)
+            );
+            let hint = match repaired {
+                Some((volume, _)) => format!(
+                    "make room on that disk, or remove the snapshot from before the repair of {volume}, which keeps all \
+                     that is overwritten; `thermidor status` has the command"
+                ),
+                None => {
+                    "make room on that disk; `thermidor volume trim NAME` frees what was deleted in a volume"
+                        .to_owned()
+                }
+            };
+            return Err(Advised::new(text, hint));
         }
         Ok(())
     }
 
-    /// By how much a write can grow a volume's image on a radiator; `None`: no image there receives it.
+    /// By how much a write can grow a volume's files on a radiator; `None`: no image there receives it.
     fn image_growth(&self, radiator: &RadiatorLine, volume: &str, written_bytes: u64) -> Option<u64> {
         let volume = self.volumes.iter().find(|line| line.name == volume)?;
         let replica = volume.replicas.iter().find(|replica| replica.radiator == radiator.name)?;
@@ -54,9 +71,19 @@ impl HomeStatus {
             return None;
         }
 
+        let stored_bytes = written_bytes + written_bytes / OVERHEAD_SHARE;
+        // What fills no hole is copied into that snapshot, which may have the only good copy of a file.
+        if has_snapshot_of_repair(radiator, &volume.name) {
+            return Some(stored_bytes);
+        }
         let holes_bytes = volume.size_bytes.saturating_sub(replica.used_bytes);
-        Some(holes_bytes.min(written_bytes + written_bytes / OVERHEAD_SHARE))
+        Some(holes_bytes.min(stored_bytes))
     }
+}
+
+fn has_snapshot_of_repair(radiator: &RadiatorLine, volume: &str) -> bool {
+    let subject = ProblemSubject::Volume { name: volume.to_owned() };
+    radiator.problems.iter().any(|it| it.code == ProblemCode::VolumeRepaired && it.subject == subject)
 }
 
 #[cfg(test)]
@@ -106,6 +133,18 @@ mod tests {
         let mut home = home_with_free_gib([Some(500), Some(30), Some(500)]);
         home.volumes[0].replicas[1].used_bytes = 80 * GIB;
         assert_eq!(home.check_replica_disks(&[("box", 40 * GIB)]), Ok(()));
+    }
+
+    #[test]
+    fn the_snapshot_of_a_repair_needs_room_for_what_is_overwritten() {
+        let mut home = home_with_free_gib([Some(500), Some(30), Some(500)]);
+        home.volumes[0].replicas[1].used_bytes = 100 * GIB;
+        let repaired = thermidor_model::Problem::new(ProblemCode::VolumeRepaired, "repaired");
+        home.radiators[1].problems.push(repaired.about(&box_volume()));
+
+        assert_eq!(home.check_replica_disks(&[("box", 20 * GIB)]), Ok(()));
+        let refusal = home.check_replica_disks(&[("box", 28 * GIB)]).unwrap_err();
+        assert!(refusal.text.ends_with("needs 30.5 GiB"), "{refusal:?}");
     }
 
     #[test]
