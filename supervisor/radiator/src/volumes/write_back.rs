@@ -33,9 +33,11 @@ const WRITE_BACK_MAX: Duration = Duration::from_secs(20);
 /// write-back writes nothing.
 const EVERY: Duration = Duration::from_millis(500);
 
-/// If the ingress holds all replies of its service, a quiet volume skips so many turns, and so is written back every 5 s.
+/// If the ingress holds all replies of its service, a quiet volume skips so many turns, and so is written back every 4.5 s.
 /// Each line of a log would otherwise cost the disks two flushes.
-const QUIET_SKIPS: u32 = 9;
+const QUIET_SKIPS: u32 = 8;
+// The manual promises five seconds, of which the write-back itself may take one turn.
+const _: () = assert!(EVERY.as_millis() * (QUIET_SKIPS as u128 + 2) <= 5000);
 /// A volume is quiet if its last write-back wrote less than this, bytes.
 const QUIET_MAX_BYTES: u64 = 64 << 10;
 
@@ -218,7 +220,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_quiet_volume_is_written_back_a_tenth_as_often_as_a_busy_one() {
+    async fn a_quiet_volume_is_written_back_a_ninth_as_often_as_a_busy_one() {
         let [busy, quiet] = ["busy", "quiet"].map(|name| VolumeName::new(name).unwrap());
         let begun = std::cell::RefCell::new(Vec::new());
         let write_back = |volume: VolumeName| {
@@ -242,7 +244,7 @@ mod tests {
             () = repeat(Duration::from_millis(5), both, write_back) => {}
             () = twice => {}
         }
-        assert!(turns.get() >= 11 && count(&busy) > 2, "{:?}", begun.borrow());
+        assert!(turns.get() >= 10 && count(&busy) > 2, "{:?}", begun.borrow());
         assert_eq!(turns_to_skip(None), 0);
     }
 
