@@ -4,7 +4,7 @@
 //! |---|---|---|
 //! | a routine one | those that have changed | some new ones |
 //! | the first of a day, and any other | all of this backup | some older ones too |
-//! | the first of a week | those of all backups, by `restic check` | random packs |
+//! | the first of a week, unless it is the only one | those of all backups, by `restic check` | random packs |
 
 use super::metered::METERED_SAMPLE;
 use super::{DAY_MS, FrozenFiles, JobError, MadeBackup, VaultJob};
@@ -79,7 +79,9 @@ impl VaultJob<'_> {
         record: &mut BackupRecord,
     ) -> Result<(), JobError> {
         let is_metered = self.is_metered().await?;
-        let checks_all = !made.is_recorded || is_first_in(WEEK_MS, record, taken);
+        // In a new repository the proof of this backup covers all.
+        let has_other_backups = made.listing.sizes_of(BlobKind::Snapshots).count() > 1;
+        let checks_all = has_other_backups && (!made.is_recorded || is_first_in(WEEK_MS, record, taken));
         // A small sample must not end a failure that a larger one has found.
         let needs_person = record.failure.as_ref().is_some_and(|it| it.passes == FailureEnds::ByAPerson);
         if needs_person || (checks_all && !is_metered) {
@@ -104,8 +106,10 @@ impl VaultJob<'_> {
         };
         let repository = self.repository(None)?;
         let index_files = proof.listing.sizes_of(BlobKind::Index).collect();
-        let read =
-            self.restic.with_cached_session(&repository, index_files, |session| proof.run(session)).await;
+        // Later backups rely on the index and the folders at the place, so those are downloaded once a day.
+        let uses_cache = is_metered || !is_first_in(DAY_MS, record, taken);
+        let prove = |session: &mut ReadSession| proof.run(session);
+        let read = self.restic.with_proof_session(&repository, index_files, uses_cache, prove).await;
         let checked = read.and_then(|sample| self.record_sample(sample, record));
         if !is_metered {
             return self.record_proof(record, checked).await;

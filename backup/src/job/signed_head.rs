@@ -20,28 +20,29 @@ impl VaultJob<'_> {
         record: &mut BackupRecord,
         now: UnixMs,
     ) -> Result<Option<Head>, JobError> {
-        Ok(self.compare_with_listing(folder, record, now).await?.map(|(head, _)| head))
+        if record.head.is_none() {
+            return Ok(None);
+        }
+        let mut client = self.vault_client().await?;
+        Ok(self.compare_with_listing(&mut client, folder, record, now).await?.map(|(head, _)| head))
     }
 
     /// The same, with the files that the vault has listed.
     pub(super) async fn compare_with_listing(
         &self,
+        client: &mut VaultClient,
         folder: &Folder,
         record: &mut BackupRecord,
         now: UnixMs,
     ) -> Result<Option<(Head, Listing)>, JobError> {
-        if record.head.is_none() {
-            return Ok(None);
-        }
-        let mut client = self.vault_client().await?;
-        let Some(known) = self.last_head(&mut client, folder, record).await? else { return Ok(None) };
+        let Some(known) = self.last_head(client, folder, record).await? else { return Ok(None) };
         let kinds = Vec::from_iter(BlobKind::ALL.into_iter().filter(|kind| *kind != BlobKind::Locks));
         let listed = match client.listing_of(folder, &kinds).await {
             Err(e) if e.is_not_found() && self.is_place => Listing::default(),
             listed => listed?,
         };
         self.ensure_none_missing(known.compare(&listed.head(now)))?;
-        self.verify_doubtful_packs(&mut client, folder, record, &known).await?;
+        self.verify_doubtful_packs(client, folder, record, &known).await?;
         Ok(Some((known, listed)))
     }
 

@@ -38,7 +38,9 @@ impl VaultJob<'_> {
     async fn has_last_backup(&self, record: &mut BackupRecord, now: UnixMs) -> Result<bool, JobError> {
         let folder = self.folder()?;
         let noted = record.head.clone();
-        let Some((head, listing)) = self.compare_with_listing(&folder, record, now).await? else {
+        let mut client = self.vault_client().await?;
+        let Some((head, listing)) = self.compare_with_listing(&mut client, &folder, record, now).await?
+        else {
             return Ok(false);
         };
         // A later head has a backup that was never recorded, and that a restore would take.
@@ -55,7 +57,6 @@ impl VaultJob<'_> {
             return Ok(false);
         }
 
-        let mut client = self.vault_client().await?;
         let keys = head.names(BlobKind::Keys).iter().map(|key| (BlobKind::Keys, *key));
         for (kind, name) in keys.chain([(BlobKind::Snapshots, *snapshot)]).collect::<Vec<_>>() {
             if !client.is_blob_intact(&folder, kind, name).await? {

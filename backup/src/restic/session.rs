@@ -20,18 +20,22 @@ impl Restic {
         self.open(repository, &scratch.0).await?.on_own_thread(work).await
     }
 
-    /// Works on the repository with these index files, given with their sizes. What restic has cached is not downloaded.
-    pub(crate) async fn with_cached_session<T: Send + 'static>(
+    /// Works on the repository with these index files, given with their sizes. Fails if one is damaged. With
+    /// `uses_cache`, what restic has cached is not downloaded.
+    pub(crate) async fn with_proof_session<T: Send + 'static>(
         &self,
         repository: &Repository,
         index_files: Vec<(BlobName, u64)>,
+        uses_cache: bool,
         work: impl FnOnce(&mut ReadSession) -> Result<T, ResticError> + Send + 'static,
     ) -> Result<T, ResticError> {
         let _in_use = self.cache.read().await;
         let scratch = self.scratch_folder();
-        let reader = self.reader(repository, &scratch.0).await?;
-        let reader = reader.with_restic_cache(&self.settings.cache).await?;
-        reader.with_index(index_files).await?.on_own_thread(work).await
+        let mut reader = self.reader(repository, &scratch.0).await?;
+        if uses_cache {
+            reader = reader.with_restic_cache(&self.settings.cache).await?;
+        }
+        reader.with_whole_index(index_files).await?.on_own_thread(work).await
     }
 
     /// If the daemon is killed, the next reduction of the cache deletes it with the rest of `tmp`.

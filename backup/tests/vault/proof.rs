@@ -151,6 +151,34 @@ async fn older_packs_are_read_by_the_first_backup_of_a_day_and_before_a_prune() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_routine_proof_notices_that_an_older_index_file_has_become_short() {
+    let bob = Bob::new().await;
+    let first = scheduled(&bob, &BackupRecord::default(), 1).await;
+    let index = index_files(&bob).remove(0);
+    bob.message(7);
+    let second = scheduled(&bob, &first, 2).await;
+    std::fs::File::options().write(true).open(index).unwrap().set_len(100).unwrap();
+
+    let third = scheduled(&bob, &second, 3).await;
+    assert!(why(&third).0.contains("backup repair mail --at alice"), "{third:?}");
+    assert_eq!(third.proven, second.proven);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_first_backup_of_a_day_downloads_the_index_that_restic_has_cached() {
+    let mut bob = Bob::new().await;
+    let first = scheduled(&bob, &BackupRecord::default(), 1).await;
+    let name = index_files(&bob).remove(0).file_name().unwrap().display().to_string();
+    let downloads = count_requests(&mut bob, format!("GET /bob/mail/index/{name}").leak()).await;
+
+    let routine = scheduled(&bob, &first, 2).await;
+    assert_eq!((&routine.failure, downloads.load(Ordering::SeqCst)), (&None, 0));
+    // The sample of older files has it too, since this repository has so few.
+    let next_day = scheduled(&bob, &routine, 24).await;
+    assert_eq!((next_day.failure, downloads.load(Ordering::SeqCst)), (None, 2));
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn the_first_backup_of_a_week_checks_the_structure_of_all_others() {
     let bob = Bob::new().await;
     let first = scheduled(&bob, &BackupRecord::default(), 1).await;

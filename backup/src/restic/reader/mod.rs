@@ -79,16 +79,24 @@ impl Reader {
         Ok(Self { restic_cache: Some(caches.join(id.to_string())), ..self })
     }
 
-    /// Loads the index files that the repository has now.
+    /// Loads the index files that the repository has now, but for damaged ones. The wanted snapshot may need nothing of
+    /// those, and otherwise its blobs are reported as missing.
     pub(super) async fn with_present_index(self) -> Result<Self, ResticError> {
         let files = self.on_own_thread(|session| session.connection.list_index(&session.route)).await?;
-        self.with_index(files).await
+        let (index, damage) = self.on_own_thread(move |session| session.load_index(&files)).await?;
+        for error in damage {
+            tracing::warn!(%error, "an index file is left out");
+        }
+        Ok(Self { index: Arc::new(index), ..self })
     }
 
-    /// Loads these index files, given with their sizes.
-    pub(super) async fn with_index(self, files: Vec<(BlobName, u64)>) -> Result<Self, ResticError> {
-        let index = self.on_own_thread(move |session| session.load_index(&files)).await?;
-        Ok(Self { index: Arc::new(index), ..self })
+    /// Loads these index files, given with their sizes. Fails if one is damaged.
+    pub(super) async fn with_whole_index(self, files: Vec<(BlobName, u64)>) -> Result<Self, ResticError> {
+        let (index, mut damage) = self.on_own_thread(move |session| session.load_index(&files)).await?;
+        match damage.pop() {
+            Some(error) => Err(error),
+            None => Ok(Self { index: Arc::new(index), ..self }),
+        }
     }
 
     /// Reads several repositories as one. A blob has the same name in each of them.
@@ -274,10 +282,12 @@ impl ReadSession {
         Ok(config.ok_or_else(|| changed("config"))?.id)
     }
 
-    fn load_index(&mut self, files: &[(BlobName, u64)]) -> Result<Index, ResticError> {
+    /// Also returns an error for each damaged file, which is left out.
+    fn load_index(&mut self, files: &[(BlobName, u64)]) -> Result<(Index, Vec<ResticError>), ResticError> {
         let cache = self.reader.cache.clone();
         std::fs::create_dir_all(&cache).map_err(|e| ResticError::of_file(&cache, e))?;
         let mut index = Index::default();
+        let mut damage = Vec::new();
         for &(name, size) in files.iter().filter(|(_, size)| *size <= INDEX_MAX) {
             self.ensure_wanted()?;
             let added = self.cached("index", name, size, |session, file| {
@@ -286,8 +296,7 @@ impl ReadSession {
                 index.add(session.reader.key.decrypt(&mut content)?)
             });
             match added {
-                // The wanted snapshot may need nothing of it. Otherwise its blobs are reported as missing.
-                Err(error @ ResticError::Damaged(_)) => tracing::warn!(%error, "an index file is left out"),
+                Err(error @ ResticError::Damaged(_)) => damage.push(error),
                 added => added?,
             }
         }
@@ -297,7 +306,7 @@ impl ReadSession {
             let is_used = |name| listed.contains(&name) || index.tree_end(name).is_some();
             remove_unused(&cache, is_used).map_err(|e| ResticError::of_file(&cache, e))?;
         }
-        Ok(index)
+        Ok((index, damage))
     }
 
     /// Reads the first `length` bytes of a file of the repository from the cache. They are downloaded if they are not

@@ -33,7 +33,8 @@ async fn five_hourly_services_stay_within_a_free_day_at_backblaze() {
     keep_clear_of_midnight().await;
     let (server, owner) = prepared_bucket().await;
     (0..200).for_each(|number| owner.add_file(&format!("photo-{number}"), number, 200_000));
-    let midnight = clock() - clock() % (24 * HOUR);
+    // The costliest day is the first of a week, on which all backups are checked.
+    let midnight = clock() - clock() % (7 * 24 * HOUR);
     let mut record = owner.back_up(&BackupRecord::default(), midnight - 24 * HOUR).await;
     pad(&server, 100);
 
