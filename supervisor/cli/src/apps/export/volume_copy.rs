@@ -14,6 +14,7 @@ use std::collections::{BTreeSet, HashMap, HashSet};
 use std::ffi::OsString;
 use std::fs::{self, File, Metadata};
 use std::io;
+use std::num::NonZeroU64;
 use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use thermidor_app_data::attributes::FileAttributes;
@@ -25,6 +26,10 @@ const CHUNK_BYTES: u64 = 1 << 20;
 
 /// The journal is committed after so many bytes. A kill or a power cut costs the comparison of that much.
 const COMMIT_BYTES: u64 = 1 << 30;
+
+/// The beginnings of so many files are read before their turn.
+const READ_AHEAD_FILES: usize = 32;
+const READ_AHEAD_BYTES: Option<NonZeroU64> = NonZeroU64::new(128 << 10);
 
 /// The unit of `st_blocks`.
 const BLOCK_BYTES: u64 = 512;
@@ -62,7 +67,16 @@ impl VolumeCopy<'_> {
         walk.visit(Path::new("")).await?;
         while let Some(folder) = walk.folders.last_mut() {
             if let Some(name) = folder.names.pop_first() {
+                let was_there = folder.earlier_names.contains(&name);
                 let path = folder.path.join(name);
+                folder.read_ahead(&walk.source_root, 1)?;
+                // Otherwise the one would be taken for an earlier copy of the other, and moved aside.
+                ensure!(
+                    was_there || walk.earlier_copy(&path)?.is_none(),
+                    "can't copy {}: the target folder takes it for another name, as disks do that ignore case; \
+                     export to a Linux file system, such as ext4",
+                    path.display()
+                );
                 walk.visit(&path).await.with_context(|| format!("can't copy {}", path.display()))?;
             } else if let Some(EnteredFolder { path, original, .. }) = walk.folders.pop() {
                 // Each new entry has changed the folder's time.
@@ -80,6 +94,24 @@ struct EnteredFolder {
     original: Metadata,
     /// Those that are still to be copied.
     names: BTreeSet<OsString>,
+    /// Those of them that the target had when the folder was entered.
+    earlier_names: BTreeSet<OsString>,
+    /// The others, as far as the kernel was not yet asked to read them.
+    unread_names: BTreeSet<OsString>,
+}
+
+impl EnteredFolder {
+    /// Has the kernel begin to read so many more files. A snapshot answers each read only after several processes have
+    /// run, and a copy of small files would mostly wait.
+    fn read_ahead(&mut self, source_root: &OpenFolder, count: usize) -> io::Result<()> {
+        for name in std::iter::from_fn(|| self.unread_names.pop_first()).take(count) {
+            // Not every entry is a file, and the copy reports the errors of those that are.
+            if let Ok(file) = source_root.file(self.path.join(name), false) {
+                rustix::fs::fadvise(file, 0, READ_AHEAD_BYTES, Advice::WillNeed)?;
+            }
+        }
+        Ok(())
+    }
 }
 
 /// Damage of the original is only reported, whereas a failure of the copy ends the export.
@@ -154,8 +186,9 @@ impl CopyWalk<'_> {
         }
 
         let FolderListing { names, error } = FolderListing::read(&self.copy.source.join(path));
-        let mut surplus = self.target_root.existing_folder(path)?.names()?;
-        surplus.retain(|name| !names.contains(name));
+        let in_target = self.target_root.existing_folder(path)?.names()?;
+        let (earlier_names, surplus): (BTreeSet<_>, BTreeSet<_>) =
+            in_target.into_iter().partition(|name| names.contains(name));
         if error.is_some() || !surplus.is_empty() {
             (self.copy.ensure_source)()?;
         }
@@ -166,7 +199,10 @@ impl CopyWalk<'_> {
         if let Some(error) = error {
             self.unreadable.push(Unreadable { path: path.into(), error, saved: Saved::SomeEntries });
         }
-        self.folders.push(EnteredFolder { path: path.into(), original, names });
+        let unread_names = &names - &earlier_names;
+        let mut folder = EnteredFolder { path: path.into(), original, names, earlier_names, unread_names };
+        folder.read_ahead(&self.source_root, READ_AHEAD_FILES)?;
+        self.folders.push(folder);
         Ok(())
     }
 

@@ -37,7 +37,12 @@ impl CopyScene {
     }
 
     /// Copies until the end, or is interrupted after so many chunks and files.
-    fn run(&self, state: SourceState, steps: usize, ensure_source: fn() -> anyhow::Result<()>) -> CopyCounts {
+    fn run(
+        &self,
+        state: SourceState,
+        steps: usize,
+        ensure_source: impl Fn() -> anyhow::Result<()>,
+    ) -> CopyCounts {
         let [source, target, rescued, journal] =
             ["volume", "copy", "rescued", "journal"].map(|name| self.0.path().join(name));
         self.shell("[ ! -e rescued ] || mv rescued $(mktemp -d rescued-XXXXXX)");
@@ -317,4 +322,19 @@ fn everything_readable_of_a_damaged_file_system_is_saved_and_the_rest_is_named()
             assert!(!scene.0.path().join("rescued").exists());
         }
     }
+}
+
+/// On a disk that ignores case, `photos` exists as soon as `Photos` does, without being listed. Here it appears after the listing.
+#[test]
+fn a_name_that_the_target_takes_for_another_ends_the_copy_and_moves_nothing_aside() {
+    let scene = CopyScene::new("mkdir volume/Photos volume/photos copy; touch volume/Photos/1 copy/surplus");
+    let add_alias = || {
+        scene.shell("mkdir copy/photos; touch copy/photos/1");
+        Ok(())
+    };
+
+    let error = scene.run(STOPPED, usize::MAX, add_alias).result.unwrap().err().unwrap();
+
+    assert!(error.to_string().starts_with("can't copy photos: the target folder takes it for"), "{error:#}");
+    assert_eq!(scene.shell("ls rescued"), "surplus\n");
 }
