@@ -144,7 +144,7 @@ fn render(config: &MailConfig) -> Result<BTreeMap<&'static str, String>, ConfigE
     let (mut passwd, mut accounts) = (String::new(), String::new());
     for (local, account) in &config.accounts {
         check("mail account", local, is_account)?;
-        passwd.push_str(&login(local, &account.password_hash)?);
+        passwd.push_str(&login(local, &account.password_hash, "")?);
         accounts.push_str(&format!("{local}@{domain} {local}\n"));
         claim(&mut owners, local, local)?;
     }
@@ -166,7 +166,7 @@ fn render(config: &MailConfig) -> Result<BTreeMap<&'static str, String>, ConfigE
         .map(|(alias, owner)| format!("{alias}@{domain} {owner}@{domain}\n"))
         .collect();
     if let Some(hash) = &config.probe_hash {
-        passwd.push_str(&login(PROBE_ACCOUNT, hash)?);
+        passwd.push_str(&login(PROBE_ACCOUNT, hash, PROBE_SETTINGS)?);
         accounts.push_str(&format!("{PROBE_ACCOUNT}@{domain} {PROBE_ACCOUNT}\n"));
     }
     let settings = format!(
@@ -183,8 +183,12 @@ fn render(config: &MailConfig) -> Result<BTreeMap<&'static str, String>, ConfigE
     ]))
 }
 
-fn login(local: &str, hash: &str) -> Result<String, ConfigError> {
-    Ok(format!("{local}:{{SHA512-CRYPT}}{}::::::\n", checked_hash(local, hash)?))
+/// An index on the volume would cost the disks more than the probe's message. Dovecot builds one for each session instead.
+const PROBE_SETTINGS: &str = "userdb_mail_index_path=MEMORY";
+
+/// A line of Dovecot's password file.
+fn login(local: &str, hash: &str, settings: &str) -> Result<String, ConfigError> {
+    Ok(format!("{local}:{{SHA512-CRYPT}}{}::::::{settings}\n", checked_hash(local, hash)?))
 }
 
 pub(super) fn checked_hash<'a>(local: &str, hash: &'a str) -> Result<&'a str, ConfigError> {

@@ -71,7 +71,8 @@ fn the_probe_has_its_own_login_and_gets_no_aliases() {
     let with = MailConfig { accounts: BTreeMap::new(), probe_hash: Some("$6$a$b".into()), ..config() };
     let files = render(&with).unwrap();
     assert_eq!(files["accounts"], format!("{PROBE_ACCOUNT}@example.org {PROBE_ACCOUNT}\n"));
-    assert_eq!(files["passwd"], format!("{PROBE_ACCOUNT}:{{SHA512-CRYPT}}$6$a$b::::::\n"));
+    let settings = "userdb_mail_index_path=MEMORY";
+    assert_eq!(files["passwd"], format!("{PROBE_ACCOUNT}:{{SHA512-CRYPT}}$6$a$b::::::{settings}\n"));
     assert_eq!(files["aliases"], "");
     let account = config().accounts["marie"].clone();
     let taken = MailConfig { accounts: [(PROBE_ACCOUNT.to_owned(), account)].into(), ..config() };
