@@ -1,6 +1,7 @@
 //! What a log costs the disks. This needs a whole home, because it is the daemon's timer that writes a volume back.
 
 use super::{FOLDER, HouseholdReport, RowSize};
+use crate::backup::files::flush;
 use crate::figures::quantile;
 use crate::group::BenchEnvironment;
 use anyhow::{Result, ensure};
@@ -47,6 +48,8 @@ pub fn measure(ground: &BenchEnvironment, report: &mut HouseholdReport) -> Resul
     let disks = [&replicas[..], std::slice::from_ref(&folder)].concat();
     for size in sizes {
         let lines_per_s = size.of(LINES_PER_S);
+        // The kernel would otherwise write back the home's setup within the window.
+        [&volume].into_iter().chain(&disks).try_for_each(|disk| flush(disk))?;
         let before = disks.iter().map(|disk| DiskCounters::of(disk)).collect::<Result<Vec<_>>>()?;
         write_logs([&volume, &folder], lines_per_s)?;
 
