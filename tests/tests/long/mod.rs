@@ -7,6 +7,7 @@ mod apps_together;
 mod apps_uploads_long;
 mod apps_verdict;
 mod backup_places;
+mod costs_and_room;
 mod damage;
 mod database_restores;
 mod database_under_load;
