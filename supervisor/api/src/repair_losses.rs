@@ -4,7 +4,9 @@ use crate::format::listed;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::path::PathBuf;
+use thermidor_model::event::{CheckOutcome, Fact, RadiatorEvent};
 use thermidor_model::lost_files::{LossKind, LostFile, LostFiles, RestoreAdvice};
+use thermidor_model::name::UnixMs;
 use thermidor_model::{State, VolumeName};
 
 /// So many names are sent to a command.
@@ -95,17 +97,34 @@ pub fn how_to_restore(
     losses: Option<&RepairLosses>,
 ) -> Option<RestoreAdvice> {
     let service = &state.volumes.get(volume)?.service;
-    let mut kept = state.releasable_backups(service).iter().filter(|kept| kept.is_for_repair_of(volume));
-    let backup = kept.next_back()?.clone();
+    let all = state.releasable_backups(service);
+    let kept = Vec::from_iter(all.iter().filter(|kept| kept.is_for_repair_of(volume)));
+    let last = kept.last()?;
+    // An attempt that has failed may have deleted files already, and the backups since then lack those.
+    let before_failures = first_failure_before(state, volume, last.since_ms)
+        .and_then(|failed_ms| kept.iter().rfind(|kept| kept.since_ms <= failed_ms));
+    let backup = (*before_failures.unwrap_or(last)).clone();
 
     let is_complete = losses.is_some_and(|losses| losses.count == 0);
     let paths = if is_complete { Vec::new() } else { paths_to_restore(state, volume, losses) };
-    Some(RestoreAdvice {
-        service: service.clone(),
-        backup,
-        has_earlier_backups: kept.next().is_some(),
-        paths,
-    })
+    Some(RestoreAdvice { service: service.clone(), backup, has_earlier_backups: kept.len() > 1, paths })
+}
+
+/// When the first of the attempts failed that led up to the repair which began at that time.
+fn first_failure_before(state: &State, volume: &VolumeName, began_ms: UnixMs) -> Option<UnixMs> {
+    let mut failed_ms = None;
+    for event in state.events.iter().rev().filter(|event| event.at_ms < began_ms) {
+        match &event.fact {
+            Fact::Radiator(RadiatorEvent::FileSystemChecked { volume: checked, outcome })
+                if checked == volume =>
+            {
+                let CheckOutcome::RepairFailed { .. } = outcome else { break };
+                failed_ms = Some(event.at_ms);
+            }
+            _ => {}
+        }
+    }
+    failed_ms
 }
 
 /// How to get the lost files back, in sentences without the last full stop.
@@ -154,6 +173,7 @@ fn paths_to_restore(state: &State, volume: &VolumeName, losses: Option<&RepairLo
 #[cfg(test)]
 mod tests {
     use super::*;
+    use thermidor_model::event::Event;
     use thermidor_model::kept_backups::{Cutoff, KeepReason, KeptBackup, NamedBackup};
     use thermidor_model::testing::{box_volume, mail, mail_on, serving_home};
 
@@ -186,6 +206,32 @@ mod tests {
         state.declared.as_mut().unwrap().spec.services.insert(mail(), mail_on(box_volume()));
         let lost = ["boxes/marie/Maildir/cur/1", "queue/active/2", "calendars/marie/3"];
         assert_eq!(paths(&state, &lost), ["box/boxes", "box/calendars"]);
+    }
+
+    #[test]
+    fn the_advice_names_the_backup_from_before_the_attempts_that_have_failed() {
+        let failed = || CheckOutcome::RepairFailed { error: "it needs a full check".into() };
+        for (outcomes, expected) in [
+            ([CheckOutcome::Repaired, CheckOutcome::Repaired, CheckOutcome::Repaired], 2),
+            ([CheckOutcome::Repaired, failed(), CheckOutcome::Repaired], 1),
+            ([failed(), failed(), CheckOutcome::Repaired], 0),
+            ([failed(), CheckOutcome::Repaired, CheckOutcome::Repaired], 2),
+        ] {
+            let mut state = serving_home(3, 1);
+            for (epoch, outcome) in (0..).zip(outcomes) {
+                state.kept_backups.entry(mail()).or_default().push(KeptBackup {
+                    reason: KeepReason::Repair { volume: box_volume(), epoch },
+                    since_ms: 1000 * epoch,
+                    before: Cutoff::generation(2),
+                    newest: None,
+                });
+                let fact = RadiatorEvent::FileSystemChecked { volume: box_volume(), outcome }.into();
+                state.events.push_back(Event { number: epoch, at_ms: 1000 * epoch + 1, fact });
+            }
+
+            let advice = how_to_restore(&state, &box_volume(), None).unwrap();
+            assert_eq!(advice.backup.reason, KeepReason::Repair { volume: box_volume(), epoch: expected });
+        }
     }
 
     #[test]
