@@ -27,6 +27,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 use thermidor_api::export::{ExportAnswer, ExportPlan, ExportSource};
 use thermidor_api::format::bytes;
+use thermidor_api::status::HomeStatus;
 use thermidor_api::{CommandError, SnapshotCommand, client, request};
 use thermidor_app_data::volume_files::{completion_record, read_record};
 use thermidor_backup::restore::{BEFORE, OpenFolder};
@@ -34,10 +35,11 @@ use thermidor_host::disk_space::DiskSpace;
 use thermidor_host::paths::Paths;
 use thermidor_host::{clock, durable_file};
 use thermidor_model::app_data::UNNAMED;
+use thermidor_model::problem::ProblemSubject;
 use thermidor_model::restore::MAIL_BOXES;
 use thermidor_model::spec::app_paths::clean;
 use thermidor_model::spec::{APP_RECORDS, AppSpec, MountSource, PartMount, PartSpec};
-use thermidor_model::{ServiceName, SnapshotName, VolumeName};
+use thermidor_model::{ProblemCode, ServiceName, SnapshotName, VolumeName};
 use thermidor_services::docker::Engine;
 use thermidor_services::probe::mail_queue::queued_messages;
 use thermidor_volume::snapshot::SnapshotPurpose;
@@ -83,6 +85,8 @@ pub fn main(paths: &Paths, args: &ExportArgs) -> Result<(), CommandError> {
     let accept_outdated = || if args.yes { Ok(()) } else { ensure_confirmed("Export this copy?", None) };
     let plan = plan_after_end(&args.app, ask, accept_outdated, ENDING_MAX)?;
 
+    let damaged = damaged_volume(&client::ask(paths, request::Status)?, &plan);
+
     let began_ms = clock::unix_ms();
     let name = SnapshotName::new(SnapshotPurpose::export_name(began_ms)).map_err(refused)?;
     let export = Export { paths, args, plan, name, began_ms };
@@ -91,15 +95,21 @@ pub fn main(paths: &Paths, args: &ExportArgs) -> Result<(), CommandError> {
     export.plan.warnings.iter().for_each(|words| eprintln!("warning: {words}"));
     let (app, folder) = (&args.app, args.folder.display());
     warn_of_earlier_copies(&args.folder);
+    let from_backup = format!("`thermidor restore {app} --to FOLDER` fetches the files of its last backup");
     if !unreadable.is_empty() {
         unreadable.iter().take(UNREADABLE_SHOWN).for_each(|line| eprintln!("unreadable: {line}"));
         let text = format!(
             "{folder} has all that is readable of {app}, and {UNREADABLE} there lists the rest ({})",
             unreadable.len()
         );
-        return Err(CommandError::new(text).with_hint(format!(
-            "`thermidor restore {app} --to FOLDER` fetches the files of its last backup"
-        )));
+        return Err(CommandError::new(text).with_hint(from_backup));
+    }
+    if let Some(volume) = damaged {
+        let text = format!(
+            "{folder} has all that is readable of {app}, but files may be missing, because the file system of {volume} \
+             is damaged"
+        );
+        return Err(CommandError::new(text).with_hint(from_backup));
     }
     if args.folder.join(INCOMPLETE).exists() {
         return Err(CommandError::new(format!(
@@ -132,6 +142,16 @@ pub fn main(paths: &Paths, args: &ExportArgs) -> Result<(), CommandError> {
         }
     }
     Ok(())
+}
+
+/// A repair that has failed half way may have deleted files, and no read error shows that.
+fn damaged_volume(home: &HomeStatus, plan: &ExportPlan) -> Option<VolumeName> {
+    let is_damaged = |volume: &&VolumeName| {
+        let subject = ProblemSubject::from(*volume);
+        let mut problems = home.radiators.iter().flat_map(|radiator| &radiator.problems);
+        problems.any(|it| it.code == ProblemCode::VolumeDamaged && it.subject == subject)
+    };
+    plan.volumes.keys().find(is_damaged).cloned()
 }
 
 fn warn_of_earlier_copies(export: &Path) {
