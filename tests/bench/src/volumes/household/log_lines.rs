@@ -21,6 +21,8 @@ pub const LINE: &[u8] = &[b'x'; 100];
 const LINES_PER_S: u64 = 10;
 /// The kernel writes a folder's files back every 30 to 35 s, so this covers two of its periods.
 const WINDOW_S: u64 = 70;
+/// They fill more than two blocks.
+const EARLIER_LINES: usize = 100;
 const FOLDER_DISK_MIB: u64 = 1024;
 
 pub fn measure(ground: &BenchEnvironment, report: &mut HouseholdReport) -> Result<()> {
@@ -48,16 +50,23 @@ pub fn measure(ground: &BenchEnvironment, report: &mut HouseholdReport) -> Resul
     let disks = [&replicas[..], std::slice::from_ref(&folder)].concat();
     for size in sizes {
         let lines_per_s = size.of(LINES_PER_S);
+        let paths = [&volume, &folder].map(|folder| folder.join(format!("log-{lines_per_s}")));
+        let mut logs = paths.iter().map(|path| begin_log(path)).collect::<Result<Vec<_>>>()?;
         // The kernel would otherwise write back the home's setup within the window.
         [&volume].into_iter().chain(&disks).try_for_each(|disk| flush(disk))?;
         let before = disks.iter().map(|disk| DiskCounters::of(disk)).collect::<Result<Vec<_>>>()?;
-        write_logs([&volume, &folder], lines_per_s)?;
+        append_lines(&mut logs, lines_per_s)?;
 
         let mut kib_per_line = Vec::new();
         for (disk, before) in disks.iter().zip(before) {
             let written_bytes = DiskCounters::of(disk)?.since(before).written_bytes;
             kib_per_line.push(written_bytes as f64 / 1024.0 / (lines_per_s * WINDOW_S) as f64);
         }
+        let expected = LINE.repeat(EARLIER_LINES + (lines_per_s * WINDOW_S) as usize);
+        for path in &paths {
+            ensure!(std::fs::read(path)? == expected, "{} lacks lines", path.display());
+        }
+
         ground.log(format!(
             "{lines_per_s} lines/s, KiB each on the replicas and in the folder: {kib_per_line:.2?}"
         ));
@@ -67,22 +76,24 @@ pub fn measure(ground: &BenchEnvironment, report: &mut HouseholdReport) -> Resul
     wait_until_whole(&home, PLAIN_APP.name)
 }
 
-/// Appends lines to a new file in each folder, without fsync.
-fn write_logs(folders: [&Path; 2], lines_per_s: u64) -> Result<()> {
-    let paths = folders.map(|folder| folder.join(format!("log-{lines_per_s}")));
-    let mut logs = paths.iter().map(File::create).collect::<Result<Vec<_>, _>>()?;
-    let lines = lines_per_s * WINDOW_S;
+/// A log is months old. A new file would have a replica fill the hole after it, once, with more than the window's lines.
+fn begin_log(path: &Path) -> Result<File> {
+    let mut log = File::create(path)?;
+    for _ in 0..EARLIER_LINES {
+        log.write_all(LINE)?;
+        log.sync_all()?;
+    }
+    Ok(log)
+}
 
+/// Appends lines to each log, without fsync.
+fn append_lines(logs: &mut [File], lines_per_s: u64) -> Result<()> {
     let began = Instant::now();
-    for number in 1..=lines {
+    for number in 1..=lines_per_s * WINDOW_S {
         logs.iter_mut().try_for_each(|log| log.write_all(LINE))?;
         std::thread::sleep(
             Duration::from_millis(1000 * number / lines_per_s).saturating_sub(began.elapsed()),
         );
-    }
-
-    for path in &paths {
-        ensure!(std::fs::read(path)? == LINE.repeat(lines as usize), "{} lacks lines", path.display());
     }
     Ok(())
 }
