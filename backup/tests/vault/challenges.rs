@@ -63,7 +63,7 @@ async fn an_intact_vault_answers_challenges_about_every_pack() {
     let packs: BTreeSet<String> = bob.packs().iter().map(|p| name_of(p)).collect();
     assert_eq!(bob.in_stock(), packs, "each pack has passed");
     let drawn = bob.challenge_store().len();
-    assert!(drawn > packs.len(), "challenges are drawn from packs that are read back too");
+    assert_eq!(drawn, packs.len(), "each got its challenge when it was sent");
     let asked = bob.ask_all(&first, NOW + HOUR).await;
     assert_eq!(asked.failure, None);
     let sum = asked.asked.clone().unwrap();

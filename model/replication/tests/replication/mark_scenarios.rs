@@ -106,18 +106,18 @@ fn whole(extent: u64) -> Op {
 }
 
 #[test]
-fn a_stream_waits_for_marks_once_in_32_extents_and_leaves_at_most_32_needless_ones() {
+fn a_stream_waits_for_marks_once_in_64_extents_and_leaves_at_most_64_needless_ones() {
     for extents in [100, 1000] {
         let mut follower = Follower::large();
         follower.fill(0..extents);
-        assert!(follower.marks_written as u64 <= 2 + extents.div_ceil(32), "{}", follower.marks_written);
-        assert!(follower.marked().len() as u64 <= extents + 32);
+        assert!(follower.marks_written as u64 <= 3 + extents.div_ceil(64), "{}", follower.marks_written);
+        assert!(follower.marked().len() as u64 <= extents + 64);
         assert_eq!(follower.noted(), follower.marked());
     }
 }
 
 #[test]
-fn photos_from_two_writers_share_marks_and_no_more_stay_marked_than_usual() {
+fn photos_from_two_writers_share_marks_and_only_the_holes_ahead_exceed_the_usual_number() {
     for photos in [40, 400] {
         let mut follower = Follower::large();
         for photo in 0..photos {
@@ -127,7 +127,8 @@ fn photos_from_two_writers_share_marks_and_no_more_stay_marked_than_usual() {
             follower.flush();
         }
         assert!(follower.marks_written as u64 <= 4 + photos / 6, "{}", follower.marks_written);
-        assert!(follower.marked().len() <= Limits::default().marked_max);
+        let Limits { marked_max, marked_ahead_max, .. } = Limits::default();
+        assert!(follower.marked().len() <= marked_max + marked_ahead_max as usize);
     }
 }
 
