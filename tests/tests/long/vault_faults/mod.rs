@@ -162,6 +162,8 @@ fn an_old_state(homes: &FriendHomes) -> Result<()> {
 
     homes.run_ok(&["friend", "rm", "plaine", "--yes"])?;
     homes.pair_with("plaine")?;
+    // The home's own backup may have been tried before plaine confirmed the pairing.
+    homes.run_ok(&["backup", "run", "--to", "plaine"])?;
     taken_by_plaine(homes)
 }
 
