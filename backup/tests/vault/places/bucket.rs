@@ -3,8 +3,9 @@
 use super::bucket_server::{BucketServer, Usage};
 use super::{Owner, foreign_paths};
 use crate::job::{clock, keep_clear_of_midnight, why};
+use crate::restic_process::backup;
 use crate::tie_breaker::{KEY, play_rounds};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use thermidor_backup::place::{PlaceError, untrusted_certificate};
 use thermidor_backup::restic::Secret;
 use thermidor_backup::tie_breaker::Ballot;
@@ -127,6 +128,33 @@ async fn the_daily_sample_finds_damage_and_the_next_backup_does_not_forget_it() 
     let damaged = owner.try_to_back_up(&record, clock()).await.unwrap();
     assert!(why(&damaged).0.contains("`thermidor backup repair mail --at alice`"), "{damaged:?}");
     assert_eq!(why(&owner.try_to_back_up(&damaged, clock()).await.unwrap()).1, FailureEnds::ByAPerson);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_first_backup_of_a_week_checks_the_structure_of_all_others_in_a_bucket() {
+    let (server, owner) = prepared_bucket().await;
+    let index_files = || {
+        let keys = Vec::from_iter(server.contents().objects.keys().cloned());
+        BTreeSet::from_iter(keys.into_iter().filter(|key| key.contains("/index/")))
+    };
+    let week_start = clock() - clock() % (7 * 24 * HOUR);
+    let first = owner.back_up(&BackupRecord::default(), week_start - 48 * HOUR).await;
+
+    // Another backup loses its index. No head names it, and no later backup needs its content.
+    let earlier = index_files();
+    let folder = tempfile::tempdir().unwrap();
+    std::fs::write(folder.path().join("file"), "only in the other backup").unwrap();
+    let open = owner.open().await.unwrap();
+    backup(&owner.bob.restic, &owner.job(&open).repository(None).unwrap(), folder.path()).await.unwrap();
+    drop(open);
+    for key in index_files().difference(&earlier) {
+        server.contents().objects.remove(key);
+    }
+
+    let same_week = owner.back_up(&first, week_start - HOUR).await;
+    let next_week = owner.try_to_back_up(&same_week, week_start).await.unwrap();
+    assert!(why(&next_week).0.contains("`thermidor backup repair mail --at alice`"), "{next_week:?}");
+    assert_eq!(next_week.proven, same_week.proven);
 }
 
 #[tokio::test(flavor = "multi_thread")]

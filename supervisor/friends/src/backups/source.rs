@@ -20,7 +20,7 @@ use thermidor_model::state::State;
 use thermidor_model::volume_history::VolumePosition;
 use thermidor_model::{ServiceName, SnapshotName, VolumeName};
 use thermidor_radiator::volumes::write_back;
-use thermidor_raft::StateWatch;
+use thermidor_raft::{Node, StateWatch};
 use thermidor_volume::control::VolumeControl;
 use thermidor_volume::host_path::Folder;
 use thermidor_volume::image::position::read_position;
@@ -137,48 +137,68 @@ impl BackupSource {
         if mode != BackupMode::Running && !self.volumes.is_empty() {
             self.copies = Some(folder_copy::place(&paths.data).join(self.name.as_str()));
         }
-        let declared_mode = spec.services.get(service).and_then(|s| s.backup.as_ref()?.mode);
-        if declared_mode != Some(BackupMode::Running) {
+        if declared_mode(state, service) != Some(BackupMode::Running) {
             self.databases = self.find_databases(paths).await;
         }
         if mode == BackupMode::Running && !self.databases.is_empty() {
             mode = BackupMode::Paused;
         }
 
+        self.take_at_one_moment(&backups.node, paths, state, service, mode).await?;
+
+        for (name, control) in &self.snapshots {
+            let at = control.mount_snapshot(self.name.clone()).await;
+            self.volumes
+                .push((name.clone(), at.with_context(|| format!("mounting the snapshot of {name}"))?));
+        }
+        Ok(())
+    }
+
+    /// Takes the snapshots and makes the copies, while the service is held as `mode` says.
+    async fn take_at_one_moment(
+        &mut self,
+        node: &Node,
+        paths: &Paths,
+        state: &State,
+        service: &ServiceName,
+        mode: BackupMode,
+    ) -> anyhow::Result<()> {
         let makes_copies = self.copies.is_some() || !self.databases.is_empty();
         let limit = if makes_copies { folder_copy::COPY_MAX + SNAPSHOTS_MAX } else { SNAPSHOTS_MAX };
         // Unless a person has asked for it, volumes that are a moment apart are better than no backup.
         let tolerate = |error: anyhow::Error| {
-            if declared_mode.is_some() {
+            if declared_mode(state, service).is_some() {
                 return Err(error);
             }
             tracing::warn!(%service, "its backup may not be of one moment: {error:#}");
             Ok(())
         };
-        // A hold does that itself. After a failure, which is logged, the snapshots have what was fsynced.
+
+        // A hold writes the volumes back itself. After a failure, which is logged, the snapshots have what was fsynced.
         let mut is_written_back = true;
         if mode == BackupMode::Running {
-            is_written_back = write_back::before_snapshot(&backups.node, state, service).await.is_none();
+            is_written_back = write_back::before_snapshot(node, state, service).await.is_none();
         }
-        let hold = HoldClaim::make(&backups.node, state, service, mode, limit).await;
+        let hold = HoldClaim::make(node, state, service, mode, limit).await;
         is_written_back &= hold.is_ok();
         let hold = match hold {
             Ok(hold) => hold,
             Err(e) => tolerate(e).map(|()| None)?,
         };
+
         // Read first, so that a backup never claims a write that it lacks.
         let positions = self.read_positions(paths, state).await;
         let frozen = self.freeze().await;
         let positions_after = self.read_positions(paths, state).await;
         let copied = self.databases.make().await;
         let released = match hold {
-            Some(hold) => hold.release(&backups.node).await,
+            Some(hold) => hold.release(node).await,
             None => Ok(()),
         };
         frozen?;
         self.positions = positions?;
         self.is_at_positions = is_written_back && positions_after? == self.positions;
-        let now = backups.node.state().borrow();
+        let now = node.state().borrow();
         let is_torn = now.has_swapped_since(state, service);
         anyhow::ensure!(!is_torn, "a restore has exchanged the files of {service} meanwhile");
         self.images = state.images_of_data(service);
@@ -188,12 +208,6 @@ impl BackupSource {
         if let Err(e) = copied {
             tolerate(e)?;
             self.databases.remove().await;
-        }
-
-        for (name, control) in &self.snapshots {
-            let at = control.mount_snapshot(self.name.clone()).await;
-            self.volumes
-                .push((name.clone(), at.with_context(|| format!("mounting the snapshot of {name}"))?));
         }
         Ok(())
     }
@@ -302,6 +316,10 @@ impl BackupSource {
     }
 }
 
+fn declared_mode(state: &State, service: &ServiceName) -> Option<BackupMode> {
+    state.declared_service(service)?.backup.as_ref()?.mode
+}
+
 async fn remove(control: &VolumeControl, name: SnapshotName) {
     // Unmounting one that was never mounted fails; only the removal matters.
     let unmounted = control.unmount_snapshot(name.clone()).await;
@@ -318,6 +336,7 @@ mod tests {
     use thermidor_model::replica::Position;
     use thermidor_model::restore::{Restore, RestoreStage};
     use thermidor_model::testing::{box_volume, mail, serving_home};
+    use thermidor_testing::small_home::SmallHome;
     use tokio::sync::watch;
 
     #[test]
@@ -347,6 +366,27 @@ mod tests {
         assert_ne!(content(|_, state| state.generation += 1), same);
         assert_ne!(content(|_, state| state.volumes.get_mut(&box_volume()).unwrap().epoch += 1), same);
         assert_ne!(content(|_, state| state.volumes.get_mut(&box_volume()).unwrap().replicas.clear()), same);
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn the_content_is_unknown_if_the_volumes_could_not_be_written_back() {
+        // Its only member has no address of any other.
+        let home = SmallHome::new().await;
+        let dir = tempfile::tempdir().unwrap();
+        let paths = Paths { data: dir.path().into(), run: dir.path().into() };
+        let content = async |state: &State, mode| {
+            let mut source = BackupSource::empty(&BackupQueue::default()).unwrap();
+            source.take_at_one_moment(&home.node, &paths, state, &mail(), mode).await.unwrap();
+            source.content(state)
+        };
+
+        for mode in [BackupMode::Running, BackupMode::Paused] {
+            assert_eq!(content(&serving_home(3, 2), mode).await, None, "{mode:?}");
+            assert!(
+                content(&home.state(), mode).await.is_some(),
+                "a service that runs nowhere writes nothing"
+            );
+        }
     }
 
     #[tokio::test]
