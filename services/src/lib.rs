@@ -1,11 +1,9 @@
-//! What a radiator runs: containers, the recipes that describe them, and the clients that probe or fill them.
+//! What a radiator runs: containers, the recipes that describe them, and the clients that probe them.
 
 #![forbid(unsafe_code)]
 
 pub mod docker;
 pub mod http_client;
-pub mod imap;
-pub mod mail_import;
 pub mod probe;
 pub mod recipe;
 pub mod yacy_admin;

@@ -1,8 +1,8 @@
 //! Why a probe has failed. Each text is whole, because it is shown as the service's trouble.
 
-use crate::imap::{AuthorityError, ImapError};
 use std::fmt::Display;
 use std::time::Duration;
+use thermidor_imap::{AuthorityError, ImapError};
 
 #[derive(Debug, thiserror::Error)]
 pub enum ProbeError {

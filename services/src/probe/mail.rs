@@ -2,7 +2,6 @@
 //! it. Its short form logs in and names sender and recipient, but sends no message.
 
 use super::{Legs, ProbeError, connect, within};
-use crate::imap::{ImapSession, client_config};
 use lettre::message::Mailbox;
 use lettre::transport::smtp::authentication::{Credentials, Mechanism};
 use lettre::transport::smtp::client::{AsyncSmtpConnection, Certificate, TlsParameters};
@@ -14,6 +13,7 @@ use rustls::pki_types::ServerName;
 use std::fmt;
 use std::net::SocketAddr;
 use std::time::Duration;
+use thermidor_imap::{ImapSession, client_config};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufStream};
 use tokio::net::TcpStream;
 

@@ -1,8 +1,8 @@
 //! Counts an account's messages: as IMAP shows them, and as files in its Maildir.
 
-use crate::imap::{ImapError, ImapSession};
 use std::io;
 use std::path::Path;
+use thermidor_imap::{ImapError, ImapSession};
 
 /// Counts the messages of a logged-in account in all its folders, without changing anything. The caller sets the time
 /// limit.

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::fs;
 
 /// The product's crates, each with those that it may use. It may also use whatever those may.
-const ARROWS: [(&str, &[&str]); 31] = [
+const ARROWS: [(&str, &[&str]); 33] = [
     ("model", &[]),
     ("yaml", &["model"]),
     ("replication", &["model"]),
@@ -23,7 +23,10 @@ const ARROWS: [(&str, &[&str]); 31] = [
     ("network", &["host"]),
     ("volume", &["replication", "fence", "network"]),
     ("ingress", &["fence", "network", "backup"]),
-    ("services", &["volume"]),
+    ("imap", &["tls"]),
+    ("mail-import", &["imap", "model", "host"]),
+    // Only its tests import mail, into the real mail server.
+    ("services", &["volume", "mail-import"]),
     ("api", &["planner", "raft", "backup", "services"]),
     ("app-data", &["api"]),
     ("app-store", &["api", "yaml"]),

@@ -3,9 +3,9 @@
 use crate::engine::TestEngine;
 use crate::engine::mail_fixture::{HOST, config_folder, household, log, paper, serve};
 use std::net::SocketAddr;
+use thermidor_mail_import::files::{copy_files, survey};
+use thermidor_mail_import::{MailboxAccess, OwnMailbox};
 use thermidor_model::mail::imports::ImportCounts;
-use thermidor_services::mail_import::files::{copy_files, survey};
-use thermidor_services::mail_import::{MailboxAccess, OwnMailbox};
 use thermidor_services::recipe::mail::write_config;
 
 #[tokio::test]

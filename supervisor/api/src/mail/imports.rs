@@ -2,10 +2,10 @@
 
 use crate::answer::requests;
 use serde::{Deserialize, Serialize};
+use thermidor_mail_import::MailboxAccess;
 use thermidor_model::mail::imports::{
     DAYS_AFTER_MX, DAYS_MAX, ImportEnd, ImportEndReason, ImportJob, ImportSource,
 };
-use thermidor_services::mail_import::MailboxAccess;
 
 requests! {
     pub enum ImportsRequest {

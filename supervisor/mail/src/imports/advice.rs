@@ -1,7 +1,7 @@
 //! What to do when the old provider does not let an import in.
 
 use super::logins::LoginError;
-use thermidor_services::mail_import::ImportError;
+use thermidor_mail_import::ImportError;
 
 const MICROSOFT: [&str; 4] = ["outlook.com", "office365.com", "hotmail.com", "live.com"];
 /// By the domains of their IMAP servers.

@@ -10,13 +10,13 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 use thermidor_host::clock::unix_ms;
+use thermidor_mail_import::{ImapCopy, ImportError};
 use thermidor_model::mail::MailChange;
 use thermidor_model::mail::imports::{
     ImportEndReason, ImportJob, ImportProgress, ImportsChange, import_secret,
 };
 use thermidor_model::{Backoff, Command, ServiceName, State};
 use thermidor_radiator::{command_support, home_keys};
-use thermidor_services::mail_import::{ImapCopy, ImportError};
 use thermidor_services::recipe::mail::ImportClient;
 use tokio::time::{Instant, sleep, sleep_until};
 use tracing::{info, warn};

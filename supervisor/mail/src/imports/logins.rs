@@ -3,11 +3,11 @@
 use crate::config::{import_password, probe_password};
 use anyhow::Context as _;
 use std::net::SocketAddr;
+use thermidor_imap::ImapSession;
+use thermidor_mail_import::{ImportError, MailboxAccess};
 use thermidor_model::mail::imports::ImportSource;
 use thermidor_model::{ServiceName, State};
 use thermidor_raft::Node;
-use thermidor_services::imap::ImapSession;
-use thermidor_services::mail_import::{ImportError, MailboxAccess};
 use thermidor_services::recipe::mail::{IMPORT_LOGIN, mail_authority};
 use thermidor_tls::{CertificateCheck, Distrust, ServerTrust};
 

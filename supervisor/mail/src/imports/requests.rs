@@ -7,6 +7,7 @@ use crate::import_login::admit_this_radiator;
 use std::time::Duration;
 use thermidor_api::mail::imports::{ImportView, ImportsRequest};
 use thermidor_api::{CommandError, EncodedAnswer};
+use thermidor_mail_import::MailboxAccess;
 use thermidor_model::mail::MailChange;
 use thermidor_model::mail::imports::{
     ImportEndReason, ImportJob, ImportSource, ImportsChange, import_secret,
@@ -15,7 +16,6 @@ use thermidor_model::{ServiceName, State};
 use thermidor_radiator::home_keys;
 use thermidor_radiator::ingress::routes::client_address;
 use thermidor_raft::Node;
-use thermidor_services::mail_import::MailboxAccess;
 use thermidor_services::recipe::mail::PROXY_OFFSET;
 
 /// Less than the command line waits.

@@ -3,9 +3,9 @@
 #![no_main]
 #![allow(dead_code, reason = "only the readers of the product's modules are called")]
 
-#[path = "../../../../services/src/mail_import/folder_name.rs"]
+#[path = "../../../../services/mail_import/src/folder_name.rs"]
 mod folder_name;
-#[path = "../../../../services/src/imap"]
+#[path = "../../../../services/imap/src"]
 mod imap {
     pub mod answer;
     mod folders;
@@ -16,7 +16,7 @@ mod imap {
         session::read_response(&mut input, std::time::Duration::MAX, &mut 10_000).await
     }
 }
-#[path = "../../../../services/src/mail_import/message.rs"]
+#[path = "../../../../services/mail_import/src/message.rs"]
 mod message;
 
 use imap::answer::ImapValue;
@@ -49,8 +49,8 @@ fn pass_on(value: &ImapValue) {
 }
 
 fn seeds() {
-    for source in ["imap/answer", "imap/folders", "mail_import/folder_name", "mail_import/message"] {
-        for text in literals(&format!("services/src/{source}.rs")) {
+    for source in ["imap/src/answer", "imap/src/folders", "mail_import/src/folder_name", "mail_import/src/message"] {
+        for text in literals(&format!("services/{source}.rs")) {
             seed(&[format!("{text}\r\n")]);
             seed(&[format!("* 1 FETCH (UID 1 BODY[] {{{}}}\r\n{text})\r\n", text.len())]);
         }

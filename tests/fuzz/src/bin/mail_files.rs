@@ -3,9 +3,9 @@
 #![no_main]
 #![allow(dead_code, unused_imports, reason = "only the readers of the product's modules are called")]
 
-#[path = "../../../../services/src/imap/mod.rs"]
+#[path = "../../../../services/imap/src/lib.rs"]
 mod imap;
-#[path = "../../../../services/src/mail_import/mod.rs"]
+#[path = "../../../../services/mail_import/src/lib.rs"]
 mod mail_import;
 
 use mail_import::files::{count_messages, survey};
@@ -38,7 +38,7 @@ fn file_name(start: &[u8], rest: &[u8]) -> OsString {
 }
 
 fn seeds() {
-    let source = "services/src/mail_import/files";
+    let source = "services/mail_import/src/files";
     for name in ["INBOX", "Wer079e8361"] {
         seed(&["", ".msf"].map(|end| file(&format!("{source}/thunderbird/{name}{end}"))));
     }

@@ -12,11 +12,11 @@ use std::time::{Duration, Instant};
 use thermidor_api::CommandError;
 use thermidor_api::format::bytes;
 use thermidor_api::mail::imports::{Access, Address};
-use thermidor_model::mail::imports::ImportCounts;
-use thermidor_services::mail_import::files::{
+use thermidor_mail_import::files::{
     DECRYPTION_HINT, FileReport, LabelRule, MailFiles, copy_files, count_messages, survey,
 };
-use thermidor_services::mail_import::{ImportError, MailboxAccess, OwnMailbox};
+use thermidor_mail_import::{ImportError, MailboxAccess, OwnMailbox};
+use thermidor_model::mail::imports::ImportCounts;
 
 const SHOW_EVERY: Duration = Duration::from_secs(5);
 /// A move or a failover is waited for: so many attempts that store nothing, with this pause between.

@@ -12,9 +12,9 @@ use std::time::Duration;
 use thermidor_api::format::bytes;
 use thermidor_api::mail::imports::{Address, ImportPhase, ImportView, List, Start, Stop};
 use thermidor_api::{CommandError, client, request};
+use thermidor_imap::{ImapSession, client_config};
 use thermidor_model::fingerprint::Fingerprint;
 use thermidor_model::mail::imports::{DAYS_AFTER_MX, ImportSource};
-use thermidor_services::imap::{ImapSession, client_config};
 use thermidor_tls::{CertificateCheck, ServerTrust};
 
 const ASK_EVERY: Duration = Duration::from_millis(500);

@@ -12,9 +12,9 @@ use std::path::{Path, PathBuf};
 use thermidor_api::mail::imports::ImportsRequest;
 use thermidor_api::{Ask, CommandError, client, request};
 use thermidor_host::paths::Paths;
+use thermidor_mail_import::files::LabelRule;
 use thermidor_model::ServiceName;
 use thermidor_model::fingerprint::Fingerprint;
-use thermidor_services::mail_import::files::LabelRule;
 
 const IMAP_PORT: u16 = 993;
 /// A name that ends so is that of a missing file, not of a server.

@@ -6,10 +6,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use thermidor_host::container_netns::ContainerNetns;
+use thermidor_imap::{AuthorityError, ImapSession, client_config};
 use thermidor_model::ServiceName;
 use thermidor_model::spec::{RecipeSpec, ServiceSpec, WEB_HTTP};
 use thermidor_services::docker::{ContainerStatus, Engine};
-use thermidor_services::imap::{AuthorityError, ImapSession, client_config};
 use thermidor_services::probe::{mailboxes, page};
 use thermidor_services::recipe::yacy;
 

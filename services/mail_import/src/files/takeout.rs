@@ -1,12 +1,12 @@
 //! Folders and flags from the labels of a Google Takeout, which names Gmail's own labels in the account's language.
 
-use crate::imap::answer::printable;
-use crate::mail_import::folder_name::{self, ARCHIVE, INBOX};
-use crate::mail_import::message::{OldMessage, header};
+use crate::folder_name::{self, ARCHIVE, INBOX};
+use crate::message::{OldMessage, header};
 use encodify::rfc2047::{decode_text, utf8_charset};
 use std::cmp::Reverse;
 use std::collections::HashMap;
 use std::str::FromStr;
+use thermidor_imap::answer::printable;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum LabelMeaning {

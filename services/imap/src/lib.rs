@@ -1,6 +1,9 @@
 //! The IMAP client of the import and of the probes.
 
+#![forbid(unsafe_code)]
+
 pub mod answer;
+pub mod fetch;
 mod folders;
 mod session;
 

@@ -1,8 +1,8 @@
 //! The commands that read a folder's messages. None of them changes anything, not even a flag.
 
-use super::ImportError;
-use crate::imap::answer::ImapValue;
-use crate::imap::{ImapSession, MESSAGE_MAX};
+use crate::ImapError;
+use crate::answer::ImapValue;
+use crate::{ImapSession, MESSAGE_MAX};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// How many messages are fetched and stored at once, and how many bytes unless one message has more.
@@ -54,25 +54,25 @@ impl Unread {
 
 impl ImapSession {
     /// The messages with UIDs above `done`, up to `until`.
-    pub(super) async fn unread(&mut self, done: u32, until: u32) -> Result<Unread, ImportError> {
+    pub async fn unread(&mut self, done: u32, until: u32) -> Result<Unread, ImapError> {
         if done >= until {
             return Ok(Unread::default());
         }
         Ok(Unread::between(self.search_uids(&format!("{}:{until}", done + 1)).await?, done, until))
     }
 
-    async fn search_uids(&mut self, uids: &str) -> Result<BTreeSet<u32>, ImportError> {
+    async fn search_uids(&mut self, uids: &str) -> Result<BTreeSet<u32>, ImapError> {
         let found = self.ask(&format!("UID SEARCH UID {uids}")).await?.all("SEARCH")?;
         Ok(found.iter().flatten().filter_map(|uid| uid.text().parse().ok()).collect())
     }
 
     /// The UIDs of the open folder, which has so many messages, and how many of them the server does not give. Some
     /// servers cut the result of a search without saying so.
-    pub(super) async fn all_uids(
+    pub async fn all_uids(
         &mut self,
         folder: &str,
         messages: u32,
-    ) -> Result<(BTreeSet<u32>, usize), ImportError> {
+    ) -> Result<(BTreeSet<u32>, usize), ImapError> {
         let mut uids = unless_refused(self.search_uids("1:*").await)?;
         if uids.len() >= messages as usize {
             return Ok((uids, 0));
@@ -93,7 +93,7 @@ impl ImapSession {
     }
 
     /// The next messages that can be fetched together, by rising UID; none at the end of the folder.
-    pub(super) async fn next_group(&mut self, unread: &mut Unread) -> Result<Vec<MessageFacts>, ImportError> {
+    pub async fn next_group(&mut self, unread: &mut Unread) -> Result<Vec<MessageFacts>, ImapError> {
         if unread.described.is_empty() && !unread.uids.is_empty() {
             let count = if unread.singles > 0 { 1 } else { unread.uids.len().min(GROUP_MAX) };
             unread.singles = unread.singles.saturating_sub(1);
@@ -112,7 +112,7 @@ impl ImapSession {
     }
 
     /// One damaged message can fail the command for all, so the others are then asked for one by one.
-    async fn describe(&mut self, uids: &[u32]) -> Result<VecDeque<MessageFacts>, ImportError> {
+    async fn describe(&mut self, uids: &[u32]) -> Result<VecDeque<MessageFacts>, ImapError> {
         let gmail = if self.can(GMAIL) { " X-GM-MSGID X-GM-LABELS" } else { "" };
         let items = format!("FLAGS INTERNALDATE RFC822.SIZE{gmail}");
         let mut fetched = unless_refused(self.fetch(uids, &items).await)?;
@@ -139,10 +139,7 @@ impl ImapSession {
     }
 
     /// The texts of the messages that are not too large and that the server hands out, by UID.
-    pub(super) async fn bodies(
-        &mut self,
-        of: &[&MessageFacts],
-    ) -> Result<BTreeMap<u32, Vec<u8>>, ImportError> {
+    pub async fn bodies(&mut self, of: &[&MessageFacts]) -> Result<BTreeMap<u32, Vec<u8>>, ImapError> {
         let uids: Vec<u32> =
             of.iter().filter(|facts| facts.size <= MESSAGE_MAX).map(|facts| facts.uid).collect();
         let fetched = self.fetch(&uids, "BODY.PEEK[]").await?;
@@ -153,17 +150,13 @@ impl ImapSession {
     }
 
     /// The start of a message, if the server hands it out.
-    pub(super) async fn header(&mut self, uid: u32) -> Result<Vec<u8>, ImportError> {
+    pub async fn header(&mut self, uid: u32) -> Result<Vec<u8>, ImapError> {
         let mut fetched = unless_refused(self.fetch(&[uid], "BODY.PEEK[HEADER]").await)?;
         Ok(fetched.remove(&uid).and_then(|fields| take_text(fields, "BODY[HEADER]")).unwrap_or_default())
     }
 
     /// Names and values by UID. A server may spread those of one message over several responses.
-    async fn fetch(
-        &mut self,
-        uids: &[u32],
-        items: &str,
-    ) -> Result<BTreeMap<u32, Vec<ImapValue>>, ImportError> {
+    async fn fetch(&mut self, uids: &[u32], items: &str) -> Result<BTreeMap<u32, Vec<ImapValue>>, ImapError> {
         let mut fetched: BTreeMap<u32, Vec<ImapValue>> = BTreeMap::new();
         if uids.is_empty() {
             return Ok(fetched);
@@ -188,9 +181,9 @@ fn take_text(fields: Vec<ImapValue>, name: &str) -> Option<Vec<u8>> {
 }
 
 /// For callers that deal with what is missing.
-pub fn unless_refused<T: Default>(result: Result<T, ImportError>) -> Result<T, ImportError> {
+pub fn unless_refused<T: Default>(result: Result<T, ImapError>) -> Result<T, ImapError> {
     match result {
-        Err(ImportError::Refused(_)) => Ok(T::default()),
+        Err(ImapError::Refused(_)) => Ok(T::default()),
         other => other,
     }
 }

@@ -1,6 +1,6 @@
 //! Flags and keywords as mail programs write them into the headers in an mbox.
 
-use crate::mail_import::message::{OldMessage, header};
+use crate::message::{OldMessage, header};
 
 const MOZILLA_DELETED: u64 = 0x8;
 /// In `X-Mozilla-Status2`.

@@ -1,6 +1,7 @@
 //! Copies old mail into an account, from an IMAP server or from files, by IMAP APPEND to the home's own server.
 
-mod fetch;
+#![forbid(unsafe_code)]
+
 pub mod files;
 mod folder_name;
 mod from_imap;
@@ -12,4 +13,4 @@ pub use from_imap::ImapCopy;
 pub use own_mailbox::{MailboxAccess, OwnMailbox};
 
 /// An import fails in the ways of its sessions: one message or folder is refused, a pause is needed, or it can't go on.
-pub type ImportError = crate::imap::ImapError;
+pub type ImportError = thermidor_imap::ImapError;

@@ -3,8 +3,8 @@
 
 use super::labels::{self, mozilla_flags};
 use super::mork::MorkStore;
-use crate::mail_import::folder_name::{self, ARCHIVE, INBOX};
-use crate::mail_import::message::{OldMessage, header};
+use crate::folder_name::{self, ARCHIVE, INBOX};
+use crate::message::{OldMessage, header};
 use std::collections::HashMap;
 use std::path::{Path, PathBuf};
 use std::{fs, io};

@@ -192,7 +192,7 @@ impl ImapSession {
         let _all_is_done = tokio::time::timeout(Duration::from_secs(2), self.ask("LOGOUT")).await;
     }
 
-    pub(crate) fn can(&self, capability: &str) -> bool {
+    pub fn can(&self, capability: &str) -> bool {
         self.capabilities.iter().any(|known| known.is(capability))
     }
 
@@ -210,7 +210,7 @@ impl ImapSession {
     ///
     /// Every literal waits for the server's consent. With LITERAL+, Dovecot would read the text of a message as commands
     /// once it has answered BAD to that message's flags.
-    pub(crate) async fn append(
+    pub async fn append(
         &mut self,
         folder: &str,
         messages: &[(String, &[u8])],

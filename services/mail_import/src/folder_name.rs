@@ -1,6 +1,6 @@
 //! What a folder from elsewhere is called here. Names have `/` between their levels.
 
-use crate::imap::ListedFolder;
+use thermidor_imap::ListedFolder;
 use thermidor_model::restore_part::escape_level;
 
 pub use thermidor_model::restore_part::{decode, encode};

@@ -1,13 +1,13 @@
 //! One round over an old IMAP mailbox: it copies, step by step, what was new there when the round began.
 
 use super::ImportError;
-use super::fetch::{GMAIL, MessageFacts, Unread, unless_refused};
 use super::folder_name::{self, INBOX};
 use super::ledger::LedgerMark;
 use super::message::{OldMessage, TOO_LARGE, imap_date, is_stand_in, left_behind};
 use super::own_mailbox::{MailboxAccess, OwnMailbox};
-use crate::imap::answer::printable;
-use crate::imap::{FolderExtent, ImapSession, ListedFolder, MESSAGE_MAX};
+use thermidor_imap::answer::printable;
+use thermidor_imap::fetch::{GMAIL, MessageFacts, Unread, unless_refused};
+use thermidor_imap::{FolderExtent, ImapSession, ListedFolder, MESSAGE_MAX};
 use thermidor_model::mail::imports::{FolderPosition, ImportCounts, ImportProgress, NAMED_MAX};
 use tracing::warn;
 

@@ -31,12 +31,12 @@ impl ListedFolder {
 
 impl ImapSession {
     /// The folders that can be opened.
-    pub(crate) async fn folders(&mut self) -> Result<Vec<ListedFolder>, ImapError> {
+    pub async fn folders(&mut self) -> Result<Vec<ListedFolder>, ImapError> {
         selectable(self.ask("LIST \"\" \"*\"").await?)
     }
 
     /// What the names of the person's own folders begin with, such as `INBOX.`.
-    pub(crate) async fn folder_prefix(&mut self) -> Result<String, ImapError> {
+    pub async fn folder_prefix(&mut self) -> Result<String, ImapError> {
         if !self.can("NAMESPACE") {
             return Ok(String::new());
         }
@@ -45,7 +45,7 @@ impl ImapSession {
         Ok(prefix.map(ImapValue::text).unwrap_or_default())
     }
 
-    pub(crate) async fn status(&mut self, folder: &str) -> Result<FolderExtent, ImapError> {
+    pub async fn status(&mut self, folder: &str) -> Result<FolderExtent, ImapError> {
         let answer = self.ask(&format!("STATUS {} (MESSAGES UIDNEXT UIDVALIDITY)", quoted(folder))).await?;
         let status = answer.all("STATUS")?.concat().pop().and_then(|fields| {
             Some(FolderExtent {
@@ -58,7 +58,7 @@ impl ImapSession {
     }
 
     /// Opens a folder for reading.
-    pub(crate) async fn examine(&mut self, folder: &str) -> Result<OpenedFolder, ImapError> {
+    pub async fn examine(&mut self, folder: &str) -> Result<OpenedFolder, ImapError> {
         let answer = self.ask(&format!("EXAMINE {}", quoted(folder))).await?;
         let validity = answer.responses.iter().find_map(|response| response.code("UIDVALIDITY"));
         match (validity, answer.responses.iter().rev().find_map(ImapResponse::exists)) {

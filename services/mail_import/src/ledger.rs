@@ -2,10 +2,10 @@
 //! mailbox: on the volume and in its backups, in reach of every radiator, and out of people's sight and quota.
 
 use super::ImportError;
-use super::fetch::unless_refused;
 use super::folder_name::INBOX;
-use crate::imap::{FolderExtent, ImapSession};
 use std::collections::{BTreeMap, BTreeSet, HashSet};
+use thermidor_imap::fetch::unless_refused;
+use thermidor_imap::{FolderExtent, ImapSession};
 
 const PAGE_HEADER: &str = "Subject: Thermidor's notes on imported mail\r\n\r\n";
 

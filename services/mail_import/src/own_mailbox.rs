@@ -4,14 +4,14 @@
 //! crash, wherever they were moved since.
 
 use super::ImportError;
-use super::fetch::unless_refused;
 use super::folder_name::{INBOX, dotted};
 use super::ledger::{ImportLedger, LedgerMark};
 use super::message::{OldMessage, fingerprint};
-use crate::imap::{FolderExtent, ImapAnswer, ImapSession, client_config, quoted};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
+use thermidor_imap::fetch::unless_refused;
+use thermidor_imap::{FolderExtent, ImapAnswer, ImapSession, client_config, quoted};
 use thermidor_model::mail::imports::ImportCounts;
 use thermidor_model::spec::PROBE_ACCOUNT;
 

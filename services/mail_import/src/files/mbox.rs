@@ -1,11 +1,9 @@
 //! Splits an mbox into its messages, with LF or CRLF, quoted as mboxrd or mboxo, or with a Content-Length (mboxcl2).
 
-use crate::imap::MESSAGE_MAX;
-use crate::mail_import::message::{
-    OldMessage, fingerprint, header, header_date, quoted_from, without_line_end,
-};
+use crate::message::{OldMessage, fingerprint, header, header_date, quoted_from, without_line_end};
 use jiff::Timestamp;
 use std::io::{self, BufRead, Read, Seek, SeekFrom};
+use thermidor_imap::MESSAGE_MAX;
 
 /// A longer line is read in pieces.
 const PIECE_MAX: u64 = 64 << 10;

@@ -2,10 +2,10 @@
 
 use super::compression::unpacked;
 use super::mbox::without_preamble;
-use crate::imap::MESSAGE_MAX;
-use crate::mail_import::message::is_message;
+use crate::message::is_message;
 use std::fs::File;
 use std::io::{self, BufReader, Read};
+use thermidor_imap::MESSAGE_MAX;
 
 /// What Dovecot's plugin mail_crypt writes first.
 const ENCRYPTED: &[u8] = b"CRYPTED\x03\x07";

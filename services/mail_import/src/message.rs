@@ -1,8 +1,8 @@
 //! A message on its way: its header fields, what tells it from others, and the form in which IMAP takes it.
 
-use crate::imap::answer::printable;
 use jiff::Timestamp;
 use jiff::fmt::rfc2822::DateTimeParser;
+use thermidor_imap::answer::printable;
 
 pub const TOO_LARGE: &str = "it is larger than 100 MiB";
 

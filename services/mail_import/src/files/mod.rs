@@ -15,16 +15,16 @@ pub use survey::{MailFiles, SurveyError, survey};
 pub use takeout::{LabelError, LabelRule};
 
 use super::ImportError;
-use super::fetch::{GROUP_BYTES_MAX, GROUP_MAX};
 use super::message::{OldMessage, TOO_LARGE, begins_with_field, header_date, left_behind};
 use super::own_mailbox::OwnMailbox;
-use crate::imap::MESSAGE_MAX;
 use jiff::Timestamp;
 use message_file::{NotAMessage, read_message};
 use std::fs::File;
 use std::io::{self, BufReader, Read, Seek};
 use std::path::Path;
 use survey::{MailFile, MailFileKind};
+use thermidor_imap::MESSAGE_MAX;
+use thermidor_imap::fetch::{GROUP_BYTES_MAX, GROUP_MAX};
 use thermidor_model::mail::imports::ImportCounts;
 
 /// What became of a message, or of a file.
