@@ -55,7 +55,7 @@ pub fn verify(
     between: &HomeAndVault,
     own: u64,
 ) -> Result<LaterGeneration, ClaimError> {
-    let statement = signed.open(key)?;
+    let statement = key.verify(signed)?;
     let StatementBody::Mine { since } = statement.says else { return Err(ClaimError::Other) };
     let Statement { home, vault, generation, .. } = statement;
     if home != between.home || vault != between.vault {

@@ -2,7 +2,6 @@
 
 #![forbid(unsafe_code)]
 
-pub mod gateway;
 pub mod generation_claim;
 pub mod home_export;
 pub mod job;
@@ -14,7 +13,6 @@ pub mod restore;
 pub mod schedule;
 pub mod spread;
 pub mod tie_breaker;
-pub mod transport;
 pub mod vault;
 pub mod vault_connection;
 pub mod vault_process;

@@ -3,7 +3,6 @@
 use crate::place::{OwnPlace, PlaceError, PlaceServer};
 use crate::recovery_kit::Kit;
 use crate::spread::SpreadServer;
-use crate::transport::{Forwarder, OwnCertificate, Pin, Throttle, Welcome, dial_vault};
 use crate::vault::VaultClient;
 use crate::vault_process::RECOVERING_GENERATION;
 use anyhow::Context as _;
@@ -11,6 +10,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 use thermidor_model::name::HomeName;
+use thermidor_transport::{Forwarder, OwnCertificate, Pin, Throttle, Welcome, dial_vault};
 
 /// Time limit for each address of a friend.
 const PATIENCE: Duration = Duration::from_secs(15);

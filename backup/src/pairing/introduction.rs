@@ -1,11 +1,11 @@
 //! What a home sends its friend about itself, to be pinned. It is read only after both have proved that they know the
 //! code, and limited in size all the same.
 
-use crate::transport::TransportKey;
 use crate::vault::HomeKey;
 use serde::{Deserialize, Serialize};
 use thermidor_model::name::HomeName;
 use thermidor_model::refusal::FriendRefusal;
+use thermidor_transport::TransportKey;
 
 /// Maximum number of addresses.
 const ADDRESSES_MAX: usize = 16;

@@ -1,12 +1,12 @@
 //! Two homes, and somebody in between.
 
 use super::*;
-use crate::transport::TransportKey;
 use crate::vault::HomeKey;
 use std::cell::Cell;
 use std::collections::VecDeque;
 use std::time::Duration;
 use thermidor_model::name::HomeName;
+use thermidor_transport::TransportKey;
 
 const NOW: u64 = 1_764_000_000_000;
 const TTL: u64 = 600_000;

@@ -15,7 +15,6 @@ pub use shamir::{PERSONS_MAX, Share, SplitError, SplitId, SplitTerms};
 pub use share_printout::{EnteredShares, check_names};
 
 use crate::restic::Secret;
-use crate::transport::TransportKeyPair;
 use crate::vault::{Folder, SignatureError, Signer};
 use base64::Engine;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
@@ -24,6 +23,7 @@ use ring::hkdf::{HKDF_SHA256, KeyType, Salt};
 use ring::rand::{SecureRandom, SystemRandom};
 use std::fmt;
 use thermidor_model::name::HomeName;
+use thermidor_transport::TransportKeyPair;
 use zeroize::Zeroizing;
 
 pub const WORDS: usize = 24;

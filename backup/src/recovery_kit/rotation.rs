@@ -5,12 +5,12 @@
 
 use crate::generation_claim::HomeAndVault;
 use crate::recovery_kit::{CryptoFailed, Kit};
-use crate::transport::TransportKey;
 use crate::vault::{HomeKey, SignatureError, SignedStatement, Statement, StatementBody};
 use crate::word_list;
 use ring::pbkdf2;
 use serde::{Deserialize, Serialize};
 use std::num::NonZeroU32;
+use thermidor_transport::TransportKey;
 
 /// Words that the two people compare.
 const WORDS: usize = 4;
@@ -87,7 +87,7 @@ impl Announcement {
         if self.new.statement != self.old.statement {
             return Err(SignatureError::Signature);
         }
-        self.new.open(&key)?;
+        key.verify(&self.new)?;
         Ok(Some(NewKeys { key, transport }))
     }
 }
@@ -104,7 +104,7 @@ mod tests {
     }
 
     fn verify(announcement: &Announcement, known: &Kit) -> Result<Option<NewKeys>, SignatureError> {
-        announcement.new_keys(&announcement.old.open(&known.signer()?.public())?)
+        announcement.new_keys(&known.signer()?.public().verify(&announcement.old)?)
     }
 
     #[test]
@@ -124,7 +124,7 @@ mod tests {
         // Another statement with the home's own signature.
         let statement = Statement {
             says: StatementBody::Head(Head::default()),
-            ..announcement.old.open(&old.signer().unwrap().public()).unwrap()
+            ..old.signer().unwrap().public().verify(&announcement.old).unwrap()
         };
         let head = old.signer().unwrap().sign(&statement).unwrap();
         assert_eq!(verify(&Announcement { old: head.clone(), new: head }, &old), Ok(None));

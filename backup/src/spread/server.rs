@@ -3,7 +3,6 @@
 use super::heads::CONFIG_MAX;
 use super::share::PACK_MAX;
 use super::{Blob, Spread, SpreadError};
-use crate::transport::{local_user, serve_connections};
 use crate::vault::download::{ByteRange, V2, wanted};
 use crate::vault::request_path::{self, Endpoint, RequestPath, Resource, View};
 use crate::vault::verification::{VerifyReply, VerifyRequest};
@@ -24,6 +23,7 @@ use serde::de::DeserializeOwned;
 use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::sync::Arc;
+use thermidor_transport::{local_user, serve_connections};
 use tokio::net::TcpListener;
 use tokio::sync::OwnedSemaphorePermit;
 
@@ -229,7 +229,7 @@ impl Spread {
             (Endpoint::Head, &Method::GET) => Ok(self.dated(json(&self.signed_head()?)?).await),
             (Endpoint::Head | Endpoint::Deletions, &Method::POST) => {
                 let signed: SignedStatement = parsed(body).await?;
-                let opened = self.kit.signer().and_then(|key| signed.open(&key.public()));
+                let opened = self.kit.signer().and_then(|key| key.public().verify(&signed));
                 let Statement { number, says, scope, .. } = opened.map_err(SpreadError::bad)?;
                 match says {
                     StatementBody::Head(head) => self.accept_head(number, head).await?,

@@ -1,10 +1,10 @@
 //! Why a place can't break a tie, now or ever.
 
 use crate::place::PlaceError;
-use crate::transport::DialError;
 use crate::vault::VaultClientError;
 use std::io;
 use std::time::Duration;
+use thermidor_transport::DialError;
 
 /// Its text can follow the place's name and a colon.
 #[derive(Debug, thiserror::Error)]

@@ -14,7 +14,6 @@ pub use error::TieError;
 pub use protocol::{Claim, RoundState};
 
 use crate::restic::Secret;
-use crate::transport::{OwnCertificate, Pin};
 use crate::vault::BlobName;
 use files::RoundFiles;
 use protocol::{Board, Contender, Mark};
@@ -26,6 +25,7 @@ use thermidor_host::slowness::stretched_less;
 use thermidor_model::NodeId;
 use thermidor_model::spec::BackupPlaceSpec;
 use thermidor_model::tie_breaker::Round;
+use thermidor_transport::{OwnCertificate, Pin};
 use tokio::sync::Mutex;
 
 /// Short, because the home waits, and the next attempt has a new connection.
@@ -53,7 +53,7 @@ impl Ballot {
         Ok(Self::at(within(TIMEOUT, Site::of_place(place, password)).await?, key))
     }
 
-    /// The first three arguments are those of [`dial_vault`](crate::transport::dial_vault). It connects at its first use.
+    /// The first three arguments are those of [`dial_vault`](thermidor_transport::dial_vault). It connects at its first use.
     pub fn at_friend(addresses: &[String], own: OwnCertificate, pin: Pin, key: [u8; 32]) -> Self {
         Self::at(Site::of_friend(addresses, own, pin), key)
     }

@@ -6,7 +6,6 @@ use super::share::MountedShare;
 use super::vault::FriendVault;
 use crate::place::{PlaceError, Store};
 use crate::restic::Secret;
-use crate::transport::{OwnCertificate, Pin};
 use crate::vault::BlobName;
 use reqwest::Url;
 use std::collections::BTreeSet;
@@ -15,6 +14,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use thermidor_model::place_address::PlaceKind;
 use thermidor_model::spec::BackupPlaceSpec;
+use thermidor_transport::{OwnCertificate, Pin};
 
 /// Less than the time after which a server usually closes an idle connection.
 const PROBE_INTERVAL: Duration = Duration::from_secs(50);

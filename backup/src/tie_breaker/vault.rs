@@ -2,11 +2,11 @@
 
 use super::addresses::KnownAddresses;
 use super::error::TieError;
-use crate::transport::{OwnCertificate, Pin, VaultStream, WithPort, dial_vault};
 use crate::vault::{BlobKind, BlobName, Folder, VaultClient, VaultClientError};
 use parking_lot::Mutex;
 use std::collections::BTreeSet;
 use std::time::Duration;
+use thermidor_transport::{OwnCertificate, Pin, VaultStream, WithPort, dial_vault};
 
 /// For a connection, and for an answer.
 const PATIENCE: Duration = Duration::from_secs(15);

@@ -195,7 +195,7 @@ impl VaultClient {
             Err(VaultClientError::Refused { status: StatusCode::NOT_FOUND, .. }) => return Ok(None),
             answer => answer?,
         };
-        let statement = read::<SignedStatement>(&answer)?.open(key).map_err(VaultClientError::Forged)?;
+        let statement = key.verify(&read::<SignedStatement>(&answer)?).map_err(VaultClientError::Forged)?;
         let is_ours = statement.home == self.home && statement.vault == self.vault;
         match statement.says {
             StatementBody::Head(head) if is_ours && statement.folder == folder.as_str() => {

@@ -4,7 +4,6 @@
 use super::blob::{BlobKind, Item};
 use super::error::Refusal;
 use super::friend_space::FriendSpace;
-use super::rate_limits::pause;
 use super::request_path::{Folder, View};
 use bytes::Bytes;
 use futures::stream;
@@ -14,6 +13,7 @@ use hyper::{HeaderMap, Response, StatusCode, header};
 use std::io;
 use std::os::unix::fs::FileExt;
 use std::sync::Arc;
+use thermidor_transport::pacer::pause;
 use tokio::sync::mpsc;
 
 /// Bytes of a blob that are read and sent at once. Each piece goes to another thread and back, so small ones would be

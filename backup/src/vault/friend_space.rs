@@ -7,7 +7,6 @@ use super::error::Refusal;
 use super::listing::Listing;
 use super::pending_deletions::PendingDeletions;
 use super::quota::{Quota, is_shown};
-use super::rate_limits::Pacer;
 use super::request_path::{Folder, View};
 use super::signed_statement::HomeKey;
 use super::terms::Terms;
@@ -20,6 +19,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use thermidor_model::mail::holding::HoldRequest;
 use thermidor_model::name::HomeName;
+use thermidor_transport::pacer::Pacer;
 use tokio::sync::Semaphore;
 
 /// Uploads of one friend that are written at the same time; others wait.

@@ -61,6 +61,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
+use thermidor_gateway::Direction;
 use thermidor_host::clock::unix_ms;
 use thermidor_model::mail::holding::HoldRequest;
 use thermidor_model::name::HomeName;
@@ -171,15 +172,13 @@ impl Vault {
         Ok(())
     }
 
-    /// How long bytes from a friend must wait that are passed on for it. They count towards its `up`.
-    pub(crate) fn delay_from(&self, friend: &HomeName, bytes: usize) -> Duration {
-        let space = self.space(friend.as_str());
-        space.map_or(Duration::ZERO, |space| space.upload_delay(bytes, self.minute()))
-    }
-
-    /// The same for bytes to it, and its `down`.
-    pub(crate) fn delay_to(&self, friend: &HomeName, bytes: usize) -> Duration {
-        self.space(friend.as_str()).map_or(Duration::ZERO, |space| space.download_delay(bytes))
+    /// How long bytes must wait that a gateway passes on for a friend. They count towards its `up` and `down`.
+    pub(crate) fn gateway_delay(&self, friend: &HomeName, direction: Direction, bytes: usize) -> Duration {
+        let Some(space) = self.space(friend.as_str()) else { return Duration::ZERO };
+        match direction {
+            Direction::Up => space.upload_delay(bytes, self.minute()),
+            Direction::Down => space.download_delay(bytes),
+        }
     }
 
     /// Refuses a friend's requests from now on. Its data stay on disk.

@@ -4,7 +4,6 @@ use super::blob::Item;
 use super::download::{Body, ServerResponse};
 use super::error::Refusal;
 use super::friend_space::FriendSpace;
-use super::rate_limits::pause;
 use super::request_path::{Endpoint, Folder, RequestPath, Resource, View};
 use super::upload::Upload;
 use super::{Caller, Vault, authentication, download, request_path};
@@ -18,6 +17,7 @@ use std::error::Error;
 use std::io;
 use std::sync::Arc;
 use thermidor_model::mail::holding::HoldRequest;
+use thermidor_transport::pacer::pause;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 use tokio::time::timeout;
 

@@ -4,12 +4,13 @@
 use super::blob::{BlobKind, BlobName};
 use super::head::Head;
 use crate::generation_claim::HomeAndVault;
-use crate::transport::TransportKey;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use ring::signature::{ED25519, Ed25519KeyPair, KeyPair, UnparsedPublicKey};
 use serde::{Deserialize, Serialize};
 use thermidor_model::name::HomeName;
+pub use thermidor_transport::SignedStatement;
+use thermidor_transport::TransportKey;
 
 /// Prefix of every signed text, so that a signature made for another purpose is invalid here.
 const DOMAIN: &[u8] = b"thermidor statement to a vault 1\0";
@@ -90,14 +91,6 @@ pub enum StatementBody {
     Kit { key: HomeKey, transport: TransportKey },
 }
 
-/// A signed statement as it is sent and stored. The signature covers exactly this text.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct SignedStatement {
-    /// JSON.
-    pub statement: String,
-    pub signature: String,
-}
-
 /// Why a signed statement is invalid.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum SignatureError {
@@ -134,15 +127,15 @@ impl Signer {
     }
 }
 
-impl SignedStatement {
+impl HomeKey {
     /// Verifies the signature and returns the statement.
-    pub fn open(&self, key: &HomeKey) -> Result<Statement, SignatureError> {
-        let signature = BASE64_STANDARD.decode(&self.signature).map_err(|_| SignatureError::Signature)?;
-        UnparsedPublicKey::new(&ED25519, key.0)
-            .verify(&covered(&self.statement), &signature)
+    pub fn verify(&self, signed: &SignedStatement) -> Result<Statement, SignatureError> {
+        let signature = BASE64_STANDARD.decode(&signed.signature).map_err(|_| SignatureError::Signature)?;
+        UnparsedPublicKey::new(&ED25519, self.0)
+            .verify(&covered(&signed.statement), &signature)
             .map_err(|_| SignatureError::Signature)?;
         let statement: Statement =
-            serde_json::from_str(&self.statement).map_err(|e| SignatureError::Unreadable(e.to_string()))?;
+            serde_json::from_str(&signed.statement).map_err(|e| SignatureError::Unreadable(e.to_string()))?;
         match statement.version {
             VERSION => Ok(statement),
             other => Err(SignatureError::Version(other)),
@@ -172,15 +165,15 @@ mod tests {
             scope: None,
         };
         let signed = signer.sign(&statement).unwrap();
-        assert_eq!(signed.open(&signer.public()), Ok(statement.clone()));
+        assert_eq!(signer.public().verify(&signed), Ok(statement.clone()));
         let other = Signer::from_seed(&[8; 32]).unwrap().public();
-        assert_eq!(signed.open(&other), Err(SignatureError::Signature));
+        assert_eq!(other.verify(&signed), Err(SignatureError::Signature));
         let mut changed = signed.clone();
         changed.statement = changed.statement.replace("\"number\":9", "\"number\":8");
         assert_ne!(changed.statement, signed.statement);
-        assert_eq!(changed.open(&signer.public()), Err(SignatureError::Signature));
+        assert_eq!(signer.public().verify(&changed), Err(SignatureError::Signature));
         let newer = signer.sign(&Statement { version: 2, ..statement }).unwrap();
-        assert_eq!(newer.open(&signer.public()), Err(SignatureError::Version(2)));
+        assert_eq!(signer.public().verify(&newer), Err(SignatureError::Version(2)));
         assert!(!format!("{signer:?}").contains("07, 07"));
     }
 }

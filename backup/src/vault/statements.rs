@@ -106,7 +106,7 @@ impl FriendSpace {
     fn is_by_another_kit(&self, folder: &Folder) -> Result<bool, Refusal> {
         let Some(kept) = self.disk.read_record(&head_record(folder))? else { return Ok(false) };
         let kept: SignedStatement = serde_json::from_slice(&kept).map_err(io::Error::other)?;
-        Ok(kept.open(&self.terms().key.ok_or(StatementError::NoKey)?).is_err())
+        Ok(self.terms().key.ok_or(StatementError::NoKey)?.verify(&kept).is_err())
     }
 
     /// The last stored head, signed.
@@ -215,7 +215,7 @@ impl FriendSpace {
 
     fn verify(&self, signed: &SignedStatement, vault: &HomeName) -> Result<Statement, StatementError> {
         let terms = self.terms();
-        let statement = signed.open(&terms.key.ok_or(StatementError::NoKey)?)?;
+        let statement = terms.key.ok_or(StatementError::NoKey)?.verify(signed)?;
         if statement.home != self.friend || statement.vault != *vault {
             let (home, vault) = (statement.home.to_string(), statement.vault.to_string());
             return Err(StatementError::Elsewhere { home, vault });

@@ -1,9 +1,9 @@
 //! Decides who a caller is and what it may do, by its key and its generation. Pure.
 
 use super::config::VaultConfig;
-use crate::transport::TransportKey;
 use crate::vault::Caller;
 use thermidor_model::name::HomeName;
+use thermidor_transport::TransportKey;
 
 /// The generation that a home shows when it has nothing but its recovery kit: it may read.
 pub const RECOVERING_GENERATION: u64 = 0;
@@ -66,8 +66,8 @@ pub fn friend_of_earlier_generation(
 mod tests {
     use super::super::config::FriendConfig;
     use super::*;
-    use crate::transport::TransportKeyPair;
     use crate::vault::HomeKey;
+    use thermidor_transport::TransportKeyPair;
     use zeroize::Zeroizing;
 
     #[test]

@@ -1,8 +1,6 @@
 //! The configuration that the daemon writes for the vault: this home, its friends, and what was agreed with each. One
 //! file that only root can read, replaced by a rename.
 
-use crate::gateway::PassedTerms;
-use crate::transport::{TransportKey, TransportKeyPair};
 use crate::vault::{HomeKey, Terms, TransferLimits, Window};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
@@ -11,11 +9,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
+use thermidor_gateway::PassedTerms;
 use thermidor_host::durable_file::{read_if_there, write_if_changed};
 use thermidor_model::backup::UploadLimit;
 use thermidor_model::gateway::Passage;
 use thermidor_model::mail::holding::HoldOffer;
 use thermidor_model::name::HomeName;
+use thermidor_transport::{TransportKey, TransportKeyPair};
 use zeroize::Zeroizing;
 
 const FILE: &str = "vault.json";

@@ -5,11 +5,6 @@ use super::authorization::{Access, authorize, friend_of_earlier_generation};
 use super::purge::RemovedData;
 use super::status::{AnnouncedStatus, FriendStatus, Status};
 use super::{ActiveConfig, PAIRING_SOCKET, PATIENCE, WORK_SOCKET};
-use crate::gateway::Gateway;
-use crate::transport::{
-    AcceptedConnection, GATEWAY, TransportKey, WORK, Welcome, home_asked_for, peek_server_name, refuse,
-    serve_connections, welcome,
-};
 use crate::vault::{DeletionList, SignedStatement, Vault};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
@@ -17,10 +12,15 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
+use thermidor_gateway::Gateway;
 use thermidor_host::clock::unix_ms;
 use thermidor_host::durable_file::remove_if_there;
 use thermidor_model::name::HomeName;
 use thermidor_tls::UnfinishedHandshakes;
+use thermidor_transport::{
+    AcceptedConnection, GATEWAY, TransportKey, WORK, Welcome, home_asked_for, peek_server_name, refuse,
+    serve_connections, welcome,
+};
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, copy_bidirectional};
 use tokio::net::{TcpListener, TcpStream, UnixListener, UnixStream};
 use tokio::sync::{Semaphore, watch};

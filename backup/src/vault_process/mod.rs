@@ -12,8 +12,6 @@ pub use authorization::{Access, RECOVERING_GENERATION, authorize};
 pub use config::{ConfigError, FriendConfig, VaultConfig};
 pub use status::{AnnouncedStatus, FriendStatus, Status, StatusError};
 
-use crate::gateway::Gateway;
-use crate::transport::{Acceptor, OwnCertificate, OwnCertificateError, Pins};
 use crate::vault::{OpenError, Terms, Vault, VaultSettings};
 use config::ConfigWatcher;
 use futures::future::OptionFuture;
@@ -25,9 +23,11 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
+use thermidor_gateway::Gateway;
 use thermidor_host::error_chain::chain;
 use thermidor_model::gateway::PASSED_PORT;
 use thermidor_model::name::HomeName;
+use thermidor_transport::{Acceptor, OwnCertificate, OwnCertificateError, Pins};
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 
@@ -65,7 +65,7 @@ impl ProcessPaths {
             config: "/etc/thermidor".into(),
             data: "/srv/vault".into(),
             run: "/run/thermidor".into(),
-            listen: (Ipv4Addr::UNSPECIFIED, crate::transport::PORT).into(),
+            listen: (Ipv4Addr::UNSPECIFIED, thermidor_transport::PORT).into(),
             passed: Some((Ipv4Addr::UNSPECIFIED, PASSED_PORT).into()),
         }
     }
@@ -122,7 +122,11 @@ pub async fn run(places: ProcessPaths, ending: impl Future<Output = ()>) -> Resu
         None => None,
     };
     let vault = Vault::open(&places.data, settings)?;
-    let gateway = Arc::new(Gateway::new(vault.clone(), &places.data));
+    let rate_limit = {
+        let vault = vault.clone();
+        move |friend: &_, direction, bytes| vault.gateway_delay(friend, direction, bytes)
+    };
+    let gateway = Arc::new(Gateway::new(&places.data, rate_limit));
     let pins = Pins::default();
     let (present, watching) = watch::channel(None);
     let left = RemovedData::default();

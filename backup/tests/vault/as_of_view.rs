@@ -418,7 +418,7 @@ async fn a_rolled_back_vault_is_detected() {
 
     let shown = async |stage: &VaultFixture| {
         let signed: SignedStatement = serde_json::from_slice(&stage.get("/bob/-/head").await.body).unwrap();
-        let statement = signed.open(&signer().public()).unwrap();
+        let statement = signer().public().verify(&signed).unwrap();
         let StatementBody::Head(head) = statement.says else { panic!("no head") };
         (statement.number, head)
     };

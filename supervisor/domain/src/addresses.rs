@@ -1,10 +1,10 @@
 //! The addresses at which the internet reaches the home: those that a person has given, its gateway's or its router's.
 
 use std::net::{IpAddr, SocketAddr};
-use thermidor_backup::transport::WithPort;
 use thermidor_dns::{DnsError, Kind, Resolver, public_address, router};
 use thermidor_model::gateway::{MailGateway, is_public};
 use thermidor_model::name::HomeName;
+use thermidor_transport::WithPort;
 
 #[derive(Debug, Clone, PartialEq, thiserror::Error)]
 pub enum UnknownAddress {

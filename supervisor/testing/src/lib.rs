@@ -11,10 +11,10 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 use tempfile::TempDir;
 use thermidor_backup::recovery_kit::Kit;
-use thermidor_backup::transport::{TransportKey, TransportKeyPair};
 use thermidor_backup::vault::HomeKey;
 use thermidor_backup::vault_process::{FriendConfig, FriendStatus, ProcessPaths, Status, VaultConfig, run};
 use thermidor_model::name::HomeName;
+use thermidor_transport::{TransportKey, TransportKeyPair};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::task::JoinHandle;
 

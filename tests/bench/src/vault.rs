@@ -7,9 +7,9 @@ use std::net::{SocketAddr, TcpStream};
 use std::path::Path;
 use std::time::{Duration, Instant};
 use thermidor_backup::recovery_kit::Kit;
-use thermidor_backup::transport::{Forwarder, OwnCertificate, Pin, TransportKeyPair};
 use thermidor_backup::vault_process::{FriendConfig, ProcessPaths, VaultConfig};
 use thermidor_model::name::HomeName;
+use thermidor_transport::{Forwarder, OwnCertificate, Pin, TransportKeyPair};
 use tokio::runtime::Runtime;
 use zeroize::Zeroizing;
 

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::fs;
 
 /// The product's crates, each with those that it may use. It may also use whatever those may.
-const ARROWS: [(&str, &[&str]); 33] = [
+const ARROWS: [(&str, &[&str]); 35] = [
     ("model", &[]),
     ("yaml", &["model"]),
     ("replication", &["model"]),
@@ -18,16 +18,18 @@ const ARROWS: [(&str, &[&str]); 33] = [
     ("format11", &[]),
     ("migrate", &["model", "format11"]),
     ("raft", &["migrate", "host", "tls"]),
-    ("backup", &["migrate", "host", "tls"]),
+    ("transport", &["model", "host", "tls"]),
+    ("gateway", &["transport"]),
+    // A vault's process is also the gateway of closed homes.
+    ("backup", &["migrate", "gateway"]),
     ("fence", &["model", "host", "tls"]),
     ("network", &["host"]),
     ("volume", &["replication", "fence", "network"]),
-    ("ingress", &["fence", "network", "backup"]),
+    ("ingress", &["fence", "network", "gateway"]),
     ("imap", &["tls"]),
     ("mail-import", &["imap", "model", "host"]),
-    // Only its tests import mail, into the real mail server.
-    ("services", &["volume", "mail-import"]),
-    ("api", &["planner", "raft", "backup", "services"]),
+    ("services", &["volume", "imap"]),
+    ("api", &["planner", "raft", "backup", "services", "mail-import"]),
     ("app-data", &["api"]),
     ("app-store", &["api", "yaml"]),
     ("machine", &["app-data", "ingress"]),
@@ -58,7 +60,7 @@ const TOOLS: [(&str, &[&str]); 6] = [
 ];
 
 /// The tests of any crate may use these too.
-const FOR_ALL_TESTS: [&str; 3] = ["model", "testing", "yaml"];
+const FOR_ALL_TESTS: [&str; 5] = ["model", "testing", "yaml", "backup", "mail-import"];
 
 fn workspace() -> String {
     fs::read_to_string(root().join("Cargo.toml")).unwrap()

@@ -12,9 +12,9 @@ use session::{CONFIG, MAIL, Session, create};
 use std::fs;
 use std::time::Duration;
 use thermidor_backup::recovery_kit::Kit;
-use thermidor_backup::transport::{Forwarder, OwnCertificate, Pin};
 use thermidor_backup::vault::BlobName;
 use thermidor_backup::vault_process::{self, FriendConfig, ProcessPaths, VaultConfig};
+use thermidor_transport::{Forwarder, OwnCertificate, Pin};
 
 /// A module with all points as tests of one client.
 macro_rules! client {

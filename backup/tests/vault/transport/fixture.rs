@@ -3,10 +3,10 @@
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
-use thermidor_backup::transport::{
+use thermidor_model::name::HomeName;
+use thermidor_transport::{
     AcceptedConnection, Acceptor, OwnCertificate, Pins, TransportKeyPair, Welcome, welcome,
 };
-use thermidor_model::name::HomeName;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
 use tokio::task::JoinHandle;

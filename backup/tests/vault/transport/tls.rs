@@ -4,9 +4,7 @@ use super::fixture::{Alice, PATIENCE, home, key, own};
 use rustls::pki_types::ServerName;
 use std::sync::Arc;
 use std::time::Duration;
-use thermidor_backup::transport::{
-    ConnectError, Forwarder, Pin, VAULT, are_private, dial_pairing, dial_vault,
-};
+use thermidor_transport::{ConnectError, Forwarder, Pin, VAULT, are_private, dial_pairing, dial_vault};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 

@@ -4,7 +4,7 @@ use super::fixture::{Alice, PATIENCE, key, own};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
-use thermidor_backup::transport::{Forwarder, Pin, Throttle, Uplink};
+use thermidor_transport::{Forwarder, Pin, Throttle, Uplink};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 

@@ -14,11 +14,9 @@ use thermidor_backup::pairing::{self, Code, Introduction, Invitation, PairingErr
 use thermidor_backup::recovery_kit::Kit;
 use thermidor_backup::recovery_kit::rotation::{Announcement, NewKeys};
 use thermidor_backup::tie_breaker::{Ballot, Claim, TieError};
-use thermidor_backup::transport::{
-    DialError, Forwarder, OwnCertificate, Pin, VaultStream, dial_pairing, dial_vault,
-};
 use thermidor_backup::vault::{BlobName, HomeKey, Signer, VaultClient, VaultClientError};
 use thermidor_backup::vault_process::{FriendConfig, PAIRING_SOCKET, ProcessPaths, Status, VaultConfig, run};
+use thermidor_transport::{DialError, Forwarder, OwnCertificate, Pin, VaultStream, dial_pairing, dial_vault};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream, UnixListener};
 use tokio::sync::oneshot;

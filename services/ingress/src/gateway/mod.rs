@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use thermidor_backup::gateway::{Dialer, GatewayAccess, Standing};
+use thermidor_gateway::{Dialer, GatewayAccess, Standing};
 use thermidor_host::paths::GATEWAY_FILE;
 use thermidor_model::gateway::Passage;
 use thermidor_model::name::HomeName;

@@ -6,7 +6,7 @@ use crate::shared::Shared;
 use socket2::SockRef;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
-use thermidor_backup::gateway::LineError;
+use thermidor_gateway::LineError;
 use thermidor_model::gateway::OUTGOING_PORT;
 use tokio::io::{AsyncWriteExt, copy_bidirectional};
 use tokio::net::TcpStream;

@@ -11,7 +11,7 @@ use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-use thermidor_backup::gateway::{Arrival, GatewayAccess, HomeLine};
+use thermidor_gateway::{Arrival, GatewayAccess, HomeLine};
 use thermidor_model::gateway::is_public;
 use tokio::sync::watch;
 

@@ -1,12 +1,12 @@
 //! The three ingresses of a closed home, and a real vault process as its gateway.
 
 use super::*;
-use thermidor_backup::gateway::{Dialer, GatewayAccess};
 use thermidor_backup::recovery_kit::Kit;
-use thermidor_backup::transport::{OwnCertificate, Pin, TransportKeyPair, dial_pairing, dial_vault};
 use thermidor_backup::vault::HomeKey;
 use thermidor_backup::vault_process::{self, FriendConfig, ProcessPaths, VaultConfig};
+use thermidor_gateway::{Dialer, GatewayAccess};
 use thermidor_model::gateway::Passage;
+use thermidor_transport::{OwnCertificate, Pin, TransportKeyPair, dial_pairing, dial_vault};
 
 const CLIENT: [u8; 4] = [203, 0, 113, 9];
 

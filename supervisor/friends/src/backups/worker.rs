@@ -19,7 +19,6 @@ use thermidor_api::backups::DeletedBackups;
 use thermidor_backup::job::{Forget, FrozenFiles, VaultJob};
 use thermidor_backup::restic::{Progress, Restic, RetentionPolicy};
 use thermidor_backup::schedule::{JobKey, Task, settle};
-use thermidor_backup::transport::DialError;
 use thermidor_backup::vault_connection::VaultConnection;
 use thermidor_host::clock::unix_ms;
 use thermidor_host::ticks::within;
@@ -30,6 +29,7 @@ use thermidor_model::state::State;
 use thermidor_model::{Command, Outcome};
 use thermidor_radiator::command_support::record_event;
 use thermidor_raft::Node;
+use thermidor_transport::DialError;
 use tokio::sync::watch;
 
 /// Time limit for recording the result. Without a majority that is retried until there is one.
@@ -610,7 +610,7 @@ async fn warn_of_spoiled_links(
 mod tests {
     use super::*;
     use std::io;
-    use thermidor_backup::transport::ConnectError;
+    use thermidor_transport::ConnectError;
 
     #[test]
     fn an_upload_that_outlasts_its_snapshot_goes_on_and_needs_no_person() {

@@ -4,8 +4,7 @@
 use crate::recovery_kit::{kit, kit_for};
 use anyhow::Context as _;
 use std::time::Duration;
-use thermidor_backup::gateway::GatewayAccess;
-use thermidor_backup::transport::TransportKey;
+use thermidor_gateway::GatewayAccess;
 use thermidor_host::paths::Paths;
 use thermidor_host::ticks::{tick, within};
 use thermidor_ingress::{GatewayStatus, IngressStatus, LastBeat};
@@ -16,6 +15,7 @@ use thermidor_model::state::State;
 use thermidor_model::{Backoff, Command, Outcome, Problem, ProblemCode};
 use thermidor_radiator::observed::SharedObserved;
 use thermidor_raft::Node;
+use thermidor_transport::TransportKey;
 use tokio::time::Instant;
 use tracing::warn;
 

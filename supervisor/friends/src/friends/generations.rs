@@ -12,7 +12,6 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use thermidor_backup::generation_claim::{HomeAndVault, LaterGeneration, sign, verify};
 use thermidor_backup::recovery_kit::Kit;
-use thermidor_backup::transport::{OwnCertificate, VaultStream, dial_vault};
 use thermidor_backup::vault::{SignedStatement, VaultClient, VaultClientError};
 use thermidor_host::ticks::within;
 use thermidor_model::friends::Friend;
@@ -21,6 +20,7 @@ use thermidor_model::state::State;
 use thermidor_model::{Backoff, Command, Outcome, ProblemCode};
 use thermidor_radiator::observed::SharedObserved;
 use thermidor_raft::Node;
+use thermidor_transport::{OwnCertificate, VaultStream, dial_vault};
 use tokio::sync::Notify;
 use tracing::{debug, info, warn};
 
@@ -211,9 +211,9 @@ async fn leave_word(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use thermidor_backup::transport::{DialError, Pin};
     use thermidor_model::testing::serving_home;
     use thermidor_testing::Friend as Lender;
+    use thermidor_transport::{DialError, Pin};
 
     /// Connects to alpes as a generation of maison.
     async fn come(lender: &Lender, kit: &Kit, generation: u64) -> Result<VaultStream, DialError> {

@@ -9,12 +9,12 @@ use futures::future::join_all;
 use std::time::Duration;
 use thermidor_api::CommandError;
 use thermidor_api::friends::{FriendLine, FriendList, HeldShares, InvitationLine};
-use thermidor_backup::transport::{OwnCertificate, dial_vault};
 use thermidor_host::paths::Paths;
 use thermidor_model::friends::Friend;
 use thermidor_model::name::{HomeName, UnixMs};
 use thermidor_model::state::State;
 use thermidor_raft::Node;
+use thermidor_transport::{OwnCertificate, dial_vault};
 
 /// Time limit for each address of a friend.
 const DIAL_MAX: Duration = Duration::from_secs(4);

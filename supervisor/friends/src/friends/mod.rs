@@ -20,13 +20,13 @@ use anyhow::Context as _;
 use std::time::Duration;
 use thermidor_backup::pairing::Introduction;
 use thermidor_backup::recovery_kit::Kit;
-use thermidor_backup::transport::OwnCertificate;
 use thermidor_model::ServiceName;
 use thermidor_model::friends::ADDRESSES_MAX;
 use thermidor_model::name::HomeName;
 use thermidor_model::spec::{RecipeSpec, ServiceSpec, VAULT_PORT, VaultSpec};
 use thermidor_model::state::State;
 use thermidor_services::recipe;
+use thermidor_transport::OwnCertificate;
 
 /// Time limit for each message of a pairing.
 const FRAME_MAX: Duration = Duration::from_secs(15);

@@ -13,7 +13,6 @@ use thermidor_api::friends::{FriendInvitation, PairedHome};
 use thermidor_backup::pairing::{
     self, Code, Introduction, IntroductionError, Invitation, Objection, Paired, PairingError,
 };
-use thermidor_backup::transport::{are_private, dial_pairing};
 use thermidor_host::clock::unix_ms;
 use thermidor_host::ticks::within;
 use thermidor_model::event::{Fact, FriendEvent};
@@ -26,6 +25,7 @@ use thermidor_radiator::command_support::{
 };
 use thermidor_radiator::home_keys;
 use thermidor_raft::Node;
+use thermidor_transport::{are_private, dial_pairing};
 use tokio::net::UnixStream;
 use tracing::{info, warn};
 

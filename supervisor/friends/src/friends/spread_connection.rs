@@ -10,7 +10,6 @@ use std::path::Path;
 use thermidor_backup::place::{OwnPlace, PlaceServer, vault_copy_link};
 use thermidor_backup::recovery_kit::Kit;
 use thermidor_backup::spread::{HolderAccess, SpreadServer, SpreadSetup};
-use thermidor_backup::transport::DialError;
 use thermidor_backup::vault::Folder;
 use thermidor_backup::vault_connection::VaultConnection;
 use thermidor_model::backup::Subject;
@@ -18,6 +17,7 @@ use thermidor_model::name::HomeName;
 use thermidor_model::spread::SpreadRecord;
 use thermidor_model::state::State;
 use thermidor_raft::Node;
+use thermidor_transport::DialError;
 
 /// Every place that may have backups of a subject.
 pub fn places_of(state: &State, subject: &Subject) -> Vec<HomeName> {

@@ -2,7 +2,6 @@
 
 use crate::recovery_kit::{kit, previous_kit};
 use std::collections::BTreeMap;
-use thermidor_backup::transport::TransportKey;
 use thermidor_backup::vault::HomeKey;
 use thermidor_backup::vault_process::{FriendConfig, VaultConfig};
 use thermidor_host::time_zone;
@@ -12,6 +11,7 @@ use thermidor_model::name::HomeName;
 use thermidor_model::spec::VaultSpec;
 use thermidor_model::state::State;
 use thermidor_raft::Node;
+use thermidor_transport::TransportKey;
 use tracing::info;
 
 /// How long data that a friend has announced for deletion is kept, s.

@@ -6,9 +6,6 @@ use anyhow::Context as _;
 use std::sync::LazyLock;
 use thermidor_backup::place::{PlaceServer, Store};
 use thermidor_backup::recovery_kit::Kit;
-use thermidor_backup::transport::{
-    ConnectError, DialError, Pin, Throttle, TransportKey, Uplink, VaultStream, dial_work,
-};
 use thermidor_backup::vault_connection::{VaultConnection, open};
 use thermidor_model::backup::{FailureEnds, UploadLimit};
 use thermidor_model::friends::Friend;
@@ -16,6 +13,9 @@ use thermidor_model::name::HomeName;
 use thermidor_model::state::State;
 use thermidor_radiator::leader;
 use thermidor_raft::Node;
+use thermidor_transport::{
+    ConnectError, DialError, Pin, Throttle, TransportKey, Uplink, VaultStream, dial_work,
+};
 
 const WORK_DIAL_MAX: std::time::Duration = std::time::Duration::from_secs(15);
 

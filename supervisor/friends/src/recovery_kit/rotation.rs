@@ -17,7 +17,6 @@ use thermidor_backup::recovery_kit::rotation::Announcement;
 use thermidor_backup::restic::Restic;
 use thermidor_backup::schedule::Task;
 use thermidor_backup::spread::sign_again;
-use thermidor_backup::transport::{VaultStream, dial_vault};
 use thermidor_backup::vault::VaultClient;
 use thermidor_backup::vault_connection::VaultConnection;
 use thermidor_host::clock::unix_ms;
@@ -29,6 +28,7 @@ use thermidor_model::name::HomeName;
 use thermidor_model::state::State;
 use thermidor_model::{Backoff, Command, Outcome};
 use thermidor_raft::Node;
+use thermidor_transport::{VaultStream, dial_vault};
 use tracing::{debug, info, warn};
 
 /// Interval between two checks for a new kit, and between two checks whether a friend has confirmed it; the latter

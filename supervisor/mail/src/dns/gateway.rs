@@ -3,10 +3,10 @@
 use crate::daemon_parts::MailParts;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
-use thermidor_backup::gateway::Dialer;
 use thermidor_dns::{DnsError, Resolver, greeting};
 use thermidor_domain::addresses::of_gateway;
 use thermidor_friends::friends::gateway::access;
+use thermidor_gateway::Dialer;
 use thermidor_model::gateway::MailGateway;
 use thermidor_model::spec::MailSpec;
 

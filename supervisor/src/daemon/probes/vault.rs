@@ -4,9 +4,6 @@
 use super::Probes;
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
-use thermidor_backup::transport::{
-    ConnectError, DialError, OwnCertificate, Pin, TransportKeyPair, dial_vault,
-};
 use thermidor_backup::vault_process::Status;
 use thermidor_friends::friends::vault_status_of;
 use thermidor_friends::recovery_kit::kit;
@@ -15,6 +12,7 @@ use thermidor_model::spec::{ServiceSpec, VAULT_PORT, VaultSpec};
 use thermidor_model::state::State;
 use thermidor_radiator::ingress::routes::client_address;
 use thermidor_services::probe::{Leg, Probed};
+use thermidor_transport::{ConnectError, DialError, OwnCertificate, Pin, TransportKeyPair, dial_vault};
 
 /// How long the vault may take to answer: longer than connections are parked during a move.
 const CONNECT_MAX: Duration = Duration::from_secs(12);

@@ -3,11 +3,11 @@
 #![no_main]
 #![allow(dead_code, reason = "only the readers of the product's modules are called")]
 
-#[path = "../../../../backup/src/gateway/frames.rs"]
+#[path = "../../../../services/gateway/src/frames.rs"]
 mod frames;
-#[path = "../../../../backup/src/gateway/proxy_header.rs"]
+#[path = "../../../../services/gateway/src/proxy_header.rs"]
 mod proxy_header;
-#[path = "../../../../backup/src/transport/greeting.rs"]
+#[path = "../../../../transport/src/greeting.rs"]
 mod transport;
 
 use frames::{Arrival, FromGateway, FromHome, Standing};

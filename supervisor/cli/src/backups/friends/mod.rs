@@ -137,7 +137,7 @@ pub(crate) fn invite(
     print_line(&given.code);
     eprintln!("Valid for {ttl}, for one try. Give it to the other person by voice, not by mail. They run:");
     eprintln!("    thermidor friend accept {} {}", given.code, given.addresses.join(" "));
-    if thermidor_backup::transport::are_private(&given.addresses) {
+    if thermidor_transport::are_private(&given.addresses) {
         eprintln!(
             "warning: a friend outside your network can't reach that address. Forward its port in your router, and put \
              your public address or name into the vault's `addresses:`. A home without one needs `gateway:`"

@@ -6,13 +6,13 @@ use clap::Args;
 use std::collections::BTreeSet;
 use std::path::Path;
 use thermidor_api::CommandError;
-use thermidor_backup::transport::are_private;
 use thermidor_model::ServiceName;
 use thermidor_model::gateway::{SMTP_PORT, is_public};
 use thermidor_model::name::HomeName;
 use thermidor_model::spec::{HomeSpec, RecipeSpec, VaultSpec};
 use thermidor_model::state::State;
 use thermidor_services::recipe;
+use thermidor_transport::are_private;
 use thermidor_yaml::NewKey;
 
 /// Those of mail and of the web.

@@ -12,7 +12,6 @@ use thermidor_api::CommandError;
 use thermidor_backup::home_export::{FOLDER, HomeExport};
 use thermidor_backup::recovery_kit::{Friend, Kit};
 use thermidor_backup::restic::{Repository, Restic, ResticError, ResticSettings, Restore, Snapshot};
-use thermidor_backup::transport::{ConnectError, DialError};
 use thermidor_backup::vault::{Folder, VaultClient};
 use thermidor_backup::vault_connection::{KitConnector, VaultConnection};
 use thermidor_host::clock::unix_ms;
@@ -20,6 +19,7 @@ use thermidor_model::State;
 use thermidor_model::friends::ADDRESSES_MAX;
 use thermidor_model::name::{HomeName, UnixMs};
 use thermidor_model::timing::CLOCKS_APART_MAX_MS;
+use thermidor_transport::{ConnectError, DialError};
 
 /// The search for the home's export.
 pub(super) struct ExportSearch<'a> {

@@ -8,12 +8,12 @@ use tempfile::TempDir;
 use thermidor_backup::home_export::{FOLDER, HomeExport};
 use thermidor_backup::restic::Source;
 use thermidor_backup::restic::{Repository, Restic, ResticSettings};
-use thermidor_backup::transport::{Forwarder, OwnCertificate, Pin};
 use thermidor_backup::vault::Folder;
 use thermidor_model::backup::{BackupRecord, Subject};
 use thermidor_model::testing::{RADIATORS, box_volume, mail, mail_on, serving_home};
 use thermidor_raft::{Identity, InitOptions};
 use thermidor_testing::{Friend, free_port};
+use thermidor_transport::{Forwarder, OwnCertificate, Pin};
 
 const PATIENCE: Duration = Duration::from_secs(30);
 

@@ -2,6 +2,8 @@
 //! its transport key. The other side checks the key against the pinned one and reads the generation; nothing else in
 //! the certificate counts. A vault starts with a `Welcome` or a refusal in text, before HTTP.
 
+#![forbid(unsafe_code)]
+
 mod address;
 mod certificate;
 mod client;
@@ -9,25 +11,26 @@ mod greeting;
 mod key;
 mod local_forwarder;
 mod local_user;
+pub mod pacer;
 mod protocol;
 mod server;
 mod tls;
 mod uplink;
 
-pub(crate) use address::home_asked_for;
+pub use address::home_asked_for;
 pub use address::{WithPort, are_private};
 pub use certificate::{OwnCertificate, OwnCertificateError};
-pub(crate) use client::dial_gateway;
+pub use client::dial_gateway;
 pub use client::{ConnectError, DialError, VaultStream, dial_pairing, dial_vault, dial_work};
-pub use greeting::{GREETING_MAX, Refused, Welcome, refuse, welcome};
-pub(crate) use greeting::{framed, read_text};
+pub use greeting::{GREETING_MAX, Refused, SignedStatement, Welcome, refuse, welcome};
+pub use greeting::{framed, read_text};
 pub use key::{TransportKey, TransportKeyPair};
 pub use local_forwarder::Forwarder;
-pub(crate) use local_forwarder::listen_with_small_buffers;
-pub(crate) use local_user::local_user;
-pub(crate) use protocol::set_socket_options;
+pub use local_forwarder::listen_with_small_buffers;
+pub use local_user::local_user;
+pub use protocol::set_socket_options;
 pub use protocol::{GATEWAY, PAIRING, PORT, VAULT, WORK};
 pub use server::{AcceptError, AcceptedConnection, Acceptor};
-pub(crate) use server::{peek_server_name, serve_connections};
+pub use server::{peek_server_name, serve_connections};
 pub use tls::{Pin, Pins};
 pub use uplink::{Throttle, Uplink};

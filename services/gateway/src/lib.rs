@@ -4,6 +4,8 @@
 //! server. `frames` has what is said before that, `home_end` is what a closed home's ingress uses, and the other files
 //! are the gateway's end.
 
+#![forbid(unsafe_code)]
+
 mod frames;
 mod home_end;
 mod passed_homes;
@@ -13,4 +15,4 @@ mod switchboard;
 
 pub use frames::{Arrival, Standing};
 pub use home_end::{Dialer, GatewayAccess, HomeLine, LineError};
-pub(crate) use passed_homes::{Gateway, PassedTerms};
+pub use passed_homes::{Direction, Gateway, PassedHome, PassedTerms};

@@ -133,7 +133,7 @@ impl VaultRoute {
 
 /// A port with small buffers. restic shows no progress while it waits for what it has written to leave, and on loopback
 /// the kernel would take 5 MiB of each connection. It sizes the sender's buffer by the segments.
-pub(crate) fn listen_with_small_buffers() -> io::Result<TcpListener> {
+pub fn listen_with_small_buffers() -> io::Result<TcpListener> {
     let socket = TcpSocket::new_v4()?;
     socket.set_recv_buffer_size(CARRIED as u32)?;
     SockRef::from(&socket).set_tcp_mss(SEGMENT)?;

@@ -24,7 +24,7 @@ const HELLO_AGAIN: Duration = Duration::from_millis(50);
 
 /// Accepts connections and serves up to `most` of them at the same time; more wait in the kernel's queue. Dropping the
 /// future closes all of them.
-pub(crate) async fn serve_connections<F>(
+pub async fn serve_connections<F>(
     listener: TcpListener,
     most: usize,
     serve: impl Fn(TcpStream, SocketAddr) -> F,
@@ -51,7 +51,7 @@ pub(crate) async fn serve_connections<F>(
 }
 
 /// The server name (SNI) that a caller asks for; empty if it names none. What it has sent stays unread.
-pub(crate) async fn peek_server_name(caller: &TcpStream) -> io::Result<String> {
+pub async fn peek_server_name(caller: &TcpStream) -> io::Result<String> {
     let mut seen = vec![0; HELLO_MAX];
     loop {
         let (count, mut reading) = (caller.peek(&mut seen).await?, Reading::default());

@@ -1,10 +1,6 @@
 //! A closed home's end of its lines.
 
 use super::frames::{self, ANSWER_MAX, Arrival, CONNECT_MAX, FromGateway, FromHome, PING_EVERY, Standing};
-use crate::transport::{
-    ConnectError, DialError, OwnCertificate, OwnCertificateError, Pin, TransportKey, TransportKeyPair,
-    dial_gateway,
-};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -14,6 +10,10 @@ use std::time::Duration;
 use thermidor_host::durable_file::{read_if_there, remove_if_there, write_if_changed};
 use thermidor_model::gateway::Passage;
 use thermidor_model::name::{HomeName, ServiceName};
+use thermidor_transport::{
+    ConnectError, DialError, OwnCertificate, OwnCertificateError, Pin, TransportKey, TransportKeyPair,
+    dial_gateway,
+};
 use tokio::net::TcpStream;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};

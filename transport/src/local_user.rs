@@ -10,7 +10,7 @@ use thermidor_host::tcp_sockets;
 const READS_MAX: usize = 3;
 
 /// The user whose socket at `from` is connected to `to`; `None` if that socket has been closed.
-pub(crate) async fn local_user(from: SocketAddr, to: SocketAddr) -> io::Result<Option<u32>> {
+pub async fn local_user(from: SocketAddr, to: SocketAddr) -> io::Result<Option<u32>> {
     for _ in 0..READS_MAX {
         // Opened here, since another thread may be in another network namespace.
         let table = File::open("/proc/thread-self/net/tcp")?;

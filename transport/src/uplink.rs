@@ -1,6 +1,6 @@
 //! The limit on what this radiator sends to its friends.
 
-use crate::vault::rate_limits::{Pacer, pause};
+use crate::pacer::{Pacer, pause};
 use std::io;
 use std::sync::Arc;
 use tokio::io::{AsyncWrite, AsyncWriteExt};
@@ -34,7 +34,7 @@ impl Throttle {
     }
 
     /// Waits until that many bytes may be sent.
-    pub(crate) async fn wait_for(&self, bytes: usize) {
+    pub async fn wait_for(&self, bytes: usize) {
         if let Some(bytes_s) = (self.bytes_s)() {
             tokio::time::sleep(self.pacer.delay(bytes, Some(bytes_s))).await;
         }

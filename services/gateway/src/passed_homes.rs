@@ -4,9 +4,6 @@ use super::frames::{self, ANSWER_MAX, Arrival, CONNECT_MAX, FromGateway, FromHom
 use super::proxy_header;
 use super::send_counts::SendCounts;
 use super::switchboard::{GatewayLine, Switchboard};
-use crate::transport::{TransportKey, home_asked_for, set_socket_options};
-use crate::vault::Vault;
-use crate::vault::rate_limits::pause;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::io;
@@ -18,6 +15,8 @@ use thermidor_host::clock::unix_ms;
 use thermidor_model::gateway::{Passage, SMTP_PORT, is_public, source_of};
 use thermidor_model::name::HomeName;
 use thermidor_model::spec::VAULT_PORT;
+use thermidor_transport::pacer::pause;
+use thermidor_transport::{TransportKey, home_asked_for, set_socket_options};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -34,13 +33,13 @@ const OTHER_LINES_MAX: usize = 64;
 
 /// Who a home is, and what is done for it. When any of this changes, its lines and clients are disconnected.
 #[derive(Clone, PartialEq)]
-pub(crate) struct PassedTerms {
+pub struct PassedTerms {
     pub key: TransportKey,
     pub generation: u64,
     pub passage: Passage,
 }
 
-pub(crate) struct PassedHome {
+pub struct PassedHome {
     name: HomeName,
     terms: PassedTerms,
     switchboard: Switchboard,
@@ -60,17 +59,34 @@ impl PassedHome {
     }
 }
 
+/// Which way bytes are passed, as seen from the closed home.
+#[derive(Debug, Clone, Copy)]
+pub enum Direction {
+    Up,
+    Down,
+}
+
+/// Says how long some bytes must wait, so that a home stays within its limits.
+type RateLimit = dyn Fn(&HomeName, Direction, usize) -> Duration + Send + Sync;
+
 /// Dropping it ends all lines and clients.
-pub(crate) struct Gateway {
-    vault: Vault,
+pub struct Gateway {
+    rate_limit: Arc<RateLimit>,
     homes: Mutex<BTreeMap<HomeName, (Arc<PassedHome>, DropGuard)>>,
     sent: Arc<Mutex<SendCounts>>,
 }
 
 impl Gateway {
     /// `data` is the vault's folder. Blocks on the disk.
-    pub fn new(vault: Vault, data: &Path) -> Self {
-        Self { vault, homes: Mutex::default(), sent: Arc::new(Mutex::new(SendCounts::load(data))) }
+    pub fn new(
+        data: &Path,
+        rate_limit: impl Fn(&HomeName, Direction, usize) -> Duration + Send + Sync + 'static,
+    ) -> Self {
+        Self {
+            rate_limit: Arc::new(rate_limit),
+            homes: Mutex::default(),
+            sent: Arc::new(Mutex::new(SendCounts::load(data))),
+        }
     }
 
     pub fn set_terms(&self, all: BTreeMap<HomeName, PassedTerms>) {
@@ -143,13 +159,13 @@ impl Gateway {
         place: impl Send + 'static,
     ) -> io::Result<()> {
         client.set_nodelay(true)?;
-        let vault = self.vault.clone();
+        let rate_limit = self.rate_limit.clone();
         tokio::spawn(home.ended.clone().run_until_cancelled_owned(async move {
             let passed = async {
                 let taken = home.switchboard.connect(arrival, &client).await;
                 let (line, radiator) = taken.ok_or_else(|| io::Error::other("no radiator has taken it"))?;
                 tokio::select! {
-                    relayed = relay(&vault, &home.name, line, &mut client) => relayed,
+                    relayed = relay(&*rate_limit, &home.name, line, &mut client) => relayed,
                     () = radiator.until_silent() => Err(io::Error::other("its radiator has fallen silent")),
                 }
             };
@@ -178,7 +194,7 @@ impl Gateway {
                     match self.connect_mail(home, to).await {
                         Ok(mut server) => {
                             frames::write(&mut line, &FromGateway::Connected).await?;
-                            relay(&self.vault, &home.name, line, &mut server).await
+                            relay(&*self.rate_limit, &home.name, line, &mut server).await
                         }
                         Err(answer) => frames::write(&mut line, &answer).await,
                     }
@@ -223,10 +239,15 @@ const RELAY_CHUNKS: [usize; 2] = [4 << 10, 64 << 10];
 
 /// Copies a connection's bytes to and from a home's line, within the friend's `up` and `down`. Returns when both
 /// directions have ended.
-async fn relay(vault: &Vault, home: &HomeName, line: GatewayLine, outside: &mut TcpStream) -> io::Result<()> {
+async fn relay(
+    rate_limit: &RateLimit,
+    home: &HomeName,
+    line: GatewayLine,
+    outside: &mut TcpStream,
+) -> io::Result<()> {
     let ((from_home, to_home), (from_outside, to_outside)) = (tokio::io::split(line), outside.split());
-    let up = flow(from_home, to_outside, |bytes| vault.delay_from(home, bytes));
-    let down = flow(from_outside, to_home, |bytes| vault.delay_to(home, bytes));
+    let up = flow(from_home, to_outside, |bytes| rate_limit(home, Direction::Up, bytes));
+    let down = flow(from_outside, to_home, |bytes| rate_limit(home, Direction::Down, bytes));
     tokio::try_join!(up, down).map(drop)
 }
 

@@ -56,7 +56,7 @@ impl TryFrom<String> for TransportKey {
 impl TransportKey {
     /// The server name (SNI) that asks for this key, since a home may have two. An eavesdropper learns from it only
     /// that the same key is expected as before.
-    pub(crate) fn name(&self) -> String {
+    pub fn name(&self) -> String {
         let hash = blake3::derive_key("thermidor 2026 name of an expected transport key", &self.0);
         format!("{}.{NAME}", hex::encode(&hash[..8]))
     }
@@ -109,7 +109,7 @@ impl TransportKeyPair {
     }
 
     /// `None` if this is not a seed.
-    pub(crate) fn from_base64(seed: &str) -> Option<Self> {
+    pub fn from_base64(seed: &str) -> Option<Self> {
         let bytes = Zeroizing::new(BASE64_STANDARD.decode(seed.as_bytes()).ok()?);
         Self::from_seed(Zeroizing::new(bytes.as_slice().try_into().ok()?))
     }

@@ -130,7 +130,7 @@ pub async fn dial_work(
 }
 
 /// The same, for a line to this home's gateway.
-pub(crate) async fn dial_gateway(
+pub async fn dial_gateway(
     addresses: &[String],
     own: &OwnCertificate,
     pin: Pin,

@@ -19,7 +19,7 @@ pub const PAIRING: &[u8] = b"thermidor-pairing/1";
 const USER_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Notices a pulled cable, and sends small requests at once.
-pub(crate) fn set_socket_options(stream: &TcpStream) -> io::Result<()> {
+pub fn set_socket_options(stream: &TcpStream) -> io::Result<()> {
     stream.set_nodelay(true)?;
     let socket = SockRef::from(stream);
     socket.set_tcp_user_timeout(Some(USER_TIMEOUT))?;

@@ -26,7 +26,7 @@ pub(super) fn server_name(address: &str, pin: Pin) -> String {
 }
 
 /// The home behind a gateway that a server name asks for.
-pub(crate) fn home_asked_for(server_name: &str) -> Option<&str> {
+pub fn home_asked_for(server_name: &str) -> Option<&str> {
     server_name.rsplit_once('.')?.1.strip_suffix(BEHIND)
 }
 

@@ -3,7 +3,6 @@
 //! The gateway begins with `Offer`. The home answers `Idle` to keep the line for a client, or `Send`. After `Ready` and
 //! `Go`, or after `Connected`, the line carries only the connection's own bytes.
 
-use crate::transport::{framed, read_text};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
@@ -12,6 +11,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 use thermidor_model::NodeId;
 use thermidor_model::gateway::Passage;
+use thermidor_transport::{framed, read_text};
 use tokio::io::{AsyncBufRead, AsyncBufReadExt, AsyncRead, AsyncWrite, AsyncWriteExt};
 use tokio::time::timeout;
 

@@ -1,7 +1,6 @@
 //! The vault's greeting on a friend's connection, before HTTP: who it is and what the caller may do, or why it refuses.
 //! Without it a refused caller would only see its connection break.
 
-use crate::vault::SignedStatement;
 use serde::{Deserialize, Serialize};
 use std::io;
 use thermidor_model::name::HomeName;
@@ -34,6 +33,14 @@ pub struct Refused {
     pub word: Option<SignedStatement>,
 }
 
+/// A signed statement as it is sent and stored. The signature covers exactly this text.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SignedStatement {
+    /// JSON.
+    pub statement: String,
+    pub signature: String,
+}
+
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 enum Greeting {
@@ -42,7 +49,7 @@ enum Greeting {
 }
 
 /// A message as [`read_text`] expects it.
-pub(crate) fn framed(message: &impl Serialize) -> io::Result<Vec<u8>> {
+pub fn framed(message: &impl Serialize) -> io::Result<Vec<u8>> {
     let text = serde_json::to_vec(message)?;
     let length = u16::try_from(text.len()).map_err(io::Error::other)?;
     Ok([&length.to_be_bytes()[..], &text].concat())
@@ -83,7 +90,7 @@ pub(super) async fn read_greeting(io: &mut (impl AsyncRead + Unpin)) -> io::Resu
     })
 }
 
-pub(crate) async fn read_text(io: &mut (impl AsyncRead + Unpin)) -> io::Result<Vec<u8>> {
+pub async fn read_text(io: &mut (impl AsyncRead + Unpin)) -> io::Result<Vec<u8>> {
     let length = io.read_u16().await? as usize;
     if length > GREETING_MAX {
         return Err(io::Error::new(io::ErrorKind::InvalidData, "the vault's greeting is too long"));
