@@ -2,16 +2,9 @@
 //! vaults keep the claim and send it to an earlier generation of the home that connects. Only this signed claim makes
 //! the earlier generation stop: what a vault itself reports stops nobody.
 
+use crate::vault::HomeAndVault;
 use crate::vault::{HomeKey, SignatureError, SignedStatement, Signer, Statement, StatementBody};
 use thermidor_model::name::{HomeName, UnixMs};
-
-/// Who made the claim, and for whose vault.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct HomeAndVault {
-    pub home: HomeName,
-    /// The friend whose vault keeps the claim.
-    pub vault: HomeName,
-}
 
 /// A later generation of this home.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -16,4 +16,5 @@ pub mod tie_breaker;
 pub mod vault;
 pub mod vault_connection;
 pub mod vault_process;
+pub mod volume_files;
 mod word_list;

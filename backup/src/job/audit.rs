@@ -2,8 +2,8 @@
 //! before it is sent, so none is used twice. A pack with a wrong or missing answer is doubtful until it was read
 //! completely.
 
-use crate::job::challenge_store::ChallengeStore;
 use crate::job::{JobError, VaultJob, complete_record};
+use crate::vault::challenge_store::ChallengeStore;
 use crate::vault::{BlobKind, BlobName, Finding, Folder, Head, Outcome, VaultClient};
 use thermidor_model::backup::{BackupRecord, DOUBTS_MAX};
 use thermidor_model::name::UnixMs;

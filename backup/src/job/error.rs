@@ -1,7 +1,6 @@
 //! Why a backup job failed, as text for the person who can solve it, and whether the failure passes automatically.
 
 use crate::restic::ResticError;
-use crate::schedule::passes;
 use crate::vault::{Capacity, Finding, SignatureError, VaultClientError};
 use std::path::PathBuf;
 use thermidor_model::backup::{FailureEnds, Subject};
@@ -146,7 +145,7 @@ impl JobError {
 
     pub fn passes(&self) -> FailureEnds {
         match self {
-            Self::Restic(error) => passes(error),
+            Self::Restic(error) => error.passes(),
             Self::Visit(
                 VaultClientError::Refused { .. }
                 | VaultClientError::Nonsense(_)

@@ -3,7 +3,6 @@
 //! also after a failure.
 
 pub(crate) mod audit;
-pub mod challenge_store;
 mod deletion;
 mod error;
 mod forget;
@@ -22,12 +21,12 @@ pub use error::{JobError, OldBackups};
 pub use test_restore::TestRestoreResult;
 pub use tidying::{Forget, is_unfinished};
 
-use crate::job::challenge_store::ChallengeStore;
 use crate::recovery_kit::Kit;
 use crate::restic::{
     Backup, FilesRead, Progress, Repository, Restic, ResticError, RetentionPolicy, SamplingProxy, Secret,
     Snapshot, SnapshotId, Source,
 };
+use crate::vault::challenge_store::ChallengeStore;
 use crate::vault::{Folder, Head, Listing, ReachedLimit, VaultClient, VaultClientError};
 use hyper::StatusCode;
 use std::net::SocketAddr;

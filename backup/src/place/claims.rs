@@ -7,8 +7,8 @@ use super::files::RepositoryFile;
 use super::folder::FolderStore;
 use super::http;
 use super::store::Store;
-use crate::generation_claim::HomeAndVault;
 use crate::recovery_kit::Kit;
+use crate::vault::HomeAndVault;
 use crate::vault::{BlobKind, SignedStatement, Statement, StatementBody};
 use std::path::{Path, PathBuf};
 use thermidor_host::durable_file::read_if_there;
@@ -46,7 +46,7 @@ struct Claims {
 }
 
 pub(super) fn opened(signed: &SignedStatement, kit: &Kit) -> Option<Statement> {
-    signed.open(&kit.signer().ok()?.public()).ok()
+    kit.signer().ok()?.public().verify(signed).ok()
 }
 
 impl Claims {

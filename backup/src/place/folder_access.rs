@@ -3,9 +3,9 @@
 
 use super::error::{PlaceError, if_there, within};
 use super::files::{NamesAndSizes, RepositoryFile, TOP, is_pack_folder, is_upload, unfinished_folder};
-use crate::restore::OpenFolder;
 use crate::vault::verification::is_damage;
 use crate::vault::{BlobKind, BlobName};
+use crate::volume_files::OpenFolder;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use rustix::fs::{Advice, fadvise};

@@ -3,7 +3,7 @@
 use super::error::PlaceError;
 use super::files::TOP;
 use super::folder_access::make_folder;
-use crate::restore::OpenFolder;
+use crate::volume_files::OpenFolder;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use thermidor_host::mountinfo;

@@ -1,40 +1,17 @@
-//! The announcement that a home's recovery kit was replaced. It is signed with the kit that the friend knows and with
-//! the new one, so that nobody can announce somebody else's keys. A thief with the old paper could make one too: the
-//! friend's home records the announcement, shows four words, and uses the new keys once a person has compared the
-//! words.
+//! Signs the announcement of a new recovery kit, and derives the words that the two people compare.
 
-use crate::generation_claim::HomeAndVault;
 use crate::recovery_kit::{CryptoFailed, Kit};
-use crate::vault::{HomeKey, SignatureError, SignedStatement, Statement, StatementBody};
+use crate::vault::HomeAndVault;
+use crate::vault::{Announcement, HomeKey, NewKeys, SignatureError, Statement, StatementBody};
 use crate::word_list;
 use ring::pbkdf2;
-use serde::{Deserialize, Serialize};
 use std::num::NonZeroU32;
-use thermidor_transport::TransportKey;
 
 /// Words that the two people compare.
 const WORDS: usize = 4;
 /// Rounds of hashing for the words. They make it expensive to search for keys that result in the same words as
 /// another's.
 const ROUNDS: NonZeroU32 = NonZeroU32::new(200_000).expect("not zero");
-
-/// The public keys of a kit.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub struct NewKeys {
-    /// Verifies signatures.
-    pub key: HomeKey,
-    /// Identifies the home in TLS.
-    pub transport: TransportKey,
-}
-
-/// One statement with two signatures.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Announcement {
-    /// Signed with the kit that the friend knows.
-    pub old: SignedStatement,
-    /// The same statement, signed with the new kit.
-    pub new: SignedStatement,
-}
 
 #[derive(Debug, thiserror::Error)]
 pub enum AnnouncementError {
@@ -78,17 +55,6 @@ impl Announcement {
         // It needs no number: repeating it changes nothing, and a person decides.
         let statement = Statement::about_home(between, generation, 0, StatementBody::Kit { key, transport });
         Ok(Self { old: old.signer()?.sign(&statement)?, new: new.signer()?.sign(&statement)? })
-    }
-
-    /// The announced keys, after the old signature over `statement` was verified; `None` if it is another kind of
-    /// statement. Refused unless the new key has signed the same statement.
-    pub fn new_keys(&self, statement: &Statement) -> Result<Option<NewKeys>, SignatureError> {
-        let StatementBody::Kit { key, transport } = statement.says else { return Ok(None) };
-        if self.new.statement != self.old.statement {
-            return Err(SignatureError::Signature);
-        }
-        key.verify(&self.new)?;
-        Ok(Some(NewKeys { key, transport }))
     }
 }
 

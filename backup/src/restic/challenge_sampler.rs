@@ -2,7 +2,7 @@
 //! complete pack without keeping the pack. For uploads this happens while the home has the data itself, so the vault
 //! can't know which packs it will be asked about.
 
-use crate::job::challenge_store::ChallengeStore;
+use crate::vault::challenge_store::ChallengeStore;
 use crate::vault::{BlobKind, BlobName, Challenge, ChallengeBuilder};
 use bytes::Bytes;
 use http_body_util::{Either, Full};

@@ -5,6 +5,7 @@ use super::repository::Repository;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
+use thermidor_model::backup::FailureEnds;
 
 #[derive(Debug, thiserror::Error)]
 pub enum ResticError {
@@ -67,6 +68,17 @@ pub enum ResticError {
 }
 
 impl ResticError {
+    /// Whether the failure passes by itself.
+    pub fn passes(&self) -> FailureEnds {
+        use ResticError::*;
+        match self {
+            Unreachable(_) | NotNow | Locked(_) | Stuck(_) | TooLong(_) | Killed(_) | Failed(_) => {
+                FailureEnds::ByItself
+            }
+            _ => FailureEnds::ByAPerson,
+        }
+    }
+
     /// The error for a file on this radiator.
     pub(crate) fn of_file(path: &Path, error: io::Error) -> Self {
         match error.kind() {

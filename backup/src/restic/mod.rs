@@ -359,7 +359,9 @@ impl Restic {
         let _in_use = self.cache.read().await;
         let patience = self.patience_with(repository);
         if repository.folder.is_spread() {
-            arguments.push(format!("--option=rest.connections={}", crate::spread::PACKS_AT_ONCE).into());
+            arguments.push(
+                format!("--option=rest.connections={}", crate::vault::spread_format::PACKS_AT_ONCE).into(),
+            );
             if self.version >= STUCK_REQUESTS {
                 arguments.push(format!("--stuck-request-timeout={}s", patience.silence.as_secs()).into());
             }

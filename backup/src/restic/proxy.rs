@@ -6,7 +6,7 @@ use super::challenge_sampler::{PendingChallenge, SampledBody, SharedChallenges};
 use super::error::ResticError;
 use super::key_file;
 use super::repository::{Repository, Secret};
-use crate::job::challenge_store::ChallengeStore;
+use crate::vault::challenge_store::ChallengeStore;
 use crate::vault::request_path::{RequestPath, Resource, View};
 use crate::vault::{BlobKind, BlobName, request_path};
 use base64::Engine;

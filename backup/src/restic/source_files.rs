@@ -1,7 +1,8 @@
 //! Files of a backup's source that are not missed in its snapshot: what a restore has put beside a volume's data, the
 //! cache, and what vanished while restic ran.
 
-use crate::restore::{RESTORE_ENTRIES, parts_of_kept_databases};
+use crate::volume_files::exclusions::parts_of_kept_databases;
+use crate::volume_files::volume_root::RESTORE_ENTRIES;
 use std::ffi::OsString;
 use std::io;
 use std::os::unix::ffi::{OsStrExt, OsStringExt};

@@ -1,13 +1,15 @@
 //! The databases in a backup: which of their files a restore takes, and which it leaves alone.
 
 use super::contents::Contents;
-use super::databases::{CopySide, Database, FileTree, HEAD_BYTES, TreeEntry, TreeListing};
-use super::databases::{database_around, database_filling, database_with, databases_among, folder_databases};
-use super::open_folder::OpenFolder;
 use super::selection::{Child, children, parts};
 use crate::restic::ResticError;
 use crate::restic::reader::{EntryKind, ReadSession};
 use crate::vault::BlobName;
+use crate::volume_files::databases::{CopySide, Database, FileTree, HEAD_BYTES, TreeEntry, TreeListing};
+use crate::volume_files::databases::{
+    database_around, database_filling, database_with, databases_among, folder_databases,
+};
+use crate::volume_files::open_folder::OpenFolder;
 use serde::{Deserialize, Serialize};
 use std::borrow::Cow;
 use std::collections::BTreeSet;

@@ -1,8 +1,8 @@
 //! What a damaged repository could not deliver, and what becomes of the files that lack it.
 
-use super::open_folder::{OpenFolder, replaced};
-use super::volume_root::remove;
 use crate::restic::ResticError;
+use crate::volume_files::open_folder::{OpenFolder, replaced};
+use crate::volume_files::volume_root::remove;
 use rustix::fs::{CWD, RenameFlags};
 use rustix::io::Errno;
 use std::collections::BTreeSet;

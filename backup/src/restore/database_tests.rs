@@ -1,9 +1,10 @@
 //! Merges beside databases, and the exchange of one path, which is interrupted before each of its steps.
 
-use super::databases::tests::{SQLITE, WAL, put_pages};
 use super::swap::exchange_in_steps;
 use super::tests::{below, put};
 use super::*;
+use crate::volume_files::databases::tests::{SQLITE, WAL, put_pages};
+use crate::volume_files::{BEFORE, OpenFolder};
 use std::ffi::OsString;
 use std::fs;
 use std::io;

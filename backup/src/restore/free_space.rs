@@ -1,7 +1,7 @@
 //! Checks whether there is enough space for a restore before anything is changed.
 
-use super::open_folder::OpenFolder;
 use crate::restic::ContentSize;
+use crate::volume_files::open_folder::OpenFolder;
 use std::collections::HashSet;
 use std::io;
 use std::os::unix::fs::MetadataExt;

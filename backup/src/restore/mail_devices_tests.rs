@@ -2,6 +2,7 @@
 
 use super::swap::exchange_in_steps;
 use super::*;
+use crate::volume_files::{OpenFolder, STAGING};
 use std::collections::BTreeSet;
 use std::fs;
 use std::io::{self, Write};

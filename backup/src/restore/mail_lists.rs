@@ -2,8 +2,8 @@
 
 use super::mail_uids::{LETTERS, create};
 use super::maildir::KEYWORDS;
-use super::open_folder::OpenFolder;
-use super::volume_root::remove;
+use crate::volume_files::open_folder::OpenFolder;
+use crate::volume_files::volume_root::remove;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::{OsStr, OsString};
 use std::io::{self, Read};

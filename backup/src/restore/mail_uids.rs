@@ -3,8 +3,8 @@
 //! have come, gone and changed, as on any day. A folder without present ones starts anew, with a new UIDVALIDITY.
 
 use super::maildir::KEYWORDS;
-use super::open_folder::OpenFolder;
-use super::volume_root::{REWOUND, remove};
+use crate::volume_files::open_folder::OpenFolder;
+use crate::volume_files::volume_root::{REWOUND, remove};
 use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::fs::{DirBuilder, File};

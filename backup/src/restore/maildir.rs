@@ -1,7 +1,7 @@
 //! What a restore knows about a Maildir, the folder in which a mail server keeps one file for each message. The folders
 //! of a mailbox are Maildirs inside its own, named `.Archive`, `.Archive.2024` and so on.
 
-use super::open_folder::OpenFolder;
+use crate::volume_files::open_folder::OpenFolder;
 use std::collections::HashSet;
 use std::ffi::OsStr;
 use std::io;

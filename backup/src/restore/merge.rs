@@ -3,12 +3,12 @@
 //! A database's files are left alone, unless all of them are missing.
 
 use super::backed_up_databases::{NamedDatabase, may_come_back};
-use super::databases::{CopySide, Database, databases_among};
 use super::mail_lists::{KeywordLetters, SUBSCRIPTIONS, subscribe_missing};
 use super::maildir;
-use super::open_folder::OpenFolder;
 use super::staging::MERGING;
-use super::volume_root::is_not_service_data;
+use crate::volume_files::databases::{CopySide, Database, databases_among};
+use crate::volume_files::open_folder::OpenFolder;
+use crate::volume_files::volume_root::is_not_service_data;
 use rustix::fs::{RenameFlags, renameat_with};
 use rustix::io::Errno;
 use std::collections::BTreeSet;

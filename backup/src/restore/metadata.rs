@@ -1,8 +1,8 @@
 //! Gives a restored entry its owner, permissions, extended attributes and times.
 
-use super::open_folder::{HeldEntry, OpenFolder, replaced};
 use crate::restic::ResticError;
 use crate::restic::reader::{Entry, EntryKind, ReadSession};
+use crate::volume_files::open_folder::{HeldEntry, OpenFolder, replaced};
 use rustix::fs::{AtFlags, CWD, FileType, Timespec, Timestamps, UTIME_OMIT, XattrFlags};
 use rustix::io::Errno;
 use std::fs::Permissions;

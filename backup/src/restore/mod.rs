@@ -6,17 +6,14 @@ mod backed_up_databases;
 mod claim;
 mod contents;
 mod damage;
-pub mod databases;
 mod excluded;
 mod fetch;
 mod free_space;
-mod live_databases;
 mod mail_lists;
 mod mail_uids;
 mod maildir;
 mod merge;
 mod metadata;
-mod open_folder;
 mod pieces;
 mod replaced_part;
 mod selection;
@@ -24,20 +21,16 @@ mod set_aside;
 mod staging;
 mod swap;
 mod unchanged;
-mod volume_root;
 
 pub use backed_up_databases::{DatabaseAtPath, NamedDatabase, database_owning, left_alone};
 pub use claim::FolderClaim;
 pub use contents::{Contents, ListedSize, NeededSpace};
 pub use damage::{Damage, DamagedFiles};
-pub(crate) use excluded::parts_of_kept_databases;
 pub use excluded::put_back_excluded;
 pub use free_space::{NotEnoughSpace, check_space, free_for_restore, free_for_test_restore, stored_bytes};
-pub use live_databases::{DatabaseFolders, database_folders};
 pub use mail_uids::{PresentMail, prepare_mailboxes, renew_mailboxes};
 pub use merge::{MergeResult, merge};
 pub use metadata::FileMetadata;
-pub use open_folder::{HeldEntry, OpenFolder};
 pub use pieces::FetchProgress;
 pub use selection::{PresentFiles, Selection};
 pub use set_aside::{carry_set_aside, count_sets_aside, keep_only_changes};
@@ -47,8 +40,6 @@ pub use swap::{
     source,
 };
 pub use unchanged::link_unchanged;
-pub use volume_root::{BEFORE, EARLIER, STAGING, is_not_service_data, remove};
-pub(crate) use volume_root::{RESTORE_ENTRIES, is_there, metadata_if_there};
 
 #[cfg(test)]
 mod database_tests;

@@ -2,9 +2,9 @@
 
 use super::contents::ZEROS;
 use super::damage::Damage;
-use super::open_folder::OpenFolder;
 use crate::restic::ResticError;
 use crate::restic::reader::{Location, ReadSession};
+use crate::volume_files::open_folder::OpenFolder;
 use parking_lot::Mutex;
 use rustix::fs::{Advice, fadvise};
 use std::collections::BTreeMap;

@@ -1,10 +1,10 @@
 //! The renames of an exchange that concerns one file or folder of a volume, and not all of them.
 
-use super::databases::{CopySide, database_with};
 use super::maildir;
-use super::open_folder::OpenFolder;
 use super::swap::{Step, copy_owner, free_place, put_in_place};
-use super::volume_root::{is_not_service_data, remove};
+use crate::volume_files::databases::{CopySide, database_with};
+use crate::volume_files::open_folder::OpenFolder;
+use crate::volume_files::volume_root::{is_not_service_data, remove};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::ffi::{OsStr, OsString};

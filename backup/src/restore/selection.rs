@@ -1,12 +1,12 @@
 //! Which entries of a backup a restore needs, and a walk through them.
 
 use super::backed_up_databases::{NamedDatabase, RestoredFolder};
-use super::databases::Database;
 use super::maildir::{self, KEYWORDS, MessageIds};
-use super::open_folder::OpenFolder;
 use crate::restic::ResticError;
 use crate::restic::reader::{Entry, EntryKind, ReadSession};
 use crate::vault::BlobName;
+use crate::volume_files::databases::Database;
+use crate::volume_files::open_folder::OpenFolder;
 use std::collections::BTreeMap;
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;

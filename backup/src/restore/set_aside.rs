@@ -1,9 +1,9 @@
 //! What an update that has gone back leaves in a volume: the files that were written while the new version ran.
 
-use super::open_folder::OpenFolder;
 use super::staging::discard_restored;
 use super::swap::{can_begin, free_place};
-use super::volume_root::{BEFORE, EARLIER, JOURNAL, JOURNAL_NEW, is_folder, is_there, remove};
+use crate::volume_files::open_folder::OpenFolder;
+use crate::volume_files::volume_root::{BEFORE, EARLIER, JOURNAL, JOURNAL_NEW, is_folder, is_there, remove};
 use std::fs;
 use std::io;
 use std::os::unix::fs::MetadataExt;

@@ -4,7 +4,7 @@
 use super::claim::FolderClaim;
 use super::set_aside::move_up_earlier;
 use super::swap::{delete_set_aside, ensure_no_interrupted_exchange};
-use super::volume_root::{JOURNAL, JOURNAL_NEW, STAGING, is_folder, is_there, remove};
+use crate::volume_files::volume_root::{JOURNAL, JOURNAL_NEW, STAGING, is_folder, is_there, remove};
 use std::fs::{DirBuilder, File};
 use std::io;
 use std::os::unix::fs::DirBuilderExt;

@@ -4,7 +4,7 @@
 
 use super::replaced_part::ReplacedPart;
 use super::staging::ensure_staging;
-use super::volume_root::{
+use crate::volume_files::volume_root::{
     BEFORE, EARLIER, JOURNAL, JOURNAL_NEW, REPLACED, STAGING, is_folder, is_not_service_data, is_there,
     remove,
 };

@@ -2,9 +2,10 @@
 
 use super::free_space::without_reserve;
 use super::swap::{ensure_no_interrupted_exchange, exchange_in_steps};
-use super::volume_root::JOURNAL;
 use super::*;
 use crate::restic::ContentSize;
+use crate::volume_files::volume_root::JOURNAL;
+use crate::volume_files::{BEFORE, OpenFolder, STAGING, is_not_service_data};
 use std::collections::BTreeMap;
 use std::ffi::OsStr;
 use std::fs::{File, Permissions};

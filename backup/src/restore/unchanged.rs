@@ -3,7 +3,7 @@
 
 use super::claim::FolderClaim;
 use super::staging::new_staging;
-use super::volume_root::{is_not_service_data, metadata_if_there};
+use crate::volume_files::volume_root::{is_not_service_data, metadata_if_there};
 use rustix::buffer::spare_capacity;
 use rustix::io::Errno;
 use std::collections::BTreeMap;

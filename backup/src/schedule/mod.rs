@@ -13,9 +13,8 @@ pub use summary::{BackupSummary, age_max, last_cause, summarize};
 pub use thermidor_model::backup::{BackupFailure, BackupRecord, FailureEnds, Subject};
 
 use crate::job::Forget;
-use crate::restic::ResticError;
+use crate::vault::rate_limits::minute_of_day;
 use crate::vault::{TransferLimits, Window};
-use jiff::Timestamp;
 use jiff::tz::TimeZone;
 use std::collections::{BTreeMap, BTreeSet};
 use thermidor_model::Backoff;
@@ -106,17 +105,6 @@ fn next_attempt(wish: &BackupSchedule, failure: &BackupFailure) -> u64 {
         FailureEnds::ByAPerson => PERSON,
     };
     failure.at.saturating_add(wait)
-}
-
-/// Whether a failure of restic passes automatically.
-pub fn passes(error: &ResticError) -> FailureEnds {
-    use ResticError::*;
-    match error {
-        Unreachable(_) | NotNow | Locked(_) | Stuck(_) | TooLong(_) | Killed(_) | Failed(_) => {
-            FailureEnds::ByItself
-        }
-        _ => FailureEnds::ByAPerson,
-    }
 }
 
 /// The next task of every pair: those that are due first, the most overdue of them at the front. Skips the pairs in
@@ -293,19 +281,12 @@ fn earliest_start(
     // Only backups are bound to the hours.
     if task == Task::Backup {
         let hours = TransferLimits { windows: wish.windows.clone(), ..TransferLimits::default() };
-        if let Err(minutes) = hours.open(minute(ready, zone)) {
+        if let Err(minutes) = hours.open(minute_of_day(ready, zone)) {
             let begun = ready - ready % MINUTE;
             ready = begun + u64::from(minutes) * MINUTE;
         }
     }
     if ready <= now { due } else { ready }
-}
-
-pub(crate) fn minute(time: u64, zone: &TimeZone) -> u16 {
-    let time = i64::try_from(time).unwrap_or(i64::MAX);
-    let Ok(time) = Timestamp::from_millisecond(time) else { return 0 };
-    let time = time.to_zoned_datetime(zone.clone());
-    time.hour() as u16 * 60 + time.minute() as u16
 }
 
 /// How much earlier than after its interval a backup may start, in ms.

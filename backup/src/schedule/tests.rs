@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::job::OldBackups;
+use crate::restic::ResticError;
 use thermidor_model::ServiceName;
 use thermidor_model::backup::{ChallengeResults, HeadMark, RETRY_DEFAULT_MS, TestRestore};
 
@@ -236,8 +237,8 @@ fn pauses_after_failures_double_up_to_a_limit() {
         short(&hasty, &records_of(&[("alice", failed)]), NOW).remove(0).2
     };
     assert_eq!((wait(1), wait(3), wait(100)), (5_000, 20_000, RETRY_MAX_MS));
-    assert_eq!(passes(&ResticError::NoRoom), FailureEnds::ByAPerson);
-    assert_eq!(passes(&ResticError::Unreachable(String::new())), FailureEnds::ByItself);
+    assert_eq!(ResticError::NoRoom.passes(), FailureEnds::ByAPerson);
+    assert_eq!(ResticError::Unreachable(String::new()).passes(), FailureEnds::ByItself);
     let records = records_of(&[("alice", failed(made(NOW), NOW, 1, FailureEnds::ByAPerson))]);
     assert!(summarize(&hourly, &records, NOW).person);
 }

@@ -3,7 +3,7 @@
 use super::holder::Holder;
 use super::survey::is_in;
 use super::{Blob, Spread};
-use crate::job::challenge_store::ChallengeStore;
+use crate::vault::challenge_store::ChallengeStore;
 use crate::vault::{BlobKind, Outcome};
 use futures::future::join_all;
 use std::io;

@@ -22,7 +22,7 @@ pub use fill::FILL_SLICE;
 pub use heads::sign_again;
 pub use holder::HolderAccess;
 pub use join::{JoinError, Joined, join};
-pub use session::{PACKS_AT_ONCE, READS_AT_ONCE, SpreadError, SpreadSetup};
+pub use session::{SpreadError, SpreadSetup};
 pub use task::SpreadServer;
 
 use holder::Blob;

@@ -2,6 +2,7 @@
 
 use super::holder::{Blob, Holder, HolderAccess};
 use crate::recovery_kit::Kit;
+use crate::vault::spread_format::{PACKS_AT_ONCE, READS_AT_ONCE};
 use crate::vault::{BlobName, Folder, Head};
 use bytes::Bytes;
 use hyper::StatusCode;
@@ -12,11 +13,6 @@ use thermidor_model::backup::FailureEnds;
 use thermidor_model::name::HomeName;
 use thermidor_model::spread::SpreadRecord;
 use tokio::sync::{Semaphore, watch};
-
-/// Packs that are sent at the same time. Each is in memory with its shares.
-pub const PACKS_AT_ONCE: usize = 2;
-/// Packs that are fetched at the same time. One more, so that the lines are busy while another is handed on.
-pub const READS_AT_ONCE: usize = PACKS_AT_ONCE + 1;
 
 /// What is needed to open a spread backup.
 pub struct SpreadSetup {

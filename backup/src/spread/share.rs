@@ -10,13 +10,12 @@
 
 use super::coding::interpolate;
 use crate::vault::BlobName;
+use crate::vault::spread_format::FIELDS;
+pub use crate::vault::spread_format::HEADER;
 use bytes::Bytes;
 use ring::digest::{Context, SHA256};
 use std::ops::Range;
 
-pub const HEADER: usize = 64;
-/// The part of the header before its hash.
-pub const FIELDS: usize = 32;
 const MAGIC: &[u8; 16] = b"thermidor share\n";
 const VERSION: u8 = 1;
 /// The longest pack in bytes: twice the largest of restic.

@@ -4,7 +4,7 @@
 
 use super::blob::{BlobKind, BlobName, FileInfo, Item};
 use super::request_path::Folder;
-use crate::restore::metadata_if_there;
+use crate::volume_files::volume_root::metadata_if_there;
 use rustix::fs::{CWD, Mode, OFlags, RenameFlags, Timespec, Timestamps, UTIME_OMIT};
 use std::fs::{self, File};
 use std::io;

@@ -6,11 +6,13 @@ mod blob;
 mod blob_store;
 mod capacity;
 mod challenge;
+pub mod challenge_store;
 mod client;
 pub(crate) mod download;
 mod error;
 mod friend_space;
 mod head;
+mod kit_announcement;
 mod listing;
 mod pending_deletions;
 mod quota;
@@ -19,6 +21,7 @@ mod removed_friends;
 pub(crate) mod request_path;
 mod server;
 mod signed_statement;
+pub mod spread_format;
 mod statement_error;
 mod statements;
 mod terms;
@@ -34,6 +37,7 @@ pub use challenge::{Answer, Challenge, Outcome, Question, RANGE_MAX};
 pub use client::{VaultClient, VaultClientError};
 pub use friend_space::AnnouncedKit;
 pub use head::{Finding, Head, SpreadHead};
+pub use kit_announcement::{Announcement, NewKeys};
 pub use listing::Listing;
 pub use pending_deletions::{DeletionList, LIST_MAX};
 pub use quota::{LOCKS_MAX, QuotaExceeded};
@@ -41,12 +45,12 @@ pub use rate_limits::{TransferLimits, Window};
 pub use removed_friends::RemovalError;
 pub use request_path::Folder;
 pub use signed_statement::{
-    DeletionScope, HomeKey, SignatureError, SignedStatement, Signer, Statement, StatementBody, VERSION,
+    DeletionScope, HomeAndVault, HomeKey, SignatureError, SignedStatement, Signer, Statement, StatementBody,
+    VERSION,
 };
 pub use statement_error::StatementError;
 pub use terms::Terms;
 
-use crate::recovery_kit::rotation::NewKeys;
 use friend_space::FriendSpace;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
@@ -297,6 +301,6 @@ impl Vault {
 
     /// Minute of the day in the vault's time zone.
     fn minute(&self) -> u16 {
-        crate::schedule::minute(self.now(), &(self.0.settings.zone)())
+        rate_limits::minute_of_day(self.now(), &(self.0.settings.zone)())
     }
 }

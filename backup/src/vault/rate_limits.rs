@@ -1,6 +1,8 @@
 //! Bandwidth limits, and the hours at which a friend may send.
 //! Reading is never refused, since the friend's house may have burnt down.
 
+use jiff::Timestamp;
+use jiff::tz::TimeZone;
 use thermidor_model::backup::UploadLimit;
 pub use thermidor_model::backup::Window;
 
@@ -34,6 +36,14 @@ impl TransferLimits {
         let until = |window: &Window| (window.from + DAY - minute) % DAY;
         Err(self.windows.iter().map(until).min().unwrap_or(DAY))
     }
+}
+
+/// The minute of the day in which a Unix time in ms falls.
+pub(crate) fn minute_of_day(time: u64, zone: &TimeZone) -> u16 {
+    let time = i64::try_from(time).unwrap_or(i64::MAX);
+    let Ok(time) = Timestamp::from_millisecond(time) else { return 0 };
+    let time = time.to_zoned_datetime(zone.clone());
+    time.hour() as u16 * 60 + time.minute() as u16
 }
 
 #[cfg(test)]

@@ -3,7 +3,7 @@
 
 use super::Vault;
 use super::blob_store::make_dir;
-use crate::restore::{is_there, metadata_if_there};
+use crate::volume_files::volume_root::{is_there, metadata_if_there};
 use std::collections::BTreeMap;
 use std::fs;
 use std::io;

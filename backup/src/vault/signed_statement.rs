@@ -3,7 +3,6 @@
 
 use super::blob::{BlobKind, BlobName};
 use super::head::Head;
-use crate::generation_claim::HomeAndVault;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use ring::signature::{ED25519, Ed25519KeyPair, KeyPair, UnparsedPublicKey};
@@ -26,6 +25,14 @@ impl std::fmt::Debug for Signer {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "Signer({:?})", self.public())
     }
+}
+
+/// Who makes a statement, and for whose vault.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct HomeAndVault {
+    pub home: HomeName,
+    /// The friend whose vault keeps the statement.
+    pub vault: HomeName,
 }
 
 /// A statement of a home.

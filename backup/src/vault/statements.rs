@@ -5,6 +5,7 @@ use super::blob::{BlobKind, BlobName, Item};
 use super::blob_store::BlobStore;
 use super::error::Refusal;
 use super::friend_space::{AnnouncedKit, FriendSpace};
+use super::kit_announcement::Announcement;
 use super::pending_deletions::{
     DeletionList, DeletionSize, LIST_MAX, LastStatement, PendingDeletions, check_deletion_limits,
 };
@@ -12,7 +13,6 @@ use super::quota::is_shown;
 use super::request_path::{Folder, View};
 use super::signed_statement::{SignedStatement, Statement, StatementBody};
 use super::statement_error::StatementError;
-use crate::recovery_kit::rotation::Announcement;
 use std::collections::BTreeSet;
 use std::io;
 use thermidor_model::name::HomeName;

@@ -5,7 +5,7 @@ use super::blob::{BlobKind, BlobName, Item};
 use super::error::Refusal;
 use super::friend_space::FriendSpace;
 use super::request_path::Folder;
-use crate::spread::share::{FIELDS, HEADER};
+use super::spread_format::{FIELDS, HEADER};
 use ring::digest::{Context, SHA256};
 use rustix::fs::{Advice, fadvise};
 use serde::{Deserialize, Serialize};

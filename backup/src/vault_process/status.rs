@@ -1,6 +1,6 @@
 //! The vault's status: one line of JSON on its socket, and the client that the daemon uses to read it.
 
-use crate::recovery_kit::rotation::NewKeys;
+use crate::vault::NewKeys;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::io;

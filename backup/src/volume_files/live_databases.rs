@@ -1,7 +1,7 @@
 //! Finds the databases in a folder that has no snapshots. Read while their service writes, they may not open.
 
 use super::databases::{CopySide, FileTree, TreeEntry, databases_among};
-use super::excluded::Patterns;
+use super::exclusions::Patterns;
 use super::open_folder::OpenFolder;
 use std::collections::VecDeque;
 use std::ffi::OsString;

@@ -69,7 +69,7 @@ impl OpenFolder {
 
     /// Creates a file below this folder for its owner alone; `None` if the name is taken, or if its folder is missing or
     /// reached through a link.
-    pub(super) fn new_file(&self, below: &Path) -> io::Result<Option<File>> {
+    pub(crate) fn new_file(&self, below: &Path) -> io::Result<Option<File>> {
         let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL | OFlags::CLOEXEC;
         match openat2(&self.0, below, flags, Mode::RUSR | Mode::WUSR, CONFINED) {
             Err(Errno::EXIST | Errno::NOENT | Errno::NOTDIR | Errno::LOOP) => Ok(None),
@@ -107,7 +107,7 @@ impl OpenFolder {
 }
 
 /// The error for an entry that is no longer what it was a moment ago.
-pub(super) fn replaced() -> io::Error {
+pub(crate) fn replaced() -> io::Error {
     io::Error::other("something else has moved or replaced it meanwhile")
 }
 

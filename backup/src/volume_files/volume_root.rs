@@ -13,12 +13,12 @@ pub const BEFORE: &str = ".thermidor-before";
 pub const EARLIER: &str = ".thermidor-earlier";
 /// Inside [`BEFORE`]: holds the files that were there before one path was replaced. What an update has set aside stays
 /// beside it.
-pub(super) const REPLACED: &str = ".thermidor-replaced";
+pub(crate) const REPLACED: &str = ".thermidor-replaced";
 /// Records the progress of an exchange.
-pub(super) const JOURNAL: &str = ".thermidor-swap";
-pub(super) const JOURNAL_NEW: &str = ".thermidor-swap.new";
+pub(crate) const JOURNAL: &str = ".thermidor-swap";
+pub(crate) const JOURNAL_NEW: &str = ".thermidor-swap.new";
 /// Says for which time that the volume went back its mail folders have started anew.
-pub(super) const REWOUND: &str = ".thermidor-rewound";
+pub(crate) const REWOUND: &str = ".thermidor-rewound";
 /// What a restore adds to a volume beside its data; excluded from backups.
 pub(crate) const RESTORE_ENTRIES: [&str; 5] = [STAGING, BEFORE, JOURNAL, JOURNAL_NEW, REWOUND];
 
@@ -37,7 +37,7 @@ pub(crate) fn metadata_if_there(path: &Path) -> io::Result<Option<Metadata>> {
 }
 
 /// Whether a path is a folder and not a link to one: a service may have created links anywhere.
-pub(super) fn is_folder(path: &Path) -> io::Result<bool> {
+pub(crate) fn is_folder(path: &Path) -> io::Result<bool> {
     Ok(metadata_if_there(path)?.is_some_and(|about| about.is_dir()))
 }
 

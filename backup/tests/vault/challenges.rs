@@ -6,7 +6,7 @@ use crate::job::{Bob, NOW, ONE_A_DAY, clock, copy, why};
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
-use thermidor_backup::job::challenge_store::ChallengeStore;
+use thermidor_backup::vault::challenge_store::ChallengeStore;
 use thermidor_backup::vault::{BlobKind, BlobName, Caller, Challenge, RANGE_MAX};
 use thermidor_model::backup::{BackupRecord, FailureEnds};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};

@@ -17,7 +17,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tempfile::TempDir;
 use thermidor_backup::restic::{Restic, ResticError};
-use thermidor_backup::restore::{self, Contents, FetchProgress, OpenFolder, Selection};
+use thermidor_backup::restore::{self, Contents, FetchProgress, Selection};
+use thermidor_backup::volume_files::OpenFolder;
 
 const MIB: u64 = 1 << 20;
 

@@ -11,12 +11,12 @@ use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
-use thermidor_backup::job::challenge_store::ChallengeStore;
 use thermidor_backup::restic::{
     Backup, Progress, Repository, Restic, ResticError, ResticSettings, ResticTimeouts, Restore,
     SamplingProxy, Secret, SnapshotId, Source,
 };
 use thermidor_backup::vault::Folder;
+use thermidor_backup::vault::challenge_store::ChallengeStore;
 use tokio::sync::watch;
 
 pub const KEY: &str = "words of bob's own";

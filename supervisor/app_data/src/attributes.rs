@@ -9,7 +9,8 @@ use std::io;
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
-use thermidor_backup::restore::{FileMetadata, HeldEntry};
+use thermidor_backup::restore::FileMetadata;
+use thermidor_backup::volume_files::HeldEntry;
 use thermidor_model::base64_bytes::SharedBytes;
 
 /// The most that Linux returns for the names of extended attributes, or for one value, bytes.

@@ -14,8 +14,8 @@ use std::fs::{self, File, Permissions};
 use std::io::{self, ErrorKind, Write};
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
-use thermidor_backup::restore::databases::has_companions;
-use thermidor_backup::restore::{OpenFolder, remove};
+use thermidor_backup::volume_files::databases::has_companions;
+use thermidor_backup::volume_files::{OpenFolder, remove};
 use thermidor_model::apply::CONTEXT_MAX_BYTES;
 use thermidor_model::spec::{APP_RECORDS, AppSpec, Arrival};
 

@@ -7,7 +7,7 @@ use std::fs::Metadata;
 use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
-use thermidor_backup::restore::{HeldEntry, OpenFolder};
+use thermidor_backup::volume_files::{HeldEntry, OpenFolder};
 
 /// A file up to this size is compared by its bytes; a larger one by its size, its time and its head.
 const HASHED_MAX: u64 = 1 << 20;

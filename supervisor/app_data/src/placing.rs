@@ -9,8 +9,8 @@ use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::io;
 use std::path::Path;
-use thermidor_backup::restore::databases::{CopySide, databases_among};
-use thermidor_backup::restore::{OpenFolder, remove};
+use thermidor_backup::volume_files::databases::{CopySide, databases_among};
+use thermidor_backup::volume_files::{OpenFolder, remove};
 use thermidor_model::spec::APP_RECORDS;
 
 /// The staging folder, among the records.

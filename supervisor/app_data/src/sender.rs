@@ -15,7 +15,7 @@ use std::fs::File;
 use std::mem::take;
 use std::os::unix::fs::{FileTypeExt, MetadataExt};
 use std::path::{Path, PathBuf};
-use thermidor_backup::restore::HeldEntry;
+use thermidor_backup::volume_files::HeldEntry;
 
 /// A request is sent once it has about this many bytes.
 const BATCH_BYTES: usize = 2 << 20;

@@ -11,7 +11,7 @@ use std::fs::{File, Metadata};
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::{FileTypeExt, MetadataExt};
 use std::path::{Path, PathBuf};
-use thermidor_backup::restore::{HeldEntry, OpenFolder};
+use thermidor_backup::volume_files::{HeldEntry, OpenFolder};
 
 /// The unit in which a volume stores files, bytes.
 const BLOCK: u64 = 4096;

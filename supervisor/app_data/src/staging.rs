@@ -15,7 +15,7 @@ use std::fs;
 use std::io;
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::Path;
-use thermidor_backup::restore::{OpenFolder, remove};
+use thermidor_backup::volume_files::{OpenFolder, remove};
 use thermidor_model::spec::Arrival;
 
 /// What the home knows of the app.

@@ -9,7 +9,7 @@ use std::fs::{self, File, Permissions};
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::{FileExt, OpenOptionsExt, PermissionsExt};
 use std::path::{Component, Path};
-use thermidor_backup::restore::{HeldEntry, OpenFolder};
+use thermidor_backup::volume_files::{HeldEntry, OpenFolder};
 use thermidor_host::durable_file;
 use thermidor_model::spec::APP_RECORDS;
 

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
-use thermidor_backup::restore::OpenFolder;
+use thermidor_backup::volume_files::OpenFolder;
 use thermidor_host::clock::unix_ms;
 use thermidor_model::event::Fact;
 use thermidor_model::mail::send_limit::LimitRefusal;

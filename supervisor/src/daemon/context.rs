@@ -201,7 +201,7 @@ impl Context {
 mod tests {
     use super::*;
     use std::fs;
-    use thermidor_backup::restore::{BEFORE, STAGING};
+    use thermidor_backup::volume_files::{BEFORE, STAGING};
     use thermidor_model::reconcile::Step;
     use thermidor_model::testing::{declare, home_spec, mail};
     use thermidor_radiator::executor::execute;

@@ -6,7 +6,7 @@ mod error_types;
 mod own_sentences;
 mod questions;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -139,6 +139,28 @@ fn only_what_starts_tasks_or_passes_requests_on_sees_the_whole_daemon() {
     }
     assert!(seen > 15, "only {seen} files were found");
     assert_eq!(reaching, Vec::<PathBuf>::new(), "take the parts that are used, not `Context`");
+}
+
+#[test]
+fn the_modules_of_backup_use_one_another_in_no_circle() {
+    let mut uses: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
+    for (path, text) in rust() {
+        let Some(top) = path.strip_prefix("backup/src").ok().and_then(|path| path.iter().next()) else {
+            continue;
+        };
+        let module = top.to_string_lossy().trim_end_matches(".rs").to_owned();
+        let code = code(&text);
+        let paths = code.split("crate::").skip(1);
+        let used = paths.filter_map(|path| path.split(|c: char| !c.is_alphanumeric() && c != '_').next());
+        uses.entry(module.clone()).or_default().extend(used.filter(|it| *it != module).map(str::to_owned));
+    }
+    assert!(uses["job"].contains("vault"), "{uses:?}");
+
+    // Whatever remains is in a circle, or uses one.
+    while let Some(lowest) = uses.keys().find(|it| uses[*it].iter().all(|used| !uses.contains_key(used))) {
+        uses.remove(&lowest.clone());
+    }
+    assert_eq!(uses, BTreeMap::new());
 }
 
 #[test]

@@ -157,7 +157,7 @@ impl ReadSession {
     /// How many downloads should run at the same time. Each needs memory for its largest blob.
     pub fn downloads_at_once(&self) -> usize {
         let is_spread = self.route.repository.folder.is_spread();
-        let own = if is_spread { crate::spread::READS_AT_ONCE } else { CONNECTIONS };
+        let own = if is_spread { crate::vault::spread_format::READS_AT_ONCE } else { CONNECTIONS };
         self.others.iter().map(Self::downloads_at_once).fold(own, usize::min)
     }
 

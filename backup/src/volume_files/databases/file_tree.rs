@@ -1,7 +1,7 @@
 //! The little that the rule reads of a volume, a backup or a person's folder.
 
 use super::engines::HEAD_BYTES;
-use crate::restore::open_folder::OpenFolder;
+use crate::volume_files::open_folder::OpenFolder;
 use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::io::{self, ErrorKind, Read};

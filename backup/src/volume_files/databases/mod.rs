@@ -197,7 +197,7 @@ pub fn database_with(sides: &mut [CopySide<'_>], name: &OsStr) -> io::Result<Opt
 }
 
 /// The database whose own folder this is.
-pub(super) fn database_filling(side: CopySide<'_>) -> io::Result<Option<Database>> {
+pub(crate) fn database_filling(side: CopySide<'_>) -> io::Result<Option<Database>> {
     Ok(folder_databases(&mut [side])?.into_iter().find(Database::fills_folder))
 }
 
@@ -232,7 +232,7 @@ pub fn has_companions(mut folder: &OpenFolder, name: &OsStr) -> io::Result<bool>
 }
 
 /// The databases of many files that a folder has on any side.
-pub(super) fn folder_databases(sides: &mut [CopySide<'_>]) -> io::Result<Vec<Database>> {
+pub(crate) fn folder_databases(sides: &mut [CopySide<'_>]) -> io::Result<Vec<Database>> {
     let mut all = Vec::new();
     for engine in &FOLDER_ENGINES {
         if sides.iter().any(|side| engine.anchor_among(side.entries.keys()).is_some()) {
@@ -300,4 +300,4 @@ fn file_database(sides: &[CopySide<'_>], engine: &'static FileEngine, main: OsSt
 }
 
 #[cfg(test)]
-pub(super) mod tests;
+pub(crate) mod tests;

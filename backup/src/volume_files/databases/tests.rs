@@ -2,12 +2,12 @@
 
 use super::*;
 
-pub(in crate::restore) const SQLITE: &[u8] = b"SQLite format 3\0";
-pub(in crate::restore) const WAL: &[u8] = b"\x37\x7f\x06\x82";
+pub(crate) const SQLITE: &[u8] = b"SQLite format 3\0";
+pub(crate) const WAL: &[u8] = b"\x37\x7f\x06\x82";
 const JOURNAL: &[u8] = b"\xd9\xd5\x05\xf9\x20\xa1\x63\xd7";
 
 /// Creates files of one page each, which begin with the given bytes.
-pub(in crate::restore) fn put_pages(folder: &Path, files: &[(&str, &[u8])]) {
+pub(crate) fn put_pages(folder: &Path, files: &[(&str, &[u8])]) {
     for (name, head) in files {
         let mut page = head.to_vec();
         page.resize(4096, 0);

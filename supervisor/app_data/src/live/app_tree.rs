@@ -8,7 +8,7 @@ use crate::live_orders::{ListedEntry, ListedKind, LiveAnswer, LiveOrder};
 use crate::sender::Destination;
 use std::io;
 use std::path::{Path, PathBuf};
-use thermidor_backup::restore::databases::{FileTree, TreeEntry, TreeListing};
+use thermidor_backup::volume_files::databases::{FileTree, TreeEntry, TreeListing};
 
 pub(super) struct AppTree<'a> {
     pub line: &'a mut dyn Destination,

@@ -3,7 +3,7 @@
 use crate::live_orders::ImageVolumes;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Component, Path, PathBuf};
-use thermidor_backup::restore::{BEFORE, EARLIER};
+use thermidor_backup::volume_files::{BEFORE, EARLIER};
 use thermidor_model::ServiceName;
 use thermidor_model::spec::sharing::FOLDER_CONTENT;
 use thermidor_model::spec::{AppSpec, MountSource, PartName};

@@ -18,7 +18,7 @@ use std::mem::take;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Component, Path, PathBuf};
 use tempfile::NamedTempFile;
-use thermidor_backup::restore::OpenFolder;
+use thermidor_backup::volume_files::OpenFolder;
 use thermidor_host::advised::Advised;
 
 /// Most levels of folders.

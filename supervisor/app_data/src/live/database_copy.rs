@@ -10,9 +10,9 @@ use std::ffi::{OsStr, OsString};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
-use thermidor_backup::restore::OpenFolder;
-use thermidor_backup::restore::databases::{CopySide, Database, FileTree, TreeEntry};
-use thermidor_backup::restore::databases::{database_around, database_with, databases_among};
+use thermidor_backup::volume_files::OpenFolder;
+use thermidor_backup::volume_files::databases::{CopySide, Database, FileTree, TreeEntry};
+use thermidor_backup::volume_files::databases::{database_around, database_with, databases_among};
 
 /// More than the step in which the kernel counts the times of files, so that a later write gets a later time.
 const FILE_TIME_STEP: Duration = Duration::from_millis(20);

@@ -16,7 +16,7 @@ use std::ffi::OsStr;
 use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
-use thermidor_backup::restore::OpenFolder;
+use thermidor_backup::volume_files::OpenFolder;
 
 /// In the folder of an upload: the database's files until they are complete.
 pub(super) const HIDDEN: &str = "database";

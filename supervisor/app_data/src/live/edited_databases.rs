@@ -6,7 +6,7 @@ use crate::source::OpenSource;
 use std::collections::HashMap;
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
-use thermidor_backup::restore::databases::{CopySide, Database, databases_among};
+use thermidor_backup::volume_files::databases::{CopySide, Database, databases_among};
 
 /// The databases in the folders that were asked about, by their paths in the volume.
 #[derive(Default)]

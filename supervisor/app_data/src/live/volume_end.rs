@@ -21,8 +21,8 @@ use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, UNIX_EPOCH};
-use thermidor_backup::restore::databases::{FileTree, has_companions};
-use thermidor_backup::restore::{OpenFolder, remove};
+use thermidor_backup::volume_files::databases::{FileTree, has_companions};
+use thermidor_backup::volume_files::{OpenFolder, remove};
 use thermidor_model::base64_bytes::SharedBytes;
 use thermidor_model::spec::APP_RECORDS;
 

@@ -13,7 +13,7 @@ use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::process::Command;
-use thermidor_backup::restore::OpenFolder;
+use thermidor_backup::volume_files::OpenFolder;
 use thermidor_model::spec::Arrival;
 
 /// Adds rows to a database in WAL mode, and returns how many it has. With `leaves_log` they are only in its log.

@@ -11,7 +11,7 @@ use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use tempfile::TempDir;
-use thermidor_backup::restore::OpenFolder;
+use thermidor_backup::volume_files::OpenFolder;
 
 pub const DATA: &str = "folder/data";
 

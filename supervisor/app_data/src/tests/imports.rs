@@ -63,7 +63,7 @@ impl OldContainers for TestProject {
     fn stop(&self, container: &ProjectContainer) -> anyhow::Result<()> {
         put(&self.folder, "wiki.db", "at the stop");
         put(&self.folder, "docker/wiki_db/table", "at the stop");
-        thermidor_backup::restore::remove(&self.folder.join("data/draft"))?;
+        thermidor_backup::volume_files::remove(&self.folder.join("data/draft"))?;
         self.done.borrow_mut().push(format!("stop {}", container.name));
         Ok(())
     }

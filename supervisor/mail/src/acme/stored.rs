@@ -3,7 +3,7 @@
 use anyhow::Context as _;
 use std::io::{self, Read};
 use std::path::Path;
-use thermidor_backup::restore::OpenFolder;
+use thermidor_backup::volume_files::OpenFolder;
 use thermidor_model::mail::caa::is_account_url;
 use thermidor_model::name::UnixMs;
 use thermidor_model::spec::WebSpec;

@@ -11,7 +11,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 use std::{fs, io};
-use thermidor_backup::restore::OpenFolder;
+use thermidor_backup::volume_files::OpenFolder;
 use thermidor_host::durable_file;
 use thermidor_model::{NodeId, ServiceName, State};
 use thermidor_services::recipe::mail_pages::FORM_SOCKET;

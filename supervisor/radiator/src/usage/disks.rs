@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 use thermidor_api::CommandError;
 use thermidor_api::usage::{ContentKind, DiskContent, DiskSurvey, SurveyedDisk};
-use thermidor_backup::restore::BEFORE;
+use thermidor_backup::volume_files::BEFORE;
 use thermidor_host::disk_space::DiskSpace;
 use thermidor_host::durable_file::names_in;
 use thermidor_host::mountinfo;

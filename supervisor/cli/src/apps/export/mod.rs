@@ -30,7 +30,7 @@ use thermidor_api::format::bytes;
 use thermidor_api::status::HomeStatus;
 use thermidor_api::{CommandError, SnapshotCommand, client, request};
 use thermidor_app_data::volume_files::{completion_record, read_record};
-use thermidor_backup::restore::{BEFORE, OpenFolder};
+use thermidor_backup::volume_files::{BEFORE, OpenFolder};
 use thermidor_host::disk_space::DiskSpace;
 use thermidor_host::paths::Paths;
 use thermidor_host::{clock, durable_file};

@@ -18,7 +18,7 @@ use std::num::NonZeroU64;
 use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use thermidor_app_data::attributes::FileAttributes;
-use thermidor_backup::restore::{OpenFolder, remove};
+use thermidor_backup::volume_files::{OpenFolder, remove};
 use thermidor_host::durable_file;
 use thermidor_volume::repair::damaged_folder::FolderListing;
 

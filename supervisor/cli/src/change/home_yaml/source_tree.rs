@@ -12,7 +12,7 @@ use thermidor_api::sources::SourceFiles;
 use thermidor_app_data::archive::{EntryBody, FileArchive};
 use thermidor_app_data::attributes::{FileAttributes, RawPath};
 use thermidor_app_data::origins::resolve;
-use thermidor_backup::restore::OpenFolder;
+use thermidor_backup::volume_files::OpenFolder;
 use thermidor_model::spec::{AppSpec, Origin, SHELL_FILE};
 use thermidor_model::state::Declared;
 

@@ -9,7 +9,7 @@ use anyhow::{Context as _, ensure};
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 use thermidor_app_data::volume_files::{completion_record, read_record, sync_volume, write_record};
-use thermidor_backup::restore::OpenFolder;
+use thermidor_backup::volume_files::OpenFolder;
 use thermidor_host::clock::unix_ms;
 use thermidor_model::app_start::AppRun;
 use thermidor_model::name::UnixMs;

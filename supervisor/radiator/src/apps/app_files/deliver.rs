@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use thermidor_app_data::archive::FileArchive;
 use thermidor_app_data::delivery::{Delivery, kept_files};
 use thermidor_app_data::placing::never_copied;
-use thermidor_backup::restore::OpenFolder;
+use thermidor_backup::volume_files::OpenFolder;
 use thermidor_host::paths::Paths;
 use thermidor_model::app_data::is_within;
 use thermidor_model::problem::{Problem, ProblemCode};

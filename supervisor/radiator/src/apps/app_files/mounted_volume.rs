@@ -6,7 +6,7 @@ use rustix::io::Errno;
 use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
 use thermidor_app_data::protocol::CopyAnswer;
-use thermidor_backup::restore::OpenFolder;
+use thermidor_backup::volume_files::OpenFolder;
 use thermidor_host::mountinfo;
 use thermidor_host::paths::Paths;
 use thermidor_model::reconcile::Device;

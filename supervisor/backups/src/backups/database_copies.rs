@@ -6,7 +6,7 @@ use anyhow::Context as _;
 use rustix::mount::mount_bind;
 use std::os::fd::AsRawFd;
 use std::path::{Path, PathBuf};
-use thermidor_backup::restore::{OpenFolder, database_folders};
+use thermidor_backup::volume_files::{OpenFolder, database_folders};
 
 /// The service waits for the copies, so together they have at most this size.
 const COPIES_MAX_BYTES: u64 = 1 << 30;

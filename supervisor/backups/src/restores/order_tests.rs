@@ -2,7 +2,7 @@
 
 use super::tests::MailHome;
 use super::*;
-use thermidor_backup::restore::STAGING;
+use thermidor_backup::volume_files::STAGING;
 use thermidor_host::clock::unix_ms;
 use thermidor_model::backup::{BackupRecord, BackupSize, Subject};
 use thermidor_model::backup_order::BackupOrder;

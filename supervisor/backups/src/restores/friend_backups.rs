@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 use thermidor_backup::restic::{Reader, Repository, Restic, ResticError, ResticSettings, Snapshot};
 use thermidor_backup::restore::{Contents, Selection};
-use thermidor_backup::schedule::{FailureEnds, passes};
+use thermidor_backup::schedule::FailureEnds;
 use thermidor_backup::vault::{BlobName, Folder, VaultClient};
 use thermidor_backup::vault_connection::VaultConnection;
 use thermidor_host::clock::unix_ms;
@@ -224,6 +224,6 @@ pub(super) fn tree_of(snapshot: &Snapshot) -> anyhow::Result<BlobName> {
 /// restic reports only that the vault is unreachable; the connection knows why. That does not apply to other errors,
 /// such as a full disk.
 fn blame(connection: &VaultConnection, error: ResticError) -> anyhow::Error {
-    let trouble = if passes(&error) == FailureEnds::ByItself { connection.last_error() } else { None };
+    let trouble = if error.passes() == FailureEnds::ByItself { connection.last_error() } else { None };
     trouble.map_or_else(|| error.into(), anyhow::Error::msg)
 }
