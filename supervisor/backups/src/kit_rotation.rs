@@ -1,12 +1,8 @@
 //! Brings a new recovery kit to the friends: lets it open the backups there, announces it, and once somebody there has
 //! confirmed it, signs again what the previous kit had signed and removes the previous key.
 
-use super::super::backups::{challenge_file, home_backup_radiator, running, subjects_at};
-use super::super::friends::vault_connection::{connect_to_vault, connect_with_kit, pinned_key};
-use super::{kit, previous_kit};
 use crate::backups::queue::BackupQueue;
-use crate::friends::spread_connection::{access, connect_to_spread, spread_folder};
-use crate::friends::transport_identity;
+use crate::backups::{home_backup_radiator, running, subjects_at};
 use anyhow::Context as _;
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -19,6 +15,12 @@ use thermidor_backup::vault::Announcement;
 use thermidor_backup::vault::HomeAndVault;
 use thermidor_backup::vault::VaultClient;
 use thermidor_backup::vault_connection::VaultConnection;
+use thermidor_friends::friends::spread_connection::{
+    access, challenge_file, connect_to_spread, spread_folder,
+};
+use thermidor_friends::friends::transport_identity;
+use thermidor_friends::friends::vault_connection::{connect_to_vault, connect_with_kit, pinned_key};
+use thermidor_friends::recovery_kit::{kit, previous_kit};
 use thermidor_host::clock::unix_ms;
 use thermidor_host::paths::Paths;
 use thermidor_host::ticks::{tick, within};
@@ -152,7 +154,7 @@ impl Change<'_> {
             for subject in subjects_at(self.state, name) {
                 self.round(&connection, name, &subject).add_password(self.before).await?;
             }
-            place.hand_over_to(self.new, crate::places::writer(self.state)).await?;
+            place.hand_over_to(self.new, thermidor_friends::places::writer(self.state)).await?;
         }
         self.hand_over(connect_to_vault(self.node, name).await?).await?;
         // The backoff from the time when its disk was away must not delay the export that the new kit opens.

@@ -1,11 +1,9 @@
-//! Friends' homes: pairing, backups, restores, the recovery kit and the tie-breaker.
+//! Friends' homes and other places: pairing, the connections to their vaults, the recovery kit and the tie-breaker.
 
 #![forbid(unsafe_code)]
 
-pub mod backups;
-mod command_errors;
 pub mod friends;
+pub mod home_backup;
 pub mod places;
 pub mod recovery_kit;
-pub mod restores;
 pub mod tie_breaker;

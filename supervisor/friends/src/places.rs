@@ -103,16 +103,16 @@ fn folder_at(node: &Node, radiator: NodeId, name: &HomeName, path: &str) -> Stor
 }
 
 /// The radiator that has an open place, if that is a disk.
-pub(crate) fn radiator_with_disk(node: &Node, place: &OwnPlace) -> Option<NodeId> {
+pub fn radiator_with_disk(node: &Node, place: &OwnPlace) -> Option<NodeId> {
     let Store::Folder(folder) = &place.store else { return None };
     Some(folder.radiator.unwrap_or(node.id()))
 }
 
-pub(crate) fn writer(state: &State) -> Writer {
+pub fn writer(state: &State) -> Writer {
     Writer { generation: state.generation, since: state.generation_ms }
 }
 
-pub(crate) fn sealed_password(
+pub fn sealed_password(
     node: &Node,
     state: &State,
     place: &BackupPlaceSpec,
@@ -122,12 +122,7 @@ pub(crate) fn sealed_password(
 }
 
 /// Opens a place with the first of these kits that it knows.
-pub(crate) async fn open(
-    node: &Node,
-    state: &State,
-    name: &HomeName,
-    kits: &[Kit],
-) -> anyhow::Result<OwnPlace> {
+pub async fn open(node: &Node, state: &State, name: &HomeName, kits: &[Kit]) -> anyhow::Result<OwnPlace> {
     let place = state.backup_place(name).with_context(|| format!("home.yaml has no place {name}"))?;
     let opened = |store| async move { OwnPlace::open(store, kits).await?.named(name) };
     let mut errors = match opened(Store::of(place, sealed_password(node, state, place)?).await?).await {
@@ -162,7 +157,7 @@ pub(crate) async fn open(
 }
 
 /// The record of a task that has just failed, with what was wrong with its place, if that was the cause.
-pub(crate) fn with_fault(mut record: BackupRecord, error: Option<&PlaceError>) -> BackupRecord {
+pub fn with_fault(mut record: BackupRecord, error: Option<&PlaceError>) -> BackupRecord {
     if let Some(failure) = &mut record.failure {
         failure.place_fault = error.and_then(PlaceError::fault);
     }

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use thermidor_api::status::{EventLine, VERSION};
 use thermidor_api::{CommandError, LINE_MAX, Reply, Request};
-use thermidor_friends::restores::{to_folder, validate_request};
+use thermidor_backups::restores::{to_folder, validate_request};
 use thermidor_host::paths::Paths;
 use thermidor_radiator::apps::app_files;
 use thermidor_radiator::command_support::{ApiConnection, send_reply};

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use thermidor_api::status::{HomeStatus, LeaderView};
 use thermidor_api::verdict::{Level, Verdict, is_unknown};
-use thermidor_friends::backups;
+use thermidor_backups::backups;
 use thermidor_heat::shared::SharedHeat;
 use thermidor_host::clock::unix_ms;
 use thermidor_host::paths::Paths;

@@ -32,7 +32,8 @@ use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::sync::{Arc, OnceLock};
 use thermidor_api::refusal;
-use thermidor_friends::{backups, friends, recovery_kit, restores};
+use thermidor_backups::{backups, kit_rotation, restores};
+use thermidor_friends::friends;
 use thermidor_heat::thermostat::{Thermostat, ThermostatStop};
 use thermidor_heat::{air_mail, heater_watch, history, home_assistant};
 use thermidor_host::paths::Paths;
@@ -213,7 +214,7 @@ fn start_radiator(tasks: &mut JoinSet<()>, context: Context, thermostat_stop: &T
     tasks.spawn(friends::run(node.clone(), paths.clone(), shared.clone()));
     tasks.spawn(friends::gateway::run(node.clone(), paths.clone(), shared.clone()));
     tasks.spawn(friends::generations::run(node.clone(), shared.clone(), backups.refused.clone()));
-    tasks.spawn(recovery_kit::rotation::run(node.clone(), paths.clone(), backups.queue.clone()));
+    tasks.spawn(kit_rotation::run(node.clone(), paths.clone(), backups.queue.clone()));
     tasks.spawn(backups::run(backups, shared.clone()));
     tasks.spawn(time_zone::settle(node.clone()));
     tasks.spawn(heater_watch::run(node.clone(), sealed.clone(), heat.clone()));
@@ -228,7 +229,7 @@ fn start_radiator(tasks: &mut JoinSet<()>, context: Context, thermostat_stop: &T
 
 /// The requests that this member answers for others, besides consensus.
 fn handlers(here: &Arc<OnceLock<Arc<Context>>>) -> BTreeMap<&'static str, Handler> {
-    use thermidor_friends::restores::{ShowPositions, ShowProgress};
+    use thermidor_backups::restores::{ShowPositions, ShowProgress};
     use thermidor_heat::energy::ShowLedger;
     use thermidor_heat::sensor::trial::ShowSensors;
     use thermidor_radiator::health::loose_data::CheckLayers;

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::fs;
 
 /// The product's crates, each with those that it may use. It may also use whatever those may.
-const ARROWS: [(&str, &[&str]); 35] = [
+const ARROWS: [(&str, &[&str]); 36] = [
     ("model", &[]),
     ("yaml", &["model"]),
     ("replication", &["model"]),
@@ -39,6 +39,7 @@ const ARROWS: [(&str, &[&str]); 35] = [
     ("radiator", &["machine", "yaml"]),
     ("heat", &["radiator"]),
     ("friends", &["radiator"]),
+    ("backups", &["friends"]),
     ("domain", &["radiator", "dns"]),
     // Friends hold mail for one another.
     ("mail", &["friends", "domain"]),
@@ -46,7 +47,7 @@ const ARROWS: [(&str, &[&str]); 35] = [
     ("work", &["heat", "friends"]),
     // It faces the network, and sees only the daemon's interface.
     ("page", &["api"]),
-    ("supervisor", &["cli", "mail", "work", "page"]),
+    ("supervisor", &["cli", "mail", "work", "backups", "page"]),
 ];
 
 /// What only tests and benchmarks use. An edit of a feature does not build the lab or the tests again.

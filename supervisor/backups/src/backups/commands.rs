@@ -374,7 +374,7 @@ mod tests {
         let parts = Arc::new(OnceLock::new());
         let home = SmallHome::with_handlers(Handlers::new(parts.clone()).with(end_task).by_name()).await;
         let home = parts.get_or_init(|| Arc::new(home));
-        home.pair("alpes", &crate::recovery_kit::ensure_kit(&home.node).await.unwrap()).await;
+        home.pair("alpes", &thermidor_friends::recovery_kit::ensure_kit(&home.node).await.unwrap()).await;
 
         let line = list(&home.node).await.unwrap().items.remove(0);
         assert_eq!(line.drilled_ms, Some(line.ended.unwrap().0));

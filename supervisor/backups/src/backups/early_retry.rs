@@ -4,11 +4,11 @@
 
 use super::Backups;
 use super::wanted::{backup_candidates, wanted_backups};
-use crate::friends::vault_connection::connect_to_vault;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use thermidor_backup::place::PlaceError;
 use thermidor_backup::schedule::JobKey;
+use thermidor_friends::friends::vault_connection::connect_to_vault;
 use thermidor_host::clock::unix_ms;
 use thermidor_host::disk_space::DiskSpace;
 use thermidor_model::State;

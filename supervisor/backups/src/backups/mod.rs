@@ -43,6 +43,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use thermidor_backup::schedule::JobKey;
+use thermidor_friends::friends::spread_connection::challenge_file;
 use thermidor_host::clock::unix_ms;
 use thermidor_host::paths::Paths;
 use thermidor_host::ticks::tick;
@@ -171,13 +172,4 @@ impl Backups {
                 .runs();
         (state, runs)
     }
-}
-
-/// The file with the retention challenges for a folder in a friend's vault. It exists on this radiator alone: a
-/// challenge that came back with a copy, an export or from another radiator could be asked a second time.
-pub(crate) fn challenge_file(data: &Path, folder: &str, friend: &HomeName) -> PathBuf {
-    data.join(thermidor_host::paths::BACKUP_FOLDER)
-        .join("challenges")
-        .join(friend.as_str())
-        .join(format!("{folder}.json"))
 }

@@ -3,8 +3,8 @@
 use super::metered::test_restore_budget;
 use super::problems::backup_statuses;
 use super::wanted::tests::{home, state};
-use crate::places::with_fault;
 use thermidor_backup::place::PlaceError;
+use thermidor_friends::places::with_fault;
 use thermidor_host::clock::unix_ms;
 use thermidor_model::ServiceName;
 use thermidor_model::backup::{BackupRecord, BackupSize, FailureEnds, Subject};

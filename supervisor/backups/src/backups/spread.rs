@@ -2,13 +2,13 @@
 
 use super::challenge_file;
 use super::worker::JobContext;
-use crate::friends::spread_connection::{keeps_old_kit, spread_folder};
-use crate::friends::vault_connection::connect_to_vault;
 use futures::future::join_all;
 use std::time::Duration;
 use thermidor_backup::job::{Forget, VaultJob, is_unfinished};
 use thermidor_backup::schedule::Task;
 use thermidor_backup::spread::{FILL_SLICE, SpreadServer};
+use thermidor_friends::friends::spread_connection::{keeps_old_kit, spread_folder};
+use thermidor_friends::friends::vault_connection::connect_to_vault;
 use thermidor_host::clock::unix_ms;
 use thermidor_model::backup::{BackupRecord, FailureEnds, Subject};
 use thermidor_model::name::HomeName;
@@ -62,7 +62,8 @@ async fn without_old_keys(
     // The kit may have been replaced during the backup, and then the other key is the new one.
     let node = &with.backups.node;
     let now = node.state().borrow();
-    let is_newest = crate::recovery_kit::kit(node).is_ok_and(|kit| kit.as_ref() == Some(round.kit));
+    let is_newest =
+        thermidor_friends::recovery_kit::kit(node).is_ok_and(|kit| kit.as_ref() == Some(round.kit));
     match now.spread_of(&round.subject) {
         Some(spread) if is_newest && !keeps_old_kit(&now, &round.subject, &spread) => {
             round.replace_kit(round.kit, &record, unix_ms).await

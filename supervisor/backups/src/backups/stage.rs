@@ -3,7 +3,6 @@
 
 use super::source::BackupSource;
 use super::{Backups, host_folders};
-use crate::recovery_kit::home_export;
 use anyhow::Context as _;
 use rustix::io::Errno;
 use rustix::mount::{
@@ -13,6 +12,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use thermidor_backup::home_export::{HomeExport, make_private};
 use thermidor_backup::vault_connection::VaultConnection;
+use thermidor_friends::recovery_kit::home_export;
 use thermidor_host::durable_file;
 use thermidor_model::backup::Subject;
 use thermidor_model::backup_sources::folder_name;

@@ -2,8 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use thermidor_backup::schedule::{BackupSchedule, JobKey};
+pub(crate) use thermidor_friends::home_backup::{home_backup_radiator, retry_ms};
 use thermidor_host::clock::unix_ms;
-use thermidor_model::backup::{BackupRecord, BackupSpec, HOME_EVERY_MS, RETRY_DEFAULT_MS, Subject};
+use thermidor_model::backup::{BackupRecord, BackupSpec, HOME_EVERY_MS, Subject};
 use thermidor_model::name::HomeName;
 use thermidor_model::state::{Overrides, State};
 use thermidor_model::telemetry::Serving;
@@ -89,12 +90,6 @@ pub fn wanted_backups(state: &State) -> Vec<BackupSchedule> {
         });
     }
     wishes
-}
-
-/// How long the home itself waits before it retries after a failure that may pass automatically, ms: no longer than any
-/// service, because a lost home is recovered from this backup.
-pub fn retry_ms(state: &State) -> u64 {
-    declared(state).map(|(_, spec)| spec.retry_ms).min().unwrap_or(RETRY_DEFAULT_MS)
 }
 
 /// Services that are to be backed up.
@@ -201,13 +196,6 @@ pub fn service_backers(state: &State, service: &ServiceName) -> Vec<NodeId> {
     let standbys = state.members_with_data(service).into_iter().filter(|node| Some(*node) != active);
     let (on, off): (Vec<NodeId>, Vec<NodeId>) = standbys.partition(is_on);
     on.into_iter().chain(active).chain(off).collect()
-}
-
-/// The leader backs the home itself up. A witness holds no keys: while one leads, the active radiator of the first
-/// service does it. That one is up, because it holds a lease.
-pub fn home_backup_radiator(state: &State, leader: Option<NodeId>) -> Option<NodeId> {
-    let is_radiator = |node: &NodeId| state.is_radiator(*node);
-    leader.filter(is_radiator).or_else(|| state.services.values().find_map(|service| service.active))
 }
 
 #[cfg(test)]

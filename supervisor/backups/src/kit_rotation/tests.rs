@@ -1,14 +1,14 @@
 //! Replaces a recovery kit on a real member of a home with one radiator, with real restic and a friend's vault.
 
 use super::*;
-use crate::friends::vault_connection::connect_to_vault;
-use crate::recovery_kit::{home_export, kit_for, replace_kit};
 use std::ops::Deref;
 use std::path::Path;
 use std::time::Instant;
 use thermidor_backup::job::FrozenFiles;
 use thermidor_backup::restic::{Progress, ResticError};
 use thermidor_backup::vault::NewKeys;
+use thermidor_friends::friends::vault_connection::connect_to_vault;
+use thermidor_friends::recovery_kit::{home_export, kit_for, replace_kit};
 use thermidor_model::backup::BackupRecord;
 use thermidor_model::friends::{KIT_SECRET, OLD_KIT_SECRET};
 use thermidor_model::testing::mail;
@@ -99,7 +99,7 @@ impl KitHome {
 async fn a_friend_takes_the_new_kit_while_a_spread_backup_stays_with_the_old_one() {
     use thermidor_model::spread::SpreadRecord;
     let home = KitHome { home: SmallHome::new().await, queue: BackupQueue::default() };
-    let old = crate::recovery_kit::ensure_kit(&home.node).await.unwrap();
+    let old = thermidor_friends::recovery_kit::ensure_kit(&home.node).await.unwrap();
     let (alpes, subject) = (home.pair("alpes", &old).await, Subject::Service(mail()));
     // Its other friends are gone.
     let holders = ["alpes", "lac", "port", "colline"].map(|name| HomeName::new(name).unwrap());
@@ -126,7 +126,8 @@ async fn a_new_kit_comes_to_a_friend_who_holds_to_the_old_one_until_its_person_h
     let home = KitHome { home: SmallHome::new().await, queue: BackupQueue::default() };
     let none = replace_kit(&home.node).await.unwrap_err().to_string();
     assert!(none.contains("`thermidor kit print` creates one"), "{none}");
-    let alpes = home.pair("alpes", &crate::recovery_kit::ensure_kit(&home.node).await.unwrap()).await;
+    let alpes =
+        home.pair("alpes", &thermidor_friends::recovery_kit::ensure_kit(&home.node).await.unwrap()).await;
     let source = home.dir.path().join("source");
     std::fs::create_dir(&source).unwrap();
     std::fs::write(source.join("letter"), "dear all").unwrap();

@@ -3,13 +3,13 @@
 
 use super::Restores;
 use super::friend_backups::{BackupPlace, FriendBackups, ReadPurpose, tree_of};
-use crate::friends::spread_connection::{connect_to_place, places_of};
 use std::collections::BTreeMap;
 use std::time::Duration;
 use thermidor_api::CommandError;
 use thermidor_api::backups::{BackupHistory, StoredBackupLine};
 use thermidor_backup::restic::{Snapshot, kept_snapshots};
 use thermidor_backup::vault::BlobName;
+use thermidor_friends::friends::spread_connection::{connect_to_place, places_of};
 use thermidor_host::durable_file::{read_if_there, write_atomic};
 use thermidor_model::State;
 use thermidor_model::backup::{BackupRecord, Subject};

@@ -2,9 +2,9 @@
 
 use super::tests::MailHome;
 use super::*;
-use crate::friends::vault_connection::connect_to_vault;
 use thermidor_api::RestoreRequest;
 use thermidor_backup::vault::{BlobKind, BlobName, Statement, StatementBody, VERSION, VaultClient};
+use thermidor_friends::friends::vault_connection::connect_to_vault;
 use thermidor_host::clock::unix_ms;
 use thermidor_model::backup::Subject;
 use thermidor_model::restore::RestoreOptions;

@@ -2,8 +2,6 @@
 //! folder.
 
 use super::*;
-use crate::friends::vault_connection::connect_to_vault;
-use crate::recovery_kit::kit;
 use std::ops::Deref;
 use std::path::{Path, PathBuf};
 use std::time::Instant;
@@ -12,6 +10,8 @@ use thermidor_backup::home_export::make_private;
 use thermidor_backup::restic::{Repository, Restic, ResticSettings, Source};
 use thermidor_backup::vault::Folder;
 use thermidor_backup::volume_files::{BEFORE, STAGING};
+use thermidor_friends::friends::vault_connection::connect_to_vault;
+use thermidor_friends::recovery_kit::kit;
 use thermidor_host::clock;
 use thermidor_model::backup::{BackupRecord, Subject};
 use thermidor_model::backup_order::BackupOrder;
@@ -48,7 +48,7 @@ impl Drop for MailHome {
 
 impl MailHome {
     pub async fn add_friend(&self, name: &str) -> Friend {
-        self.pair(name, &crate::recovery_kit::ensure_kit(&self.node).await.unwrap()).await
+        self.pair(name, &thermidor_friends::recovery_kit::ensure_kit(&self.node).await.unwrap()).await
     }
 
     pub async fn new() -> Self {

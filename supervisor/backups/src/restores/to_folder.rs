@@ -1,5 +1,6 @@
 //! `restore --to`: restores a service's files into a folder of this radiator. No service is changed.
 
+use super::MissingPath;
 use super::Restores;
 use super::damaged_names::damaged_names;
 use super::databases::half_saved_text;
@@ -7,12 +8,12 @@ use super::find_snapshot::HomeLoss;
 use super::friend_backups::{ReadPurpose, tree_of};
 use super::plan::wanted_path;
 use super::progress::report_progress_of;
-use crate::command_errors::{advised, command_error};
 use anyhow::{Context as _, ensure};
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
+use thermidor_api::CommandError;
 use thermidor_api::recovery::progress_text;
 use thermidor_api::{Expected, Reply};
 use thermidor_backup::restic::ResticError;
@@ -56,7 +57,7 @@ pub async fn to_folder(
             done = &mut done => {
                 let reply = match done.context("the restore ended unexpectedly")? {
                     Ok(text) => reply.with(text).map_or_else(Reply::Refused, Reply::Ok),
-                    Err(e) => Reply::Refused(command_error(&e)),
+                    Err(e) => Reply::Refused(e.downcast_ref::<MissingPath>().map_or_else(|| (&e).into(), MissingPath::command_error)),
                 };
                 return send_reply(line, reply).await;
             }
@@ -79,7 +80,11 @@ impl Restores {
         let state = self.node.state().borrow();
         ensure!(dir.is_absolute(), "{} is not an absolute path", dir.display());
         let _alone = FolderClaim::if_free(dir).ok_or_else(|| {
-            advised(format!("a restore into {} is still running", dir.display()), ": ", "wait for its end")
+            CommandError::advised(
+                format!("a restore into {} is still running", dir.display()),
+                ": ",
+                "wait for its end",
+            )
         })?;
         let names = match std::fs::read_dir(dir) {
             Ok(entries) => entries.map(|e| Ok(e?.file_name())).collect::<std::io::Result<Vec<_>>>()?,
@@ -88,7 +93,11 @@ impl Restores {
         };
         // The leftovers of an interrupted restore are allowed, and used.
         if names.iter().any(|name| name != PART) {
-            return Err(advised(format!("{} is not empty", dir.display()), ": ", "give an empty folder"));
+            return Err(CommandError::advised(
+                format!("{} is not empty", dir.display()),
+                ": ",
+                "give an empty folder",
+            ));
         }
         let lost = state.unrestored_since(service).map(HomeLoss::Began);
         let offer = self.find_offer(&state, service, wish, lost, ReadPurpose::Folder).await?;
@@ -115,7 +124,7 @@ impl Restores {
         restore::check_space(&needed, free.await?.with_context(|| dir.display().to_string())?).map_err(
             |short| {
                 let dir = dir.display();
-                advised(
+                CommandError::advised(
                     format!("there is not enough space in {dir}: {short}"),
                     ". ",
                     "make room, or give a folder on another disk",
@@ -166,7 +175,7 @@ impl Restores {
                 list.display(),
                 Names::of(&damaged)
             );
-            return Err(advised(
+            return Err(CommandError::advised(
                 text,
                 ". ",
                 format!("`thermidor backup ls {service}` lists the other backups"),

@@ -2,10 +2,10 @@
 //! that has confirmed it. The same home of an earlier generation gets that statement when it connects to the friend,
 //! and stands down. It connects every few minutes, because its backups may be a week apart.
 
-use super::super::backups::{home_backup_radiator, retry_ms};
 use super::absences::Absences;
 use super::transport_identity;
 use super::vault_connection::pinned_key;
+use crate::home_backup::{home_backup_radiator, retry_ms};
 use crate::recovery_kit::kit_for;
 use std::collections::BTreeSet;
 use std::sync::Arc;

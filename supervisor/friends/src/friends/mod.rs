@@ -6,7 +6,7 @@ pub mod generations;
 mod list;
 mod pairing;
 mod remove;
-pub(crate) mod spread_connection;
+pub mod spread_connection;
 pub mod vault_config;
 pub mod vault_connection;
 mod vaults;
@@ -69,6 +69,6 @@ fn introduction(kit: &Kit, state: &State, calls_you: Option<HomeName>) -> anyhow
 }
 
 /// The identity that this home uses on connections to its friends.
-pub(super) fn transport_identity(kit: &Kit, state: &State) -> anyhow::Result<OwnCertificate> {
+pub fn transport_identity(kit: &Kit, state: &State) -> anyhow::Result<OwnCertificate> {
     Ok(OwnCertificate::new(&kit.transport()?, state.generation)?)
 }

@@ -1,12 +1,12 @@
 //! Connects to whatever has backups: a disk or server, a friend's vault, or all friends of a spread backup at once.
 
 use super::vault_connection::{confirmation_hint, connect_to_vault, connect_with_kit, passes_of};
-use crate::backups::challenge_file;
 use crate::recovery_kit::{kit, kit_for, previous_kit};
 use anyhow::Context as _;
 use futures::future::join_all;
 use std::collections::BTreeMap;
 use std::path::Path;
+use std::path::PathBuf;
 use thermidor_backup::place::{OwnPlace, PlaceServer, vault_copy_link};
 use thermidor_backup::recovery_kit::Kit;
 use thermidor_backup::spread::{HolderAccess, SpreadServer, SpreadSetup};
@@ -121,4 +121,13 @@ pub async fn connect_to_spread(
     };
     let server = SpreadServer::open(setup).await.context("opening a local port for the spread backup")?;
     Ok(VaultConnection::to_spread(server, friends, home, kit))
+}
+
+/// The file with the retention challenges for a folder in a friend's vault. It exists on this radiator alone: a
+/// challenge that came back with a copy, an export or from another radiator could be asked a second time.
+pub fn challenge_file(data: &Path, folder: &str, friend: &HomeName) -> PathBuf {
+    data.join(thermidor_host::paths::BACKUP_FOLDER)
+        .join("challenges")
+        .join(friend.as_str())
+        .join(format!("{folder}.json"))
 }

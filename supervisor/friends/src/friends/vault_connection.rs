@@ -40,7 +40,7 @@ pub fn confirmation_hint(error: &DialError, there: &HomeName) -> String {
 
 /// Whether a connection that failed may succeed later without a person: a friend that is away returns, and one that has
 /// not confirmed this home yet will; a friend that refuses or shows another key has to be asked.
-pub(crate) fn passes_of(error: &anyhow::Error) -> FailureEnds {
+pub fn passes_of(error: &anyhow::Error) -> FailureEnds {
     let says_no = |failed: &ConnectError| matches!(failed, ConnectError::Stranger | ConnectError::Refused(_));
     match error.downcast_ref::<DialError>() {
         Some(DialError(all)) if all.iter().any(|(_, failed)| says_no(failed)) => FailureEnds::ByAPerson,
@@ -112,7 +112,7 @@ pub async fn connect_for_work(node: &Node, friend: &HomeName) -> anyhow::Result<
     Ok(dial_work(&known.identity.addresses, &own, pinned_key(known), WORK_DIAL_MAX).await?)
 }
 
-pub(crate) fn confirmed<'a>(state: &'a State, friend: &HomeName) -> anyhow::Result<&'a Friend> {
+pub fn confirmed<'a>(state: &'a State, friend: &HomeName) -> anyhow::Result<&'a Friend> {
     let known = state.friends.get(friend).filter(|known| known.is_confirmed());
     known.ok_or_else(|| {
         crate::command_errors::advised(

@@ -1,9 +1,6 @@
 //! The home's recovery kit: created by the first radiator that needs it, stored sealed under the home key, and readable
 //! by every radiator.
 
-pub mod rotation;
-
-use crate::command_errors::command_error;
 use anyhow::Context as _;
 use thermidor_api::CommandError;
 use thermidor_api::recovery::{KitPrint, KitReplaced, KitShares, SharePage, unconfirmed_kits};
@@ -104,7 +101,7 @@ pub async fn ensure_kit(node: &Node) -> Result<Kit, CommandError> {
 pub async fn replace_kit(node: &Node) -> Result<KitReplaced, CommandError> {
     holds_keys(node)?;
     for _ in 0..DRAWN_MAX {
-        let command = replacement(node).await.map_err(|e| command_error(&e))?;
+        let command = replacement(node).await.map_err(|e| CommandError::from(&e))?;
         match node.propose_once(command, within(COMMAND_TIMEOUT)).await {
             // A friend was added, or the home's keys were replaced: try again from the present state.
             Ok(Outcome::Refused(why)) if why.is_stale() => {}

@@ -17,7 +17,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
-use thermidor_friends::restores::Restores;
+use thermidor_backups::restores::Restores;
 use thermidor_host::ticks::within;
 use thermidor_model::event::UpdateEvent;
 use thermidor_model::state::Phase;

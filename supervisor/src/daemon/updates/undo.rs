@@ -3,7 +3,7 @@
 use super::Updates;
 use anyhow::anyhow;
 use std::time::Duration;
-use thermidor_friends::backups::back_up_before_update;
+use thermidor_backups::backups::back_up_before_update;
 use thermidor_host::clock::unix_ms;
 use thermidor_model::update::{StageResult, Update, UpdateOrder};
 use thermidor_model::update_cause::UpdateCause;
