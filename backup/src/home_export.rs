@@ -259,7 +259,8 @@ mod tests {
 
     #[test]
     fn an_export_opens_whatever_its_numbers() {
-        let (kit, mut export) = (Kit::generate().unwrap(), export());
+        let kit = Kit::generate().unwrap();
+        let mut export = export();
         for n in 1..200 {
             let name = format!("room-{n}").parse().unwrap();
             export.state.overrides.targets_c.insert(name, 19.0 + 1.0 / f64::from(n));

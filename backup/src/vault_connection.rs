@@ -49,7 +49,9 @@ impl VaultConnection {
 
     pub fn to_place(server: PlaceServer) -> Self {
         let OwnPlace { name, home, kit, .. } = server.place();
-        let (vault, home, kit) = (name.clone(), home.clone(), kit.clone());
+        let vault = name.clone();
+        let home = home.clone();
+        let kit = kit.clone();
         Self { vault, home, kit, read_only: false, route: Destination::Place(Arc::new(server)) }
     }
 
@@ -134,7 +136,8 @@ pub async fn open(
     let own = OwnCertificate::new(&kit.transport()?, generation)?;
     let met = dial_vault(addresses, &own, pin, PATIENCE).await?;
     // From here on only the vault that answered is accepted.
-    let (pin, welcome) = (Pin::Key(met.key), met.welcome);
+    let pin = Pin::Key(met.key);
+    let welcome = met.welcome;
     let forwarder = Forwarder::open_throttled(addresses.to_vec(), own, pin, PATIENCE, throttle)
         .await
         .context("opening a local port for the vault")?;

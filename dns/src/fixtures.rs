@@ -19,7 +19,8 @@ impl Knot {
     pub async fn start(zones: &[(&str, &str)]) -> Self {
         let folder = tempfile::tempdir().unwrap();
         let server = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
-        let (at, port) = (folder.path().display(), server.port());
+        let at = folder.path().display();
+        let port = server.port();
         let mut config = format!(
             "server:\n  rundir: {at}\n  listen: 127.0.0.1@{port}\n  udp-workers: 1\n  tcp-workers: 1\n\
              \x20 background-workers: 1\n\
@@ -74,7 +75,8 @@ pub async fn answer_http(
     stream: impl AsyncRead + AsyncWrite + Unpin,
     page: &impl Fn(&str, &str) -> Option<String>,
 ) {
-    let (mut stream, mut head) = (BufReader::new(stream), String::new());
+    let mut stream = BufReader::new(stream);
+    let mut head = String::new();
     while stream.read_line(&mut head).await.unwrap() > 2 {}
     let length = head.lines().find_map(|line| line.strip_prefix("content-length: ")?.parse().ok());
     let mut body = vec![0; length.unwrap_or(0)];

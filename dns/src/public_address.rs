@@ -39,9 +39,12 @@ async fn find(resolver: &Resolver, kind: Kind, page: &str, port: u16) -> Result<
         let address = address.filter(|address| address.is_ipv4() == (kind == Kind::A));
         address.ok_or_else(|| DnsError::new(format!("{from} gives no address")))
     };
-    let public = |address: IpAddr| match is_private(address) {
-        true => Err(DnsError::new(format!("{address} is not an address of the internet"))),
-        false => Ok(address),
+    let public = |address: IpAddr| {
+        if is_private(address) {
+            Err(DnsError::new(format!("{address} is not an address of the internet")))
+        } else {
+            Ok(address)
+        }
     };
     let by_page = async {
         let body = web_client::body(web_client::client(resolver, kind)?.get(page)).await?;

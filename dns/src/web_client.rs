@@ -13,7 +13,8 @@ struct HostsOfKind(Resolver, Kind);
 
 impl Resolve for HostsOfKind {
     fn resolve(&self, name: Name) -> Resolving {
-        let (resolver, kind) = (self.0.clone(), self.1);
+        let resolver = self.0.clone();
+        let kind = self.1;
         Box::pin(async move {
             let values = resolver.values(name.as_str(), kind).await?;
             if values.is_empty() {

@@ -67,7 +67,8 @@ async fn knot_takes_each_kind_of_record_and_keeps_what_is_not_named() {
 #[tokio::test]
 async fn a_wrong_key_changes_nothing_and_is_told() {
     let knot = Knot::start(&[(ZONE, "mail A 192.0.2.1")]).await;
-    let (place, old) = ((ZONE, "mail.example.org", Kind::A), ["192.0.2.1".to_owned()]);
+    let place = (ZONE, "mail.example.org", Kind::A);
+    let old = ["192.0.2.1".to_owned()];
     let writer = signing(&knot, "d3Jvbmc=").await.unwrap();
     let failure = writer.change(place, 300, &["192.0.2.2".into()], &old).await.unwrap_err().to_string();
     assert!(failure.starts_with("rfc2136 refuses the login"), "{failure}");
@@ -119,7 +120,8 @@ async fn a_change_that_is_accepted_but_not_kept_is_a_failure() {
 #[tokio::test]
 async fn an_alias_counts_as_removed_although_a_wildcard_has_the_same_target() {
     let knot = Knot::start(&[(ZONE, "* CNAME old.example.net.\nmail CNAME old.example.net.")]).await;
-    let (writer, host) = (signing(&knot, TSIG_SECRET).await.unwrap(), "mail.example.org");
+    let writer = signing(&knot, TSIG_SECRET).await.unwrap();
+    let host = "mail.example.org";
     writer.change((ZONE, host, Kind::CNAME), 3600, &[], &["old.example.net".into()]).await.unwrap();
     writer.change((ZONE, host, Kind::A), 300, &["192.0.2.1".into()], &[]).await.unwrap();
     assert_eq!(knot.resolver().values(host, Kind::A).await.unwrap(), ["192.0.2.1"]);

@@ -41,7 +41,8 @@ mod tests {
     fn each_clock_has_its_own_zero_and_unit() {
         let uptime = std::fs::read_to_string("/proc/uptime").unwrap();
         let uptime_s: f64 = uptime.split_whitespace().next().unwrap().parse().unwrap();
-        let (before, slept) = (boottime_ns(), suspended_ns());
+        let before = boottime_ns();
+        let slept = suspended_ns();
         assert!((before as f64 / 1e9 - uptime_s).abs() < 60.0, "{before} ns, and an uptime of {uptime_s} s");
         std::thread::sleep(Duration::from_millis(20));
         assert!(boottime_ns() - before >= 20_000_000);

@@ -14,7 +14,8 @@ pub fn confine_to(folder: &Path) -> io::Result<()> {
     if std::fs::read_dir("/proc/self/task")?.count() != 1 {
         return Err(io::Error::other("the process has other threads, which would keep their privileges"));
     }
-    let (user, group) = (Uid::from_raw(NOBODY), Gid::from_raw(NOBODY));
+    let user = Uid::from_raw(NOBODY);
+    let group = Gid::from_raw(NOBODY);
     setpriority_process(None, 0)?;
     chroot(folder)?;
     chdir("/")?;

@@ -47,7 +47,8 @@ impl ContainerNetns {
         &self,
         work: impl FnOnce() -> io::Result<T> + Send + 'static,
     ) -> io::Result<T> {
-        let (namespace, (sender, receiver)) = (self.0.clone(), oneshot::channel());
+        let namespace = self.0.clone();
+        let (sender, receiver) = oneshot::channel();
         std::thread::Builder::new().name("inside".into()).spawn(move || {
             let entered = move_into_link_name_space(namespace.as_fd(), Some(LinkNameSpaceType::Network));
             // The caller may have been cancelled; then nobody needs the result.

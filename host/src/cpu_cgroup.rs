@@ -235,7 +235,8 @@ mod tests {
                 format!("{}/{}", read("cpu.cfs_quota_us"), read("cpu.cfs_period_us"))
             })
         };
-        let (own, group) = (limits(), CpuGroup::at(app.clone()));
+        let own = limits();
+        let group = CpuGroup::at(app.clone());
         group.throttle(0.1).unwrap();
         assert_eq!(limits(), ["20000/100000", "-1/100000", "200000/1000000", "25000/125000"]);
         group.throttle(0.3).unwrap();
@@ -246,7 +247,8 @@ mod tests {
 
     #[test]
     fn a_throttled_group_is_idle_where_the_kernel_can_do_that() {
-        let (dir, files) = (tempfile::tempdir().unwrap(), ["cpu.max", "cpu.weight", "cpu.idle"]);
+        let dir = tempfile::tempdir().unwrap();
+        let files = ["cpu.max", "cpu.weight", "cpu.idle"];
         let read = || files.map(|file| fs::read_to_string(dir.path().join(file)).unwrap());
         // As an earlier version left it.
         for (file, value) in files.into_iter().zip(["7 7", "5", "0"]) {

@@ -62,9 +62,11 @@ mod tests {
     #[test]
     fn a_thread_sleeps_until_a_file_is_replaced_and_polls_what_it_cannot_watch() {
         let dir = tempfile::tempdir().unwrap();
-        let (new, path) = (dir.path().join("new"), dir.path().join("members"));
+        let new = dir.path().join("new");
+        let path = dir.path().join("members");
         std::fs::write(&new, "1").unwrap();
-        let (events, (tell, told)) = (watch(dir.path()).unwrap(), std::sync::mpsc::channel());
+        let events = watch(dir.path()).unwrap();
+        let (tell, told) = std::sync::mpsc::channel();
         std::thread::spawn(move || tell.send(next_events(&events)).unwrap());
         FolderWatch::new(&dir.path().join("none")).wait();
         assert!(told.try_recv().is_err(), "nothing has happened");

@@ -81,7 +81,8 @@ impl Base {
 /// Moves this process, and everything it starts later, into a group of that name below the group in which it was
 /// started.
 pub fn enter_own_group(name: &str) -> io::Result<()> {
-    let (mut own, mut refused) = (false, None);
+    let mut own = false;
+    let mut refused = None;
     for base in of_this_process()? {
         match base.enter(name) {
             Ok(accounted) => own |= accounted,
@@ -173,7 +174,8 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path();
         let base = Base { path: path.into(), unified: true };
-        let (has, hands_on) = (path.join("cgroup.controllers"), path.join("cgroup.subtree_control"));
+        let has = path.join("cgroup.controllers");
+        let hands_on = path.join("cgroup.subtree_control");
         fs::write(&has, "cpu hugetlb").unwrap();
         fs::write(&hands_on, "").unwrap();
         assert!(!base.enter("volume-mail").unwrap(), "memory is another hierarchy's");

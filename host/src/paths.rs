@@ -99,7 +99,8 @@ fn claim(dir: &Path, user: u32) -> io::Result<()> {
         Err(io::Error::new(io::ErrorKind::PermissionDenied, Advised::new(text, hint)))
     };
     // Without a slash at its end, which would follow a link.
-    let (entry, folder) = (fs::symlink_metadata(dir.components().as_path())?, fs::metadata(dir)?);
+    let entry = fs::symlink_metadata(dir.components().as_path())?;
+    let folder = fs::metadata(dir)?;
     // The owner of a link can point it elsewhere at any time.
     let link_owner = Some(entry.uid()).filter(|owner| entry.is_symlink() && *owner != 0);
     if let Some(owner) = link_owner.into_iter().chain([folder.uid()]).find(|owner| *owner != user) {

@@ -18,7 +18,8 @@ done";
 
 /// A script that mounts the disk on a folder, and creates it first if necessary.
 pub fn mount_script(disk: &Path, mib: u64, folder: &Path) -> String {
-    let (disk, folder) = (disk.display(), folder.display());
+    let disk = disk.display();
+    let folder = folder.display();
     format!(
         "[ -e {disk} ] || {{ truncate -s {mib}M {disk}.part; mkfs.ext4 -q -m 0 -F {disk}.part; \
          mv {disk}.part {disk}; }}\n\

@@ -274,7 +274,8 @@ mod tests {
     #[test]
     fn a_seed_that_is_new_or_used_is_not_removed() {
         let cache = tempfile::tempdir().unwrap();
-        let (used, old) = (cache.path().join("seed-used"), cache.path().join("seed-old"));
+        let used = cache.path().join("seed-used");
+        let old = cache.path().join("seed-old");
         fs::create_dir(&used).unwrap();
         fs::create_dir(&old).unwrap();
         let seed = Seed::take(used.clone()).unwrap();
@@ -294,7 +295,8 @@ mod tests {
     #[test]
     fn layers_are_linked_and_all_else_is_copied() {
         let dir = tempfile::tempdir().unwrap();
-        let (from, to) = (dir.path().join("from"), dir.path().join("to"));
+        let from = dir.path().join("from");
+        let to = dir.path().join("to");
         for folder in ["overlay2/layer/diff", "overlay2/layer", "image"] {
             fs::create_dir_all(from.join(folder)).unwrap();
             fs::write(from.join(folder).join("file"), "x").unwrap();

@@ -68,7 +68,8 @@ impl Internet {
             return Err(refused("the lab has no router: set `Options::routed`"));
         }
         let number = self.lines.fetch_add(1, Ordering::Relaxed) + 1;
-        let (provider, public) = (address(number, 1), address(number, FIRST));
+        let provider = address(number, 1);
+        let public = address(number, FIRST);
         let router = lab.client.clone();
         let edge = match kind {
             LineKind::Public | LineKind::Router => router.clone(),
@@ -167,7 +168,8 @@ impl Line {
     /// Gives the line another public address. Open connections die, and neither end is told.
     pub fn change_address(&self) -> Result<Ipv4Addr, LabError> {
         self.ensure_nat("a new address")?;
-        let (old, number) = (self.address(), self.number);
+        let old = self.address();
+        let number = self.number;
         self.host.fetch_add(1, Ordering::Relaxed);
         // With a neighbour that does not exist, the internet does not even say that the old address is unreachable.
         self.internet.script(&format!("ip neigh replace {old} lladdr 02:00:00:00:00:01 dev line{number}"))?;

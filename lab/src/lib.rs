@@ -184,7 +184,8 @@ impl Lab {
         let kept = outer.join(&self.name);
         std::fs::create_dir_all(&kept).map_err(command::at("make", &kept))?;
         for radiator in &self.radiators {
-            let (from, to) = (radiator.dir().join("logs"), kept.join(radiator.name()));
+            let from = radiator.dir().join("logs");
+            let to = kept.join(radiator.name());
             command::output(Command::new("cp").arg("-rT").arg(from).arg(to))?;
         }
         Ok(kept)

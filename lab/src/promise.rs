@@ -54,7 +54,8 @@ mod tests {
     #[test]
     fn the_panic_of_a_real_program_is_found_with_its_message() {
         let dir = tempfile::tempdir().unwrap();
-        let (source, program) = (dir.path().join("main.rs"), dir.path().join("main"));
+        let source = dir.path().join("main.rs");
+        let program = dir.path().join("main");
         let text =
             r#"fn main() { eprintln!("started"); std::thread::spawn(|| panic!("no lease")).join().ok(); }"#;
         std::fs::write(&source, text).unwrap();

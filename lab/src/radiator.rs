@@ -269,7 +269,8 @@ impl Radiator {
         let name = args.first().copied().unwrap_or("thermidor").to_owned();
         let args: Vec<String> = args.iter().map(|a| (*a).to_owned()).collect();
         let recipe = {
-            let (parts, name) = (self.parts.clone(), name.clone());
+            let parts = self.parts.clone();
+            let name = name.clone();
             move || {
                 let binary = parts.binary().to_string_lossy().into_owned();
                 let mut command = parts.logged(&name, &binary)?;
@@ -410,7 +411,8 @@ impl Radiator {
     fn machine_on(&self) -> Result<(), LabError> {
         let plan = &self.parts.plan;
         let machine = Machine::start(plan.group.clone(), OwnNamespaces::NetworkAndMounts)?;
-        let (outside, inside) = (plan.dir.display(), self.parts.inside());
+        let outside = plan.dir.display();
+        let inside = self.parts.inside();
         let inside = inside.display();
         let data = match plan.disk_mib {
             None => format!("mount --bind {outside}/data {inside}/data"),

@@ -13,7 +13,8 @@ const FILE: &str = "/run/clock";
 
 /// Builds the library in a lab's folder.
 pub(super) fn build(dir: &Path) -> Result<PathBuf, LabError> {
-    let (source, library) = (dir.join("wall_clock.c"), dir.join("wall_clock.so"));
+    let source = dir.join("wall_clock.c");
+    let library = dir.join("wall_clock.so");
     fs::write(&source, SOURCE).map_err(at("write", &source))?;
     output(Command::new("cc").args(["-shared", "-fPIC", "-O2", "-o"]).arg(&library).arg(&source))?;
     Ok(library)

@@ -124,9 +124,10 @@ impl State {
     fn awaited_data(&self, app: &ServiceName) -> Option<(String, String)> {
         let awaited = self.awaited_contents(app);
         let sources: Vec<String> = awaited.iter().map(|(at, content)| content.source_text(at)).collect();
-        let how = match needs_import(&awaited) {
-            true => format!("`thermidor import {app}` copies that, on the machine where Docker has it"),
-            false => "`thermidor apply home.yaml` copies that, and goes on after an interruption".into(),
+        let how = if needs_import(&awaited) {
+            format!("`thermidor import {app}` copies that, on the machine where Docker has it")
+        } else {
+            "`thermidor apply home.yaml` copies that, and goes on after an interruption".into()
         };
         let without = format!("`thermidor import {app} --start-empty` starts it without");
         (!sources.is_empty()).then(|| (sources.join(", "), format!("{how}; {without}")))

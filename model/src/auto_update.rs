@@ -73,19 +73,19 @@ impl State {
     }
 
     pub fn auto_update_record(&self, service: &ServiceName) -> AutoUpdateRecord {
-        match self.is_web_server(service) {
-            true => self.web_auto_update.clone(),
-            false => self.mail.get(service).map(|records| records.auto_update.clone()).unwrap_or_default(),
+        if self.is_web_server(service) {
+            self.web_auto_update.clone()
+        } else {
+            self.mail.get(service).map(|records| records.auto_update.clone()).unwrap_or_default()
         }
     }
 
     /// The command that changes [`Self::auto_update_record`].
     pub fn auto_update_command(&self, service: &ServiceName, change: AutoUpdateChange) -> Command {
-        match self.is_web_server(service) {
-            true => Command::WebAutoUpdate { service: service.clone(), change },
-            false => {
-                Command::Mail { service: service.clone(), change: Box::new(MailChange::AutoUpdate(change)) }
-            }
+        if self.is_web_server(service) {
+            Command::WebAutoUpdate { service: service.clone(), change }
+        } else {
+            Command::Mail { service: service.clone(), change: Box::new(MailChange::AutoUpdate(change)) }
         }
     }
 
@@ -314,7 +314,8 @@ mod tests {
     fn the_web_server_is_updated_without_a_setting_and_keeps_its_certificates() {
         let mut state = web_home(false);
         let prepared = build(&mut state, 10, &[("caddy", "2")]).unwrap();
-        let (done, failed) = (StageResult::Done, StageResult::Failed("no handshake".into()));
+        let done = StageResult::Done;
+        let failed = StageResult::Failed("no handshake".into());
         try_image(&mut state, 11, prepared, &[done.clone(), done.clone(), failed, done]);
         assert_eq!(state.updates[&mail()].stage, UpdateStage::Over(UpdateEnd::WentBack));
         assert!(state.updates[&mail()].keeps_data);

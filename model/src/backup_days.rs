@@ -15,7 +15,8 @@ pub struct BackupDays(BTreeMap<String, BTreeSet<u64>>);
 
 impl BackupDays {
     pub(crate) fn note(&mut self, subject: &Subject, friend: &HomeName, at: UnixMs) {
-        let (today, days) = (at / DAY_MS, self.0.entry(format!("{friend}/{subject}")).or_default());
+        let today = at / DAY_MS;
+        let days = self.0.entry(format!("{friend}/{subject}")).or_default();
         days.insert(today);
         let first = days.first().copied();
         days.retain(|day| Some(*day) == first || day.abs_diff(today) < DAYS_SHOWN as u64);
@@ -39,7 +40,8 @@ mod tests {
 
     #[test]
     fn a_day_without_a_backup_is_a_gap_and_old_days_are_forgotten() {
-        let (subject, friend) = (Subject::Service(crate::testing::mail()), "alpes".parse().unwrap());
+        let subject = Subject::Service(crate::testing::mail());
+        let friend = "alpes".parse().unwrap();
         let mut days = BackupDays::default();
         (100..=130).filter(|day| *day != 128).for_each(|day| days.note(&subject, &friend, day * DAY_MS + 5));
         assert_eq!(days.of(&subject, &friend, 131 * DAY_MS)[9..], [true, false, true, true, false].map(Some));

@@ -52,7 +52,8 @@ mod tests {
 
     #[test]
     fn a_backup_follows_those_at_all_friends_and_those_of_earlier_generations() {
-        let (mut state, subject) = (serving_home(3, 2), Subject::Service(mail()));
+        let mut state = serving_home(3, 2);
+        let subject = Subject::Service(mail());
         let generation = state.generation;
         let order = |number| BackupOrder { generation, number, restore: 0 };
         assert_eq!(state.next_backup_order(&subject), order(1));

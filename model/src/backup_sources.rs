@@ -132,8 +132,8 @@ impl ServiceSpec {
             self.app.as_deref()?.parts.iter().filter(|(name, _)| part.is_none_or(|it| it == name.as_str()));
         parts.flat_map(|(_, part)| &part.mounts).find_map(|mount| {
             let MountSource::Shared { folder, at } = &mount.source else { return None };
-            let (inner, rest) =
-                (below(crate::spec::sharing::FOLDER_CONTENT, at)?, below(&clean(&mount.path), &path)?);
+            let inner = below(crate::spec::sharing::FOLDER_CONTENT, at)?;
+            let rest = below(&clean(&mount.path), &path)?;
             Some((folder, clean(&format!("/{inner}/{rest}"))))
         })
     }
@@ -145,7 +145,8 @@ impl ServiceSpec {
 
     /// Whether these settings would leave nothing to back up. An app may have volumes that only its images declare.
     pub fn excludes_everything(&self, backup: &BackupSpec) -> bool {
-        let (mounts, excluded) = (self.data_mounts(), self.wholly_excluded(backup));
+        let mounts = self.data_mounts();
+        let excluded = self.wholly_excluded(backup);
         self.app.is_none() && !mounts.is_empty() && mounts.iter().all(|it| excluded.contains(&it.storage))
     }
 

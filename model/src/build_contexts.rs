@@ -79,7 +79,8 @@ mod tests {
     }
 
     fn are_enough(state: &State, voters: &[NodeId], holders: &[NodeId]) -> bool {
-        let (voters, holders) = (voters.iter().copied().collect(), holders.iter().copied().collect());
+        let voters = voters.iter().copied().collect();
+        let holders = holders.iter().copied().collect();
         state.are_enough_context_holders(&voters, &holders)
     }
 

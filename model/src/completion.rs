@@ -29,8 +29,9 @@ impl ServiceSpec {
 
     /// Whether the two differ at most in where and how the home keeps the service. Another `place:` is only a move.
     pub(crate) fn is_same_job_as(&self, other: &Self) -> bool {
-        let (place, backup, disposable) =
-            (other.place.clone(), other.backup.clone(), other.disposable.clone());
+        let place = other.place.clone();
+        let backup = other.backup.clone();
+        let disposable = other.disposable.clone();
         Self { heat: other.heat, place, backup, disposable, ..self.clone() } == *other
     }
 }

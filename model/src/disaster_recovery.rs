@@ -168,7 +168,8 @@ impl State {
             self.volumes.values().filter(|v| own(&v.driver)).map(|v| v.service.clone()).collect();
         for name in names {
             // A service that is out of home.yaml for now waits when it comes back.
-            let (is_declared, is_kept) = (self.services.contains_key(&name), self.is_backed_up(&name));
+            let is_declared = self.services.contains_key(&name);
+            let is_kept = self.is_backed_up(&name);
             if !is_declared && !is_kept {
                 continue;
             }

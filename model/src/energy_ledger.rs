@@ -122,7 +122,8 @@ impl Ledger {
         service_w: &BTreeMap<ServiceName, f64>,
     ) {
         let month = if month.year < FIRST_YEAR { self.last_counted().unwrap_or(month) } else { month };
-        let (tallies, seconds) = (sample.tallies(), amount(sample.seconds));
+        let tallies = sample.tallies();
+        let seconds = amount(sample.seconds);
         if seconds == 0.0 {
             return;
         }
@@ -275,7 +276,8 @@ mod tests {
         let shares = |services: usize, watts: f64| {
             let name = |number: usize| ServiceName::new(format!("s{number}")).unwrap();
             let service_w: BTreeMap<_, _> = (0..services).map(|number| (name(number), watts)).collect();
-            let (mut ledger, month) = (Ledger::default(), CalendarMonth { year: 2026, month: 1 });
+            let mut ledger = Ledger::default();
+            let month = CalendarMonth { year: 2026, month: 1 };
             ledger.record(month, &kilowatt(1.0), &service_w);
             ledger.months[&month].services.values().map(|tally| tally.given_kwh).collect::<Vec<_>>()
         };

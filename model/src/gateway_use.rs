@@ -64,7 +64,8 @@ impl State {
 
     /// Also before mail is declared, when the home accepts no port 25 yet. `None` without `gateway:`.
     pub fn mail_gateway(&self) -> Option<MailGateway> {
-        let (declared, used) = (self.spec()?.gateway.as_ref()?, self.gateway());
+        let declared = self.spec()?.gateway.as_ref()?;
+        let used = self.gateway();
         let offer = self.gateway_offer.as_ref().filter(|offer| offer.via == declared.via && used.is_some());
         let is_accepted = declared.ports.as_ref().is_none_or(|ports| ports.contains(&SMTP_PORT));
         Some(MailGateway {
@@ -146,7 +147,8 @@ mod tests {
             ),
         ]
         .into();
-        let (key, addresses) = (PublicKey([1; 32]), vec!["porte.example.org".into()]);
+        let key = PublicKey([1; 32]);
+        let addresses = vec!["porte.example.org".into()];
         let identity = FriendIdentity { key, transport: key, generation: 1, addresses, calls_us: None };
         let friend = Friend {
             identity,

@@ -380,7 +380,8 @@ mod tests {
         back_up(&mut state, "disk", "aaaaaaaa");
         let volume = state.volumes.get_mut(&box_volume()).unwrap();
         volume.in_sync = [1].into();
-        let (epoch, set_was) = (volume.epoch, volume.set_version);
+        let epoch = volume.epoch;
+        let set_was = volume.set_version;
         let promote =
             Command::Promote { volume: box_volume(), epoch, set_was, node: 2, positions: [].into() };
         assert!(state.keeping_before(&promote).is_none(), "it is refused while the volume is active");

@@ -108,8 +108,10 @@ mod tests {
     }
 
     fn without(state: &State, node: NodeId, passed_over_at: Option<Position>) -> State {
-        let (volume, record) = (box_volume(), &state.volumes[&box_volume()]);
-        let (epoch, set_was) = (record.epoch, record.set_version);
+        let volume = box_volume();
+        let record = &state.volumes[&box_volume()];
+        let epoch = record.epoch;
+        let set_was = record.set_version;
         let mut state = state.clone();
         done(&mut state, Command::DropFromSet { volume, epoch, set_was, node, passed_over_at });
         state
@@ -152,7 +154,8 @@ mod tests {
     #[test]
     fn nothing_is_proved_by_a_volume_that_may_have_lost_writes() {
         let before = serving_home(3, 1);
-        let (radiator, address) = ("neuf".parse().unwrap(), "10.0.0.9:7470".parse().unwrap());
+        let radiator = "neuf".parse().unwrap();
+        let address = "10.0.0.9:7470".parse().unwrap();
         for (case, home) in [
             ("the survivor was out of sync", rescued(&without(&before, SURVIVOR, None))),
             ("a replica was passed over", rescued(&without(&before, 3, Some(AT)))),
@@ -178,8 +181,10 @@ mod tests {
 
         let mut home = without(&home, node, Some(AT));
         assert!(!has_all(&home, 1, AT, &before), "a replica is passed over");
-        let (volume, record) = (box_volume(), &home.volumes[&box_volume()]);
-        let (epoch, set_was) = (record.epoch, record.set_version);
+        let volume = box_volume();
+        let record = &home.volumes[&box_volume()];
+        let epoch = record.epoch;
+        let set_was = record.set_version;
         done(&mut home, Command::Promote { volume, epoch, set_was, node: SURVIVOR, positions: [].into() });
         assert!(!has_all(&home, 1, AT, &before), "a person has given up its writes");
     }

@@ -245,26 +245,25 @@ fn run(state: &State, node: NodeId, actual: &Actual, name: &ServiceName, service
     let is_current = is_prepared(state, actual, name);
     let has_lease = actual.leases.get(name) == Some(&epoch);
     // The home starts a service here again only if it is ready, and its container may have been removed meanwhile.
-    let end_epoch = match has_lease || is_current || !actual.engine_answers || actual.lacks_guard {
-        true => Step::GiveBack { epoch },
-        false => Step::Prepare,
+    let end_epoch = if has_lease || is_current || !actual.engine_answers || actual.lacks_guard {
+        Step::GiveBack { epoch }
+    } else {
+        Step::Prepare
     };
     if !found.spent.is_empty() {
         let mounted = |v: &VolumeName| !matches!(actual.devices.get(v), Some(Device::Detached(_)));
         let volumes: BTreeSet<_> = found.spent.into_iter().filter(mounted).collect();
-        return match volumes.is_empty() {
-            true => end_epoch,
-            false => Step::Detach { volumes, force: true },
-        };
+        return if volumes.is_empty() { end_epoch } else { Step::Detach { volumes, force: true } };
     }
     if fenced {
         return end_epoch;
     }
     if !has_lease {
         // A service gets its lease only once it could start, and the engine may have lost its image while all was off.
-        return match is_current || !actual.engine_answers {
-            true => Step::Rest(WAITS_FOR_LEASE),
-            false => Step::Prepare,
+        return if is_current || !actual.engine_answers {
+            Step::Rest(WAITS_FOR_LEASE)
+        } else {
+            Step::Prepare
         };
     }
     if found.absent {

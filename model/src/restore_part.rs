@@ -64,7 +64,8 @@ impl State {
                 return Ok(path);
             }
             return in_volume(&spec.volumes, &names).ok_or_else(|| {
-                let (service, part) = (service.clone(), part.to_owned());
+                let service = service.clone();
+                let part = part.to_owned();
                 match Vec::from_iter(spec.volumes.iter().map(|mount| mount.path.clone())) {
                     paths if paths.is_empty() => {
                         NoSuchPart::Service(RestoreRefusal::NoVolume(service).into())
@@ -246,7 +247,8 @@ mod tests {
 
     #[test]
     fn a_dot_in_a_folders_name_is_escaped_as_dovecot_does() {
-        let (mut state, mut service) = (serving_home(3, 1), mail_on(box_volume()));
+        let mut state = serving_home(3, 1);
+        let mut service = mail_on(box_volume());
         let Some(RecipeSpec::Mail(settings)) = &mut service.recipe else { panic!("it is not mail") };
         settings.features.dots_in_folders = true;
         state.declared.as_mut().unwrap().spec.services.insert(mail(), service);
@@ -280,7 +282,8 @@ mod tests {
     fn a_path_is_the_one_that_the_program_in_the_container_sees() {
         let mut state = serving_home(3, 1);
         let mounts = &mut state.declared.as_mut().unwrap().spec.services.get_mut(&mail()).unwrap().volumes;
-        let (volume, subpath) = ("db".parse().unwrap(), Some("v16/data".to_owned()));
+        let volume = "db".parse().unwrap();
+        let subpath = Some("v16/data".to_owned());
         mounts.push(MountSpec { volume, path: "/srv/sql/".into(), read_only: false, subpath });
         for (typed, path) in [
             ("/srv/a/b", "box/a/b"),

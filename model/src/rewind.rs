@@ -92,7 +92,8 @@ mod tests {
 
     /// Mail runs on radiator 1 of 3.
     fn mail_home() -> State {
-        let (mut state, mut spec) = (serving_home(3, 1), home_spec(3));
+        let mut state = serving_home(3, 1);
+        let mut spec = home_spec(3);
         spec.services.insert(mail(), mail_on(box_volume()));
         let command = declare(&state, spec);
         done(&mut state, command);
@@ -100,12 +101,14 @@ mod tests {
     }
 
     fn drop_from_set(state: &mut State, node: u64, passed_over_at: Option<Position>) {
-        let (epoch, set_was) = (state.volumes[&box_volume()].epoch, state.volumes[&box_volume()].set_version);
+        let epoch = state.volumes[&box_volume()].epoch;
+        let set_was = state.volumes[&box_volume()].set_version;
         done(state, Command::DropFromSet { volume: box_volume(), epoch, set_was, node, passed_over_at });
     }
 
     fn promote(state: &mut State, node: u64) {
-        let (epoch, set_was) = (state.volumes[&box_volume()].epoch, state.volumes[&box_volume()].set_version);
+        let epoch = state.volumes[&box_volume()].epoch;
+        let set_was = state.volumes[&box_volume()].set_version;
         done(state, Command::Promote { volume: box_volume(), epoch, set_was, node, positions: [].into() });
     }
 
@@ -113,7 +116,8 @@ mod tests {
     fn a_failover_is_no_rewind_but_a_promotion_and_each_rescue_are() {
         let mut state = mail_home();
         let sets = [(box_volume(), state.volumes[&box_volume()].set_version)].into();
-        let (epoch_was, why) = (state.services[&mail()].epoch, ActivationReason::Failover);
+        let epoch_was = state.services[&mail()].epoch;
+        let why = ActivationReason::Failover;
         done(
             &mut state,
             Command::Activate {
@@ -141,7 +145,8 @@ mod tests {
 
     #[test]
     fn a_replica_that_was_passed_over_is_one_rewind_once_its_writes_are_known_or_given_up() {
-        let (mut state, at) = (mail_home(), Some(Position { epoch: 1, seq: 7 }));
+        let mut state = mail_home();
+        let at = Some(Position { epoch: 1, seq: 7 });
         drop_from_set(&mut state, 2, at);
         assert_eq!(state.mail_rewound(&mail()), None, "its radiator may only be slow to start");
         let mut given_up = state.clone();

@@ -180,9 +180,10 @@ impl Finding {
             [one] => format!("{one}: it changed without being written"),
             _ => format!("differs: {}", parts.join(" against ")),
         };
-        let end = match self.undecided {
-            true => "nobody can tell which is right, nothing was changed",
-            false => "the repair did not last",
+        let end = if self.undecided {
+            "nobody can tell which is right, nothing was changed"
+        } else {
+            "the repair did not last"
         };
         format!("{} {parts}; {end}", offset_text(extent))
     }

@@ -61,7 +61,8 @@ pub fn mail_on(volume: VolumeName) -> ServiceSpec {
 
 /// A home of three in which member 1 runs [`mail_on`] with these settings for DNS.
 pub fn home_with_mail_dns(dns: Option<DnsSpec>) -> State {
-    let (mut state, mut service) = (serving_home(3, 1), mail_on(box_volume()));
+    let mut state = serving_home(3, 1);
+    let mut service = mail_on(box_volume());
     let Some(RecipeSpec::Mail(settings)) = &mut service.recipe else { panic!("no mail") };
     settings.features.dns = dns;
     state.declared.as_mut().expect("a declaration").spec.services.insert(mail(), service);
@@ -165,7 +166,8 @@ pub fn app_with_contents(contents: &[(&str, Arrival)]) -> AppSpec {
 
 /// [`home_spec`] with one radiator, and with an app too.
 pub fn home_with_app(name: &str, app: AppSpec) -> HomeSpec {
-    let (mut spec, volume) = (home_spec(1), VolumeName::new(name).expect("a name"));
+    let mut spec = home_spec(1);
+    let volume = VolumeName::new(name).expect("a name");
     let volumes = vec![mount(volume.clone(), "/")];
     let service =
         ServiceSpec { image: None, volumes, own_network: true, app: Some(app.into()), ..plain_service() };
@@ -287,7 +289,8 @@ pub fn serving_home(radiators: usize, active: NodeId) -> State {
     done(&mut state, Command::Activate { service: mail(), epoch_was: 0, to: active, sets, why, reason });
     for node in (1..=radiators as NodeId).filter(|n| *n != active) {
         let volume = &state.volumes[&box_volume()];
-        let (epoch, set_was) = (volume.epoch, volume.set_version);
+        let epoch = volume.epoch;
+        let set_was = volume.set_version;
         done(
             &mut state,
             Command::JoinSet { volume: box_volume(), epoch, set_was, node, id: ReplicaId(node) },

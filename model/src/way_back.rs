@@ -230,7 +230,8 @@ impl State {
     /// The epoch since which clients may have reached a service's new version. Those of a recipe, and those on the host's
     /// or a shared network, never wait.
     pub fn reachable_since(&self, service: &ServiceName) -> Option<u64> {
-        let (update, spec) = (self.updates.get(service)?, self.declared_service(service)?);
+        let update = self.updates.get(service)?;
+        let spec = self.declared_service(service)?;
         let has_other_ways =
             |app: &AppSpec| app.uses_host_network() || app.shared_networks().next().is_some();
         if spec.recipe.is_some() || spec.app.as_deref().is_some_and(has_other_ways) {

@@ -121,7 +121,8 @@ pub(crate) fn follow(
             };
             if written.as_ref() != Some(&now) && !state_now.members.is_empty() {
                 addresses_shared.set(now.members.clone());
-                let (place, file) = (path(&data), now.clone());
+                let place = path(&data);
+                let file = now.clone();
                 let write = move || durable_file::write_atomic(&place, &codec::encode(&file)?);
                 let ended = tokio::task::spawn_blocking(write).await;
                 match ended.map_err(io::Error::other).and_then(|result| result) {

@@ -225,12 +225,11 @@ impl Node {
     ) -> Result<Bytes, RequestError> {
         let proposal: Proposal = decode(&bytes)?;
         let is_allowed = !is_witness(&self.state().borrow(), from) || may_propose(from, &proposal.command);
-        let attempt = match is_allowed {
-            true => {
-                let proposing = pin!(self.propose_here(&bytes, deadline));
-                proposing.await
-            }
-            false => Attempt::Over(Ok(refused_to_witness())),
+        let attempt = if is_allowed {
+            let proposing = pin!(self.propose_here(&bytes, deadline));
+            proposing.await
+        } else {
+            Attempt::Over(Ok(refused_to_witness()))
         };
         let reply = match attempt {
             Attempt::Over(Ok(outcome)) => Reply::Applied(outcome),

@@ -232,7 +232,8 @@ impl YacyAdmin {
             .filter(|_| answer.status() == StatusCode::UNAUTHORIZED)
             .and_then(|text| between(text, "realm=\"", "\"").zip(between(text, "nonce=\"", "\"")))
         {
-            let (Self { user, digest, .. }, own) = (self, format!("{:016x}", rand::random::<u64>()));
+            let Self { user, digest, .. } = self;
+            let own = format!("{:016x}", rand::random::<u64>());
             let of_request = md5_hex(&format!("{}:{page}", if form.is_some() { "POST" } else { "GET" }));
             let response = md5_hex(&format!("{digest}:{nonce}:00000001:{own}:auth:{of_request}"));
             let login = format!(
@@ -241,7 +242,8 @@ impl YacyAdmin {
             );
             answer = self.send(page, form, Some(login)).await?;
         }
-        let (page, code) = (page.split('?').next().unwrap_or(page).to_owned(), answer.status().as_u16());
+        let page = page.split('?').next().unwrap_or(page).to_owned();
+        let code = answer.status().as_u16();
         if code < 400 { Ok(answer) } else { Err(YacyError::Status { page, code }) }
     }
 
@@ -296,7 +298,8 @@ impl YacyAdmin {
 
     /// A crawl has to begin behind the redirects, since YaCy forgets what it has visited only for the first server.
     pub async fn entrance_of(&self, site: &CrawledSite) -> Result<CrawlEntrance, YacyError> {
-        let (page, own) = (self.view(&site.url, "parsed").await?, CrawlScope::below(&site.url));
+        let page = self.view(&site.url, "parsed").await?;
+        let own = CrawlScope::below(&site.url);
         let Some(url) = between(&page, "<dt>dc:identifier</dt><dd>", "</dd>").and_then(CrawledSite::url_of)
         else {
             // The crawl's start will say why the page can't be loaded.
@@ -409,7 +412,8 @@ impl YacyAdmin {
 
     /// The viewer indexes a first page even if it is a stranger's, or robots.txt forbids it.
     pub async fn delete_viewed(&self, page: &CrawlScope, at_ms: UnixMs) -> Result<(), YacyError> {
-        let (from, until) = (loaded_since(at_ms), loaded_since(at_ms + VIEWING_MS));
+        let from = loaded_since(at_ms);
+        let until = loaded_since(at_ms + VIEWING_MS);
         let query = format!("+collection_sxt:{VIEWED}* +sku:/{}/ +{from} -{until}", page.pattern());
         if self.count(&query).await? > 0 { self.delete_all(&query).await } else { Ok(()) }
     }

@@ -81,7 +81,8 @@ fn wait_for_home(paths: &Paths) {
     }
     tracing::info!("{} has no home: waiting for `thermidor init` or `thermidor join`", paths.data.display());
     systemd::notify("READY=1\nSTATUS=waits for `thermidor init` or `thermidor join`");
-    let (every, mut told) = (systemd::watchdog_interval(), Instant::now());
+    let every = systemd::watchdog_interval();
+    let mut told = Instant::now();
     while !Identity::exists(&paths.data) {
         if told.elapsed() >= every {
             systemd::notify("WATCHDOG=1");
@@ -186,7 +187,8 @@ async fn home_client(paths: &Paths, identity: &Arc<Identity>) -> Result<HomeClie
 /// Exits when a member reports a higher generation than this process's identity has. The restarted process reads the
 /// new identity, or keeps failing until the radiator joins again.
 fn end_when_outdated(client: &HomeClient) {
-    let (mut heard, own) = (client.generation(), client.identity().generation);
+    let mut heard = client.generation();
+    let own = client.identity().generation;
     let rested = Instant::now() + REST;
     tokio::spawn(async move {
         while *heard.borrow_and_update() <= own {
@@ -374,7 +376,8 @@ mod tests {
     fn a_second_guard_is_refused_until_the_first_has_ended() {
         let dir = tempfile::tempdir().unwrap();
         let paths = Paths { data: dir.path().into(), run: dir.path().into() };
-        let (first, _beside) = (run_alone(&paths, "guard").unwrap(), run_alone(&paths, "ingress").unwrap());
+        let first = run_alone(&paths, "guard").unwrap();
+        let _beside = run_alone(&paths, "ingress").unwrap();
         assert_eq!(run_alone(&paths, "guard").unwrap_err().to_string(), "this radiator's guard runs already");
         drop(first);
         run_alone(&paths, "guard").unwrap();
@@ -382,7 +385,8 @@ mod tests {
 
     #[test]
     fn the_ingress_listens_on_ipv4_alone_where_there_is_no_ipv6() {
-        let (v4, v6) = (IpAddr::from(Ipv4Addr::UNSPECIFIED), IpAddr::from(std::net::Ipv6Addr::UNSPECIFIED));
+        let v4 = IpAddr::from(Ipv4Addr::UNSPECIFIED);
+        let v6 = IpAddr::from(std::net::Ipv6Addr::UNSPECIFIED);
         assert_eq!(usable_addresses(&[v4, v6], v4), [v4]);
         assert_eq!(usable_addresses(&[v4, v6], v6), [v4, v6]);
     }

@@ -41,7 +41,8 @@ impl EngineProxy {
         listener.set_nonblocking(true)?;
         let shared = Arc::<ProxyState>::default();
         let accepting = {
-            let (shared, engine) = (shared.clone(), engine.clone());
+            let shared = shared.clone();
+            let engine = engine.clone();
             thread::spawn(move || {
                 while !shared.closing.load(Ordering::SeqCst) {
                     if let Ok((near, _)) = listener.accept() {
@@ -83,9 +84,11 @@ fn lead(near: UnixStream, engine: &PathBuf, shared: &Arc<ProxyState>) -> io::Res
     near.set_nonblocking(false)?;
     let far = UnixStream::connect(engine)?;
     let held = Arc::new(AtomicBool::new(false));
-    let (mut from, mut to) = (near.try_clone()?, far.try_clone()?);
+    let mut from = near.try_clone()?;
+    let mut to = far.try_clone()?;
     {
-        let (shared, held) = (shared.clone(), held.clone());
+        let shared = shared.clone();
+        let held = held.clone();
         thread::spawn(move || {
             pass(&mut from, &mut to, |bytes| {
                 let line = bytes.split(|b| *b == b'\r').next().unwrap_or_default();
@@ -97,7 +100,9 @@ fn lead(near: UnixStream, engine: &PathBuf, shared: &Arc<ProxyState>) -> io::Res
             })
         });
     }
-    let (mut from, mut to, shared) = (far, near, shared.clone());
+    let mut from = far;
+    let mut to = near;
+    let shared = shared.clone();
     thread::spawn(move || {
         pass(&mut from, &mut to, |_| {
             while held.load(Ordering::SeqCst) && !shared.closing.load(Ordering::SeqCst) {

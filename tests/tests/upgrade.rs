@@ -270,7 +270,8 @@ fn the_released_package_keeps_its_heating_with_a_witness_and_switches_no_heater_
     let home = Arc::new(home);
     let [heated, second, away] = RADIATORS;
     let (plug, requests) = plug(&home.home)?;
-    let (for_broker, host) = (home.clone(), switch::address(CLIENT));
+    let for_broker = home.clone();
+    let host = switch::address(CLIENT);
     let launch = Box::new(move |program: &str| for_broker.home.lab.client(program));
     let mut broker = Mosquitto::start((host, 1883).into(), None, launch)?;
 
@@ -331,7 +332,8 @@ fn demands_a_backup(member: &Radiator, old: &Path, new: &Path) -> Result<()> {
         mkdir -p /run/systemd/system; trap 'rmdir /run/systemd/system' EXIT
         if "$2" system install 2>&1; then exit 1; fi
         cmp "$1" /usr/local/bin/thermidor"#;
-    let (old, new) = (old.to_string_lossy(), new.to_string_lossy());
+    let old = old.to_string_lossy();
+    let new = new.to_string_lossy();
     let said = member.run("unshare", &["--mount", "sh", "-ec", script, "sh", &old, &new])?;
     ensure!(said.contains("back up every service") && said.contains("--no-way-back"), "{said}");
     Ok(())
@@ -369,7 +371,8 @@ fn running_members_whose_program_is_replaced_in_turn_arrive_with_their_data() ->
 
 /// `replace` gives the radiators of a released home the current program, while records and mail are written.
 fn arrives_with_its_data(test: &str, replace: fn(&[Radiator], &Path) -> Result<()>) -> Result<()> {
-    let (old, new) = (released_program()?, options(&images_of_both()?)?);
+    let old = released_program()?;
+    let new = options(&images_of_both()?)?;
     let released = |options: &mut Options| *options = Options { binary: old.clone(), ..new.clone() };
     let mut home = RecordHome::form_on(test, &released, &[])?;
     set_password(&home.home)?;

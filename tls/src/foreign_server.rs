@@ -289,7 +289,9 @@ mod tests {
 
     #[test]
     fn without_a_pin_the_authority_the_name_and_the_dates_count() {
-        let (known, unknown, key) = (authority("known"), authority("unknown"), KeyPair::generate().unwrap());
+        let known = authority("known");
+        let unknown = authority("unknown");
+        let key = KeyPair::generate().unwrap();
         for (issuer, name, last_year, expected) in [
             (&known, "nas", 4000, Ok(())),
             (&known, "router", 4000, Err(Some(Distrust::OtherName))),

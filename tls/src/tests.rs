@@ -74,7 +74,9 @@ fn shake_hands(client: ClientConfig, server: ServerConfig) -> Result<(), Error> 
 
 #[test]
 fn two_ends_that_trust_each_other_connect_and_no_others() {
-    let (marie, jean, thief) = (End::new(), End::new(), End::new());
+    let marie = End::new();
+    let jean = End::new();
+    let thief = End::new();
     let between = |client: &End, client_trusts: &End, server_trusts: &End| {
         let client = super::client(client_trusts.trusted(), Some(client.shows())).unwrap();
         shake_hands(client, server(Some(server_trusts.trusted()), jean.shows()).unwrap())
@@ -87,7 +89,9 @@ fn two_ends_that_trust_each_other_connect_and_no_others() {
 
 #[test]
 fn a_certificate_without_its_key_is_refused_on_both_sides() {
-    let (marie, jean, thief) = (End::new(), End::new(), End::new());
+    let marie = End::new();
+    let jean = End::new();
+    let thief = End::new();
     let refused = Err(Error::InvalidCertificate(CertificateError::BadSignature));
     let as_marie = client(jean.trusted(), Some(marie.shows_with_key_of(&thief))).unwrap();
     assert_eq!(shake_hands(as_marie, server(Some(marie.trusted()), jean.shows()).unwrap()), refused);

@@ -176,7 +176,8 @@ where
 {
     let attempt = |at: usize| connect(at).map(move |outcome| (at, outcome));
     let worked = WORKED.lock().get(addresses).copied();
-    let (mut trying, mut failed) = (FuturesUnordered::from_iter(worked.map(attempt)), Vec::new());
+    let mut trying = FuturesUnordered::from_iter(worked.map(attempt));
+    let mut failed = Vec::new();
     let mut ended = timeout(HEAD_START, trying.next()).await.ok().flatten();
     if !matches!(ended, Some((_, Ok(_)))) {
         trying.extend((0..addresses.len()).filter(|at| Some(*at) != worked).map(attempt));
@@ -294,7 +295,8 @@ mod tests {
 
     #[tokio::test]
     async fn all_addresses_are_tried_at_once_and_the_one_that_worked_is_tried_first() {
-        let (addresses, tried) = (["a.test", "b.test", "c.test"].map(String::from), Mutex::new(Vec::new()));
+        let addresses = ["a.test", "b.test", "c.test"].map(String::from);
+        let tried = Mutex::new(Vec::new());
         let dial = async |living: usize| {
             let connect = |at| {
                 tried.lock().push(at);

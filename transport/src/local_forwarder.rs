@@ -66,7 +66,8 @@ impl Forwarder {
     ) -> io::Result<Self> {
         let listener = listen_with_small_buffers()?;
         let at = listener.local_addr()?;
-        let (trouble, refused) = (Mutex::default(), watch::Sender::default());
+        let trouble = Mutex::default();
+        let refused = watch::Sender::default();
         let route = Arc::new(VaultRoute { addresses, own, pin, patience, throttle, trouble, refused });
         let served = route.clone();
         let serving = serve_connections(listener, CONNECTIONS_MAX, move |client, from| {

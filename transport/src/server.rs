@@ -54,7 +54,8 @@ pub async fn serve_connections<F>(
 pub async fn peek_server_name(caller: &TcpStream) -> io::Result<String> {
     let mut seen = vec![0; HELLO_MAX];
     loop {
-        let (count, mut reading) = (caller.peek(&mut seen).await?, Reading::default());
+        let count = caller.peek(&mut seen).await?;
+        let mut reading = Reading::default();
         reading.read_tls(&mut &seen[..count])?;
         match reading.accept() {
             Ok(Some(begun)) => return Ok(begun.client_hello().server_name().unwrap_or_default().to_owned()),
@@ -101,7 +102,8 @@ impl Acceptor {
     /// Shows the certificate in `own` that the caller expects, or the first one. Accepts the keys in `pins`; each
     /// handshake may take as long as `patience`.
     pub fn new(own: &[OwnCertificate], pins: Pins, patience: Duration) -> Result<Self, rustls::Error> {
-        let (friends, guests) = (tls::server(own, Some(pins))?, tls::server(own, None)?);
+        let friends = tls::server(own, Some(pins))?;
+        let guests = tls::server(own, None)?;
         Ok(Self { friends, guests, patience })
     }
 

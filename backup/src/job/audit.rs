@@ -33,7 +33,9 @@ impl VaultJob<'_> {
         }
         let mut taken = store.take(&mut rand::rng()).into_iter();
         store.write(&self.challenges).map_err(unusable)?;
-        let (mut kept, mut wrong, mut broken) = (0, Vec::new(), None);
+        let mut kept = 0;
+        let mut wrong = Vec::new();
+        let mut broken = None;
         for challenge in taken.by_ref() {
             match client.challenge(&folder, &challenge).await {
                 Ok(Outcome::Kept) => kept += 1,

@@ -251,7 +251,8 @@ impl VaultJob<'_> {
     /// Adds to restic's errors what a person can do. restic reports only that there is no space, so the vault is asked
     /// which limit is the reason.
     async fn explain(&self, done: Result<(), JobError>) -> Result<(), JobError> {
-        let (vault, subject) = (self.vault.clone(), self.subject.clone());
+        let vault = self.vault.clone();
+        let subject = self.subject.clone();
         match done {
             Err(
                 JobError::Restic(ResticError::NoRoom)
@@ -299,7 +300,8 @@ impl VaultJob<'_> {
         now: &impl Fn() -> UnixMs,
     ) -> Result<MadeBackup, JobError> {
         let FrozenFiles { dir, taken, mut order, by, progress, .. } = *files;
-        let (repository, folder) = (self.repository(None)?, self.folder()?);
+        let repository = self.repository(None)?;
+        let folder = self.folder()?;
         let noted = record.head.clone();
         let known = self.compare(&folder, record, now()).await?;
         // The vault may have backups that the record does not know.

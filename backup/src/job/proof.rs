@@ -260,7 +260,8 @@ mod tests {
             let made = Some(at(hour));
             BackupRecord { made, proven: made, by: Some(1), ..BackupRecord::default() }
         };
-        let (dir, progress) = (Path::new(""), &watch::Sender::default());
+        let dir = Path::new("");
+        let progress = &watch::Sender::default();
         let files = |hour| FrozenFiles {
             dir,
             taken: at(hour),

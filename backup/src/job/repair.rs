@@ -19,7 +19,8 @@ impl VaultJob<'_> {
         was: &BackupRecord,
         now: impl Fn() -> UnixMs,
     ) -> (BackupRecord, Repaired) {
-        let (mut record, mut repaired) = (was.clone(), Repaired::default());
+        let mut record = was.clone();
+        let mut repaired = Repaired::default();
         let done = self.repair_steps(files, &mut record, &mut repaired, &now).await;
         (complete_record(record, was, self.explain(done).await, now()), repaired)
     }
@@ -75,7 +76,8 @@ impl VaultJob<'_> {
         listing: &Listing,
         record: &BackupRecord,
     ) -> Result<Vec<(BlobKind, BlobName)>, JobError> {
-        let (mut client, folder) = (self.vault_client().await?, self.folder()?);
+        let mut client = self.vault_client().await?;
+        let folder = self.folder()?;
         let is_doubtful = |name: BlobName| {
             record.asked.as_ref().is_some_and(|asked| asked.doubtful.contains(&name.to_string()))
         };
@@ -112,7 +114,8 @@ impl VaultJob<'_> {
     /// Records the packs that the vault itself finds damaged as doubtful. Otherwise the next proof, which reads other
     /// packs, would end the failure.
     pub(super) async fn doubt_damaged_packs(&self, record: &mut BackupRecord) -> Result<(), JobError> {
-        let (mut client, folder) = (self.vault_client().await?, self.folder()?);
+        let mut client = self.vault_client().await?;
+        let folder = self.folder()?;
         let packs: Vec<_> = client.listing(&folder).await?.names(BlobKind::Data).collect();
         for name in packs {
             if !client.verify_blob(&folder, BlobKind::Data, name).await? {

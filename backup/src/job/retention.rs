@@ -33,7 +33,8 @@ impl VaultJob<'_> {
         record: &mut BackupRecord,
         now: &impl Fn() -> UnixMs,
     ) -> Result<bool, JobError> {
-        let (repository, folder) = (self.repository(None)?, self.folder()?);
+        let repository = self.repository(None)?;
+        let folder = self.folder()?;
         if self.is_append_only().await? {
             record.tidied = Some(now());
             return Ok(false);
@@ -133,7 +134,8 @@ impl VaultJob<'_> {
         record: &BackupRecord,
         now: UnixMs,
     ) -> Result<IgnoredSnapshots, JobError> {
-        let (mut aside, mut misdated) = (IgnoredSnapshots::default(), BTreeSet::new());
+        let mut aside = IgnoredSnapshots::default();
+        let mut misdated = BTreeSet::new();
         let all = self.restic.snapshots(&self.repository(None)?).await?;
         let is_last = |id: &str| record.snapshot.as_deref().is_some_and(|last| id.starts_with(last));
         let Some(last) = all.iter().find(|snapshot| is_last(snapshot.id.as_str())) else { return Ok(aside) };

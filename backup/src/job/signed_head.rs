@@ -211,7 +211,8 @@ impl VaultJob<'_> {
     }
 
     pub(crate) fn missing_error(&self, findings: Vec<Finding>) -> JobError {
-        let (vault, subject) = (self.vault.clone(), self.subject.clone());
+        let vault = self.vault.clone();
+        let subject = self.subject.clone();
         if self.is_place {
             findings.iter().for_each(|finding| tracing::warn!(%subject, place = %vault, "{finding}"));
             return JobError::LostAtPlace { vault, subject };

@@ -55,7 +55,8 @@ impl Code {
                 word_list::number(word).ok_or_else(|| word_list::UnknownWord::new(position, word))?;
             all = all << 11 | u64::from(number);
         }
-        let (drawn, sum) = ((all >> 8) as u32, all as u8);
+        let drawn = (all >> 8) as u32;
+        let sum = all as u8;
         let code = Self::of(drawn);
         if code.1 == sum { Ok(code) } else { Err(InvalidCode::Checksum) }
     }

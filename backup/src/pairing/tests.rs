@@ -82,7 +82,9 @@ fn meet(
     let unused = Cell::new(0);
     let (mut guest, first) = Party::guest(typed, &unused);
     let mut frames = VecDeque::from([(true, first)]);
-    let (mut guest_error, mut host_error, mut number) = (None, None, 0);
+    let mut guest_error = None;
+    let mut host_error = None;
+    let mut number = 0;
     while let Some((to_host, frame)) = frames.pop_front() {
         number += 1;
         let Some(frame) = between(number, frame) else { break };
@@ -118,7 +120,8 @@ fn the_right_code_pairs_both_homes_and_both_see_the_same_words() {
         seen.extend_from_slice(&frame);
         Some(frame)
     });
-    let (guest, host) = (guest.unwrap().unwrap(), host.unwrap().unwrap());
+    let guest = guest.unwrap().unwrap();
+    let host = host.unwrap().unwrap();
     assert_eq!((guest.friend, host.friend), (alice(), bob()));
     assert_eq!(guest.words, host.words);
     assert_eq!(spent.get(), 1);
@@ -328,7 +331,8 @@ async fn pairing_over_a_stream_succeeds_on_both_sides() {
         guest(one, &code, bob(), no_objection(), PATIENCE),
         host(other, invitation, alice(), no_objection(), async || Ok(true), || NOW, PATIENCE)
     );
-    let (guest, host) = (guest.unwrap(), host.unwrap());
+    let guest = guest.unwrap();
+    let host = host.unwrap();
     assert_eq!((guest.friend, host.friend), (alice(), bob()));
     assert_eq!(guest.words, host.words);
 }
@@ -393,8 +397,10 @@ async fn pair(
 
 #[tokio::test]
 async fn two_homes_of_one_name_pair_only_if_each_has_another_name_for_the_other() {
-    let (one, other) = (home("maison", 1), home("maison", 2));
-    let (naming_one, naming_other) = (calling("annas", one.clone()), calling("bobs", other.clone()));
+    let one = home("maison", 1);
+    let other = home("maison", 2);
+    let naming_one = calling("annas", one.clone());
+    let naming_other = calling("bobs", other.clone());
     for (guest, host) in [(&one, &other), (&naming_one, &other), (&one, &naming_other)] {
         for came in pair((guest.clone(), no_objection()), (host.clone(), no_objection())).await {
             let error = came.unwrap_err();

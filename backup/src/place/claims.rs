@@ -51,7 +51,8 @@ pub(super) fn opened(signed: &SignedStatement, kit: &Kit) -> Option<Statement> {
 
 impl Claims {
     async fn at(store: &Store, kit: &Kit) -> Result<Self, PlaceError> {
-        let (mut own, mut others) = (Vec::new(), 0);
+        let mut own = Vec::new();
+        let mut others = 0;
         for (file, signed) in store.statements(CLAIMS, BlobKind::Keys).await? {
             match signed.map(|signed| opened(&signed, kit)) {
                 Some(Some(claim @ Statement { generation, says: StatementBody::Mine { since }, .. })) => {

@@ -50,17 +50,21 @@ impl FolderStore {
     }
 
     pub(super) fn read(&self, file: &RepositoryFile, range: Range<u64>) -> Pieces {
-        let (store, file, end) = (self.clone(), file.clone(), range.end);
+        let store = self.clone();
+        let file = file.clone();
+        let end = range.end;
         let piece = move |offset| {
-            let (store, action) =
-                (store.clone(), FolderAction::Read { file: file.clone(), offset, length: end - offset });
+            let store = store.clone();
+            let action = FolderAction::Read { file: file.clone(), offset, length: end - offset };
             async move { Ok(store.ask(action).await?.content) }
         };
         stream::iter(range.step_by(PIECE as usize)).then(piece).boxed()
     }
 
     pub(super) async fn write(&self, file: &RepositoryFile, mut pieces: Pieces) -> Result<(), PlaceError> {
-        let (upload, mut offset, mut is_last) = (rand::random(), 0, false);
+        let upload = rand::random();
+        let mut offset = 0;
+        let mut is_last = false;
         while !is_last {
             let mut content = Vec::new();
             while (content.len() as u64) < PIECE && !is_last {

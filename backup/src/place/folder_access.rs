@@ -126,8 +126,8 @@ impl FolderRequest {
                 answer.content = piece.into();
             }
             FolderAction::Write { file, upload, offset, is_last } => {
-                let (unfinished, name) =
-                    (make_folder(&top, &unfinished_folder(&file.repository))?, upload.to_string());
+                let unfinished = make_folder(&top, &unfinished_folder(&file.repository))?;
+                let name = upload.to_string();
                 let written = if offset == 0 {
                     File::create_new(unfinished.entry(&name))?
                 } else {

@@ -172,7 +172,8 @@ impl PlaceSession {
     /// An error closes the connection, as that of a friend who is away. A job would take a refusal for lost data.
     async fn answer(self: Arc<Self>, request: Request<Incoming>) -> Result<PlaceReply, PlaceError> {
         let (parts, body) = request.into_parts();
-        let (size, body) = (body.size_hint().lower(), Arc::new(Mutex::new(body)));
+        let size = body.size_hint().lower();
+        let body = Arc::new(Mutex::new(body));
         let pieces = rest_of(&body, self.throttle.clone());
         let answer = match request_path::read(parts.uri.path()) {
             Some(RequestPath::Restic(folder, View::Live, resource)) if folder != Folder::ROOT => {
@@ -286,7 +287,8 @@ impl PlaceSession {
             Ok(ByteRange::Part(from, to)) => (StatusCode::PARTIAL_CONTENT, from..to),
             Err(outside) => return Ok(reply(StatusCode::RANGE_NOT_SATISFIABLE, outside.to_string())),
         };
-        let (session, mut pieces) = (self.clone(), self.place.store.read(file, range.clone()).await?);
+        let session = self.clone();
+        let mut pieces = self.place.store.read(file, range.clone()).await?;
         let first = stream::iter(pieces.try_next().await?.map(Ok));
         let pieces = first.chain(pieces.inspect_err(move |error| session.note(error))).boxed();
         let mut reply = streamed(status, range.end - range.start, pieces);
@@ -304,7 +306,8 @@ impl PlaceSession {
         method: &Method,
         body: Pieces,
     ) -> Result<PlaceReply, PlaceError> {
-        let (place, body) = (&self.place, http::whole(body).await?);
+        let place = &self.place;
+        let body = http::whole(body).await?;
         match (endpoint, method) {
             (Endpoint::Head, &Method::GET) => {
                 json(&place.head(repository).await?.ok_or(PlaceError::NotFound)?.1)
@@ -342,8 +345,8 @@ impl PlaceSession {
 
     async fn hash(&self, file: &RepositoryFile) -> Result<BlobName, PlaceError> {
         let store = &self.place.store;
-        let (mut pieces, mut hash) =
-            (store.read(file, 0..store.size(file).await?).await?, Context::new(&SHA256));
+        let mut pieces = store.read(file, 0..store.size(file).await?).await?;
+        let mut hash = Context::new(&SHA256);
         while let Some(piece) = pieces.try_next().await? {
             hash.update(&piece);
         }
@@ -355,7 +358,8 @@ impl PlaceSession {
         let statement = opened(&parsed(&body)?, &place.kit).ok_or(PlaceError::Foreign)?;
         // An upload may have taken days since the claims were read.
         self.claim().await?;
-        let (repository, given) = (&statement.folder, statement.number);
+        let repository = &statement.folder;
+        let given = statement.number;
         let refusal = match statement.says {
             StatementBody::Head(_) => match place.head(repository).await? {
                 Some((Some(last), _)) if last >= given => Some(StatementError::Stale { given, last }),

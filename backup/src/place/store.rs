@@ -181,8 +181,8 @@ impl Store {
         kind: BlobKind,
         content: Vec<u8>,
     ) -> Result<RepositoryFile, PlaceError> {
-        let (file, size) =
-            (RepositoryFile::blob(repository, kind, BlobName::of(&content)), content.len() as u64);
+        let file = RepositoryFile::blob(repository, kind, BlobName::of(&content));
+        let size = content.len() as u64;
         within(LONG_TIMEOUT, self.write(&file, size, stream::iter([Ok(content.into())]).boxed())).await?;
         Ok(file)
     }

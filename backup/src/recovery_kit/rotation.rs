@@ -29,7 +29,8 @@ impl NewKeys {
     /// The words that both people must see when these keys replace `old` between those two homes. Takes a tenth of a
     /// second.
     pub fn words(&self, old: &HomeKey, between: &HomeAndVault) -> [&'static str; WORDS] {
-        let (home, vault) = (between.home.as_str().as_bytes(), between.vault.as_str().as_bytes());
+        let home = between.home.as_str().as_bytes();
+        let vault = between.vault.as_str().as_bytes();
         let covered = [home, b"\0", vault, b"\0", &old.0, &self.key.0, &self.transport.0].concat();
         let mut bytes = [0; WORDS * 2];
         pbkdf2::derive(
@@ -99,7 +100,8 @@ mod tests {
     #[test]
     fn the_words_depend_on_the_keys_and_both_homes() {
         let [old, new, thief] = std::array::from_fn(|_| Kit::generate().unwrap());
-        let (keys, known) = (NewKeys::of(&new).unwrap(), old.signer().unwrap().public());
+        let keys = NewKeys::of(&new).unwrap();
+        let known = old.signer().unwrap().public();
         let words = keys.words(&known, &between());
         assert_eq!(words, keys.words(&known, &between()));
         let vault = HomeName::new("carol").unwrap();

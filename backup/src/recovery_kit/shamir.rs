@@ -191,7 +191,8 @@ impl Kit {
     /// Restores the kit from at least as many shares as are needed.
     pub fn combine(shares: &[Share]) -> Result<Self, SplitError> {
         let Some(first) = shares.first() else { return Err(SplitError::Terms { needed: 0, of: 0 }) };
-        let (id, terms) = (first.id, first.terms);
+        let id = first.id;
+        let terms = first.terms;
         let mut by_number = BTreeMap::new();
         for share in shares {
             if share.id != id {

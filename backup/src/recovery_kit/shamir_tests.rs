@@ -104,7 +104,8 @@ fn all_coefficients_are_random_and_may_be_zero() {
 #[test]
 fn shares_that_do_not_match_are_reported() {
     let kit = Kit::generate().unwrap();
-    let (one, other) = (kit.split(terms(2, 3)).unwrap(), kit.split(terms(2, 3)).unwrap());
+    let one = kit.split(terms(2, 3)).unwrap();
+    let other = kit.split(terms(2, 3)).unwrap();
     let mixed = Kit::combine(&[one[0].clone(), other[1].clone()]);
     assert_eq!(mixed, Err(SplitError::Mixed(one[0].id, other[1].id)));
     let twice = Kit::combine(&[one[1].clone(), one[1].clone()]);
@@ -113,8 +114,8 @@ fn shares_that_do_not_match_are_reported() {
     let alike = |kit: &Kit, terms| {
         kit.split_with(SplitId(7), terms, |d| SystemRandom::new().fill(d).map_err(|_| CryptoFailed))
     };
-    let (one, other) =
-        (alike(&kit, terms(2, 3)).unwrap(), alike(&Kit::generate().unwrap(), terms(2, 3)).unwrap());
+    let one = alike(&kit, terms(2, 3)).unwrap();
+    let other = alike(&Kit::generate().unwrap(), terms(2, 3)).unwrap();
     let checksum = Err(SplitError::Checksum(SplitId(7)));
     assert_eq!(Kit::combine(&[one[0].clone(), other[1].clone()]), checksum);
     assert_eq!(Kit::combine(&[one[0].clone(), one[2].clone(), other[1].clone()]), checksum);

@@ -39,7 +39,8 @@ impl Share {
         date: &str,
         friends: &[Friend],
     ) -> Result<String, CryptoFailed> {
-        let (needed, of) = (self.terms.needed(), self.terms.of());
+        let needed = self.terms.needed();
+        let of = self.terms.of();
         let mut page = format!(
             "{TITLE} {} of {of}, of the home `{home}`, {date}\n\
              for {person}\n\n\

@@ -39,7 +39,8 @@ fn trim_on(dir: &Path, max: u64, free: u64, now: SystemTime) -> io::Result<u64> 
         if !entry.file_type()?.is_dir() {
             continue;
         }
-        let (path, name) = (entry.path(), entry.file_name());
+        let path = entry.path();
+        let name = entry.file_name();
         if name == "tmp" || name.to_string_lossy().starts_with("restic-check-cache-") {
             fs::remove_dir_all(path)?;
         } else {

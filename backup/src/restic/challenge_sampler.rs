@@ -73,7 +73,8 @@ impl SampledBody {
 /// The size, if a `Content-Range` covers the whole file: `bytes 0-99/100`.
 fn full_size(range: &str) -> Option<u64> {
     let (last, size) = range.strip_prefix("bytes 0-")?.split_once('/')?;
-    let (last, size): (u64, u64) = (last.parse().ok()?, size.parse().ok()?);
+    let last: u64 = last.parse().ok()?;
+    let size: u64 = size.parse().ok()?;
     (last.checked_add(1)? == size).then_some(size)
 }
 

@@ -46,7 +46,8 @@ impl Restic {
 
         self.trim().await?;
         let _in_use = self.cache.read().await;
-        let (settings, patience) = (&self.settings, self.patience_with(repository));
+        let settings = &self.settings;
+        let patience = self.patience_with(repository);
         let arguments = ["key", "add", "--new-password-file=/dev/stdin"].map(OsString::from).to_vec();
         let orders = ResticCommand { settings, arguments, dir: None, patience, input: Some(password) };
         process::run(orders, repository, |_| LineUse::Kept).await?.into_output(repository).map(drop)

@@ -211,7 +211,8 @@ impl Restic {
         } else if let Some(parent) = &source.parent {
             arguments.push(format!("--parent={parent}").into());
         }
-        let (dir, patterns) = (source.dir.clone(), source.exclude.clone());
+        let dir = source.dir.clone();
+        let patterns = source.exclude.clone();
         let exclusions = tokio::task::spawn_blocking(move || source_files::exclusions(&dir, &patterns)).await;
         let exclusions = exclusions.unwrap_or_else(|e| Err(std::io::Error::other(e)));
         arguments.extend(exclusions.map_err(|e| ResticError::Io(source.dir.clone(), e))?);
@@ -219,7 +220,10 @@ impl Restic {
         arguments.extend(source.positions.iter().map(positions::argument).map(OsString::from));
         arguments.extend(source.images.iter().map(images::argument).map(OsString::from));
         arguments.push(".".into());
-        let (mut made, mut unread, mut first, mut last) = (None, 0, None, Progress::default());
+        let mut made = None;
+        let mut unread = 0;
+        let mut first = None;
+        let mut last = Progress::default();
         let mut has_vanished = false;
         let on_line = |text: &str| match output::parse_progress(text) {
             None => LineUse::Kept,
@@ -380,7 +384,8 @@ impl Restic {
     /// Reduces the cache to its limit, unless a restic is using it.
     async fn trim(&self) -> Result<(), ResticError> {
         let Ok(_alone) = self.cache.try_write() else { return Ok(()) };
-        let (dir, max) = (self.settings.cache.clone(), self.settings.cache_max);
+        let dir = self.settings.cache.clone();
+        let max = self.settings.cache_max;
         let broken = |e| ResticError::Io(self.settings.cache.clone(), e);
         let trimmed = tokio::task::spawn_blocking(move || cache::trim(&dir, max)).await;
         trimmed.map_err(|e| broken(std::io::Error::other(e)))?.map_err(broken).map(drop)

@@ -226,7 +226,8 @@ pub(super) fn parse_progress(text: &str) -> Option<Line> {
             data_added,
             data_blobs,
         } => {
-            let (files, bytes) = (total_files_processed, total_bytes_processed);
+            let files = total_files_processed;
+            let bytes = total_bytes_processed;
             let is_unchanged = data_blobs == Some(0);
             Line::Made(Backup { snapshot: snapshot_id, files, bytes, added: data_added, is_unchanged })
         }

@@ -102,15 +102,19 @@ pub(super) async fn run(
     let (Some(out), Some(err)) = (child.stdout.take(), child.stderr.take()) else {
         return Err(broken(std::io::Error::other("no pipe to restic")));
     };
-    let (mut out, mut err) = (Lines::new(out, OUT_MAX), Lines::new(err, OUT_MAX));
+    let mut out = Lines::new(out, OUT_MAX);
+    let mut err = Lines::new(err, OUT_MAX);
     let pid = child.id();
     let begun = Instant::now();
     let mut detector = StallDetector::new(orders.patience);
     let mut ticks =
         interval((orders.patience.silence / 20).clamp(Duration::from_millis(50), Duration::from_secs(5)));
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let (mut kept, mut words, mut last_complaint) = (String::new(), OutputExcerpt::default(), None::<String>);
-    let (mut status, mut printed) = (None, 0);
+    let mut kept = String::new();
+    let mut words = OutputExcerpt::default();
+    let mut last_complaint = None::<String>;
+    let mut status = None;
+    let mut printed = 0;
     while status.is_none() || !out.at_end || !err.at_end {
         let (line, is_error) = tokio::select! {
             line = out.next(), if !out.at_end => (line.map_err(broken)?, false),
@@ -297,7 +301,8 @@ mod tests {
     async fn a_run_that_a_person_waits_for_has_the_priority_of_any_program() {
         let mut command = wrapped_command(Path::new("sh"), ResticPriority::Normal);
         let done = command.args(["-c", "nice; ionice"]).output().await.unwrap();
-        let (printed, own) = (String::from_utf8(done.stdout).unwrap(), getpriority_process(None).unwrap());
+        let printed = String::from_utf8(done.stdout).unwrap();
+        let own = getpriority_process(None).unwrap();
         assert!(printed.starts_with(&format!("{}\nbest-effort", own.max(0))), "{printed}");
     }
 }

@@ -147,7 +147,8 @@ async fn accept(listener: TcpListener, state: Arc<ProxyState>) {
         served.spawn(async move {
             let upstream = Arc::new(tokio::sync::Mutex::new(None));
             let service = service_fn(|request| {
-                let (state, upstream) = (state.clone(), upstream.clone());
+                let state = state.clone();
+                let upstream = upstream.clone();
                 async move { answer(&state, &upstream, request).await.map_err(io::Error::other) }
             });
             if let Err(error) = http1::Builder::new().serve_connection(TokioIo::new(stream), service).await {
@@ -348,9 +349,10 @@ pub struct SamplingProxy {
 impl SamplingProxy {
     /// Starts the proxy; new challenges are added to `store`.
     pub async fn begin(over: &Repository, store: ChallengeStore) -> Result<Self, ResticError> {
-        let proxy = match over.folder.is_spread() {
-            true => None,
-            false => Some(ResticProxy::start(over, None, Some(Arc::new(Mutex::new(store))), None).await?),
+        let proxy = if over.folder.is_spread() {
+            None
+        } else {
+            Some(ResticProxy::start(over, None, Some(Arc::new(Mutex::new(store))), None).await?)
         };
         Ok(Self { proxy, over: over.clone() })
     }

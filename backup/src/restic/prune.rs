@@ -40,7 +40,8 @@ impl RetentionPolicy {
     /// How many days before the newest of these times, in ms, a period of `days` begins if pauses don't count.
     fn days_with_pauses(&self, days: u32, times: &BTreeSet<i64>) -> u64 {
         const DAY_MS: u64 = 86_400_000;
-        let (mut counted, mut paused) = (0, 0);
+        let mut counted = 0;
+        let mut paused = 0;
         for (later, earlier) in times.iter().rev().zip(times.iter().rev().skip(1)) {
             match later.abs_diff(*earlier) {
                 _ if counted >= u64::from(days) * DAY_MS => break,

@@ -65,7 +65,8 @@ pub struct StallDetector {
 
 impl StallDetector {
     pub fn new(patience: ResticTimeouts) -> Self {
-        let (alive, advanced) = (Duration::ZERO, Duration::ZERO);
+        let alive = Duration::ZERO;
+        let advanced = Duration::ZERO;
         Self { patience, alive, advanced, advanced_bytes: 0, seen: ProcessCounters::default(), trouble: None }
     }
 
@@ -157,7 +158,8 @@ mod tests {
     fn a_process_that_gets_on_has_no_time_limit_and_one_that_only_computes_has() {
         let mut it = detector();
         // Three weeks at 1 Mbit/s.
-        let (end, sent) = (21 * 86_400, 21 * 86_400 * 125_000);
+        let end = 21 * 86_400;
+        let sent = 21 * 86_400 * 125_000;
         for second in (0..=end).step_by(300) {
             assert_eq!(it.check(S(second), sign(second * 125_000, 0)), Verdict::Alive, "after {second} s");
         }

@@ -78,7 +78,8 @@ impl Contents {
         trees: &[BlobName],
         path: &str,
     ) -> Result<Option<DatabaseAtPath>, ResticError> {
-        let (trees, path) = (trees.to_vec(), PathBuf::from_iter(parts(path)));
+        let trees = trees.to_vec();
+        let path = PathBuf::from_iter(parts(path));
         let work = move |session: &mut ReadSession| {
             let entries = children(session, &trees, false, &mut None)?;
             let mut tree = SnapshotFolder { session, entries: &entries, reads_single_files: true };
@@ -93,7 +94,8 @@ impl Contents {
         trees: &[BlobName],
         folder: &str,
     ) -> Result<Option<NamedDatabase>, ResticError> {
-        let (trees, folder) = (trees.to_vec(), PathBuf::from_iter(parts(folder)));
+        let trees = trees.to_vec();
+        let folder = PathBuf::from_iter(parts(folder));
         let work = move |session: &mut ReadSession| {
             let entries = children(session, &trees, false, &mut None)?;
             let mut tree = SnapshotFolder { session, entries: &entries, reads_single_files: false };
@@ -110,7 +112,8 @@ fn split_database_among(
     folder: &Path,
 ) -> io::Result<Option<NamedDatabase>> {
     session.ensure_wanted().map_err(io::Error::other)?;
-    let (mut tree, here) = (SnapshotFolder { session, entries, reads_single_files: false }, Path::new(""));
+    let mut tree = SnapshotFolder { session, entries, reads_single_files: false };
+    let here = Path::new("");
     let databases = folder_databases(&mut [CopySide::read(&mut tree, here)?])?;
     for database in &databases {
         if database.is_split(&mut tree, here)? {

@@ -87,7 +87,8 @@ impl Contents {
     }
 
     async fn measure(&self, tree: BlobName, path: &str) -> Result<(ListedSize, Option<String>), ResticError> {
-        let (path, sizes) = (path.to_owned(), self.sizes.clone());
+        let path = path.to_owned();
+        let sizes = self.sizes.clone();
         let work = move |session: &mut ReadSession| {
             let mut damage = None;
             let found = match database_files(session, tree, &path)? {
@@ -101,7 +102,8 @@ impl Contents {
 
     /// Whether any of these snapshots has something at a path. Fails if only a damaged one may have.
     pub async fn has(&self, trees: &[BlobName], path: &str) -> Result<bool, ResticError> {
-        let (trees, path) = (trees.to_vec(), path.to_owned());
+        let trees = trees.to_vec();
+        let path = path.to_owned();
         let work = move |session: &mut ReadSession| {
             let mut damage = None;
             let has = !find(session, &trees, &path, &mut damage)?.is_empty();
@@ -113,7 +115,8 @@ impl Contents {
     /// The names in a folder of these snapshots; none if there is no such folder. Fails if only a damaged one may have
     /// any.
     pub async fn names(&self, trees: &[BlobName], folder: &str) -> Result<Vec<String>, ResticError> {
-        let (mut trees, folder) = (trees.to_vec(), folder.to_owned());
+        let mut trees = trees.to_vec();
+        let folder = folder.to_owned();
         let work = move |session: &mut ReadSession| {
             let mut damage = None;
             for name in parts(&folder) {
@@ -152,7 +155,8 @@ fn find(
     path: &str,
     damage: &mut Option<String>,
 ) -> Result<Vec<Child>, ResticError> {
-    let (parts, mut found) = (parts(path), children(session, trees, false, damage)?);
+    let parts = parts(path);
+    let mut found = children(session, trees, false, damage)?;
     for depth in 0..parts.len() {
         if depth > 0 {
             let trees = found.pop().map(|folder| folder.trees).unwrap_or_default();

@@ -51,7 +51,8 @@ impl Damage {
     /// Fails if anything is damaged.
     pub fn ensure_none(&self) -> Result<(), ResticError> {
         let Some((path, why)) = &self.first else { return Ok(()) };
-        let (pieces, path) = (self.pieces, path.display());
+        let pieces = self.pieces;
+        let path = path.display();
         Err(ResticError::Damaged(format!(
             "{pieces} of the pieces of its files can't be read, for example of {path} ({why})"
         )))

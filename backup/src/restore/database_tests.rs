@@ -18,7 +18,8 @@ fn names(folder: &Path) -> Vec<OsString> {
 /// Returns the names that the volume has afterwards, and the databases that were left alone.
 fn merged(present: &[(&str, &[u8])], restored: &[(&str, &[u8])]) -> (String, String) {
     let dir = tempfile::tempdir().unwrap();
-    let (root, staged) = (dir.path().join("root"), dir.path().join("staged"));
+    let root = dir.path().join("root");
+    let staged = dir.path().join("staged");
     fs::create_dir(&root).unwrap();
     put_pages(&root, present);
     put_pages(&staged, restored);
@@ -50,7 +51,8 @@ fn a_merge_adds_to_no_database_that_is_there_in_part_and_brings_back_one_that_is
 
 /// Does a turn, which is cut off after so many steps and then completed. Returns whether it was cut off.
 fn turn_with_power_cut(root: &Path, turn: u32, path: &str, allowed: usize) -> bool {
-    let (here, path) = (Path::new(""), Path::new(path));
+    let here = Path::new("");
+    let path = Path::new(path);
     let mut steps = 0..allowed;
     let mut step = || steps.next().map(drop).ok_or_else(|| io::ErrorKind::Interrupted.into());
     let is_cut = exchange_in_steps(root, 1, turn, here, Some(path), &mut step).is_err();

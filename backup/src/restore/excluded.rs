@@ -14,7 +14,8 @@ use std::path::{Path, PathBuf};
 pub fn put_back_excluded(root: &Path, volume: &str, patterns: &[String]) -> io::Result<Vec<PathBuf>> {
     let patterns = Patterns::of_volume(volume, patterns);
     let Some(aside) = set_aside_folder(root)?.filter(|_| patterns.may_match()) else { return Ok(Vec::new()) };
-    let (aside, in_use) = (OpenFolder::open(&aside)?, OpenFolder::open(root)?);
+    let aside = OpenFolder::open(&aside)?;
+    let in_use = OpenFolder::open(root)?;
     let top = Visit { folder: PathBuf::new(), patterns, is_in_database: false };
     let mut walk = ExcludedSearch { aside, in_use, pending: vec![top], left: Vec::new() };
 
@@ -51,7 +52,8 @@ struct ExcludedSearch<'a> {
 impl<'a> ExcludedSearch<'a> {
     fn visit(&mut self, visit: &Visit<'a>) -> io::Result<()> {
         let Visit { folder, patterns, is_in_database } = visit;
-        let (mut aside, mut in_use) = (&self.aside, &self.in_use);
+        let mut aside = &self.aside;
+        let mut in_use = &self.in_use;
         let mut sides = [CopySide::read(&mut aside, folder)?, CopySide::read(&mut in_use, folder)?];
         let mut entries = patterns.concerned(&sides[0].entries, folder.as_os_str().is_empty());
         let databases = databases_among(&mut sides, entries.keys().map(OsString::as_os_str))?;
@@ -62,7 +64,8 @@ impl<'a> ExcludedSearch<'a> {
 
         let mut moving = Vec::new();
         for (name, entry) in entries {
-            let (path, patterns) = (folder.join(&name), patterns.below(&name));
+            let path = folder.join(&name);
+            let patterns = patterns.below(&name);
             let is_in_database = *is_in_database || staying.iter().any(|database| database.has(&name));
             match (entry, sides[1].entries.get(&name)) {
                 _ if patterns.has_matched() && is_in_database => self.left.push(path),
@@ -87,7 +90,8 @@ impl<'a> ExcludedSearch<'a> {
             return Ok(());
         }
 
-        let (mut from, mut to) = (self.aside.existing_folder("")?, self.in_use.existing_folder("")?);
+        let mut from = self.aside.existing_folder("")?;
+        let mut to = self.in_use.existing_folder("")?;
         for name in folder {
             from = from.existing_folder(name)?;
             if to.about(name)?.is_none() {
@@ -102,7 +106,8 @@ impl<'a> ExcludedSearch<'a> {
 
 /// Whether all of a database is excluded, and the files in use have no other of its name.
 fn can_move_whole(database: &Database, patterns: &Patterns<'_>) -> bool {
-    let (aside, in_use) = (&database.sides[0], &database.sides[1]);
+    let aside = &database.sides[0];
+    let in_use = &database.sides[1];
     in_use.anchor.is_none()
         && aside.members.is_disjoint(&in_use.members)
         && aside.members.union(&in_use.members).all(|name| patterns.below(name).has_matched())

@@ -46,7 +46,9 @@ impl Contents {
         progress: &Arc<FetchProgress>,
         damaged: DamagedFiles,
     ) -> Result<Damage, ResticError> {
-        let (selection, target, progress) = (selection.clone(), target.to_owned(), progress.clone());
+        let selection = selection.clone();
+        let target = target.to_owned();
+        let progress = progress.clone();
         let batch = self.batch;
         let work = move |session: &mut ReadSession| {
             let _alone = FolderClaim::wait_for(&target);
@@ -58,8 +60,10 @@ impl Contents {
             // One batch is downloaded while the files of the next one are created.
             let (left_alone, other_names) = std::thread::scope(|scope| {
                 let (full_batches, received) = mpsc::sync_channel::<FetchBatch>(0);
-                let (target, progress, damage, downloading) =
-                    (&target, &*progress, &damage, session.another());
+                let target = &target;
+                let progress = &*progress;
+                let damage = &damage;
+                let downloading = session.another();
                 let downloader = scope.spawn(move || {
                     received.iter().try_for_each(|batch| batch.finish(&downloading, target, progress, damage))
                 });
@@ -239,7 +243,9 @@ impl<'a> Fetch<'a> {
         let length = blobs.iter().map(|blob| blob.size()).sum();
         let (file, is_new) = self.open_file(path, is_linked).map_err(failed)?;
         file.set_len(length).map_err(failed)?;
-        let (shared, mut offset, mut there) = (Arc::<Path>::from(path), 0, Vec::new());
+        let shared = Arc::<Path>::from(path);
+        let mut offset = 0;
+        let mut there = Vec::new();
         for blob in blobs {
             self.session.ensure_wanted()?;
             if !is_new {
@@ -286,8 +292,10 @@ impl<'a> Fetch<'a> {
 
     /// Gives a file another name.
     fn link(&self, first: &Path, path: &Path) -> io::Result<()> {
-        let ((from, first), (to, name)) = (split(first), split(path));
-        let (from, to) = (self.target.existing_folder(from)?, self.target.existing_folder(to)?);
+        let (from, first) = split(first);
+        let (to, name) = split(path);
+        let from = self.target.existing_folder(from)?;
+        let to = self.target.existing_folder(to)?;
         remove(&to.entry(name))?;
         std::fs::hard_link(from.entry(first), to.entry(name))
     }

@@ -146,7 +146,8 @@ impl Stage {
     /// mbsync must notice a new UIDVALIDITY, and leave its messages alone. A person then lets it start over.
     fn start_device_over(&self, folder: &str) {
         let files = || self.shell(&format!("find device/{folder}/{{cur,new}} -type f | sort"));
-        let (before, ran) = (files(), self.run("mbsync --config mbsyncrc all"));
+        let before = files();
+        let ran = self.run("mbsync --config mbsyncrc all");
         assert!(
             !ran.status.success() && String::from_utf8_lossy(&ran.stderr).contains("UIDVALIDITY"),
             "{ran:?}"
@@ -165,10 +166,12 @@ impl Stage {
 
     /// A turn of an exchange as the daemon does it, which is cut off before each of its steps and begun again.
     fn swap(&self, number: u64, turn: u32) {
-        let (root, here) = (self.root(), Path::new(""));
+        let root = self.root();
+        let here = Path::new("");
         for allowed in 0.. {
             if let Some(next) = next_files(&root, number, turn, here).unwrap() {
-                let (next, present) = (OpenFolder::open(&next).unwrap(), OpenFolder::open(&root).unwrap());
+                let next = OpenFolder::open(&next).unwrap();
+                let present = OpenFolder::open(&root).unwrap();
                 prepare_mailboxes(&next, BOXES.as_ref(), PresentMail::Replaced(&present), now_s()).unwrap();
             }
             let mut steps = 0..allowed;
@@ -263,7 +266,9 @@ fn a_device_follows_when_one_folder_is_replaced_and_the_others_stay() {
         stage.deliver(other, &["stays"]);
         stage.sync(folder);
 
-        let (root, here, maildir) = (stage.root(), Path::new(""), format!("{ACCOUNT}/Maildir"));
+        let root = stage.root();
+        let here = Path::new("");
+        let maildir = format!("{ACCOUNT}/Maildir");
         let staging = new_staging(&root).unwrap();
         stage.shell(&format!("cd backup; cp -a --parents {maildir}/{staged} {}", staging.display()));
         for (turn, subjects) in [(0, "deleted kept"), (1, "kept newer")] {
@@ -342,7 +347,8 @@ fn after_a_recovery_or_with_an_older_replica_each_folder_starts_anew_whatever_th
     let recover = || {
         stage.shell("rm -r volume; mkdir volume");
         stage.fetch_backup();
-        let (staged, empty) = (stage.root().join(STAGING), OpenFolder::open(&stage.root()).unwrap());
+        let staged = stage.root().join(STAGING);
+        let empty = OpenFolder::open(&stage.root()).unwrap();
         let staged = OpenFolder::open(&staged).unwrap();
         prepare_mailboxes(&staged, BOXES.as_ref(), PresentMail::Replaced(&empty), now_s() + 100_000).unwrap();
         exchange(&stage.root(), 1, 0, Path::new("")).unwrap();

@@ -71,7 +71,8 @@ pub fn prepare_mailboxes(
 /// Lets all folders of a volume start anew, once for each `mark` of a time that it went back. Returns whether that was
 /// still to do. The mail server must be stopped.
 pub fn renew_mailboxes(root: &Path, boxes: &Path, mark: u64, now_s: u64) -> io::Result<bool> {
-    let (root, mark) = (OpenFolder::open(root)?, format!("{mark}\n"));
+    let root = OpenFolder::open(root)?;
+    let mark = format!("{mark}\n");
     if read_small(&root, REWOUND)? == mark.as_bytes() {
         return Ok(false);
     }

@@ -52,7 +52,8 @@ type Named<'a> = (&'a OpenFolder, &'a OsStr);
 pub fn merge(from: &OpenFolder, into: &OpenFolder, label: &str) -> io::Result<MergeResult> {
     // A name must not become durable before its content: a repeated merge would take the empty file for the message.
     rustix::fs::syncfs(from.as_file())?;
-    let (mut done, mut at) = (MergeResult::default(), PathBuf::new());
+    let mut done = MergeResult::default();
+    let mut at = PathBuf::new();
     // A restore that is cancelled must not delete its files while they move.
     let _merging = MERGING.read();
     match merge_folder(from, into, label, &mut at, &mut done) {
@@ -90,7 +91,8 @@ fn merge_folder(
     }
 
     for name in &names {
-        let (new, old) = ((from, name.as_os_str()), (into, name.as_os_str()));
+        let new = (from, name.as_os_str());
+        let old = (into, name.as_os_str());
         let folder = from.folder(name)?;
         if mail
             && ((folder.is_some() && maildir::has_messages(name)) || maildir::is_index(name) || name == "tmp")
@@ -210,8 +212,10 @@ fn is_same((one, name): Named<'_>, (other, other_name): Named<'_>) -> io::Result
     if !a.is_file() || !b.is_file() || a.len() != b.len() {
         return Ok(false);
     }
-    let (mut a, mut b) = (one.file(name, false)?.take(a.len()), other.file(other_name, false)?.take(b.len()));
-    let (mut left, mut right) = (vec![0; 64 << 10], vec![0; 64 << 10]);
+    let mut a = one.file(name, false)?.take(a.len());
+    let mut b = other.file(other_name, false)?.take(b.len());
+    let mut left = vec![0; 64 << 10];
+    let mut right = vec![0; 64 << 10];
     loop {
         let read = a.read(&mut left)?;
         if read == 0 {

@@ -91,7 +91,8 @@ impl MissingPieces {
         let shared = Downloads { missing: &self, target, progress, runs, damage, failure: Mutex::default() };
         std::thread::scope(|scope| {
             for _ in 0..session.downloads_at_once() {
-                let (shared, session) = (&shared, session.another());
+                let shared = &shared;
+                let session = session.another();
                 scope.spawn(move || shared.work(session));
             }
         });
@@ -161,7 +162,8 @@ fn write_piece(target: &OpenFolder, piece: &Piece, content: &[u8]) -> io::Result
     let is_hole = |page: &&[u8]| piece.is_blank && **page == ZEROS[..PAGE];
     let start = content.chunks(PAGE).take_while(is_hole).count() * PAGE;
     let end = content.len() - content[start..].rchunks(PAGE).take_while(is_hole).count() * PAGE;
-    let (file, offset) = (target.file(&piece.file, true)?, piece.offset + start as u64);
+    let file = target.file(&piece.file, true)?;
+    let offset = piece.offset + start as u64;
     file.write_all_at(&content[start..end], offset)?;
     // For dirty pages this advice starts the write-back, without waiting for it.
     if end - start >= WRITE_BACK_MIN

@@ -24,7 +24,8 @@ pub(super) struct ReplacedPart {
 impl ReplacedPart {
     /// Finds what has to change places so that `path` in the volume becomes what it is below `next`.
     pub fn plan(root: &Path, next: &Path, path: &Path) -> io::Result<Self> {
-        let (root, next) = (OpenFolder::open(root)?, OpenFolder::open(next)?);
+        let root = OpenFolder::open(root)?;
+        let next = OpenFolder::open(next)?;
 
         // If the folder that should have it is missing, that folder comes back.
         let mut path = path;
@@ -35,7 +36,8 @@ impl ReplacedPart {
         }
 
         let (folder, name) = split(path)?;
-        let (mut present_tree, mut next_tree) = (&root, &next);
+        let mut present_tree = &root;
+        let mut next_tree = &next;
         let mut sides = [CopySide::read(&mut present_tree, folder)?, CopySide::read(&mut next_tree, folder)?];
         let database = database_with(&mut sides, name)?;
         let is_mail = maildir::is_maildir(&root.existing_folder(folder)?)?;
@@ -52,7 +54,8 @@ impl ReplacedPart {
 
     /// Moves the present files below `aside`, a path from the root.
     pub fn move_out(&self, root: &Path, aside: &Path, step: Step<'_>) -> io::Result<()> {
-        let (root, folder) = (OpenFolder::open(root)?, split(&self.path)?.0);
+        let root = OpenFolder::open(root)?;
+        let folder = split(&self.path)?.0;
         step()?;
         let mut to = root.existing_folder("")?;
         for name in aside {

@@ -217,7 +217,8 @@ impl<V: Visitor> Walk<'_, V> {
         let (wanted, databases) = self.select(&level, &mut entries)?;
         let Level { present, kept, is_in_database, .. } = level;
         // Messages that need not be restored into this Maildir.
-        let (mut known, mut undeleted) = (MessageIds::new(), None);
+        let mut known = MessageIds::new();
+        let mut undeleted = None;
         if let Some(present) = &present {
             if is_mail && maildir::is_maildir(present).map_err(failed)? {
                 known = maildir::messages(present).map_err(failed)?;

@@ -27,7 +27,8 @@ pub fn keep_only_changes(root: &Path) -> io::Result<()> {
 
 /// Lets the earlier set take the place of one that has no files. No journal may describe that one any more.
 pub(super) fn move_up_earlier(root: &Path) -> io::Result<()> {
-    let (aside, between) = (root.join(BEFORE), root.join(EARLIER));
+    let aside = root.join(BEFORE);
+    let between = root.join(EARLIER);
     let has_only_earlier = is_folder(&aside)? && names_in(&aside)? == [EARLIER];
     if has_only_earlier && is_folder(&aside.join(EARLIER))? && !is_there(&between)? {
         fs::rename(aside.join(EARLIER), &between)?;
@@ -39,7 +40,8 @@ pub(super) fn move_up_earlier(root: &Path) -> io::Result<()> {
 
 /// How many sets of files are set aside in a volume, each one inside the next newer one.
 pub fn count_sets_aside(root: &Path) -> io::Result<usize> {
-    let (mut folder, mut count) = (root.join(BEFORE), 0);
+    let mut folder = root.join(BEFORE);
+    let mut count = 0;
     while is_folder(&folder)? {
         folder.push(EARLIER);
         count += 1;
@@ -93,7 +95,8 @@ mod tests {
     #[test]
     fn what_was_written_stays_aside_also_through_the_next_going_back() {
         let dir = tempfile::tempdir().unwrap();
-        let (root, aside) = (dir.path(), dir.path().join(BEFORE));
+        let root = dir.path();
+        let aside = dir.path().join(BEFORE);
         fs::create_dir(root.join("box")).unwrap();
         fs::write(root.join("box/old"), "old").unwrap();
         go_back(root, 1);
@@ -116,7 +119,8 @@ mod tests {
     #[test]
     fn a_second_restore_keeps_what_an_undecided_one_has_set_aside() {
         let dir = tempfile::tempdir().unwrap();
-        let (root, aside) = (dir.path(), dir.path().join(BEFORE));
+        let root = dir.path();
+        let aside = dir.path().join(BEFORE);
         fs::write(root.join("notes"), "newest").unwrap();
         for (number, text) in [(1, "first"), (2, "second")] {
             fs::write(new_staging(root).unwrap().join("notes"), text).unwrap();

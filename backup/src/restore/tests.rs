@@ -308,8 +308,10 @@ fn folders_that_are_made_for_mounts_meanwhile_do_not_displace_restored_files() {
 
 #[test]
 fn a_long_name_is_shortened_to_put_its_file_beside() {
-    let (dir, name) = (tempfile::tempdir().unwrap(), "語".repeat(85));
-    let (from, into) = (dir.path().join("from"), dir.path().join("into"));
+    let dir = tempfile::tempdir().unwrap();
+    let name = "語".repeat(85);
+    let from = dir.path().join("from");
+    let into = dir.path().join("into");
     put(&into, &[(&name, "new")]);
     put(&from, &[(&name, "old"), ("語録", "deleted")]);
     let merged = merge(&from, &into, DAY).unwrap();
@@ -321,7 +323,8 @@ fn a_long_name_is_shortened_to_put_its_file_beside() {
 #[test]
 fn a_merge_adds_missing_files_and_replaces_none() {
     let dir = tempfile::tempdir().unwrap();
-    let (from, into) = (dir.path().join("from"), dir.path().join("into"));
+    let from = dir.path().join("from");
+    let into = dir.path().join("into");
     put(&into, &[("notes/a", "a"), ("notes/b", "changed"), ("plain", "file"), ("only-here", "x")]);
     put(&from, &[("notes/a", "a"), ("notes/b", "b"), ("notes/deep/c", "c"), ("plain/d", "d"), ("new", "n")]);
     symlink("a", from.join("notes/link")).unwrap();
@@ -353,7 +356,8 @@ fn a_merge_adds_missing_files_and_replaces_none() {
 #[test]
 fn a_merge_duplicates_no_maildir_message() {
     let dir = tempfile::tempdir().unwrap();
-    let (from, into) = (dir.path().join("from"), dir.path().join("into"));
+    let from = dir.path().join("from");
+    let into = dir.path().join("into");
     let live = [
         ("marie/cur/100.M1P1.salon,S=5:2,RS", "read since"),
         ("marie/new/101.M1P1.salon", "new"),
@@ -408,7 +412,8 @@ fn a_merge_duplicates_no_maildir_message() {
 #[test]
 fn maildir_flags_with_the_same_meaning_are_kept() {
     let dir = tempfile::tempdir().unwrap();
-    let (from, into) = (dir.path().join("from"), dir.path().join("into"));
+    let from = dir.path().join("from");
+    let into = dir.path().join("into");
     for folder in ["cur", "new", "tmp"] {
         std::fs::create_dir_all(into.join(folder)).unwrap();
     }

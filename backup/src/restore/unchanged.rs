@@ -81,7 +81,8 @@ fn attributes(path: &Path) -> io::Result<BTreeMap<Vec<u8>, Vec<u8>>> {
 }
 
 fn has_same_bytes(one: &Path, other: &Path) -> io::Result<bool> {
-    let (one, other) = (File::open(one)?, File::open(other)?);
+    let one = File::open(one)?;
+    let other = File::open(other)?;
     let next = |file: &File| {
         let mut piece = Vec::new();
         file.take(PIECE_BYTES).read_to_end(&mut piece).map(|_| piece)
@@ -104,7 +105,8 @@ mod tests {
     #[test]
     fn only_the_same_file_is_linked_and_no_link_is_followed() {
         let dir = tempfile::tempdir().unwrap();
-        let (root, snapshot) = (dir.path().join("root"), dir.path().join("snapshot"));
+        let root = dir.path().join("root");
+        let snapshot = dir.path().join("snapshot");
         for folder in [root.join("photos"), snapshot.join("photos"), snapshot.join("moved")] {
             fs::create_dir_all(folder).unwrap();
         }

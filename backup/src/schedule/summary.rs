@@ -70,11 +70,14 @@ pub fn summarize(wish: &BackupSchedule, records: &BTreeMap<JobKey, BackupRecord>
             )
         }
     };
-    let (of_age, mut of_failure, mut of_test) = (text.clone(), None, None);
+    let of_age = text.clone();
+    let mut of_failure = None;
+    let mut of_test = None;
     if let Some(asked) = best.and_then(|(_, friend)| of(friend)?.asked.as_ref()).filter(|a| a.ranges > 0) {
         text += &format!("; {}", asked.describe());
     }
-    let (mut failing, mut person) = (Vec::new(), false);
+    let mut failing = Vec::new();
+    let mut person = false;
     for friend in &wish.friends {
         let run = format!("`thermidor backup run {} --to {friend}`", wish.subject);
         let Some(failure) = of(friend).and_then(|record| record.failure.as_ref()) else {

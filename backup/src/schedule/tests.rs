@@ -343,7 +343,8 @@ fn each_friend_that_is_behind_is_named_with_a_command() {
     assert_eq!(about(BackupRecord::default()), format!("alice has no backup yet: {ways}"));
     assert_eq!(about(made(NOW - 30 * DAY)), format!("the one at alice is 30 days old: {ways}"));
 
-    let (vault, subject) = (|| home("alice"), || service("mail"));
+    let vault = || home("alice");
+    let subject = || service("mail");
     let full = |old| JobError::QuotaUsed { vault: vault(), subject: subject(), quota: 1, used: 1, old };
     let rotten = JobError::Damaged { vault: vault(), subject: subject(), why: "a pack".into() };
     for (error, way) in [

@@ -21,7 +21,8 @@ impl Spread {
 
     async fn challenge_one(&self, holder: &Holder) -> Vec<bool> {
         let taken = self.change_challenges(holder, |store| store.take(&mut rand::rng())).unwrap_or_default();
-        let (mut outcomes, is_asked) = (Vec::new(), !taken.is_empty());
+        let mut outcomes = Vec::new();
+        let is_asked = !taken.is_empty();
         let noted = &mut outcomes;
         let asked = holder.visit(|mut client| async move {
             for challenge in &taken {
@@ -54,7 +55,8 @@ impl Spread {
         holder: &Holder,
         change: impl FnOnce(&mut ChallengeStore) -> T,
     ) -> Option<T> {
-        let (path, head) = (&holder.access.challenges, self.head()?);
+        let path = &holder.access.challenges;
+        let head = self.head()?;
         let changed = || {
             let mut store = ChallengeStore::read(path)?;
             store.reconcile(self.head_number().unwrap_or_default(), &head);

@@ -8,7 +8,10 @@ const STRIDE: usize = 16 << 10;
 
 /// The powers of 2, which are all elements but 0, and their exponents.
 const TABLES: ([u8; 255], [u8; 256]) = {
-    let (mut powers, mut exponents, mut value, mut exponent) = ([0; 255], [0; 256], 1_u16, 0);
+    let mut powers = [0; 255];
+    let mut exponents = [0; 256];
+    let mut value = 1_u16;
+    let mut exponent = 0;
     while exponent < 255 {
         (powers[exponent], exponents[value as usize]) = (value as u8, exponent as u8);
         value = if value < 0x80 { value << 1 } else { (value << 1) ^ POLYNOMIAL };
@@ -55,7 +58,8 @@ pub fn interpolate(known: &[(u8, impl AsRef<[u8]>)], wanted: u8) -> Vec<u8> {
 
 /// A plain loop, because iterators would make it ten times slower in the tests' unoptimised build.
 fn add_products(sum: &mut [u8], factors: &[u8], products: &[u8; 256]) {
-    let (length, mut at) = (sum.len(), 0);
+    let length = sum.len();
+    let mut at = 0;
     let factors = &factors[..length];
     while at < length {
         sum[at] ^= products[factors[at] as usize];

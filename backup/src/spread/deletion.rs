@@ -35,7 +35,8 @@ impl Spread {
         // A list takes a share of each pack from a friend, but headers and all other files in full.
         let uncut =
             |(blob, size): (&Blob, &u64)| if blob.0 == BlobKind::Data { HEADER as u64 + 1 } else { *size };
-        let (uncut, times): (u64, _) = (survey.whole.sizes.iter().map(uncut).sum(), self.needed() as u64);
+        let uncut: u64 = survey.whole.sizes.iter().map(uncut).sum();
+        let times = self.needed() as u64;
         let deletable = least.map_or(0, |least| least.max(least.saturating_sub(uncut).saturating_mul(times)));
         all.sort_by_key(|there| std::cmp::Reverse(there.room()));
         let there = all.get(self.quorum() - 1).ok_or_else(|| self.too_few("a backup", self.quorum()))?;

@@ -47,7 +47,8 @@ impl Spread {
         }
         let head = self.head();
         let settle = |holder| {
-            let (head, survey) = (head.as_deref(), &survey);
+            let head = head.as_deref();
+            let survey = &survey;
             async move {
                 let mut signed =
                     head.into_iter().flat_map(blobs_of).filter(|blob| survey.whole.sizes.contains_key(blob));
@@ -96,7 +97,8 @@ impl Spread {
     /// Reads the signed files that count as lost only because of earlier errors, which may have passed. Returns whether one
     /// is intact after all.
     async fn read_doubted(&self, survey: &Survey, end: Instant) -> bool {
-        let (head, mut is_found) = (self.head(), false);
+        let head = self.head();
+        let mut is_found = false;
         let is_doubted = |blob: &Blob| {
             let listing = survey.listed.values().filter(|listing| listing.sizes.contains_key(blob));
             let least = if blob.0 == BlobKind::Data { self.needed() } else { 1 };
@@ -144,7 +146,8 @@ impl Spread {
             let blobs: BTreeSet<Blob> = of_kind.collect();
             let left_behind = Mutex::new(BTreeSet::new());
             let send = |blob| {
-                let (stopped, left_behind) = (&stopped, &left_behind);
+                let stopped = &stopped;
+                let left_behind = &left_behind;
                 async move {
                     if kind == BlobKind::Keys || Instant::now() < end {
                         self.send_one(to, survey, blob, stopped, left_behind).await;

@@ -199,7 +199,8 @@ impl Holder {
         let done = async {
             let stream =
                 TcpStream::connect(self.access.at).await.map_err(|e| CallError::Silent(e.to_string()))?;
-            let (home, vault) = (self.access.home.clone(), self.name.clone());
+            let home = self.access.home.clone();
+            let vault = self.name.clone();
             Ok(work(VaultClient::handshake(stream, home, vault, SILENCE_MAX).await?).await?)
         };
         self.heard(done.await)
@@ -261,7 +262,9 @@ impl Holder {
         says: StatementBody,
         scope: Option<DeletionScope>,
     ) -> Result<(), CallError> {
-        let (home, vault, folder) = (self.access.home.clone(), self.name.clone(), self.folder.to_string());
+        let home = self.access.home.clone();
+        let vault = self.name.clone();
+        let folder = self.folder.to_string();
         let mut statement =
             Statement { version: VERSION, home, vault, generation, number: unix_ms(), folder, says, scope };
         let mut refused = 0;

@@ -94,7 +94,8 @@ pub fn join(out: &Path, folders: &[PathBuf]) -> Result<Joined, JoinError> {
 /// The keys that some folder has intact. A key refers to no other file, so it needs fewer folders than a pack. But restic
 /// stops at a forged one, so those of a single folder count only if there is no other.
 fn keys(folders: &[PathBuf]) -> Result<BTreeSet<BlobName>, JoinError> {
-    let (mut keys, mut confirmed) = (BTreeSet::new(), BTreeSet::new());
+    let mut keys = BTreeSet::new();
+    let mut confirmed = BTreeSet::new();
     for folder in folders {
         let is_key = |name: &BlobName| {
             let file = read(&path_of(folder, BlobKind::Keys, *name)).unwrap_or_default();
@@ -168,7 +169,8 @@ impl Joined {
 }
 
 fn path_of(repository: &Path, kind: BlobKind, name: BlobName) -> PathBuf {
-    let (dir, name) = (repository.join(kind.as_str()), name.to_string());
+    let dir = repository.join(kind.as_str());
+    let name = name.to_string();
     if kind == BlobKind::Data { dir.join(&name[..2]).join(name) } else { dir.join(name) }
 }
 

@@ -108,7 +108,8 @@ impl VaultLine {
                 Some(connection) => connection,
                 None => self.connect().await?,
             };
-            let (moved, received) = (connection.moved.clone(), AtomicU64::new(0));
+            let moved = connection.moved.clone();
+            let received = AtomicU64::new(0);
             let answer = tokio::select! {
                 answer = self.exchange(&mut connection, call, &received) => answer,
                 () = lag(&received, self.lag_max), if call.method == Method::GET => {

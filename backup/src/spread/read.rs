@@ -61,9 +61,10 @@ impl Spread {
     /// A file is lost only if no friend that may have it is away.
     fn unreadable(&self, blob: Blob) -> SpreadError {
         let is_away = !self.unreached.is_empty() || self.members().any(|holder| holder.findings().is_silent);
-        match is_away && blob.0 != BlobKind::Locks {
-            true => self.too_few(&format!("{}/{}", blob.0.as_str(), blob.1.short()), self.needed()),
-            false => SpreadError::Lost(blob),
+        if is_away && blob.0 != BlobKind::Locks {
+            self.too_few(&format!("{}/{}", blob.0.as_str(), blob.1.short()), self.needed())
+        } else {
+            SpreadError::Lost(blob)
         }
     }
 
@@ -90,11 +91,13 @@ impl Spread {
 
     /// A pack that is neither signed nor sent by this task has the length that its shares agree on.
     pub(super) async fn cut_of(&self, as_of: Option<u64>, pack: BlobName) -> Result<Cut, SpreadError> {
-        let (needed, blob) = (self.record.needed, (BlobKind::Data, pack));
+        let needed = self.record.needed;
+        let blob = (BlobKind::Data, pack);
         if let Some(&length) = self.known.lock().pack_lengths.get(&pack) {
             return Ok(Cut { needed, length });
         }
-        let (mut sources, mut headers) = (self.sources(blob), Vec::new());
+        let mut sources = self.sources(blob);
+        let mut headers = Vec::new();
         for count in [self.needed(), self.holders.len()] {
             let fetch = |holder| {
                 Holder::fetch(holder, blob, Call::get_range(holder.blob_path(as_of, blob), 0..HEADER as u64))
@@ -123,7 +126,8 @@ impl Spread {
         as_of: Option<u64>,
         name: BlobName,
     ) -> Result<Pack, SpreadError> {
-        let (cut, blob) = (self.cut_of(as_of, name).await?, (BlobKind::Data, name));
+        let cut = self.cut_of(as_of, name).await?;
+        let blob = (BlobKind::Data, name);
         let fetch = |holder| async move {
             let call = Call::get(Holder::blob_path(holder, as_of, blob), cut.share_length());
             let block = cut.block_of(holder.record.number, &holder.fetch(blob, call).await?);
@@ -132,7 +136,8 @@ impl Spread {
             }
             block
         };
-        let (mut sources, mut got) = (self.sources(blob), Vec::new());
+        let mut sources = self.sources(blob);
+        let mut got = Vec::new();
         for count in [first, self.holders.len()] {
             Self::gather(&mut sources, &mut got, count, fetch).await;
             let blocks = numbered(&got);
@@ -183,15 +188,17 @@ impl Spread {
         number: u8,
         part: Range<u64>,
     ) -> Result<Option<Bytes>, SpreadError> {
-        let (blob, needed, in_file) =
-            ((BlobKind::Data, name), self.needed(), &(part.start + HEADER as u64..part.end + HEADER as u64));
+        let blob = (BlobKind::Data, name);
+        let needed = self.needed();
+        let in_file = &(part.start + HEADER as u64..part.end + HEADER as u64);
         let fetch = |holder| async move {
             let call = Call::get_range(Holder::blob_path(holder, as_of, blob), in_file.clone());
             holder.fetch(blob, call).await.filter(|piece| piece.len() as u64 == in_file.end - in_file.start)
         };
         let answering =
             self.sources(blob).filter(|holder| !holder.findings().is_silent && !holder.has_damaged(blob));
-        let (mut sources, mut got) = (answering.collect::<Vec<_>>().into_iter(), Vec::new());
+        let mut sources = answering.collect::<Vec<_>>().into_iter();
+        let mut got = Vec::new();
         Self::gather(&mut sources, &mut got, self.quorum(), fetch).await;
         let pieces = numbered(&got);
         computed(move || {

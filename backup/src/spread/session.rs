@@ -85,7 +85,9 @@ pub(super) struct Known {
 impl Spread {
     pub async fn open(setup: SpreadSetup) -> Self {
         let SpreadSetup { home, generation, kit, folder, record, mut reached } = setup;
-        let (mut holders, mut unreached, mut unreached_former) = (Vec::new(), BTreeMap::new(), Vec::new());
+        let mut holders = Vec::new();
+        let mut unreached = BTreeMap::new();
+        let mut unreached_former = Vec::new();
         for (name, holder) in &record.holders {
             match reached.remove(name) {
                 Some(Ok(access)) => {
@@ -96,7 +98,8 @@ impl Spread {
                 None => drop(unreached.insert(name.clone(), (FailureEnds::ByItself, "was not asked".into()))),
             }
         }
-        let (uploads, downloads) = (Semaphore::new(PACKS_AT_ONCE), Arc::new(Semaphore::new(READS_AT_ONCE)));
+        let uploads = Semaphore::new(PACKS_AT_ONCE);
+        let downloads = Arc::new(Semaphore::new(READS_AT_ONCE));
         let (known, shortage) = Default::default();
         let spread = Self {
             home,

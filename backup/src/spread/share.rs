@@ -123,7 +123,9 @@ impl Pack {
 
     /// The header and the block of a share's file.
     pub fn share(&self, number: u8) -> (Bytes, Bytes) {
-        let (fields, block, mut hash) = (self.cut.fields(number), self.block(number), Context::new(&SHA256));
+        let fields = self.cut.fields(number);
+        let block = self.block(number);
+        let mut hash = Context::new(&SHA256);
         hash.update(&fields);
         hash.update(&block);
         ([&fields, hash.finish().as_ref()].concat().into(), block)

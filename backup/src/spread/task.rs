@@ -26,7 +26,8 @@ impl SpreadServer {
     /// Reads the friends' heads and opens the port, however few of them answer.
     pub async fn open(setup: SpreadSetup) -> io::Result<Self> {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?;
-        let (at, spread) = (listener.local_addr()?, Arc::new(Spread::open(setup).await));
+        let at = listener.local_addr()?;
+        let spread = Arc::new(Spread::open(setup).await);
         Ok(Self { _task: JoinSet::from_iter([server::serve(spread.clone(), listener, at)]), at, spread })
     }
 
@@ -187,7 +188,8 @@ impl Spread {
     }
 
     fn holder_record(&self, holder: &Holder, survey: Option<&Survey>, now: UnixMs) -> HolderRecord {
-        let (mut record, head) = (holder.record.clone(), self.head());
+        let mut record = holder.record.clone();
+        let head = self.head();
         let shown = survey.filter(|survey| survey.listed.contains_key(&holder.name));
         if let Some(survey) = shown {
             record.lacks = survey.lacking(holder).count() as u64;

@@ -22,7 +22,8 @@ impl Content {
         let parts = match self {
             Self::Whole(content) => (content.clone(), Bytes::new()),
             Self::Pack(pack) => {
-                let (pack, number) = (pack.clone(), to.record.number);
+                let pack = pack.clone();
+                let number = to.record.number;
                 computed(move || pack.share(number)).await.map_err(|e| CallError::Silent(e.to_string()))?
             }
         };

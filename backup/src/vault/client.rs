@@ -349,7 +349,8 @@ impl VaultClient {
             let body = body.map_err(|e| VaultClientError::Nonsense(e.to_string()))?.to_bytes();
             return Err(refused(status, &body));
         }
-        let (mut whole, mut seen) = (Context::new(&SHA256), 0);
+        let mut whole = Context::new(&SHA256);
+        let mut seen = 0;
         while let Some(frame) = timeout(patience, body.frame()).await.map_err(silent)? {
             let piece = frame.map_err(VaultClientError::Broken)?.into_data().unwrap_or_default();
             whole.update(&piece);

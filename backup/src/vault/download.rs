@@ -91,7 +91,8 @@ pub(super) async fn item(
     };
     let file = Arc::new(file);
     let pieces = stream::try_unfold(from, move |at| {
-        let (file, space) = (file.clone(), space.clone());
+        let file = file.clone();
+        let space = space.clone();
         async move {
             if at >= to {
                 return Ok(None);
@@ -172,9 +173,10 @@ fn write_list(
         }
         let comma = if is_first { "" } else { "," };
         is_first = false;
-        let entry = match with_sizes {
-            true => format!("{comma}{{\"name\":\"{name}\",\"size\":{}}}", found.size),
-            false => format!("{comma}\"{name}\""),
+        let entry = if with_sizes {
+            format!("{comma}{{\"name\":\"{name}\",\"size\":{}}}", found.size)
+        } else {
+            format!("{comma}\"{name}\"")
         };
         piece.extend_from_slice(entry.as_bytes());
         if piece.len() >= LIST_PIECE { send(std::mem::take(&mut piece)) } else { Ok(()) }

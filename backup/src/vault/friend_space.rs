@@ -141,7 +141,8 @@ impl FriendSpace {
 
     pub fn capacity(&self) -> Result<Capacity, Refusal> {
         let disk = self.disk.space()?;
-        let (terms, books) = (self.terms(), self.state().books.clone());
+        let terms = self.terms();
+        let books = self.state().books.clone();
         Ok(Capacity {
             is_metered: false,
             quota: terms.quota,
@@ -248,7 +249,8 @@ impl FriendSpace {
         }
         let _nothing_arrives = self.arrivals.write();
         let config = self.disk.file_info(&Item { folder: folder.clone(), blob: None })?;
-        let (mut sizes, mut is_empty) = (Vec::from_iter(config.map(|found| found.size)), true);
+        let mut sizes = Vec::from_iter(config.map(|found| found.size));
+        let mut is_empty = true;
         for kind in BlobKind::ALL {
             self.disk.list(folder, kind, &mut |name, found| {
                 let item = Item { folder: folder.clone(), blob: Some((kind, name)) };

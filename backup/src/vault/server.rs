@@ -202,7 +202,8 @@ async fn receive(
     let pacer = space.clone();
     let _place = pacer.uploads.acquire().await.map_err(|e| Refusal::Io(io::Error::other(e)))?;
     let (to, mut pieces) = mpsc::channel::<Option<Bytes>>(PIECES_MAX);
-    let (serving, keeper) = (vault.clone(), space.clone());
+    let serving = vault.clone();
+    let keeper = space.clone();
     let (begun, ready) = oneshot::channel();
     let work = tokio::task::spawn_blocking(move || {
         let mut incoming = match view {
@@ -267,7 +268,8 @@ async fn answer_endpoint(
 ) -> Result<ServerResponse, Refusal> {
     let method = &parts.method;
     let name = space.terms().vault_name.clone().unwrap_or_else(|| vault.settings().name.clone());
-    let (now, uptime) = (vault.now(), vault.uptime());
+    let now = vault.now();
+    let uptime = vault.uptime();
     match (verb, method) {
         (Endpoint::Deletions, &Method::GET) => send_record(space, FriendSpace::announced).await,
         (Endpoint::Head, &Method::GET) => send_record(space, move |space| space.head(&folder)).await,

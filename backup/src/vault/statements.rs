@@ -44,7 +44,9 @@ impl FriendSpace {
                 let list = self.list(&statement, &folder, named, signed, now)?;
                 self.save_last(last)?;
                 self.disk.write_record(&list.record(), &json(&list)?)?;
-                let (blobs, bytes, number) = (list.blobs.len(), list.bytes(), list.number);
+                let blobs = list.blobs.len();
+                let bytes = list.bytes();
+                let number = list.number;
                 let mut state = self.state();
                 let state = &mut *state;
                 state.waiting.add(list, &mut state.books);
@@ -217,7 +219,8 @@ impl FriendSpace {
         let terms = self.terms();
         let statement = terms.key.ok_or(StatementError::NoKey)?.verify(signed)?;
         if statement.home != self.friend || statement.vault != *vault {
-            let (home, vault) = (statement.home.to_string(), statement.vault.to_string());
+            let home = statement.home.to_string();
+            let vault = statement.vault.to_string();
             return Err(StatementError::Elsewhere { home, vault });
         }
         if statement.generation != terms.generation {
@@ -302,7 +305,8 @@ impl FriendSpace {
         check_deletion_limits(weight, &state.books, &self.terms())?;
         let announced = state.books.next_arrival_time(now);
         let folder = folder.as_str().to_owned();
-        let (version, number) = (DeletionList::VERSION, statement.number);
+        let version = DeletionList::VERSION;
+        let number = statement.number;
         Ok(DeletionList { version, number, announced, waited: 0, folder, blobs, signed, abandons })
     }
 }

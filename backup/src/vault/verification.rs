@@ -38,7 +38,8 @@ impl FriendSpace {
 
     pub fn checked(&self, item: &Item) -> io::Result<ContentCheck> {
         let (mut file, _) = self.disk.open_item(item)?;
-        let (mut check, mut piece) = (ContentCheck::of(item), vec![0; 64 << 10]);
+        let mut check = ContentCheck::of(item);
+        let mut piece = vec![0; 64 << 10];
         loop {
             match file.read(&mut piece)? {
                 0 => break,

@@ -48,7 +48,8 @@ pub fn authorize(config: &VaultConfig, key: TransportKey, generation: u64) -> Re
     if generation < agreed.generation && !unknown {
         return Err(AccessRefusal::Outlived { confirmed: agreed.generation, claimed: generation });
     }
-    let (friend, believed) = (friend.clone(), agreed.generation);
+    let friend = friend.clone();
+    let believed = agreed.generation;
     Ok(Access { friend, believed, read_only: generation > believed || unknown })
 }
 
@@ -73,7 +74,8 @@ mod tests {
     #[test]
     fn a_higher_generation_gets_read_access_and_a_lower_one_is_refused() {
         let own = TransportKeyPair::from_seed(Zeroizing::new([1; 32])).unwrap();
-        let (bob, other) = (TransportKey([2; 32]), TransportKey([3; 32]));
+        let bob = TransportKey([2; 32]);
+        let other = TransportKey([3; 32]);
         let agreed = FriendConfig {
             transport: bob,
             key: HomeKey([0; 32]),

@@ -84,7 +84,8 @@ impl Listeners {
         left: RemovedData,
         run: PathBuf,
     ) -> Self {
-        let (guests, handshakes) = (Semaphore::new(GUESTS_MAX), UnfinishedHandshakes::default());
+        let guests = Semaphore::new(GUESTS_MAX);
+        let handshakes = UnfinishedHandshakes::default();
         Self { vault, gateway, present, run, visits: Mutex::default(), left, guests, handshakes }
     }
 

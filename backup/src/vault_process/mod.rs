@@ -208,7 +208,8 @@ async fn apply_config(
     }
     for (friend, agreed) in &config.friends {
         let terms = Terms { hold_offer: config.hold_offers.get(friend).cloned(), ..agreed.terms() };
-        let (vault, name) = (vault.clone(), friend.clone());
+        let vault = vault.clone();
+        let name = friend.clone();
         // Blocks on the disk while it counts what is there.
         let lent = tokio::task::spawn_blocking(move || vault.lend(&name, terms)).await;
         match lent {
@@ -229,7 +230,8 @@ async fn apply_config(
 async fn remove_friend_data(vault: &Vault, gone: BTreeSet<HomeName>) -> bool {
     let mut any = false;
     for friend in gone {
-        let (vault, name) = (vault.clone(), friend.clone());
+        let vault = vault.clone();
+        let name = friend.clone();
         match tokio::task::spawn_blocking(move || vault.remove_friend_data(&name)).await {
             Ok(Ok(false)) => continue,
             Ok(Ok(true)) => tracing::warn!(%friend, "deleting this home's data, as ordered by command"),

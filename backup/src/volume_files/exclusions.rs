@@ -19,7 +19,8 @@ pub(crate) fn parts_of_kept_databases(volumes: &Path, patterns: &[String]) -> io
     }
 
     let root = OpenFolder::open(volumes)?;
-    let (mut pending, mut parts) = (vec![(PathBuf::new(), patterns)], Vec::new());
+    let mut pending = vec![(PathBuf::new(), patterns)];
+    let mut parts = Vec::new();
     while let Some((folder, patterns)) = pending.pop() {
         let mut tree = &root;
         let is_volume = folder.iter().count() == 1;
@@ -52,7 +53,8 @@ pub(crate) fn parts_of_kept_databases(volumes: &Path, patterns: &[String]) -> io
 
 /// Whether the patterns spare the main file of a database on its first side, or any part if it has no main file.
 pub(crate) fn is_backed_up_whole(database: &Database, patterns: &Patterns<'_>) -> bool {
-    let (files, is_spared) = (&database.sides[0], |name: &OsString| !patterns.below(name).has_matched());
+    let files = &database.sides[0];
+    let is_spared = |name: &OsString| !patterns.below(name).has_matched();
     match &files.anchor {
         Some(main) if database.is_file() => is_spared(main),
         Some(_) => files.members.iter().any(is_spared),
@@ -71,7 +73,8 @@ impl<'a> Patterns<'a> {
 
     pub fn below(&self, name: &OsStr) -> Self {
         let name = Vec::from_iter(name.to_string_lossy().chars());
-        let (mut pending, mut remaining) = (Vec::from_iter(self.0.iter().copied()), BTreeSet::new());
+        let mut pending = Vec::from_iter(self.0.iter().copied());
+        let mut remaining = BTreeSet::new();
         while let Some(pattern) = pending.pop() {
             match pattern.split_once('/').unwrap_or((pattern, "")) {
                 ("", "") => remaining.extend([""]),

@@ -28,7 +28,8 @@ pub fn database_folders(
     room_bytes: &mut u64,
 ) -> io::Result<DatabaseFolders> {
     let mut pending = VecDeque::from([(PathBuf::new(), Patterns::of_volume(volume, patterns))]);
-    let (mut found, mut searched) = (DatabaseFolders::default(), 0);
+    let mut found = DatabaseFolders::default();
+    let mut searched = 0;
 
     while let Some((folder, patterns)) = pending.pop_front().filter(|_| searched < SEARCHED_ENTRIES_MAX) {
         let mut tree = root;
@@ -55,7 +56,8 @@ pub fn database_folders(
 
 /// The size of all files in a folder; `None` if it is above the limit.
 fn size_within(mut root: &OpenFolder, folder: &Path, max_bytes: u64) -> io::Result<Option<u64>> {
-    let (mut pending, mut bytes) = (vec![folder.to_owned()], 0u64);
+    let mut pending = vec![folder.to_owned()];
+    let mut bytes = 0u64;
     while let Some(folder) = pending.pop() {
         for (name, entry) in root.list(&folder)? {
             match entry {
@@ -88,7 +90,8 @@ mod tests {
             std::fs::write(path, format!("{head:<4096}")).unwrap();
         }
 
-        let (root, mut room_bytes) = (OpenFolder::open(dir.path()).unwrap(), 4 * FILE_BYTES);
+        let root = OpenFolder::open(dir.path()).unwrap();
+        let mut room_bytes = 4 * FILE_BYTES;
         let found = database_folders(&root, "box", &["box/cache".to_owned()], &mut room_bytes).unwrap();
         assert_eq!(found.small, ["config", "films/tags"].map(PathBuf::from));
         assert_eq!(found.large, [PathBuf::from("films")]);

@@ -255,8 +255,8 @@ async fn a_clock_set_forward_does_not_hasten_deletions() {
 async fn a_deletion_interrupted_by_a_crash_is_finished() {
     let stage = VaultFixture::with(agreed(), |_| {}).await;
     stage.create().await;
-    let (one, two) =
-        (stage.save("data", &random_bytes(1, 100)).await, stage.save("data", &random_bytes(2, 100)).await);
+    let one = stage.save("data", &random_bytes(1, 100)).await;
+    let two = stage.save("data", &random_bytes(2, 100)).await;
     stage.save("data", &random_bytes(3, 600)).await;
     assert_eq!(
         send_statement(&stage, 1, StatementBody::Delete(vec![named(&one), named(&two)])).await.status,
@@ -280,8 +280,8 @@ async fn a_deletion_interrupted_by_a_crash_is_finished() {
 async fn a_deletion_can_be_cancelled_until_it_is_carried_out() {
     let stage = VaultFixture::with(agreed(), |_| {}).await;
     stage.create().await;
-    let (one, two) =
-        (stage.save("data", &random_bytes(1, 100)).await, stage.save("data", &random_bytes(2, 100)).await);
+    let one = stage.save("data", &random_bytes(1, 100)).await;
+    let two = stage.save("data", &random_bytes(2, 100)).await;
     stage.save("data", &random_bytes(3, 600)).await;
     let list = StatementBody::Delete(vec![named(&one), named(&two)]);
     assert_eq!(send_statement(&stage, 5, list.clone()).await.status, 200);

@@ -52,7 +52,8 @@ async fn load() {
     for n in 0..50_u64 {
         let random = random_bytes(100 + n, 16);
         let number = |at: usize| u64::from_le_bytes(random[at..at + 8].try_into().unwrap()) as usize;
-        let (offset, length) = (number(0) % content.len(), 1 + number(8) % (content.len() + 2000));
+        let offset = number(0) % content.len();
+        let length = 1 + number(8) % (content.len() + 2000);
         let range = format!("bytes={offset}-{}", offset + length - 1);
         let headers = [("Range", range.as_str())];
         let reply = stage.ask_with("GET", &path, &headers, b"").await;

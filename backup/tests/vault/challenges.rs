@@ -248,7 +248,8 @@ async fn no_radiator_sends_challenges_about_deleted_packs() {
     let theirs = bob.dir.path().join("theirs");
     std::fs::copy(bob.challenges(), &theirs).unwrap();
     let before = bob.in_stock();
-    let (keep, now) = (ONE_A_DAY, clock());
+    let keep = ONE_A_DAY;
+    let now = clock();
     let tidied = bob.round().delete_old_snapshots(&keep, &record, || now).await;
     assert_eq!(tidied.failure, None);
     let lists = bob.stage.vault.deletions(&home("bob"));

@@ -218,7 +218,9 @@ async fn serve(vault: Vault, config: Arc<ServerConfig>, bob: CertificateDer<'sta
     tokio::spawn(async move {
         loop {
             let (stream, _): (TcpStream, _) = listener.accept().await.unwrap();
-            let (vault, config, bob) = (vault.clone(), config.clone(), bob.clone());
+            let vault = vault.clone();
+            let config = config.clone();
+            let bob = bob.clone();
             tokio::spawn(async move {
                 let Ok(stream) = TlsAcceptor::from(config).accept(stream).await else { return };
                 let shown = stream.get_ref().1.peer_certificates().unwrap()[0].clone();

@@ -80,7 +80,8 @@ async fn deletions_are_announced_although_another_service_sent_a_future_number()
     let notes = notes(&bob);
     let round = VaultJob { subject: service("notes"), folder_name: "notes".into(), ..bob.round() };
     let progress = watch::Sender::new(Progress::default());
-    let (taken, now) = (clock() + YEAR, || clock() + YEAR);
+    let taken = clock() + YEAR;
+    let now = || clock() + YEAR;
     let files = FrozenFiles {
         dir: &notes,
         taken,
@@ -123,7 +124,8 @@ async fn nothing_is_deleted_for_its_age_by_a_clock_that_the_vault_does_not_confi
 #[tokio::test(flavor = "multi_thread")]
 async fn a_backup_follows_those_in_the_vault_although_the_record_has_lost_them() {
     use thermidor_model::backup_order::BackupOrder;
-    let (bob, progress) = (Bob::new().await, tokio::sync::watch::Sender::default());
+    let bob = Bob::new().await;
+    let progress = tokio::sync::watch::Sender::default();
     let order = |number| Some(BackupOrder { generation: 1, number, restore: 0 });
     let back_up = async |number, was: &BackupRecord| {
         let files = FrozenFiles {

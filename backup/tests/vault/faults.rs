@@ -124,7 +124,9 @@ async fn two_hundred_uploads_of_one_name_are_one_blob() {
     let path = format!("/bob/data/{}", BlobName::of(&content));
     let mut all = tokio::task::JoinSet::new();
     for n in 0..200 {
-        let (stage, content, path) = (stage.clone(), content.clone(), path.clone());
+        let stage = stage.clone();
+        let content = content.clone();
+        let path = path.clone();
         all.spawn(async move {
             let mut sent = (*content).clone();
             if n % 4 == 0 {

@@ -36,11 +36,14 @@ impl BackedUp {
     async fn new(down: Option<u64>, fill: impl FnOnce(&Path)) -> Self {
         let mut terms = terms();
         terms.hours.down = down;
-        let (vault, dir) = (VaultFixture::with(terms, |_| {}).await, tempfile::tempdir().unwrap());
-        let (source, target) = (dir.path().join("source"), dir.path().join("target"));
+        let vault = VaultFixture::with(terms, |_| {}).await;
+        let dir = tempfile::tempdir().unwrap();
+        let source = dir.path().join("source");
+        let target = dir.path().join("target");
         fs::create_dir_all(source.join("d")).unwrap();
         fill(&source);
-        let (restic, bobs) = (restic(dir.path()).await, repository(vault.at));
+        let restic = restic(dir.path()).await;
+        let bobs = repository(vault.at);
         restic.init(&bobs).await.unwrap();
         backup(&restic, &bobs, &source).await.unwrap();
         let trees = vec![restic.snapshots(&bobs).await.unwrap()[0].tree.unwrap()];
@@ -66,7 +69,8 @@ impl BackedUp {
 
 /// Everything that a backup records about each entry below a folder.
 fn described(root: &Path) -> Vec<String> {
-    let (mut all, mut folders) = (Vec::new(), vec![root.to_owned()]);
+    let mut all = Vec::new();
+    let mut folders = vec![root.to_owned()];
     while let Some(folder) = folders.pop() {
         for path in fs::read_dir(&folder).unwrap().map(|entry| entry.unwrap().path()) {
             let about = path.symlink_metadata().unwrap();
@@ -76,8 +80,10 @@ fn described(root: &Path) -> Vec<String> {
                 rustix::fs::lgetxattr(&path, name, &mut value).map(|length| value[..length].to_vec()).ok()
             });
             let owner = (about.mode(), about.uid(), about.gid(), about.nlink(), about.rdev());
-            let (name, target) = (path.strip_prefix(root).unwrap(), fs::read_link(&path).ok());
-            let (time, hash) = (about.modified().unwrap(), blake3::hash(&content));
+            let name = path.strip_prefix(root).unwrap();
+            let target = fs::read_link(&path).ok();
+            let time = about.modified().unwrap();
+            let hash = blake3::hash(&content);
             all.push(format!("{name:?} {owner:?} {time:?} {target:?} {attributes:?} {hash}"));
             folders.extend(about.is_dir().then_some(path));
         }
@@ -173,7 +179,8 @@ async fn every_kind_of_file_comes_back_and_links_and_holes_take_no_space() {
     assert!(!at("d/link-0").exists());
     assert_eq!(at("d/link-0.damaged").metadata().unwrap().permissions().mode() & 0o777, 0);
     assert_eq!(fs::read(at("d/text")).unwrap(), fs::read(it.source.join("d/text")).unwrap());
-    let (progress, deleted) = (Arc::default(), restore::DamagedFiles::Deleted);
+    let progress = Arc::default();
+    let deleted = restore::DamagedFiles::Deleted;
     let damage = contents.fetch_intact(&it.all, &it.target, &progress, deleted).await.unwrap();
     assert_eq!(damage.files.len(), 10, "each of its names");
     assert!(!at("linked").exists() && !at("d/link-0.damaged").exists() && at("d/text").exists());
@@ -195,11 +202,13 @@ async fn a_restore_continues_after_breaks_restarts_and_a_new_address() {
         (0..16).for_each(|n| fs::write(root.join(format!("d/{n}")), random_bytes(n, 256 << 10)).unwrap());
     };
     let it = BackedUp::new(Some(8 * MIB), fill).await;
-    let (short, long) = (Duration::from_millis(300), Duration::from_secs(60));
+    let short = Duration::from_millis(300);
+    let long = Duration::from_secs(60);
     let link = LossyLink::for_downloads_from(it.vault.at).await;
 
     // Three short breaks, then the daemon is stopped in the middle of the large file.
-    let (contents, first) = (it.open(link.at, long).await, Arc::<FetchProgress>::default());
+    let contents = it.open(link.at, long).await;
+    let first = Arc::<FetchProgress>::default();
     link.fail_after(MIB, true);
     let breaks = async {
         for next in [MIB, MIB, 10 * MIB] {
@@ -216,7 +225,8 @@ async fn a_restore_continues_after_breaks_restarts_and_a_new_address() {
 
     // After a restart the friend is away for longer than the patience lasts.
     link.repair();
-    let (contents, second) = (it.open(link.at, short).await, Arc::<FetchProgress>::default());
+    let contents = it.open(link.at, short).await;
+    let second = Arc::<FetchProgress>::default();
     link.fail_after(0, true);
     let failed = it.fetch(&contents, &second).await;
     assert!(matches!(failed, Err(ResticError::Unreachable(_))), "{failed:?}");
@@ -226,7 +236,8 @@ async fn a_restore_continues_after_breaks_restarts_and_a_new_address() {
     let small = (0..16).map(|n| File::options().write(true).open(it.target.join(format!("d/{n}"))).unwrap());
     small.take(2).for_each(|file| file.write_all_at(&[0; 4096], 8192).unwrap());
     let moved = LossyLink::for_downloads_from(it.vault.at).await;
-    let (contents, third) = (it.open(moved.at, long).await, Arc::<FetchProgress>::default());
+    let contents = it.open(moved.at, long).await;
+    let third = Arc::<FetchProgress>::default();
     it.fetch(&contents, &third).await.unwrap();
     it.assert_restored();
     let lacked = total - first.done() + 2 * (256 << 10);
@@ -236,7 +247,8 @@ async fn a_restore_continues_after_breaks_restarts_and_a_new_address() {
 
     // Breaks alone cost next to nothing, however many there are.
     fs::remove_dir_all(&it.target).unwrap();
-    let (before, fourth) = (moved.sent(), Arc::default());
+    let before = moved.sent();
+    let fourth = Arc::default();
     let breaks = async {
         loop {
             let hits = moved.hits();
@@ -270,12 +282,14 @@ async fn no_link_leads_a_restore_out_of_its_folder() {
         |root: &Path| (0..300).for_each(|n| fs::write(root.join(format!("d/{n}")), format!("{n}")).unwrap());
     let it = BackedUp::new(None, fill).await;
     let contents = it.open(it.vault.at, Duration::from_secs(5)).await;
-    let (outside, live) = (it.dir.path().join("host/outside"), it.dir.path().join("live"));
+    let outside = it.dir.path().join("host/outside");
+    let live = it.dir.path().join("live");
     fs::create_dir_all(&outside).unwrap();
     fs::write(outside.join("7"), "the host's own").unwrap();
     let untouched = described(outside.parent().unwrap());
     let while_swapped = |folder: PathBuf| {
-        let (stop, outside) = (Arc::new(AtomicBool::new(false)), outside.clone());
+        let stop = Arc::new(AtomicBool::new(false));
+        let outside = outside.clone();
         let held = stop.clone();
         let thread = std::thread::spawn(move || swap_with_link(&folder, &outside, &held));
         move || {
@@ -300,7 +314,8 @@ async fn no_link_leads_a_restore_out_of_its_folder() {
         drop(fs::remove_dir_all(&live));
         fs::create_dir_all(live.join("d")).unwrap();
         let end = while_swapped(live.join("d"));
-        let (from, into) = (OpenFolder::open(&it.target).unwrap(), OpenFolder::open(&live).unwrap());
+        let from = OpenFolder::open(&it.target).unwrap();
+        let into = OpenFolder::open(&live).unwrap();
         drop(restore::merge(&from, &into, "today"));
         end();
         assert_eq!(described(outside.parent().unwrap()), untouched);

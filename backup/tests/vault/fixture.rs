@@ -73,7 +73,8 @@ impl HttpReply {
 }
 
 fn settings(clock: &Arc<AtomicU64>, uptime: &Arc<AtomicU64>) -> VaultSettings {
-    let (clock, uptime) = (clock.clone(), uptime.clone());
+    let clock = clock.clone();
+    let uptime = uptime.clone();
     let mut settings = VaultSettings::new(home("alice"));
     settings.clock = Arc::new(move || clock.load(Ordering::SeqCst));
     settings.uptime = Arc::new(move || uptime.load(Ordering::SeqCst));
@@ -202,7 +203,8 @@ pub async fn accept(listener: TcpListener, vault: Vault, caller: Caller) {
     let mut served = JoinSet::new();
     loop {
         let (stream, _) = listener.accept().await.unwrap();
-        let (vault, caller) = (vault.clone(), caller.clone());
+        let vault = vault.clone();
+        let caller = caller.clone();
         served.spawn(async move { vault.serve(stream, caller).await });
     }
 }

@@ -75,7 +75,8 @@ async fn a_full_quota_is_relieved_of_what_has_expired_and_a_long_list_is_cut() {
     let relieved = bob.back_up_keeping(&ONE_A_DAY, &full).await;
     assert!(relieved.failure.is_none() && relieved.proven > record.proven, "{relieved:?}");
     assert!(is_unfinished(&relieved) && bob.usage().used > 2 * FILM, "{:?}", bob.usage());
-    let (mut record, used) = (relieved, bob.usage().used);
+    let mut record = relieved;
+    let used = bob.usage().used;
     bob.let_two_weeks_pass();
     record = bob.round().forget(Forget::Rest, &[], &record, clock).await;
     assert!(record.failure.is_none() && !is_unfinished(&record), "{record:?}");

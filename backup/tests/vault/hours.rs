@@ -23,7 +23,8 @@ async fn uploads_and_downloads_keep_their_rate_limits() {
         stage.vault.lend(&home("bob"), terms).unwrap();
     };
     limited(Some(1_000_000), None);
-    let (one, two) = (random_bytes(2, 1_000_000), random_bytes(3, 1_000_000));
+    let one = random_bytes(2, 1_000_000);
+    let two = random_bytes(3, 1_000_000);
     // Two connections share one limit.
     let both = timed(async { tokio::join!(stage.save("data", &one), stage.save("data", &two)) }).await;
     assert!(both > Duration::from_millis(1500), "{both:?}");

@@ -34,7 +34,8 @@ impl Bob {
 
     /// The same, with the vault in that folder.
     async fn at(root: Option<&Path>) -> Self {
-        let (kit, dir) = (Kit::generate().unwrap(), tempfile::tempdir().unwrap());
+        let kit = Kit::generate().unwrap();
+        let dir = tempfile::tempdir().unwrap();
         let mut terms = terms();
         terms.key = Some(kit.signer().unwrap().public());
         let stage = match root {
@@ -253,7 +254,8 @@ async fn a_rolled_back_vault_is_detected_before_a_backup_is_sent() {
 async fn another_head_with_the_recorded_number_is_detected_before_a_backup_is_sent() {
     let bob = Bob::new().await;
     let first = bob.back_up(&BackupRecord::default(), NOW).await;
-    let (records, earlier) = (bob.stage.folder("records"), bob.dir.path().join("earlier"));
+    let records = bob.stage.folder("records");
+    let earlier = bob.dir.path().join("earlier");
     copy(&records, &earlier);
     bob.message(7);
     let second = bob.back_up(&first, NOW + 1000).await;
@@ -419,7 +421,8 @@ async fn an_unreachable_friend_is_a_temporary_failure_and_a_wrong_kit_needs_a_pe
 async fn a_lost_or_unrecorded_deletion_list_is_sent_again() {
     let bob = Bob::new().await;
     let record = bob.backed_up_thrice().await;
-    let (keep, now) = (ONE_A_DAY, clock());
+    let keep = ONE_A_DAY;
+    let now = clock();
     // The head is signed and the list is refused, as if the power failed between the two.
     let in_the_way = bob.stage.folder(&format!("records/list-{:020}", now + 1));
     std::fs::create_dir(&in_the_way).unwrap();
@@ -444,7 +447,8 @@ async fn a_lost_or_unrecorded_deletion_list_is_sent_again() {
 async fn old_snapshots_are_deleted_by_a_signed_list_without_a_reported_loss() {
     let bob = Bob::new().await;
     let record = bob.backed_up_thrice().await;
-    let (keep, now) = (ONE_A_DAY, clock());
+    let keep = ONE_A_DAY;
+    let now = clock();
     let all = bob.restic.snapshots(&bob.round().repository(None).unwrap()).await.unwrap();
     let tidied = bob.round().delete_old_snapshots(&keep, &record, || now).await;
     assert_eq!((tidied.failure.clone(), tidied.tidied), (None, Some(now)));
@@ -465,8 +469,8 @@ async fn old_snapshots_are_deleted_by_a_signed_list_without_a_reported_loss() {
 async fn a_test_restore_beyond_its_budget_restores_some_of_the_files() {
     let bob = Bob::new().await;
     let record = bob.back_up(&BackupRecord::default(), NOW).await;
-    let (whole, space) =
-        (record.size.unwrap().bytes, DiskSpace { used: 0, free: u64::MAX, size: u64::MAX, free_files: None });
+    let whole = record.size.unwrap().bytes;
+    let space = DiskSpace { used: 0, free: u64::MAX, size: u64::MAX, free_files: None };
     // The three messages are of about the same size.
     for (budget, files) in [(whole - 1, 2), (10, 0)] {
         let aside = bob.dir.path().join(format!("aside-{budget}"));

@@ -51,8 +51,8 @@ impl LossyLink {
                 let held = held.clone();
                 all.spawn(async move {
                     let server = TcpStream::connect(server).await.unwrap();
-                    let ((from_client, to_client), (from_server, to_server)) =
-                        (client.into_split(), server.into_split());
+                    let (from_client, to_client) = client.into_split();
+                    let (from_server, to_server) = server.into_split();
                     let free = State { max: AtomicU64::new(u64::MAX), ..State::default() };
                     let (up, down) = if for_downloads { (&free, &*held) } else { (&*held, &free) };
                     // Whichever side ends first closes the other.

@@ -109,7 +109,8 @@ async fn a_jump_of_the_clock_makes_no_backup_older() {
 #[tokio::test(flavor = "multi_thread")]
 async fn nothing_is_deleted_where_another_home_or_a_later_generation_has_written() {
     for expected in [PlaceError::Superseded, PlaceError::Foreign] {
-        let (it, stranger) = (BobsDisk::new().await, Kit::generate().unwrap());
+        let it = BobsDisk::new().await;
+        let stranger = Kit::generate().unwrap();
         let record = it.back_up(&BackupRecord::default()).await;
         assert_eq!(prepare(&it.disk, &stranger, FIRST).await, Err(PlaceError::Foreign));
         if expected == PlaceError::Superseded {
@@ -171,7 +172,8 @@ async fn an_interrupted_creation_leaves_no_second_key_at_a_place_or_a_friend() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_link_is_named_exactly_if_restic_spoils_it() {
-    let (it, latin) = (BobsDisk::new().await, Path::new(std::ffi::OsStr::from_bytes(b"caf\xe9")));
+    let it = BobsDisk::new().await;
+    let latin = Path::new(std::ffi::OsStr::from_bytes(b"caf\xe9"));
     std::os::unix::fs::symlink(latin, it.bob.mail.join("volumes/link")).unwrap();
     let snapshot = it.back_up(&BackupRecord::default()).await.snapshot.unwrap().try_into().unwrap();
     let restore = thermidor_backup::restic::Restore {
@@ -190,7 +192,8 @@ async fn a_link_is_named_exactly_if_restic_spoils_it() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_place_opens_with_a_damaged_claim_and_keeps_the_old_kit_as_long_as_asked() {
-    let (it, new) = (BobsDisk::new().await, Kit::generate().unwrap());
+    let it = BobsDisk::new().await;
+    let new = Kit::generate().unwrap();
     let record = it.back_up(&BackupRecord::default()).await;
     fs::write(&it.stored("home.claims/keys")[0], "rot").unwrap();
     assert!(VaultJob { kit: &new, ..it.job() }.add_password(&it.bob.kit).await.unwrap());

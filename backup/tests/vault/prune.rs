@@ -46,7 +46,8 @@ async fn pruning_deletes_only_what_a_signed_list_names() {
     agreed.share_percent = 80;
     let stage = VaultFixture::with(agreed, |_| {}).await;
     let dir = tempfile::tempdir().unwrap();
-    let (restic, bobs) = (restic(dir.path()).await, repository(stage.at));
+    let restic = restic(dir.path()).await;
+    let bobs = repository(stage.at);
     let folder = Folder::new("mail").unwrap();
     let mail = mail(dir.path(), 20);
     restic.init(&bobs).await.unwrap();
@@ -126,7 +127,8 @@ async fn pruning_deletes_only_what_a_signed_list_names() {
 async fn a_snapshot_from_the_future_replaces_no_other() {
     let stage = VaultFixture::new().await;
     let dir = tempfile::tempdir().unwrap();
-    let (restic, bobs) = (restic(dir.path()).await, repository(stage.at));
+    let restic = restic(dir.path()).await;
+    let bobs = repository(stage.at);
     let mail = mail(dir.path(), 1);
     restic.init(&bobs).await.unwrap();
     backup(&restic, &bobs, &mail).await.unwrap();

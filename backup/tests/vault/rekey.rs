@@ -40,7 +40,8 @@ fn keys(bob: &Bob) -> Vec<BlobName> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn both_kits_open_a_repository_until_the_friend_accepts_the_new_one() {
-    let (mut bob, new) = (Bob::new().await, Kit::generate().unwrap());
+    let mut bob = Bob::new().await;
+    let new = Kit::generate().unwrap();
     assert!(!by(&bob, &new).add_password(&bob.kit).await.unwrap(), "there is no repository yet");
     let first = bob.back_up(&BackupRecord::default(), NOW).await;
     assert_eq!(first.failure, None);
@@ -95,7 +96,8 @@ async fn both_kits_open_a_repository_until_the_friend_accepts_the_new_one() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_lock_of_a_job_that_the_confirmation_has_cut_off_does_not_hold_the_new_kit_up() {
-    let (bob, new) = (Bob::new().await, Kit::generate().unwrap());
+    let bob = Bob::new().await;
+    let new = Kit::generate().unwrap();
     let first = bob.back_up(&BackupRecord::default(), NOW).await;
     let send = |signal| {
         for pid in processes(bob.dir.path()) {
@@ -126,7 +128,8 @@ async fn the_lock_of_a_job_that_the_confirmation_has_cut_off_does_not_hold_the_n
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_rolled_back_vault_is_detected_during_a_kit_rotation() {
-    let (bob, new) = (Bob::new().await, Kit::generate().unwrap());
+    let bob = Bob::new().await;
+    let new = Kit::generate().unwrap();
     let first = bob.back_up(&BackupRecord::default(), NOW).await;
     assert!(by(&bob, &new).add_password(&bob.kit).await.unwrap());
     let earlier = bob.dir.path().join("earlier");
@@ -150,7 +153,8 @@ async fn a_rolled_back_vault_is_detected_during_a_kit_rotation() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn old_keys_are_deleted_later_if_refused_and_never_the_last_one() {
-    let (bob, new) = (Bob::new().await, Kit::generate().unwrap());
+    let bob = Bob::new().await;
+    let new = Kit::generate().unwrap();
     let first = bob.back_up(&BackupRecord::default(), NOW).await;
     assert!(by(&bob, &new).add_password(&bob.kit).await.unwrap());
     let signer = || new.signer().unwrap();
@@ -189,7 +193,8 @@ async fn old_keys_are_deleted_later_if_refused_and_never_the_last_one() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_keys_of_both_kits_have_the_smallest_cost_and_plain_restic_opens_the_folder_with_each() {
-    let (bob, new) = (Bob::new().await, Kit::generate().unwrap());
+    let bob = Bob::new().await;
+    let new = Kit::generate().unwrap();
     assert_eq!(bob.back_up(&BackupRecord::default(), NOW).await.failure, None);
     assert!(by(&bob, &new).add_password(&bob.kit).await.unwrap());
 

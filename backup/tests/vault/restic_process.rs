@@ -122,7 +122,8 @@ fn blame(done: Result<impl std::fmt::Debug, ResticError>) -> String {
 async fn restored_files_equal_the_backed_up_ones() {
     let stage = VaultFixture::new().await;
     let dir = tempfile::tempdir().unwrap();
-    let (restic, bobs) = (restic(dir.path()).await, repository(stage.at));
+    let restic = restic(dir.path()).await;
+    let bobs = repository(stage.at);
     let mail = mail(dir.path(), 8);
     std::fs::create_dir(mail.join("[odd] *")).unwrap();
     std::fs::write(mail.join("[odd] */a?b\\c"), "odd").unwrap();
@@ -181,7 +182,8 @@ async fn restored_files_equal_the_backed_up_ones() {
 async fn restic_errors_are_explained() {
     let stage = VaultFixture::new().await;
     let dir = tempfile::tempdir().unwrap();
-    let (restic, bobs) = (restic(dir.path()).await, repository(stage.at));
+    let restic = restic(dir.path()).await;
+    let bobs = repository(stage.at);
     let mail = mail(dir.path(), 1);
     let other = Repository { home: home("carol"), ..bobs.clone() };
     assert!(matches!(restic.init(&other).await, Err(ResticError::Credentials)));
@@ -222,7 +224,8 @@ async fn a_full_vault_ends_a_backup_at_once() {
     small.quota = 10 << 20;
     let stage = VaultFixture::with(small, |_| {}).await;
     let dir = tempfile::tempdir().unwrap();
-    let (restic, bobs) = (restic(dir.path()).await, repository(stage.at));
+    let restic = restic(dir.path()).await;
+    let bobs = repository(stage.at);
     let mail = mail(dir.path(), 40);
     restic.init(&bobs).await.unwrap();
     let done = ends(backup(&restic, &bobs, &mail)).await;
@@ -239,7 +242,8 @@ async fn a_full_vault_ends_a_backup_at_once() {
 async fn a_vault_outside_of_its_hours_reports_that() {
     let stage = VaultFixture::new().await;
     let dir = tempfile::tempdir().unwrap();
-    let (restic, bobs) = (restic(dir.path()).await, repository(stage.at));
+    let restic = restic(dir.path()).await;
+    let bobs = repository(stage.at);
     let mail = mail(dir.path(), 1);
     restic.init(&bobs).await.unwrap();
     let mut quiet = terms();
@@ -255,7 +259,8 @@ async fn a_backup_survives_a_broken_connection() {
     let stage = VaultFixture::new().await;
     let cable = LossyLink::to(stage.at).await;
     let dir = tempfile::tempdir().unwrap();
-    let (restic, bobs) = (restic(dir.path()).await, repository(cable.at));
+    let restic = restic(dir.path()).await;
+    let bobs = repository(cable.at);
     let mail = mail(dir.path(), 30);
     restic.init(&bobs).await.unwrap();
     cable.fail_after(5 << 20, true);
@@ -297,8 +302,9 @@ async fn a_dead_server_causes_a_timeout_and_leaves_no_processes() {
     let mut hasty = settings(dir.path());
     let silence = Duration::from_secs(3);
     hasty.patience.silence = silence;
-    let (hasty, patient, bobs) =
-        (Restic::find(hasty).await.unwrap(), restic(dir.path()).await, repository(cable.at));
+    let hasty = Restic::find(hasty).await.unwrap();
+    let patient = restic(dir.path()).await;
+    let bobs = repository(cable.at);
     let mail = mail(dir.path(), 40);
     patient.init(&bobs).await.unwrap();
     for after in [0, 300, 3 << 20] {
@@ -316,12 +322,15 @@ async fn a_backup_continues_after_restic_was_killed_or_cancelled() {
     let stage = VaultFixture::new().await;
     let cable = LossyLink::to(stage.at).await;
     let dir = tempfile::tempdir().unwrap();
-    let (restic, bobs) = (Arc::new(restic(dir.path()).await), repository(cable.at));
+    let restic = Arc::new(restic(dir.path()).await);
+    let bobs = repository(cable.at);
     let mail = mail(dir.path(), 40);
     restic.init(&bobs).await.unwrap();
     cable.fail_after(8 << 20, false);
     let task = tokio::spawn({
-        let (restic, bobs, mail) = (restic.clone(), bobs.clone(), mail.clone());
+        let restic = restic.clone();
+        let bobs = bobs.clone();
+        let mail = mail.clone();
         async move { backup(&restic, &bobs, &mail).await }
     });
     until("8 MiB are sent", || cable.hits() > 0).await;
@@ -334,7 +343,9 @@ async fn a_backup_continues_after_restic_was_killed_or_cancelled() {
 
     // The future is dropped, since nobody needs the result.
     let task = tokio::spawn({
-        let (restic, bobs, mail) = (restic.clone(), bobs.clone(), mail.clone());
+        let restic = restic.clone();
+        let bobs = bobs.clone();
+        let mail = mail.clone();
         async move { backup(&restic, &bobs, &mail).await }
     });
     until("it runs", || !processes(dir.path()).is_empty()).await;
@@ -355,12 +366,15 @@ async fn locks_of_running_processes_are_respected_and_stale_ones_removed() {
     let stage = VaultFixture::new().await;
     let cable = LossyLink::to(stage.at).await;
     let dir = tempfile::tempdir().unwrap();
-    let (restic, bobs) = (Arc::new(restic(dir.path()).await), repository(stage.at));
+    let restic = Arc::new(restic(dir.path()).await);
+    let bobs = repository(stage.at);
     let mail = mail(dir.path(), 20);
     restic.init(&bobs).await.unwrap();
     cable.fail_after(4 << 20, false);
     let slow = tokio::spawn({
-        let (restic, mail, at) = (restic.clone(), mail.clone(), cable.at);
+        let restic = restic.clone();
+        let mail = mail.clone();
+        let at = cable.at;
         async move { backup(&restic, &repository(at), &mail).await }
     });
     until("the backup is under way", || cable.hits() > 0).await;
@@ -404,7 +418,8 @@ async fn no_secret_appears_in_command_lines_logs_or_errors() {
     let dir = tempfile::tempdir().unwrap();
     let mut hasty = settings(dir.path());
     hasty.patience.trouble = Duration::from_secs(2);
-    let (restic, bobs) = (Arc::new(Restic::find(hasty).await.unwrap()), repository(cable.at));
+    let restic = Arc::new(Restic::find(hasty).await.unwrap());
+    let bobs = repository(cable.at);
     let mail = mail(dir.path(), 20);
     restic.init(&bobs).await.unwrap();
     // As in a backup job, restic goes through the local proxy, which has a password.
@@ -413,7 +428,9 @@ async fn no_secret_appears_in_command_lines_logs_or_errors() {
     let password = bobs.password.as_ref().unwrap().expose();
     cable.fail_after(1 << 20, false);
     let task = tokio::spawn({
-        let (restic, bobs, mail) = (restic.clone(), bobs.clone(), mail.clone());
+        let restic = restic.clone();
+        let bobs = bobs.clone();
+        let mail = mail.clone();
         async move { backup(&restic, &bobs, &mail).await }
     });
     until("it runs", || cable.hits() > 0).await;
@@ -501,7 +518,8 @@ async fn misbehaving_child_processes_are_ended_too() {
 async fn a_full_local_disk_is_distinguished_from_a_full_vault() {
     let stage = VaultFixture::new().await;
     let dir = tempfile::tempdir().unwrap();
-    let (restic, bobs) = (restic(dir.path()).await, repository(stage.at));
+    let restic = restic(dir.path()).await;
+    let bobs = repository(stage.at);
     let mail = mail(dir.path(), 10);
     restic.init(&bobs).await.unwrap();
     let made = backup(&restic, &bobs, &mail).await.unwrap();
@@ -525,7 +543,8 @@ async fn a_cache_beyond_its_limit_is_not_fetched_again_by_the_next_backup_and_ch
     let dir = tempfile::tempdir().unwrap();
     let mut small = settings(dir.path());
     small.cache_max = 0;
-    let (restic, bobs) = (Restic::find(small).await.unwrap(), repository(stage.at));
+    let restic = Restic::find(small).await.unwrap();
+    let bobs = repository(stage.at);
     let mail = mail(dir.path(), 2);
     restic.init(&bobs).await.unwrap();
     backup(&restic, &bobs, &mail).await.unwrap();

@@ -178,9 +178,10 @@ impl RouterVisit {
     }
 
     async fn remove(&self, forward: Forward, lease: ForwardLease) -> Result<(), DnsError> {
-        match lease.by_upnp {
-            true => self.upnp().await?.remove(forward).await,
-            false => nat_pmp::remove(self.contact, forward).await,
+        if lease.by_upnp {
+            self.upnp().await?.remove(forward).await
+        } else {
+            nat_pmp::remove(self.contact, forward).await
         }
     }
 }

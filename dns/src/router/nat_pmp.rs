@@ -47,7 +47,8 @@ pub(super) async fn remove(contact: RouterContact, forward: Forward) -> Result<(
 /// Returns the outer port and the lease.
 async fn map(contact: RouterContact, forward: Forward, lease_s: u32) -> Result<(u16, u32), DnsError> {
     let head = [0, if forward.udp { 1 } else { 2 }, 0, 0];
-    let (inner, outer) = (forward.inner.to_be_bytes(), forward.outer.to_be_bytes());
+    let inner = forward.inner.to_be_bytes();
+    let outer = forward.outer.to_be_bytes();
     let (result, rest) =
         exchange(contact, &[&head[..], &inner, &outer, &lease_s.to_be_bytes()].concat()).await?;
     match (result, rest.as_slice()) {
@@ -64,7 +65,8 @@ async fn exchange(contact: RouterContact, request: &[u8]) -> Result<(u16, Vec<u8
     let talk = async {
         let socket = UdpSocket::bind((contact.from, 0)).await?;
         socket.connect(contact.nat_pmp).await?;
-        let (mut answer, mut patience) = ([0; 64], REPEAT_FIRST);
+        let mut answer = [0; 64];
+        let mut patience = REPEAT_FIRST;
         loop {
             socket.send(request).await?;
             match tokio::time::timeout(patience, socket.recv(&mut answer)).await {

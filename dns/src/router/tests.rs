@@ -51,7 +51,8 @@ async fn nat_pmp_router(
     lease_s: u32,
     ages_s: Vec<u32>,
 ) -> (RouterContact, UnboundedReceiver<u32>) {
-    let ((asked, leases), mut ages_s) = (unbounded_channel(), ages_s.into_iter());
+    let (asked, leases) = unbounded_channel();
+    let mut ages_s = ages_s.into_iter();
     let nat_pmp = answering(move |request| match request.last_chunk() {
         None => [[0, 128, 0, 0], ages_s.next().unwrap().to_be_bytes(), [192, 0, 2, 1]].concat(),
         Some(wanted_s) => {
@@ -70,7 +71,8 @@ async fn keep_vault(contact: RouterContact) -> Result<ForwardOutcome, DnsError> 
 
 #[tokio::test]
 async fn the_router_is_asked_in_both_ways() {
-    let (upnp, unwilling) = (upnp_router(|_| String::new()).await, unwilling().await);
+    let upnp = upnp_router(|_| String::new()).await;
+    let unwilling = unwilling().await;
     let willing = answering(|_| vec![0, 128, 0, 0, 0, 0, 0, 9, 100, 64, 0, 1]).await;
     let ask = |nat_pmp, ssdp| ask(RouterContact { from: HOME, nat_pmp, ssdp });
     assert_eq!(ask(willing, upnp).await, Ok([100, 64, 0, 1].into()));
@@ -92,7 +94,8 @@ async fn a_forward_is_renewed_at_half_of_the_granted_lease_and_after_a_restart()
     let visits = [(0, 500, true), (299, 799, false), (300, 800, true), (330, 10, true), (360, 39, false)];
     let ages_s = visits.iter().map(|(_, age_s, _)| *age_s).chain([39]).collect();
     let (contact, mut asked) = nat_pmp_router(VAULT.outer, 600, ages_s).await;
-    let (mut keeper, began) = (ForwardKeeper::new(HOME), Instant::now());
+    let mut keeper = ForwardKeeper::new(HOME);
+    let began = Instant::now();
     let at = |seconds| began + Duration::from_secs(seconds);
     for (seconds, _, is_due) in visits {
         assert!(keeper.keep_at(contact, &[VAULT].into(), at(seconds)).await.unwrap().refused.is_empty());
@@ -114,7 +117,9 @@ async fn another_outer_port_is_a_refusal_and_is_given_back() {
 #[tokio::test]
 async fn a_refused_port_stays_named_and_is_asked_for_less_and_less_often() {
     let (contact, mut asked) = nat_pmp_router(VAULT.outer, 0, vec![9; 99]).await;
-    let (mut keeper, began, mut asked_at) = (ForwardKeeper::new(HOME), Instant::now(), Vec::new());
+    let mut keeper = ForwardKeeper::new(HOME);
+    let began = Instant::now();
+    let mut asked_at = Vec::new();
     for seconds in (0..=1050).step_by(30) {
         let outcome = keeper.keep_at(contact, &[VAULT].into(), began + Duration::from_secs(seconds)).await;
         assert!(outcome.unwrap().refused.contains_key(&VAULT));
@@ -125,9 +130,12 @@ async fn a_refused_port_stays_named_and_is_asked_for_less_and_less_often() {
 
 #[tokio::test]
 async fn upnp_does_what_nat_pmp_refuses_also_if_it_knows_no_leases() {
-    let ssdp = upnp_router(|body| match body.contains("<NewLeaseDuration>0<") {
-        true => "<u:AddPortMappingResponse/>".into(),
-        false => "<errorCode>725</errorCode>".into(),
+    let ssdp = upnp_router(|body| {
+        if body.contains("<NewLeaseDuration>0<") {
+            "<u:AddPortMappingResponse/>".into()
+        } else {
+            "<errorCode>725</errorCode>".into()
+        }
     })
     .await;
     let nat_pmp = answering(|request| match request[1] {

@@ -98,7 +98,8 @@ struct Outcome {
 }
 
 fn once(to: SocketAddr) -> Outcome {
-    let (began, began_ms) = (Instant::now(), jiff::Timestamp::now().as_millisecond());
+    let began = Instant::now();
+    let began_ms = jiff::Timestamp::now().as_millisecond();
     let greeting = || {
         // During a move a client waits for its connection as it otherwise does for the greeting.
         let stream = TcpStream::connect_timeout(&to, ANSWER_TIMEOUT)?;

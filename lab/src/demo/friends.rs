@@ -146,8 +146,10 @@ impl Demo {
         let page = machine.dir().join("page").display().to_string();
         fs::write(&page, format!("{words}\n")).context("the page")?;
         let [chalet, ferme] = [CHALET, FERME].map(|name| self.home.lab.radiator(name).map(|r| r.address()));
-        let (chalet, ferme) = (chalet?.to_string(), ferme?.to_string());
-        let (listen, name) = (self.home.listener(BARE)?, RADIATORS[0]);
+        let chalet = chalet?.to_string();
+        let ferme = ferme?.to_string();
+        let listen = self.home.listener(BARE)?;
+        let name = RADIATORS[0];
         let began = Instant::now();
         let args = [
             "recover",

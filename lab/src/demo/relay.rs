@@ -65,7 +65,8 @@ mod tests {
         std::thread::spawn(move || pass_on_all(relay, to));
         browser.write_all(b"question").unwrap();
         browser.shutdown(Shutdown::Write).unwrap();
-        let (mut home, mut heard) = (server.accept().unwrap().0, String::new());
+        let mut home = server.accept().unwrap().0;
+        let mut heard = String::new();
         home.read_to_string(&mut heard).unwrap();
         home.write_all(b", answer").unwrap();
         drop(home);

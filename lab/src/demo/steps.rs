@@ -132,7 +132,8 @@ impl Demo {
         for _ in 0..3 {
             let status =
                 self.home.wait(30, "a leader", |s| s.leader.is_some() && s.runs_on(SERVICE).is_some())?;
-            let (active, leader) = (status.runs_on(SERVICE), status.leader.as_deref());
+            let active = status.runs_on(SERVICE);
+            let leader = status.leader.as_deref();
             let (Some(active), Some(leader)) = (active, leader) else { break };
             if active == leader {
                 break;

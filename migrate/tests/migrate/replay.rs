@@ -17,7 +17,8 @@ fn a_command_that_was_refused_in_its_format_stays_refused() {
 
 #[test]
 fn a_raise_counts_only_directly_after_the_entry_that_it_names() {
-    let (own, leaders) = (founded(10), with_events(10, &[("home", "only the leader has this")]));
+    let own = founded(10);
+    let leaders = with_events(10, &[("home", "only the leader has this")]);
     for (index, after, counts) in [(8, 7, true), (9, 7, false), (7, 7, false), (0, 0, true)] {
         let mut raised = leaders.clone();
         raised["feature_level"] = json!(11);

@@ -76,7 +76,8 @@ struct RoomObservation {
 impl RoomEstimator {
     /// Starts from what was learned earlier, or else from the assumed values.
     pub fn new(loss_w_per_k: f64, capacity_j_per_k: f64, earlier: Option<LearnedRoom>) -> Self {
-        let (loss_w_per_k, capacity_j_per_k) = (loss_w_per_k.max(0.01), capacity_j_per_k.max(1.0));
+        let loss_w_per_k = loss_w_per_k.max(0.01);
+        let capacity_j_per_k = capacity_j_per_k.max(1.0);
         let mut room = Self {
             assumed_loss_w_per_k: loss_w_per_k,
             assumed_capacity_j_per_k: capacity_j_per_k,
@@ -220,7 +221,8 @@ impl RoomEstimator {
     fn correct(&mut self, temperature_c: f64) {
         // Rounding errs the same way many times in a row, so it weighs more than noise of its size.
         let sensor_variance = (self.sensor_step_k.powi(2) / 3.0).max(0.0025);
-        let (shared, error) = (self.p[TEMPERATURE], temperature_c - self.x[TEMPERATURE]);
+        let shared = self.p[TEMPERATURE];
+        let error = temperature_c - self.x[TEMPERATURE];
         // What is far from the expected, such as a door left open, counts as a poor reading.
         let weight = 1.0 / (shared[TEMPERATURE] + sensor_variance).max(error * error / 9.0);
         for (i, row) in self.p.iter_mut().enumerate() {

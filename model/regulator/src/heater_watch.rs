@@ -202,7 +202,8 @@ impl HeaterWatch {
     pub fn duties(&self, state: &State, me: NodeId) -> HeaterDuties {
         let mut duties = HeaterDuties::default();
         for (id, spec) in watched(state, me) {
-            let (seen, notice) = (self.seen(id), self.notice(id, spec));
+            let seen = self.seen(id);
+            let notice = self.notice(id, spec);
             let ahead = self.fellows.range(..me).filter(|fellow| **fellow != id).count() as i64;
             if notice == HeaterNotice::MayBeOn
                 && is_in_reach(spec)

@@ -122,7 +122,8 @@ pub(super) fn mean_ahead_w(
     seconds: f64,
     power_w: impl Fn(f64) -> f64,
 ) -> f64 {
-    let (mut at_s, mut heat_j) = (0.0, 0.0);
+    let mut at_s = 0.0;
+    let mut heat_j = 0.0;
     while at_s < seconds {
         let edges = spec.heating.quiet.iter().flat_map(|(hours, _)| [hours.from, hours.to]);
         let next_s = edges.map(|minute| at_s + targets.until_minute_s(at_s, minute)).fold(seconds, f64::min);

@@ -70,7 +70,8 @@ impl OpenWindow {
             self.earlier = temperature_c.map(|c| (c, 0.0));
             return false;
         };
-        let (fall_k, age_s) = (earlier_c - now_c, age_s + inputs.seconds);
+        let fall_k = earlier_c - now_c;
+        let age_s = age_s + inputs.seconds;
         let is_measured = age_s >= MEASURE_S && fall_k != 0.0;
         self.earlier = Some(if is_measured { (now_c, 0.0) } else { (earlier_c, age_s) });
         let usual_k = (1.5 * step_k).max(FALL_K_PER_S * age_s.clamp(MEASURE_S, every_s.max(4.0 * MEASURE_S)));

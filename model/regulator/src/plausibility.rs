@@ -178,7 +178,8 @@ impl Plausibility {
 
     /// An open window cools a room faster than anything heats it, and a draw fills a tank with cold water at once.
     fn can_change(&self, from_c: f64, to_c: f64, seconds: f64) -> bool {
-        let (rise_k, hours) = (to_c - from_c, seconds / HOUR_S);
+        let rise_k = to_c - from_c;
+        let hours = seconds / HOUR_S;
         if self.is_tank {
             rise_k <= 15.0 + 20.0 * hours && (to_c >= MAINS_MIN_C || rise_k >= -2.0 - hours)
         } else {

@@ -39,16 +39,20 @@ pub struct TwoNodes {
 impl TwoNodes {
     /// Advances by `seconds` with constant heat into each node and constant surroundings.
     pub fn step(&mut self, heat_w: [f64; 2], around_c: f64, seconds: f64) {
-        let (c, h, g, t) =
-            (self.capacity_j_per_k, self.loss_w_per_k, self.between_w_per_k, self.temperature_c);
+        let c = self.capacity_j_per_k;
+        let h = self.loss_w_per_k;
+        let g = self.between_w_per_k;
+        let t = self.temperature_c;
         let a = [[-(g + h[0]) / c[0], g / c[0]], [g / c[1], -(g + h[1]) / c[1]]];
         let slope = |i: usize| (heat_w[i] + h[i] * (around_c - t[i]) + g * (t[1 - i] - t[i])) / c[i];
         let slope = [slope(0), slope(1)];
         // Both eigenvalues are real, distinct (g > 0) and not positive.
         let mean = (a[0][0] + a[1][1]) / 2.0;
         let apart = (((a[0][0] - a[1][1]) / 2.0).powi(2) + a[0][1] * a[1][0]).sqrt();
-        let (fast, slow) = (mean - apart, (mean + apart).min(0.0));
-        let (far, near) = (integrated_decay(slow, seconds), integrated_decay(fast, seconds));
+        let fast = mean - apart;
+        let slow = (mean + apart).min(0.0);
+        let far = integrated_decay(slow, seconds);
+        let near = integrated_decay(fast, seconds);
         for (i, row) in a.iter().enumerate() {
             let turned = row[0] * slope[0] + row[1] * slope[1];
             self.temperature_c[i] +=
@@ -133,7 +137,8 @@ impl Tank {
     pub fn draw(&mut self, litres: f64, cold_c: f64) -> f64 {
         let half = self.litres / 2.0;
         let mut left = litres.max(0.0);
-        let (drawn, mut heat) = (left, 0.0);
+        let drawn = left;
+        let mut heat = 0.0;
         while left > 0.0 {
             let part = left.min(half);
             let [top, bottom] = self.nodes.temperature_c;

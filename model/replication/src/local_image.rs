@@ -474,7 +474,8 @@ impl LocalImage {
     fn update_history(&mut self) {
         let epoch = self.header.promised;
         let had = |seq: u64| Position { epoch, seq: seq.min(self.durable) };
-        let (members, replicas) = (had(self.clean), had(self.everywhere));
+        let members = had(self.clean);
+        let replicas = had(self.everywhere);
         let past = &mut self.header.past;
         if members.seq > 0 {
             past.members = past.members.max(members);
@@ -578,7 +579,8 @@ impl LocalImage {
             ahead.retain(|extent, _| !forget.contains(extent));
         }
         let keys = |extents: &BTreeMap<u64, u64>| extents.keys().copied().collect::<Vec<_>>();
-        let (mark, note) = (keys(&marks), keys(&notes));
+        let mark = keys(&marks);
+        let note = keys(&notes);
         if [&mark, &unmark, &note, &forget].iter().any(|extents| !extents.is_empty()) {
             out.push(LocalEffect::Mark { mark, ahead: keys(&ahead), unmark, note, forget });
             self.marking = Some(Marking { marks, notes, ahead });
@@ -596,7 +598,8 @@ impl LocalImage {
 
     /// The image, for the next machine.
     pub fn into_image(self) -> Image {
-        let (marked, noted) = (self.marks().collect(), self.map().collect());
+        let marked = self.marks().collect();
+        let noted = self.map().collect();
         Image { header: self.header, marked, noted, opened_ms: self.opened_ms }
     }
 }

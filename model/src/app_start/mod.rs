@@ -32,9 +32,10 @@ impl AppDecision {
     /// Whether every part runs and is not unhealthy, has completed, or was stopped. `None` while some are on their way.
     pub fn healthy(&self) -> Option<bool> {
         let states = || self.parts.values().map(|part| part.state);
-        match states().any(PartState::is_trouble) {
-            true => Some(false),
-            false => states().all(PartState::is_well).then_some(true),
+        if states().any(PartState::is_trouble) {
+            Some(false)
+        } else {
+            states().all(PartState::is_well).then_some(true)
         }
     }
 
@@ -80,7 +81,8 @@ fn start_order(app: &AppSpec) -> Vec<Vec<&PartName>> {
 pub fn decide_parts(app: &AppSpec, run: &AppRun, now_ms: u64) -> AppDecision {
     let mut deciding = PartDecider { app, run, now_ms, held: BTreeMap::new(), made: AppDecision::default() };
     for name in start_order(app).into_iter().flatten() {
-        let (part, record) = (&app.parts[name], run.record(name));
+        let part = &app.parts[name];
+        let record = run.record(name);
         let mut report = deciding.decide(name, part);
         if record.stage != PartStage::Unstarted && !record.is_over(part.restart) {
             report.ends = record.recent_crashes(now_ms);

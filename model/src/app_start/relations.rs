@@ -7,7 +7,8 @@ use std::collections::{BTreeMap, BTreeSet};
 impl AppSpec {
     /// The parts on which this one depends, also through others.
     pub fn needed_by(&self, part: &str) -> BTreeSet<PartName> {
-        let (mut needed, mut next) = (BTreeSet::new(), vec![part]);
+        let mut needed = BTreeSet::new();
+        let mut next = vec![part];
         while let Some(name) = next.pop() {
             let others = self.any_part(name).into_iter().flat_map(|part| part.depends_on.keys());
             next.extend(others.filter(|other| needed.insert((*other).clone())).map(String::as_str));

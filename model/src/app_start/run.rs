@@ -287,10 +287,11 @@ impl AppRun {
     ) -> Vec<PartName> {
         let mut ended = Vec::new();
         let have_all_ended = is_after_gap && !seen.values().any(|part| part.running);
-        let (missing, start_number) = (SeenPart::default(), self.starts + 1);
+        let missing = SeenPart::default();
+        let start_number = self.starts + 1;
         for name in app.parts.keys() {
-            let (record, seen) =
-                (self.parts.entry(name.clone()).or_default(), seen.get(name).unwrap_or(&missing));
+            let record = self.parts.entry(name.clone()).or_default();
+            let seen = seen.get(name).unwrap_or(&missing);
             if seen.started_at.is_some() && seen.started_at != record.started_at {
                 record.start(seen, start_number, now_ms);
                 self.starts = start_number;

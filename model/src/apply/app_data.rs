@@ -116,8 +116,8 @@ mod tests {
     fn an_app_that_waits_has_its_volume_attached_and_no_part_running() {
         let mut state = joined(1);
         apply(&mut state, with(&[("folder/data", Arrival::CopiedOnce)]));
-        let (service, volume) =
-            (state.services.get_mut("wiki").unwrap(), state.volumes.get_mut("wiki").unwrap());
+        let service = state.services.get_mut("wiki").unwrap();
+        let volume = state.volumes.get_mut("wiki").unwrap();
         (service.active, service.epoch, volume.active, volume.epoch) = (Some(1), 1, Some(1), 1);
         let step = |running| {
             let actual = Actual {

@@ -64,7 +64,8 @@ impl State {
     pub(super) fn rename_backups(&mut self, spec: &HomeSpec) {
         for (old, new) in self.renamed_with_backups(spec) {
             let folder = |name: &ServiceName| self.backup_folders.get(name).unwrap_or(name).clone();
-            let (of_old, of_new) = (folder(&old), folder(&new));
+            let of_old = folder(&old);
+            let of_new = folder(&new);
             self.backup_folders.insert(old.clone(), of_new);
             self.backup_folders.insert(new.clone(), of_old);
             self.backup_folders.retain(|name, folder| name != folder);
@@ -77,7 +78,8 @@ impl State {
 
 /// Exchanges what a map has for two keys.
 fn exchange<K: Ord, V>(map: &mut BTreeMap<K, V>, one: K, other: K) {
-    let (of_one, of_other) = (map.remove(&one), map.remove(&other));
+    let of_one = map.remove(&one);
+    let of_other = map.remove(&other);
     if let Some(value) = of_other {
         map.insert(one, value);
     }

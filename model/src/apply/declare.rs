@@ -103,7 +103,8 @@ impl State {
 
     fn declare_services(&mut self, at: UnixMs, spec: &HomeSpec) {
         for name in spec.services.keys() {
-            let (retired, versions) = (&mut self.retired_epochs, &mut self.retired_versions);
+            let retired = &mut self.retired_epochs;
+            let versions = &mut self.retired_versions;
             self.services.entry(name.clone()).or_insert_with(|| Service {
                 epoch: retired.remove(name).unwrap_or(0),
                 active: None,
@@ -195,7 +196,9 @@ impl State {
                 return None;
             }
             let other = declared_service_of(spec, name).filter(|user| *user != service)?;
-            let (volume, from, to) = (name.clone(), service.clone(), other.clone());
+            let volume = name.clone();
+            let from = service.clone();
+            let to = other.clone();
             Some(match restore.stage {
                 RestoreStage::Swapped => DeclarationRefusal::RestoreUndecided { volume, from, to },
                 _ => DeclarationRefusal::BeingRestored { volume, from, to },
@@ -243,7 +246,8 @@ impl State {
         // New replicas are made where the service has its other volumes.
         let images = self.drop_empty_replicas(|volume| receivers.contains(&volume.service));
         self.removed_images.extend(images);
-        let (services, volumes) = (&self.services, &self.volumes);
+        let services = &self.services;
+        let volumes = &self.volumes;
         self.restores.retain(|name, _| {
             services.contains_key(name) || volumes.values().any(|volume| volume.service == *name)
         });
@@ -299,9 +303,10 @@ impl State {
             self.overrides.holds.retain(|_, hold| hold.app != *service);
         }
         self.overrides.stopped_parts.remove(service);
-        let changed = match stopped {
-            true => self.overrides.stopped.insert(service.clone()),
-            false => self.overrides.stopped.remove(service),
+        let changed = if stopped {
+            self.overrides.stopped.insert(service.clone())
+        } else {
+            self.overrides.stopped.remove(service)
         };
         if changed {
             self.record(at, ServiceEvent::Switched { service: service.clone(), part: None, stopped });

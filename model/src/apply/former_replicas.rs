@@ -68,14 +68,18 @@ mod tests {
     }
 
     fn drop_from_set(state: &mut State, node: NodeId, passed_over_at: Option<Position>) {
-        let (volume, record) = (box_volume(), &state.volumes[&box_volume()]);
-        let (epoch, set_was) = (record.epoch, record.set_version);
+        let volume = box_volume();
+        let record = &state.volumes[&box_volume()];
+        let epoch = record.epoch;
+        let set_was = record.set_version;
         done(state, Command::DropFromSet { volume, epoch, set_was, node, passed_over_at });
     }
 
     fn promote(state: &mut State, node: NodeId) {
-        let (volume, record) = (box_volume(), &state.volumes[&box_volume()]);
-        let (epoch, set_was) = (record.epoch, record.set_version);
+        let volume = box_volume();
+        let record = &state.volumes[&box_volume()];
+        let epoch = record.epoch;
+        let set_was = record.set_version;
         done(state, Command::Promote { volume, epoch, set_was, node, positions: [].into() });
     }
 
@@ -110,7 +114,8 @@ mod tests {
     #[test]
     fn an_image_is_kept_after_a_rescue_or_a_recovery() {
         let mut state = without_cave();
-        let (radiator, address) = ("neuf".parse().unwrap(), "10.0.0.9:7470".parse().unwrap());
+        let radiator = "neuf".parse().unwrap();
+        let address = "10.0.0.9:7470".parse().unwrap();
         assert!(!is_expendable(&state.recovered(1, &Recoverer { radiator, address, key: "k".into() }).1));
         done(&mut state, Command::RaiseGeneration { generation_was: 1, remain: vec![2] });
         assert!(!is_expendable(&state));

@@ -215,7 +215,8 @@ fn a_friends_higher_generation_is_reported_once_and_accepted_only_by_a_person() 
 }
 
 fn note(was: &BackupRecord, record: &BackupRecord) -> Command {
-    let (was, record) = (Box::new(was.clone()), Box::new(record.clone()));
+    let was = Box::new(was.clone());
+    let record = Box::new(record.clone());
     Command::NoteBackup { subject: Subject::Service(mail()), friend: home("alice"), was, record }
 }
 
@@ -294,7 +295,8 @@ fn a_kit_is_set_once_and_no_person_sets_its_secret() {
 
 #[test]
 fn a_friend_is_not_removed_if_a_spread_backup_would_be_lost_with_it() {
-    let (mut state, friends) = (joined(1), ["a", "b", "c", "d"].map(home));
+    let mut state = joined(1);
+    let friends = ["a", "b", "c", "d"].map(home);
     for (number, friend) in (1..).zip(&friends) {
         done(&mut state, meet(friend.as_str(), number));
     }
@@ -303,7 +305,8 @@ fn a_friend_is_not_removed_if_a_spread_backup_would_be_lost_with_it() {
     spread.holders.values_mut().take(3).for_each(|holder| holder.head = Some(1));
     spread.holders.get_mut("b").unwrap().fault = Some((5, "shows an older state".into()));
     let record = Box::new(BackupRecord { spread: Some(Box::new(spread)), ..BackupRecord::default() });
-    let (subject, friend) = (Subject::Service(mail()), HomeName::spread());
+    let subject = Subject::Service(mail());
+    let friend = HomeName::spread();
     done(&mut state, Command::NoteBackup { subject, friend, was: Box::default(), record });
     let lost = BackupEvent::SharesLost {
         subject: Subject::Service(mail()),
@@ -320,7 +323,8 @@ fn a_friend_is_not_removed_if_a_spread_backup_would_be_lost_with_it() {
 
 /// Records a backup of mail that is spread over five friends, who have all of it until `change`.
 fn spread_over_five(change: impl Fn(&mut crate::spread::SpreadRecord)) -> State {
-    let (mut state, friends) = (joined(1), ["a", "b", "c", "d", "e"].map(home));
+    let mut state = joined(1);
+    let friends = ["a", "b", "c", "d", "e"].map(home);
     for (number, friend) in (1..).zip(&friends) {
         done(&mut state, meet(friend.as_str(), number));
     }
@@ -329,7 +333,8 @@ fn spread_over_five(change: impl Fn(&mut crate::spread::SpreadRecord)) -> State 
     spread.holders.values_mut().for_each(|holder| holder.head = Some(u64::MAX / 2));
     change(&mut spread);
     let record = Box::new(BackupRecord { spread: Some(Box::new(spread)), ..BackupRecord::default() });
-    let (subject, friend) = (Subject::Service(mail()), HomeName::spread());
+    let subject = Subject::Service(mail());
+    let friend = HomeName::spread();
     done(&mut state, Command::NoteBackup { subject, friend, was: Box::default(), record });
     state
 }
@@ -356,10 +361,12 @@ fn friends_that_are_away_do_not_make_up_for_one_that_is_removed() {
 
 #[test]
 fn the_heads_of_a_forgotten_spread_backup_stay_void() {
-    let (mut state, subject, friend) =
-        (spread_over_five(|_| {}), Subject::Service(mail()), HomeName::spread());
+    let mut state = spread_over_five(|_| {});
+    let subject = Subject::Service(mail());
+    let friend = HomeName::spread();
     let mut note = |record: BackupRecord| {
-        let (was, record) = (Box::new(state.backups[&subject][&friend].clone()), Box::new(record));
+        let was = Box::new(state.backups[&subject][&friend].clone());
+        let record = Box::new(record);
         done(
             &mut state,
             Command::NoteBackup { subject: subject.clone(), friend: friend.clone(), was, record },

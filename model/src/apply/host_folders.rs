@@ -93,7 +93,8 @@ mod tests {
 
     #[test]
     fn the_first_look_stays_for_as_long_as_the_volume_does() {
-        let (mut state, disk) = (joined(1), FolderLook::new(USB, true));
+        let mut state = joined(1);
+        let disk = FolderLook::new(USB, true);
         apply(&mut state, home_with_app("photos", app()));
         done(&mut state, note(&disk));
         let late = state.apply(&Proposal { at_ms: 0, command: note(&FolderLook::default()) });

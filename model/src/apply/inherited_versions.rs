@@ -165,7 +165,8 @@ mod tests {
 
     #[test]
     fn parts_that_share_a_built_image_share_its_version() {
-        let (mut state, built) = (joined(1), "thermidor/wiki.app:0123");
+        let mut state = joined(1);
+        let built = "thermidor/wiki.app:0123";
         apply_parts(&mut state, &[("app", "mine"), ("cron", "mine")]);
         set(&mut state, "app", built, "1700000000");
         assert_eq!(state.part_version(&wiki(), "cron", built), Some("1700000000"));
@@ -173,7 +174,8 @@ mod tests {
 
     #[test]
     fn a_renamed_service_keeps_the_version_of_its_data() {
-        let (mut state, image) = (serving_home(3, 1), "example/plain:1");
+        let mut state = serving_home(3, 1);
+        let image = "example/plain:1";
         done(
             &mut state,
             Command::AgreeImageVersion { service: mail(), epoch: 1, image: version(image, "2") },

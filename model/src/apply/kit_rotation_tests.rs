@@ -203,7 +203,8 @@ fn a_kit_replacement_names_the_kit_it_replaces() {
     let again = Command::SetKit { was: Some(PublicKey([2; 32])), record: record(3), sealed: sealed(3) };
     refused(&mut state, again, "being replaced");
     let mut elsewhere = with_friends();
-    let (generation, from) = (2, home("alice"));
+    let generation = 2;
+    let from = home("alice");
     done(&mut elsewhere, Command::StandDown { generation, since_ms: 1, from });
     refused(&mut elsewhere, replace(1, 2, &["alice", "carol"]), "recovered elsewhere");
 }

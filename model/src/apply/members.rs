@@ -169,7 +169,8 @@ impl State {
         let Some(member) = self.members.get_mut(&node) else {
             return no_member(node);
         };
-        let (name, old) = (member.name.clone(), std::mem::replace(&mut member.address, address));
+        let name = member.name.clone();
+        let old = std::mem::replace(&mut member.address, address);
         if old.ip() != address.ip() {
             self.record(at, MemberEvent::Readdressed { name, old: old.ip(), new: address.ip() });
         }

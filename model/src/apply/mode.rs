@@ -79,7 +79,8 @@ mod tests {
         spec.formerly = Some(std::mem::replace(&mut spec.home, "chalet".parse().unwrap()));
         let renamed = declare(&state, spec);
         done(&mut state, renamed);
-        let (radiator, address) = ("cave".parse().unwrap(), ([10, 0, 0, 9], 7470).into());
+        let radiator = "cave".parse().unwrap();
+        let address = ([10, 0, 0, 9], 7470).into();
         let (_, recovered) = state.recovered(NOW, &Recoverer { radiator, address, key: "key".into() });
         assert_eq!(recovered.mode_at(NOW), HOLIDAY);
     }

@@ -92,7 +92,8 @@ mod tests {
 
     #[test]
     fn a_theft_and_a_rescue_end_all_logins() {
-        let (authority_pem, home_key_hash) = (String::new(), String::new());
+        let authority_pem = String::new();
+        let home_key_hash = String::new();
         for command in [
             Command::ChangeKeys { number_was: 0, authority_pem, home_key_hash },
             Command::RaiseGeneration { generation_was: 1, remain: vec![1] },

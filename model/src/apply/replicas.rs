@@ -108,9 +108,10 @@ impl State {
         // the space.
         let is_spare = volume.in_sync.contains(&node);
         let image: Vec<_> = volume.images(name).filter(|image| image.node == node).collect();
-        match is_spare {
-            true => self.list_spare_images(image),
-            false => self.removed_images.extend(image),
+        if is_spare {
+            self.list_spare_images(image)
+        } else {
+            self.removed_images.extend(image)
         }
         self.memory.note_replica_removal(name, node, at);
         let radiator = self.name_of(node);
@@ -188,7 +189,8 @@ impl State {
     /// The set does not change.
     fn record_later_writes(&mut self, now: UnixMs, name: &VolumeName, node: NodeId, at: Position) -> Applied {
         let Some(volume) = self.volumes.get_mut(name) else { return refuse(self.unknown_volume(name)) };
-        let (epoch, version) = (volume.epoch, volume.set_version);
+        let epoch = volume.epoch;
+        let version = volume.set_version;
         let known = volume.passed_over.entry(node).or_insert(PassedOver { at, epoch, is_later: false });
         if std::mem::replace(&mut known.is_later, true) {
             return Ok(Outcome::Set(version));
@@ -315,9 +317,12 @@ impl State {
     /// it. A radiator that gets a new replica of the volume renames its old image.
     pub fn images_with_missing_writes(&self, name: &VolumeName, promoted: NodeId) -> Vec<LaterImage> {
         let Some(volume) = self.volumes.get(name) else { return Vec::new() };
-        let is_later = |node: &NodeId| match volume.in_sync.contains(&promoted) {
-            true => volume.passed_over.contains_key(node),
-            false => volume.in_sync.contains(node) || volume.passed_over.contains_key(node),
+        let is_later = |node: &NodeId| {
+            if volume.in_sync.contains(&promoted) {
+                volume.passed_over.contains_key(node)
+            } else {
+                volume.in_sync.contains(node) || volume.passed_over.contains_key(node)
+            }
         };
         let kept = volume.replicas.iter().filter(|(node, _)| **node != promoted && is_later(node));
         kept.map(|(node, id)| LaterImage { radiator: self.name_of(*node), id: *id }).collect()

@@ -53,7 +53,8 @@ mod tests {
 
     #[test]
     fn a_job_is_due_again_until_its_radiator_has_seen_to_that() {
-        let (mut state, wiki) = (joined(1), ServiceName::new("wiki").unwrap());
+        let mut state = joined(1);
+        let wiki = ServiceName::new("wiki").unwrap();
         assert!(state.repeat_jobs(&wiki, &["seed".to_owned()].into(), true).is_err());
         let declaration = declare(&state, home_with_app("wiki", AppSpec::default()));
         done(&mut state, declaration);

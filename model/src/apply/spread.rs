@@ -21,12 +21,11 @@ impl State {
             let record = self.recorded_spread(subject)?;
             let holder = record.holders.get(friend).filter(|holder| holder.head.is_some())?;
             // One that is away may be gone for good. It stays only if too few were left even with all others back.
-            let is_needed = match holder.is_away {
-                true => {
-                    record.is_complete(holder)
-                        && self.complete_besides(record, friend).count() < record.needed.into()
-                }
-                false => self.dependable_besides(record, friend) < record.needed.into(),
+            let is_needed = if holder.is_away {
+                record.is_complete(holder)
+                    && self.complete_besides(record, friend).count() < record.needed.into()
+            } else {
+                self.dependable_besides(record, friend) < record.needed.into()
             };
             is_needed.then_some((subject, record))
         })?;

@@ -38,7 +38,8 @@ impl State {
             return refuse(ServiceRefusal::UnknownPart { app: app.clone(), part: part.to_owned(), parts });
         }
         let before = if self.overrides.stopped.contains(app) { all } else { self.stopped_parts(app) };
-        let (mut parts, needed) = (before.clone(), declared.needed_by(part));
+        let mut parts = before.clone();
+        let needed = declared.needed_by(part);
         if stopped {
             parts.insert(part.to_owned());
         } else {
@@ -81,7 +82,8 @@ mod tests {
 
     #[test]
     fn a_part_stays_stopped_until_its_app_is_started() {
-        let (mut state, wiki) = (joined(1), ServiceName::new("wiki").unwrap());
+        let mut state = joined(1);
+        let wiki = ServiceName::new("wiki").unwrap();
         let apply = |state: &mut State, names: &[&str]| {
             let parts = names.iter().map(|name| (name.to_string(), PartSpec::default())).collect();
             let command = declare(state, home_with_app("wiki", AppSpec { parts, ..AppSpec::default() }));

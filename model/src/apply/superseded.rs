@@ -77,7 +77,8 @@ mod tests {
 
     fn activate(state: &State) -> Command {
         let sets = [(box_volume(), state.volumes[&box_volume()].set_version)].into();
-        let (service, reason) = (mail(), crate::placement::StartReason::Requested);
+        let service = mail();
+        let reason = crate::placement::StartReason::Requested;
         Command::Activate {
             service,
             epoch_was: state.services[&mail()].epoch,

@@ -327,7 +327,8 @@ fn a_rescue_raises_the_generation_and_keeps_members_with_the_only_data() {
         "salon alone has the latest data of box"
     );
     home.refuses(Command::RaiseGeneration { generation_was: 1, remain: vec![2] }, "generation is 2");
-    let (epoch, set_was) = (home.0.volumes[&box_volume()].epoch, home.set());
+    let epoch = home.0.volumes[&box_volume()].epoch;
+    let set_was = home.set();
     assert!(matches!(
         home.apply(Command::Promote { volume: box_volume(), epoch, set_was, node: 2, positions: [].into() }),
         Outcome::Set(_)
@@ -518,7 +519,8 @@ fn removing_a_replica_deletes_its_image_only_if_it_was_out_of_sync() {
     assert!(matches!(remove(&mut home, 3), Outcome::Set(_)));
     let gone = |home: &TestHome| home.0.removed_images.iter().map(|r| (r.node, r.id)).collect::<Vec<_>>();
     assert_eq!(gone(&home), [(3, ReplicaId(3))]);
-    let (epoch, set_was) = (home.0.volumes[&box_volume()].epoch, home.set());
+    let epoch = home.0.volumes[&box_volume()].epoch;
+    let set_was = home.set();
     home.apply(Command::JoinSet { volume: box_volume(), epoch, set_was, node: 2, id: ReplicaId(2) });
     assert!(matches!(remove(&mut home, 2), Outcome::Set(_)));
     assert_eq!(gone(&home), [(3, ReplicaId(3))]);
@@ -553,7 +555,8 @@ fn deleting_a_volume_also_deletes_images_of_earlier_replicas() {
         let set_was = home.set();
         home.apply(Command::AddReplica { volume: box_volume(), set_was, node, id: ReplicaId(id) });
     }
-    let (epoch, set_was) = (home.0.volumes[&box_volume()].epoch, home.set());
+    let epoch = home.0.volumes[&box_volume()].epoch;
+    let set_was = home.set();
     home.apply(Command::JoinSet { volume: box_volume(), epoch, set_was, node: 2, id: ReplicaId(12) });
     let set_was = home.set();
     home.apply(Command::RemoveReplica { volume: box_volume(), set_was, node: 2 });

@@ -93,7 +93,8 @@ mod tests {
         let mut state = home_with_round();
         let secret = |sealed| Command::SetSecret { name: "backup/nas".into(), sealed };
         done(&mut state, secret(Some(Sealed { nonce: [0; 12], bytes: vec![1], key: 0 })));
-        let (round, without) = (state.tie_round.clone(), declare(&state, home_spec(2)));
+        let round = state.tie_round.clone();
+        let without = declare(&state, home_spec(2));
         done(&mut state, without);
         assert_eq!((&state.tie_round, state.tie_place()), (&round, None));
         assert_refused(&state, secret(None), "the tie-breaker needs");

@@ -172,7 +172,8 @@ impl State {
 
     /// Forgets the versions and updates of services that are gone and have no data.
     pub(super) fn forget_unused_versions(&mut self) {
-        let (services, volumes) = (&self.services, &self.volumes);
+        let services = &self.services;
+        let volumes = &self.volumes;
         let is_there = |name: &ServiceName| {
             services.contains_key(name) || volumes.values().any(|volume| volume.service == *name)
         };

@@ -77,7 +77,8 @@ fn promoted(mut state: State, position: Position) -> State {
     let volume = state.volumes.get_mut(&box_volume()).unwrap();
     volume.active = None;
     volume.in_sync.remove(&2);
-    let (epoch, set_was) = (volume.epoch, volume.set_version);
+    let epoch = volume.epoch;
+    let set_was = volume.set_version;
     let positions = [(box_volume(), position)].into();
     done(&mut state, Command::Promote { volume: box_volume(), epoch, set_was, node: 2, positions });
     state
@@ -112,8 +113,10 @@ fn is_held(state: &State) -> bool {
 
 #[test]
 fn a_rescued_service_gets_the_latest_position_or_a_person_is_asked() {
-    let (old_disk, old_far) = (backup("disk", 3, WINTER), backup("far", 3, WINTER));
-    let (summer, autumn) = (backup("disk", 8, SUMMER), backup("far", 9, AUTUMN));
+    let old_disk = backup("disk", 3, WINTER);
+    let old_far = backup("far", 3, WINTER);
+    let summer = backup("disk", 8, SUMMER);
+    let autumn = backup("far", 9, AUTUMN);
     let of_0_2 = |backup: &ShownBackup| ShownBackup { positions: Vec::new(), ..backup.clone() };
     let incomplete = ShownBackup { is_complete: false, ..summer.clone() };
     let restore = |backup: &ShownBackup| BackupVerdict::Restore(backup.source.clone());

@@ -68,7 +68,8 @@ impl Omission {
 
     /// Whether its entry is the same in both.
     pub fn is_unchanged(&self, old: &HomeSpec, new: &HomeSpec) -> bool {
-        let (was, now) = (&old.heating, &new.heating);
+        let was = &old.heating;
+        let now = &new.heating;
         match self {
             Self::PlugTimer(name) => {
                 let [was, now] =

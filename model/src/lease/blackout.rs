@@ -271,7 +271,8 @@ mod tests {
 
     #[test]
     fn members_that_were_away_alone_make_no_blackout_of_an_election() {
-        let (first, second) = (follower(&[(60_000, 80_000)]), follower(&[(85_000, 99_000)]));
+        let first = follower(&[(60_000, 80_000)]);
+        let second = follower(&[(85_000, 99_000)]);
         assert_eq!(grace_after_election_ms(first.clone(), &follower(&[]), 100_500), 0);
         assert_eq!(grace_after_election_ms(first, &second, 100_500), 0);
     }

@@ -132,7 +132,10 @@ impl BlackoutWorld {
 
     /// Sends heartbeats; with a majority also commits and grants.
     fn replicate(&mut self) {
-        let (cut, leader, since_ns, now_ms) = (self.cut, self.leader, self.since_ns, self.now_ms);
+        let cut = self.cut;
+        let leader = self.leader;
+        let since_ns = self.since_ns;
+        let now_ms = self.now_ms;
         let now_ns = now_ms * MS;
         let is_reached = |node: NodeId, for_ms| {
             node == leader || (cut.has_link(leader, now_ms, for_ms) && cut.has_link(node, now_ms, for_ms))

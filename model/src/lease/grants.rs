@@ -169,9 +169,10 @@ impl GrantedLeases {
                 grant.services.insert(name.clone(), service.epoch);
             }
         }
-        let epoch = match state.address.holder == Some(request.node) {
-            true => Some(state.address.epoch),
-            false => request.held_address.filter(|held| self.is_draining(state, *held, received_ns)),
+        let epoch = if state.address.holder == Some(request.node) {
+            Some(state.address.epoch)
+        } else {
+            request.held_address.filter(|held| self.is_draining(state, *held, received_ns))
         };
         grant.address = epoch.filter(|epoch| self.record_grant(LeaseScope::Address, *epoch, received_ns));
         grant

@@ -70,7 +70,9 @@ fn a_pause_ends_at_its_limit_by_a_sleep_by_a_newer_epoch_and_when_it_is_given_up
 #[test]
 fn a_loser_learns_it_from_the_answer_also_without_its_daemon() {
     let fenced_by = |change: fn(&mut State)| {
-        let (mut holder, (mut ledger, mut state), now_ns) = (paused(), ledger(), 100_000 * MS);
+        let mut holder = paused();
+        let (mut ledger, mut state) = ledger();
+        let now_ns = 100_000 * MS;
         change(&mut state);
         let request = holder.request(now_ns);
         assert!(!request.daemon_alive);

@@ -601,7 +601,8 @@ impl World {
 
 #[test]
 fn two_radiators_never_hold_the_same_lease_at_once() {
-    let (mut served, mut activations) = (0, 0);
+    let mut served = 0;
+    let mut activations = 0;
     for seed in 0..60 {
         let mut world = World::new(seed, false);
         for _ in 0..20_000 {

@@ -130,9 +130,10 @@ impl State {
     /// An account's own quota, or else that of the service.
     pub fn mail_quota_bytes(&self, service: &ServiceName, account: &str) -> Option<u64> {
         let settings = self.mail_settings(service)?;
-        let own = match settings.accounts.contains_key(account) {
-            true => settings.features.quotas.get(account),
-            false => self.mail.get(service).and_then(|records| records.people.quotas.get(account)),
+        let own = if settings.accounts.contains_key(account) {
+            settings.features.quotas.get(account)
+        } else {
+            self.mail.get(service).and_then(|records| records.people.quotas.get(account))
         };
         own.copied().or(settings.features.quota_bytes)
     }

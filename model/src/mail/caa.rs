@@ -79,7 +79,8 @@ mod tests {
         let binding = CaaBinding { account: "https://ca/1".into(), authority: Some("ca"), names: Vec::new() };
         let standing =
             |values: &[&str]| binding.standing(&Vec::from_iter(values.iter().map(ToString::to_string)));
-        let (ours, other) = (binding.value(), "0 issue \"ca; accounturi=https://ca/12\"");
+        let ours = binding.value();
+        let other = "0 issue \"ca; accounturi=https://ca/12\"";
         let by_hand = "128 ISSUE \"ca; validationmethods=http-01; accounturi=https://ca/1\"";
         for closed in [&[ours.as_str(), "0 iodef \"mailto:a@b\"", "0 issue \";\""][..], &[by_hand]] {
             assert_eq!(standing(closed), CaaStanding::OnlyOurs, "{closed:?}");

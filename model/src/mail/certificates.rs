@@ -9,7 +9,8 @@ use serde::{Deserialize, Serialize};
 impl State {
     /// The chain that a mail service uses, if that is one from the web server.
     pub fn acme_chain(&self, service: &ServiceName) -> Option<&str> {
-        let (settings, record) = (self.mail_settings(service)?, &self.mail.get(service)?.acme);
+        let settings = self.mail_settings(service)?;
+        let record = &self.mail.get(service)?.acme;
         let is_used = settings.features.acme
             && record.hostname == settings.hostname
             && self.secrets.contains_key(&acme_secret(&settings.hostname));

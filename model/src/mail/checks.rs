@@ -186,7 +186,8 @@ mod tests {
         let provider =
             DnsProviderSpec { name: "desec".into(), values: BTreeMap::new(), secrets: BTreeMap::new() };
         let new = home_with_dns(Some(provider));
-        let (mut checked, mut certified) = (new.clone(), new.clone());
+        let mut checked = new.clone();
+        let mut certified = new.clone();
         checked.mail.entry(mail()).or_default().checks.checked_ms = Some(1);
         let sealed = Sealed { nonce: [0; 12], bytes: vec![1], key: 0 };
         certified.secrets.insert(acme_secret("mail.example.org"), sealed);

@@ -20,7 +20,8 @@ impl SigningHome {
         settings.features.dkim = true;
         settings.features.dns =
             Some(DnsSpec { provider: with_provider.then_some(provider), ..Default::default() });
-        let (mut state, mut spec) = (joined(1), home_spec(1));
+        let mut state = joined(1);
+        let mut spec = home_spec(1);
         spec.services.insert(mail(), service);
         let declared = declare(&state, spec);
         done(&mut state, declared);
@@ -40,7 +41,8 @@ impl SigningHome {
     }
 
     fn step(&self, after_ms: u64) -> DkimStep {
-        let (service, state) = (&mail(), &self.0);
+        let service = &mail();
+        let state = &self.0;
         let settings = state.mail_settings(service).unwrap();
         self.record().step(MailView { at: START + after_ms, service, settings, state })
     }
@@ -108,7 +110,8 @@ fn wait(for_ms: u64) -> DkimStep {
 
 #[test]
 fn a_key_is_replaced_after_a_quarter_once_its_successor_is_seen_and_stays_published_for_a_week() {
-    let (quarter, switch) = (90 * DAY_MS, 92 * DAY_MS + HOUR_MS);
+    let quarter = 90 * DAY_MS;
+    let switch = 92 * DAY_MS + HOUR_MS;
     let mut home = SigningHome::new(true);
     for (at, due, change, mails, then) in [
         (0, DkimStep::Make, Some(made("a")), 0, "signs a, published a, secret a, retired "),

@@ -221,7 +221,8 @@ impl ZonePlanner<'_> {
 
     /// Whether a name has an address, and whether it leads to somebody else. IPv4 decides, if it has that.
     fn leads(&self, name: &str) -> Result<(bool, bool), Unseen> {
-        let (v4, v6) = (self.values(name, RecordKind::A)?, self.values(name, RecordKind::Aaaa)?);
+        let v4 = self.values(name, RecordKind::A)?;
+        let v6 = self.values(name, RecordKind::Aaaa)?;
         let addresses = if v4.is_empty() { v6 } else { v4 };
         let is_dangling = addresses.is_empty() && self.alias(name)?.is_some();
         Ok((
@@ -247,7 +248,8 @@ impl ZonePlanner<'_> {
     }
 
     fn address(&self, record: &WantedRecord) -> Result<PlannedRecord, Unseen> {
-        let (there, alias) = (self.values(&record.name, record.kind)?, self.alias(&record.name)?);
+        let there = self.values(&record.name, record.kind)?;
+        let alias = self.alias(&record.name)?;
         let (_, is_foreign) = self.leads(&record.name)?;
         let mut planned = replacing(record, Vec::new(), there, &record.values);
         match alias {
@@ -317,7 +319,8 @@ impl ZonePlanner<'_> {
     }
 
     fn spf(&self, record: &WantedRecord) -> Result<PlannedRecord, Unseen> {
-        let (there, ours) = (self.texts(&record.name, spf::is_record)?, record.values.concat());
+        let there = self.texts(&record.name, spf::is_record)?;
+        let ours = record.values.concat();
         let goal = match there.as_slice() {
             [only] if spf::covers(only, &ours) => only.clone(),
             _ => spf::merged(&there, &ours),

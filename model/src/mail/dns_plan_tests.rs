@@ -53,7 +53,8 @@ impl TestZone {
     }
 
     fn plan(&self, turn: bool) -> Vec<PlannedRecord> {
-        let (hostname, wanted) = (self.settings.hostname.clone(), wanted(&self.settings, &self.inputs));
+        let hostname = self.settings.hostname.clone();
+        let wanted = wanted(&self.settings, &self.inputs);
         let read = |(name, kind): (String, RecordKind)| {
             let values = if self.unreadable == Some(kind) {
                 Err(Unseen::failed("no answer"))
@@ -294,7 +295,8 @@ fn records_that_have_a_former_host_name_do_not_wait_for_the_turn() {
 #[test]
 fn with_a_gateway_each_name_that_leads_here_is_bound_to_the_homes_account() {
     const OURS: &str = "0 issue \"letsencrypt.org;accounturi=https://ca/1\"";
-    let (report, other) = ("0 iodef \"mailto:a@b\"", "0 issue \"letsencrypt.org; accounturi=https://ca/2\"");
+    let report = "0 iodef \"mailto:a@b\"";
+    let other = "0 issue \"letsencrypt.org; accounturi=https://ca/2\"";
     let [photos, wiki, shop, nowhere] =
         ["photos", "wiki", "shop", "nowhere"].map(|it| format!("{it}.{DOMAIN}"));
     let mut zone = TestZone::with(&[

@@ -146,7 +146,8 @@ pub fn domain_of<'a>(settings: &'a MailSpec, name: &str) -> Option<&'a str> {
 /// In the order in which they are written: what a record relies on comes before it.
 pub fn wanted(settings: &MailSpec, inputs: &RecordInputs) -> Vec<WantedRecord> {
     use {RecordKind as Kind, RecordPurpose as For};
-    let (host, features) = (settings.hostname.as_str(), &settings.features);
+    let host = settings.hostname.as_str();
+    let features = &settings.features;
     let mut all = Vec::new();
     let mut add = |purpose, name: &str, kind, values: Vec<String>| {
         let domain = domain_of(settings, name);

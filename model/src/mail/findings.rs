@@ -193,7 +193,8 @@ fn of_sender(hostname: &str, facts: &AddressFacts, is_gateways: bool) -> Vec<Che
 }
 
 fn carrier_nat(address: IpAddr, router: &Result<(IpAddr, bool), Unseen>) -> CheckFinding {
-    let (key, what) = ("carrier-nat", "whether the address is shared with other customers");
+    let key = "carrier-nat";
+    let what = "whether the address is shared with other customers";
     let compare = format!("See whether the router's own page shows {address}");
     match router {
         Ok((outer, _)) if *outer == address => good(key, "the router has this address itself"),
@@ -204,7 +205,8 @@ fn carrier_nat(address: IpAddr, router: &Result<(IpAddr, bool), Unseen>) -> Chec
 }
 
 fn incoming(line: &LineFacts, address: IpAddr, greeting: &Result<String, Unseen>) -> CheckFinding {
-    let (key, hostname) = ("port-25-in", &line.hostname);
+    let key = "port-25-in";
+    let hostname = &line.hostname;
     let seen_from = line.gateway.as_ref().map_or(Vantage::Home, |gateway| gateway.seen_from);
     let receiver = line.gateway.as_ref().filter(|gateway| gateway.receives).map(|gateway| &gateway.name);
     match greeting {
@@ -257,7 +259,8 @@ impl AddressFacts {
 }
 
 fn reverse_name(hostname: &str, facts: &AddressFacts, is_gateways: bool) -> CheckFinding {
-    let (key, address) = ("reverse-name", facts.address);
+    let key = "reverse-name";
+    let address = facts.address;
     match &facts.reverse {
         Ok(Some((name, true))) if name == hostname => {
             good(key, format!("{address} has the reverse name {name}, and they agree"))
@@ -327,7 +330,8 @@ pub fn of_registration(
     dates: &Result<(Option<u64>, Option<u64>), Unseen>,
     now_ms: u64,
 ) -> Vec<CheckFinding> {
-    let (key, what) = (&format!("age/{domain}"), format!("the age of {domain}"));
+    let key = &format!("age/{domain}");
+    let what = format!("the age of {domain}");
     let age = match dates {
         Ok((Some(since), _)) if now_ms.saturating_sub(*since) < RECENT_MS => {
             problem(key, MailFault::NewDomain { domain: domain.to_owned() })
@@ -354,7 +358,8 @@ pub enum OtherPolicy {
 }
 
 pub fn of_other_policy(domain: &str, hostname: &str, found: &Result<OtherPolicy, Unseen>) -> CheckFinding {
-    let (key, what) = (&format!("old-mta-sts/{domain}"), format!("an old MTA-STS policy of {domain}"));
+    let key = &format!("old-mta-sts/{domain}");
+    let what = format!("an old MTA-STS policy of {domain}");
     let policy = match found {
         Ok(OtherPolicy::Absent) => return good(key, format!("{domain} has no old MTA-STS policy")),
         Ok(OtherPolicy::Announced(Ok(policy))) => policy,
@@ -376,7 +381,8 @@ pub fn of_tlsa(
     has_own_certificate: bool,
     found: &Result<Vec<String>, Unseen>,
 ) -> CheckFinding {
-    let (key, name) = ("old-tlsa", format!("_25._tcp.{hostname}"));
+    let key = "old-tlsa";
+    let name = format!("_25._tcp.{hostname}");
     let what = format!("the TLSA record of {name}");
     match found {
         Ok(values) if values.is_empty() => good(key, format!("{hostname} has no old TLSA record")),

@@ -263,7 +263,8 @@ mod tests {
     fn a_domain_is_held_if_it_is_agreed_proved_and_nobody_elses() {
         let Some(RecipeSpec::Mail(mut settings)) = mail_on(box_volume()).recipe else { unreachable!() };
         settings.features.holds_for = [home("alpes"), home("jura")].into();
-        let (state, service) = (State::default(), mail());
+        let state = State::default();
+        let service = mail();
         let view = MailView { at: 1, service: &service, settings: &settings, state: &state };
         let mut record = HoldingRecord::default();
         let mut hear = |friend: &str, asked: &[&str], proved: &[&str]| {

@@ -31,7 +31,8 @@ fn steps(state: &State) -> Vec<&ImportEvent> {
 }
 
 fn importing() -> State {
-    let (mut state, mut spec) = (joined(3), home_spec(3));
+    let mut state = joined(3);
+    let mut spec = home_spec(3);
     spec.services.insert(mail(), mail_on(box_volume()));
     let command = declare(&state, spec);
     done(&mut state, command);

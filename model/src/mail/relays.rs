@@ -116,7 +116,8 @@ mod tests {
             spf: None,
             root_pem: None,
         });
-        let (state, service) = (State::default(), mail());
+        let state = State::default();
+        let service = mail();
         let view = |at| MailView { at, service: &service, settings: &settings, state: &state };
         let refused = |domain: &str| RelaysChange::Refused { domain: domain.into(), error: "550".into() };
         let mut record = RelaysRecord::default();

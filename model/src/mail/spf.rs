@@ -64,7 +64,8 @@ pub(super) fn merged(there: &[String], ours: &str) -> String {
 
 /// How many look-ups a record causes itself, and the names of the records that it brings in.
 pub fn lookups(record: &str) -> (usize, Vec<String>) {
-    let (mut count, mut names) = (0, Vec::new());
+    let mut count = 0;
+    let mut names = Vec::new();
     for (name, rest) in terms(record).map(parts) {
         let brings_in = matches!(name.as_str(), "include" | "redirect");
         count += usize::from(brings_in || matches!(name.as_str(), "a" | "mx" | "ptr" | "exists"));

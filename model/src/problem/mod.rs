@@ -107,7 +107,8 @@ impl ProblemSubject {
 impl Problem {
     /// A problem of the whole home, without a hint.
     pub fn new(code: ProblemCode, text: impl Into<String>) -> Self {
-        let (subject, severity) = (ProblemSubject::Home, code.severity());
+        let subject = ProblemSubject::Home;
+        let severity = code.severity();
         Self {
             code,
             subject,

@@ -70,7 +70,8 @@ fn the_parts_of_an_app_start_only_under_the_conditions_of_a_service() {
         containers: container(running, 1),
         ..serving()
     };
-    let (start, stop) = (Step::Start { epoch: 1 }, Step::Stop { epoch: 1 });
+    let start = Step::Start { epoch: 1 };
+    let stop = Step::Stop { epoch: 1 };
     for running in [false, true] {
         let due = || with(PartsDue::Start, running);
         assert_eq!(next(&state, &due()), start);

@@ -116,7 +116,8 @@ fn spread_refusal(state: &State, service: &ServiceName, friends: &[HomeName]) ->
         ));
     }
     let Some(recorded) = state.recorded_spread(&Subject::Service(service.clone())) else {
-        let (count, least) = (friends.len(), crate::spread::FRIENDS.start());
+        let count = friends.len();
+        let least = crate::spread::FRIENDS.start();
         return (count < *least).then(|| {
             format!("`{key}` needs {least} friends to begin with, not {count}. With fewer, full copies are safer: write `to:` instead")
         });

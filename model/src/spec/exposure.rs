@@ -46,7 +46,8 @@ impl HomeSpec {
                 let known = former.map(|former| parts_in_lan(former, network)).unwrap_or_default();
                 let new = &parts_in_lan(service, network) - &known;
                 if !new.is_empty() {
-                    let (parts, names) = (if new.len() == 1 { "part" } else { "parts" }, listed(&new));
+                    let parts = if new.len() == 1 { "part" } else { "parts" };
+                    let names = listed(&new);
                     warnings.push(format!(
                         "{name}: the {parts} {names} can reach the LAN and the radiators; {remedy}"
                     ));

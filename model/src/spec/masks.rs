@@ -49,9 +49,10 @@ impl ValueMask {
         }
         let is_masked = |is_password: bool, value: &str| {
             let is_word = value.len() < WORD_MAX && value.chars().all(|c| c.is_ascii_alphabetic());
-            let is_telling = match is_password {
-                true => value.len() >= PASSWORD_MIN,
-                false => value.len() >= VALUE_MIN && !is_word && !value.starts_with('/'),
+            let is_telling = if is_password {
+                value.len() >= PASSWORD_MIN
+            } else {
+                value.len() >= VALUE_MIN && !is_word && !value.starts_with('/')
             };
             is_telling && !public.contains(value)
         };
@@ -71,7 +72,8 @@ impl ValueMask {
 }
 
 fn without_value(text: &str, value: &str) -> String {
-    let (mut out, mut done) = (String::new(), 0);
+    let mut out = String::new();
+    let mut done = 0;
     for (at, _) in text.match_indices(value) {
         let end = at + value.len();
         let is_in_word =
@@ -86,7 +88,8 @@ fn without_value(text: &str, value: &str) -> String {
 
 fn without_passwords(text: &str) -> String {
     let lower = text.to_ascii_lowercase();
-    let (mut out, mut done) = (String::new(), 0);
+    let mut out = String::new();
+    let mut done = 0;
     for (at, _) in lower.match_indices('=') {
         let begin = at + 1;
         if at < done || !PASSWORD_KEYS.iter().any(|key| lower[..begin].ends_with(key)) {
@@ -107,7 +110,8 @@ fn without_passwords(text: &str) -> String {
 
 /// Changes what follows the `://` of each URL in a text.
 fn with_urls(text: &str, change: fn(&str) -> &str) -> String {
-    let (mut out, mut rest) = (String::new(), text);
+    let mut out = String::new();
+    let mut rest = text;
     while let Some((before, after)) = rest.split_once("://") {
         let end = after.find(|c: char| c.is_whitespace() || c == '"').unwrap_or(after.len());
         let url = after[..end].trim_end_matches(',');

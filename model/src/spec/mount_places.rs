@@ -28,7 +28,8 @@ impl AppSpec {
         let whole = |path: &str| clean(&whole(path));
         let arrival_at =
             |at: &str| settled.iter().rfind(|(folder, _)| is_within(at, folder)).map(|(_, it)| *it);
-        let (folder, home) = (whole(&self.folder), whole("~"));
+        let folder = whole(&self.folder);
+        let home = whole("~");
         let mut places: BTreeMap<String, String> = BTreeMap::new();
         // A folder sorts before what it contains.
         for (at, content) in &self.contents {

@@ -79,7 +79,8 @@ impl HomeSpec {
 /// The largest block of an IPv4 subnet that has none of these addresses.
 fn range_without(subnet: &str, fixed: &[Ipv4Addr]) -> Option<String> {
     let (address, prefix) = subnet.split_once('/')?;
-    let (address, prefix) = (address.parse::<Ipv4Addr>().ok()?.to_bits(), prefix.parse::<u32>().ok()?);
+    let address = address.parse::<Ipv4Addr>().ok()?.to_bits();
+    let prefix = prefix.parse::<u32>().ok()?;
     let first = address & !u32::MAX.checked_shr(prefix)?;
     (prefix + 1..=30).find_map(|length| {
         let shift = 32 - length;

@@ -92,7 +92,8 @@ fn clock_minutes(text: &str) -> Option<u16> {
         let sound = (1..=2).contains(&t.len()) && t.bytes().all(|b| b.is_ascii_digit());
         t.parse::<u16>().ok().filter(|n| sound && *n <= max)
     };
-    let (hours, minutes) = (number(hours, 24)?, number(minutes, 59)?);
+    let hours = number(hours, 24)?;
+    let minutes = number(minutes, 59)?;
     match (hours, minutes) {
         (24, 0) => Some(0),
         (24, _) => None,
@@ -121,7 +122,10 @@ pub fn rounded_duration(ms: u64) -> String {
 
 /// Milliseconds for people: `1h30m`, `500ms`.
 pub fn duration_text(ms: u64) -> String {
-    let (h, m, s, rest) = (ms / 3_600_000, ms / 60_000 % 60, ms / 1000 % 60, ms % 1000);
+    let h = ms / 3_600_000;
+    let m = ms / 60_000 % 60;
+    let s = ms / 1000 % 60;
+    let rest = ms % 1000;
     let parts: String = [(h, "h"), (m, "m"), (s, "s"), (rest, "ms")]
         .iter()
         .filter(|(n, _)| *n > 0)

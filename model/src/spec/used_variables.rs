@@ -34,7 +34,8 @@ pub fn names_a_secret(name: &str) -> bool {
 
 /// The names after `$` and `${`.
 fn names_in(text: &str) -> Vec<&str> {
-    let (mut names, mut rest) = (Vec::new(), text);
+    let mut names = Vec::new();
+    let mut rest = text;
     while let Some((_, after)) = rest.split_once('$') {
         rest = after.strip_prefix('$').unwrap_or(after);
         let begun = after.strip_prefix('{').unwrap_or(after);

@@ -284,7 +284,8 @@ mod tests {
 
     #[test]
     fn any_other_change_is_detected() {
-        let (old, web) = (spec(HOME), "web".parse().unwrap());
+        let old = spec(HOME);
+        let web = "web".parse().unwrap();
         let (text, _) = extended(HOME, &entries()).unwrap();
         assert!(!adds_only(&old, &spec(&text.replace("250", "300")), &web));
         assert!(!adds_only(&old, &old, &web));

@@ -297,12 +297,15 @@ fn friends(node: &Node, path: &str, findings: &mut Findings) -> Option<Vec<HomeN
 
 fn spread(node: &Node, path: &str, findings: &mut Findings) -> Option<Vec<HomeName>> {
     let friends = friends(node, path, findings)?;
-    let (count, least, most) = (friends.len(), FRIENDS.start(), FRIENDS.end());
+    let count = friends.len();
+    let least = FRIENDS.start();
+    let most = FRIENDS.end();
     // A backup that has begun may lose a friend.
     if !(least - 1..=*most).contains(&count) {
-        let help = match count < *least {
-            true => "with fewer friends full copies are safer: write `to:` instead",
-            false => "choose those that are most often online",
+        let help = if count < *least {
+            "with fewer friends full copies are safer: write `to:` instead"
+        } else {
+            "choose those that are most often online"
         };
         findings
             .error(node.place, format!("`{path}` needs {least} to {most} friends, not {count}"))
@@ -313,7 +316,8 @@ fn spread(node: &Node, path: &str, findings: &mut Findings) -> Option<Vec<HomeNa
 }
 
 pub(super) fn windows(fields: &mut Fields<'_>, key: &str, findings: &mut Findings) -> Vec<Window> {
-    let (path, mut windows) = (fields.at(key), Vec::new());
+    let path = fields.at(key);
+    let mut windows = Vec::new();
     for (given, place) in fields.take_texts(key, findings) {
         match span_minutes(given).filter(|(from, to)| from != to) {
             Some((from, to)) => windows.push(Window { from, to }),

@@ -47,9 +47,10 @@ fn place(key: &Key, node: &Node, disks: &[&str], findings: &mut Findings) -> Opt
     let mut fields = Fields::of(node, key.place, &format!("backup_places.{}", key.text), findings)?;
     let address = fields.read_needed("address", "/mnt/usb", address, findings);
     let usual_secret = format!("backup/{}", key.text);
-    let secret = match address.as_ref().is_some_and(PlaceAddress::needs_password) {
-        true => fields.need("password", &format!("secret:{usual_secret}"), findings),
-        false => fields.take("password"),
+    let secret = if address.as_ref().is_some_and(PlaceAddress::needs_password) {
+        fields.need("password", &format!("secret:{usual_secret}"), findings)
+    } else {
+        fields.take("password")
     };
     let password = secret.and_then(|node| password(node, &fields.at("password"), &usual_secret, findings));
     let host_keys = host_keys(&mut fields, findings);
@@ -123,7 +124,8 @@ fn address(node: &Node, path: &str, findings: &mut Findings) -> Option<PlaceAddr
 }
 
 fn host_keys(fields: &mut Fields<'_>, findings: &mut Findings) -> Vec<String> {
-    let (path, mut keys) = (fields.at("host_keys"), Vec::new());
+    let path = fields.at("host_keys");
+    let mut keys = Vec::new();
     for (given, place) in fields.take_texts("host_keys", findings) {
         match BackupPlaceSpec::host_key_in(given) {
             Some(key) => keys.push(key),

@@ -33,7 +33,8 @@ pub(super) fn certificate_file(
 
 /// Only the certificates of a PEM file.
 fn certificates_of(text: &str) -> String {
-    let (mut kept, mut inside) = (String::new(), false);
+    let mut kept = String::new();
+    let mut inside = false;
     for line in text.lines().map(str::trim_end) {
         inside |= line == "-----BEGIN CERTIFICATE-----";
         if inside {

@@ -68,15 +68,12 @@ pub(super) fn read(
         fields.take("schedule").and_then(|n| Fields::of(n, n.place, &fields.at("schedule"), findings));
     let schedule = spans.map_or_else(Vec::new, |spans| schedule(spans, findings, wanted));
 
-    let (others, is, has): (&[&str], _, _) = match is_tank {
-        true => {
-            of_tank(&mut fields, target, heating, findings);
-            (&["band", "away"], "a room", "water")
-        }
-        false => {
-            of_room(&mut fields, target, heating, findings);
-            (&["minimum", "surplus", "disinfect"], "a tank", "a room")
-        }
+    let (others, is, has): (&[&str], _, _) = if is_tank {
+        of_tank(&mut fields, target, heating, findings);
+        (&["band", "away"], "a room", "water")
+    } else {
+        of_room(&mut fields, target, heating, findings);
+        (&["minimum", "surplus", "disinfect"], "a tank", "a room")
     };
     for other in others {
         if let Some((key, _)) = fields.take_entry(other).filter(|_| heats.is_some()) {
@@ -125,7 +122,8 @@ fn beside_target(
     target: Option<(f64, Place)>,
     findings: &mut Findings,
 ) -> Option<f64> {
-    let (node, at) = (fields.take(key)?, fields.at(key));
+    let node = fields.take(key)?;
+    let at = fields.at(key);
     let given_c = temperature(node, &at, range, findings)?;
     if given_c > HELD_MAX_C {
         findings
@@ -155,7 +153,8 @@ fn schedule(
 ) -> Vec<ComfortSpan> {
     let mut spans: Vec<(ComfortSpan, Place)> = Vec::new();
     for (key, node) in fields.take_all() {
-        let (path, when) = (&fields.path, days_and_hours(&key.text));
+        let path = &fields.path;
+        let when = days_and_hours(&key.text);
         if when.is_none() {
             findings.error(key.place, format!("`{path}`: `{}` is not a time span", key.text)).help(SPAN_HELP);
         }

@@ -50,9 +50,10 @@ pub fn difference(old: Option<&HomeSpec>, new: &HomeSpec, state: &State) -> Diff
     out.field("address".into(), address(old), address(Some(new)), &consequence);
     out.refusals.extend(taken_address(new, state));
     let router = |spec: &HomeSpec| if spec.router_forwards { "forward".to_owned() } else { String::new() };
-    let consequence = match new.router_forwards {
-        true => "the internet can reach mail, the vault and public sites",
-        false => "the forwards that the home has made are removed",
+    let consequence = if new.router_forwards {
+        "the internet can reach mail, the vault and public sites"
+    } else {
+        "the forwards that the home has made are removed"
     };
     out.field("router".into(), old.map(router).unwrap_or_default(), router(new), consequence);
     heating::of_time_zone(old, new, &mut out);
@@ -403,8 +404,8 @@ fn set<T>(
     consequence: &str,
     out: &mut Difference,
 ) {
-    let (was, now): (BTreeSet<String>, BTreeSet<String>) =
-        (was.iter().map(show).collect(), now.iter().map(show).collect());
+    let was: BTreeSet<String> = was.iter().map(show).collect();
+    let now: BTreeSet<String> = now.iter().map(show).collect();
     for gone in was.difference(&now) {
         out.remove(what.clone(), gone.clone(), consequence);
     }
@@ -421,7 +422,8 @@ fn notify(old: Option<&HomeSpec>, new: &HomeSpec, out: &mut Difference) {
             mail.chain(n.urls().map(|(key, _)| key.to_owned())).collect::<Vec<_>>().join("; ")
         })
     };
-    let (from, to) = (text(old), text(Some(new)));
+    let from = text(old);
+    let to = text(Some(new));
     if from == to && old.and_then(|o| o.notify.as_ref()) != new.notify.as_ref() {
         out.push(Kind::Changed, "notify", "", "", "a login, a URL or the sender");
     } else {
@@ -447,11 +449,10 @@ fn compare_backup_places(old: Option<&HomeSpec>, new: &HomeSpec, out: &mut Diffe
         let words = |spec: Option<&HomeSpec>| {
             spec.and_then(|it| it.backup_places.get(name)).map(backup_place_text).unwrap_or_default()
         };
-        let consequence = match new.backup_places.contains_key(name) {
-            true => "",
-            false => {
-                "the backups there stay, but the home no longer uses them, and no later recovery kit opens them"
-            }
+        let consequence = if new.backup_places.contains_key(name) {
+            ""
+        } else {
+            "the backups there stay, but the home no longer uses them, and no later recovery kit opens them"
         };
         out.field(format!("backup_places.{name}"), words(old), words(Some(new)), consequence);
     }
@@ -530,10 +531,11 @@ fn compare_registries(old: Option<&HomeSpec>, new: &HomeSpec, out: &mut Differen
 }
 
 fn compare_sites(old: Option<&HomeSpec>, new: &HomeSpec, out: &mut Difference) {
-    let (was, now) = (old.map(site_texts).unwrap_or_default(), site_texts(new));
+    let was = old.map(site_texts).unwrap_or_default();
+    let now = site_texts(new);
     for key in was.keys().chain(now.keys()).collect::<BTreeSet<_>>() {
-        let (from, to) =
-            (was.get(key).cloned().unwrap_or_default(), now.get(key).cloned().unwrap_or_default());
+        let from = was.get(key).cloned().unwrap_or_default();
+        let to = now.get(key).cloned().unwrap_or_default();
         let consequence = if from.is_empty() { "`thermidor web` shows what it needs" } else { "" };
         out.field(key.0.clone(), from, to, consequence);
     }

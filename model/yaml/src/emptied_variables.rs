@@ -145,7 +145,8 @@ impl FormerDeclaration<'_> {
         refused: &mut Refused,
         out: &mut Difference,
     ) -> Vec<String> {
-        let (mut warnings, none) = (Vec::new(), BTreeMap::new());
+        let mut warnings = Vec::new();
+        let none = BTreeMap::new();
         for (name, [was, now]) in self.in_both(new) {
             let owner = if now.app.is_some() { name } else { OF_HOME };
             let before = self.variables.map(|all| all.get(owner).unwrap_or(&none));

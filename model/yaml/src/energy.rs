@@ -27,7 +27,8 @@ pub(super) fn read(node: &Node, findings: &mut Findings) -> Option<EnergySpec> {
 }
 
 fn limit(fields: &mut Fields<'_>, findings: &mut Findings) -> Option<HouseLimit> {
-    let (limit, listed) = (fields.take("limit"), fields.take_entry("shed"));
+    let limit = fields.take("limit");
+    let listed = fields.take_entry("shed");
     let names = listed.map_or(&[][..], |(_, node)| items(node, "energy.shed", findings));
     let shed = names
         .iter()

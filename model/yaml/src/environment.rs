@@ -101,7 +101,8 @@ fn env_files(
     let list = if matches!(node.value, Value::Map(_)) { one } else { items(node, path, findings) };
     for item in list {
         let Some(written) = WrittenEnvFile::read(item, path, "path required", findings) else { continue };
-        let (file, place) = (written.file.as_str(), written.place);
+        let file = written.file.as_str();
+        let place = written.place;
         if written.is_raw {
             findings.error(item.place, "`env_file.format` is refused").help("the format is Compose's .env");
         }

@@ -163,7 +163,8 @@ impl<'n> Fields<'n> {
 
     /// The same for a list of single values.
     pub fn take_texts(&mut self, key: &str, findings: &mut Findings) -> Vec<(&'n str, Place)> {
-        let (path, all) = (self.at(key), self.take_items(key, findings));
+        let path = self.at(key);
+        let all = self.take_items(key, findings);
         all.iter().filter_map(|item| Some((text(item, &path, findings)?, item.place))).collect()
     }
 
@@ -317,7 +318,8 @@ where
             None
         }
         Err(_) => {
-            let (from, to) = (range.start(), range.end());
+            let from = range.start();
+            let to = range.end();
             findings.error(
                 node.place,
                 format!("`{path}` must be a whole number from {from} to {to}, not `{given}`"),
@@ -359,7 +361,8 @@ pub(super) fn duration(
         return None;
     };
     if !range_ms.contains(&ms) {
-        let (from, to) = (duration_text(*range_ms.start()), duration_text(*range_ms.end()));
+        let from = duration_text(*range_ms.start());
+        let to = duration_text(*range_ms.end());
         findings.error(node.place, format!("`{path}` is {given}: it must be from {from} to {to}"));
         return None;
     }
@@ -381,7 +384,8 @@ pub(super) fn size(
         return None;
     };
     if !range.contains(&bytes) {
-        let (from, to) = (size_text(*range.start()), size_text(*range.end()));
+        let from = size_text(*range.start());
+        let to = size_text(*range.end());
         let problem = findings
             .error(node.place, format!("`{path}` is {}: it must be from {from} to {to}", size_text(bytes)));
         if given.trim().bytes().all(|b| b.is_ascii_digit()) {
@@ -402,7 +406,8 @@ pub(super) fn temperature(
     match given.parse::<f64>().ok().filter(|v| v.is_finite()) {
         Some(value) if range.contains(&value) => Some(value),
         Some(value) => {
-            let (from, to) = (range.start(), range.end());
+            let from = range.start();
+            let to = range.end();
             let problem =
                 findings.error(node.place, format!("`{path}` is {value} °C: it must be from {from} to {to}"));
             if range.contains(&from_fahrenheit(value)) {

@@ -62,7 +62,8 @@ fn entry(node: &Node, outside: &SpecInputs<'_>, findings: &mut Findings) -> Opti
         Value::Map(_) => Fields::of(node, node.place, "filler", findings)?,
         _ => return service(node, findings),
     };
-    let (image, named) = (fields.take("image"), fields.take("name"));
+    let image = fields.take("image");
+    let named = fields.take("name");
     if WORKER_KEYS.iter().any(|key| node.key_at(key).is_some()) {
         return worker(fields, image, named, outside, findings).map(FillerSpec::Worker);
     }

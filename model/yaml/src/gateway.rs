@@ -39,7 +39,8 @@ pub(super) fn read(key: &Key, node: &Node, home: &HomeSpec, findings: &mut Findi
             .help("name only published ports; without `ports:`, those of mail, web and vault are accepted");
     }
     let sends = sends.and_then(|node| boolean(node, "gateway.sends", findings));
-    let (given, place) = (text(via?, "gateway", findings)?, via?.place);
+    let given = text(via?, "gateway", findings)?;
+    let place = via?.place;
     if given.contains(['.', ':']) || given == home.home.as_str() {
         findings
             .error(place, format!("`gateway` must be the name of a friend, not `{given}`"))
@@ -52,7 +53,8 @@ pub(super) fn read(key: &Key, node: &Node, home: &HomeSpec, findings: &mut Findi
 
 /// Each friend has a list of ports, or `ports:` and `sends:`.
 pub(super) fn passes(settings: &mut Fields<'_>, findings: &mut Findings) -> BTreeMap<HomeName, Passage> {
-    let (mut all, mut owners) = (BTreeMap::new(), BTreeMap::new());
+    let mut all = BTreeMap::new();
+    let mut owners = BTreeMap::new();
     for (key, node) in settings.take_entries("passes", findings) {
         let path = format!("{}.{}", settings.at("passes"), key.text);
         let (ports, sends_a_day) = terms(key, node, &path, findings);

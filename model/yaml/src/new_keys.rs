@@ -47,7 +47,8 @@ pub fn with_keys(text: &str, path: &[&str], keys: &[NewKey]) -> Option<String> {
     let mut root = yaml_tree::parse(body, &mut Findings::default())?;
     let before = plain(&root);
     let entries = mapping(&mut root, path)?;
-    let (first, last) = (entries.first()?.0.place, entries.last()?.0.place);
+    let first = entries.first()?.0.place;
+    let last = entries.last()?.0.place;
     let has_only_these = |grown: &String| {
         let Some(mut root) = yaml_tree::parse(grown, &mut Findings::default()) else { return false };
         let Some(entries) = mapping(&mut root, path) else { return false };

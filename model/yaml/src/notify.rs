@@ -12,7 +12,9 @@ pub(super) fn read(key: &Key, node: &Node, findings: &mut Findings) -> Option<No
     let urls = ["ntfy", "webhook", "heartbeat"].map(|name| (name, fields.take(name)));
     let has_url = urls.iter().any(|(_, node)| node.is_some());
     let [ntfy, webhook, heartbeat] = urls.map(|(name, node)| url_with_token(name, node?, findings));
-    let (mut to, from, mut smtp) = (fields.take("to"), fields.take("from"), fields.take("smtp"));
+    let mut to = fields.take("to");
+    let from = fields.take("from");
+    let mut smtp = fields.take("smtp");
     if !has_url || to.is_some() || from.is_some() || smtp.is_some() {
         to = to.or_else(|| fields.need("to", "[marie@elsewhere.example]", findings));
         smtp = smtp.or_else(|| fields.need("smtp", "{ host: smtp.elsewhere.example }", findings));

@@ -89,7 +89,9 @@ type Replacements<'t> = Vec<(String, &'t str)>;
 
 /// The text with a marker for each private value.
 fn masked(text: &str) -> Result<(String, Replacements<'_>), EditRefusal> {
-    let (mut shown, mut replaced, mut done) = (String::new(), Vec::new(), 0);
+    let mut shown = String::new();
+    let mut replaced = Vec::new();
+    let mut done = 0;
     for (place, name) in private_values(text)? {
         let end = place.offset + place.len;
         let (before, value) =
@@ -118,10 +120,12 @@ pub fn text_for_page(text: &str) -> Result<String, EditRefusal> {
 
 /// The whole new text of home.yaml, from the `present` one and what a person has made of [`text_for_page`].
 pub fn edited_on_page(present: &str, typed: &str) -> Result<String, EditRefusal> {
-    let (present_lines, typed) = (plain_lines(present), plain_lines(typed));
+    let present_lines = plain_lines(present);
+    let typed = plain_lines(typed);
     let (shown, replaced) = masked(&present_lines)?;
     ensure_safe(&shown, &typed)?;
-    let (mut whole, mut rest) = (String::new(), typed.as_str());
+    let mut whole = String::new();
+    let mut rest = typed.as_str();
     for (marker, value) in replaced {
         let (before, after) = rest.split_once(&marker).ok_or(EditRefusal::Hidden)?;
         whole.extend([before, value]);
@@ -136,7 +140,8 @@ pub fn edited_on_page(present: &str, typed: &str) -> Result<String, EditRefusal>
 }
 
 fn ensure_safe(old: &str, new: &str) -> Result<(), EditRefusal> {
-    let (old, new) = (tree(old)?, tree(new)?);
+    let old = tree(old)?;
+    let new = tree(new)?;
     let [old, new]: [BTreeSet<(Vec<&str>, String)>; 2] = [&old, &new].map(|root| {
         leaves(root).into_iter().map(|(path, node)| (path, super::addition::plain(node))).collect()
     });

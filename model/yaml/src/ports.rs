@@ -46,7 +46,8 @@ fn one_port(line: &str, place: Place, path: &str, findings: &mut Findings) -> Op
         Ok(port) => port,
         Err(why) => return refuse(format!("`{line}` is not a port: {why}"), write(8080, 80)),
     };
-    let (published, target) = (port.published.as_ref().map(|ports| *ports.start()), *port.targets.start());
+    let published = port.published.as_ref().map(|ports| *ports.start());
+    let target = *port.targets.start();
     if port.udp {
         return refuse("udp is refused".into(), format!("a service publishes only TCP; for UDP {AS_APP}"));
     }

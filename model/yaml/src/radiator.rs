@@ -159,7 +159,8 @@ fn powers(fields: &mut Fields<'_>, power: Option<(f64, Place)>, findings: &mut F
         && given.is_some() == element.is_some()
         && fallback_w > power_w + element_w
     {
-        let (at, most_w) = (fields.at("fallback"), power_w + element_w);
+        let at = fields.at("fallback");
+        let most_w = power_w + element_w;
         findings
             .error(place, format!("`{at}` is {fallback_w} W, but the radiator has only {most_w} W"))
             .help("write a low power: it is given for as long as the temperature is unknown");

@@ -53,12 +53,13 @@ pub(super) fn read(
         _ => None,
     };
     if known.is_none() && findings.problems.len() == before {
-        let (what, help) = match is_tank {
-            true => ("tank", "give `loss_w_per_k` and `capacity_kj_per_k`, or leave `room:` out"),
-            false => (
+        let (what, help) = if is_tank {
+            ("tank", "give `loss_w_per_k` and `capacity_kj_per_k`, or leave `room:` out")
+        } else {
+            (
                 "room",
                 "give `area` and `built`; or last year's `kwh`; or `loss_w_per_k` and `capacity_kj_per_k`",
-            ),
+            )
         };
         findings.error(node.place, format!("`{path}` must describe the {what} in one way")).help(help);
     }

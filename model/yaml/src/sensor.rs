@@ -103,10 +103,13 @@ pub(super) fn read(
     taken: &[&str],
     findings: &mut Findings,
 ) -> Option<SensorSpec> {
-    let (path, place) = (fields.path.clone(), fields.place);
+    let path = fields.path.clone();
+    let place = fields.place;
     let mut given: Vec<_> = SOURCES.iter().filter_map(|k| fields.take_entry(k)).collect();
     given.sort_by_key(|(key, _)| key.place);
-    let (unit, factor, own_offset) = (fields.take("unit"), fields.take("factor"), fields.take("offset"));
+    let unit = fields.take("unit");
+    let factor = fields.take("factor");
+    let own_offset = fields.take("offset");
     let sources: Vec<&str> = SOURCES.iter().copied().filter(|source| of.takes(source)).collect();
     let one_of = format!("give one of {}", sources.join(", "));
     let before = findings.problems.len();
@@ -326,7 +329,8 @@ fn http_login(
     let path = fields.at("headers");
     let mut headers = BTreeMap::new();
     for (key, node) in fields.take_entries("headers", findings) {
-        let (name, at) = (&key.text, format!("{path}.{}", key.text));
+        let name = &key.text;
+        let at = format!("{path}.{}", key.text);
         let is_login = name.eq_ignore_ascii_case("authorization");
         if name.is_empty() || !name.chars().all(|c| c.is_ascii_alphanumeric() || matches!(c, '-' | '_')) {
             findings

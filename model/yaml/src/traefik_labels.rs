@@ -237,7 +237,8 @@ impl Translation {
             _ => {}
         }
         for router in routers {
-            let (mut stripped, mut redirects) = (Vec::new(), false);
+            let mut stripped = Vec::new();
+            let mut redirects = false;
             for middleware in labels.get("routers", router, "middlewares").into_iter().flat_map(listed) {
                 if let Some(prefixes) = labels.get("middlewares", middleware, "stripprefix.prefixes") {
                     stripped.extend(listed(prefixes).filter_map(site_path));

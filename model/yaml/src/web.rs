@@ -147,7 +147,8 @@ fn server(
             None
         }
         [] => {
-            let (place, name) = (first_site?, ServiceName::new(SERVER).ok()?);
+            let place = first_site?;
+            let name = ServiceName::new(SERVER).ok()?;
             if spec.services.contains_key(&name) {
                 findings
                     .error(

@@ -80,7 +80,8 @@ fn site(node: &Node, path: &str, findings: &mut Findings) -> Option<SiteDraft> {
         findings.error(place, format!("`{path}`: `{given}` is not a host name")).help(advice(given));
         return None;
     };
-    let (part, is_signed_at_home) = (part.map(str::to_string), authority.is_some());
+    let part = part.map(str::to_string);
+    let is_signed_at_home = authority.is_some();
     (findings.problems.len() == before).then_some(SiteDraft {
         name,
         path: prefix,
@@ -233,9 +234,10 @@ impl SiteDraft {
         if meant.is_empty() {
             let which = self.part.as_ref().map_or_else(String::new, |part| format!(" `{part}`"));
             let names: Vec<&str> = reachable.iter().map(|name| name.as_str()).collect();
-            let help = match names.is_empty() {
-                true => "leave `network_mode: none` out of its Compose file".to_string(),
-                false => format!("write one of these: {}", names.join(", ")),
+            let help = if names.is_empty() {
+                "leave `network_mode: none` out of its Compose file".to_string()
+            } else {
+                format!("write one of these: {}", names.join(", "))
             };
             return Err((format!("the app has no part{which} with a network"), help));
         }

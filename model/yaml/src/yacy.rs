@@ -19,7 +19,8 @@ const VOLUME_MIN: u64 = 5 << 30;
 const BESIDE_HEAP_MIB: u64 = 300;
 
 pub(super) fn read(mut fields: Fields<'_>, findings: &mut Findings) -> Option<YacySpec> {
-    let (mut yacy, before) = (YacySpec::default(), findings.problems.len());
+    let mut yacy = YacySpec::default();
+    let before = findings.problems.len();
     if let Some(node) = fields.take("network")
         && let Some(given) = text(node, &fields.at("network"), findings)
     {
@@ -64,7 +65,9 @@ fn sites(items: &[Node], path: &str, findings: &mut Findings) -> Vec<CrawledSite
 }
 
 fn site(node: &Node, path: &str, findings: &mut Findings) -> Option<CrawledSite> {
-    let (mut url, mut depth, mut every_ms) = (Some(node), None, None);
+    let mut url = Some(node);
+    let mut depth = None;
+    let mut every_ms = None;
     if matches!(node.value, Value::Map(_)) {
         let mut fields = Fields::of(node, node.place, path, findings)?;
         url = fields.need("url", "https://example.org/", findings);

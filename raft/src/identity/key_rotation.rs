@@ -148,7 +148,8 @@ impl Node {
 
     /// Stores an identity beside the current one.
     async fn make_ready(&self, parts: Parts, key: &MemberKey) -> Result<(), StepError> {
-        let (place, key_pem) = (prepared_dir(&self.0.data), key.pem());
+        let place = prepared_dir(&self.0.data);
+        let key_pem = key.pem();
         let storing = tokio::task::spawn_blocking(move || {
             durable_file::remove_dir_if_there(&place)
                 .map_err(|e| IdentityError::Io("identity.next".into(), e))?;
@@ -204,7 +205,8 @@ async fn step(
     state: &State,
     safe_since: &mut Option<(u64, Instant)>,
 ) -> Result<bool, StepError> {
-    let (me, number) = (node.id(), state.keys.number);
+    let me = node.id();
+    let number = state.keys.number;
     if number == 0 || !state.members.contains_key(&me) {
         return Ok(true);
     }
@@ -327,7 +329,8 @@ pub(crate) fn send_keys(node: &Node, from: NodeId, body: &[u8]) -> Result<Bytes,
 
 /// Seals every secret again, under the new home key. A secret that no key opens stays as it is.
 async fn reseal(node: &Node, state: &State) -> Result<(), StepError> {
-    let (identity, number) = (node.identity(), state.keys.number);
+    let identity = node.identity();
+    let number = state.keys.number;
     let mut secrets = state.secrets.clone();
     for (name, sealed) in &mut secrets {
         match identity.open(name, sealed) {

@@ -323,7 +323,8 @@ impl Signature {
     /// begin with words that name its purpose.
     pub(crate) fn new(own: &CertifiedKey, message: &[u8]) -> Option<Self> {
         let signer = own.key.choose_scheme(&[SignatureScheme::ECDSA_NISTP256_SHA256])?;
-        let (key, bytes) = (own.key.public_key()?.to_vec(), signer.sign(message).ok()?);
+        let key = own.key.public_key()?.to_vec();
+        let bytes = signer.sign(message).ok()?;
         Some(Self { key, bytes })
     }
 

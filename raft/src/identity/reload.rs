@@ -20,7 +20,8 @@ pub(crate) fn prepared_dir(data: &Path) -> PathBuf {
 
 /// Replaces the current identity by the prepared one, and deletes the old keys.
 pub(crate) fn adopt(data: &Path) -> Result<Identity, IdentityError> {
-    let (next, place) = (prepared_dir(data), dir_of(data));
+    let next = prepared_dir(data);
+    let place = dir_of(data);
     renameat_with(CWD, &next, CWD, &place, RenameFlags::EXCHANGE)
         .map_err(|e| io_error(&place)(io::Error::from(e)))?;
     durable_file::sync_dir(data).map_err(io_error(data))?;
@@ -34,14 +35,16 @@ impl Identity {
     /// for them at the addresses there, and follows changes of those for as long as these credentials are in use. A
     /// separate thread reads the files; if it can't, it tries again.
     pub fn follow_files(&self, data: &Path) -> Result<(), IdentityError> {
-        let (watch, seen) = (FolderWatch::new(data), stamps(data));
+        let watch = FolderWatch::new(data);
+        let seen = stamps(data);
         let known = |authority_pem: &str| {
             members_file::known(data, authority_pem).map_err(io_error(&data.join("members.json")))
         };
         self.credentials().set_trusted(known(&self.authority_pem)?)?;
         let addresses = self.addresses().clone();
         addresses.set(members_file::read(data).map_err(io_error(&data.join("members.json")))?);
-        let (credentials, data) = (Arc::downgrade(self.credentials()), data.to_path_buf());
+        let credentials = Arc::downgrade(self.credentials());
+        let data = data.to_path_buf();
         std::thread::Builder::new()
             .name("papers".into())
             .spawn(move || look(&credentials, &addresses, &data, &watch, seen))
@@ -66,9 +69,10 @@ fn look(
     mut seen: Stamps,
 ) {
     loop {
-        match stamps(data) == seen {
-            true => watch.wait(),
-            false => std::thread::sleep(POLL_EVERY),
+        if stamps(data) == seen {
+            watch.wait()
+        } else {
+            std::thread::sleep(POLL_EVERY)
         }
         let Some(credentials) = credentials.upgrade() else { return };
         let now = stamps(data);

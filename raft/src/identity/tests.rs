@@ -83,8 +83,10 @@ pub(crate) mod testing {
 #[test]
 fn known_members_are_verified_by_key_and_new_ones_by_the_authority() {
     use rustls::pki_types::UnixTime;
-    let (old, new) = (Authority::generate(&home()).unwrap(), Authority::generate(&home()).unwrap());
-    let (marie, thief) = (MemberKey::generate().unwrap(), MemberKey::generate().unwrap());
+    let old = Authority::generate(&home()).unwrap();
+    let new = Authority::generate(&home()).unwrap();
+    let marie = MemberKey::generate().unwrap();
+    let thief = MemberKey::generate().unwrap();
     let shows = |authority: &Authority, key: &MemberKey, node| {
         let pem = authority.issue(key, &home(), node, 1).unwrap();
         CertificateDer::from_pem_slice(pem.as_bytes()).unwrap()
@@ -131,7 +133,8 @@ fn known_members_are_verified_by_key_and_new_ones_by_the_authority() {
 
 #[test]
 fn an_authority_with_a_wrong_key_is_refused() {
-    let (one, other) = (Authority::generate(&home()).unwrap(), Authority::generate(&home()).unwrap());
+    let one = Authority::generate(&home()).unwrap();
+    let other = Authority::generate(&home()).unwrap();
     assert!(Authority::load(one.pem(), one.key_pem()).is_ok());
     assert!(Authority::load(one.pem(), other.key_pem()).is_err());
 }

@@ -137,17 +137,16 @@ async fn watch(
         let unanswered = {
             let now = metrics.borrow_watched();
             let others = now.membership_config.voter_ids().any(|id| id != now.id);
-            match now.state == ServerState::Leader && others {
-                false => None,
-                true => {
-                    let began = match leading_since {
-                        Some((term, began)) if term == now.current_term => began,
-                        _ => Instant::now(),
-                    };
-                    leading_since = Some((now.current_term, began));
-                    let answered = now.last_quorum_acked.map(|at| elapsed(&at));
-                    Some(answered.map_or(began.elapsed(), |ago| ago.min(began.elapsed())))
-                }
+            if now.state == ServerState::Leader && others {
+                let began = match leading_since {
+                    Some((term, began)) if term == now.current_term => began,
+                    _ => Instant::now(),
+                };
+                leading_since = Some((now.current_term, began));
+                let answered = now.last_quorum_acked.map(|at| elapsed(&at));
+                Some(answered.map_or(began.elapsed(), |ago| ago.min(began.elapsed())))
+            } else {
+                None
             }
         };
         let Some(unanswered) = unanswered else {

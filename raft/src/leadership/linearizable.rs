@@ -45,9 +45,10 @@ async fn serve(raft: Raft, muted: Silenced, mut callers: mpsc::Receiver<Caller>)
             sharing.push(caller);
         }
         // A round sends heartbeats, and a leader without a majority must not send any for a while.
-        let result = match muted.is_silent() {
-            true => Err(CallError::NoQuorum("no majority of the voters answers this leader".into())),
-            false => round(&raft).await,
+        let result = if muted.is_silent() {
+            Err(CallError::NoQuorum("no majority of the voters answers this leader".into()))
+        } else {
+            round(&raft).await
         };
         for caller in sharing {
             // Err: the caller has stopped waiting.

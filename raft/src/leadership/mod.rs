@@ -75,9 +75,10 @@ fn derive_leadership(metrics: &RaftMetrics<C>, before: &Leadership, handed_ns: u
         (false, _) => 0,
     };
     let is_armed = voters.iter().copied().any(is_stand_in);
-    let by_election = match same {
-        true => before.by_election,
-        false => is_me && !alone && !is_armed && boottime_ns().saturating_sub(handed_ns) > HANDED_NS,
+    let by_election = if same {
+        before.by_election
+    } else {
+        is_me && !alone && !is_armed && boottime_ns().saturating_sub(handed_ns) > HANDED_NS
     };
     let failed = metrics.running_state.as_ref().err().map(ToString::to_string);
     let leader = if failed.is_none() { metrics.current_leader } else { None };

@@ -48,7 +48,8 @@ mod tests {
             (None, 0),
             (behind(2, 2, Some(7)), 0),
         ];
-        let (mut log, start) = (PartnerLog::default(), Instant::now());
+        let mut log = PartnerLog::default();
+        let start = Instant::now();
         for (second, (seen, still_s)) in (0..).zip(looks) {
             let still = log.look(seen, start + Duration::from_secs(second));
             assert_eq!(still, Duration::from_secs(still_s), "after {second} s");

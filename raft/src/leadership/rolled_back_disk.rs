@@ -77,9 +77,10 @@ pub(crate) async fn ensure_same_history(node: &Node, from: NodeId) -> Result<(),
     let is_doubtful = is_unheard
         && is_only_voter(node)
         && matches!(Box::pin(ask(node, from)).await, None | Some(Answer::OtherHistory));
-    match is_doubtful || split_home::has_stopped(node) {
-        true => Err(RequestError::Failed("this member may have another history than the caller".into())),
-        false => Ok(()),
+    if is_doubtful || split_home::has_stopped(node) {
+        Err(RequestError::Failed("this member may have another history than the caller".into()))
+    } else {
+        Ok(())
     }
 }
 
@@ -204,7 +205,8 @@ fn await_silent_members(node: &Node, awaited_at: &mut BTreeMap<NodeId, Instant>)
     if !is_only_voter(node) {
         return;
     }
-    let (silent_ms, limit) = (node.silent_ms(), slowness::stretched(SILENT));
+    let silent_ms = node.silent_ms();
+    let limit = slowness::stretched(SILENT);
     for id in node.state().borrow().members.keys().filter(|id| **id != node.id()) {
         let at = awaited_at.entry(*id).or_insert_with(Instant::now);
         let is_silent = silent_ms.get(id).is_none_or(|ms| Duration::from_millis(*ms) > limit);

@@ -76,7 +76,8 @@ pub(super) fn believed(
     key_of: impl Fn(NodeId) -> Option<String>,
 ) -> Option<Sighting> {
     let member: NodeId = service.get_property_val_str("member")?.parse().ok()?;
-    let (key, mut addresses) = (key_of(member), addresses(service));
+    let key = key_of(member);
+    let mut addresses = addresses(service);
     // The identifier does not matter here: a member that was off during a key rotation has another one.
     if let Some(signed) = key.as_deref().and_then(|key| signed_ips(service, member, key)) {
         // The address records name those of this network, and anybody can add to them.
@@ -90,7 +91,8 @@ pub(super) fn believed(
 /// The addresses in an announcement, if the key with this hash has signed them.
 fn signed_ips<'a>(service: &'a ResolvedService, member: NodeId, key_hash: &str) -> Option<&'a [u8]> {
     let ips = property(service, "ips")?;
-    let (key, bytes) = (property(service, "key")?.to_vec(), property(service, "signature")?.to_vec());
+    let key = property(service, "key")?.to_vec();
+    let bytes = property(service, "signature")?.to_vec();
     let signature = Signature { key, bytes };
     signature.is_by(key_hash, &message(member, service.get_port(), ips)).then_some(ips)
 }
@@ -171,7 +173,8 @@ mod tests {
 
     #[test]
     fn nothing_is_believed_that_the_members_key_has_not_signed() {
-        let ((own, hash), (other, _)) = (key(), key());
+        let (own, hash) = key();
+        let (other, _) = key();
         let believe = |service: &ResolvedService| believed(service, ID, |_| Some(hash.clone()));
         let real = || announced(&own, &ips());
         let elsewhere: IpAddr = "192.168.178.2".parse().unwrap();

@@ -150,7 +150,8 @@ mod tests {
     #[test]
     fn a_clock_that_is_set_by_years_neither_ends_an_invitation_nor_prolongs_it() {
         let admits = |now_ms, is_in_time| {
-            let (mut state, expires_ms) = (joined(1), 50 * YEAR_MS);
+            let mut state = joined(1);
+            let expires_ms = 50 * YEAR_MS;
             done(&mut state, Command::Invite { token_hash: "t".into(), expires_ms });
             let command = Command::Join {
                 token_hash: "t".into(),

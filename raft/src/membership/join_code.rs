@@ -95,7 +95,8 @@ pub async fn token_of(code: &str, addresses: &[SocketAddr]) -> Result<Token, Cod
     let tls = Arc::new(
         thermidor_tls::client(Arc::new(TrustAnyServer), None).map_err(identity::IdentityError::from)?,
     );
-    let (mut last, mut is_wrong) = (String::from("none was found"), false);
+    let mut last = String::from("none was found");
+    let mut is_wrong = false;
     for address in addresses {
         let (guest, host) = ids();
         let (exchange, half) = Spake2::<Ed25519Group>::start_a(&Password::new(&digits), &guest, &host);

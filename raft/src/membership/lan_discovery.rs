@@ -117,7 +117,8 @@ pub(crate) async fn follow(node: Node, port: u16) {
 async fn announce_and_listen(node: &Node, port: u16) -> Result<(), mdns_sd::Error> {
     let responder = Responder::new()?;
     let ips = responder.ips(floating(node)).await;
-    let (home, own_id) = (node.identity().own.home.to_string(), id(node));
+    let home = node.identity().own.home.to_string();
+    let own_id = id(node);
     let announcement = Announcement { home: &home, id: &own_id, member: node.id(), port, ips: &ips };
     let own = node.identity().credentials().own();
     responder.0.register(announcement.service(&own)?.enable_addr_auto())?;
@@ -157,9 +158,10 @@ fn take(node: &Node, own_id: &str, service: &ResolvedService) {
     }
     let floating = floating(node);
     addresses.retain(|address| Some(address.ip()) != floating);
-    let is_new = match is_signed {
-        true => node.pool().addresses.add_candidates(member, addresses.clone()),
-        false => node.pool().addresses.set_unsigned(member, addresses.clone()),
+    let is_new = if is_signed {
+        node.pool().addresses.add_candidates(member, addresses.clone())
+    } else {
+        node.pool().addresses.set_unsigned(member, addresses.clone())
     };
     if is_new {
         tracing::info!(member, ?addresses, is_signed, "found a member at another address");

@@ -54,7 +54,8 @@ pub(crate) async fn follow(node: Node) {
 
 /// Sends this member's address to the home whenever it differs from the one in the state.
 pub(crate) async fn publish(node: Node) {
-    let (mut state, mut address) = (node.state(), node.0.address.subscribe());
+    let mut state = node.state();
+    let mut address = node.0.address.subscribe();
     let mut is_published = false;
     loop {
         let own = *address.borrow_and_update();

@@ -117,7 +117,8 @@ mod tests {
         // Bound, so that nobody else gets the port, but not listening.
         let closed = tokio::net::TcpSocket::new_v4().unwrap();
         closed.bind("127.0.0.1:0".parse().unwrap()).unwrap();
-        let (open, closed) = (open.local_addr().unwrap(), closed.local_addr().unwrap());
+        let open = open.local_addr().unwrap();
+        let closed = closed.local_addr().unwrap();
         let ports = [open.port(), closed.port()];
         assert_eq!(blocked(open.ip(), &ports, open.port()).await, [0; 0]);
         assert_eq!(blocked(open.ip(), &ports, closed.port()).await, [closed.port()]);

@@ -284,9 +284,10 @@ impl Node {
         self.set_voters(voters, deadline).await?;
         let command = Command::Leave { node };
         // A witness removes others only as the leader. If it has just lost its vote, the next leader has to be asked.
-        let outcome = match self.identity().own.role == Role::Witness && node != self.id() {
-            true => self.propose_as_leader(command, deadline).await,
-            false => self.propose_once(command, deadline).await,
+        let outcome = if self.identity().own.role == Role::Witness && node != self.id() {
+            self.propose_as_leader(command, deadline).await
+        } else {
+            self.propose_once(command, deadline).await
         };
         match outcome? {
             Outcome::Refused(refusal) => Err(MembershipError::Refused(Box::new(refusal.problem()))),

@@ -222,7 +222,8 @@ async fn open_storage(
     reserve: &Reserve,
     version: Version,
 ) -> Result<(LogStore, StateMachine), StartError> {
-    let (dir, kept) = (rescue::raft_dir(data), reserve.clone());
+    let dir = rescue::raft_dir(data);
+    let kept = reserve.clone();
     let is_being_founded = bootstrap::is_unfinished(data).map_err(io("can't open the home's log"))?;
     let opening = tokio::task::spawn_blocking(move || {
         durable_file::make_dir(&dir)?;

@@ -36,7 +36,8 @@ impl ConsensusThread {
             stop: CancellationToken::new(),
             ended: CancellationToken::new(),
         };
-        let (stop_on_drop, there) = (this.stop.clone().drop_guard(), this.clone());
+        let stop_on_drop = this.stop.clone().drop_guard();
+        let there = this.clone();
         let (answer, answered) = oneshot::channel();
         let run = move || {
             let _ended = there.ended.clone().drop_guard();

@@ -122,7 +122,8 @@ mod tests {
     #[test]
     fn a_found_address_is_tried_in_turn_until_the_state_has_a_new_one() {
         let addresses = Addresses::default();
-        let (old, new) = (at("192.168.1.11:7470"), at("192.168.178.20:7470"));
+        let old = at("192.168.1.11:7470");
+        let new = at("192.168.178.20:7470");
         assert!(!addresses.add_candidates(2, vec![new]), "nobody knows a member 2");
         addresses.set([(2, old)].into());
         assert_eq!((addresses.to_try(2, 0), addresses.to_try(2, 1)), (Some(old), Some(old)));
@@ -140,7 +141,9 @@ mod tests {
     #[test]
     fn neither_unsigned_nor_repeated_announcements_displace_a_signed_one() {
         let addresses = Addresses::default();
-        let (old, older, new) = (at("192.168.1.11:7470"), at("192.168.0.11:7470"), at("192.168.178.20:7470"));
+        let old = at("192.168.1.11:7470");
+        let older = at("192.168.0.11:7470");
+        let new = at("192.168.178.20:7470");
         let tried = || (0..100).filter_map(|attempt| addresses.to_try(2, attempt)).collect::<BTreeSet<_>>();
         addresses.set([(2, old)].into());
         assert!(addresses.add_candidates(2, vec![new]));

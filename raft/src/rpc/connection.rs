@@ -380,7 +380,8 @@ async fn reconnect_on_demand(
     wanted: Arc<Notify>,
     failures: Arc<Failures>,
 ) {
-    let (mut pause, mut round) = (DIAL_BACKOFF.first, 0);
+    let mut pause = DIAL_BACKOFF.first;
+    let mut round = 0;
     let dial_max = if dial.is_here { DIAL_HERE_MAX } else { slowness::stretched(DIAL_MAX) };
     loop {
         wanted.notified().await;
@@ -411,7 +412,9 @@ async fn reconnect_on_demand(
 
 /// Starts the two tasks of a connection.
 fn start_tasks(stream: TlsStream<MonitoredStream<TcpStream>>, dial: &Dial) -> Arc<Link> {
-    let (target, lane, is_here) = (dial.target, dial.lane, dial.is_here);
+    let target = dial.target;
+    let lane = dial.lane;
+    let is_here = dial.is_here;
     let flow = stream.get_ref().0.flow();
     let (read, write) = tokio::io::split(stream);
     let (queue, frames) = mpsc::channel(QUEUE_MAX);
@@ -429,7 +432,8 @@ fn start_tasks(stream: TlsStream<MonitoredStream<TcpStream>>, dial: &Dial) -> Ar
         nudged: AtomicU64::new(0),
         silence: silence.clone(),
     };
-    let (ending, refused_at) = (closed.clone(), dial.refused_at.clone());
+    let ending = closed.clone();
+    let refused_at = dial.refused_at.clone();
     tokio::spawn(async move {
         let outcome = closed.run_until_cancelled(write_frames(write, frames)).await;
         if let Some(Err(e)) = outcome {

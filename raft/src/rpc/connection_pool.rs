@@ -143,9 +143,12 @@ impl ConnectionPool {
             is_here,
             tls: self.tls.clone(),
             generation: self.generation,
-            address: Box::new(move |attempt| match is_here {
-                true => addresses.to_try_here(target, attempt),
-                false => addresses.to_try(target, attempt),
+            address: Box::new(move |attempt| {
+                if is_here {
+                    addresses.to_try_here(target, attempt)
+                } else {
+                    addresses.to_try(target, attempt)
+                }
             }),
             reached_from: Box::new(move |own| *reached_from.lock() = Some(own)),
             seen_generation: Box::new(move |generation| raise_to(&highest, generation)),
@@ -186,9 +189,10 @@ impl ConnectionPool {
         body: Bytes,
         deadline: Instant,
     ) -> Result<Bytes, RequestError> {
-        let line = match body.len() > LARGE {
-            true => self.lines(target, lane).large.get_or_init(|| self.open(target, lane, true)).clone(),
-            false => self.connection(target, lane),
+        let line = if body.len() > LARGE {
+            self.lines(target, lane).large.get_or_init(|| self.open(target, lane, true)).clone()
+        } else {
+            self.connection(target, lane)
         };
         let answer = line.call(&self.version.added_to(verb), body, Duration::ZERO, deadline).await;
         self.note_expelled(&answer);
@@ -231,9 +235,10 @@ impl ConnectionPool {
             )
         };
         let asking = hedged(lines.order(), grace, lane.hedge_after(), reached, ask);
-        let (way, answer) = match verb == LEASE {
-            true => lines.leases.watch(self.heartbeat + lane.hedge_after(), asking).await,
-            false => asking.await,
+        let (way, answer) = if verb == LEASE {
+            lines.leases.watch(self.heartbeat + lane.hedge_after(), asking).await
+        } else {
+            asking.await
         };
         if let Some(quick) = way {
             lines.quick.store(quick, Relaxed);

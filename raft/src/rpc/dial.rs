@@ -160,7 +160,8 @@ mod tests {
 
     #[test]
     fn a_member_is_absent_only_while_a_long_series_of_failures_lasts() {
-        let (failures, began) = (Failures::default(), Instant::now());
+        let failures = Failures::default();
+        let began = Instant::now();
         let at = |ms: u64| began + Duration::from_millis(ms);
         for ms in (0..8_000).step_by(400) {
             failures.note(at(ms));

@@ -118,9 +118,10 @@ pub(crate) fn serve<'a>(
     };
     if !node.pool().version.is_understood(sent_verb) {
         // The caller must get an answer: one that hears nobody takes the others for dead, and switches their heaters off.
-        return match is_for_the_leader(verb) {
-            true => at_once(Err(RequestError::NotLeader(None))),
-            false => failed("it runs another version of thermidor"),
+        return if is_for_the_leader(verb) {
+            at_once(Err(RequestError::NotLeader(None)))
+        } else {
+            failed("it runs another version of thermidor")
         };
     }
     match verb {
@@ -188,9 +189,12 @@ async fn raft(node: &Node, from: NodeId, verb: &str, body: Bytes) -> Result<Byte
     let failed = |e: &dyn std::error::Error| RequestError::Failed(e.to_string());
     // A restarted member must not vote yet (see Node::start), except for a transfer of leadership: the leader that it
     // may have promised not to vote for another asks for that vote itself.
-    let may_vote = |handed: bool| match handed || Instant::now() >= node.0.votes_from {
-        true => Ok(()),
-        false => Err(RequestError::Failed("this member has just started and can't vote yet".into())),
+    let may_vote = |handed: bool| {
+        if handed || Instant::now() >= node.0.votes_from {
+            Ok(())
+        } else {
+            Err(RequestError::Failed("this member has just started and can't vote yet".into()))
+        }
     };
     match verb {
         "raft/vote" => {

@@ -127,9 +127,10 @@ struct OtherHistory(NodeId);
 impl Peer {
     /// Whether the log may be sent to this member.
     fn may_send(&self) -> Result<(), Unreachable<C>> {
-        match self.network.awaited_members.contains(self.target) {
-            true => Err(Unreachable::new(&LogLengthUnknown(self.target))),
-            false => Ok(()),
+        if self.network.awaited_members.contains(self.target) {
+            Err(Unreachable::new(&LogLengthUnknown(self.target)))
+        } else {
+            Ok(())
         }
     }
 
@@ -199,7 +200,8 @@ impl RaftNetworkV2<C> for Peer {
         request: AppendEntriesRequest<C>,
         option: RPCOption,
     ) -> Result<AppendResult<C>, RPCError<C>> {
-        let (previous, last) = (request.prev_log_id, request.last_log_id());
+        let previous = request.prev_log_id;
+        let last = request.last_log_id();
         let answer = self.append(request, option).await?;
         answer
             .into_result(previous, last)

@@ -67,7 +67,8 @@ pub(crate) async fn serve(listener: TcpListener, node: Node) {
     loop {
         match listener.accept().await {
             Ok((stream, from)) => {
-                let (acceptor, places) = (acceptor.clone(), places.clone());
+                let acceptor = acceptor.clone();
+                let places = places.clone();
                 let serving = node.clone();
                 node.spawn(async move {
                     if let Err(why) = accept_connection(stream, acceptor, serving, &places).await {
@@ -127,9 +128,10 @@ fn note_generation(node: &Node, ip: IpAddr, member: NodeId, generation: u64) {
     // After a rescue this machine's own guard may still have the old certificate.
     let is_outdated = generation < node.identity().generation && member != node.id();
     let mut callers = node.0.outdated_callers.lock();
-    match is_outdated {
-        true => callers.insert(ip, Instant::now()),
-        false => callers.remove(&ip),
+    if is_outdated {
+        callers.insert(ip, Instant::now())
+    } else {
+        callers.remove(&ip)
     };
 }
 

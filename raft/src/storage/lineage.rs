@@ -30,7 +30,8 @@ pub(crate) struct Lineage {
 impl Lineage {
     /// `voters` is their number before this entry.
     pub(crate) fn apply(&mut self, entry: &EntryOf<C>, voters: usize) {
-        let (index, term) = (entry.log_id.index, entry.log_id.leader_id.term);
+        let index = entry.log_id.index;
+        let term = entry.log_id.leader_id.term;
         self.since.get_or_insert(index);
         if voters > 1 {
             self.until = index;
@@ -82,7 +83,8 @@ mod tests {
     }
 
     fn split(one: &str, other: &str) -> [bool; 2] {
-        let (one, other) = (lineage(one), lineage(other));
+        let one = lineage(one);
+        let other = lineage(other);
         [one.has_split_from(&other), other.has_split_from(&one)]
     }
 

@@ -34,7 +34,8 @@ impl Change {
         let (index, rest) = rest.split_first_chunk::<8>()?;
         let (length, rest) = rest.split_first_chunk::<8>()?;
         let (bytes, rest) = rest.split_at_checked(usize::try_from(u64::from_le_bytes(*length)).ok()?)?;
-        let (index, bytes) = (u64::from_le_bytes(*index), bytes.to_vec());
+        let index = u64::from_le_bytes(*index);
+        let bytes = bytes.to_vec();
         let change = match *kind {
             1 => Self::Entry { index, bytes },
             2 => Self::Vote(bytes),

@@ -90,7 +90,9 @@ impl LogFile {
 
     fn begin(&mut self) -> io::Result<()> {
         self.has_purged = false;
-        let (read, path, reserve) = (self.records.reader()?, self.dir.join(SHORTER), self.reserve.clone());
+        let read = self.records.reader()?;
+        let path = self.dir.join(SHORTER);
+        let reserve = self.reserve.clone();
         let write = move || Records::create(&path, read()?, &reserve);
         let thread = std::thread::Builder::new().name("raft-shorten".into()).spawn(write)?;
         self.shortening = Some(Shortening { thread, since: Vec::new() });

@@ -192,8 +192,8 @@ mod tests {
 
     #[test]
     fn an_interrupted_conversion_is_repeated_or_finished() {
-        let (whole, retired_by_a_release) =
-            (after(&history()), Contents { vote: Some(vec![2]), entries: [].into(), ..after(&history()) });
+        let whole = after(&history());
+        let retired_by_a_release = Contents { vote: Some(vec![2]), entries: [].into(), ..after(&history()) };
         // What is in redb, whether that file was replaced, and what was prepared.
         for (old, is_replaced, prepared) in [
             (&whole, false, after(&history()[..2])),

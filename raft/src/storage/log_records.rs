@@ -142,7 +142,8 @@ impl Records {
 
     /// Applies the records before `limit`, up to the first invalid one. Also returns where they end.
     fn replay(&self, limit: u64) -> io::Result<(Contents, u64)> {
-        let (mut contents, mut at) = (Contents::default(), BLOCK as u64);
+        let mut contents = Contents::default();
+        let mut at = BLOCK as u64;
         while at < limit
             && let Some(changes) = self.record_at(at)?
         {
@@ -156,7 +157,8 @@ impl Records {
     fn record_at(&self, at: u64) -> io::Result<Option<Vec<u8>>> {
         let changes_at = at + PREFIX_BYTES as u64;
         let Some(left) = self.length.checked_sub(changes_at) else { return Ok(None) };
-        let (mut length, mut checksum) = ([0; 8], [0; blake3::OUT_LEN]);
+        let mut length = [0; 8];
+        let mut checksum = [0; blake3::OUT_LEN];
         self.file.read_exact_at(&mut length, at)?;
         self.file.read_exact_at(&mut checksum, at + 8)?;
         let length = u64::from_le_bytes(length);
@@ -310,7 +312,8 @@ mod tests {
 
     #[test]
     fn records_of_another_file_or_another_place_do_not_count() {
-        let (written, earlier) = (Written::new(), Written::new());
+        let written = Written::new();
+        let earlier = Written::new();
         let end = written.ends[2];
         written.assert_goes_on(&[&written.bytes[..end], &earlier.bytes[end..]].concat(), 2);
         written.assert_goes_on(&[&written.bytes[..end], &written.bytes[written.ends[3]..]].concat(), 2);

@@ -282,7 +282,8 @@ impl Writer {
             match job {
                 Job::Append(added, _) => {
                     for entry in added {
-                        let (index, bytes) = (entry.index(), codec::encode(Arc::as_ref(entry))?);
+                        let index = entry.index();
+                        let bytes = codec::encode(Arc::as_ref(entry))?;
                         if let Some(kept) = self.memory.lock().entries.get_mut(&index) {
                             kept.bytes = bytes.len();
                         }
@@ -457,7 +458,8 @@ mod tests {
 
     #[tokio::test]
     async fn the_commit_mark_is_written_although_no_entry_follows_and_never_goes_back() {
-        let (dir, after_crash) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+        let dir = tempfile::tempdir().unwrap();
+        let after_crash = tempfile::tempdir().unwrap();
         let mut log = filled(dir.path()).await;
         // The first while the writer still waits for more jobs, the second when it sleeps.
         for index in [2, 3] {
@@ -479,8 +481,8 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         filled(dir.path()).await.close();
         let path = dir.path().join("log");
-        let (mut bytes, vote) =
-            (std::fs::read(&path).unwrap(), codec::encode(&Some(VoteOf::<C>::new(1, 1))).unwrap());
+        let mut bytes = std::fs::read(&path).unwrap();
+        let vote = codec::encode(&Some(VoteOf::<C>::new(1, 1))).unwrap();
         let at = bytes.windows(vote.len()).position(|found| found == vote.as_slice()).unwrap();
         bytes[at] ^= 1;
         std::fs::write(&path, bytes).unwrap();

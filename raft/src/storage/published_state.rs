@@ -80,7 +80,8 @@ mod tests {
     #[tokio::test]
     async fn every_change_is_seen_at_once_and_those_of_a_burst_wake_together() {
         let published = PublishedState::new(Arc::default());
-        let (mut seen, now) = (published.subscribe(), Instant::now());
+        let mut seen = published.subscribe();
+        let now = Instant::now();
         let mut next_event = 1000;
         for expected in [FEW_CHANGES, 0] {
             let mut woken = 0;
@@ -97,7 +98,8 @@ mod tests {
 
     #[test]
     fn a_burst_begins_after_many_close_changes_and_ends_with_a_pause() {
-        let (mut burst, start) = (Burst::default(), Instant::now());
+        let mut burst = Burst::default();
+        let start = Instant::now();
         assert!((0..FEW_CHANGES).all(|nth| !burst.note(start + BURST_GAP_MAX * nth)));
         assert!(burst.note(start + BURST_GAP_MAX * FEW_CHANGES));
         assert!(!burst.note(start + BURST_GAP_MAX * (FEW_CHANGES + 2)));

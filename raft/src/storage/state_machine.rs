@@ -179,7 +179,8 @@ impl RaftStateMachine<C> for StateMachine {
     }
 
     async fn get_current_snapshot(&mut self) -> Result<Option<SnapshotOf<C, Bytes>>, io::Error> {
-        let (file, program) = (self.file.clone(), self.program);
+        let file = self.file.clone();
+        let program = self.program;
         let reading = tokio::task::spawn_blocking(move || {
             let Some(bytes) = durable_file::read_if_there(&file)? else { return Ok(None) };
             let stored = Stored::from_bytes(&bytes, program)?;

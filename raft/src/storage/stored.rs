@@ -124,7 +124,8 @@ impl Stored {
 
     /// In the format of its version, so that the old program can go on with it after a trial.
     pub(crate) fn to_bytes(&self) -> io::Result<Vec<u8>> {
-        let (membership, lineage) = (self.membership.clone(), self.lineage.clone());
+        let membership = self.membership.clone();
+        let lineage = self.lineage.clone();
         let state = self.stored_state()?;
         Ok(codec::encode(&Snapshot {
             applied: self.applied,

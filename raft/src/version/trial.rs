@@ -63,9 +63,10 @@ impl Node {
 
     /// Asks a member of any version. `None`: it runs 0.2.0 or an earlier release, or refuses this member.
     pub async fn standing(&self, member: NodeId, deadline: Instant) -> Result<Option<Standing>, CallError> {
-        match member == self.id() {
-            true => Ok(Some(own_standing(self))),
-            false => Ok(ask(self.pool(), member, deadline).await?),
+        if member == self.id() {
+            Ok(Some(own_standing(self)))
+        } else {
+            Ok(ask(self.pool(), member, deadline).await?)
         }
     }
 
@@ -107,9 +108,10 @@ pub(crate) fn participants(data: &Path, identity: &Identity) -> io::Result<BTree
 /// Leads through the trial, and then watches for members that return with an older version.
 pub(crate) async fn follow(node: Node, participants: BTreeSet<NodeId>) {
     while !node.has_begun() {
-        let step = match node.0.machine.version() == node.version() {
-            true => finish(&node).await,
-            false => begin_if_ready(&node, &participants).await,
+        let step = if node.0.machine.version() == node.version() {
+            finish(&node).await
+        } else {
+            begin_if_ready(&node, &participants).await
         };
         if let Err(e) = step {
             tracing::warn!(error = %e, "the home can't begin with this version yet");

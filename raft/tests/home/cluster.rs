@@ -79,9 +79,12 @@ async fn a_leader_dies_and_nothing_acknowledged_is_lost() {
     let writers: Vec<_> = survivors
         .iter()
         .map(|node| {
-            let (node, stop, count) = (node.clone(), stop.clone(), count.clone());
+            let node = node.clone();
+            let stop = stop.clone();
+            let count = count.clone();
             tokio::spawn(async move {
-                let (mut acknowledged, mut unknown) = (BTreeSet::new(), 0);
+                let mut acknowledged = BTreeSet::new();
+                let mut unknown = 0;
                 for round in 0.. {
                     if stop.load(Ordering::Relaxed) {
                         break;
@@ -221,7 +224,8 @@ async fn leadership_is_handed_over_without_an_election_and_without_a_failed_writ
     let writers: Vec<_> = nodes
         .iter()
         .map(|node| {
-            let (node, stop) = ((*node).clone(), stop.clone());
+            let node = (*node).clone();
+            let stop = stop.clone();
             tokio::spawn(async move {
                 let mut written = 0;
                 while !stop.load(Ordering::Relaxed) {
@@ -262,7 +266,8 @@ async fn a_member_with_a_rolled_back_disk_gets_the_missing_entries() {
     for snapshot_every in [None, Some(20)] {
         let mut machines = three(snapshot_every).await;
         let third = machines.remove(2);
-        let (address, data) = (third.node.address(), third.data());
+        let address = third.node.address();
+        let data = third.data();
         let backup = third.dir.path().join("backup");
         third.node.shutdown().await;
         copy(&data, &backup);
@@ -304,7 +309,8 @@ async fn two(snapshot_every: Option<u64>) -> (Machine, Machine) {
 async fn the_only_voter_does_not_lead_with_a_rolled_back_disk() {
     let often = Some(5);
     let (first, second) = two(often).await;
-    let (address, data) = (first.node.address(), first.data());
+    let address = first.node.address();
+    let data = first.data();
     for number in 0..20 {
         done(&first.node, event(format!("before {number}"))).await;
     }
@@ -342,8 +348,10 @@ async fn the_only_voter_does_not_lead_with_a_rolled_back_disk() {
 async fn the_only_voter_stops_leading_once_a_returning_member_knows_more() {
     let often = Some(5);
     let (first, second) = two(often).await;
-    let (address, data) = (first.node.address(), first.data());
-    let (listens, others) = (second.node.address(), second.data());
+    let address = first.node.address();
+    let data = first.data();
+    let listens = second.node.address();
+    let others = second.data();
     for number in 0..20 {
         done(&first.node, event(format!("before {number}"))).await;
     }
@@ -393,7 +401,8 @@ async fn the_only_voter_stops_leading_once_a_returning_member_knows_more() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_member_that_was_off_gets_the_log_of_the_only_voter() {
     let (mut first, second) = two(None).await;
-    let (listens, others) = (second.node.address(), second.data());
+    let listens = second.node.address();
+    let others = second.data();
     second.node.shutdown().await;
     for start in 0..2 {
         first = restart(first).await;
@@ -416,8 +425,10 @@ async fn a_member_that_was_off_gets_the_log_of_the_only_voter() {
 async fn of_two_possible_leaders_the_one_with_the_older_disk_stops() {
     let often = Some(5);
     let (first, second) = two(often).await;
-    let (address, data) = (first.node.address(), first.data());
-    let (listens, others) = (second.node.address(), second.data());
+    let address = first.node.address();
+    let data = first.data();
+    let listens = second.node.address();
+    let others = second.data();
     for number in 0..10 {
         done(&first.node, event(format!("before {number}"))).await;
     }

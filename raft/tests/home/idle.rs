@@ -43,7 +43,9 @@ async fn an_idle_home_writes_almost_nothing_and_sleeps_between_heartbeats() {
     same_states(&nodes).await;
     tokio::time::sleep(Duration::from_millis(500)).await;
     let commits: Vec<u64> = nodes.iter().map(|n| n.log_commits()).collect();
-    let (before, slept, begun) = (written_bytes(), sleeps(), Instant::now());
+    let before = written_bytes();
+    let slept = sleeps();
+    let begun = Instant::now();
     tokio::time::sleep(Duration::from_secs(3)).await;
     let bytes_a_second = (written_bytes() - before) as f64 / begun.elapsed().as_secs_f64();
     let woken: Vec<u64> = sleeps().iter().zip(&slept).map(|(now, then)| now - then).collect();

@@ -57,7 +57,8 @@ async fn a_witness_invites_nobody_and_changes_nothing_but_itself_even_while_it_l
 async fn a_home_tells_a_machine_whether_it_is_still_a_member() {
     let home = new_home(None).await;
     let bureau = add(&home.node, "bureau", false, None).await;
-    let (identity, token) = (bureau.node.identity(), home.node.invite(PATIENCE).await.unwrap());
+    let identity = bureau.node.identity();
+    let token = home.node.invite(PATIENCE).await.unwrap();
     assert_eq!(identity_status(&identity, &token).await.unwrap(), IdentityStatus::Member);
     eventually("its address is known", || state(&home.node).members[&2].address == bureau.node.address())
         .await;

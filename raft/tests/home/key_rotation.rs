@@ -25,9 +25,10 @@ fn copy(from: &Path, to: &Path) {
     for entry in std::fs::read_dir(from).unwrap() {
         let entry = entry.unwrap();
         let place = to.join(entry.file_name());
-        match entry.file_type().unwrap().is_dir() {
-            true => copy(&entry.path(), &place),
-            false => drop(std::fs::copy(entry.path(), place).unwrap()),
+        if entry.file_type().unwrap().is_dir() {
+            copy(&entry.path(), &place);
+        } else {
+            std::fs::copy(entry.path(), place).unwrap();
         }
     }
 }
@@ -91,8 +92,10 @@ async fn changed(nodes: &[&Node], number: u64) {
 
 /// Proposes commands until it is told to stop, and counts them; none may fail.
 fn writer(node: Node) -> (Arc<AtomicBool>, Arc<AtomicU64>, tokio::task::JoinHandle<()>) {
-    let (stop, served) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicU64::new(0)));
-    let (until, count) = (stop.clone(), served.clone());
+    let stop = Arc::new(AtomicBool::new(false));
+    let served = Arc::new(AtomicU64::new(0));
+    let until = stop.clone();
+    let count = served.clone();
     let task = tokio::spawn(async move {
         while !until.load(Ordering::Relaxed) {
             assert_eq!(node.propose(event("serving"), deadline()).await, Ok(Outcome::Done));

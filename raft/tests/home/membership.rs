@@ -144,7 +144,9 @@ async fn a_home_shrinks_to_one_member_and_grows_again_without_interruption() {
     let stop = Arc::new(AtomicBool::new(false));
     let served = Arc::new(AtomicU64::new(0));
     let writer = {
-        let (node, stop, served) = (first.clone(), stop.clone(), served.clone());
+        let node = first.clone();
+        let stop = stop.clone();
+        let served = served.clone();
         tokio::spawn(async move {
             while !stop.load(Ordering::Relaxed) {
                 let outcome = node.propose(event("serving"), deadline()).await;

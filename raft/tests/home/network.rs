@@ -192,7 +192,8 @@ impl Relay {
         let address = listener.local_addr().unwrap();
         let opened = Arc::new(AtomicUsize::new(0));
         let stuck = watch::Sender::new(0);
-        let (count, until) = (opened.clone(), stuck.subscribe());
+        let count = opened.clone();
+        let until = stuck.subscribe();
         tokio::spawn(async move {
             while let Ok((mut near, _)) = listener.accept().await {
                 let number = count.fetch_add(1, SeqCst);
@@ -430,7 +431,8 @@ async fn answers_that_take_longer_than_a_heartbeat_interval_still_confirm_leader
 #[tokio::test(flavor = "multi_thread", worker_threads = 8)]
 async fn leadership_is_not_offered_to_a_voter_that_lacks_the_last_entries() {
     let members = three_behind([u32::MAX, u32::MAX, 1_000_000], without_elections()).await;
-    let (lead, heir) = (members[0].node(), members[2].node());
+    let lead = members[0].node();
+    let heir = members[2].node();
     let (term, until) = (lead.leadership().borrow().term, deadline());
     for _ in 0..8 {
         done(lead, large_declaration(lead, 64 << 10)).await;

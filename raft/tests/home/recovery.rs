@@ -86,7 +86,8 @@ async fn a_member_added_after_the_export_learns_of_the_recovery_too() {
     let home = machines[0].node.clone();
     eventually("its key is known", || state(&home).keys.members.contains_key(&late.node.id())).await;
     eventually("it knows all of it", || state(&late.node) == state(&home)).await;
-    let (gone, stays) = (machines.remove(1), machines);
+    let gone = machines.remove(1);
+    let stays = machines;
     let address = gone.node.address();
     gone.node.shutdown().await;
     let dir = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();

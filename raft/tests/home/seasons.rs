@@ -28,14 +28,16 @@ impl Home {
         for (id, who) in (1..).zip(["salon", "bureau", "cave"].map(name)) {
             let disk = Disk::new();
             let listen = SocketAddr::from(([127, 65, 0, number], 17_470 + id as u16));
-            let (data, advertise) = (disk.data(), Some(listen));
+            let data = disk.data();
+            let advertise = Some(listen);
             if let Some(first) = home.on.get(&1) {
                 let token = first.invite(Duration::from_secs(600)).await.unwrap().text();
                 join(&JoinOptions { data, token, name: who, listen, advertise, witness: false })
                     .await
                     .unwrap();
             } else {
-                let (home, timing) = (HomeName::new("maison").unwrap(), Timing::default().slower(3));
+                let home = HomeName::new("maison").unwrap();
+                let timing = Timing::default().slower(3);
                 init(&InitOptions { data, home, radiator: who, listen, advertise, timing }).unwrap();
             }
             home.machines.insert(id, (disk, listen));
@@ -80,7 +82,8 @@ impl Home {
 
     async fn restart_and_write(&mut self) {
         self.restart().await;
-        let (text, leads) = (self.acknowledged.len().to_string(), leader(&self.nodes()).await.clone());
+        let text = self.acknowledged.len().to_string();
+        let leads = leader(&self.nodes()).await.clone();
         assert_eq!(events(&state(&leads)), self.acknowledged);
         leads.propose_once(event(text.clone()), deadline()).await.unwrap();
         self.acknowledged.insert(text);
@@ -151,7 +154,8 @@ async fn members_that_have_led_with_a_disk_from_spring_stop_when_they_meet_the_o
     make_leader(&home.on[&1], &home.nodes()).await;
     done(&home.on[&1], event("spring")).await;
     same_states(&home.nodes()).await;
-    let (data, spring) = (home.machines[&2].0.data(), tempfile::tempdir().unwrap());
+    let data = home.machines[&2].0.data();
+    let spring = tempfile::tempdir().unwrap();
     home.switch_off(2).await;
     copy(&data, &spring.path().join("data"));
     home.switch_on(2).await;

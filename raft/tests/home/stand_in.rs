@@ -114,7 +114,8 @@ async fn a_loser_that_is_cut_off_can_neither_lead_nor_prove_it_and_follows_later
         let both = [members[0].node(), members[1].node()];
         set_voters(&both, armed(1)).await;
         make_leader(both[0], &both).await;
-        let (winner, loser) = (both[wins], both[1 - wins]);
+        let winner = both[wins];
+        let loser = both[1 - wins];
         let proving_ns = boottime_ns();
         write(&both, "together").await;
         for member in &members {

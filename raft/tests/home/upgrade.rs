@@ -140,7 +140,8 @@ async fn an_only_voter_whose_disk_is_put_back_to_before_an_upgrade_does_not_lead
     let other = add(&voter.node, "bureau", false, None).await;
     same_states(&[&voter.node, &other.node]).await;
     voter.node.shutdown().await;
-    let (data, image) = (voter.data(), voter.dir.path().join("image"));
+    let data = voter.data();
+    let image = voter.dir.path().join("image");
     assert!(Command::new("cp").arg("-a").args([&data, &image]).status().unwrap().success());
 
     let mut machines = switch_all(vec![voter, other], NEW, &[1, 2]).await;
@@ -158,8 +159,10 @@ async fn an_only_voter_whose_disk_is_put_back_to_before_an_upgrade_does_not_lead
 /// All members crash around the moment of the `Begin`. Each then goes back unless its own disk forbids that.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn crashes_at_the_begin_lose_nothing_and_leave_one_version() {
-    let (mut machines, mut random) = (three(None).await, StdRng::seed_from_u64(82));
-    let (mut present, mut acknowledged) = (OLD, BTreeSet::new());
+    let mut machines = three(None).await;
+    let mut random = StdRng::seed_from_u64(82);
+    let mut present = OLD;
+    let mut acknowledged = BTreeSet::new();
     for attempt in 0..3 {
         done(&machines[attempt].node, event(attempt.to_string())).await;
         acknowledged.insert(attempt.to_string());

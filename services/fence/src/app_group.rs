@@ -47,9 +47,10 @@ pub async fn remove_app_group(id: String) -> io::Result<()> {
 /// systemd would not set up a slice again whose folder somebody else has removed.
 async fn stop_slice(slice: &str) -> io::Result<()> {
     let said = Command::new("systemctl").args(["stop", slice]).kill_on_drop(true).output().await?;
-    match said.status.success() {
-        true => Ok(()),
-        false => Err(io::Error::other(String::from_utf8_lossy(&said.stderr).trim().to_owned())),
+    if said.status.success() {
+        Ok(())
+    } else {
+        Err(io::Error::other(String::from_utf8_lossy(&said.stderr).trim().to_owned()))
     }
 }
 

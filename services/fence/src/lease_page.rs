@@ -196,7 +196,8 @@ impl LeasePage {
 
     /// The slot that has this name, or in which it may be written.
     fn slot_for(&self, name: &str) -> io::Result<usize> {
-        let (mut free, mut ended) = (0, None);
+        let mut free = 0;
+        let mut ended = None;
         for (slot, read) in self.used_slots() {
             let (known, held) = read?;
             if known == name {
@@ -315,7 +316,8 @@ mod tests {
         let path = dir.path().join("leases");
         let (guard, none) = LeasePage::resume(&path).unwrap();
         assert_eq!(none, []);
-        let (ended, held) = (PageLease { epoch: 2, until_ns: 0 }, PageLease { epoch: 3, until_ns: u64::MAX });
+        let ended = PageLease { epoch: 2, until_ns: 0 };
+        let held = PageLease { epoch: 3, until_ns: u64::MAX };
         guard.set("notes", ended).unwrap();
         guard.set("mail", held).unwrap();
         let (again, left) = LeasePage::resume(&path).unwrap();

@@ -221,8 +221,8 @@ mod tests {
                 let top = root.join(place.trim_end_matches("/container"));
                 let hierarchy = hierarchy(dir.path());
                 assert_eq!(search(&hierarchy, &[ID]).unwrap(), std::slice::from_ref(&top));
-                let (known, described) =
-                    (FenceTarget::Cgroup(root.join(&place)), FenceTarget::Container(ID.into()));
+                let known = FenceTarget::Cgroup(root.join(&place));
+                let described = FenceTarget::Container(ID.into());
                 assert!(
                     known.is_same(&described)
                         && described.is_same(&known)

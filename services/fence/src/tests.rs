@@ -105,7 +105,8 @@ async fn the_first_process_gets_sigterm_and_all_others_are_killed_after_the_grac
     let reaper = std::thread::spawn(move || {
         children.iter_mut().map(|child| child.wait().unwrap().signal()).collect::<Vec<_>>()
     });
-    let (grace, began) = (Duration::from_millis(300), Instant::now());
+    let grace = Duration::from_millis(300);
+    let began = Instant::now();
     stop(&group.path, first, tokio::time::sleep(grace)).await.unwrap();
     assert!(began.elapsed() >= grace);
     assert_eq!(reaper.join().unwrap(), [Some(15), Some(9)]);
@@ -142,8 +143,8 @@ async fn every_part_of_an_app_is_stopped_or_killed_but_not_podmans_monitor() {
 #[test]
 fn processes_that_survive_a_kill_are_reported() {
     // Its list of processes stays as it is, like that of a group whose process waits for a disk.
-    let (group, mut survivor) =
-        (tempfile::tempdir().unwrap(), Command::new("sleep").arg("600").spawn().unwrap());
+    let group = tempfile::tempdir().unwrap();
+    let mut survivor = Command::new("sleep").arg("600").spawn().unwrap();
     std::fs::write(group.path().join("cgroup.procs"), survivor.id().to_string()).unwrap();
     let told = kill(group.path(), Duration::ZERO);
     survivor.kill().unwrap();
@@ -213,7 +214,8 @@ async fn a_pause_ends_with_its_owner_or_its_limit_and_does_not_keep_a_container_
 #[tokio::test]
 async fn a_cgroup_is_thawed_only_when_its_last_reason_has_ended() {
     for root in roots("/sys/fs/cgroup/freezer") {
-        let (dir, mut group) = (tempfile::tempdir().unwrap(), Group::new(root, "fence-reasons"));
+        let dir = tempfile::tempdir().unwrap();
+        let mut group = Group::new(root, "fence-reasons");
         let mut other = Group::new(root, "fence-other");
         group.spawn("below");
         other.spawn("");
@@ -224,7 +226,8 @@ async fn a_cgroup_is_thawed_only_when_its_last_reason_has_ended() {
         assert!(backup().await.end().await.unwrap());
         assert!(is_frozen(&group.path), "the end of a backup has thawed a paused service");
 
-        let (first, second) = (backup().await, backup().await);
+        let first = backup().await;
+        let second = backup().await;
         keeper.set(halts(&other.path, Halt::Paused));
         until("the keeper's next round", || is_frozen(&other.path)).await;
         assert!(first.end().await.unwrap(), "the renewal of a lease has thawed a service in its backup");
@@ -263,8 +266,10 @@ async fn a_frozen_container_or_app_is_killed_without_running_again() {
     for (root, name) in
         roots("/sys/fs/cgroup/freezer").into_iter().flat_map(|it| [(it, "fence-loser"), (it, app.as_str())])
     {
-        let (dir, mut group) = (tempfile::tempdir().unwrap(), Group::new(root, name));
-        let (log, part) = (dir.path().join("log"), group.path.join("below"));
+        let dir = tempfile::tempdir().unwrap();
+        let mut group = Group::new(root, name);
+        let log = dir.path().join("log");
+        let part = group.path.join("below");
         let written = || std::fs::metadata(&log).map_or(0, |it| it.len());
         std::fs::create_dir(&part).unwrap();
         let script = r#"echo $$ >"$1/cgroup.procs"; while :; do echo >>"$2"; done"#;

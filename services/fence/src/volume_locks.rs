@@ -80,14 +80,16 @@ mod tests {
         let take = |epoch, volume| VolumeLock::take(dir.path(), "mail", epoch, volume).unwrap();
         let open = |service, epoch| ServiceVolumes::open(dir.path(), service, epoch).unwrap();
         assert!(open("mail", 4).are_served(), "it has no volumes");
-        let (boxes, queue) = (take(4, "boxes"), take(4, "queue"));
+        let boxes = take(4, "boxes");
+        let queue = take(4, "queue");
         let before = open("mail", 4);
         assert!(before.are_served());
         queue.release();
         assert!(!before.are_served() && !open("mail", 4).are_served());
         assert!(open("web", 4).are_served());
         drop(boxes);
-        let (boxes, _queue) = (take(5, "boxes"), take(5, "queue"));
+        let boxes = take(5, "boxes");
+        let _queue = take(5, "queue");
         assert!(open("mail", 5).are_served());
         drop(boxes);
         assert!(!open("mail", 5).are_served(), "its process has ended");

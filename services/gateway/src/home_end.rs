@@ -96,8 +96,8 @@ pub struct HomeLine {
 impl Dialer {
     pub fn new(access: GatewayAccess) -> Result<Self, LineError> {
         let certificate = |key| OwnCertificate::new(key, access.generation).map_err(LineError::Certificate);
-        let (own, next) =
-            (certificate(&access.own_key)?, access.next_key.as_ref().map(certificate).transpose()?);
+        let own = certificate(&access.own_key)?;
+        let next = access.next_key.as_ref().map(certificate).transpose()?;
         Ok(Self { access, own, next })
     }
 

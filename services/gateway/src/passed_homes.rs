@@ -207,7 +207,9 @@ impl Gateway {
 
     /// An attempt that fails counts too, or a home could search the internet for mail servers.
     async fn connect_mail(&self, home: &PassedHome, to: IpAddr) -> Result<TcpStream, FromGateway> {
-        let (limit, name, sent) = (home.terms.passage.sends_a_day, home.name.clone(), self.sent.clone());
+        let limit = home.terms.passage.sends_a_day;
+        let name = home.name.clone();
+        let sent = self.sent.clone();
         if limit == 0 {
             return Err(FromGateway::Refused("it has not agreed to send its mail".into()));
         }
@@ -245,7 +247,8 @@ async fn relay(
     line: GatewayLine,
     outside: &mut TcpStream,
 ) -> io::Result<()> {
-    let ((from_home, to_home), (from_outside, to_outside)) = (tokio::io::split(line), outside.split());
+    let (from_home, to_home) = tokio::io::split(line);
+    let (from_outside, to_outside) = outside.split();
     let up = flow(from_home, to_outside, |bytes| rate_limit(home, Direction::Up, bytes));
     let down = flow(from_outside, to_home, |bytes| rate_limit(home, Direction::Down, bytes));
     tokio::try_join!(up, down).map(drop)

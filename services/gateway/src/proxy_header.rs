@@ -22,7 +22,8 @@ async fn read_ends<const BYTES: usize>(from: &mut (impl AsyncRead + Unpin)) -> i
 where
     IpAddr: From<[u8; BYTES]>,
 {
-    let (mut client, mut server) = ([0; BYTES], [0; BYTES]);
+    let mut client = [0; BYTES];
+    let mut server = [0; BYTES];
     from.read_exact(&mut client).await?;
     from.read_exact(&mut server).await?;
     let client = SocketAddr::new(IpAddr::from(client).to_canonical(), from.read_u16().await?);

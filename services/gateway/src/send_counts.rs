@@ -57,8 +57,8 @@ mod tests {
 
     #[test]
     fn a_limit_is_for_one_home_and_one_day_and_outlasts_a_restart() {
-        let (dir, [maison, alpes]) =
-            (tempfile::tempdir().unwrap(), ["maison", "alpes"].map(|it| it.parse().unwrap()));
+        let dir = tempfile::tempdir().unwrap();
+        let [maison, alpes] = ["maison", "alpes"].map(|it| it.parse().unwrap());
         let admit = |home, now_ms| SendCounts::load(dir.path()).admit(home, 2, now_ms);
         assert_eq!([1, 2, DAY_MS - 1].map(|now_ms| admit(&maison, now_ms)), [true, true, false]);
         assert!(admit(&alpes, 3) && admit(&maison, DAY_MS));

@@ -194,12 +194,18 @@ impl Switchboard {
     ) -> Option<(GatewayLine, Arc<Radiator>)> {
         let (spoke, has_spoken) = watch::channel(false);
         let (answers, mut answered) = mpsc::unbounded_channel();
-        let (mut changed, mut asked, began) = (self.changed.subscribe(), BTreeSet::new(), Instant::now());
-        let (mut offer_at, mut end_at, mut peeked) = (began, began + NO_LINE_MAX, [0]);
+        let mut changed = self.changed.subscribe();
+        let mut asked = BTreeSet::new();
+        let began = Instant::now();
+        let mut offer_at = began;
+        let mut end_at = began + NO_LINE_MAX;
+        let mut peeked = [0];
         loop {
             let is_due = Instant::now() >= offer_at;
             if is_due && let Some(idle) = self.take_best(arrival.port, &asked) {
-                let (radiator, has_spoken, answers) = (idle.radiator.id, has_spoken.clone(), answers.clone());
+                let radiator = idle.radiator.id;
+                let has_spoken = has_spoken.clone();
+                let answers = answers.clone();
                 asked.insert(radiator);
                 // If the line has just died, the offer is dropped and says so.
                 drop(idle.take.send(Offer { arrival, radiator, has_spoken, answers }));
@@ -234,7 +240,8 @@ impl Switchboard {
 /// offer then ends like one on a dead line, and is made again.
 async fn until_ready(line: &mut GatewayLine, offer: &Offer, radiator: &Radiator) -> io::Result<()> {
     frames::write(line, &FromGateway::Client(offer.arrival)).await?;
-    let (mut has_spoken, mut has_go) = (offer.has_spoken.clone(), false);
+    let mut has_spoken = offer.has_spoken.clone();
+    let mut has_go = false;
     loop {
         let is_clients_turn = tokio::select! {
             true = async { has_spoken.wait_for(|spoken| *spoken).await.is_ok() }, if !has_go => true,

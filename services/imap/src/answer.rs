@@ -66,7 +66,8 @@ impl ImapResponse {
     pub fn values(self, room: &mut usize) -> Option<Vec<ImapValue>> {
         let mut literals = self.literals.into_iter();
         let mut bytes = self.text.into_iter().skip(1).peekable();
-        let (mut outer, mut values) = (Vec::new(), Vec::new());
+        let mut outer = Vec::new();
+        let mut values = Vec::new();
         while let Some(byte) = bytes.next() {
             *room = room.checked_sub(usize::from(!matches!(byte, b' ' | b')')))?;
             match byte {

@@ -100,7 +100,8 @@ impl ImapSession {
             let uids: Vec<u32> = unread.uids.drain(..count).collect();
             unread.described = self.describe(&uids).await?;
         }
-        let (mut group, mut bytes) = (Vec::new(), 0_usize);
+        let mut group = Vec::new();
+        let mut bytes = 0_usize;
         while let Some(next) = unread.described.front() {
             bytes = bytes.saturating_add(next.size);
             if bytes > GROUP_BYTES_MAX && !group.is_empty() {

@@ -78,7 +78,8 @@ pub struct ImapAnswer {
 impl ImapAnswer {
     /// The values that follow the word `kind` in each response of that kind.
     pub fn all(self, kind: &str) -> Result<Vec<Vec<ImapValue>>, ImapError> {
-        let (mut found, mut room) = (Vec::new(), VALUES_MAX);
+        let mut found = Vec::new();
+        let mut room = VALUES_MAX;
         for response in self.responses {
             let start = String::from_utf8_lossy(&response.text[..response.text.len().min(200)]).into_owned();
             let mut words = start.split_whitespace().skip(1);
@@ -235,7 +236,8 @@ impl ImapSession {
         self.tag += 1;
         let tag = format!("t{} ", self.tag);
         self.send(tag.as_bytes(), command).await.map_err(|e| self.broken(&e))?;
-        let (mut responses, mut room) = (Vec::new(), ANSWER_MAX);
+        let mut responses = Vec::new();
+        let mut room = ANSWER_MAX;
         while responses.len() < RESPONSES_MAX {
             let response = read_response(&mut self.stream, self.silent_max, &mut room).await;
             let response = response.map_err(|e| self.broken(&e))?;
@@ -259,7 +261,8 @@ impl ImapSession {
     }
 
     fn refusal(&self, said: &str, otherwise: fn(String) -> ImapError) -> ImapError {
-        let (text, lower) = (format!("{} says `{}`", self.name, printable(said)), said.to_ascii_lowercase());
+        let text = format!("{} says `{}`", self.name, printable(said));
+        let lower = said.to_ascii_lowercase();
         let has = |words: &[&str]| words.iter().any(|word| lower.contains(word));
         if has(&PASSING) && !has(&LASTING) { ImapError::Later(text) } else { otherwise(text) }
     }

@@ -236,7 +236,8 @@ mod tests {
     #[test]
     fn a_moving_service_gets_no_new_clients_and_the_address_stays_for_those_that_it_has() {
         let mut drain = Draining::begin();
-        let (all, only_mail) = (vec![MAIL, WEB], (vec![MAIL], false));
+        let all = vec![MAIL, WEB];
+        let only_mail = (vec![MAIL], false);
         let session = [drain.client(MAIL, 0, Served(drain.at(0)))];
         assert_eq!(drain.advance(0, &["mail"], &session, false), (all.clone(), false));
         assert_eq!(drain.advance(400, &["mail"], &session, false), (all.clone(), false));

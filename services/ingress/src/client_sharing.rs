@@ -146,7 +146,8 @@ impl ClientSharing {
 
     /// Tickles the clients of earlier holders: those that are known here, and those that other members name.
     async fn tickle_clients(&self, ip: IpAddr, mut answers: mpsc::Receiver<ClientList>) {
-        let (mut named, mut has_warned) = (self.known(), false);
+        let mut named = self.known();
+        let mut has_warned = false;
         let mut tickles_left: BTreeMap<ConnectionEnds, u32> = BTreeMap::new();
         loop {
             while let Ok(more) = answers.try_recv() {

@@ -319,7 +319,8 @@ mod tests {
     #[tokio::test]
     async fn a_stream_that_fills_the_sockets_arrives_whole() {
         let sent: Vec<u8> = (0..=250).collect::<Vec<u8>>().repeat(40_000);
-        let ((mut sender, from), pipes) = (connected().await, SplicePipes::new(1));
+        let (mut sender, from) = connected().await;
+        let pipes = SplicePipes::new(1);
         let sending = async {
             sender.write_all(&sent).await.unwrap();
             sender.shutdown().await.unwrap();

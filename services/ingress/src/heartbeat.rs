@@ -97,12 +97,14 @@ mod tests {
 
     #[tokio::test]
     async fn the_beats_stop_while_one_thread_hangs() {
-        let (dir, ending) = (tempfile::tempdir().unwrap(), CancellationToken::new());
+        let dir = tempfile::tempdir().unwrap();
+        let ending = CancellationToken::new();
         let threads = SessionThreads::start(2, &ending);
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let socket =
             async || TcpStream::connect(listener.local_addr().unwrap()).await.unwrap().into_std().unwrap();
-        let ((go_on, waits), (tell, hangs)) = (std::sync::mpsc::channel::<()>(), oneshot::channel());
+        let (go_on, waits) = std::sync::mpsc::channel::<()>();
+        let (tell, hangs) = oneshot::channel();
         // The first session goes to this thread, the second to the other one.
         threads.spawn(socket().await, |_| std::future::pending());
         threads.spawn(socket().await, |_| async move {

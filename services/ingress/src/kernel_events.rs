@@ -80,7 +80,8 @@ mod tests {
         let changed_within =
             async |within| tokio::time::timeout(Duration::from_millis(within), watch.wait()).await.is_ok();
         assert!(!changed_within(50).await, "nothing has happened");
-        let (new, path) = (dir.path().join("new"), dir.path().join("table"));
+        let new = dir.path().join("new");
+        let path = dir.path().join("table");
         std::fs::write(&new, "1").unwrap();
         std::fs::rename(&new, &path).unwrap();
         assert!(changed_within(5_000).await);

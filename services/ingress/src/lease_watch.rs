@@ -45,7 +45,8 @@ async fn follow(
     page: &Path,
     sweep: &impl Fn() -> Option<u64>,
 ) -> io::Result<Infallible> {
-    let (writes, alarm) = (KernelEvents::of_writes(page)?, KernelEvents::of_alarm()?);
+    let writes = KernelEvents::of_writes(page)?;
+    let alarm = KernelEvents::of_alarm()?;
     loop {
         alarm.set_alarm(first_end(cuts, sweep).await)?;
         tokio::select! {
@@ -112,7 +113,8 @@ mod tests {
     async fn renewals_cause_a_sweep_only_while_a_session_needs_a_lease_and_nothing_else_does() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("leases");
-        let (page, cuts) = (LeasePage::create(&path).unwrap(), SessionRegistry::new(dir.path()));
+        let page = LeasePage::create(&path).unwrap();
+        let cuts = SessionRegistry::new(dir.path());
         for (needed_until_ns, wanted) in [(None, 1), (Some(u64::MAX), 2)] {
             let sweeps = Cell::new(0);
             let sweep = || {

@@ -178,9 +178,11 @@ pub async fn run(options: IngressOptions, ending: CancellationToken) {
     // In a set, so that the tasks end with this future, in whichever way.
     let mut followers = JoinSet::new();
     followers.spawn(following);
-    let (leases, cuts) = (Leases::new(&options.lease_page), SessionRegistry::new(&options.run_dir));
+    let leases = Leases::new(&options.lease_page);
+    let cuts = SessionRegistry::new(&options.run_dir);
     // A child token ends the sessions also when this future is dropped.
-    let (sources, sessions) = (Arc::<ClientSources>::default(), ending.child_token());
+    let sources = Arc::<ClientSources>::default();
+    let sessions = ending.child_token();
     let link = options.link.clone();
     let udp = UdpRelay::new(
         link.clone(),
@@ -217,7 +219,9 @@ pub async fn run(options: IngressOptions, ending: CancellationToken) {
     let _end_sessions = shared.ending.clone().drop_guard();
     let mut file = RoutesFile::new(&options.run_dir);
     let mut listeners = Listeners::new(options.connections_max);
-    let (mut written, mut table_fault, mut drain) = (None, None, None);
+    let mut written = None;
+    let mut table_fault = None;
+    let mut drain = None;
     // Starts before the first read, so that no change is missed between the two.
     let watch = KernelEvents::of_folder(&options.run_dir)
         .inspect_err(

@@ -214,7 +214,9 @@ impl Listeners {
 
 /// While the port has no room, further connections wait in the kernel's backlog.
 async fn accept_clients(shared: Shared, listener: Arc<TcpListener>, port: ListenPort, limits: ClientLimits) {
-    let (shared, at, is_inner) = (Arc::new(shared), port.address(), matches!(port, ListenPort::Inner(_)));
+    let shared = Arc::new(shared);
+    let at = port.address();
+    let is_inner = matches!(port, ListenPort::Inner(_));
     if let Err(e) = tcp::set_options(&*listener) {
         tracing::debug!(address = %at, error = %e, "can't set the clients' options on their listener");
     }
@@ -247,7 +249,8 @@ fn spawn_client(shared: &Arc<Shared>, limits: &ClientLimits, stream: TcpStream, 
         return tracing::debug!(%from, address = %server, "closed a connection: its source has too many");
     };
     let entry = shared.clients.enter(ConnectionEnds { client: from, server });
-    let (threads, shared) = (&shared.threads, shared.clone());
+    let threads = &shared.threads;
+    let shared = shared.clone();
     threads.spawn(stream, move |stream| async move {
         tokio::select! {
             biased;
@@ -262,7 +265,8 @@ fn spawn_client(shared: &Arc<Shared>, limits: &ClientLimits, stream: TcpStream, 
 async fn accept_tunnels(shared: Shared, listener: Arc<TcpListener>, at: SocketAddr, permits: Arc<Semaphore>) {
     while let Ok(permit) = permits.clone().acquire_owned().await {
         let (stream, from) = accept(&listener, at).await;
-        let (threads, shared) = (&shared.threads, shared.clone());
+        let threads = &shared.threads;
+        let shared = shared.clone();
         threads.spawn(stream, move |stream| async move {
             shared.ending.run_until_cancelled(tunnel::accept(&shared, stream, from)).await;
             drop(permit);

@@ -12,7 +12,8 @@ const TCP_OVER_IPV6: u8 = 0x21;
 /// The header for a TCP connection from `client` to `server`, 28 or 52 bytes. If one address is IPv4 and the other
 /// IPv6, both are written as IPv6.
 pub fn header(client: SocketAddr, server: SocketAddr) -> Vec<u8> {
-    let (client_ip, server_ip) = (client.ip().to_canonical(), server.ip().to_canonical());
+    let client_ip = client.ip().to_canonical();
+    let server_ip = server.ip().to_canonical();
     let mut bytes = SIGNATURE.to_vec();
     bytes.push(PROXY);
     match (client_ip, server_ip) {

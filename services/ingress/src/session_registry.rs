@@ -355,7 +355,8 @@ mod tests {
         let table = |epoch| Routes { services: vec![route(epoch)], ..Routes::default() };
         let cuts = SessionRegistry::new(dir.path());
         let under = |epoch, leased| SessionLease { service: mail.clone(), epoch, leased, address: None };
-        let (here, through) = (cuts.enter(under(4, true)).unwrap(), cuts.enter(under(4, false)).unwrap());
+        let here = cuts.enter(under(4, true)).unwrap();
+        let through = cuts.enter(under(4, false)).unwrap();
         drop(cuts.enter(under(4, true)).unwrap());
         assert_eq!(cuts.sweep(&table(4), &leases), Some(u64::MAX));
         assert!(here.open(&leases) && through.open(&leases) && cuts.sessions() == 2);
@@ -375,7 +376,8 @@ mod tests {
     fn a_session_at_the_floating_address_pauses_and_ends_with_either_of_its_leases() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("leases");
-        let (page, leases) = (LeasePage::create(&path).unwrap(), Leases::new(&path));
+        let page = LeasePage::create(&path).unwrap();
+        let leases = Leases::new(&path);
         let address = Some(AddressLease::Own { ip: [10, 0, 0, 50].into(), epoch: 7 });
         let under = SessionLease { service: "mail".parse().unwrap(), epoch: 4, leased: true, address };
         let session = SessionRegistry::new(dir.path()).enter(under).unwrap();

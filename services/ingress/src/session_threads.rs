@@ -94,7 +94,8 @@ mod tests {
     async fn a_session_goes_to_the_thread_with_the_fewest_and_ends_with_it() {
         let ending = CancellationToken::new();
         let threads = SessionThreads::start(2, &ending);
-        let ((first, here), (mut second, there)) = (open(&threads).await, open(&threads).await);
+        let (first, here) = open(&threads).await;
+        let (mut second, there) = open(&threads).await;
         assert!(here == current().id() && there != here);
         let (third, on) = open(&threads).await;
         assert_eq!(on, here);
@@ -102,7 +103,8 @@ mod tests {
         while Arc::strong_count(&threads.0[0]) > 1 {
             tokio::task::yield_now().await;
         }
-        let (fourth, fifth) = (open(&threads).await, open(&threads).await);
+        let fourth = open(&threads).await;
+        let fifth = open(&threads).await;
         assert_eq!([fourth.1, fifth.1], [here; 2]);
         ending.cancel();
         let closed = tokio::time::timeout(Duration::from_secs(20), second.read(&mut [0])).await;

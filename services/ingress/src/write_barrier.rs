@@ -70,7 +70,8 @@ impl WriteBarriers {
         let (waiters, queue) = mpsc::channel();
         let barrier = Barrier { waiters, began: Arc::default(), failing_since: Arc::default() };
 
-        let (began, failing_since) = (barrier.began.clone(), barrier.failing_since.clone());
+        let began = barrier.began.clone();
+        let failing_since = barrier.failing_since.clone();
         let write_back = self.write_back.clone();
         let mountpoint = mountpoint.to_path_buf();
         let run = move || run_rounds(&mountpoint, &write_back, &queue, &began, &failing_since);

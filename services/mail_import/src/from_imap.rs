@@ -113,7 +113,8 @@ impl ImapCopy {
             let opened = self.source.examine(&folder.name).await?;
             if opened.uid_validity != position.uid_validity {
                 let status = self.source.status(&folder.name).await?;
-                let (uid_validity, until) = (status.uid_validity, status.last_uid);
+                let uid_validity = status.uid_validity;
+                let until = status.last_uid;
                 *position = FolderPosition { uid_validity, until, ..FolderPosition::default() };
             }
             if !folder.is_view {
@@ -154,7 +155,8 @@ impl ImapCopy {
         let wanted: Vec<&MessageFacts> = group.iter().filter(|facts| !self.is_known(facts)).collect();
         let mut bodies = unless_refused(counting_failures(self.source.bodies(&wanted).await, position))?;
         bodies.retain(|_, bytes| !is_stand_in(bytes));
-        let (mut uids, mut messages) = (Vec::new(), Vec::new());
+        let mut uids = Vec::new();
+        let mut messages = Vec::new();
         for facts in wanted {
             if let Some(bytes) = bodies.remove(&facts.uid) {
                 uids.push(facts.uid);
@@ -229,7 +231,8 @@ impl ImapCopy {
             }
             Err(e) => return Err(e),
         };
-        let (message, round) = (old_message(folder, facts, bytes), self.round_in(folder));
+        let message = old_message(folder, facts, bytes);
+        let round = self.round_in(folder);
         let offered = self.own.offer(&message, round.as_deref(), counts).await;
         match offered {
             Ok(()) => self.note_gmail(facts),
@@ -346,7 +349,8 @@ async fn extent(
     // Courier counts new mail at once, but gives it UIDs only when the folder is opened.
     let opened = source.examine(folder).await?;
     let status = source.status(folder).await?;
-    let (all, shown) = (before.messages.min(status.messages), opened.messages.min(status.last_uid));
+    let all = before.messages.min(status.messages);
+    let shown = opened.messages.min(status.last_uid);
     let cuts: &[u32] = if source.can(GMAIL) { &GMAIL_CUTS } else { &OTHER_CUTS };
     if shown < all {
         leave_folder(
@@ -369,7 +373,8 @@ async fn plan(
     folders: &[SourceFolder],
     progress: &mut ImportProgress,
 ) -> Result<(), ImportError> {
-    let (mut positions, mut total) = (progress.folders.clone(), 0);
+    let mut positions = progress.folders.clone();
+    let mut total = 0;
     for folder in folders {
         match extent(source, &folder.name, progress).await {
             Ok(status) => {

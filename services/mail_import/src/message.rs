@@ -171,7 +171,8 @@ pub fn left_behind(place: &str, message: &[u8], why: &str) -> String {
 /// header, the `>` that mbox puts before `From `, and NUL, which IMAP servers hand out as 0x80.
 pub fn fingerprint(message: &[u8]) -> [u8; 32] {
     let mut hasher = blake3::Hasher::new();
-    let (mut in_header, mut is_left_out) = (true, false);
+    let mut in_header = true;
+    let mut is_left_out = false;
     for line in lines(without_line_end(message)) {
         in_header &= !line.is_empty();
         if !(in_header && is_folded(line)) {

@@ -167,7 +167,8 @@ impl OwnMailbox {
         round: Option<&str>,
         counts: &mut ImportCounts,
     ) -> Result<BTreeSet<usize>, ImportError> {
-        let (mut prints, mut stored) = (BTreeSet::new(), BTreeSet::new());
+        let mut prints = BTreeSet::new();
+        let mut stored = BTreeSet::new();
         let mut folders: BTreeMap<String, Vec<(usize, [u8; 32])>> = BTreeMap::new();
         for (index, message) in messages.iter().enumerate() {
             let print = fingerprint(&message.bytes);

@@ -51,7 +51,8 @@ impl NetworkNamespace {
             }
             opened => opened?,
         };
-        let (id, own_id) = (file.metadata()?.ino(), fs::metadata("/proc/thread-self/ns/net")?.ino());
+        let id = file.metadata()?.ino();
+        let own_id = fs::metadata("/proc/thread-self/ns/net")?.ino();
         Ok((id != own_id).then_some(Self { file, id }))
     }
 

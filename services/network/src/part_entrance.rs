@@ -58,7 +58,8 @@ pub async fn give_ipv6(pid: u32, ip: Ipv4Addr, ports: &BTreeSet<u16>) -> io::Res
     enable_ipv6(&bridge.name)?;
     add_link_local(&outside, &bridge, GATEWAY).await?;
 
-    let (namespace, runtime) = (ContainerNetns::of(pid)?, tokio::runtime::Handle::current());
+    let namespace = ContainerNetns::of(pid)?;
+    let runtime = tokio::runtime::Handle::current();
     let open = move || {
         let _entered = runtime.enter();
         Netlink::open()

@@ -60,7 +60,8 @@ fn wanted() -> Vec<(RouteMessage, [RuleMessage; 2])> {
     let mut routes = vec![all_is_local(RouteMessageBuilder::<Ipv4Addr>::new_static())];
     routes.extend(has_ipv6().then(|| all_is_local(RouteMessageBuilder::<Ipv6Addr>::new_static())));
     let with_rules = |route: RouteMessage| {
-        let (family, marked) = (route.header.address_family, RuleAttribute::FwMark(CLIENT_MARK));
+        let family = route.header.address_family;
+        let marked = RuleAttribute::FwMark(CLIENT_MARK);
         let own = vec![marked.clone(), RuleAttribute::IifName("lo".into())];
         let sent = rule(family, RULE_PRIORITY, MAIN_TABLE, own);
         (route, [sent, rule(family, RULE_PRIORITY + 1, ROUTE_TABLE, vec![marked])])

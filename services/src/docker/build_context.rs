@@ -42,7 +42,8 @@ impl ContextListing {
         for name in names.into_iter().filter(|n| n != ".git" && n != thermidor_model::spec::SHELL_FILE) {
             let path = below.join(&name);
             let meta = root.join(&path).symlink_metadata()?;
-            let (is_dir, is_excluded) = (meta.is_dir(), ignore.excludes(&path));
+            let is_dir = meta.is_dir();
+            let is_excluded = ignore.excludes(&path);
             if !is_excluded {
                 let bytes =
                     BLOCK_BYTES + if meta.is_file() { meta.len().next_multiple_of(BLOCK_BYTES) } else { 0 };

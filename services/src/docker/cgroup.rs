@@ -129,13 +129,15 @@ mod tests {
 
     #[test]
     fn a_part_leads_to_the_group_of_its_app() {
-        let (root, part) = (Path::new("/nowhere"), "f".repeat(64));
+        let root = Path::new("/nowhere");
+        let part = "f".repeat(64);
         let slice = format!("thermidor.app.{ID}.slice");
         let v2 = format!("0::/{slice}/libpod-{part}.scope/container\n");
         assert_eq!(parse(&v2, root), Some(Cgroup::V2(root.join(slice))));
         let app = format!("lab/thermidor.app.{ID}");
         let v1 = format!("5:freezer:/{app}/{part}\n4:cpuacct:/{app}/{part}\n3:memory:/{app}/{part}\n");
-        let (freezer, cpuacct) = (root.join("freezer").join(&app), root.join("cpuacct").join(&app));
+        let freezer = root.join("freezer").join(&app);
+        let cpuacct = root.join("cpuacct").join(&app);
         let memory = Some(root.join("memory").join(&app));
         assert_eq!(parse(&v1, root), Some(Cgroup::V1 { freezer, cpuacct, memory }));
     }

@@ -145,7 +145,8 @@ impl Engine {
         folder: Option<&Path>,
         mut named: BTreeSet<String>,
     ) -> Result<ComposeProject, EngineError> {
-        let (client, limit) = (self.client().await?, self.config.limits.act);
+        let client = self.client().await?;
+        let limit = self.config.limits.act;
         let what = format!("describe the Compose project {name}");
         let options = ListContainersOptionsBuilder::default().all(true).build();
         let list = || client.list_containers(Some(options.clone()));
@@ -245,7 +246,8 @@ impl Engine {
 
     /// Its stopped containers can't start afterwards until Compose creates them again.
     pub async fn remove_project_network(&self, name: &str) -> Result<(), EngineError> {
-        let (client, what) = (self.client().await?, format!("remove the network {name}"));
+        let client = self.client().await?;
+        let what = format!("remove the network {name}");
         self.call(&what, self.config.limits.act, client.remove_network(name)).await
     }
 
@@ -290,7 +292,8 @@ fn neighbours(listed: &[ContainerSummary], ids: &[String]) -> ComposeProject {
 }
 
 fn described(id: String, found: ContainerInspectResponse) -> ProjectContainer {
-    let (config, state) = (found.config.unwrap_or_default(), found.state.unwrap_or_default());
+    let config = found.config.unwrap_or_default();
+    let state = found.state.unwrap_or_default();
     let labels = config.labels.unwrap_or_default();
     let is_one_off = labels.get(LABEL_ONE_OFF).is_some_and(|word| word.eq_ignore_ascii_case("true"));
     let host = found.host_config.unwrap_or_default();

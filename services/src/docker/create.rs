@@ -62,9 +62,10 @@ impl Engine {
                 found => found,
             };
             // Before the present container goes: without a network there would be no next one.
-            let network = match plan.reach.is_default_bridge() {
-                true => None,
-                false => Some(self.ensure_network(&plan.service).await?),
+            let network = if plan.reach.is_default_bridge() {
+                None
+            } else {
+                Some(self.ensure_network(&plan.service).await?)
             };
             if found.as_ref().is_some_and(|found| found.running) {
                 return Ok(older_one_runs());

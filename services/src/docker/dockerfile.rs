@@ -42,9 +42,10 @@ pub(super) fn need_of(text: &str) -> BuildKitNeed {
     }
     let mut head = text.lines().map_while(|line| line.trim().strip_prefix('#'));
     let has_syntax = head.any(|line| line.split('=').next().is_some_and(|key| key.trim() == "syntax"));
-    match has_syntax || !platform_args(text, None).is_empty() {
-        true => BuildKitNeed::Preferred,
-        false => BuildKitNeed::Nothing,
+    if has_syntax || !platform_args(text, None).is_empty() {
+        BuildKitNeed::Preferred
+    } else {
+        BuildKitNeed::Nothing
     }
 }
 

@@ -35,7 +35,8 @@ fn is_docker_installed(root: &Path) -> bool {
 }
 
 fn below(root: &Path) -> PathBuf {
-    let (docker, podman) = (root.join(DOCKER), root.join(PODMAN));
+    let docker = root.join(DOCKER);
+    let podman = root.join(PODMAN);
     let has_docker = docker.exists() || is_docker_installed(root);
     if !has_docker && podman.exists() { podman } else { docker }
 }

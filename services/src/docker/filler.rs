@@ -61,7 +61,8 @@ impl Engine {
     pub async fn remove_filler(&self, filler: &ServiceName) -> Result<(), EngineError> {
         let name = self.filler_container(filler);
         self.remove_named(&name, &name, true).await?;
-        let (client, network) = (self.client().await?, self.container(&network_owner(filler)));
+        let client = self.client().await?;
+        let network = self.container(&network_owner(filler));
         let what = format!("remove the network of {filler}");
         ignore_statuses(
             self.call(&what, self.config.limits.act, client.remove_network(&network)).await,
@@ -72,8 +73,8 @@ impl Engine {
     /// Removes all filler and all sandboxes of the home.
     pub async fn remove_work(&self) -> Result<(), EngineError> {
         let filters = HashMap::from([("label", vec![format!("{LABEL_FILLER}={}", self.config.home)])]);
-        let (client, options) =
-            (self.client().await?, ListContainersOptionsBuilder::default().all(true).filters(&filters));
+        let client = self.client().await?;
+        let options = ListContainersOptionsBuilder::default().all(true).filters(&filters);
         let list = || client.list_containers(Some(options.clone().build()));
         let found = self.ask_about_containers("list filler", self.config.limits.act, list).await?;
         let names = found.into_iter().flat_map(|container| container.names.unwrap_or_default());

@@ -90,7 +90,8 @@ impl Engine {
         docker: Command,
         order: &BuildOrder<'_>,
     ) -> Result<bool, EngineError> {
-        let (what, limit) = (format!("build image {}", order.name), self.config.limits.image);
+        let what = format!("build image {}", order.name);
+        let limit = self.config.limits.image;
         let done = match tokio::time::timeout(limit, self.run_docker_build(docker, order)).await {
             Err(_) => return Err(EngineError::Slow { what, limit }),
             Ok(Err(source)) => return Err(EngineError::Files { what: format!("can't {what}"), source }),
@@ -163,9 +164,8 @@ fn arguments(order: &BuildOrder<'_>, network: Option<&str>) -> Vec<String> {
         ("network", network),
     ];
     all.extend(options.into_iter().filter_map(|(name, value)| Some(format!("--{name}={}", value?))));
-    all.extend(order.args.iter().map(|(name, value)| match looks_secret(name) {
-        true => format!("--build-arg={name}"),
-        false => format!("--build-arg={name}={value}"),
+    all.extend(order.args.iter().map(|(name, value)| {
+        if looks_secret(name) { format!("--build-arg={name}") } else { format!("--build-arg={name}={value}") }
     }));
     if order.is_anew {
         all.extend(["--pull".to_owned(), "--no-cache".to_owned()]);

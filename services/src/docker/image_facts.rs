@@ -57,8 +57,8 @@ impl InspectedImage {
         let setting = |key: &str| {
             Some(&self.config[key]).filter(|value| ![Value::Null, json!(""), json!([])].contains(value))
         };
-        let (layers, settings) =
-            (self.layers(), ["Env", "Entrypoint", "Cmd", "User", "WorkingDir"].map(setting));
+        let layers = self.layers();
+        let settings = ["Env", "Entrypoint", "Cmd", "User", "WorkingDir"].map(setting);
         let hash = blake3::hash(json!([layers, settings]).to_string().as_bytes());
         (!layers.is_empty()).then(|| hash.to_hex().to_string())
     }
@@ -84,10 +84,12 @@ impl Engine {
         if let Some(known) = self.images.lock().get(&found.id) {
             return Ok(known.clone());
         }
-        let (identity, InspectedImage { id, architecture, config, root, .. }) = (found.identity(), found);
-        let facts = Arc::new(match root == json!({}) {
-            true => self.facts_from_container(&id).await?,
-            false => ImageFacts { architecture, config, identity, processor: OnceCell::new() },
+        let identity = found.identity();
+        let InspectedImage { id, architecture, config, root, .. } = found;
+        let facts = Arc::new(if root == json!({}) {
+            self.facts_from_container(&id).await?
+        } else {
+            ImageFacts { architecture, config, identity, processor: OnceCell::new() }
         });
         let mut known = self.images.lock();
         if known.len() >= REMEMBERED_MAX {

@@ -13,7 +13,8 @@ impl Engine {
         image: &ImageSource,
         path: &str,
     ) -> Result<String, EngineError> {
-        let (image, container) = (self.local_name(image).await?, format!("{}_file", self.container(service)));
+        let image = self.local_name(image).await?;
+        let container = format!("{}_file", self.container(service));
         // Without labels the container is not taken for one of the service.
         let archive = self.folder_of_image(&container, HashMap::new(), &image, path).await?;
         let text = archive
@@ -24,7 +25,8 @@ impl Engine {
 }
 
 fn first_file(archive: &[u8]) -> io::Result<String> {
-    let (mut archive, mut text) = (tar::Archive::new(archive), String::new());
+    let mut archive = tar::Archive::new(archive);
+    let mut text = String::new();
     archive.entries()?.next().ok_or(io::ErrorKind::UnexpectedEof)??.read_to_string(&mut text)?;
     Ok(text)
 }

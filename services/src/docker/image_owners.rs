@@ -21,7 +21,8 @@ impl ImageOwners {
             opened => opened?,
         };
         let top = PathBuf::from(format!("/proc/self/fd/{}/.", opened.as_raw_fd()));
-        let (mut owners, mut paths) = (Vec::new(), vec![PathBuf::new()]);
+        let mut owners = Vec::new();
+        let mut paths = vec![PathBuf::new()];
         while let Some(path) = paths.pop() {
             let found = fs::symlink_metadata(top.join(&path))?;
             if found.is_dir() {

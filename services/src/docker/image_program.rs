@@ -82,9 +82,10 @@ fn program_paths(config: &Value) -> Vec<PathBuf> {
     let mut paths = Vec::new();
     if let Some(command) = config["Entrypoint"][0].as_str().or(config["Cmd"][0].as_str()) {
         let mut variables = config["Env"].as_array().into_iter().flatten();
-        let folders = match command.contains('/') {
-            true => config["WorkingDir"].as_str(),
-            false => variables.find_map(|it| it.as_str()?.strip_prefix("PATH=")),
+        let folders = if command.contains('/') {
+            config["WorkingDir"].as_str()
+        } else {
+            variables.find_map(|it| it.as_str()?.strip_prefix("PATH="))
         };
         paths.extend(
             folders.unwrap_or("/").split(':').map(|folder| Path::new("/").join(folder).join(command)),

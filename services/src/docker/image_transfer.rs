@@ -16,7 +16,8 @@ impl Engine {
     /// Describes an image for another radiator; `None`: it is not here, or the engine can't export its files.
     pub async fn offer_image(&self, wanted: &WantedImage) -> Result<Option<OfferedImage>, EngineError> {
         let Some((_, found)) = self.find_image(&wanted.name).await? else { return Ok(None) };
-        let (layers, id) = (found.layers(), found.id);
+        let layers = found.layers();
+        let id = found.id;
         if layers.is_empty() {
             return Ok(None);
         }
@@ -32,7 +33,8 @@ impl Engine {
         to: &mpsc::Sender<Bytes>,
         patience: Duration,
     ) -> Result<(), EngineError> {
-        let (client, what) = (self.client().await?, format!("export image {id}"));
+        let client = self.client().await?;
+        let what = format!("export image {id}");
         let mut archive = std::pin::pin!(client.export_image(id, None::<ExportImageOptions>));
         let limit = self.config.limits.image_silence;
         while let Some(piece) = self.call(&what, limit, archive.try_next()).await? {

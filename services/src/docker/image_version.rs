@@ -197,7 +197,8 @@ impl Engine {
     pub async fn remove_unused_image(&self, image: &str) -> Result<(), EngineError> {
         let Some((_, found)) = self.find_image(image).await? else { return Ok(()) };
         let id = found.id;
-        let (client, what) = (self.client().await?, format!("remove image {image}"));
+        let client = self.client().await?;
+        let what = format!("remove image {image}");
         let filters = HashMap::from([("ancestor", vec![id.as_str()])]);
         let options = ListContainersOptionsBuilder::default().all(true).filters(&filters).build();
         let list = || client.list_containers(Some(options.clone()));
@@ -359,7 +360,8 @@ mod tests {
 
     fn archive_of_a_foreign_program() -> &'static str {
         let program = b"\x7fELF for no processor";
-        let (mut archive, mut header) = (tar::Builder::new(Vec::new()), tar::Header::new_gnu());
+        let mut archive = tar::Builder::new(Vec::new());
+        let mut header = tar::Header::new_gnu();
         header.set_size(program.len() as u64);
         archive.append_data(&mut header, "sh", &program[..]).unwrap();
         String::from_utf8(archive.into_inner().unwrap()).unwrap().leak()
@@ -427,7 +429,8 @@ mod tests {
         const PODMAN: (u16, &str) =
             (200, r#"{"ApiVersion":"1.41","Components":[{"Name":"Podman Engine","Version":"4"}]}"#);
         const PULLED: (u16, &str) = (200, r#"{"RepoDigests":["notes@sha256:a"]}"#);
-        let (dir, notes) = (tempfile::tempdir().unwrap(), ImageSource::pull("notes:1"));
+        let dir = tempfile::tempdir().unwrap();
+        let notes = ImageSource::pull("notes:1");
         let (docker, _) = stand_in(dir.path(), |all| if asks(all, "/version") { API } else { PULLED });
         assert_eq!(docker.pulled_digest("sha256:1", &notes).await.unwrap().as_deref(), Some("sha256:a"));
         assert_eq!(docker.pulled_digest("sha256:a", &notes).await.unwrap(), None, "kept in containerd");

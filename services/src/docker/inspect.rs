@@ -457,7 +457,8 @@ mod tests {
             (status.sigblk, status.sigign, status.sigcgt) = (blocked, ignored, caught);
             status
         };
-        let (none, term) = (0, 0x4000);
+        let none = 0;
+        let term = 0x4000;
         assert!(!heeds_sigterm(&status(none, none, 0x10002)));
         for (blocked, ignored, caught) in [(term, none, none), (none, term, none), (none, none, term)] {
             assert!(heeds_sigterm(&status(blocked, ignored, caught)));

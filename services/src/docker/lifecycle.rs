@@ -142,7 +142,9 @@ impl Engine {
             carry.finish().await?;
         }
 
-        let (epochs, owner, id) = (self.epochs.clone(), service.clone(), found.id.clone());
+        let epochs = self.epochs.clone();
+        let owner = service.clone();
+        let id = found.id.clone();
         blocking(move || epochs.write(&owner, &id, epoch)).await?;
         let _holder = self.claim_holder(&inspected).await?;
         demand_lease(service, has_lease())?;
@@ -211,7 +213,8 @@ impl Engine {
         clock.wait_while_paused().await;
         found.lift_quota();
 
-        let (what, limit) = (format!("stop {shown}"), self.config.limits.act);
+        let what = format!("stop {shown}");
+        let limit = self.config.limits.act;
         let signal_then_kill = async {
             if !found.ignores_sigterm() {
                 self.signal_named(name, &found.stop_signal(), &what).await?;
@@ -268,9 +271,10 @@ impl Engine {
 
     /// Kills the container, or all parts of an app, at once. Succeeds if there is none, or if it has ended.
     pub async fn kill(&self, service: &ServiceName) -> Result<(), EngineError> {
-        match self.kill_named(&self.container(service), service.as_str()).await? {
-            true => Ok(()),
-            false => self.kill_parts(service).await,
+        if self.kill_named(&self.container(service), service.as_str()).await? {
+            Ok(())
+        } else {
+            self.kill_parts(service).await
         }
     }
 
@@ -357,9 +361,10 @@ impl Engine {
         let mut all = Vec::new();
         for (service, listed) in self.by_service().await? {
             let is_app = listed.iter().all(|container| container.label(LABEL_PART).is_some());
-            all.extend(match is_app {
-                true => self.listed_app(&service, listed).await?,
-                false => self.find_single(&service).await?,
+            all.extend(if is_app {
+                self.listed_app(&service, listed).await?
+            } else {
+                self.find_single(&service).await?
             });
         }
         Ok(all)
@@ -386,7 +391,8 @@ impl Engine {
     }
 
     pub(super) fn container_status(&self, service: ServiceName, inspected: &Inspected) -> ContainerStatus {
-        let (id, state) = (inspected.id.clone(), &inspected.state);
+        let id = inspected.id.clone();
+        let state = &inspected.state;
         let running = state.running;
         let started_at = inspected.started_at().cloned();
         let healthy = match state.health.as_ref().and_then(|h| h.status.as_deref()) {

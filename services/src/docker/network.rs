@@ -264,7 +264,8 @@ impl Engine {
 
     pub(super) async fn remove_network(&self, network: &ListedNetwork) -> Result<(), EngineError> {
         self.remove_holders_on(&network.id).await?;
-        let (client, what) = (self.client().await?, format!("remove the network {}", network.name));
+        let client = self.client().await?;
+        let what = format!("remove the network {}", network.name);
         let removed = self.call(&what, self.config.limits.act, client.remove_network(&network.name));
         ignore_statuses(removed.await, &[404])
     }

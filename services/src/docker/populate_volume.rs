@@ -97,8 +97,8 @@ impl Engine {
             labels: Some(labels),
             ..Default::default()
         };
-        let (client, options) =
-            (self.client().await?, CreateContainerOptionsBuilder::default().name(name).build());
+        let client = self.client().await?;
+        let options = CreateContainerOptionsBuilder::default().name(name).build();
         self.call(what, self.config.limits.act, client.create_container(Some(options), body)).await.map(drop)
     }
 
@@ -114,7 +114,8 @@ impl Engine {
         }
         // Removing the container unmounts it.
         let mount = format!("/v4.0.0/libpod/containers/{container}/mount");
-        let (root, folder) = (self.post::<PathBuf>(what, &mount, &json!({})).await?, folder.to_owned());
+        let root = self.post::<PathBuf>(what, &mount, &json!({})).await?;
+        let folder = folder.to_owned();
         let owners = blocking(move || ImageOwners::read(&root, &folder)).await;
         owners.map_err(|source| EngineError::Files { what: format!("can't {what}"), source })
     }
@@ -175,7 +176,9 @@ fn fill(folder: &Path, archive: &[u8], owners: &ImageOwners) -> io::Result<()> {
         }
         if below.as_os_str().is_empty() {
             let header = entry.header();
-            let (uid, gid, mode) = (header.uid()?, header.gid()?, header.mode()?);
+            let uid = header.uid()?;
+            let gid = header.gid()?;
+            let mode = header.mode()?;
             let id = |n: u64| u32::try_from(n).map_err(io::Error::other);
             std::os::unix::fs::chown(folder, Some(id(uid)?), Some(id(gid)?))?;
             fs::set_permissions(folder, std::os::unix::fs::PermissionsExt::from_mode(mode))?;

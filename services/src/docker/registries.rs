@@ -324,7 +324,8 @@ fn limit_text(registry: &str, known: &KnownRegistry) -> String {
 }
 
 fn denied_text(registry: &str, known: &KnownRegistry) -> String {
-    let (title, command) = (title(registry), login_command(registry));
+    let title = title(registry);
+    let command = login_command(registry);
     match known.login {
         Some(_) if known.is_declared => format!(
             "{title} refuses it to the account of `registries:` in home.yaml: check the image's name, the user and the \

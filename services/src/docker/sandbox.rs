@@ -84,7 +84,8 @@ impl Engine {
         lane: &str,
         files: impl Stream<Item = io::Result<Bytes>> + Send + 'static,
     ) -> Result<(), EngineError> {
-        let (client, name) = (self.client().await?, self.lane_name(lane));
+        let client = self.client().await?;
+        let name = self.lane_name(lane);
         let options = CreateImageOptionsBuilder::default().from_src("-").repo(&name).tag("latest").build();
         let progress = client.create_image(Some(options), Some(bollard::body_try_stream(files)), None);
         let what = format!("import {name}");
@@ -93,7 +94,9 @@ impl Engine {
 
     /// Removes the containers and the image of a lane, if they are there.
     pub async fn clear_lane(&self, lane: &str) -> Result<(), EngineError> {
-        let (client, name, limit) = (self.client().await?, self.lane_name(lane), self.config.limits.act);
+        let client = self.client().await?;
+        let name = self.lane_name(lane);
+        let limit = self.config.limits.act;
         let filters = HashMap::from([("label", vec![format!("{LABEL_SANDBOX}={name}")])]);
         let options = ListContainersOptionsBuilder::default().all(true).filters(&filters).build();
         let list = || client.list_containers(Some(options.clone()));
@@ -107,8 +110,11 @@ impl Engine {
     }
 
     pub async fn start_sandbox(&self, spec: &SandboxSpec<'_>) -> Result<Sandbox, EngineError> {
-        let (client, lane, limit) = (self.client().await?, self.lane_name(spec.lane), self.config.limits.act);
-        let (name, id) = (format!("{lane}.{}", spec.number), blake3::hash(lane.as_bytes()).to_hex());
+        let client = self.client().await?;
+        let lane = self.lane_name(spec.lane);
+        let limit = self.config.limits.act;
+        let name = format!("{lane}.{}", spec.number);
+        let id = blake3::hash(lane.as_bytes()).to_hex();
         // The home's own tasks run without a limit where the kernel can't set one.
         let is_limited = spec.is_strangers || super::memory_of_machine().is_some();
         let memory = i64::try_from(spec.memory_bytes.saturating_add(OWN_MEMORY)).ok().filter(|_| is_limited);

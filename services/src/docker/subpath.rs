@@ -121,7 +121,8 @@ mod tests {
     #[test]
     fn no_folder_is_created_outside_of_the_volume() {
         let dir = tempfile::tempdir().unwrap();
-        let (volume, outside) = (dir.path().join("volume"), dir.path().join("outside"));
+        let volume = dir.path().join("volume");
+        let outside = dir.path().join("outside");
         fs::create_dir(&volume).unwrap();
         fs::create_dir(&outside).unwrap();
         std::os::unix::fs::symlink(&outside, volume.join("link")).unwrap();

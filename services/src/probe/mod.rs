@@ -176,7 +176,8 @@ async fn greeting(address: SocketAddr, begins: &str, legs: &mut Legs) -> Result<
         .await
         .map_err(|why| ProbeError::ClosedBeforeGreeting { address: address.to_string(), why })?;
     if said != begins.as_bytes() {
-        let (address, said) = (address.to_string(), String::from_utf8_lossy(&said).into_owned());
+        let address = address.to_string();
+        let said = String::from_utf8_lossy(&said).into_owned();
         return Err(ProbeError::Greeting { address, said, expected: Some(begins.to_owned()) });
     }
     legs.pass("greeting");

@@ -26,7 +26,8 @@ pub fn resolve(
     let volume = &spec.volumes.first().ok_or_else(no_volume)?.volume;
     let no_place = || RecipeError::NoVolume { service: service.clone(), volume: volume.clone() };
     let place = inputs.volumes.get(volume).ok_or_else(no_place)?;
-    let (mut parts, mut on_demand) = (BTreeMap::new(), BTreeMap::new());
+    let mut parts = BTreeMap::new();
+    let mut on_demand = BTreeMap::new();
     for (name, part) in app.parts.iter().chain(&app.on_demand) {
         let is_active = app.parts.contains_key(name);
         // A command must not migrate the data with a newer version than the app runs.

@@ -42,7 +42,8 @@ pub struct BoincAccount {
 impl BoincAccount {
     /// The client's account file.
     fn file(&self) -> io::Result<String> {
-        let (project, key) = (self.project.trim(), self.key.trim());
+        let project = self.project.trim();
+        let key = self.key.trim();
         let is_plain = |text: &str| {
             (1..256).contains(&text.len()) && text.chars().all(|c| c.is_ascii_graphic() && !"<>&".contains(c))
         };

@@ -141,7 +141,8 @@ fn render(config: &MailConfig) -> Result<BTreeMap<&'static str, String>, ConfigE
     check("host name", &config.hostname, is_host)?;
     let domain = &config.domain;
     let mut owners: BTreeMap<&str, &str> = BTreeMap::new();
-    let (mut passwd, mut accounts) = (String::new(), String::new());
+    let mut passwd = String::new();
+    let mut accounts = String::new();
     for (local, account) in &config.accounts {
         check("mail account", local, is_account)?;
         passwd.push_str(&login(local, &account.password_hash, "")?);

@@ -130,7 +130,8 @@ mod tests {
     fn the_container_gets_the_keys_only_while_it_signs() {
         let (made, public) = SigningKey::from_output(&printed(), "202601").unwrap();
         let key = SigningKey::from_secret(&public, &made.to_secret()).unwrap();
-        let (name, domain) = (&public.name, settings(true, true).domain);
+        let name = &public.name;
+        let domain = settings(true, true).domain;
         let signing = files(&settings(true, false), Some(&key));
         assert_eq!(signing["filter"], format!("domains={domain}\ndkim=yes\nkey={name}\n"));
         assert_eq!(signing[&format!("dkim-{name}.rsa")].lines().nth(1), Some("c2VjcmV0"));

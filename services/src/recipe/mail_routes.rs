@@ -45,7 +45,8 @@ impl MailRoutes<'_> {
         let has_all = relays.iter().any(|relay| relay.used_for == RelayUse::All);
         let mut routes: BTreeMap<&str, String> = BTreeMap::new();
         for (number, relay) in (1_usize..).zip(relays) {
-            let (name, nexthop) = (format!("relay-{number}"), format!("[{}]:{}", relay.host, relay.port));
+            let name = format!("relay-{number}");
+            let nexthop = format!("[{}]:{}", relay.host, relay.port);
             let mut route = format!("{name}:{nexthop}");
             // A bad password must not keep the service from starting.
             match relay.login.as_ref().map(|login| self.login(login)) {
@@ -192,7 +193,8 @@ mod tests {
 
     #[test]
     fn a_relay_gets_the_refusing_domains_but_none_that_is_own_or_held() {
-        let (mut own, mut records) = (settings("example.org"), MailRecords::default());
+        let mut own = settings("example.org");
+        let mut records = MailRecords::default();
         assert_eq!(files(&own, &records, ""), RouteFiles::new());
         own.features.relays.push(RelaySpec {
             host: "smtp.example.net".into(),

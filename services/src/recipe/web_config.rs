@@ -86,7 +86,8 @@ fn render(
         home.web_server().ok_or_else(|| io::Error::other("no web server is declared"))?;
     let mut files = BTreeMap::new();
     let mut names = Vec::new();
-    let (all, mail_sites) = (home.web_names(), home.mail_sites());
+    let all = home.web_names();
+    let mail_sites = home.mail_sites();
     let mut once_found = String::new();
     for (service, name) in &all {
         let name = name.as_str();
@@ -149,7 +150,8 @@ fn render(
     };
     let home_names: Vec<&str> =
         names.iter().copied().filter(|name| settings.is_signed_at_home(name)).collect();
-    let (mut keeper, signer) = (obtaining(&names), obtaining(&home_names));
+    let mut keeper = obtaining(&names);
+    let signer = obtaining(&home_names);
     if let Some((gateway, generation)) = &facts.way_in {
         // Caddy ignores the label, but a change restarts it. Otherwise it would wait out its failures, for up to hours.
         keeper["@id"] = format!("through-{gateway}-{generation}").into();

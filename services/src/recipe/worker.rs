@@ -21,12 +21,13 @@ fn images_folder(paths: &Paths) -> PathBuf {
 }
 
 pub fn folders(paths: &Paths, name: &ServiceName) -> BoincFolders {
-    match *name == boinc::name() {
-        true => BoincFolders { data: paths.data.join("boinc"), config: paths.run.join("boinc") },
-        false => BoincFolders {
+    if *name == boinc::name() {
+        BoincFolders { data: paths.data.join("boinc"), config: paths.run.join("boinc") }
+    } else {
+        BoincFolders {
             data: images_folder(paths).join(name.as_str()),
             config: paths.run.join("filler").join(name.as_str()),
-        },
+        }
     }
 }
 

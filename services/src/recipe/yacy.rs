@@ -83,8 +83,8 @@ pub(super) fn resolve(
     let mut plan = compose::plan(service, spec, inputs, source)?;
     // YaCy maps YACY_FOO_BAR to its setting foo.bar, which its first start ignores for the heap. What is not named here
     // stays as a person has set it.
-    let (heap_mib, has_https) =
-        (settings.declared_heap_mib(), plan.ports.iter().any(|port| port.target == HTTPS));
+    let heap_mib = settings.declared_heap_mib();
+    let has_https = plan.ports.iter().any(|port| port.target == HTTPS);
     let defaults = [
         (
             "YACY_NETWORK_UNIT_DEFINITION",

@@ -30,7 +30,8 @@ async fn the_engine_names_the_folder_of_its_images() {
 
 #[tokio::test]
 async fn a_container_of_which_containerd_has_a_leftover_is_replaced() {
-    let (stage, plan) = (set().await, script("leftover", "sleep 600"));
+    let stage = set().await;
+    let plan = script("leftover", "sleep 600");
     assert_eq!(stage.engine.prepare(&plan).await, Readiness::Ready);
     let id = stage.engine.find(&plan.service).await.unwrap().unwrap().id;
     std::fs::create_dir_all(format!("/run/docker/containerd/daemon/io.containerd.runtime.v2.task/moby/{id}"))
@@ -43,7 +44,8 @@ async fn a_container_of_which_containerd_has_a_leftover_is_replaced() {
 /// The guard freezes a container whose lease is paused, whatever the engine is doing with it.
 #[tokio::test]
 async fn a_container_that_is_frozen_in_the_middle_of_its_start_is_ended_and_replaced() {
-    let (stage, plan) = (set().await, script("frozen-start", "sleep 600"));
+    let stage = set().await;
+    let plan = script("frozen-start", "sleep 600");
     for _attempt in 0..20 {
         assert_eq!(stage.engine.prepare(&plan).await, Readiness::Ready);
         let id = stage.engine.find(&plan.service).await.unwrap().unwrap().id;
@@ -144,7 +146,8 @@ async fn a_dockerfile_of_today_is_built_by_buildkit() {
 #[tokio::test]
 async fn a_removal_waits_for_one_that_is_in_progress() {
     let stage = set().await;
-    let (engine, notes) = (&stage.engine, name("notes"));
+    let engine = &stage.engine;
+    let notes = name("notes");
     assert_eq!(engine.prepare(&script("notes", "sleep infinity")).await, Readiness::Ready);
     engine.start(&notes, 1).await.unwrap();
     let remove = async || {
@@ -259,7 +262,8 @@ async fn the_api_version_is_agreed_on_again_after_an_upgrade_of_the_engine() {
     let is_agreed = Arc::new(AtomicBool::new(false));
     let start = || tokio::spawn(answer_once_agreed(UnixListener::bind(&socket).unwrap(), is_agreed.clone()));
     let engine = Engine::new(EngineConfig { socket: socket.clone(), ..EngineConfig::new("t", dir.path()) });
-    let (engine, running) = (engine.unwrap(), start());
+    let engine = engine.unwrap();
+    let running = start();
     engine.ping().await.unwrap();
 
     // It is upgraded between two calls.

@@ -529,7 +529,8 @@ async fn a_message_over_the_limit_is_refused_and_the_limit_follows_the_configura
 #[tokio::test]
 async fn a_renewed_certificate_is_used_for_new_sessions_without_ending_others() {
     let stage = TestEngine::set().await;
-    let (old, new) = (paper(), paper());
+    let old = paper();
+    let new = paper();
     let before = household(&old);
     let ip = serve(&stage, &before).await;
     let mut session = inbox(ip, &old, "marie", "sesame").await.unwrap();

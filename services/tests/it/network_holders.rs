@@ -46,7 +46,8 @@ async fn stand_by(engine: &Engine) {
 #[tokio::test]
 async fn each_start_joins_a_network_that_is_ready_and_unused() {
     let stage = TestEngine::set().await;
-    let (engine, notes) = (&stage.engine, name("notes"));
+    let engine = &stage.engine;
+    let notes = name("notes");
     stand_by(engine).await;
     let first = holder_pid(&stage);
     assert!(!found(&stage).await.running && engine.list().await.unwrap().len() == 1);
@@ -74,7 +75,8 @@ async fn each_start_joins_a_network_that_is_ready_and_unused() {
 #[tokio::test]
 async fn a_service_recovers_from_what_a_person_does_to_its_holder() {
     let stage = TestEngine::set().await;
-    let (engine, notes) = (&stage.engine, name("notes"));
+    let engine = &stage.engine;
+    let notes = name("notes");
     stand_by(engine).await;
     for (epoch, verb) in [(1, "restart"), (2, "stop")] {
         assert!(engine.start(&notes, epoch).await.unwrap().address.is_some());
@@ -107,7 +109,8 @@ async fn a_service_recovers_from_what_a_person_does_to_its_holder() {
 #[tokio::test]
 async fn a_container_that_starts_before_it_gains_a_holder_is_kept() {
     let stage = TestEngine::set().await;
-    let (engine, notes) = (&stage.engine, name("notes"));
+    let engine = &stage.engine;
+    let notes = name("notes");
     let plan = ContainerSpec { read_only_root: false, ..plan() };
     engine.allow_network_holders([]);
     assert_eq!(engine.prepare(&plan).await, Readiness::Ready);

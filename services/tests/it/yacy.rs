@@ -122,7 +122,8 @@ async fn yacy_accepts_only_its_own_password_and_not_the_default() {
 #[tokio::test]
 async fn what_a_person_sets_in_yacy_stays_unless_home_yaml_says_otherwise() {
     let stage = TestEngine::set().await;
-    let (search, mut epoch) = (name("search"), 0);
+    let search = name("search");
+    let mut epoch = 0;
     let mut serve = async |settings: YacySpec| {
         epoch += 1;
         stage.engine.remove(&search).await.unwrap();
@@ -169,7 +170,8 @@ async fn what_a_person_sets_in_yacy_stays_unless_home_yaml_says_otherwise() {
 #[tokio::test]
 async fn a_new_yacy_joins_the_public_network_only_on_request_and_an_existing_one_stays_there() {
     let stage = TestEngine::set().await;
-    let (search, mut epoch) = (name("search"), 0);
+    let search = name("search");
+    let mut epoch = 0;
     let file = stage.folder("volume").join("SETTINGS/yacy.conf");
     let mut runs_in = async |settings: YacySpec, network: &str| {
         epoch += 1;

@@ -159,7 +159,8 @@ impl AttachedDevice {
             unleased_max_ms: UNLEASED_MAX.as_millis() as u64,
         };
         let dog = Watchdog::start(&attachment.watchdog, &watch).map_err(AttachError::Watchdog)?;
-        let (ended, primary) = (Arc::new(AtomicBool::new(false)), self.primary.clone());
+        let ended = Arc::new(AtomicBool::new(false));
+        let primary = self.primary.clone();
         let stop = ended.clone();
         let thread = std::thread::Builder::new()
             .name("volume-beat".into())
@@ -228,7 +229,9 @@ impl AttachedDevice {
 
     /// Returns a function that cuts the device off from another thread while this one is busy.
     pub fn cut_off_handle(&self) -> impl Fn(&str) + Send + Sync + 'static {
-        let (primary, places, minor) = (self.primary.clone(), self.places.clone(), self.minor);
+        let primary = self.primary.clone();
+        let places = self.places.clone();
+        let minor = self.minor;
         move |why| cut(&primary, &places, minor, why)
     }
 

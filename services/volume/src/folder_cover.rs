@@ -76,7 +76,8 @@ fn views(pid: u32, folder: &Path) -> io::Result<Option<(File, Vec<File>)>> {
     if is_same(&namespace.metadata()?, &std::fs::metadata("/proc/self/ns/mnt")?) {
         return Ok(None);
     }
-    let (wanted, mut views) = (held.metadata()?, Vec::new());
+    let wanted = held.metadata()?;
+    let mut views = Vec::new();
     // No other file system is touched: it may hang.
     let minor = mountinfo::mount_containing(folder.parent().unwrap_or(folder))?.map(|mount| mount.minor);
     for mount in mounts.iter().filter(|mount| minor.is_none_or(|minor| minor == mount.minor)) {

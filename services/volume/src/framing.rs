@@ -67,7 +67,8 @@ mod tests {
         stream.extend_from_slice(b"abc");
         encode(&Frame::Ping, &mut stream).unwrap();
         for cut in 0..stream.len() {
-            let (mut received, mut found) = (BytesMut::new(), vec![]);
+            let mut received = BytesMut::new();
+            let mut found = vec![];
             for part in [&stream[..cut], &stream[cut..]] {
                 received.extend_from_slice(part);
                 while let Some(frame) = decode(&mut received).unwrap() {

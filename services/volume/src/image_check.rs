@@ -69,9 +69,10 @@ pub enum Loss {
 
 impl LostPart {
     fn describe(&self) -> String {
-        let place = match self.first == self.last {
-            true => offset_text(self.first),
-            false => format!("{} to {}", offset_text(self.first), offset_text(self.last)),
+        let place = if self.first == self.last {
+            offset_text(self.first)
+        } else {
+            format!("{} to {}", offset_text(self.first), offset_text(self.last))
         };
         let loss = match self.loss {
             Loss::Unreadable => "the disk can't read all of it",

@@ -56,7 +56,8 @@ struct Headers {
 impl Headers {
     /// Returns a function that writes the current header, unless a newer one was written meanwhile.
     fn writer(&self) -> impl FnOnce(&Image, &mut dyn FnMut() -> io::Result<()>) -> io::Result<()> + use<> {
-        let (stamp, written) = (self.given.fetch_add(1, Ordering::Relaxed) + 1, self.written.clone());
+        let stamp = self.given.fetch_add(1, Ordering::Relaxed) + 1;
+        let written = self.written.clone();
         move |image, write| {
             let mut newest = written.lock();
             if stamp > *newest {
@@ -158,7 +159,8 @@ impl Disk {
         payload: &Bytes,
         answer: impl FnOnce(LocalEvent) + Send + 'static,
     ) -> Option<LocalEvent> {
-        let (words, full) = (self.words.clone(), self.full.clone());
+        let words = self.words.clone();
+        let full = self.full.clone();
         let fail = move |e: io::Error| {
             let event = failed_write(&e);
             if let LocalEvent::Failed { error } = &event {
@@ -180,7 +182,8 @@ impl Disk {
                 return Some(stored.map_or_else(fail, |()| LocalEvent::Stored { id }));
             }
             LocalEffect::Sync { id, header } => {
-                let (writer, unwritten) = (self.headers.writer(), self.unwritten.clone());
+                let writer = self.headers.writer();
+                let unwritten = self.unwritten.clone();
                 self.queue(SYNCS, move |image| {
                     unwritten.store(0, Ordering::Relaxed);
                     let noted = writer(image, &mut || image.note(|h| h.image = header.clone()));
@@ -360,7 +363,8 @@ mod tests {
         let hashes = receiver.recv().unwrap();
         let (sender, receiver) = channel();
         for (asked, expected) in [(vec![0], Pieces::NONE), (vec![], Pieces::ALL)] {
-            let (ours, sender) = (disk.begin_comparison(asked), sender.clone());
+            let ours = disk.begin_comparison(asked);
+            let sender = sender.clone();
             disk.compare(ours, hashes.clone(), move |differing| sender.send(differing).unwrap());
             assert_eq!(receiver.recv().unwrap(), BTreeMap::from([(0, expected)]));
         }
@@ -431,7 +435,8 @@ mod tests {
         let name = VolumeName::new("mail").unwrap();
         let image = Image::create(&dir.path().join("image"), &name, ReplicaId(1), 1 << 20).unwrap();
         let headers = Headers::default();
-        let (older, newer) = (headers.writer(), headers.writer());
+        let older = headers.writer();
+        let newer = headers.writer();
         let promise = |epoch| image.update(|h| h.image.promised = epoch);
         newer(&image, &mut || promise(5)).unwrap();
         older(&image, &mut || promise(4)).unwrap();

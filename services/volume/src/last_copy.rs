@@ -130,7 +130,8 @@ impl Process {
         if found.of > 0 {
             return Ok(());
         }
-        let (path, name) = (self.places.image(), self.options.name.clone());
+        let path = self.places.image();
+        let name = self.options.name.clone();
         let image = blocking(move || open_failed(&path, &name, id)).await.map_err(|e| chain(&e))?;
         let image = Arc::new(image);
         if image.header().image.torn {
@@ -139,7 +140,8 @@ impl Process {
         *found = ImageCheck::of_image(&image, self.written_count());
         while found.done < found.of {
             self.show_image_check(found);
-            let (image, mut next) = (image.clone(), found.clone());
+            let image = image.clone();
+            let mut next = found.clone();
             let read = blocking(move || next.read_on(&image).map(|()| next)).await;
             *found = read.map_err(|e| format!("the disk does not answer any longer: {e}"))?;
         }
@@ -175,7 +177,8 @@ impl Process {
         }
         self.end_role(Some(OPENING)).await;
         self.state.lock().role = Role::Idle(OPENING.into());
-        let (path, name) = (self.places.image(), self.options.name.clone());
+        let path = self.places.image();
+        let name = self.options.name.clone();
         let written_count = self.written_count();
         let unmarked = blocking(move || {
             let image = open_failed(&path, &name, id).map_err(|e| chain(&e))?;
@@ -213,7 +216,8 @@ mod tests {
     fn only_the_last_failed_in_sync_replica_can_be_used_again() {
         let mut record = serving_home(3, 1).volumes[&box_volume()].clone();
         let asked = |record: &Volume, role: Role, failed_too: &[NodeId]| {
-            let (record, members) = (record.clone(), Default::default());
+            let record = record.clone();
+            let members = Default::default();
             let configured = Some(Configuration { record, members, create: false });
             let state = RoleState { configured, role, ..RoleState::default() };
             state.replica_to_check(1, &failed_too.iter().copied().collect()).map_err(|e| e.to_string())

@@ -101,7 +101,8 @@ impl VolumePaths {
 
     /// Creates the folders and removes what an earlier process left: mounts, loop devices, a dead FUSE connection.
     pub fn clean(&self) -> Result<(), DeviceError> {
-        let (fuse, mnt) = (self.fuse(), self.mount());
+        let fuse = self.fuse();
+        let mnt = self.mount();
         std::fs::create_dir_all(&self.dir).map_err(step("creating the folder", &self.dir))?;
         // Before anything is mounted below, because this would hide it.
         mountinfo::make_shared(&self.dir).map_err(step("sharing mounts", &self.dir))?;
@@ -140,7 +141,8 @@ impl VolumePaths {
     }
 
     fn remove_leftovers_here(&self) -> Result<(), DeviceError> {
-        let (fuse, mnt) = (self.fuse(), self.mount());
+        let fuse = self.fuse();
+        let mnt = self.mount();
         // Aborts first: programs that hang in this mount are released, and unmounting cannot hang.
         if let Some(left) = mountinfo::mount_at(&fuse).map_err(step("reading mounts", &fuse))?
             && left.kind.starts_with("fuse")
@@ -258,7 +260,8 @@ impl VolumePaths {
     /// only a copy of the mount is left in another namespace, the same file system is mounted here again for that.
     /// `None`: the last user has just left.
     pub fn freeze(&self) -> Result<Option<File>, DeviceError> {
-        let (mnt, exported) = (self.mount(), self.exported());
+        let mnt = self.mount();
+        let exported = self.exported();
         if mountinfo::mount_at(&mnt).map_err(step("reading mounts", &mnt))?.is_none() {
             let left = loops_of(&exported).map_err(step("listing loop devices", &exported))?;
             let Some(device) = left.first() else { return Ok(None) };
@@ -312,7 +315,8 @@ impl VolumePaths {
 
 /// Locks a file until the result is dropped.
 fn take_turn(path: &Path, within: Duration) -> io::Result<File> {
-    let (file, deadline) = (File::open(path)?, Instant::now() + within);
+    let file = File::open(path)?;
+    let deadline = Instant::now() + within;
     loop {
         match flock(&file, FlockOperation::NonBlockingLockExclusive) {
             Ok(()) => return Ok(file),

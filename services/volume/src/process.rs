@@ -183,10 +183,12 @@ async fn alone(dir: &std::path::Path) -> Result<std::fs::File, ProcessError> {
     loop {
         match delete::try_lock(&file) {
             Ok(()) => {
-                let (held, named) = (file.metadata().map_err(io)?, path.metadata().map_err(io)?);
-                return match held.ino() == named.ino() {
-                    true => Ok(file),
-                    false => Err(ProcessError::Removed(dir.into())),
+                let held = file.metadata().map_err(io)?;
+                let named = path.metadata().map_err(io)?;
+                return if held.ino() == named.ino() {
+                    Ok(file)
+                } else {
+                    Err(ProcessError::Removed(dir.into()))
                 };
             }
             Err(rustix::io::Errno::WOULDBLOCK) if since.elapsed() < ALONE_WITHIN => {

@@ -156,7 +156,8 @@ impl FrameHandler for PrimaryFrameHandler {
             self.note_durable_snapshot(is_kept);
             return true;
         }
-        let (replica, session) = (self.replica, self.session);
+        let replica = self.replica;
+        let session = self.session;
         self.deliver(match frame {
             Frame::Extent { extent, len, hole } => {
                 let zeros = || vec![0; len as usize].into();
@@ -173,7 +174,8 @@ impl FrameHandler for PrimaryFrameHandler {
     fn closed(&mut self) {
         self.note_durable_snapshot(false);
         // If the role has ended, it has no sessions.
-        let (replica, session) = (self.replica, self.session);
+        let replica = self.replica;
+        let session = self.session;
         self.deliver(primary::PrimaryInput::Event(PrimaryEvent::Closed { replica, session }));
     }
 }
@@ -278,7 +280,8 @@ impl Process {
         });
         for (node, address) in wanted {
             dialling.entry(node).or_insert_with(|| {
-                let (link, image) = (self.options.link.clone(), disk.image().clone());
+                let link = self.options.link.clone();
+                let image = disk.image().clone();
                 let task = tokio::spawn(dial(link, node, address, image, primary.clone()));
                 (address, task.abort_handle())
             });
@@ -306,7 +309,8 @@ impl Process {
                 Err(e) if !std::mem::replace(&mut is_logged, true) => {
                     let holder = PortHolder::find(address.port()).map(|holder| holder.to_string());
                     tracing::warn!(%address, error = %e, holder, "can't listen for the active radiator: trying again");
-                    let (port, why) = (address.port(), holder.unwrap_or_else(|| e.to_string()));
+                    let port = address.port();
+                    let why = holder.unwrap_or_else(|| e.to_string());
                     self.state.lock().blocked_port =
                         Some(format!("port {port}, over which it is replicated, is not open: {why}"));
                 }

@@ -191,7 +191,8 @@ impl Process {
     /// Grows an attached device to the volume's size, once per attachment and size. Nothing is attached or detached
     /// meanwhile.
     pub(super) async fn grow_when_needed(self: Arc<Self>) {
-        let (mut done, mut changes) = (None, self.changes.subscribe());
+        let mut done = None;
+        let mut changes = self.changes.subscribe();
         loop {
             while self.growing(done).is_none() {
                 next_change(&mut changes).await;

@@ -159,7 +159,8 @@ impl Process {
         if self.reconfigure(&new) {
             return Ok(());
         }
-        let (create, port) = (new.create, new.record.port);
+        let create = new.create;
+        let port = new.record.port;
         let held = {
             let mut state = self.state.lock();
             state.configured = Some(new);
@@ -176,7 +177,8 @@ impl Process {
 
     /// Opens the image, or creates it if allowed, and follows the primary.
     pub(super) async fn open(self: &Arc<Self>, id: ReplicaId, create: bool) -> Result<(), Refused> {
-        let (name, path) = (self.options.name.clone(), self.places.image());
+        let name = self.options.name.clone();
+        let path = self.places.image();
         let size = self.state.lock().configured.as_ref().map_or(0, |c| c.record.size_bytes);
         let opened = blocking(move || open_image(&path, &name, id, size, create)).await;
         let is_marked = matches!(opened, Err(super::image::ImageError::Failed(_)));
@@ -424,7 +426,8 @@ impl Process {
             requests: self.requests.clone(),
             may_format: !disk.image().header().formatted,
         };
-        let (process, image) = (self.clone(), disk.image().clone());
+        let process = self.clone();
+        let image = disk.image().clone();
         let made = blocking(move || {
             let repair =
                 Repair { state: &process.repair, primary: &primary, image: &image, attachment: &attachment };

@@ -25,7 +25,8 @@ impl PrimaryOwner {
     }
 
     pub(super) fn read_extent(&self, extent: u64) {
-        let (owner_lock, from) = (self.owner_lock.clone(), self.node);
+        let owner_lock = self.owner_lock.clone();
+        let from = self.node;
         self.disk.read_extent(extent, move |read| {
             deliver(&owner_lock, PrimaryInput::Fetched { from, extent, payload: read.ok().map(Bytes::from) });
         });

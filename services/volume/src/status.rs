@@ -85,7 +85,8 @@ impl Process {
                 for (node, progress) in view.progress {
                     let behind_bytes = progress.extents_left * EXTENT_BYTES;
                     status.behind_bytes = status.behind_bytes.max(behind_bytes);
-                    let (connected, counted) = (progress.connected, progress.counted);
+                    let connected = progress.connected;
+                    let counted = progress.counted;
                     let resync = progress.grade.map(|grade| ResyncProgress {
                         grade,
                         extents_done: progress.extents_total.saturating_sub(progress.extents_left),

@@ -70,8 +70,8 @@ pub enum WatchdogEnd {
 pub fn run(watch: &Watch, beats: impl Read + std::os::fd::AsFd) -> io::Result<WatchdogEnd> {
     let abort = OpenOptions::new().write(true).open(&watch.abort)?;
     let page = LeasePage::open(&watch.lease_page)?;
-    let (stall_max, unleased_max) =
-        (Duration::from_millis(watch.stall_max_ms), Duration::from_millis(watch.unleased_max_ms));
+    let stall_max = Duration::from_millis(watch.stall_max_ms);
+    let unleased_max = Duration::from_millis(watch.unleased_max_ms);
     let mut beats = beats;
     let mut last_beat = Instant::now();
     let mut leased = Instant::now();
@@ -158,7 +158,8 @@ mod tests {
     use thermidor_fence::lease_page::PageLease;
 
     fn watch(dir: &std::path::Path, stall_max_ms: u64, unleased_max_ms: u64) -> (Watch, LeasePage) {
-        let (abort, lease_page) = (dir.join("abort"), dir.join("leases"));
+        let abort = dir.join("abort");
+        let lease_page = dir.join("leases");
         std::fs::write(&abort, "").unwrap();
         let page = LeasePage::create(&lease_page).unwrap();
         page.set("mail", PageLease { epoch: 4, until_ns: u64::MAX }).unwrap();

@@ -59,7 +59,8 @@ mod tests {
     #[test]
     fn writing_is_announced_and_reading_is_not() {
         let changes = Changes::default();
-        let (number, seen) = (Watched::<u8>::new(&changes), changes.subscribe());
+        let number = Watched::<u8>::new(&changes);
+        let seen = changes.subscribe();
         assert_eq!(*number.lock(), 0);
         assert!(!seen.has_changed().unwrap());
         *number.lock() = 1;

@@ -186,7 +186,8 @@ mod tests {
     #[test]
     fn a_long_file_is_read_and_a_long_name_is_not() {
         let read = |name_bytes: usize, size: usize| {
-            let (mut out, mut header) = (tar::Builder::new(Vec::new()), tar::Header::new_gnu());
+            let mut out = tar::Builder::new(Vec::new());
+            let mut header = tar::Header::new_gnu();
             header.set_size(size as u64);
             out.append_data(&mut header, "n".repeat(name_bytes), &vec![7; size][..]).unwrap();
             each_entry(&out.into_inner().unwrap()[..], |mut entry| {

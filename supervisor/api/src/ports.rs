@@ -89,7 +89,8 @@ impl NeededPorts {
 
     /// The TCP ports that the rules close on the member with this address, which also stands for the clients in its network.
     pub fn closed_tcp(&self, firewall: &HostFirewall, own: IpAddr) -> Option<Problem> {
-        let (own, routes) = (ipv4(own)?, Routes::read());
+        let own = ipv4(own)?;
+        let routes = Routes::read();
         let of_any = self.members.iter().filter(|_| self.peers.is_empty());
         let from_lan = of_any.chain(&self.tcp).map(|port| (own, *port));
         let all = self.peers.iter().copied().filter(|(peer, _)| *peer != own).chain(from_lan);
@@ -173,7 +174,8 @@ fn closed<'a>(firewall: &HostFirewall, arrivals: impl Iterator<Item = Arrival<'a
     let (Arrival { protocol, .. }, frontend) = *closed.first()?;
     let ports = closed.iter().map(|(arrival, _)| arrival.port).collect();
     let ports = if protocol == Protocol::Tcp { with_volume_ports(ports) } else { ports };
-    let (name, listed) = (protocol.name().to_uppercase(), port_range_texts(&ports, "-").join(", "));
+    let name = protocol.name().to_uppercase();
+    let listed = port_range_texts(&ports, "-").join(", ");
     let problem = Problem::new(ProblemCode::Firewall, format!("the firewall closes {name} {listed}"));
     Some(problem.advise("; ", frontend.opening(protocol, &ports)))
 }
@@ -187,7 +189,8 @@ mod tests {
     #[test]
     fn a_member_needs_published_ports_and_those_for_members_once_there_are_others() {
         let needed = |members, is_witness| {
-            let (mut state, mut spec) = (joined(members), home_spec(members));
+            let mut state = joined(members);
+            let mut spec = home_spec(members);
             let published = PortSpec { published: 2525, target: 25, proxy_protocol: false };
             spec.services.get_mut(&mail()).unwrap().ports = vec![published];
             let declared = declare(&state, spec);

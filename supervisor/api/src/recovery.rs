@@ -306,7 +306,8 @@ mod tests {
             serde_json::to_value(&line).unwrap()["progress"],
             serde_json::json!([3u64 << 29, 4u64 << 30])
         );
-        let (friend, snapshot) = ("alice".parse().unwrap(), "0123abcd".into());
+        let friend = "alice".parse().unwrap();
+        let snapshot = "0123abcd".into();
         line.source = Some(RestoreSource { friend, snapshot, made_ms: 1_795_629_600_000, remarks: vec![] });
         line.left_s = Some(90_000);
         assert_eq!(

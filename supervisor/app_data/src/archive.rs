@@ -48,7 +48,10 @@ impl FileArchive {
         room: usize,
         skipped: &mut Vec<PathBuf>,
     ) -> anyhow::Result<Option<Self>> {
-        let (open, mut archive, mut size, mut others) = (source.open()?, Self::default(), 0, Vec::new());
+        let open = source.open()?;
+        let mut archive = Self::default();
+        let mut size = 0;
+        let mut others = Vec::new();
         let walked = open.walk(&mut |step| {
             let (WalkStep::Enter(entry, _) | WalkStep::Other(entry)) = step else { return Ok(()) };
             let Some(held) = open.hold(entry)? else { return Ok(()) };

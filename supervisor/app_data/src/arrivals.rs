@@ -167,7 +167,8 @@ impl AppSurroundings<'_> {
     }
 
     fn followed(&self, it: &FoundContent, arrival: Arrival) -> Option<FollowedFolder> {
-        let (at, settled) = (it.source.at.as_str(), self.origins.settled);
+        let at = it.source.at.as_str();
+        let settled = self.origins.settled;
         let is_writable_setting = arrival == Arrival::File && !it.content.read_only;
         let is_data = matches!(it.content.origin, Origin::Path(_))
             && (is_writable_setting || !travels(arrival))
@@ -218,7 +219,8 @@ impl AppSurroundings<'_> {
 
     /// Before its first start an app waits for the project that Docker runs, or of which it has volumes.
     fn hold_for_import(&self, app: &mut AppSpec) {
-        let (settled, project) = (self.origins.settled, self.origins.project);
+        let settled = self.origins.settled;
+        let project = self.origins.project;
         let is_in_use = project.containers.iter().any(|container| {
             container.is_running
                 || container.mounts.values().any(|mount| matches!(mount, ProjectMount::Volume(_)))
@@ -273,7 +275,8 @@ impl FoundContent {
     /// Why a bare mount may not be the folder that its user means.
     fn wrong_folder(&self, around: &AppSurroundings<'_>) -> Option<String> {
         let Origin::Path(path) = &self.content.origin else { return None };
-        let (name, origin) = (self.name(), &self.source.origin);
+        let name = self.name();
+        let origin = &self.source.origin;
         if path.starts_with('~') && around.is_under_sudo {
             return Some(format!(
                 "{path} is {name} under sudo, which has no files: write the full path that you mean"
@@ -332,7 +335,8 @@ impl ArchivePacker<'_> {
     }
 
     fn first_arrival(&mut self, it: &FoundContent, is_settled: bool) -> anyhow::Result<Arrival> {
-        let (name, is_required) = (it.name(), it.is_required());
+        let name = it.name();
+        let is_required = it.is_required();
         if it.is_bare() && !is_settled {
             self.out.refusals.extend(it.wrong_folder(self.around));
         }
@@ -372,9 +376,10 @@ impl ArchivePacker<'_> {
             _ => {}
         }
         let is_file = it.kind == OriginKind::File;
-        let (small, large) = match is_file {
-            true => (Arrival::File, Arrival::FileCopiedOnce),
-            false => (Arrival::SettingsFolder, Arrival::CopiedOnce),
+        let (small, large) = if is_file {
+            (Arrival::File, Arrival::FileCopiedOnce)
+        } else {
+            (Arrival::SettingsFolder, Arrival::CopiedOnce)
         };
         let may_travel = is_file || is_required || it.content.read_only || is_settled;
         if may_travel && self.pack(it, if is_required { usize::MAX } else { TRAVELS_MAX })? {
@@ -460,7 +465,8 @@ impl ArchivePacker<'_> {
 
     /// Adds a content to the archive, unless it is too large.
     fn pack(&mut self, it: &FoundContent, size_max: usize) -> anyhow::Result<bool> {
-        let (room, mut skipped) = (size_max.min(CONTEXT_MAX_BYTES.saturating_sub(self.size)), Vec::new());
+        let room = size_max.min(CONTEXT_MAX_BYTES.saturating_sub(self.size));
+        let mut skipped = Vec::new();
         let Some(mut read) = FileArchive::read(&it.source, room, &mut skipped)? else { return Ok(false) };
         let former = self.around.former_archive.of_source(&it.source);
         read.keep_times_of(&former);

@@ -114,7 +114,8 @@ impl DataCopy {
                 }
             }
             let paths = copy.sources.iter().map(|source| source.at.clone()).collect();
-            let (contents, completed_jobs) = (copy.contents.clone(), copy.completed_jobs.clone());
+            let contents = copy.contents.clone();
+let completed_jobs = copy.completed_jobs.clone();
             copy.is_undecided = true;
             if let CopyAnswer::Placed(kept) = to.ask(CopyOrder::Finish { paths, contents, completed_jobs }, &[])? {
                 copy.kept = kept;

@@ -135,7 +135,8 @@ impl Delivery {
             let Some(hashes) = known.remove(&path) else { continue };
             withdraw(root, &path, &hashes).with_context(|| undeliverable(&path))?;
         }
-        let (records, mut kept) = (records(root)?, Vec::new());
+        let records = records(root)?;
+        let mut kept = Vec::new();
         for (path, entry) in &archive.0 {
             ensure!(!path.starts_with(APP_RECORDS), "nothing is delivered to {APP_RECORDS}");
             let access = matches!(entry.body, EntryBody::File(_))
@@ -205,7 +206,8 @@ impl EntryDelivery<'_> {
             return Ok(true);
         }
         let (folder, name) = parent_of(root, self.path)?;
-        let (present, delivered) = (body_hash(&folder, name)?, self.known.map(|known| &known.body));
+        let present = body_hash(&folder, name)?;
+        let delivered = self.known.map(|known| &known.body);
         let is_unused = match &present {
             None => true,
             Some(present) if *present == self.hashes.body => {

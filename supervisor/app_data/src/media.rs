@@ -46,7 +46,8 @@ impl MediaFolder {
 
     /// What it is, and how to leave it there.
     pub fn advice(&self) -> String {
-        let (path, size) = (self.path.display(), bytes(self.bytes));
+        let path = self.path.display();
+        let size = bytes(self.bytes);
         let Some(mount) = &self.mount else {
             return format!("{path} ({size}) is only read. {}", host_advice(&self.path));
         };

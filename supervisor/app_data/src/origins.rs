@@ -96,11 +96,13 @@ impl AppOrigins<'_> {
 
     /// What `apply` copies: the awaited files and folders that are on this machine.
     pub fn for_apply(&self, app: &AppSpec) -> anyhow::Result<Option<DataCopy>> {
-        let (mut origins, mut contents) = (BTreeMap::new(), BTreeSet::<String>::new());
+        let mut origins = BTreeMap::new();
+        let mut contents = BTreeSet::<String>::new();
         let awaited = app.awaited(self.settled);
         for (at, content) in self.unsettled(app) {
             let Some(origin) = self.declared(at, content)? else { continue };
-            let (kind, is_awaited) = (OriginKind::of(&origin)?, awaited.contains_key(at.as_str()));
+            let kind = OriginKind::of(&origin)?;
+            let is_awaited = awaited.contains_key(at.as_str());
             // A folder that was to be copied and is empty now is not that folder.
             if !kind.fills(content.arrival) && (is_awaited || kind != OriginKind::EmptyFolder) {
                 continue;
@@ -157,7 +159,8 @@ impl AppOrigins<'_> {
 
     /// The folders and volumes that the project's containers mount, running or not, and that the app would not get.
     pub fn undeclared_mounts(&self, app: &AppSpec) -> Vec<String> {
-        let (copied, mut all) = (self.mounted(app), Vec::new());
+        let copied = self.mounted(app);
+        let mut all = Vec::new();
         for container in &self.project.containers {
             if container.part.is_none() {
                 continue;

@@ -53,10 +53,7 @@ pub fn first_versions(
         let version = short(found.digest.as_ref().unwrap_or(&found.id));
         match found.digest.as_deref() {
             Some(digest) if may_adopt && pinned.is_none() => {
-                let later = match is_same_image(&found.name, image) {
-                    true => String::new(),
-                    false => format!("; `thermidor update {name}` changes to {image}"),
-                };
+                let later = if is_same_image(&found.name, image) { String::new() } else { format!("; `thermidor update {name}` changes to {image}") };
                 first
                     .shown
                     .push(format!("= {part}: {} at {version}  (as the project ran it{later})", found.name));
@@ -97,7 +94,8 @@ mod tests {
     }
 
     fn first_of(app: AppSpec, ran: Option<RanImage>) -> FirstVersions {
-        let (mut state, wiki) = (joined(2), "wiki".parse::<ServiceName>().unwrap());
+        let mut state = joined(2);
+        let wiki = "wiki".parse::<ServiceName>().unwrap();
         let command = declare(&state, home_with_app("wiki", app.clone()));
         done(&mut state, command);
         let today = ImageVersion { image: IMAGE.into(), version: "sha256:3333".into() };
@@ -113,8 +111,8 @@ mod tests {
     #[test]
     fn an_image_that_still_has_its_tag_is_in_doubt_only_on_other_radiators() {
         let same = RanImage { declared_id: Some("sha256:aaaa".into()), ..ran(IMAGE, None).unwrap() };
-        let (all, wiki) =
-            (BTreeMap::from([("web".to_owned(), same)]), "wiki".parse::<ServiceName>().unwrap());
+        let all = BTreeMap::from([("web".to_owned(), same)]);
+        let wiki = "wiki".parse::<ServiceName>().unwrap();
         let unlike = |members| first_versions(&joined(members), &wiki, &app_with_contents(&[]), &all).unlike;
         assert!(unlike(1).is_empty());
         assert!(unlike(2)[0].starts_with("web keeps example/web:1 at aaaa on this radiator"));

@@ -93,7 +93,8 @@ impl FileStamp {
     }
 
     pub fn of_copy(about: &Metadata) -> Self {
-        let (modified, mark) = ((about.mtime(), about.mtime_nsec()), (about.atime(), about.atime_nsec()));
+        let modified = (about.mtime(), about.mtime_nsec());
+        let mark = (about.atime(), about.atime_nsec());
         Self { size: about.len(), modified, mark }
     }
 }

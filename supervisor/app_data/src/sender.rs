@@ -159,16 +159,19 @@ impl CopyPass<'_> {
         entry: &SourceEntry,
         names: &[OsString],
     ) -> anyhow::Result<()> {
-        let (mut after, mut rest) = (None, names);
+        let mut after = None;
+        let mut rest = names;
         loop {
-            let (mut count, mut bytes) = (0, 0);
+            let mut count = 0;
+            let mut bytes = 0;
             while count < rest.len() && bytes < NAMES_BYTES {
                 bytes += rest[count].len() + 8;
                 count += 1;
             }
             let (now, later) = rest.split_at(count);
             self.offer_bytes += bytes;
-            let (names, is_last) = (now.iter().map(RawPath::of).collect(), later.is_empty());
+            let names = now.iter().map(RawPath::of).collect();
+            let is_last = later.is_empty();
             self.offer(open, entry, OfferedKind::Folder { after, names, is_last })?;
             if is_last {
                 return Ok(());
@@ -190,9 +193,10 @@ impl CopyPass<'_> {
         };
         let mut copies = copies.into_iter();
         for entry in take(&mut self.offered) {
-            let copy = match entry.about.is_file() {
-                true => Some(copies.next().context("the radiator has left out a file")?),
-                false => None,
+            let copy = if entry.about.is_file() {
+                Some(copies.next().context("the radiator has left out a file")?)
+            } else {
+                None
             };
             if copy == Some(PresentCopy::Same) {
                 self.advance(open.data_bytes(&entry)?);
@@ -234,7 +238,8 @@ impl CopyPass<'_> {
         compares: bool,
     ) -> anyhow::Result<()> {
         let unreadable = || open.unreadable(entry);
-        let (size, mut end) = (entry.about.len(), 0);
+        let size = entry.about.len();
+        let mut end = 0;
         let mut read: Vec<(u64, Vec<u8>)> = Vec::new();
         for (from, to) in
             extents(file, &entry.about).with_context(unreadable)?.into_iter().chain([(size, size)])

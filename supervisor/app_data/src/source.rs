@@ -89,8 +89,9 @@ impl DataSource {
 
     pub fn survey(&self) -> anyhow::Result<SourceSurvey> {
         let open = self.open()?;
-        let (mut survey, mut all, mut linked) =
-            (SourceSurvey::default(), blake3::Hasher::new(), HashSet::new());
+        let mut survey = SourceSurvey::default();
+        let mut all = blake3::Hasher::new();
+        let mut linked = HashSet::new();
         open.walk(&mut |step| {
             let (WalkStep::Enter(entry, _) | WalkStep::Other(entry)) = step else { return Ok(()) };
             let about = &entry.about;
@@ -264,7 +265,8 @@ pub fn extents(file: &File, about: &Metadata) -> io::Result<Vec<(u64, u64)>> {
     if !may_have_holes(about) {
         return Ok(vec![(0, about.len())]);
     }
-    let (mut all, mut end) = (Vec::new(), 0);
+    let mut all = Vec::new();
+    let mut end = 0;
     while end < about.len() {
         let found =
             seek(file, SeekFrom::Data(end)).and_then(|from| Ok((from, seek(file, SeekFrom::Hole(from))?)));

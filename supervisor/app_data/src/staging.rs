@@ -42,7 +42,8 @@ pub fn answer(
             Ok(CopyAnswer::Awaited(app.awaited.difference(&arrived).cloned().collect()))
         }
         CopyOrder::Offer(entries) => {
-            let (staging, mut copies) = (staging()?, Vec::new());
+            let staging = staging()?;
+            let mut copies = Vec::new();
             for entry in &entries {
                 copies.extend(create(&staging, entry).with_context(|| unwritable(entry.path.as_path()))?);
             }
@@ -58,7 +59,8 @@ pub fn answer(
             Ok(CopyAnswer::Hashes(hashes))
         }
         CopyOrder::Write(pieces) => {
-            let (staging, mut rest) = (staging()?, bytes);
+            let staging = staging()?;
+            let mut rest = bytes;
             for piece in &pieces {
                 let length = if piece.is_hole { 0 } else { usize::try_from(piece.length)? };
                 let (now, later) = rest.split_at_checked(length).context("the request lacks bytes")?;
@@ -93,7 +95,8 @@ fn unwritable(path: &Path) -> String {
 /// For a file, returns what was there.
 fn create(staging: &OpenFolder, entry: &OfferedEntry) -> io::Result<Option<PresentCopy>> {
     let (folder, name) = parent_of(staging, entry.path.as_path())?;
-    let (path, present) = (folder.entry(name), folder.about(name)?);
+    let path = folder.entry(name);
+    let present = folder.about(name)?;
     match &entry.kind {
         OfferedKind::File(stamp) => return create_file(&folder, name, present, stamp).map(Some),
         OfferedKind::Folder { after, names, is_last } => {

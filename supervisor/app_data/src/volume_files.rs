@@ -81,7 +81,8 @@ pub fn write_sparsely(file: &File, offset: u64, bytes: &[u8]) -> io::Result<()> 
 
 /// Fewer bytes only at the end of the file.
 pub fn read_piece(file: &File, offset: u64, length: u64) -> io::Result<Vec<u8>> {
-    let (mut bytes, mut filled) = (vec![0; length as usize], 0);
+    let mut bytes = vec![0; length as usize];
+    let mut filled = 0;
     while filled < bytes.len() {
         match file.read_at(&mut bytes[filled..], offset + filled as u64)? {
             0 => break,

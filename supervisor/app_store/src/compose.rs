@@ -59,7 +59,8 @@ pub(crate) fn without_runtipi(
         });
         services.insert(name.clone(), service.into());
     }
-    let (mut networks, volumes) = (as_mapping(&compose["networks"]), as_mapping(&compose["volumes"]));
+    let mut networks = as_mapping(&compose["networks"]);
+    let volumes = as_mapping(&compose["volumes"]);
     networks.remove(MAIN_NETWORK);
     let sections = [("services", services), ("networks", networks), ("volumes", volumes)];
     Ok(sections.into_iter().filter(|(_, section)| !section.is_empty()).collect())

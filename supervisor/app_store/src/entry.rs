@@ -105,7 +105,8 @@ impl StoreEntry {
 
     /// What a person should know before they add it.
     pub fn warnings(&self) -> Vec<String> {
-        let (config, text) = (&self.config, self.compose.to_string());
+        let config = &self.config;
+        let text = self.compose.to_string();
         let cases = [
             (!config.is_offered(), "the store no longer offers this app"),
             (

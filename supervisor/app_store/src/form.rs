@@ -133,7 +133,8 @@ impl FormField {
     }
 
     fn broken_rule(&self, value: &str) -> Option<String> {
-        let (is_address, is_host) = (value.parse::<IpAddr>().is_ok(), host_name(value).is_some());
+        let is_address = value.parse::<IpAddr>().is_ok();
+        let is_host = host_name(value).is_some();
         let (fits, what) = match self.kind {
             FieldKind::Number => (value.parse::<f64>().is_ok_and(f64::is_finite), "a number"),
             FieldKind::Email => (value.trim_matches('@').contains('@'), "a mail address"),

@@ -60,7 +60,8 @@ impl AppChoices {
         }
         trial.apply(&mut without_runtipi(&entry.compose, entry.main.as_ref(), false)?, &[])?;
 
-        let (mut kept, mut lacking) = (BTreeSet::new(), BTreeSet::new());
+        let mut kept = BTreeSet::new();
+        let mut lacking = BTreeSet::new();
         for (sealed, variables) in trial.sealed_from {
             let is_kept = self.kept_secrets.contains(&secret_name(&self.name, &sealed));
             let all = if is_kept { &mut kept } else { &mut lacking };
@@ -97,7 +98,8 @@ pub struct NewProject {
 
 impl NewProject {
     pub fn of(entry: &StoreEntry, choices: &AppChoices) -> Result<Self, StoreError> {
-        let (name, offer) = (&choices.name, &entry.offer);
+        let name = &choices.name;
+        let offer = &entry.offer;
         if choices.site.is_some() && has_login_in_labels(entry) {
             return Err(StoreError::LoginInLabels);
         }
@@ -125,7 +127,8 @@ impl NewProject {
         });
         let mounted: Vec<String> = mounted.collect();
         notes.extend(media_note(choices.media.as_ref(), &access, &mounted).map(str::to_owned));
-        let (lines, secrets) = (vec![format!("compose: ./{name}")], BTreeMap::new());
+        let lines = vec![format!("compose: ./{name}")];
+        let secrets = BTreeMap::new();
         let mut project = Self {
             files,
             mounted,
@@ -236,7 +239,8 @@ impl NewProject {
 
 /// Returns a note if the entry has other images than those with which the app was removed.
 fn put_in_kept_images(compose: &mut Value, choices: &AppChoices) -> Result<Option<String>, StoreError> {
-    let (mut is_same_app, mut newer) = (choices.kept_images.is_empty(), BTreeSet::new());
+    let mut is_same_app = choices.kept_images.is_empty();
+    let mut newer = BTreeSet::new();
     for (part, kept) in &choices.kept_images {
         let Some(image) = compose["services"].get_mut(part).and_then(|part| part.get_mut("image")) else {
             continue;
@@ -314,7 +318,8 @@ fn substituted(entry: &StoreEntry, choices: &AppChoices) -> Result<(Substitution
 
 /// The variables that Runtipi gives every app.
 fn of_runtipi(entry: &StoreEntry, choices: &AppChoices) -> Substitution {
-    let (site, address) = (choices.site.as_deref(), choices.home_address.to_string());
+    let site = choices.site.as_deref();
+    let address = choices.home_address.to_string();
     let port = entry.config.port.unwrap_or(PORT_STEP);
     let port = if site.is_some() { port } else { free_port(port, &choices.taken_ports) };
     let domain = match (site, choices.https_port) {
@@ -364,7 +369,8 @@ fn has_login_in_labels(entry: &StoreEntry) -> bool {
 }
 
 fn data_files(entry: &StoreEntry, substitution: &mut Substitution) -> Result<EntryFiles, StoreError> {
-    let (mut files, folder) = (EntryFiles::new(), data_folder(entry));
+    let mut files = EntryFiles::new();
+    let folder = data_folder(entry);
     for (path, content) in entry.files.iter().filter(|(path, _)| path.starts_with(DATA)) {
         let (path, content) =
             match path.strip_suffix(".template").filter(|plain| !plain.ends_with(['/', '.'])) {

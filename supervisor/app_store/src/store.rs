@@ -33,9 +33,10 @@ impl Store {
     /// `given` is a URL, or a path from `base`. Downloads are kept in `cache`.
     pub fn open(given: &str, base: &Path, cache: &Path) -> Result<Self, StoreError> {
         let name = if given.contains(['@', '?']) { with_bare_urls(given) } else { given.to_owned() };
-        let path = match given.contains("://") {
-            true => download::archive_url(given).and_then(|url| download::cached(&url, cache)),
-            false => Ok(base.join(given)),
+        let path = if given.contains("://") {
+            download::archive_url(given).and_then(|url| download::cached(&url, cache))
+        } else {
+            Ok(base.join(given))
         };
         match path {
             Ok(path) => Ok(Self { name, path }),
@@ -63,7 +64,8 @@ impl Store {
     }
 
     pub fn entry(&self, wanted: &str) -> Result<Option<StoreEntry>, StoreError> {
-        let (mut files, mut room) = (EntryFiles::new(), ENTRY_MAX_MIB << 20);
+        let mut files = EntryFiles::new();
+        let mut room = ENTRY_MAX_MIB << 20;
         self.visit(&mut |id, path, content| {
             if id != wanted || !is_needed(path) {
                 return Ok(());
@@ -95,9 +97,10 @@ impl Store {
             let is_id = is_compose_name(id) && id.len() <= ID_MAX_BYTES;
             if is_id { visitor(id, path, content) } else { Ok(()) }
         };
-        let visited = match self.path.is_dir() {
-            true => visit_folder(&self.path.join("apps"), &mut counting),
-            false => visit_archive(&self.path, &mut counting),
+        let visited = if self.path.is_dir() {
+            visit_folder(&self.path.join("apps"), &mut counting)
+        } else {
+            visit_archive(&self.path, &mut counting)
         };
         let why = match visited {
             Ok(()) if count > 0 => return Ok(()),
@@ -119,13 +122,15 @@ fn visit_folder(apps: &Path, visitor: Visitor<'_>) -> io::Result<()> {
     while let Some(folder) = open.pop() {
         for file in fs::read_dir(apps.join(&folder))? {
             let file = file?;
-            let (below, kind) = (folder.join(file.file_name()), file.file_type()?);
+            let below = folder.join(file.file_name());
+            let kind = file.file_type()?;
             if kind.is_dir() {
                 open.push(below);
             } else if let Some((id, path)) = below.to_string_lossy().split_once('/') {
-                match kind.is_file() {
-                    true => visitor(id, path, Some(&mut File::open(file.path())?))?,
-                    false => visitor(id, path, None)?,
+                if kind.is_file() {
+                    visitor(id, path, Some(&mut File::open(file.path())?))?
+                } else {
+                    visitor(id, path, None)?
                 }
             }
         }

@@ -111,7 +111,8 @@ fn secrets_are_sealed_answers_stay_text_and_the_shell_stays_private() {
     let odd = r#"é "a': ${OF_SHELL} \n #"#;
     let project = project(&store, &choices(&[("TITLE", odd), ("PASS", odd)])).unwrap();
     let service = declared(&project, store.path());
-    let (part, key) = (main_part(&service), &project.secrets["apps/notes/key"]);
+    let part = main_part(&service);
+    let key = &project.secrets["apps/notes/key"];
     assert_eq!((key.len(), &project.secrets["apps/notes/db"]), (40, &format!("pg://a:{key}@db")));
     assert!(matches!(&part.environment["DB"], EnvValue::Secret(name) if name.0 == "apps/notes/db"));
     assert!(project.files.values().all(|file| !String::from_utf8_lossy(file).contains(key)));
@@ -280,7 +281,8 @@ fn a_network_with_the_name_of_another_apps_needs_consent() {
 fn archive(store: &TempDir, path: &str, size: u64) -> Vec<u8> {
     let mut tar = tar::Builder::new(flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast()));
     tar.append_dir_all("store-main", store.path()).unwrap();
-    let (mut header, path) = (tar::Header::new_gnu(), format!("store-main/apps/notes/{path}"));
+    let mut header = tar::Header::new_gnu();
+    let path = format!("store-main/apps/notes/{path}");
     header.as_old_mut().name[..path.len()].copy_from_slice(path.as_bytes());
     header.set_size(size);
     header.set_cksum();
@@ -291,10 +293,10 @@ fn archive(store: &TempDir, path: &str, size: u64) -> Vec<u8> {
 #[test]
 fn an_archive_is_downloaded_once_and_its_paths_and_size_are_checked() {
     let long = format!("data/{}", "a".repeat(150));
-    let (store, cache) =
-        (store_with(json!([]), &[(YAML, PLAIN), (&long, "x")]), tempfile::tempdir().unwrap());
-    let (packed, server) =
-        (archive(&store, "data/a", 0), std::net::TcpListener::bind("127.0.0.1:0").unwrap());
+    let store = store_with(json!([]), &[(YAML, PLAIN), (&long, "x")]);
+    let cache = tempfile::tempdir().unwrap();
+    let packed = archive(&store, "data/a", 0);
+    let server = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let url = format!("http://{}/store.tar.gz", server.local_addr().unwrap());
     std::thread::spawn(move || {
         let mut client = server.accept().unwrap().0;

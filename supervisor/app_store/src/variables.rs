@@ -151,7 +151,8 @@ fn add_value(values: &mut Values, wanted: &str, suffix: &str, value: String) -> 
         stem.insert_str(0, "APP_");
     }
     stem.truncate(SECRET_NAME_MAX);
-    let (mut name, mut number) = (format!("{stem}{suffix}"), 1);
+    let mut name = format!("{stem}{suffix}");
+    let mut number = 1;
     while values.get(&name).is_some_and(|other| *other != value) {
         number += 1;
         name = format!("{stem}_{number}{suffix}");
@@ -161,8 +162,9 @@ fn add_value(values: &mut Values, wanted: &str, suffix: &str, value: String) -> 
 }
 
 fn refuse_controls(text: &str, allowed: &[char]) -> Result<(), StoreError> {
-    match text.contains(|c: char| c.is_control() && !allowed.contains(&c)) {
-        true => Err(StoreError::Refused(format!("{text:?} has a control character"))),
-        false => Ok(()),
+    if text.contains(|c: char| c.is_control() && !allowed.contains(&c)) {
+        Err(StoreError::Refused(format!("{text:?} has a control character")))
+    } else {
+        Ok(())
     }
 }

@@ -222,7 +222,8 @@ impl Change<'_> {
 
     /// Signs the friend's heads of spread backups again.
     async fn hand_shares_over(&self, connection: &VaultConnection) -> anyhow::Result<()> {
-        let (state, friend) = (self.state, &connection.vault);
+        let state = self.state;
+        let friend = &connection.vault;
         for subject in state.backups.keys() {
             if !state.recorded_spread(subject).is_some_and(|spread| spread.holders.contains_key(friend)) {
                 continue;
@@ -242,7 +243,8 @@ impl Change<'_> {
 
     /// Finishes the change at a friend that has confirmed the new kit. If this is interrupted, all of it is done again.
     async fn hand_over(&self, connection: VaultConnection) -> anyhow::Result<()> {
-        let (friend, mut failures) = (&connection.vault, Vec::new());
+        let friend = &connection.vault;
+        let mut failures = Vec::new();
         for subject in subjects_at(self.state, friend) {
             let round = self.round(&connection, friend, &subject);
             if !round.add_password_despite_locks(self.before).await? {
@@ -260,7 +262,8 @@ impl Change<'_> {
             let why = |failure: &Option<BackupFailure>| failure.as_ref().map(|failure| failure.why.clone());
             // A failure with the same reason as before is recorded already.
             if record != was && (failure.is_none() || why(&record.failure) != why(&was.failure)) {
-                let (was, record) = (Box::new(was), Box::new(record));
+                let was = Box::new(was);
+                let record = Box::new(record);
                 let subject = subject.clone();
                 self.note(Command::NoteBackup { subject, friend: friend.clone(), was, record }).await?;
             }

@@ -139,7 +139,8 @@ fn moment_near(text: &str, now: &jiff::ZonedDateTime, direction: i64) -> Result<
                 .as_millisecond(),
         )
     };
-    let (now_ms, midnight) = (now.timestamp().as_millisecond(), jiff::civil::Time::midnight());
+    let now_ms = now.timestamp().as_millisecond();
+    let midnight = jiff::civil::Time::midnight();
     let at_ms = match (text, duration_s(text), jiff::civil::Time::strptime("%H:%M", text)) {
         (_, Ok(seconds), _) => Some(now_ms + direction * seconds.cast_signed() * 1000),
         (.., Ok(time)) => {

@@ -52,7 +52,8 @@ fn fault(suggested: &str) -> Option<String> {
 
 #[test]
 fn every_suggested_command_exists() {
-    let (root, mut all) = (Path::new(env!("CARGO_MANIFEST_DIR")).join("../.."), Vec::new());
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
+    let mut all = Vec::new();
     FOLDERS.iter().for_each(|folder| texts(&root.join(folder), &mut all));
     let mut suggested = std::collections::BTreeMap::new();
     for (path, text) in &all {

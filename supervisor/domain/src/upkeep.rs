@@ -155,7 +155,8 @@ impl Upkeep<'_> {
             return;
         }
 
-        let (node, right) = (self.node, &mut self.memory.right);
+        let node = self.node;
+        let right = &mut self.memory.right;
         let keeping = async {
             let wanted = records::wanted(state, duties, site).await?;
             right.retain(|name, (was, at)| {
@@ -182,7 +183,8 @@ impl Upkeep<'_> {
 
     /// Returns when the first of the good certificates is to be renewed.
     async fn keep_certificates(&mut self, state: &State, duties: &Duties) -> Option<Instant> {
-        let (mut due, mut renewals) = (Vec::new(), Vec::new());
+        let mut due = Vec::new();
+        let mut renewals = Vec::new();
         for site in duties.lan_sites() {
             let tries = self.memory.certificates.entry(site.name.clone()).or_default();
             // A person may remove a certificate, to get a new one.

@@ -84,11 +84,15 @@ pub async fn answer(node: &Node, FolderCall(name, request): FolderCall) -> anyho
 }
 
 fn folder_at(node: &Node, radiator: NodeId, name: &HomeName, path: &str) -> Store {
-    let (node, name, path) = (node.clone(), name.clone(), path.to_owned());
+    let node = node.clone();
+    let name = name.clone();
+    let path = path.to_owned();
     Store::Folder(FolderStore::through(
         Some(radiator),
         Arc::new(move |request| {
-            let (node, request, path) = (node.clone(), FolderCall(name.clone(), request), path.clone());
+            let node = node.clone();
+            let request = FolderCall(name.clone(), request);
+            let path = path.clone();
             async move {
                 let silent = |why: MemberError| {
                     let radiator = node.state().borrow().name_of(radiator);

@@ -255,7 +255,8 @@ mod tests {
 
     #[test]
     fn bad_air_is_mailed_once_although_it_wavers_its_sensor_fails_and_the_daemon_restarts() {
-        let (mut state, spec) = (home_of(1), AirMailSpec { co2_ppm: Some(1400.0), ..Default::default() });
+        let mut state = home_of(1);
+        let spec = AirMailSpec { co2_ppm: Some(1400.0), ..Default::default() };
         let unknown = (20, Mode::Home, Air::default());
         let day = [co2(5, 3000.0), co2(5, 600.0), co2(20, 1450.0), co2(20, 1350.0), unknown, co2(20, 1500.0)];
         assert_eq!(mails(&mut state, &spec, &day), ["20: the air in salon has 1450 ppm of CO2"]);

@@ -164,7 +164,8 @@ impl LedgerFile {
     /// A ledger that was overtaken by a later one is not written.
     fn save(&self, ledger: Ledger) {
         let mut written_s = self.written_s.lock();
-        let (counted_s, total_kwh) = (ledger.counted_s, ledger.total_kwh);
+        let counted_s = ledger.counted_s;
+        let total_kwh = ledger.total_kwh;
         if counted_s <= *written_s {
             return;
         }

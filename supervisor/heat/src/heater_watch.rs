@@ -85,13 +85,15 @@ fn problem(silent: &SilentRadiator) -> Problem {
 
 /// Runs for as long as the daemon lives. While no other radiator heats, it only waits for a change of the state.
 pub async fn run(node: Node, declaration: SealedDeclaration, shared: SharedHeat) {
-    let (mut states, me) = (node.state(), node.id());
+    let mut states = node.state();
+    let me = node.id();
     while states.wait_for(|state| !HeaterWatch::to_ask(state, me).is_empty()).await.is_ok() {
         let mut switching: BTreeMap<NodeId, Errand> = BTreeMap::new();
         let mut announcing: BTreeMap<(NodeId, HeaterNotice), Errand> = BTreeMap::new();
         loop {
             let state = states.borrow();
-            let (others, asked_ms) = (HeaterWatch::to_ask(&state, me), now_ms());
+            let others = HeaterWatch::to_ask(&state, me);
+            let asked_ms = now_ms();
             if others.is_empty() {
                 break;
             }
@@ -117,7 +119,9 @@ pub async fn run(node: Node, declaration: SealedDeclaration, shared: SharedHeat)
             });
             for (id, message) in duties.announce {
                 announcing.entry((id, message.notice)).or_insert_with(|| {
-                    let (node, declaration, shared) = (node.clone(), declaration.clone(), shared.clone());
+                    let node = node.clone();
+                    let declaration = declaration.clone();
+                    let shared = shared.clone();
                     Errand(tokio::spawn(async move {
                         let is_direct = announce(&node, &declaration, id, &message).await;
                         shared.lock().heaters.note_announced(id, asked_ms, message.notice, is_direct);
@@ -150,7 +154,8 @@ async fn switch_off(node: Node, declaration: SealedDeclaration, shared: SharedHe
         if !shared.lock().heaters.duties(&state, node.id()).switch_off.contains(&radiator) {
             return;
         }
-        let (name, sent_ms) = (state.name_of(radiator), now_ms());
+        let name = state.name_of(radiator);
+        let sent_ms = now_ms();
         match async { ForeignPlug::switch_off(switch_of(&node, &state, radiator)?).await }.await {
             Ok(plug) => {
                 info!("{name} is silent, so its heater has been sent `off`");

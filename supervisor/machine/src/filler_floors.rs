@@ -117,7 +117,8 @@ mod tests {
     #[test]
     fn the_next_daemon_throttles_what_was_filler_at_the_end_and_nothing_else() {
         let dir = tempfile::tempdir().unwrap();
-        let (group, paths) = (dir.path(), Paths { data: dir.path().into(), run: dir.path().into() });
+        let group = dir.path();
+        let paths = Paths { data: dir.path().into(), run: dir.path().into() };
         let quota_after_start = || {
             fs::write(group.join("cpu.max"), "200000 100000").unwrap();
             throttle_left_over(&paths.run).unwrap();
@@ -133,7 +134,8 @@ mod tests {
     fn the_guard_notices_each_silence_of_the_daemon_once() {
         let dir = tempfile::tempdir().unwrap();
         let mut file = FloorsFile::new(&Paths { data: dir.path().into(), run: dir.path().into() });
-        let (mut watch, began) = (FloorsWatch::default(), Instant::now());
+        let mut watch = FloorsWatch::default();
+        let began = Instant::now();
         let mut noticed = Vec::new();
         for second in 0..200 {
             if (30..60).contains(&second) || second == 120 {

@@ -50,7 +50,8 @@ mod tests {
     fn a_process_whose_file_was_replaced_is_known() {
         let dir = tempfile::tempdir().unwrap();
         let paths = Paths { data: dir.path().into(), run: dir.path().into() };
-        let (program, new) = (dir.path().join("program"), dir.path().join("new"));
+        let program = dir.path().join("program");
+        let new = dir.path().join("new");
         for file in [&program, &new] {
             // Not `fs::copy`: a child of another test would inherit the open file, which then can't be executed.
             assert!(Command::new("cp").arg("/bin/sleep").arg(file).status().unwrap().success());

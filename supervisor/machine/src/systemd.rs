@@ -87,7 +87,8 @@ pub async fn in_own_unit(name: &str, description: &str, properties: &[&str]) -> 
 /// Says that the daemon is ready; then that it lives and what it does, for as long as its tasks and those of
 /// consensus get their turn.
 pub async fn run(node: Node) {
-    let (mut state, mut leadership) = (node.state(), node.leadership());
+    let mut state = node.state();
+    let mut leadership = node.leadership();
     let every = watchdog_interval();
     let mut told = String::new();
     let mut alive_at = tokio::time::Instant::now();

@@ -51,7 +51,8 @@ mod tests {
 
     #[test]
     fn pauses_grow_for_one_line_and_a_right_password_does_not_end_them() {
-        let (mut pauses, start) = (LoginPauses::default(), Instant::now());
+        let mut pauses = LoginPauses::default();
+        let start = Instant::now();
         let ip = |text: &str| text.parse::<IpAddr>().unwrap();
         for client in ["2001:db8::1", "2001:db8::2", "2001:db8::3"] {
             assert_eq!(pauses.begin(ip(client), start), Ok(()));

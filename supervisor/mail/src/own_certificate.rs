@@ -18,7 +18,8 @@ const RENEWAL_CHECK_INTERVAL: Duration = Duration::from_secs(600);
 const RETRY_DELAY: Duration = Duration::from_secs(5);
 
 pub(super) async fn run(parts: &MailParts) {
-    let (mut applied, mut troubles) = (parts.node.state(), LastTroubles::new());
+    let mut applied = parts.node.state();
+    let mut troubles = LastTroubles::new();
     let started = Instant::now();
     loop {
         let state = applied.borrow_and_update();

@@ -12,7 +12,8 @@ const WRONG_TAKES: Duration = Duration::from_secs(1);
 
 pub async fn change_own_mailbox(parts: &MailParts, form: MailboxForm) -> MailboxOutcome {
     let MailboxForm { service, client, login, password, change } = form;
-    let (state, began) = (parts.node.state().borrow(), Instant::now());
+    let state = parts.node.state().borrow();
+    let began = Instant::now();
     let Some(settings) = state.mail_settings(&service) else { return MailboxOutcome::Wrong };
     let allowed = parts.pauses.lock().begin(client, began);
     if let Err(left) = allowed {
@@ -39,7 +40,8 @@ pub async fn change_own_mailbox(parts: &MailParts, form: MailboxForm) -> Mailbox
     match done {
         Ok(outcome) => {
             info!(%service, account, %client, "somebody {} on the page", deed(&change));
-            let (parts, address) = (parts.clone(), format!("{account}@{}", settings.domain));
+            let parts = parts.clone();
+            let address = format!("{account}@{}", settings.domain);
             // The answer must not wait for a mail server that is moving.
             tokio::spawn(async move { notify_of_change(&parts, &service, address, client, change).await });
             outcome

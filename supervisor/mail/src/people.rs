@@ -168,7 +168,8 @@ async fn check_password(
 ) -> Result<(), PasswordRefusal> {
     let state = parts.node.state().borrow();
     let hash = parts.configs.account_hash(&state, service, account).map_err(failed)?;
-    let (hash, password) = (hash.unwrap_or_else(|| NOBODYS_HASH.to_owned()), password.to_owned());
+    let hash = hash.unwrap_or_else(|| NOBODYS_HASH.to_owned());
+    let password = password.to_owned();
     let is_right =
         tokio::task::spawn_blocking(move || is_password_of(&hash, &password)).await.map_err(failed)?;
     if is_right { Ok(()) } else { Err(PasswordRefusal::Wrong) }
@@ -343,7 +344,8 @@ notify: {{ to: a@b.c, smtp: {{ host: s, user: u, password: \"secret:{other}\" }}
 
     #[test]
     fn an_app_password_is_new_each_time_and_fits_only_its_own_hash() {
-        let (one, other) = (draw_app_password(), draw_app_password());
+        let one = draw_app_password();
+        let other = draw_app_password();
         assert_eq!(one.len(), 23);
         let hash = hash_password(&one).unwrap();
         assert!(is_password_of(&hash, &one));

@@ -51,7 +51,8 @@ pub(super) async fn answer(
             reply.with(run_in(parts, &service, Tool::RemoveQueued { ids }).await?)
         }
         QueueRequest::SendTest { to, from, reply } => {
-            let (to, recipients) = (plain_address(&to)?, state.mail_recipients(&service));
+            let to = plain_address(&to)?;
+            let recipients = state.mail_recipients(&service);
             let is_own = settings.all_domains().any(|own| to.ends_with(&format!("@{own}")));
             if is_own && !has_recipient(&recipients, &to) {
                 return Err(CommandError::new(format!("nobody gets the mail of {to}, so nothing was sent"))

@@ -47,7 +47,8 @@ pub(super) async fn run(parts: &MailParts) {
 
 fn changes(known: &RelaysRecord, queue: &MailQueue, reroutes: bool, now: UnixMs) -> Vec<RelaysChange> {
     let mut refusing: BTreeMap<String, &str> = BTreeMap::new();
-    let (mut failure, mut is_being_tried) = (None, false);
+    let mut failure = None;
+    let mut is_being_tried = false;
     for to in queue.messages.iter().flat_map(|message| &message.recipients) {
         let Some(reason) = to.delay_reason.as_deref() else {
             is_being_tried = true;

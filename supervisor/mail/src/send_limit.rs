@@ -56,7 +56,8 @@ async fn report(parts: &MailParts, state: &State, service: &ServiceName) -> anyh
 
 /// The last refusal of each account. It blocks.
 fn read(volume: &Path, below: &Path, accounts: &BTreeSet<String>) -> io::Result<Vec<LimitRefusal>> {
-    let (folder, mut refusals) = (OpenFolder::open(volume)?, Vec::new());
+    let folder = OpenFolder::open(volume)?;
+    let mut refusals = Vec::new();
     for account in accounts {
         let mut line = String::new();
         match folder.file(below.join(refusal_file(account)), false) {

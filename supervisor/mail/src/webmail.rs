@@ -29,7 +29,8 @@ pub(super) async fn run(parts: &MailParts) {
             // Also if webmail was turned off or has moved, so that its problem ends.
             tick(LOOK_AGAIN_EVERY).await;
         }
-        let (before, mut problems) = (std::mem::take(&mut failures), Vec::new());
+        let before = std::mem::take(&mut failures);
+        let mut problems = Vec::new();
         for (service, address) in running_here(parts) {
             let Err(why) = ask(address).await else { continue };
             let count = before.get(&service).map_or(1, |count| count + 1);

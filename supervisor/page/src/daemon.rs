@@ -77,7 +77,8 @@ impl Daemon {
 
     /// For rustls, which can't wait.
     pub fn ask_blocking<A: Ask<Table = PageRequest>>(&self, ask: A) -> Result<A::Answer, CommandError> {
-        let (call, mut line) = (self.line(ask.into_table())?, String::new());
+        let call = self.line(ask.into_table())?;
+        let mut line = String::new();
         let mut exchange = || {
             let mut stream = std::os::unix::net::UnixStream::connect(&self.socket)?;
             stream.set_read_timeout(Some(BLOCKING_MAX))?;

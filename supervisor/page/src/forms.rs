@@ -79,7 +79,8 @@ pub async fn act(Extension(visit): Visited) -> Response {
 
 pub async fn show_editor(Extension(visit): Visited) -> Response {
     let shown = async {
-        let (draft, view) = (visit.daemon.ask(HomeYaml).await?, visit.daemon.ask(View).await?);
+        let draft = visit.daemon.ask(HomeYaml).await?;
+        let view = visit.daemon.ask(View).await?;
         Ok(html(StatusCode::OK, editor::page(&view, &draft, None, &visit.locale())))
     };
     or_failure(&visit, shown).await

@@ -76,8 +76,10 @@ async fn follow(visit: &Visit, events: &Events) -> Result<Infallible, CommandErr
 }
 
 async fn renderings(visit: &Visit, screen: &Screen, events: &Events) -> Result<Infallible, CommandError> {
-    let (mut changes, locale) = (visit.shared.site.clone(), visit.locale());
-    let (mut sent, mut sent_time) = (Vec::new(), String::new());
+    let mut changes = visit.shared.site.clone();
+    let locale = visit.locale();
+    let mut sent = Vec::new();
+    let mut sent_time = String::new();
     let mut extras: Option<(Instant, Extras)> = None;
     // Extras may take seconds, and the view does not wait for new ones.
     let mut loading: Option<BoxFuture<'_, Result<Extras, CommandError>>> = None;
@@ -92,7 +94,8 @@ async fn renderings(visit: &Visit, screen: &Screen, events: &Events) -> Result<I
             None => extras.insert((Instant::now(), load::extras(visit, screen, &view).await?)),
         };
         let main = screens::main(screen, &view, present, &visit.site(), &locale).into_string();
-        let (pieces, time) = (pieces(&main), screens::live_label(view.now_ms, &locale));
+        let pieces = pieces(&main);
+        let time = screens::live_label(view.now_ms, &locale);
         let changed = BTreeMap::from_iter(
             pieces.iter().enumerate().filter(|(at, piece)| sent.get(*at) != Some(*piece)),
         );
@@ -137,7 +140,8 @@ async fn log(visit: &Visit, service: &ServiceName, events: &Events) -> Result<In
             until_ms: None,
             timestamps: false,
         };
-        let (mut lines, mut is_first) = (visit.daemon.follow(Relayed(ask)).await?, true);
+        let mut lines = visit.daemon.follow(Relayed(ask)).await?;
+        let mut is_first = true;
         loop {
             let (text, is_end) = match lines.line_or_warning().await {
                 Ok(Some(text)) => (text, false),

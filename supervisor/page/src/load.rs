@@ -43,12 +43,14 @@ pub fn ensure_shown(screen: &Screen, view: &HomeView) -> Result<(), CommandError
 
 pub async fn extras(visit: &Visit, screen: &Screen, view: &HomeView) -> Result<Extras, CommandError> {
     ensure_shown(screen, view)?;
-    let (daemon, mut extras) = (&visit.daemon, Extras::default());
+    let daemon = &visit.daemon;
+    let mut extras = Extras::default();
     match screen {
         Screen::Home => extras.last_day = last_day(visit).await,
         Screen::Room(radiator, span) => {
             extras.last_day = last_day(visit).await;
-            let (times, step_ms) = (span.times(view.now_ms, &visit.locale()), span.step_ms());
+            let times = span.times(view.now_ms, &visit.locale());
+            let step_ms = span.step_ms();
             let curve =
                 Curve { radiator: radiator.clone(), from_ms: times.start, until_ms: times.end, step_ms };
             extras.curve = Some(optional(daemon.ask(curve)).await);

@@ -36,7 +36,8 @@ fn seconds(at_ms: Option<u64>) -> Option<f64> {
 }
 
 pub fn text(view: &HomeView) -> String {
-    let (home, mut out) = (&view.status, Exposition::default());
+    let home = &view.status;
+    let mut out = Exposition::default();
     out.add("quorum", "Whether a majority of the voters answers.", [(vec![], Some(flag(home.quorum)))]);
     let verdict = Verdict::in_status(home, view.now_ms);
     out.add(

@@ -62,7 +62,8 @@ mod tests {
 
     #[test]
     fn a_client_that_floods_is_refused_and_another_is_not() {
-        let ([flood, phone], now) = ([1, 2].map(|last| IpAddr::from([10, 0, 0, last])), Instant::now());
+        let [flood, phone] = [1, 2].map(|last| IpAddr::from([10, 0, 0, last]));
+        let now = Instant::now();
         let mut rates = Rates::default();
         assert_eq!((0..1000).filter(|_| rates.admits(flood, 1, now)).count(), BURST as usize);
         assert!(rates.admits(phone, 1, now) && rates.admits(flood, 1, now + REQUEST_EVERY));

@@ -52,9 +52,10 @@ pub fn json(status: StatusCode, value: &impl Serialize) -> Response {
 
 /// JSON for a program, and a sentence for a person.
 pub fn refusal(path: &str, status: StatusCode, code: &str, text: &str) -> Response {
-    match path.starts_with("/api/") || path == "/metrics" {
-        true => json(status, &ApiError { code: code.into(), text: text.into(), hint: None }),
-        false => typed(status, "text/plain; charset=utf-8", format!("{text}\n")),
+    if path.starts_with("/api/") || path == "/metrics" {
+        json(status, &ApiError { code: code.into(), text: text.into(), hint: None })
+    } else {
+        typed(status, "text/plain; charset=utf-8", format!("{text}\n"))
     }
 }
 
@@ -138,7 +139,8 @@ pub async fn finished(response: Response, takes_gzip: bool, port: u16) -> Respon
 
 /// A page that says why there is no other. If a form was sent, the script shows only the refusal, within that form.
 pub async fn failure(visit: &Visit, error: &FormError) -> Response {
-    let (site, locale) = (visit.site(), visit.locale());
+    let site = visit.site();
+    let locale = visit.locale();
     let status = match error {
         FormError::Input { word: Word::WrongPassword, .. } => StatusCode::FORBIDDEN,
         FormError::Input { word: Word::TooManyTries, .. } => StatusCode::TOO_MANY_REQUESTS,

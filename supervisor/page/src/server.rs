@@ -72,7 +72,8 @@ pub async fn serve(listener: std::net::TcpListener, socket: PathBuf, zone: TimeZ
 }
 
 async fn accept(listener: TcpListener, shared: Arc<Shared>, acceptor: TlsAcceptor) {
-    let (router, mut connections) = (routes::router(), JoinSet::new());
+    let router = routes::router();
+    let mut connections = JoinSet::new();
     loop {
         let (stream, from) = tokio::select! {
             accepted = listener.accept() => match accepted {
@@ -87,7 +88,8 @@ async fn accept(listener: TcpListener, shared: Arc<Shared>, acceptor: TlsAccepto
             () = sleep(IDLE_MAX), if connections.is_empty() => return,
         };
         let Some(place) = Place::take(&shared, from.ip().to_canonical()) else { continue };
-        let (router, acceptor) = (router.clone(), acceptor.clone());
+        let router = router.clone();
+        let acceptor = acceptor.clone();
         connections.spawn(async move {
             if let Err(why) = converse(stream, &place, router, acceptor).await {
                 debug!("a connection from {from} has failed: {why}");
@@ -146,7 +148,8 @@ async fn answer(
     router: Router,
 ) -> io::Result<()> {
     let service = hyper::service::service_fn(|request| {
-        let (shared, router) = (shared.clone(), router.clone());
+        let shared = shared.clone();
+        let router = router.clone();
         async move { Ok::<_, Infallible>(guards::answer(shared, router, peer, request).await) }
     });
     let mut http = http1::Builder::new();

@@ -41,7 +41,8 @@ pub async fn search(Extension(visit): Extension<Arc<Visit>>) -> Response {
 
 pub async fn show_form(Extension(visit): Extension<Arc<Visit>>, Path(id): Path<String>) -> Response {
     let shown = async {
-        let (offer, view) = (read(&visit, Deed::ShowOffer { id }).await?, visit.daemon.ask(View).await?);
+        let offer = read(&visit, Deed::ShowOffer { id }).await?;
+        let view = visit.daemon.ask(View).await?;
         Ok(html(StatusCode::OK, store::form(&view, &offer, &AppOrder::default(), None, &visit.locale())))
     };
     or_failure(&visit, shown).await
@@ -79,7 +80,8 @@ pub async fn add(Extension(visit): Extension<Arc<Visit>>, Path(id): Path<String>
 /// Removes an app. GET shows the plan, and POST applies it.
 pub async fn remove(Extension(visit): Extension<Arc<Visit>>, Path(name): Path<String>) -> Response {
     let done = async {
-        let (view, apply) = (visit.daemon.ask(View).await?, visit.head.method == Method::POST);
+        let view = visit.daemon.ask(View).await?;
+        let apply = visit.head.method == Method::POST;
         let deed = Deed::RemoveApp { service: name.parse().map_err(incomplete)?, apply };
         let report = carry_out(&visit, deed).await?;
         Ok(html(StatusCode::OK, store::removal(&view, &name, &report, apply, &visit.locale())))

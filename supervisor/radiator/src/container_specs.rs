@@ -92,7 +92,8 @@ impl ContainerSpecs {
         {
             return (plans.clone(), apps.clone());
         }
-        let (mut plans, mut apps) = (ContainerPlans::new(), AppPlans::new());
+        let mut plans = ContainerPlans::new();
+        let mut apps = AppPlans::new();
         for (name, spec) in state.spec().into_iter().flat_map(|home| &home.services) {
             if spec.app.is_some() {
                 apps.insert(name.clone(), self.app_plan(&state, name, spec).map_err(|e| failure_of(&e)));
@@ -104,7 +105,8 @@ impl ContainerSpecs {
             let roots = self.roots.lock().folder(&state, || roots_for_parts(&self.node, &state, &self.paths));
             apps.values_mut().flatten().for_each(|plan| plan.trusted_roots.clone_from(&roots));
         }
-        let (plans, apps) = (Arc::new(plans), Arc::new(apps));
+        let plans = Arc::new(plans);
+        let apps = Arc::new(apps);
         *kept = Some((state, changes, plans.clone(), apps.clone()));
         (plans, apps)
     }
@@ -125,7 +127,8 @@ impl ContainerSpecs {
     }
 
     fn app_plan(&self, state: &State, name: &ServiceName, spec: &ServiceSpec) -> anyhow::Result<AppPlan> {
-        let (config, run) = (self.paths.service(name.as_str()).join("config"), run_folder(&self.paths, name));
+        let config = self.paths.service(name.as_str()).join("config");
+        let run = run_folder(&self.paths, name);
         let mut places = self.places(spec)?;
         let folders = spec.app.iter().flat_map(|app| app.shared_folders());
         for folder in folders.filter_map(|folder| state.declared_service(folder)) {
@@ -198,7 +201,8 @@ impl ContainerSpecs {
         volumes: &BTreeMap<VolumeName, VolumePlace>,
         [config, run]: [&Path; 2],
     ) -> anyhow::Result<ContainerSpec> {
-        let (program, spec) = (this_program()?, &self.sealed.service(state, spec)?);
+        let program = this_program()?;
+        let spec = &self.sealed.service(state, spec)?;
         let packed = match spec.build.as_ref().and_then(|build| build.hash.as_deref()) {
             Some(hash) => self.build_contexts.for_build(state, hash)?,
             None => None,

@@ -132,7 +132,8 @@ pub async fn execute(
         Step::TellStopped { epoch } => {
             end_unlisted(containers, service).await?;
             containers.guard.release(service, *epoch).await.context("handing the service over")?;
-            let (service, node) = (service.clone(), &containers.node);
+            let service = service.clone();
+            let node = &containers.node;
             propose(node, Command::Stopped { service, epoch_was: *epoch, node: node.id() }).await?;
         }
         Step::GiveBack { epoch } => give_back(containers, service, *epoch).await?,

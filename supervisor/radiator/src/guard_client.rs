@@ -124,7 +124,8 @@ impl GuardConnection {
     pub async fn release(&self, service: &ServiceName, epoch: u64) -> anyhow::Result<()> {
         let is_missing = self.shared.lock().missing_guard.is_some();
         if is_missing {
-            let (run_dir, name) = (self.run_dir.clone(), service.clone());
+            let run_dir = self.run_dir.clone();
+            let name = service.clone();
             tokio::task::spawn_blocking(move || end_unguarded(&run_dir, &name, epoch)).await??;
             self.expected.lock().await.remove(service);
             if self.shared.lock().note_end_unguarded(service, epoch) {
@@ -196,7 +197,8 @@ impl GuardConnection {
     pub async fn run(self, node: NodeId, mut state: StateWatch, mut leadership: watch::Receiver<Leadership>) {
         let mut asked = Rights::default();
         let mut release = AddressRelease::default();
-        let (mut known, began) = (None, Instant::now());
+        let mut known = None;
+        let began = Instant::now();
         let mut hello_at = began;
         let mut told_rules = None;
         let mut answered_at = began;
@@ -384,8 +386,8 @@ mod tests {
             tokio::net::UnixListener::bind(dir.path().join(thermidor_machine::guard::SOCKET_FILE)).unwrap();
         tokio::spawn(async move {
             while let Ok((stream, _)) = listener.accept().await {
-                let (mut stream, reply) =
-                    (BufReader::new(stream), serde_json::to_string(&GuardReply::Done).unwrap());
+                let mut stream = BufReader::new(stream);
+                let reply = serde_json::to_string(&GuardReply::Done).unwrap();
                 stream.read_line(&mut String::new()).await.unwrap();
                 stream.write_all(format!("{reply}\n").as_bytes()).await.unwrap();
             }

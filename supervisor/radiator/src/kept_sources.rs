@@ -91,7 +91,8 @@ mod tests {
     #[test]
     fn removed_projects_leave_an_update_its_way_back() {
         let half = "a".repeat(SOURCES_MAX_BYTES / 2);
-        let ((running, sources), (next, _)) = (version(0), version(1));
+        let (running, sources) = version(0);
+        let (next, _) = version(1);
         let mut kept = KeptSources::new(&next, SourceFiles::default());
         kept.removed.entry(mail()).or_default().app.project.clone_from(&half);
         kept.add_earlier(KeptSources::new(&running, sources), half, &running);

@@ -111,7 +111,8 @@ impl<P: Send + Sync + 'static> Handlers<P> {
         E: Into<anyhow::Error> + 'static,
         F: Future<Output = Result<C::Answer, E>> + Send + 'static,
     {
-        let (parts, namesake) = (self.parts.clone(), self.by_name.remove(C::NAME));
+        let parts = self.parts.clone();
+        let namesake = self.by_name.remove(C::NAME);
         let handler: Handler = Arc::new(move |from, body: Bytes| {
             let Some(parts) = parts.get() else {
                 let early =

@@ -80,7 +80,8 @@ fn report(containers: &Containers, firewall: &Firewall, rules: &FirewallRules) {
 pub async fn keep_rules(containers: Containers) {
     let mut changes = RulesetChanges::of_own_table().inspect_err(warn_of_no_changes).ok();
     let mut state = containers.node.state();
-    let (mut look_at, mut rested_at) = (Instant::now(), Instant::now());
+    let mut look_at = Instant::now();
+    let mut rested_at = Instant::now();
     let mut has_failed = false;
     loop {
         let must_verify = tokio::select! {

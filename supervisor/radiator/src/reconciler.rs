@@ -49,7 +49,8 @@ pub async fn run(containers: Containers, volumes: Volumes) {
     // The last step of each service, and how it is given up.
     let mut begun: BTreeMap<ServiceName, (Step, Arc<Notify>)> = BTreeMap::new();
     let mut starts = StartQueue::default();
-    let (node, shared) = (containers.node.clone(), containers.shared.clone());
+    let node = containers.node.clone();
+    let shared = containers.shared.clone();
     let mut state = node.state();
     let mut waits: Option<Instant> = None;
     let mut last_comparison = LastComparison::default();
@@ -94,9 +95,10 @@ pub async fn run(containers: Containers, volumes: Volumes) {
         part_tests.begin_wanted(&containers);
         let (mut steps, rests) = next_steps(node.id(), &shared, &home, leases, now);
         last_comparison.again = rests;
-        waits = match steps.values().any(|s| *s == Step::Rest(WAITS_FOR_LEASE)) {
-            true => Some(waits.unwrap_or(now)),
-            false => None,
+        waits = if steps.values().any(|s| *s == Step::Rest(WAITS_FOR_LEASE)) {
+            Some(waits.unwrap_or(now))
+        } else {
+            None
         };
         starts.admit(&mut steps, &home, |service| busy.contains_key(service), now);
         shared.lock().is_busy_with_starts = starts.is_busy();
@@ -116,7 +118,9 @@ pub async fn run(containers: Containers, volumes: Volumes) {
             busy.insert(service.clone(), None);
             let given_up = Arc::new(Notify::new());
             begun.insert(service.clone(), (step.clone(), given_up.clone()));
-            let (containers, volumes, done) = (containers.clone(), volumes.clone(), done.clone());
+            let containers = containers.clone();
+            let volumes = volumes.clone();
+            let done = done.clone();
             tokio::spawn(async move {
                 let well = tokio::select! {
                     well = executor::execute(&containers, &volumes, &service, &step) => well,
@@ -200,7 +204,8 @@ fn held_leases(page: &GuardLeasePage, state: &State) -> BTreeMap<ServiceName, u6
 /// Stores why a step failed for the report, and logs each reason once.
 fn note_step(shared: &SharedObserved, service: &ServiceName, step: &Step, failed: Option<&anyhow::Error>) {
     let mut found = shared.lock();
-    let (record, error) = (found.services.edit(service), failed.map(failure_of));
+    let record = found.services.edit(service);
+    let error = failed.map(failure_of);
     if let Some(failure) = &error
         && error != record.step_error
     {
@@ -216,7 +221,8 @@ mod tests {
 
     #[test]
     fn the_lease_page_is_left_alone_only_without_service_lease_and_pause() {
-        let (state, now) = (serving_home(3, 1), Instant::now());
+        let state = serving_home(3, 1);
+        let now = Instant::now();
         let mut last_comparison = LastComparison::default();
         assert!(last_comparison.stands_by(&state, 2));
         assert!(!last_comparison.stands_by(&state, 1), "its lease is about to come");

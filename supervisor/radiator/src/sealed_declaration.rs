@@ -76,7 +76,8 @@ impl SealedDeclaration {
         }
         let mut seal = || -> anyhow::Result<_> {
             let key = self.placeholder_key()?;
-            let (earlier, held) = (self.values(state), self.held_by_updates(state, spec));
+            let earlier = self.values(state);
+            let held = self.held_by_updates(state, spec);
             let mut kept = sources.map(|sources| KeptSources::new(spec, sources.clone()));
             if let Some(kept) = &mut kept {
                 kept.removed.clone_from(removed);
@@ -220,7 +221,8 @@ impl SealedDeclaration {
 
     /// The stored declaration with the values of its placeholders, as far as this member can open them.
     fn with_values(&self, state: &State) -> Option<Declared> {
-        let (values, mut declared) = (self.values(state), state.declared.clone()?);
+        let values = self.values(state);
+        let mut declared = state.declared.clone()?;
         values.open_text(&mut declared.text);
         values.open_settings(&mut declared.spec);
         for service in declared.spec.services.values_mut() {
@@ -352,7 +354,8 @@ mod tests {
     async fn the_variables_of_a_declaration_to_which_an_update_may_go_back_can_still_be_opened() {
         let home = SmallHome::new().await;
         let sealing = SealedDeclaration::new(home.node.clone());
-        let (notes, mut first) = ("notes".parse().unwrap(), declare(&home.state(), declared()));
+        let notes = "notes".parse().unwrap();
+        let mut first = declare(&home.state(), declared());
         let Command::Declare { text, spec, sealed, .. } = &mut first else { unreachable!() };
         *sealed = sealing.seal(&home.state(), text, spec, None, &BTreeMap::new()).unwrap();
         home.apply(first).await;
@@ -376,7 +379,8 @@ mod tests {
     async fn an_app_that_is_stored_in_clear_does_not_look_changed_during_its_update() {
         let home = SmallHome::new().await;
         home.apply(declare(&home.state(), declared())).await;
-        let (wiki, mut state): (ServiceName, _) = ("wiki".parse().unwrap(), State::clone(&home.state()));
+        let wiki: ServiceName = "wiki".parse().unwrap();
+        let mut state = State::clone(&home.state());
         let going_back = Update {
             number: 1,
             wish: UpdateWish { changes: BTreeMap::new(), wait_s: 1, timeout_s: 1 },

@@ -100,7 +100,8 @@ mod tests {
     }
 
     async fn listings_for_twenty_requests(end: ListingEnd) -> u32 {
-        let (listing, count) = (SharedListing::default(), Cell::new(0));
+        let listing = SharedListing::default();
+        let count = Cell::new(0);
         join_all((0..20).map(|_| listing.request(counted(&count, end)))).await;
         count.get()
     }
@@ -113,7 +114,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_listing_that_is_given_up_serves_nobody() {
-        let (listing, count) = (SharedListing::default(), Cell::new(0));
+        let listing = SharedListing::default();
+        let count = Cell::new(0);
         let mut given_up = Box::pin(listing.request(std::future::pending()));
         let mut waiting = pin!(listing.request(counted(&count, ListingEnd::Answered)));
         assert!(given_up.as_mut().now_or_never().is_none() && waiting.as_mut().now_or_never().is_none());
@@ -124,7 +126,8 @@ mod tests {
 
     #[tokio::test]
     async fn many_events_at_once_cause_a_listing_and_its_echo() {
-        let (count, second) = (Cell::new(0), Notify::new());
+        let count = Cell::new(0);
+        let second = Notify::new();
         let event = |_| Ok(ContainerEvent { service: mail(), action: "start".into(), exit_code: None });
         let events = stream::iter((0..100).map(event)).chain(stream::pending());
         let list = || {

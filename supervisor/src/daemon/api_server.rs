@@ -89,7 +89,8 @@ async fn converse(context: Context, stream: UnixStream) -> anyhow::Result<()> {
 /// The page passes some requests on to here.
 pub fn for_page(context: &Context) -> PageParts {
     let Context { paths, shared, watch, containers, logins, .. } = context.clone();
-    let (mail, context) = (context.mail(), context.clone());
+    let mail = context.mail();
+    let context = context.clone();
     let respond = Arc::new(move |line, request| respond(context.clone(), line, request).boxed());
     PageParts { paths, shared, watch, specs: containers.specs, mail, logins, respond }
 }

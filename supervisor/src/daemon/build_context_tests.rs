@@ -36,13 +36,15 @@ impl TestMember {
         let paths = Paths { data: dir.path().join("data"), run: dir.path().join("run") };
         paths.create().unwrap();
         let listen: SocketAddr = "127.0.0.1:0".parse().unwrap();
-        let (data, name) = (paths.data.clone(), RadiatorName::new(name).unwrap());
+        let data = paths.data.clone();
+        let name = RadiatorName::new(name).unwrap();
         if let Some(first) = first {
             let token = first.parts.node.invite(PATIENCE).await.unwrap().text();
             let options = JoinOptions { data, token, name, listen, advertise: None, witness };
             thermidor_raft::join(&options).await.unwrap();
         } else {
-            let (home, timing) = (HomeName::new("maison").unwrap(), Default::default());
+            let home = HomeName::new("maison").unwrap();
+            let timing = Default::default();
             let options = InitOptions { data, home, radiator: name, listen, advertise: None, timing };
             thermidor_raft::init(&options).unwrap();
         }
@@ -196,10 +198,12 @@ async fn a_lost_context_is_reported_until_it_is_applied_again_and_stops_no_backu
 #[tokio::test(flavor = "multi_thread")]
 async fn a_context_that_join_has_put_aside_is_used_again_and_others_stay_there() {
     let salon = TestMember::start(RADIATORS[0], None, false).await;
-    let (site, other) = (packed(1), packed(2));
+    let site = packed(1);
+    let other = packed(2);
     salon.apply(&other).await.unwrap();
     salon.apply(&site).await.unwrap();
-    let (data, folder) = (&salon.parts.paths.data, context_files::FOLDER);
+    let data = &salon.parts.paths.data;
+    let folder = context_files::FOLDER;
     std::fs::create_dir(data.join("former.1")).unwrap();
     std::fs::rename(data.join(folder), data.join("former.1").join(folder)).unwrap();
     let later = data.join("former.2").join(folder);
@@ -216,7 +220,9 @@ async fn a_context_that_join_has_put_aside_is_used_again_and_others_stay_there()
 #[tokio::test(flavor = "multi_thread")]
 async fn an_unused_context_is_deleted_but_not_while_an_apply_may_still_declare_it() {
     let salon = TestMember::start(RADIATORS[0], None, false).await;
-    let (old, used, coming) = (packed(1), packed(2), packed(3));
+    let old = packed(1);
+    let used = packed(2);
+    let coming = packed(3);
     salon.apply(&old).await.unwrap();
     salon.apply(&used).await.unwrap();
     assert_eq!(salon.state().await.used_context_files(), [(mail(), hash_of(&used))].into());

@@ -41,7 +41,8 @@ const FIRST_STATE_MAX: Duration = Duration::from_secs(3);
 /// Answers every request that has a single answer. If it fails because the home refuses this machine or has no majority,
 /// the error says so.
 pub async fn answer(context: &Context, request: Request) -> Result<EncodedAnswer, CommandError> {
-    let (node, needs_others) = (&context.node, command_support::needs_others(&request));
+    let node = &context.node;
+    let needs_others = command_support::needs_others(&request);
     match execute(context, request).await {
         Ok(value) => Ok(value),
         Err(failed) => match node.refusal() {
@@ -58,7 +59,8 @@ pub async fn answer(context: &Context, request: Request) -> Result<EncodedAnswer
 
 /// A member that has just joined answers before the leader has sent it the state, and would know no radiator or service.
 async fn wait_for_first_state(node: &Node) {
-    let (mut applied, id) = (node.state(), node.id());
+    let mut applied = node.state();
+    let id = node.id();
     let has_joined = applied.wait_for(|state| state.members.contains_key(&id));
     if tokio::time::timeout(FIRST_STATE_MAX, has_joined).await.is_err() {
         tracing::warn!("answering a command although this member is not in the state that it has");
@@ -168,7 +170,8 @@ async fn execute(context: &Context, request: Request) -> Result<EncodedAnswer, C
         }
         Request::CheckVolume { volume, on, accept_loss, reply } => {
             let view = leader.ask_view().await;
-            let (view, on) = (view.as_ref(), on.as_ref());
+            let view = view.as_ref();
+            let on = on.as_ref();
             match failed_volume::begin(node, &state, view, &volume, on, accept_loss).await? {
                 Some(started) => reply.with(started),
                 None => reply.with(check_volume(node, &volume).await?),
@@ -491,7 +494,8 @@ mod tests {
             promote(&state, volume.clone(), &radiator, Some(&leader))
         };
         let refused = promote(2).unwrap_err().to_string();
-        let (first, third) = (&state.members[&1].name, &state.members[&3].name);
+        let first = &state.members[&1].name;
+        let third = &state.members[&3].name;
         assert!(
             refused.contains("incomplete") && refused.contains(&format!("{first}, {third}")),
             "{refused}"

@@ -107,7 +107,8 @@ impl Context {
     }
 
     pub fn new(options: RunOptions, node: Node) -> anyhow::Result<Self> {
-        let (leader, paths) = (Leader::new(node.clone()), options.paths);
+        let leader = Leader::new(node.clone());
+        let paths = options.paths;
         let config = EngineConfig::new(node.identity().own.home.to_string(), &paths.data);
         let guard_dir = Some(paths.run.clone());
         let engine = Engine::new(EngineConfig { socket: options.engine_socket, guard_dir, ..config })?;
@@ -119,7 +120,8 @@ impl Context {
         let specs = ContainerSpecs::new(node.clone(), paths.clone(), build_contexts.clone(), write_files);
         let sealed = specs.sealed.clone();
         let engine = engine.with_mask(move || sealed.mask());
-        let (home, own_id) = (node.state(), node.id());
+        let home = node.state();
+        let own_id = node.id();
         let engine = engine.with_layer_rules(move |service| home.borrow().layer_rules(service, own_id));
         let volumes = Volumes::new(node.id(), paths.clone(), shared.clone(), node.state());
         let containers = Containers {
@@ -217,7 +219,8 @@ mod tests {
         fs::write(staged.join("a"), "restored").unwrap();
         fs::write(root.join(".thermidor-swap"), r#"{"version":1,"turn":0,"phase":"Out"}"#).unwrap();
 
-        let (paths, listen) = (home.paths.clone(), home.node.address());
+        let paths = home.paths.clone();
+        let listen = home.node.address();
         let options = RunOptions { paths, listen, advertise: None, engine_socket: "/nowhere".into() };
         let context = Context::new(options, home.node.clone()).unwrap();
         // The start itself fails, because there is no guard.

@@ -132,7 +132,8 @@ pub async fn run(parts: HomeWatch, paths: Paths, seen_problems: watch::Sender<Ve
     let HomeWatch { node, leader, .. } = &parts;
     loop {
         tick(LOOK_EVERY).await;
-        let (state, leadership) = (node.state().borrow(), node.leadership().borrow().clone());
+        let state = node.state().borrow();
+        let leadership = node.leadership().borrow().clone();
         if leadership.leader.is_some() {
             last_lead.note(leadership.is_me);
         }

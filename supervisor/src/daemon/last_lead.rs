@@ -35,9 +35,10 @@ impl LastLead {
             return;
         }
         self.noted = Some((leads, Instant::now()));
-        let noted: io::Result<()> = match leads {
-            true => File::create(&self.file).and_then(|file| file.set_modified(SystemTime::now())),
-            false => remove_if_there(&self.file).map(drop),
+        let noted: io::Result<()> = if leads {
+            File::create(&self.file).and_then(|file| file.set_modified(SystemTime::now()))
+        } else {
+            remove_if_there(&self.file).map(drop)
         };
         if let Err(e) = noted {
             warn!("can't write {}, so a power cut may be missing from the events: {e}", self.file.display());

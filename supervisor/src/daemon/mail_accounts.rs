@@ -121,7 +121,8 @@ mod tests {
 
     #[test]
     fn only_an_account_that_is_there_gets_another_password() {
-        let (mut state, name) = (joined(1), ServiceName::new("mail").unwrap());
+        let mut state = joined(1);
+        let name = ServiceName::new("mail").unwrap();
         let mut service = mail_on(box_volume());
         if let Some(RecipeSpec::Mail(settings)) = &mut service.recipe {
             let password = SecretName("mail/marie".into());
@@ -146,7 +147,8 @@ mod tests {
 
     #[test]
     fn an_account_is_added_again_only_with_its_password_and_keeps_its_aliases() {
-        let (mut state, service) = (joined(1), ServiceName::new("mail").unwrap());
+        let mut state = joined(1);
+        let service = ServiceName::new("mail").unwrap();
         let password_hash = thermidor_services::recipe::mail::hash_password("old").unwrap();
         let old = MailAccount { password_hash, aliases: ["office".to_owned()].into() };
         state.mail_accounts.entry(service.clone()).or_default().insert("lea".into(), old);

@@ -74,7 +74,9 @@ pub async fn run(options: RunOptions) -> anyhow::Result<()> {
     time_zone::take_over(&node.state().borrow(), &context.paths);
     let listener = api_server::listen(&context.paths).context("opening the command socket")?;
     refusal::forget(&context.paths);
-    let (paths, leader, shared) = (context.paths.clone(), context.leader.clone(), context.shared.clone());
+    let paths = context.paths.clone();
+    let leader = context.leader.clone();
+    let shared = context.shared.clone();
     let mut tasks = JoinSet::new();
     tasks.spawn(api_server::run(context.clone(), listener));
     tasks.spawn(systemd::run(node.clone()));

@@ -76,7 +76,8 @@ async fn wait_for_pauses(shared: &SharedObserved) {
 async fn wait_for_handover(node: &Node, leader: &Leader, shared: &SharedObserved, limit: Duration) {
     let began = Instant::now();
     shared.lock().shutdown_began = Some(began);
-    let (mut heard, mut told) = (began, String::new());
+    let mut heard = began;
+    let mut told = String::new();
     while began.elapsed() < limit {
         tokio::time::sleep(stretched(LOOK_EVERY)).await;
         let Some(observed) = leader.ask_observed().await.filter(|it| it.shutdown_ms(node.id()).is_some())

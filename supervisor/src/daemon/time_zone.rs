@@ -75,7 +75,8 @@ pub async fn follow(node: Node, paths: Paths) {
 /// Runs on every radiator. They all come to the same zone, and the home takes the first proposal.
 pub async fn settle(node: Node) {
     let is_open = |state: &State| state.time_zone.is_none() || state.awaited_time_zone().is_some();
-    let (mut states, began) = (node.state(), Instant::now());
+    let mut states = node.state();
+    let began = Instant::now();
     loop {
         let state = states.borrow_and_update();
         if is_open(&state) {
@@ -150,7 +151,8 @@ mod tests {
     #[test]
     fn a_machine_that_somebody_has_set_to_another_zone_is_reported_once() {
         let [utc, paris] = ["UTC", "Europe/Paris"].map(|name| named(name).unwrap());
-        let (mut state, salon) = (home_of(1), "salon".parse().unwrap());
+        let mut state = home_of(1);
+        let salon = "salon".parse().unwrap();
         state.time_zone = Some(paris.clone());
         assert_eq!(
             [&utc, &paris].map(|machine| unreported_difference(&state, &salon, machine)),

@@ -77,7 +77,8 @@ impl Friend {
 
     /// The vault's files in a folder of mail's repository, such as `index`; the largest one last.
     pub fn stored(&self, kind: &str) -> Vec<PathBuf> {
-        let (mut folders, mut files) = (vec![self.dir.path().join("data")], Vec::new());
+        let mut folders = vec![self.dir.path().join("data")];
+        let mut files = Vec::new();
         while let Some(folder) = folders.pop() {
             for path in std::fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()) {
                 let list = if path.is_dir() { &mut folders } else { &mut files };

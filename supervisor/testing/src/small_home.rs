@@ -72,7 +72,8 @@ impl SmallHome {
             addresses: vec![friend.address.clone()],
             calls_us: None,
         };
-        let (home, words) = (friend.name.clone(), ["a", "b", "c", "d"].map(str::to_owned));
+        let home = friend.name.clone();
+        let words = ["a", "b", "c", "d"].map(str::to_owned);
         self.apply(Command::MeetFriend { home: home.clone(), identity, words: words.clone() }).await;
         self.apply(Command::ConfirmFriend { home, words }).await;
         friend

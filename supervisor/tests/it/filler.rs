@@ -82,7 +82,8 @@ struct Heater {
 impl Heater {
     fn new() -> Self {
         let dir = tempfile::tempdir().unwrap();
-        let (data, program) = (dir.path(), dir.path().join("thermidor"));
+        let data = dir.path();
+        let program = dir.path().join("thermidor");
         std::os::unix::fs::symlink(THERMIDOR, &program).unwrap();
         let engine =
             Engine::new(EngineConfig { socket: data.join("none"), ..EngineConfig::new("maison", data) });
@@ -134,7 +135,8 @@ async fn wait_for_no_child(dir: &Path) {
 
 #[tokio::test]
 async fn a_killed_or_frozen_watch_is_replaced_and_switches_off_when_the_daemon_ends() {
-    let (mut heater, began) = (Heater::new(), Instant::now());
+    let mut heater = Heater::new();
+    let began = Instant::now();
     assert_eq!(heater.round(&[], false).await, Filling::default());
     assert!(children(heater.dir.path()).is_empty(), "there is nothing to watch");
     let mut failed = Vec::new();
@@ -160,7 +162,8 @@ async fn a_killed_or_frozen_watch_is_replaced_and_switches_off_when_the_daemon_e
 
 #[tokio::test]
 async fn plain_load_computes_until_the_daemon_ends() {
-    let (mut heater, began) = (Heater::new(), Instant::now());
+    let mut heater = Heater::new();
+    let began = Instant::now();
     while heater.filler.cpu() < Duration::from_millis(100) {
         assert!(began.elapsed() < PATIENCE, "it does not compute");
         heater.round(&[FillerSpec::Load], false).await;

@@ -181,8 +181,10 @@ fn a_declared_radiator_counts_its_energy_and_saves_it_when_it_stops() {
 
 #[test]
 fn a_machine_keeps_its_identity_until_it_has_left_and_a_good_token_has_given_it_another() {
-    let (first, second) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-    let (salon, cave) = (first.path(), second.path());
+    let first = tempfile::tempdir().unwrap();
+    let second = tempfile::tempdir().unwrap();
+    let salon = first.path();
+    let cave = second.path();
     let run = |dir, arguments: &[&str]| said(thermidor(dir, arguments).output().unwrap());
     run(salon, &["init", "maison", "--radiator", "salon", "--listen", "127.0.0.1:0"]);
     let mut salons = start(salon);

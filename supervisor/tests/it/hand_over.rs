@@ -20,7 +20,8 @@ fn text(bytes: &[u8]) -> String {
 #[test]
 fn the_lab_is_found_beside_the_program_or_in_path_or_the_error_says_what_to_install() {
     let root = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
-    let (beside, elsewhere) = (root.path().join("bin"), root.path().join("elsewhere"));
+    let beside = root.path().join("bin");
+    let elsewhere = root.path().join("elsewhere");
     fs::create_dir(&beside).unwrap();
     let thermidor = beside.join("thermidor");
     fs::hard_link(env!("CARGO_BIN_EXE_thermidor"), &thermidor).unwrap();

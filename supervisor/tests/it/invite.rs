@@ -92,7 +92,8 @@ fn until_asked(home: &Mutex<Home>, times: usize) {
 }
 
 fn words(mut child: Child) -> (std::process::ExitStatus, String, String) {
-    let (mut out, mut errors) = (String::new(), String::new());
+    let mut out = String::new();
+    let mut errors = String::new();
     child.stdout.take().unwrap().read_to_string(&mut out).unwrap();
     child.stderr.take().unwrap().read_to_string(&mut errors).unwrap();
     (child.wait().unwrap(), out, errors)

@@ -123,7 +123,8 @@ fn systemd_understands_the_units() {
 #[test]
 fn a_removed_package_names_the_data_folder_of_the_unit() {
     let root = tempfile::tempdir().unwrap();
-    let (data, drop_ins) = (root.path().join("my heat"), root.path().join("system/thermidor.service.d"));
+    let data = root.path().join("my heat");
+    let drop_ins = root.path().join("system/thermidor.service.d");
     for folder in [&data, &drop_ins] {
         fs::create_dir_all(folder).unwrap();
     }

@@ -179,7 +179,8 @@ impl CrawlRecord {
         if found.documents == 0 {
             return None;
         }
-        let (before, within) = (crawl.succeeded_ms.replace(crawl.started_ms)?, crawl.scopes.clone());
+        let before = crawl.succeeded_ms.replace(crawl.started_ms)?;
+        let within = crawl.scopes.clone();
         Some(UnwantedPages { loaded_before_ms: Some(before), ..self.only_of(&site.url, within, sites) })
     }
 
@@ -191,7 +192,8 @@ impl CrawlRecord {
     /// The second failure in a row counts as the site's, or it would be loaded without end and hold up all others.
     pub fn note_unviewed(&mut self, site: &CrawledSite, why: String, now: UnixMs) {
         if self.unviewed.replace(site.url.clone()).is_some_and(|url| url == site.url) {
-            let (scope, handles) = (CrawlScope::below(&site.url), self.handles(site));
+            let scope = CrawlScope::below(&site.url);
+            let handles = self.handles(site);
             self.note_start(site, &site.url, scope, handles, Some(why), now);
         }
     }
@@ -308,7 +310,8 @@ mod tests {
 
     #[test]
     fn the_sites_of_one_host_take_turns_and_come_again_in_their_time() {
-        let (sites, mut record) = (sites(), CrawlRecord::default());
+        let sites = sites();
+        let mut record = CrawlRecord::default();
         start(&mut record, &sites[0], 0);
         for (queue, now, has_ended) in [(3, 30_000, false), (0, 40_000, false), (0, 50_000, true)] {
             assert_eq!(record.look(&sites, &with_queue(queue), now)[0].1.has_ended(now), has_ended);
@@ -333,7 +336,8 @@ mod tests {
 
     #[test]
     fn a_site_on_which_the_viewer_keeps_failing_lets_the_next_one_go() {
-        let (sites, mut record) = (sites(), CrawlRecord::default());
+        let sites = sites();
+        let mut record = CrawlRecord::default();
         for next in &sites {
             record.note_unviewed(&sites[0], "500".into(), 0);
             assert_eq!(record.due(&sites, 0), Some(next));
@@ -343,7 +347,8 @@ mod tests {
 
     #[test]
     fn pages_that_come_late_count_and_those_missed_twice_go() {
-        let (sites, mut record) = ([site("https://a.org/")], CrawlRecord::default());
+        let sites = [site("https://a.org/")];
+        let mut record = CrawlRecord::default();
         start(&mut record, &sites[0], 0);
         for (now, documents, empty) in [(QUIET_MS, 0, 0), (INDEXING_MS, 0, 1), (2 * FAILED_AGAIN_MS, 9, 0)] {
             assert_eq!((record.look(&sites, &with_queue(0), now).len(), record.due(&sites, now)), (1, None));
@@ -356,7 +361,8 @@ mod tests {
 
     #[test]
     fn the_index_is_asked_ever_less_often_about_a_site_that_stays_empty() {
-        let (sites, mut record) = ([site("https://a.org/")], CrawlRecord::default());
+        let sites = [site("https://a.org/")];
+        let mut record = CrawlRecord::default();
         start(&mut record, &sites[0], 0);
         let mut reviews = 0;
         for now in (INDEXING_MS..EMPTY_AGAIN_MS).step_by(10_000) {
@@ -370,7 +376,8 @@ mod tests {
 
     #[test]
     fn a_site_that_forbids_indexing_has_a_reason_and_is_not_loaded_every_hour() {
-        let (sites, mut record) = ([site("https://a.org/")], CrawlRecord::default());
+        let sites = [site("https://a.org/")];
+        let mut record = CrawlRecord::default();
         start(&mut record, &sites[0], 0);
         record.note_rejection(&sites[0], "denied".into());
         record.note_end(&sites, &sites[0], pages(0), INDEXING_MS);
@@ -383,8 +390,10 @@ mod tests {
 
     #[test]
     fn a_removed_site_leaves_what_another_covers() {
-        let (whole, left) = (site("https://a.org/"), [site("https://a.org/docs")]);
-        let (mut record, status) = (CrawlRecord::default(), with_queue(9));
+        let whole = site("https://a.org/");
+        let left = [site("https://a.org/docs")];
+        let mut record = CrawlRecord::default();
+        let status = with_queue(9);
         start(&mut record, &whole, 0);
         let first = record.removals(&left, &status, 0).remove(0);
         assert_eq!(first.handles, ["https://a.org/"]);
@@ -404,7 +413,8 @@ mod tests {
         let stored = r#"{"is_paused_for_heat":true,"network":"","crawls":{
             "https://a.org/one/":{"started_ms":0,"depth":3,"documents":null},
             "https://b.org/":{"started_ms":0,"depth":3,"documents":0}}}"#;
-        let (sites, record) = (sites(), serde_json::from_str::<CrawlRecord>(stored).unwrap());
+        let sites = sites();
+        let record = serde_json::from_str::<CrawlRecord>(stored).unwrap();
         assert!(record.is_paused_for_heat && record.empty().next().is_none());
         assert_eq!(record.due(&sites, 0), Some(&sites[0]));
         let removal = record.removals(&[], &with_queue(9), 0).remove(0);
@@ -414,8 +424,8 @@ mod tests {
 
     #[test]
     fn in_another_network_the_sites_are_due_and_the_pause_is_still_the_thermostats() {
-        let (sites, mut record) =
-            (sites(), CrawlRecord { is_paused_for_heat: true, ..CrawlRecord::default() });
+        let sites = sites();
+        let mut record = CrawlRecord { is_paused_for_heat: true, ..CrawlRecord::default() };
         start(&mut record, &sites[0], 0);
         assert_eq!(record.clone().in_network(""), record);
         let other = record.in_network("intranet");
@@ -424,7 +434,8 @@ mod tests {
 
     #[test]
     fn a_crawl_starts_again_only_if_a_restart_has_lost_its_queue() {
-        let (sites, mut record) = (sites(), CrawlRecord::default());
+        let sites = sites();
+        let mut record = CrawlRecord::default();
         start(&mut record, &sites[0], 0);
         for (queue, due) in [(7, None), (0, Some(&sites[0]))] {
             let mut restarted: CrawlRecord =

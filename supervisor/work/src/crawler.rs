@@ -61,7 +61,8 @@ pub async fn run(parts: &WorkParts) {
                 .is_none_or(|(at, may_crawl)| at.elapsed() >= ASK_EVERY || may_crawl != yacy.may_crawl)
             {
                 steering.asked = Some((Instant::now(), yacy.may_crawl));
-                let (steered, had_failed) = (steering.steer(parts, yacy).await, steering.report.is_none());
+                let steered = steering.steer(parts, yacy).await;
+                let had_failed = steering.report.is_none();
                 if steered.is_err() {
                     steering.report = None;
                 }
@@ -87,8 +88,8 @@ fn running<'a>(parts: &WorkParts, state: &'a State) -> Vec<RunningYacy<'a>> {
         let Some(RecipeSpec::Yacy(settings)) = &spec.recipe else { return None };
         let record = found.services.of(name);
         record.probe.as_ref().filter(|health| health.healthy() == Some(true) && !record.is_held())?;
-        let (pid, address) =
-            (found.containers.get(name)?.found.pid?, (found.backend(name)?, yacy::http_port(spec)).into());
+        let pid = found.containers.get(name)?.found.pid?;
+        let address = (found.backend(name)?, yacy::http_port(spec)).into();
         let may_crawl = spec.heat == HeatClass::Steady || *crawls.get(name)?;
         Some(RunningYacy { name, settings, pid, address, may_crawl })
     };
@@ -196,7 +197,8 @@ impl Steering {
         admin: &YacyAdmin,
         record: &mut CrawlRecord,
     ) -> anyhow::Result<CrawlerReport> {
-        let (status, sites) = (admin.crawler().await?, &yacy.settings.sites);
+        let status = admin.crawler().await?;
+        let sites = &yacy.settings.sites;
         let has_space = DiskSpace::of(format!("/proc/{}/root{DATA}", yacy.pid).as_ref())?.free >= FREE_MIN;
         // A pause for lack of space ends with that lack, like the thermostat's.
         let is_to_pause = !yacy.may_crawl || !has_space;

@@ -48,9 +48,11 @@ async fn listen(parts: &WorkParts, vault: &ServiceName) -> std::io::Result<std::
     let folder = run_folder(&parts.paths, vault);
     durable_file::make_dir(&folder)?;
     durable_file::remove_if_there(&folder.join(WORK_SOCKET))?;
-    let (listener, mut callers) = (UnixListener::bind(folder.join(WORK_SOCKET))?, JoinSet::new());
+    let listener = UnixListener::bind(folder.join(WORK_SOCKET))?;
+    let mut callers = JoinSet::new();
     loop {
-        let (stream, parts) = (listener.accept().await?.0, parts.clone());
+        let stream = listener.accept().await?.0;
+        let parts = parts.clone();
         while callers.try_join_next().is_some() {}
         callers.spawn(async move {
             pass_on(&parts, stream).await.inspect_err(|why| debug!("a friend's request has failed: {why:#}"))

@@ -30,7 +30,8 @@ pub async fn fetch(
     most_bytes: u64,
 ) -> anyhow::Result<u64> {
     let ((), line) = owner.open(&parts.node, &JobsRequest::Image { job: offer.job }).await?;
-    let (mut line, mut piece) = (line.take(offer.image_bytes), vec![0; 1 << 18]);
+    let mut line = line.take(offer.image_bytes);
+    let mut piece = vec![0; 1 << 18];
     let mut received = tokio::fs::File::from_std(tempfile::tempfile_in(folder)?);
     let began = Instant::now();
     while line.limit() > 0 {
@@ -43,7 +44,8 @@ pub async fn fetch(
         received.write_all(&piece[..count]).await?;
     }
     received.flush().await?;
-    let (mut received, mut checked) = (received.into_std().await, tempfile::tempfile_in(folder)?);
+    let mut received = received.into_std().await;
+    let mut checked = tempfile::tempfile_in(folder)?;
     let rewritten = tokio::task::spawn_blocking(move || -> anyhow::Result<(File, u64)> {
         received.rewind()?;
         let bytes = rewrite(BufReader::new(received), BufWriter::new(&checked), most_bytes)?;
@@ -59,7 +61,9 @@ pub async fn fetch(
 /// Joins the archives, and keeps only files, folders and links, without owners' rights or attributes. So nothing is
 /// compressed or sparse, and what the engine unpacks is within `most_bytes`.
 fn rewrite(from: impl Read, to: impl Write, most_bytes: u64) -> io::Result<u64> {
-    let (mut out, mut bytes, mut last) = (tar::Builder::new(to), 0_u64, PathBuf::new());
+    let mut out = tar::Builder::new(to);
+    let mut bytes = 0_u64;
+    let mut last = PathBuf::new();
     let header = |kind, mode: u32, size| {
         let mut header = tar::Header::new_gnu();
         header.set_entry_type(kind);
@@ -73,7 +77,8 @@ fn rewrite(from: impl Read, to: impl Write, most_bytes: u64) -> io::Result<u64> 
     // The engine recognises compression by the first bytes.
     out.append_data(&mut header(EntryType::Directory, 0o755, 0), "work", io::empty())?;
     each_entry(from, |entry| {
-        let (kind, path) = (entry.header().entry_type(), entry.path()?.into_owned());
+        let kind = entry.header().entry_type();
+        let path = entry.path()?.into_owned();
         let size = if kind == EntryType::Regular { entry.size() } else { 0 };
         let known = path.components().zip(last.components()).take_while(|(this, that)| this == that).count();
         let new_names = (path.components().count() - known).max(1) as u64;

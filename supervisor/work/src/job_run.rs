@@ -81,8 +81,12 @@ impl JobRun {
 
     async fn keep_busy(&mut self) -> anyhow::Result<()> {
         let began = Instant::now();
-        let (mut heard, mut asked, mut checked, mut heated) = (began, began, began, began);
-        let (mut computed, mut checked_ns) = (began, 0);
+        let mut heard = began;
+        let mut asked = began;
+        let mut checked = began;
+        let mut heated = began;
+        let mut computed = began;
+        let mut checked_ns = 0;
         for number in 0.. {
             let share = self.count();
             if !share.is_paused() {

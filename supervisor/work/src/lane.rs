@@ -185,7 +185,8 @@ impl LaneState<'_> {
         };
         offer.image_bytes = offer.image_bytes.max(bytes / 2);
         info!(owner = ?owner.0, "working on job {}", offer.job);
-        let (parts, folder) = (self.parts.clone(), self.folder.clone());
+        let parts = self.parts.clone();
+        let folder = self.folder.clone();
         let worker = parts.node.state().borrow().name_of(parts.node.id()).parse()?;
         let taken = TakenJob { parts, lane: self.lane, folder, owner, offer, worker };
         let has_worked = JobRun::new(taken, room).run().await?;
@@ -223,7 +224,8 @@ impl LaneState<'_> {
                 .collect();
         }
         for (owner, room) in owners {
-            let (anyway, architecture) = (self.lane == Lane::Anyway, std::env::consts::ARCH.to_owned());
+            let anyway = self.lane == Lane::Anyway;
+            let architecture = std::env::consts::ARCH.to_owned();
             let memory_bytes = room.memory.saturating_sub(OWN_MEMORY);
             let ask = JobsRequest::Offer { anyway, architecture, memory_bytes, disk_bytes: room.disk };
             let answer = owner.ask::<Option<JobOffer>>(&self.parts.node, &ask).await;

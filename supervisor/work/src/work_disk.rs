@@ -24,7 +24,8 @@ async fn run(command: &mut Command) -> anyhow::Result<()> {
 impl WorkDisk {
     pub async fn mount(at: PathBuf, bytes: u64) -> anyhow::Result<Self> {
         fs::create_dir(&at)?;
-        let (image, disk) = (at.with_extension("img"), Self(at));
+        let image = at.with_extension("img");
+        let disk = Self(at);
         let file = File::create(&image)?;
         match fallocate(&file, FallocateFlags::empty(), 0, bytes) {
             Err(Errno::OPNOTSUPP) => file.set_len(bytes)?,

@@ -39,13 +39,15 @@ const COMPOSE: &str = "services:
 
 fn measure(ground: &BenchEnvironment) -> Result<Vec<Figure>> {
     let figure = |(name, (usual, large)): (&'static str, (f64, f64))| {
-        let figure = match name.ends_with("_rss") {
-            true => Figure::new(name, "MiB", large, vec![large]),
-            false => Figure::new(name, "s", large, vec![large]).with_goal(Bound::RatioAtMost(10.0)),
+        let figure = if name.ends_with("_rss") {
+            Figure::new(name, "MiB", large, vec![large])
+        } else {
+            Figure::new(name, "s", large, vec![large]).with_goal(Bound::RatioAtMost(10.0))
         };
         figure.with_baseline("a tenth", usual, vec![usual])
     };
-    let (wanted, mut all) = (GROUP.wanted_figures()?, Vec::new());
+    let wanted = GROUP.wanted_figures()?;
+    let mut all = Vec::new();
     let halves = [("files_", (1, 10_000), (1, 100_000)), ("apps_", (3, FILES_PER_APP), (30, FILES_PER_APP))];
     for (half, usual, large) in halves {
         if wanted.iter().any(|name| name.starts_with(half)) {
@@ -70,10 +72,14 @@ fn costs(ground: &BenchEnvironment, apps: usize, files: usize) -> Result<Vec<f64
     let home = Home::new(Lab::new(&name, &RADIATORS, options)?, RADIATORS[0]);
     home.form()?;
     let local = |path| anyhow::Ok(in_projects(&home, path)?.display().to_string());
-    let (file, out, peak) = (local("home.yaml")?, local("out")?, local("peak")?);
-    let (mut all, mut command_mib) = (Vec::new(), 0_f64);
+    let file = local("home.yaml")?;
+    let out = local("out")?;
+    let peak = local("peak")?;
+    let mut all = Vec::new();
+    let mut command_mib = 0_f64;
     let mut timed = |words: &[&str]| {
-        let (program, began) = (ground.thermidor.to_string_lossy(), Instant::now());
+        let program = ground.thermidor.to_string_lossy();
+        let began = Instant::now();
         let arguments = [&["--format=%M", "--output", &peak, &program], words].concat();
         home.lab.radiator(RADIATORS[0])?.run("time", &arguments)?;
         all.push(began.elapsed().as_secs_f64());

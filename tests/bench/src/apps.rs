@@ -60,7 +60,10 @@ fn measure(ground: &BenchEnvironment) -> Result<Vec<Figure>> {
     home.lab.add(PLAIN)?.engine_ready()?;
     start_plain(&home)?;
 
-    let (mut failovers, mut moves, mut restarts, mut overheads) = (vec![], vec![], vec![], vec![]);
+    let mut failovers = vec![];
+    let mut moves = vec![];
+    let mut restarts = vec![];
+    let mut overheads = vec![];
     for round in 1..=rounds {
         settled(&home)?;
         let (restart, own_start) = restart_plain(&home)?;
@@ -149,7 +152,8 @@ fn settled(home: &Home) -> Result<&Radiator> {
 /// Asks for the guestbook's page from before an event until it answers a request that began after it.
 fn longest_silence(lab: &Lab, to: SocketAddr, event: impl FnOnce() -> Result<()>) -> Result<Silence> {
     // When each answered request began and ended.
-    let (answers, is_over) = (Mutex::new(Vec::<(Instant, Instant)>::new()), AtomicBool::new(false));
+    let answers = Mutex::new(Vec::<(Instant, Instant)>::new());
+    let is_over = AtomicBool::new(false);
     let ask = || {
         while !is_over.load(Ordering::Relaxed) {
             let began = Instant::now();

@@ -201,7 +201,8 @@ impl Figures {
         let mut kept = self.read()?;
         for figure in figures {
             let path = self.samples_of(figure.name);
-            let (anchor, plain) = (figure.anchor.as_ref(), figure.plain.as_ref());
+            let anchor = figure.anchor.as_ref();
+            let plain = figure.plain.as_ref();
             let samples = Samples {
                 unit: figure.unit,
                 ours: &figure.samples,

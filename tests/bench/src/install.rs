@@ -55,7 +55,10 @@ fn on_machines(environment: &BenchEnvironment) -> Result<Vec<Figure>> {
     environment.log("starting three machines; without KVM this takes 20 to 45 minutes");
     let text = output(script("three-machines.sh").arg(&environment.thermidor))?;
     let told = |name| largest_figure(&text, name);
-    let (apt, init, join, add) = (told("install")?, told("init")?, told("join")?, told("add")?);
+    let apt = told("install")?;
+    let init = told("init")?;
+    let join = told("join")?;
+    let add = told("add")?;
     environment.log(format!(
         "{} connections and {} messages during the upgrade",
         told("connections")?,

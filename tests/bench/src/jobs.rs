@@ -33,7 +33,8 @@ fn seconds_of(home: &Home, tasks: usize, line: &str) -> Result<f64> {
 }
 
 fn seconds_of_xargs(home: &Home) -> Result<f64> {
-    let (began, slots) = (Instant::now(), RADIATORS.len() * std::thread::available_parallelism()?.get());
+    let began = Instant::now();
+    let slots = RADIATORS.len() * std::thread::available_parallelism()?.get();
     let script = format!(
         "seq {TASKS} | xargs -P {slots} -I N docker run --rm --network none {SMALL_IMAGE} sh -c '{TASK}'"
     );
@@ -46,7 +47,8 @@ fn warm_room(home: &Home) -> Result<(f64, f64)> {
     set_cold(home, RADIATORS[0], true)?;
     let job = home.run_job(&["--tasks", "8"], "while :; do :; done")?;
     home.wait_for_job(120, &job, "to compute", |line| line.energy.core_s > 30.0)?;
-    let (group, began) = (group_of_sandboxes(home.lab.radiator(RADIATORS[0])?)?, Instant::now());
+    let group = group_of_sandboxes(home.lab.radiator(RADIATORS[0])?)?;
+    let began = Instant::now();
     set_cold(home, RADIATORS[0], false)?;
     let slowed = wait_until_slow(&group)?.saturating_duration_since(began);
     // A radiator reports every five seconds.
@@ -61,9 +63,11 @@ fn measure(ground: &BenchEnvironment) -> Result<Vec<Figure>> {
     let home = form_with_jobs("bench-jobs", &RADIATORS, |_| Default::default())?;
     let (slowed, error) = warm_room(&home)?;
     RADIATORS.iter().try_for_each(|name| set_cold(&home, name, true))?;
-    let (ours, xargs) = (seconds_of(&home, TASKS, TASK)?, seconds_of_xargs(&home)?);
+    let ours = seconds_of(&home, TASKS, TASK)?;
+    let xargs = seconds_of_xargs(&home)?;
     ground.log(format!("{TASKS} tasks took {ours:.1} s, and {xargs:.1} s under xargs"));
-    let (few, many) = (seconds_of(&home, 600, ":")?, seconds_of(&home, 6000, ":")?);
+    let few = seconds_of(&home, 600, ":")?;
+    let many = seconds_of(&home, 6000, ":")?;
     let once = |name, unit, value| Figure::new(name, unit, value, vec![value]);
     Ok(vec![
         once("jobs_60_tasks", "s", ours)

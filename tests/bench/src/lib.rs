@@ -247,7 +247,8 @@ mod tests {
     #[test]
     fn the_folders_of_an_interrupted_run_are_deleted_but_not_those_of_a_running_one() {
         let scratch = tempfile::tempdir().unwrap();
-        let (first, left) = (clear_scratch(scratch.path()).unwrap(), scratch.path().join("left"));
+        let first = clear_scratch(scratch.path()).unwrap();
+        let left = scratch.path().join("left");
         std::fs::create_dir(&left).unwrap();
         assert!(clear_scratch(scratch.path()).is_err() && left.exists());
         first.unlock().unwrap();

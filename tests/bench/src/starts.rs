@@ -18,7 +18,8 @@ pub const GROUP: Group = Group {
 };
 
 fn measure(ground: &BenchEnvironment) -> Result<Vec<Figure>> {
-    let (wanted, mut figures) = (GROUP.wanted_figures()?, Vec::new());
+    let wanted = GROUP.wanted_figures()?;
+    let mut figures = Vec::new();
     if wanted.contains(&START) {
         let figure = compared(START, ground.beside_release(time_start)?);
         figures.push(if figure.anchor.is_some() {

@@ -70,7 +70,8 @@ impl Vault {
             .write(&place.join("config"))?;
         let at = free_port()?;
         let this = std::env::current_exe()?;
-        let (root, listen) = (place.display().to_string(), at.to_string());
+        let root = place.display().to_string();
+        let listen = at.to_string();
         let process = ChildProcess::start(&this, [COMMAND, &root, &listen], &[], &place.join("log"))?;
         wait_for_listener(at)?;
         Ok(Self { process, at })

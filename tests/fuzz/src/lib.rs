@@ -40,12 +40,10 @@ pub fn file(path: &str) -> String {
 /// The strings in a file of Rust tests, read just well enough for seeds.
 pub fn literals(path: &str) -> Vec<String> {
     let source = file(path).replace("'\"'", "");
-    let (mut rest, mut found) = (source.as_str(), Vec::new());
+    let mut rest = source.as_str();
+let mut found = Vec::new();
     while let Some((before, inner)) = rest.split_once('"') {
-        let read = match before.ends_with("r#") {
-            true => inner.split_once("\"#").map(|(text, after)| (text.to_owned(), after)),
-            false => unescaped(inner),
-        };
+        let read = if before.ends_with("r#") { inner.split_once("\"#").map(|(text, after)| (text.to_owned(), after)) } else { unescaped(inner) };
         let Some((text, after)) = read else { break };
         found.push(text);
         rest = after;
@@ -55,7 +53,8 @@ pub fn literals(path: &str) -> Vec<String> {
 
 /// A string up to its closing quote, and what follows that.
 fn unescaped(inner: &str) -> Option<(String, &str)> {
-    let (mut text, mut chars) = (String::new(), inner.chars());
+    let mut text = String::new();
+let mut chars = inner.chars();
     loop {
         match chars.next()? {
             '"' => return Some((text, chars.as_str())),

@@ -26,7 +26,9 @@ impl BoptestRun {
 
 pub fn run() -> BoptestRun {
     let mut room = Room { temperature_c: 20.0, loss_w_per_k: 100.0, capacity_j_per_k: 1e6 };
-    let (mut temperature_c, mut kw_per_m2, mut discomfort_kh) = (vec![], vec![], 0.0);
+    let mut temperature_c = vec![];
+    let mut kw_per_m2 = vec![];
+    let mut discomfort_kh = 0.0;
     let outside = |c: f64| (20.0 - c).max(0.0) + (c - 23.0).max(0.0);
     for step in 0..(48.0 * 3600.0 / STEP_S) as usize {
         let at_c = room.temperature_c;

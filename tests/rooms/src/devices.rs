@@ -109,7 +109,8 @@ impl DeviceTrial {
 
     /// Computer and element are on from 0.3 K below the target until 0.3 K above it.
     pub fn with_hysteresis(&self, weather: &[(f64, f64)]) -> DeviceFigures {
-        let (comfort, mut is_on) = (self.comfort(), false);
+        let comfort = self.comfort();
+        let mut is_on = false;
         self.run(weather, |inputs| {
             let missing_k = inputs.temperature_c.map_or(0.0, |c| comfort.target_at(inputs.minute_of_day) - c);
             is_on = if missing_k.abs() > 0.299 { missing_k > 0.0 } else { is_on };
@@ -127,7 +128,9 @@ impl DeviceTrial {
 
     fn run(&self, weather: &[(f64, f64)], mut decide: impl FnMut(&Inputs<'_>) -> Decision) -> DeviceFigures {
         let Thermometer { step_k, every_minutes, after_k } = self.thermometer;
-        let (comfort, mut room, mut read_c) = (self.comfort(), self.room.room(), TARGET_C);
+        let comfort = self.comfort();
+        let mut room = self.room.room();
+        let mut read_c = TARGET_C;
         let mut figures = DeviceFigures {
             lowest_c: f64::MAX,
             hourly_c: vec![f64::MIN; weather.len()],
@@ -136,7 +139,8 @@ impl DeviceTrial {
         let mut last = Decision::default();
         let element_w = |decision: &Decision| if decision.element_on { self.element_w } else { 0.0 };
         for second in (0..weather.len() * 3600).step_by(STEP_S) {
-            let (hour, air_c) = (second / 3600, room.air_c());
+            let hour = second / 3600;
+            let air_c = room.air_c();
             let (outdoor_c, sun_w_per_m2) = weather[hour];
             let fault = self.fault.filter(|(from, _)| hour >= *from).map(|(_, fault)| fault);
             if fault.is_none() && (second % (every_minutes * 60) == 0 || (air_c - read_c).abs() >= after_k) {
@@ -157,7 +161,8 @@ impl DeviceTrial {
             let decision = decide(&inputs);
             let given_w =
                 if self.unplugged.is_some_and(|from| hour >= from) { 0.0 } else { element_w(&decision) };
-            let (heat_w, hours) = (decision.computer_w + given_w, STEP_S as f64 / 3600.0);
+            let heat_w = decision.computer_w + given_w;
+            let hours = STEP_S as f64 / 3600.0;
             room = room.after_s(GAINS_W + SUN_M2 * sun_w_per_m2 + heat_w, outdoor_c, STEP_S as f64);
             figures.hourly_c[hour] = figures.hourly_c[hour].max(air_c);
             if fault.is_some() == self.fault.is_some() {

@@ -114,11 +114,15 @@ impl RoomTrial {
         let mut regulator = Regulator::new(&radiator(comfort.clone()), Memory::default());
         let (mut room, mut perfect) = (self.room(), self.room());
         let mut figures = TrialFigures::default();
-        let (mut heat_w, mut possible, mut within) = (0.0, 0_u32, 0_u32);
+        let mut heat_w = 0.0;
+        let mut possible = 0_u32;
+        let mut within = 0_u32;
         let mut morning = TrialMorning::default();
         for minute in (0..weather.len() * 60).step_by(STEP_MINUTES.into()) {
-            let ((outdoor_c, sun_w_per_m2), minute_of_day) = (weather[minute / 60], (minute % 1440) as u16);
-            let (target_c, read_c) = (comfort.target_at(minute_of_day), self.read(room.air_c()));
+            let (outdoor_c, sun_w_per_m2) = weather[minute / 60];
+            let minute_of_day = (minute % 1440) as u16;
+            let target_c = comfort.target_at(minute_of_day);
+            let read_c = self.read(room.air_c());
             let switched = |band_k: f64| match target_c - read_c {
                 missing_k if missing_k >= band_k => POWER_W,
                 missing_k if missing_k < -band_k => 0.0,

@@ -56,7 +56,8 @@ pub struct GreetedClient<'a> {
 impl GreetedClient<'_> {
     /// Waits until the verdict agrees with a client, and is as wanted.
     pub fn agrees(&self, what: &str, wanted: impl Fn(&Sight) -> bool) -> Result<Sight> {
-        let (began, mut last) = (Instant::now(), String::new());
+        let began = Instant::now();
+        let mut last = String::new();
         let look = || {
             let sight = self.sight();
             last = format!("{sight:?}");
@@ -77,7 +78,8 @@ impl GreetedClient<'_> {
     }
 
     pub fn sight(&self) -> Result<Sight> {
-        let (address, first_words) = (self.address, self.first_words);
+        let address = self.address;
+        let first_words = self.first_words;
         let greeted = || {
             let mut stream = TcpStream::connect_timeout(&address, GREETING_MAX)?;
             stream.set_read_timeout(Some(GREETING_MAX))?;

@@ -68,7 +68,9 @@ pub fn declare_apps(home: &Home, apps: &[&str]) -> Result<()> {
     let members = home.wait(APP_PATIENCE_S, "the status", |status| status.quorum)?.radiators;
     let radiators: Vec<_> =
         members.iter().map(|member| format!("{}: {{ heats: room, power: 250 }}", member.name)).collect();
-    let (address, radiators, apps) = (home.lab.floating(), radiators.join("\n  "), apps.join("\n  "));
+    let address = home.lab.floating();
+    let radiators = radiators.join("\n  ");
+    let apps = apps.join("\n  ");
     home.apply(&format!("home: maison\naddress: {address}/24\nradiators:\n  {radiators}\napps:\n  {apps}\n"))
 }
 

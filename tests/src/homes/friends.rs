@@ -70,7 +70,8 @@ pub fn without_backups(yaml: &str) -> String {
 }
 
 fn maison_yaml(every: &str) -> String {
-    let (radiators, friends) = (radiators_yaml(), FRIENDS.map(|(name, _)| name).join(", "));
+    let radiators = radiators_yaml();
+    let friends = FRIENDS.map(|(name, _)| name).join(", ");
     format!(
         "{radiators}services:\n  {NOTES}:\n    image: debian:trixie-slim\n    command: [ sleep, infinity ]\n    \
          volumes: [ \"{NOTES}:/data\" ]\n    stop_grace_period: 1s\n    \
@@ -177,7 +178,8 @@ impl FriendHomes {
     /// Waits until the friend's vault is active on the second radiator, which becomes the first in our list.
     pub fn wait_for_failover(&mut self, friend: &'static str) -> Result<()> {
         let [first, second] = self.radiators_of(friend)? else { bail!("{friend} has one radiator") };
-        let (first, second) = (*first, *second);
+        let first = *first;
+        let second = *second;
         self.home.switch_to(second);
         let taken = self.home.wait(60, "the vault to fail over", |s| s.runs_on("vault") == Some(second));
         self.home.switch_to(MAISON[0]);

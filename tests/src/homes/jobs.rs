@@ -25,8 +25,8 @@ pub fn set_cold(home: &Home, radiator: &str, is_cold: bool) -> Result<()> {
 pub fn form_with_jobs(test: &str, radiators: &[&str], more: impl Fn(&Home) -> [String; 2]) -> Result<Home> {
     let home = Home::new(crate::lab(test, radiators, &home_images())?, radiators[0]);
     home.form()?;
-    let (rooms, [services, volumes]) =
-        (radiators.iter().map(|name| hall(name)).collect::<String>(), more(&home));
+    let rooms = radiators.iter().map(|name| hall(name)).collect::<String>();
+    let [services, volumes] = more(&home);
     home.apply(&format!(
         "home: maison\nradiators:\n{rooms}services:\n{JOBS_SERVICE}{services}volumes:\n{JOBS_VOLUME}{volumes}"
     ))?;

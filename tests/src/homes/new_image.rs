@@ -47,7 +47,8 @@ fn changed_image(folder: &Path) -> Result<String> {
 pub fn upgrade_without_mirror(test: &str, old: &Path, images: &[Image], units: &[&str]) -> Result<()> {
     let options = crate::options(images)?;
     let folder = tempfile::tempdir_in(&options.base)?;
-    let (program, new) = (folder.path().join("thermidor"), folder.path().join("new"));
+    let program = folder.path().join("thermidor");
+    let new = folder.path().join("new");
     stdout(Command::new("cp").arg(old).arg(&program))?;
     stdout(Command::new("cp").arg(&options.binary).arg(&new))?;
     change_dockerfiles(&new)?;
@@ -179,7 +180,8 @@ fn mail_returns_to_its_previous_image(home: &Home, active: &str, previous: &str)
 }
 
 fn the_next_daemon_keeps_the_previous_image(home: &Home, active: &str) -> Result<()> {
-    let (radiator, container) = (home.lab.radiator(active)?, inspect(home, active, "{{.Id}}")?);
+    let radiator = home.lab.radiator(active)?;
+    let container = inspect(home, active, "{{.Id}}")?;
     radiator.unit("run", |unit| unit.down())??;
     radiator.unit("run", |unit| unit.up())?;
     // The leader has the last daemon's report until the next one has sent its own.
@@ -192,11 +194,13 @@ fn the_next_daemon_keeps_the_previous_image(home: &Home, active: &str) -> Result
 
 /// What `thermidor update mail` asks for, with a version that needs no build.
 fn an_update_brings_a_sound_image(home: &Home, first: &str, image: &str) -> Result<()> {
-    let (first, rebuilt) = (home.lab.radiator(first)?, format!("{image}-7"));
+    let first = home.lab.radiator(first)?;
+    let rebuilt = format!("{image}-7");
     first.run("docker", &["tag", &mail_image().reference(), &rebuilt])?;
     let change = VersionChange { image: image.to_owned(), old: None, new: "7".into() };
     let wish = UpdateWish { changes: [(WHOLE_SERVICE.to_owned(), change)].into(), wait_s: 1, timeout_s: 300 };
-    let (paths, service) = (first.paths()?, ServiceName::new("mail")?);
+    let paths = first.paths()?;
+    let service = ServiceName::new("mail")?;
     client::ask(&paths, request::Update(Begin { service: service.clone(), wish }))?;
     wait_until(home, "the update to be over", || {
         client::ask(&paths, request::State).is_ok_and(|state| state.open_update(&service).is_none())

@@ -7,7 +7,8 @@ use thermidor_lab::home::Home;
 
 /// Repeats a command until it prints these words, and returns its output as one line.
 pub fn await_output(home: &Home, on: &str, args: &[&str], words: &str) -> Result<String> {
-    let (radiator, mut said) = (home.lab.radiator(on)?, String::new());
+    let radiator = home.lab.radiator(on)?;
+    let mut said = String::new();
     let found = until(Duration::from_secs(120), words, || {
         std::thread::sleep(Duration::from_millis(300));
         let printed = radiator.thermidor(args, 30)?.stdout;

@@ -172,7 +172,8 @@ impl BackupServer {
             Self::S3 => "curl -sf --noproxy '*' http://127.0.0.1:8000/minio/health/cluster",
             Self::Sftp | Self::Rest | Self::SelfSignedRest => "ss -Hltn sport 8000 | grep -q .",
         };
-        let (program, log) = (pinned_program(program)?, nas.dir().join("logs/server.log"));
+        let program = pinned_program(program)?;
+        let log = nas.dir().join("logs/server.log");
         let script = format!(
             "password='{LOGIN_PASSWORD}'; {prepare}
              {} {args} >{} 2>&1 &

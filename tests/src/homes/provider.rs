@@ -95,7 +95,8 @@ impl ProviderHome {
 
     /// The same at a terminal, with answers in place of the flags and secrets.
     pub fn set_up_at_terminal(&self, domain: &str) -> Result<()> {
-        let (file, password) = (self.file("home.yaml")?.display().to_string(), password_of("marie"));
+        let file = self.file("home.yaml")?.display().to_string();
+        let password = password_of("marie");
         let provider = "or `manual` to write them yourself: ";
         let dialogue = [
             ("Name of the first account: ", "marie"),

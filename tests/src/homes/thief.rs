@@ -58,7 +58,8 @@ pub fn taken_at(
 
 /// Copies the files that a thief would use from a radiator's disk.
 pub fn copied(home: &RecordHome, name: &str) -> Result<TempDir> {
-    let (data, copy) = (home.radiator(name)?.paths()?.data, tempfile::tempdir()?);
+    let data = home.radiator(name)?.paths()?.data;
+    let copy = tempfile::tempdir()?;
     std::fs::create_dir(copy.path().join("identity"))?;
     for file in std::fs::read_dir(data.join("identity"))? {
         let file = file?;

@@ -150,7 +150,8 @@ impl RecordHome {
     /// is there. Returns the writer's report.
     pub fn audit_during(&mut self, fault: impl FnOnce(&Self) -> Result<()>) -> Result<DeliveryReport> {
         self.rounds += 1;
-        let (to, prefix) = (self.service_address(), self.round_prefix());
+        let to = self.service_address();
+        let prefix = self.round_prefix();
         let writer = self.writer(&to, &prefix)?;
         self.wait_for_lines(&to, &prefix, 20)?;
         fault(self)?;
@@ -174,7 +175,8 @@ impl RecordHome {
     /// Waits until the status shows what a fault has caused that ends now: the leases of now have run out or were
     /// renewed, and every radiator has reported since.
     fn wait_for_fresh_status(&self) -> Result<()> {
-        let (began, timing) = (Instant::now(), self.timing);
+        let began = Instant::now();
+        let timing = self.timing;
         let is_fresh = |member: &Member| {
             let noticed_ms = timing.lease_ms + timing.margin_ms + timing.report_ms;
             began.elapsed() > Duration::from_millis(noticed_ms + member.silent_ms.unwrap_or(0))
@@ -228,7 +230,8 @@ impl RecordHome {
         let present = until(LINES_WITHIN, "the list of lines", || self.list(to))?;
         let audit = audit(acknowledged, &present);
         Ok(ensure_kept(audit.missing.is_empty(), || {
-            let (lost, first) = (audit.missing.len(), &audit.missing[..audit.missing.len().min(10)]);
+            let lost = audit.missing.len();
+            let first = &audit.missing[..audit.missing.len().min(10)];
             format!("{lost} of {} acknowledged lines are lost: {first:?}", audit.acknowledged)
         })?)
     }

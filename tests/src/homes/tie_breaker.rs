@@ -21,7 +21,8 @@ pub struct Pair {
 
 /// A home.yaml with the floating address, and these lines for `services:` and `volumes:`.
 pub fn pair_yaml(home: &Home, services: &str, volumes: &str) -> String {
-    let (radiators, floating) = (radiators_yaml(), home.lab.floating());
+    let radiators = radiators_yaml();
+    let floating = home.lab.floating();
     format!("{radiators}address: {floating}/24\nservices:\n{services}volumes:\n{volumes}")
 }
 

@@ -118,7 +118,8 @@ fn choose(board: &SharedState, rng: &mut StdRng, number: u64, count: u64) -> Ste
     });
     let candidates: Vec<_> = mine.collect();
     let Some((id, mailbox, copy)) = candidates.choose(rng) else { return append(rng) };
-    let (id, from) = ((*id).clone(), (*mailbox).to_owned());
+    let id = (*id).clone();
+    let from = (*mailbox).to_owned();
     let step = match copy.uid {
         None => Step::Find(id.clone()),
         Some(uid) => {

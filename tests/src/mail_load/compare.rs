@@ -295,7 +295,8 @@ mod tests {
     #[test]
     fn a_moved_message_is_in_one_of_the_two_and_a_known_move_leaves_nothing_behind() {
         let both = listing(&[(1, "a", &[])], &[(1, "a", &[])]);
-        let (here, there) = (listing(&[(1, "a", &[])], &[]), listing(&[], &[(1, "a", &[])]));
+        let here = listing(&[(1, "a", &[])], &[]);
+        let there = listing(&[], &[(1, "a", &[])]);
         for outcome in [Unknown, Refused] {
             let model = after(&[("a", appended(&[]), Acknowledged), ("a", to_archive(), outcome)]);
             assert_eq!(compare(&model, &here, NOW).findings, []);
@@ -315,7 +316,8 @@ mod tests {
     #[test]
     fn an_unanswered_move_may_end_later_but_never_takes_the_last_copy() {
         let both = listing(&[(1, "a", &[])], &[(1, "a", &[])]);
-        let (here, there) = (listing(&[(1, "a", &[])], &[]), listing(&[], &[(1, "a", &[])]));
+        let here = listing(&[(1, "a", &[])], &[]);
+        let there = listing(&[], &[(1, "a", &[])]);
         let findings = |first: &Listing, then: &Listing| {
             let mut model = after(&[("a", appended(&[]), Acknowledged), ("a", to_archive(), Unknown)]);
             let comparison = compare(&model, first, NOW);
@@ -372,7 +374,8 @@ mod tests {
             adopt(model, seen, &found);
             found.findings.len() + found.delivered_twice.len()
         };
-        let (none, old) = (listing(&[], &[]), listing(&[(1, "b", &[])], &[]));
+        let none = listing(&[], &[]);
+        let old = listing(&[(1, "b", &[])], &[]);
         let again = listing(&[(4, "b", &[])], &[]);
         let errors = |was_compared: bool, listings: [&Listing; 2]| {
             let mut model = after(&[("b", Operation::Send, Acknowledged)]);

@@ -151,7 +151,8 @@ impl MailHome {
                 radiator.free_disk()?;
             }
             FaultKind::OtherAddress => {
-                let (first, other) = (radiator.address(), radiator.other_address());
+                let first = radiator.address();
+                let other = radiator.other_address();
                 radiator.change_address(first, other)?;
                 wait();
                 radiator.change_address(other, first)?;
@@ -238,7 +239,8 @@ impl MailHome {
         })?;
         let mut left: Vec<&Radiator> = self.lab().radiators().iter().filter(|it| it.has_power()).collect();
         left.sort_by_key(|it| (status.runs_on(SERVICE) == Some(it.name())) != shuts_down);
-        let (second, last) = (left[0], left[1]);
+        let second = left[0];
+        let last = left[1];
         switch_off(second)?;
         std::thread::sleep(lasts);
         self.wait("mail on the last radiator", |s| s.quorum && s.runs_on(SERVICE) == Some(last.name()))?;

@@ -103,7 +103,8 @@ impl fmt::Display for Summary {
             write!(f, "  {times:4} {kind}")?;
             if let Some(alone) = self.alone.get(kind) {
                 let (waits, healings): (Vec<_>, Vec<_>) = alone.iter().copied().unzip();
-                let (waited, healed) = (median_s(waits), median_s(healings));
+                let waited = median_s(waits);
+                let healed = median_s(healings);
                 write!(
                     f,
                     "; {} alone: clients waited {waited:.1} s, healed after {healed:.1} s",
@@ -153,11 +154,15 @@ pub fn run(plan: &Plan) -> Result<Summary> {
     let done = std::thread::scope(|scope| {
         let endpoints = home.endpoints();
         for number in 0..SUBMITTERS {
-            let (lab, board, seed) = (home.lab(), &board, plan.seed);
+            let lab = home.lab();
+            let board = &board;
+            let seed = plan.seed;
             scope.spawn(move || lab.as_client(|| clients::submit(board, endpoints, number, seed)));
         }
         for number in 0..clients::SESSIONS {
-            let (lab, board, seed) = (home.lab(), &board, plan.seed);
+            let lab = home.lab();
+            let board = &board;
+            let seed = plan.seed;
             let work = move || clients::use_mailboxes(board, endpoints, number, seed, plan.pause);
             scope.spawn(move || lab.as_client(work));
         }
@@ -186,7 +191,8 @@ fn campaign(plan: &Plan, home: &MailHome, board: &SharedState) -> Result<Summary
     let began = Instant::now();
     let log = |text: &str| println!("{} {:7.1} s  {text}", plan.name, began.elapsed().as_secs_f64());
     let mut summary = Summary { seed: plan.seed, ..Summary::default() };
-    let (mut caused, mut unchecked) = (0, 0);
+    let mut caused = 0;
+    let mut unchecked = 0;
     board.resume();
     for mut faults in Faults::from_seed(plan.seed) {
         if caused >= plan.faults || began.elapsed() > plan.limit {

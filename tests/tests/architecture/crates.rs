@@ -80,7 +80,8 @@ fn name_of(folder: &str) -> String {
 
 /// The packages in a manifest's tables `dependencies` or `dev-dependencies`.
 fn dependencies<'m>(manifest: &'m str, kind: &str) -> BTreeSet<&'m str> {
-    let (mut inside, mut found) = (false, BTreeSet::new());
+    let mut inside = false;
+    let mut found = BTreeSet::new();
     for line in manifest.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#')) {
         if let Some(table) = line.strip_prefix('[').and_then(|l| l.strip_suffix(']')) {
             inside = table.rsplit('.').next() == Some(kind);
@@ -124,8 +125,8 @@ fn a_forbidden_arrow_would_be_seen_however_it_is_written() {
 
 #[test]
 fn one_package_depends_on_every_library() {
-    let (workspace, manifest) =
-        (workspace(), fs::read_to_string(root().join("tests/libraries/Cargo.toml")).unwrap());
+    let workspace = workspace();
+    let manifest = fs::read_to_string(root().join("tests/libraries/Cargo.toml")).unwrap();
     let table = workspace.split_once("[workspace.dependencies]").unwrap().1.split("\n[").next().unwrap();
     let names = table.lines().filter_map(|line| Some(line.split_once(" = ")?.0));
     let libraries: BTreeSet<&str> =

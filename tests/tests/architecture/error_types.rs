@@ -13,7 +13,9 @@ fn public_signatures(text: &str) -> Vec<String> {
 /// What stands between the bracket at the beginning of a text and its partner, split at the commas of that level, and the
 /// text after it.
 fn bracketed(text: &str) -> (Vec<&str>, &str) {
-    let (mut depth, mut from, mut parts) = (0, 1, Vec::new());
+    let mut depth = 0;
+    let mut from = 1;
+    let mut parts = Vec::new();
     for (at, sign) in text.char_indices() {
         match sign {
             '(' | '<' | '[' => depth += 1,
@@ -45,7 +47,8 @@ fn fails_with_a_string(signature: &str) -> bool {
 
 #[test]
 fn no_public_function_fails_with_a_string() {
-    let (mut seen, mut untyped) = (0, Vec::new());
+    let mut seen = 0;
+    let mut untyped = Vec::new();
     let is_product = |path: &std::path::Path| {
         !path.starts_with("tests") && !path.starts_with("lab") && path.iter().any(|part| part == "src")
     };

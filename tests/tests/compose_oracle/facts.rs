@@ -70,7 +70,8 @@ pub const UNNAMED: &str = "a volume without a name";
 
 #[test]
 fn a_missing_or_other_value_is_a_difference_and_a_default_is_none() {
-    let (mut ours, mut theirs) = (Facts::default(), Facts::default());
+    let mut ours = Facts::default();
+    let mut theirs = Facts::default();
     ours.put("db", json!({ "tty": false, "dns": [], "size": 64, "user": "a", "variables": { "EMPTY": "" } }));
     theirs.put("db", json!({ "size": "64", "user": "b", "init": true }));
     assert_eq!(

@@ -37,7 +37,8 @@ fn unpack(into: &Path) -> Result<Vec<Project>> {
 
 #[test]
 fn projects_are_read_and_refused_as_by_docker_compose() -> Result<()> {
-    let (oracle, folder) = (pinned_program("docker-compose")?, tempfile::tempdir()?);
+    let oracle = pinned_program("docker-compose")?;
+    let folder = tempfile::tempdir()?;
     let projects = unpack(&fs::canonicalize(folder.path())?)?;
     assert!(projects.len() > 20);
     let mut wrong = Vec::new();
@@ -76,8 +77,12 @@ fn the_examples_are_read_as_by_docker_compose() -> Result<()> {
 #[ignore = "needs CORPUS=FOLDER"]
 fn corpus() -> Result<()> {
     let folder = std::env::var("CORPUS").context("set CORPUS to a folder of Compose projects")?;
-    let (oracle, all) = (pinned_program("docker-compose")?, compose_files(Path::new(&folder))?);
-    let (mut counts, mut valid, mut equal, mut with_socket) = (BTreeMap::new(), 0_u32, 0_u32, 0_u32);
+    let oracle = pinned_program("docker-compose")?;
+    let all = compose_files(Path::new(&folder))?;
+    let mut counts = BTreeMap::new();
+    let mut valid = 0_u32;
+    let mut equal = 0_u32;
+    let mut with_socket = 0_u32;
     for file in &all {
         let project = Project::of(file)?;
         let verdict = project.compare(&oracle).with_context(|| file.display().to_string())?;

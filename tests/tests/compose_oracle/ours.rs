@@ -35,7 +35,8 @@ pub fn facts(app: &AppSpec, beside: &Path, home: &Path) -> Facts {
         put_process(&mut facts, name, part);
         put_network(&mut facts, name, part);
         if let Some(build) = &part.build {
-            let (context, target) = (whole(&build.context), &part.build_target);
+            let context = whole(&build.context);
+            let target = &part.build_target;
             let build = json!({ "context": context, "dockerfile": build.dockerfile, "args": build.args, "target": target });
             facts.put(&format!("{name} build"), build);
         }

@@ -85,7 +85,8 @@ fn put_process(facts: &mut Facts, name: &str, service: &Value) -> Result<()> {
         json!({ "command": list("command"), "entrypoint": list("entrypoint"), "restart": restart, "stop_grace_s": grace_s }),
     );
 
-    let (health, at) = (&service["healthcheck"], format!("{name} healthcheck"));
+    let health = &service["healthcheck"];
+    let at = format!("{name} healthcheck");
     let test = if health["disable"] == true { json!(["NONE"]) } else { health["test"].clone() };
     let is_off = test == json!(["NONE"]);
     facts.put(&format!("{at} test"), test);
@@ -134,7 +135,8 @@ fn put_options(facts: &mut Facts, name: &str, service: &Value) {
 }
 
 fn put_ports(facts: &mut Facts, name: &str, service: &Value) -> Result<()> {
-    let (mut inner, mut published_targets) = (BTreeSet::new(), BTreeSet::new());
+    let mut inner = BTreeSet::new();
+    let mut published_targets = BTreeSet::new();
     for port in items(&service["ports"]) {
         let target = port["target"].as_u64().context("a port's target")?;
         let protocol = port["protocol"].as_str().unwrap_or("tcp");

@@ -129,7 +129,8 @@ fn it_moves_with_all_its_data(home: &Home) -> Result<()> {
 fn a_killed_part_starts_again_alone(home: &Home) -> Result<()> {
     let radiator = radiator_of(home, GUESTBOOK)?;
     let job_started = || inspect(radiator, "migrate", "{{.State.StartedAt}}");
-    let (before, job_before) = (first_processes(radiator)?, job_started()?);
+    let before = first_processes(radiator)?;
+    let job_before = job_started()?;
     radiator.run("kill", &["-KILL", &before[3].to_string()])?;
     let after = eventually("Redis to start again", || {
         let after = first_processes(radiator)?;
@@ -265,7 +266,8 @@ volumes: { seeds: }
 networks: { default: { ipam: { config: [ { subnet: 10.42.42.0/24 } ] } } }
 ";
     write_project_file(home, "diary/compose.override.yaml", fixed)?;
-    let (salon, folder) = (home.lab.radiator(home.current_radiator())?, in_projects(home, "diary")?);
+    let salon = home.lab.radiator(home.current_radiator())?;
+    let folder = in_projects(home, "diary")?;
     docker_compose(salon, &folder, &["up", "--detach"])?;
     // The lab's engines publish no ports.
     let format = "{{range .NetworkSettings.Networks}}{{.IPAddress}}{{end}}";

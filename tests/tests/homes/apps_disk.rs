@@ -38,8 +38,9 @@ fn an_app_follows_its_disk_and_starts_on_an_empty_mount_point_only_by_command() 
     for radiator in home.lab.radiators() {
         radiator.run("mkdir", &["-p", USB])?;
     }
-    let (salon, bureau, ballon) =
-        (home.lab.radiator("salon")?, home.lab.radiator("bureau")?, home.lab.radiator("ballon")?);
+    let salon = home.lab.radiator("salon")?;
+    let bureau = home.lab.radiator("bureau")?;
+    let ballon = home.lab.radiator("ballon")?;
     // Of radiators that are otherwise equal, ballon would be chosen.
     mount(bureau, &disk)?;
     declare_apps(&home, &[PHOTOS])?;

@@ -61,9 +61,10 @@ fn a_disk_is_moved_swapped_filled_and_given_a_new_kit() -> Result<()> {
     home.start_units("bureau", true)?;
     home.apply(YAML)?;
     home.wait(120, "the notes to run", |status| status.runs_on("notes").is_some())?;
-    let (salon, bureau) = (home.lab.radiator("salon")?, home.lab.radiator("bureau")?);
-    let (disk, other) =
-        (UsbDisk::formatted(&home, "usb", "ext4")?, UsbDisk::formatted(&home, "other", "ext4")?);
+    let salon = home.lab.radiator("salon")?;
+    let bureau = home.lab.radiator("bureau")?;
+    let disk = UsbDisk::formatted(&home, "usb", "ext4")?;
+    let other = UsbDisk::formatted(&home, "other", "ext4")?;
     write_notes(&home)?;
 
     let empty = salon.dir().join("usb");
@@ -139,7 +140,8 @@ fn two_disks_take_turns_at_one_mount_point() -> Result<()> {
     home.apply(&YAML.replace(", bureau: { heats: room, power: 250 }", ""))?;
     home.wait(120, "the notes to run", |status| status.runs_on("notes").is_some())?;
     let salon = home.lab.radiator("salon")?;
-    let (red, blue) = (UsbDisk::formatted(&home, "red", "ext4")?, UsbDisk::formatted(&home, "blue", "ext4")?);
+    let red = UsbDisk::formatted(&home, "red", "ext4")?;
+    let blue = UsbDisk::formatted(&home, "blue", "ext4")?;
     let back_up = || typed(salon, &["backup", "run"], "");
 
     red.plug(salon, USB)?;

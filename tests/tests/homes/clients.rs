@@ -64,7 +64,8 @@ fn who_idles_at_a_radiator_that_loses_its_power_is_reset(home: &mut RecordHome) 
         let known = || Ok(IngressStatus::read(&run).filter(|status| status.clients_elsewhere >= CLIENTS));
         until(PATIENCE, "the other radiators to know the clients", known).unwrap();
     }
-    let (radiator, began) = (home.radiator(&dead).unwrap(), Instant::now());
+    let radiator = home.radiator(&dead).unwrap();
+    let began = Instant::now();
     radiator.power_off().unwrap();
     for mut client in clients {
         assert_eq!(client.read_line().unwrap_err().kind(), ErrorKind::ConnectionReset);
@@ -95,10 +96,12 @@ fn a_slow_move_turns_nobody_away_and_cuts_a_client_once(home: &RecordHome) {
         .unwrap()
         .run("sh", &["-c", "touch $THERMIDOR_DATA/volumes/record/mnt/slow"])
         .unwrap();
-    let (mut listener, is_over) = (connect().unwrap(), AtomicBool::new(false));
+    let mut listener = connect().unwrap();
+    let is_over = AtomicBool::new(false);
     let (began, mut came_back, visits) = std::thread::scope(|scope| {
         let visitors = scope.spawn(|| {
-            let (began, mut visits) = (Instant::now(), Vec::new());
+            let began = Instant::now();
+            let mut visits = Vec::new();
             while !is_over.load(Ordering::Relaxed) && began.elapsed() < CONNECT_MAX {
                 visits.push(scope.spawn(|| connect().map(drop)));
                 std::thread::sleep(CONNECT_EVERY * 5);
@@ -144,7 +147,8 @@ fn who_idles_at_a_radiator_that_freezes_hears_of_its_end_once_it_wakes(home: &mu
 fn nobody_is_turned_away_while_a_radiator_goes_off(home: &RecordHome) {
     let off = together(home, "");
     let to: SocketAddr = home.service_address().parse().unwrap();
-    let (stop, greeted) = (Stop::default(), AtomicU64::new(0));
+    let stop = Stop::default();
+    let greeted = AtomicU64::new(0);
     let count = |so_far: &ConnectReport| greeted.store(so_far.greeted, Ordering::Relaxed);
     let connect = || connect_probe::run_with_progress(to, CONNECT_EVERY, CONNECT_MAX, &stop, count);
     let wait_for_greetings = || {

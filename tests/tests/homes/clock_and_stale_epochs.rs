@@ -37,7 +37,8 @@ fn ahead_ms(home: &RecordHome, radiator: &str) -> Result<i64> {
 fn a_wrong_wall_clock_moves_nothing_and_decides_nothing_that_lasts() {
     let mut home = RecordHome::form_on("clocks", &|o| o.own_clocks = true, &[]).unwrap();
     let before = home.home.wait(10, "the service", |s| s.runs_on(SERVICE).is_some()).unwrap();
-    let (active, epoch) = (home.active().unwrap(), before.service(SERVICE).unwrap().epoch);
+    let active = home.active().unwrap();
+    let epoch = before.service(SERVICE).unwrap().epoch;
     let leader = home.leader().unwrap();
     for hours in [1, -1, 0] {
         let step = |home: &RecordHome| -> Result<()> {
@@ -121,10 +122,13 @@ fn record() -> (ServiceName, VolumeName) {
 /// Every command that a leader or a radiator may have decided from that state.
 fn orders(then: &State) -> Vec<Command> {
     let (service, volume) = record();
-    let (s, v) = (&then.services[&service], &then.volumes[&volume]);
+    let s = &then.services[&service];
+    let v = &then.volumes[&volume];
     let active = s.active.unwrap();
     let other = *v.in_sync.iter().find(|n| **n != active).unwrap();
-    let (epoch_was, set_was, epoch) = (s.epoch, v.set_version, v.epoch);
+    let epoch_was = s.epoch;
+    let set_was = v.set_version;
+    let epoch = v.epoch;
 
     let sets = [(volume.clone(), set_was)].into();
     vec![
@@ -209,7 +213,8 @@ fn settled(mut state: State) -> State {
 
 /// Waits until the state has not changed for a second, and returns it.
 fn calm_state(radiator: &Radiator) -> Result<State> {
-    let (mut last, mut since) = (settled(state_of(radiator)), Instant::now());
+    let mut last = settled(state_of(radiator));
+    let mut since = Instant::now();
     let calm = || {
         let now = settled(state_of(radiator));
         if now != last {

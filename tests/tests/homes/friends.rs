@@ -123,7 +123,8 @@ fn become_friends(home: &Home) -> Result<()> {
     let address = home.lab.radiator(salon)?.address().to_string();
     let invite = || home.friends_code(salon);
     // A code with a typing error can be entered again. A valid but wrong code uses up the only attempt.
-    let (void, code) = (invite()?, invite()?);
+    let void = invite()?;
+    let code = invite()?;
     let typo = home.expect_refusal_on(chalet, &["friend", "accept", "abandon-abilty-able", &address])?;
     ensure!(typo.contains("word 2, `abilty`"), "{typo}");
     let wrong = home.expect_refusal_on(chalet, &["friend", "accept", &void, &address])?;

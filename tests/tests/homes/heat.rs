@@ -214,11 +214,13 @@ fn a_dead_broker_is_told_once_and_an_elastic_service_works_while_its_room_is_col
     // With three, a service keeps its lease while one daemon is frozen.
     let radiators = ["salon", "bureau", "chambre"];
     let home = Arc::new(Home::new(lab("heat-broker", &radiators, &home_images()).unwrap(), "salon"));
-    let (client, host) = (home.clone(), switch::address(CLIENT));
+    let client = home.clone();
+    let host = switch::address(CLIENT);
     let launch = Box::new(move |program: &str| client.lab.client(program));
     let mut broker = Mosquitto::start((host, 1883).into(), None, launch).unwrap();
     home.form().unwrap();
-    let (salon, bureau) = (Heater::of(&home, "salon"), Heater::of(&home, "bureau"));
+    let salon = Heater::of(&home, "salon");
+    let bureau = Heater::of(&home, "bureau");
     let part = r#"{ image: "thermidor/record:1", command: [ sleep, 9d ] }"#;
     salon.write("chain.yaml", &format!("services:\n  node: {part}\n  index: {part}\n"));
     home.apply(&format!(

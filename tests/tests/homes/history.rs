@@ -47,7 +47,8 @@ fn two_years_of_a_radiator_reach_the_others_and_show_while_it_is_dead() {
     soon("the present of the bureau", &|| csv("1h").contains(",18.5,20,"));
     home.run_here(&["history", "attic"]).unwrap_err();
 
-    let (salon, bureau) = (home.lab.radiator("salon").unwrap(), home.lab.radiator("bureau").unwrap());
+    let salon = home.lab.radiator("salon").unwrap();
+    let bureau = home.lab.radiator("bureau").unwrap();
     let folder = |on: &Radiator| on.paths().unwrap().data.join("history/bureau");
     let end_ms = (unix_ms() - 2 * DAY_MS) / STEP_MS * STEP_MS;
     let mut months: BTreeMap<String, Vec<u8>> = BTreeMap::new();

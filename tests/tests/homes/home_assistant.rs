@@ -68,7 +68,8 @@ fn home_assistant_finds_and_steers_a_home_whose_broker_and_radiator_fail() {
     home.set_secret("mqtt", "sesame").unwrap();
     home.apply(&yaml(&["salon", "bureau"], true)).unwrap();
 
-    let (climate, summer) = (discovered(&broker, CLIMATE), discovered(&broker, SUMMER));
+    let climate = discovered(&broker, CLIMATE);
+    let summer = discovered(&broker, SUMMER);
     let of_climate = |key: &str| climate[key].as_str().unwrap().to_owned();
     shows(&broker, &of_climate("current_temperature_topic"), "18.5");
     shows(&broker, &topic("salon/availability"), "online");
@@ -126,7 +127,8 @@ fn home_assistant_finds_and_steers_a_home_whose_broker_and_radiator_fail() {
 #[test]
 fn off_on_the_thermostat_stops_the_heater_also_without_a_majority_and_keeps_frost_away() {
     let home = Arc::new(Home::new(lab("home-assistant-off", &["salon", "bureau"], &[]).unwrap(), "salon"));
-    let (client, host) = (home.clone(), switch::address(CLIENT));
+    let client = home.clone();
+    let host = switch::address(CLIENT);
     let launch = Box::new(move |program: &str| client.lab.client(program));
     let broker = Mosquitto::start((host, 1883).into(), None, launch).unwrap();
     home.form().unwrap();

@@ -82,7 +82,8 @@ fn start_count(home: &Home) -> Result<usize> {
 }
 
 fn it_is_imported_with_the_image_that_it_ran(home: &Home, registry: &ImageRegistry) -> Result<()> {
-    let (salon, folder) = (home.lab.radiator("salon")?, in_salon(home, "notes")?);
+    let salon = home.lab.radiator("salon")?;
+    let folder = in_salon(home, "notes")?;
     registry.publish("1")?;
     write_project(home, &["web"], "latest")?;
     let more = "services: { web: { volumes: [ \"uploads:/uploads\" ] } }\nvolumes: { uploads: {} }\n";
@@ -116,7 +117,8 @@ fn new_and_renamed_parts_inherit_the_version(home: &Home) -> Result<()> {
 fn check_that_it_went_back(home: &Home, starts_before: usize) -> Result<()> {
     assert_eq!(starts(home, starts_before + 2)?, "app=1 cron=1 web=1");
     assert_eq!(in_volume(home, "folder/motto")?, "latest");
-    let (bureau, app) = (home.lab.radiator("bureau")?, container_of("notes", "app"));
+    let bureau = home.lab.radiator("bureau")?;
+    let app = container_of("notes", "app");
     let variables = bureau.run("docker", &["inspect", "--format", "{{.Config.Env}}", &app])?;
     assert!(variables.contains("TAG=latest"), "{variables}");
     let set_aside = in_volume(home, ".thermidor-before/volumes/data/starts")?;
@@ -162,7 +164,8 @@ fn a_script_gets_the_way_of_update(home: &Home) -> Result<()> {
                 .run("docker", &["ps", "--quiet", "--filter", "label=thermidor.home"])?,
         )
     };
-    let (containers, before) = (running()?, start_count(home)?);
+    let containers = running()?;
+    let before = start_count(home)?;
     write_project(home, &["app", "cron"], "mistyped")?;
     let told = home.expect_refusal_on("salon", &apply)?;
     assert!(told.contains("notes was not updated, and is as before"), "{told}");

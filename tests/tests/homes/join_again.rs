@@ -73,7 +73,8 @@ fn a_radiator_that_left_joins_again_by_one_command_and_gets_only_the_differences
         let radiator = home.radiator(leaves)?;
         let data = radiator.paths()?.data;
         let image = || Ok::<_, anyhow::Error>(data.join("volumes/record/image").metadata()?.ino());
-        let (before, token) = (image()?, token_from_the_past(home, &stay)?);
+        let before = image()?;
+        let token = token_from_the_past(home, &stay)?;
         let said = home.home.expect_refusal_on(leaves, &["join", &token])?;
         ensure!(said.contains("belongs to a home already"), "{said}");
 

@@ -56,7 +56,8 @@ fn cables_are_cut_one_way_both_ways_wholly_and_lossily_and_heal() {
 #[test]
 fn a_pulled_plug_ends_engine_and_containers_at_once_and_power_brings_the_engine_back() {
     let lab = thermidor_tests::lab("plug", &["salon", "bureau"], &home_images()).unwrap();
-    let (salon, dir) = (lab.radiator("salon").unwrap(), lab.dir().to_owned());
+    let salon = lab.radiator("salon").unwrap();
+    let dir = lab.dir().to_owned();
     start_record(salon);
     let to = format!("{}:7000", salon.address());
     let delivered: DeliveryReport =

@@ -55,7 +55,8 @@ fn a_carriers_nat_is_closed_forgets_and_changes_its_address() -> Result<()> {
     let is_closed = |to, port| internet.as_host(|| dial(to, port, SILENCE).is_err()).unwrap();
 
     // A forward opens a router, but not the carrier's NAT.
-    let (_at_salon, at_chalet) = (salon.on_network(|| listen(80))??, chalet.on_network(|| listen(80))??);
+    let _at_salon = salon.on_network(|| listen(80))??;
+    let at_chalet = chalet.on_network(|| listen(80))??;
     assert!(is_closed(routed.address(), 80));
     routed.forward(&[80], chalet.address())?;
     line.forward(&[80], salon.address())?;

@@ -35,7 +35,8 @@ fn floating_address(home: &ProviderHome) -> Result<()> {
 
     let file = home.file("home.yaml")?.display().to_string();
     let setup = ["mail", "setup", "example.org", "--file", &file, "--no-relay"];
-    let (question, forwarded) = (format!("(Enter for {free}/24): "), home.home.lab.floating().to_string());
+    let question = format!("(Enter for {free}/24): ");
+    let forwarded = home.home.lab.floating().to_string();
     let dialogue = [&taken, "192.0.2.1", &forwarded].map(|typed| (question.as_str(), typed));
     home.run_at_terminal(&setup, &[&dialogue[..], &[("Apply? [y/N] ", "y")]].concat(), &[])?;
     let status = home.run(&["status", "--wide"], "")?;
@@ -65,7 +66,8 @@ fn pull_plug_under_idle_reader(home: &ProviderHome) -> Result<()> {
     let said = BufReader::new(reader.stdout.take().context("its output")?).lines().next().transpose()?;
     ensure!(said.as_deref() == Some("idling") && reader.try_wait()?.is_none(), "the reader does not idle");
     active.power_off()?;
-    let (cut, ended) = (Instant::now(), reader.wait()?);
+    let cut = Instant::now();
+    let ended = reader.wait()?;
     println!("  the IDLE session ended {:.1} s after the power cut", cut.elapsed().as_secs_f64());
     ensure!(ended.success(), "the IDLE session was not reset: {ended}");
     home.power_on_after_failover(active)

@@ -41,7 +41,8 @@ impl Device {
     /// Synchronises in both directions. The device and the server must then have just these messages.
     fn sync(&self, home: &Home, subjects: &str) -> Result<()> {
         imap(home, &[])?;
-        let (server, dir) = (server(home)?, self.0.display());
+        let server = server(home)?;
+        let dir = self.0.display();
         let settings = format!(
             "FSync no\n\nIMAPStore home\nTunnel \"openssl s_client -quiet -no_ign_eof -nocommands -connect {server}\"\n\
              SSLType None\nAuthMechs LOGIN\nUser {USER}\nPass {PASSWORD}\nTimeout 120\n\n\
@@ -137,7 +138,8 @@ fn restore(home: &Home, device: &Device) -> Result<()> {
 
 /// Nobody can tell whether the member that is gone had later writes.
 fn rescue(home: &Home, device: &Device) -> Result<()> {
-    let (salon, (validity, _)) = (home.lab.radiator("salon")?, numbers(home)?);
+    let salon = home.lab.radiator("salon")?;
+    let (validity, _) = numbers(home)?;
     home.join("neuf", &[])?;
     salon.unit("run", |unit| unit.down())??;
     let said = said_by(home, &["rescue", "--others-are-unplugged"])?;
@@ -164,7 +166,8 @@ fn recover(home: &mut Home, device: &Device, words: &str) -> Result<()> {
     neuf.run("sh", &["-ec", r#"find "${THERMIDOR_DATA:?}" -mindepth 1 -delete"#])?;
     let paper = neuf.dir().join("paper").display().to_string();
     std::fs::write(&paper, words)?;
-    let (friend, listen) = (home.lab.radiator("chalet")?.address().to_string(), home.listener("neuf")?);
+    let friend = home.lab.radiator("chalet")?.address().to_string();
+    let listen = home.listener("neuf")?;
     let place = ["--friend", &friend, "--radiator", "salon", "--listen", &listen];
     let said = said_by(
         home,

@@ -95,7 +95,9 @@ fn a_port_that_a_firewall_closes_is_a_problem_until_the_advice_is_followed() -> 
 #[test]
 fn a_container_reaches_only_what_is_declared() -> Result<()> {
     let home = RecordHome::form_patient("networks")?;
-    let (lab, salon, bureau) = (&home.home.lab, home.radiator("salon")?, home.radiator("bureau")?);
+    let lab = &home.home.lab;
+    let salon = home.radiator("salon")?;
+    let bureau = home.radiator("bureau")?;
     let client = thermidor_lab::switch::address(thermidor_lab::CLIENT);
     assert!(lab.client("ip").args(["address", "add", PUBLIC, "dev", "eth0"]).status()?.success());
     salon.run("ip", &["route", "add", PUBLIC, "via", &client.to_string()])?;

@@ -63,7 +63,12 @@ fn target(home: &Home) -> Option<f64> {
 #[test]
 fn every_route_is_open_to_its_roles_and_to_no_other() {
     // Who may call each, as letters: n nobody, r read, f family, a admin; capitals over HTTPS.
-    let (all, look, inspect, heat, mail, admin) = ("nrfaNRFA", "rfaRFA", "rRA", "faFA", "FA", "A");
+    let all = "nrfaNRFA";
+    let look = "rfaRFA";
+    let inspect = "rRA";
+    let heat = "faFA";
+    let mail = "FA";
+    let admin = "A";
     let api = [
         ("GET", "/api/v1/status", look),
         ("GET", "/api/v1/problems", look),
@@ -146,7 +151,8 @@ fn every_route_is_open_to_its_roles_and_to_no_other() {
         described["paths"].as_object().unwrap().values().map(|path| path.as_object().unwrap().len());
     assert_eq!(operations.sum::<usize>(), api.len(), "a route is missing in this test");
     let admitted = |(letter, client, token): &(char, PageClient<'_>, String)| {
-        let (client, mut wrong) = (client.with_token(token), Vec::new());
+        let client = client.with_token(token);
+        let mut wrong = Vec::new();
         for (method, route, allowed) in api.iter().chain(&pages) {
             // No radiator or service has that name, so an admin changes nothing.
             let (path, deed) = route.split_once(' ').unwrap_or((route, ""));
@@ -282,7 +288,8 @@ fn no_cookie_opens_the_page(home: &Home, plain: &PageClient<'_>, token: &str) {
     assert_eq!(browser.form(path, &[]).unwrap().header("x-login"), Some(token));
     assert_eq!(browser.with_header("X-Forwarded-For: 10.0.0.9").form("/login", &[]).unwrap().status, 401);
 
-    let (origin, cookie) = (format!("Origin: {}", plain.origin), format!("Cookie: {spare}"));
+    let origin = format!("Origin: {}", plain.origin);
+    let cookie = format!("Cookie: {spare}");
     for (radiator, path) in [("salon", "/login"), ("salon", path), ("bureau", "/login")] {
         let url = format!("{}{path}", plain.origin);
         let arguments = ["-si", "--noproxy", "*", "-d", "", "-H", &origin, "-H", &cookie, &url];
@@ -337,7 +344,8 @@ fn edits_as_the_command_does(home: &Home, admin: &PageClient<'_>) {
 #[test]
 fn without_a_majority_the_page_answers_at_its_name_and_shows_its_own_room() {
     let home = three_radiators("page-alone");
-    let (plain, salon) = (PageClient::plain(&home, address(&home, "salon")), address(&home, "salon"));
+    let plain = PageClient::plain(&home, address(&home, "salon"));
+    let salon = address(&home, "salon");
     let family = plain.logged_in(&link(&home, &["invite", "marie"])).unwrap();
     ["bureau", "cave"].into_iter().for_each(|name| home.lab.radiator(name).unwrap().power_off().unwrap());
     soon("the first sentence", || plain.get("/").unwrap().body.contains("2 of 3 computers don’t answer."));

@@ -29,7 +29,8 @@ fn yaml(address: &str) -> String {
 /// Adds mail to a home as people do: one command, after which a mail program can log in.
 fn add_mail(home: &Home) -> Result<()> {
     let radiator = home.lab.radiator(RADIATORS[0])?;
-    let (file, address) = (radiator.dir().join("home.yaml"), home.lab.floating().to_string());
+    let file = radiator.dir().join("home.yaml");
+    let address = home.lab.floating().to_string();
     std::fs::write(&file, yaml(&address))?;
     let path = file.to_string_lossy();
     let args = ["add", "mail", "--domain", "maison.example", "--account", "marie", "--file", &path, "--yes"];

@@ -73,7 +73,8 @@ fn a_new_daemon_waits_for_a_slow_volume_process_and_kills_nothing() {
         let active = home.active().unwrap();
         home.run_commands_away_from(&[&active]).unwrap();
         let radiator = home.radiator(&active).unwrap();
-        let (before, volume) = (container(radiator), radiator.pids_of("volume-process")[0].to_string());
+        let before = container(radiator);
+        let volume = radiator.pids_of("volume-process")[0].to_string();
         radiator.run("kill", &["-STOP", &volume]).unwrap();
         let killed = kill_unit(radiator, "run");
         std::thread::sleep(Duration::from_secs(3));
@@ -160,7 +161,8 @@ fn leader_and_standbys_killed_stall_the_service_at_most() {
         let first = home.active().unwrap();
         for standby in RADIATORS.iter().filter(|r| **r != first) {
             home.run_commands_away_from(&[standby]).unwrap();
-            let (active, leader) = (home.active().unwrap(), home.leader().unwrap());
+            let active = home.active().unwrap();
+            let leader = home.leader().unwrap();
             let everything = |home: &RecordHome| {
                 let radiator = home.radiator(standby)?;
                 radiator.power_off()?;

@@ -38,7 +38,8 @@ fn has_target(home: &Home, celsius: f64) -> Option<u64> {
 #[test]
 fn a_house_reads_its_devices_keeps_its_limit_and_follows_dial_boost_and_heat_off() {
     let home = Arc::new(Home::new(lab("real-week", &["salon", "bureau"], &[]).unwrap(), "salon"));
-    let (client, host) = (home.clone(), switch::address(CLIENT));
+    let client = home.clone();
+    let host = switch::address(CLIENT);
     let broker =
         Mosquitto::start((host, 1883).into(), None, Box::new(move |program| client.lab.client(program)))
             .unwrap();

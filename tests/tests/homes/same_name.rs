@@ -58,7 +58,8 @@ fn back_up_and_burn(home: &Home) -> Result<String> {
 fn recover(home: &mut Home, words: &str, chalet: &str) -> Result<()> {
     let paper = home.lab.radiator("neuf")?.dir().join("paper");
     std::fs::write(&paper, words)?;
-    let (paper, listen) = (paper.display().to_string(), home.listener("neuf")?);
+    let paper = paper.display().to_string();
+    let listen = home.listener("neuf")?;
     let mut args =
         vec!["recover", "--yes", "--kit", paper.as_str(), "--friend", chalet, "--radiator", "salon"];
     args.extend(["--listen", listen.as_str(), "--others-are-unplugged"]);

@@ -119,7 +119,8 @@ fn another_radiator_switches_it_off_and_tells_the_household_also_without_a_major
     let_the_witness_lead(&home);
 
     let household = SharedHousehold::default();
-    let (plug, smtp) = (plug(&home, household.clone()), mail_server(&home, household.clone()));
+    let plug = plug(&home, household.clone());
+    let smtp = mail_server(&home, household.clone());
     home.set_secret("key", "sesame").unwrap();
     home.apply(&format!(
         "home: maison\nradiators:\n  bureau: {{ heats: room, power: 250 }}\n  salon:\n    heats: room\n    \

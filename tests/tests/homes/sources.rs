@@ -99,7 +99,8 @@ fn the_engines_words_are_masked(home: &Home) -> Result<()> {
     };
     eventually("both troubles in the status, and one among the events", || {
         let [_, status, _, events] = commands.map(shown);
-        let (status, events) = (status?, events?);
+        let status = status?;
+        let events = events?;
         ensure!(status.contains("credentials=***") && status.contains("no login with ***"), "{status}");
         ensure!(events.contains("***"), "{events}");
         Ok(())

@@ -45,7 +45,8 @@ fn a_stolen_radiator_is_out_and_what_is_on_its_disk_opens_nothing() {
     let before = (processes(&home), state(&home, rest[0]).unwrap());
     let here = home.radiator(home.home.current_radiator()).unwrap();
     let done = here.thermidor(&["leave", &stolen, "--stolen"], 60).unwrap();
-    let (secrets, said) = (String::from_utf8_lossy(&done.stdout), String::from_utf8_lossy(&done.stderr));
+    let secrets = String::from_utf8_lossy(&done.stdout);
+    let said = String::from_utf8_lossy(&done.stderr);
     assert!(done.status.success() && said.contains("sealed under the new home key"), "{said}");
     assert!(secrets.contains("notes/token"), "{secrets}");
     assert!(said.contains("Run `thermidor kit replace`"), "{said}");

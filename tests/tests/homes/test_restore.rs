@@ -152,7 +152,8 @@ fn deliver(home: &Home) -> Result<u64> {
     let salon = home.lab.radiator(SALON)?.address();
     let at_port = |port: u16| SocketAddr::from((salon, port));
     let send = |prefix: &str, count: u64, to: &[&str]| -> Result<DeliveryReport, _> {
-        let (smtp_address, count) = (at_port(25).to_string(), count.to_string());
+        let smtp_address = at_port(25).to_string();
+        let count = count.to_string();
         let addresses: Vec<String> = to.iter().map(|account| format!("{account}@maison.example")).collect();
         let mut args = vec!["smtp", "--to", &smtp_address, "--prefix", prefix, "--count", &count];
         args.extend(addresses.iter().flat_map(|address| ["--rcpt", address]));
@@ -207,7 +208,8 @@ fn deliver(home: &Home) -> Result<u64> {
 
 /// IMAP shows all messages in the restored mail, while mail itself keeps running.
 fn goes_well(home: &Home, messages: u64) -> Result<()> {
-    let (mail, before) = (instance(home, "mail")?, epoch(home)?);
+    let mail = instance(home, "mail")?;
+    let before = epoch(home)?;
     back_up(home, "mail")?;
     let (done, said) = run_test_restore(home, "mail")?;
     ensure!(done, "{said}");
@@ -294,7 +296,8 @@ fn shows_less(home: &Home) -> Result<()> {
     let (done, said) = run_test_restore(home, "mail")?;
     ensure!(!done && said.contains("Marie: 1 messages in a mailbox that no account can open"), "{said}");
     let line = listed(home, "mail")?;
-    let (shown, lie) = (line["drill"]["by_imap"].as_u64(), line["drill"]["message_files"].as_u64());
+    let shown = line["drill"]["by_imap"].as_u64();
+    let lie = line["drill"]["message_files"].as_u64();
     ensure!(shown.is_some() && shown < lie, "{line}");
     nothing_is_left(home)?;
     again_well(home)

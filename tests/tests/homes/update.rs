@@ -41,7 +41,8 @@ fn container(home: &Home, radiator: &str, edition: &str) -> String {
 
 /// When a radiator's engine has had events of these kinds, Unix ns.
 fn event_times(home: &Home, radiator: &str, since: Timestamp, kinds: &[&str]) -> Vec<u64> {
-    let (since, now) = (since.to_string(), Timestamp::now().to_string());
+    let since = since.to_string();
+    let now = Timestamp::now().to_string();
     let args = ["events", "--since", &since, "--until", &now, "--format", "{{.TimeNano}} {{.Action}}"];
     let events = docker(home, radiator, &args);
     let all = events.lines().filter_map(|line| line.split_once(' '));
@@ -51,7 +52,9 @@ fn event_times(home: &Home, radiator: &str, since: Timestamp, kinds: &[&str]) ->
 /// One radiator has pulled the new image, and the others have loaded it, before the old version got its signal to stop.
 fn check_order_of_update(home: &Home, began: Timestamp) {
     let times = |kinds: &[&str]| RADIATORS.map(|name| event_times(home, name, began, kinds));
-    let (pulls, arrivals, stops) = (times(&["pull"]), times(&["pull", "tag"]), times(&["kill", "die"]));
+    let pulls = times(&["pull"]);
+    let arrivals = times(&["pull", "tag"]);
+    let stops = times(&["kill", "die"]);
     let seen = format!("on {RADIATORS:?}: pulls {pulls:?}, arrivals {arrivals:?}, stops {stops:?}");
     assert_eq!(pulls.iter().filter(|times| !times.is_empty()).count(), 1, "{seen}");
     let stopped = stops.iter().flatten().min().expect(&seen);
@@ -75,7 +78,8 @@ fn wait_for_edition_2(home: &Home) -> [&'static str; 2] {
     let status = home.wait(60, "notes to run", |s| s.runs_on("notes").is_some()).unwrap();
     let mut all = RADIATORS;
     all.sort_by_key(|name| status.runs_on("notes") != Some(*name));
-    let (active, id) = (home.lab.radiator(all[0]).unwrap(), container(home, all[0], "2"));
+    let active = home.lab.radiator(all[0]).unwrap();
+    let id = container(home, all[0], "2");
     let read =
         ["exec", id.as_str(), "/bin/sh", "-c", "while read line; do echo $line; done < /data/editions"];
     let data =

@@ -37,7 +37,8 @@ fn a_restore_takes_every_part_of_an_app_back_to_its_backup() -> Result<()> {
 
 /// Each entry is written to PostgreSQL and then counted in Redis, so a moment has at most one that is not counted.
 fn all_parts_are_backed_up_at_one_moment(homes: &FriendHomes) -> Result<()> {
-    let (home, is_done) = (&homes.home, AtomicBool::new(false));
+    let home = &homes.home;
+    let is_done = AtomicBool::new(false);
     let counts = || -> Result<(usize, usize)> {
         let to = SocketAddr::from((home.lab.floating(), GUESTBOOK_PORT));
         let page = eventually("the page", || home.lab.as_client(|| request_page(to, "/", None))?)?;

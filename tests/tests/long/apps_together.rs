@@ -200,7 +200,8 @@ fn plays(home: &Home, film: &str) -> Result<()> {
 
 /// The protocol and the status code, also of an error page.
 fn first_answer(to: SocketAddr) -> Result<String> {
-    let (mut stream, mut head) = (TcpStream::connect(to)?, [0; 12]);
+    let mut stream = TcpStream::connect(to)?;
+    let mut head = [0; 12];
     stream.set_read_timeout(Some(Duration::from_secs(60)))?;
     stream.write_all(b"GET /first HTTP/1.1\r\nHost: films\r\n\r\n")?;
     stream.read_exact(&mut head)?;

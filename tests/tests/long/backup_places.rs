@@ -44,7 +44,8 @@ fn mailbox(home: &Home) -> Result<Vec<String>> {
 
 /// Cuts salon's power once a further backup has brought some MiB to the disk of `keeper`.
 fn cut_power_during_a_backup(home: &Home, keeper: &str, is_ext4_of_salon: bool) -> Result<()> {
-    let (salon, keeper) = (home.lab.radiator("salon")?, home.lab.radiator(keeper)?);
+    let salon = home.lab.radiator("salon")?;
+    let keeper = home.lab.radiator(keeper)?;
     shell(
         salon,
         "docker exec thermidor.maison.mail dd if=/dev/urandom of=/srv/mail/large bs=1M count=100 conv=fsync",
@@ -64,11 +65,13 @@ fn cut_power_during_a_backup(home: &Home, keeper: &str, is_ext4_of_salon: bool) 
 
 fn with_disk(file_system: &str) -> Result<()> {
     let mut home = home_with_mail(file_system)?;
-    let (disk, salon) = (UsbDisk::formatted(&home, "usb", file_system)?, home.lab.radiator("salon")?);
+    let disk = UsbDisk::formatted(&home, "usb", file_system)?;
+    let salon = home.lab.radiator("salon")?;
     disk.plug(salon, MOUNTED)?;
     expect(add_backup(salon, &[MOUNTED], "")?, true, "mail at disk: done")?;
     expect(typed(salon, &["status", "-o", "json"], "")?, true, "backup_disks")?;
-    let (words, before) = (write_words(&home)?, mailbox(&home)?);
+    let words = write_words(&home)?;
+    let before = mailbox(&home)?;
 
     imap(&home, &["SELECT INBOX", "STORE 1 +FLAGS (\\Deleted)", "EXPUNGE"])?;
     expect(typed(salon, &["backup", "run", "mail"], "")?, true, "done")?;
@@ -112,13 +115,15 @@ fn versions_are_noticed(salon: &Radiator, nas: &Radiator) -> Result<()> {
 
 fn with_server(kind: BackupServer) -> Result<()> {
     let mut home = home_with_mail(&format!("{kind:?}").to_lowercase())?;
-    let (salon, nas) = (home.lab.radiator("salon")?, home.lab.radiator("nas")?);
+    let salon = home.lab.radiator("salon")?;
+    let nas = home.lab.radiator("nas")?;
     UsbDisk::formatted(&home, "raid", "ext4")?.plug(nas, MOUNTED)?;
     let address = kind.start(nas, MOUNTED)?;
     expect(add_backup(salon, &[&address], "another password")?, false, "refuses the login")?;
     expect(add_backup(salon, &[&address, "--name", "far"], LOGIN_PASSWORD)?, true, "mail at far: done")?;
     ensure!(!home.run_here(&["home-yaml"])?.contains("ouvre"), "the password is in home.yaml");
-    let (words, before) = (write_words(&home)?, mailbox(&home)?);
+    let words = write_words(&home)?;
+    let before = mailbox(&home)?;
     expect(typed(salon, &["backup", "run", "mail"], "")?, true, "done")?;
     expect(
         typed(salon, &["backup", "check", "mail", "--drill"], "")?,
@@ -145,7 +150,8 @@ fn with_server(kind: BackupServer) -> Result<()> {
         if kind == BackupServer::Sftp { shell(nas, "cat /run/marie")? } else { LOGIN_PASSWORD.into() };
     recover(&mut home, &words, &address, &login)?;
     ensure!(mailbox(&home)? == before);
-    let (neuf, nas) = (home.lab.radiator("neuf")?, home.lab.radiator("nas")?);
+    let neuf = home.lab.radiator("neuf")?;
+    let nas = home.lab.radiator("nas")?;
     let back_up = || typed(neuf, &["backup", "run"], "");
     expect(back_up()?, true, "mail at far: done")?;
 
@@ -203,9 +209,11 @@ fn mail_comes_back_from_the_folder_of_a_friends_vault() -> Result<()> {
     home.wait_for_only_friend(120, "salon")?;
     expect(add_backup(nas, &["maison"], "")?, false, "`thermidor friend readdress maison HOST`")?;
     home.switch_to("salon");
-    let (salon, nas) = (home.lab.radiator("salon")?, home.lab.radiator("nas")?);
+    let salon = home.lab.radiator("salon")?;
+    let nas = home.lab.radiator("nas")?;
     expect(add_backup(salon, &["alpes"], "")?, true, "mail at alpes: done")?;
-    let (words, before) = (write_words(&home)?, mailbox(&home)?);
+    let words = write_words(&home)?;
+    let before = mailbox(&home)?;
 
     salon.power_off()?;
     let copy = home.lab.dir().join("copy").display().to_string();

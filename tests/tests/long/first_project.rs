@@ -62,7 +62,8 @@ fn a_running_project_comes_in_with_one_command_and_outlives_its_machines() -> Re
 }
 
 fn add_the_project(home: &Home) -> Result<()> {
-    let (salon, folder) = (home.lab.radiator("salon")?, in_projects(home, "photos")?);
+    let salon = home.lab.radiator("salon")?;
+    let folder = in_projects(home, "photos")?;
     write_project_file(home, "photos/compose.yaml", COMPOSE)?;
     docker_compose(salon, &folder, &["up", "--detach"])?;
     salon.run("docker", &["exec", "photos-web-1", "sh", "-c", "echo beach > /photos/first"])?;
@@ -111,7 +112,8 @@ fn the_plan_names_hidden_data(home: &Home) -> Result<()> {
 }
 
 fn it_returns_onto_kept_data_unless_docker_runs_it(home: &Home) -> Result<()> {
-    let (salon, folder) = (home.lab.radiator("salon")?, in_projects(home, "photos")?);
+    let salon = home.lab.radiator("salon")?;
+    let folder = in_projects(home, "photos")?;
     home.apply("home: maison\n")?;
     home.wait(120, "the app to end", |status| status.service("photos").is_none())?;
     eventually("its port to be free", || docker_compose(salon, &folder, &["up", "--detach"]))?;

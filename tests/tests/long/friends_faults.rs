@@ -201,7 +201,8 @@ fn cut_while_restoring(homes: &FriendHomes) -> Result<()> {
     is_hidden(homes, ".thermidor-restore")?;
     homes.home.lab.cut_all(homes.radiator("alpes")?.name())?;
     sleep(CUT);
-    let (restore, meanwhile) = (homes.restore()?, homes.checksums()?);
+    let restore = homes.restore()?;
+    let meanwhile = homes.checksums()?;
     homes.home.lab.heal()?;
     ensure!(restore["waits_for_a_person"] == false && restore["held"] == false, "{restore}");
     ensure!(meanwhile == now, "{meanwhile} instead of {now}");

@@ -30,7 +30,8 @@ type Step = fn(&mut Commons) -> Result<()>;
 
 #[test]
 fn two_closed_homes_get_mail_backups_and_a_recovery_through_a_gateway() -> Result<()> {
-    let (mut it, began) = (Commons::bare()?, Instant::now());
+    let mut it = Commons::bare()?;
+    let began = Instant::now();
     let steps: [(&str, Step); 10] = [
         ("the gateway", Commons::add_gateway),
         ("mail", Commons::set_up_mail),
@@ -141,7 +142,8 @@ impl Commons {
     }
 
     fn add_gateway(&mut self) -> Result<()> {
-        let (yaml, public) = (file(&self.porte, "home.yaml")?, self.gateway.to_string());
+        let yaml = file(&self.porte, "home.yaml")?;
+        let public = self.gateway.to_string();
         std::fs::write(
             &yaml,
             "home: porte\nradiators:\n  vps: { heats: room, power: 20 }\nvolumes:\n  vault: { size: 1g }\n",
@@ -165,7 +167,8 @@ impl Commons {
     }
 
     fn set_up_mail(&mut self) -> Result<()> {
-        let (home, gateway) = (&self.maison, self.gateway.to_string());
+        let home = &self.maison;
+        let gateway = self.gateway.to_string();
         self.set_record("page", "A", &gateway)?;
         std::fs::write(file(home, "root.crt")?, self.in_internet("cat /run/internet/root.crt")?)?;
         let radiators = RADIATORS.map(|name| format!("  {name}: {{ heats: room, power: 250 }}\n")).concat();
@@ -326,8 +329,10 @@ impl Commons {
         self.maison.lab.radiators().iter().try_for_each(|radiator| radiator.power_off())?;
         self.maison.lab.add("neuf")?.engine_ready()?;
         self.maison.switch_to("neuf");
-        let (home, alpes) = (&self.maison, format!("{}/alpes", self.gateway));
-        let (paper, listen) = (file(home, "paper")?, home.listener("neuf")?);
+        let home = &self.maison;
+        let alpes = format!("{}/alpes", self.gateway);
+        let paper = file(home, "paper")?;
+        let listen = home.listener("neuf")?;
         std::fs::write(&paper, words)?;
         let how = ["--radiator", RADIATORS[0], "--listen", &listen, "--others-are-unplugged"];
         run(home, &[&["recover", "--yes", "--kit", &paper, "--friend", &alpes][..], &how].concat())?;

@@ -59,7 +59,8 @@ fn schedules_and_commands_follow_the_time_zone_of_the_home() -> Result<()> {
 #[test]
 fn a_broker_for_sensors_gets_no_state_and_gives_no_orders() -> Result<()> {
     let home = Arc::new(Home::new(lab("mqtt-closed", &["salon"], &[])?, "salon"));
-    let (client, host) = (home.clone(), switch::address(CLIENT));
+    let client = home.clone();
+    let host = switch::address(CLIENT);
     let broker = Mosquitto::start(
         (host, 1883).into(),
         None,

@@ -41,7 +41,8 @@ fn a_later_app_is_backed_up_with_its_host_folder_and_recovered() -> Result<()> {
     let mut home = Home::new(Lab::new(&name, &["salon", "neuf"], options_with_stand_ins()?)?, "salon");
     home.lab.engines_ready()?;
     home.init("maison", "salon", &["--slow=3"])?;
-    let (usb, disk) = (UsbDisk::formatted(&home, "usb", "ext4")?, UsbDisk::formatted(&home, "disk", "ext4")?);
+    let usb = UsbDisk::formatted(&home, "usb", "ext4")?;
+    let disk = UsbDisk::formatted(&home, "disk", "ext4")?;
 
     let words = protect_the_home(&home, &usb)?;
     add_the_album(&home, &disk)?;
@@ -135,7 +136,8 @@ for count in itertools.count():
     let count = |file: &str| -> Result<u64> {
         Ok(shell(salon, &format!("tail -c 30 {copy}/*/db/{file}"))?.trim().parse()?)
     };
-    let (main, log) = (count("a.db")?, count("a.db-wal")?);
+    let main = count("a.db")?;
+    let log = count("a.db-wal")?;
     ensure!(main == log || main == log + 1, "the database is at {main}, and its log at {log}");
     eventually("the copy to be removed", || {
         shell(salon, r#"test -z "$(ls "$THERMIDOR_DATA"/backup/copies; grep backup/stage /proc/mounts)""#)
@@ -157,14 +159,16 @@ fn no_backup_without_the_disk(home: &Home) -> Result<()> {
 
 fn recover_onto_an_empty_disk(home: &mut Home, usb: &UsbDisk, words: &str) -> Result<()> {
     let empty = UsbDisk::formatted(home, "empty", "ext4")?;
-    let (salon, neuf) = (home.lab.radiator("salon")?, home.lab.radiator("neuf")?);
+    let salon = home.lab.radiator("salon")?;
+    let neuf = home.lab.radiator("neuf")?;
     shell(salon, &format!("until umount {USB}; do sleep 0.2; done"))?;
     salon.power_off()?;
     usb.plug(neuf, USB)?;
     empty.plug(neuf, DISK)?;
 
     let contents = || shell(neuf, &format!("find {USB} -type f -printf '%p %s %T@\\n' | sort"));
-    let (before, listen) = (contents()?, home.listener("neuf")?);
+    let before = contents()?;
+    let listen = home.listener("neuf")?;
     let rehearsal = ["recover", "--kit", words, "--from", USB, "--radiator", "salon", "--listen", &listen];
     expect(typed(neuf, &rehearsal, "")?, false, "album would be restored")?;
     ensure!(contents()? == before, "the rehearsal has written to the place");

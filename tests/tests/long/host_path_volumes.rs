@@ -109,7 +109,8 @@ fn volumes_that_are_folders_have_what_was_fsynced_after_a_plug_was_pulled() {
     let mut home = RecordHome::form("shared").unwrap();
     home.home.lab.add_witness("store").unwrap();
     let store = home.radiator("store").unwrap();
-    let (address, dir) = (store.address().to_string(), store.dir().display().to_string());
+    let address = store.address().to_string();
+    let dir = store.dir().display().to_string();
     store.run("sh", &["-ec", SERVE, "serve", &address, &dir]).unwrap();
     for radiator in ["salon", "bureau"] {
         mount(&home, radiator).unwrap();
@@ -156,7 +157,8 @@ fn a_volume_on_a_file_server_inherits_the_backups_of_the_home_and_is_restored() 
     let mut home = Home::new(thermidor_tests::lab("shared-backup", &["salon"], &[record()])?, "salon");
     home.form()?;
     home.lab.add_witness("store")?;
-    let (salon, store) = (home.lab.radiator("salon")?, home.lab.radiator("store")?);
+    let salon = home.lab.radiator("salon")?;
+    let store = home.lab.radiator("store")?;
     let address = store.address().to_string();
     store.run("sh", &["-ec", SERVE, "serve", &address, &store.dir().display().to_string()])?;
     salon.run("sh", &["-ec", MOUNT, "mount", &address])?;
@@ -165,7 +167,8 @@ fn a_volume_on_a_file_server_inherits_the_backups_of_the_home_and_is_restored() 
         "home: maison\nradiators: {{ salon: {{ heats: room, power: 250 }} }}\nservices:\n  notes:\n{SERVICE}volumes:\n{VOLUME}"
     ))?;
     home.wait(60, "notes to run", |status| status.runs_on("notes").is_some())?;
-    let (file, read) = ("/run/shared/notes/list", || shell(salon, "cat /run/shared/notes/list"));
+    let file = "/run/shared/notes/list";
+    let read = || shell(salon, "cat /run/shared/notes/list");
     shell(salon, &format!("echo bread >{file}"))?;
     UsbDisk::formatted(&home, "usb", "ext4")?.plug(salon, "/run/usb")?;
     expect(add_backup(salon, &["/run/usb"], "")?, true, "notes at disk: done")?;

@@ -133,7 +133,8 @@ fn malformed_input_and_silent_connections_on_every_port_stop_nothing_and_cost_li
     let assault = |home: &RecordHome| -> Result<()> {
         for name in RADIATORS {
             let radiator = home.radiator(name)?;
-            let (addresses, local) = (ports(radiator)?, sockets(radiator)?);
+            let addresses = ports(radiator)?;
+            let local = sockets(radiator)?;
             println!("{name} listens at {addresses:?} and {local:?}");
             ensure!(
                 [7000, 7470, 7471].iter().all(|port| addresses.iter().any(|at| at.port() == *port)),

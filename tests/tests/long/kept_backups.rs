@@ -55,7 +55,8 @@ fn places_that_keep(home: &Home) -> Result<Vec<String>> {
 fn five_places_are_served_beside_other_snapshots(home: &Home) -> Result<()> {
     let salon = home.lab.radiator(SALON)?;
     for number in 1..=5 {
-        let (name, path) = (format!("disk{number}"), format!("/run/usb{number}"));
+        let name = format!("disk{number}");
+        let path = format!("/run/usb{number}");
         UsbDisk::formatted(home, &name, "ext4")?.plug(salon, &path)?;
         expect(add_backup(salon, &[&path, "--name", &name], "")?, true, "done")?;
     }

@@ -66,7 +66,8 @@ fn usage_is_shown(home: &Home) -> Result<()> {
 
 /// Makes the app print many lines at once, while a reader follows.
 fn a_burst_is_followed_whole_and_earlier_lines_can_be_asked_for(home: &Home) -> Result<()> {
-    let (salon, file) = (home.lab.radiator("salon")?, home.lab.dir().join("followed"));
+    let salon = home.lab.radiator("salon")?;
+    let file = home.lab.dir().join("followed");
     let mut follow = salon.thermidor_command(&["logs", APP, "-f", "-n", "1"], 300)?;
     let mut reader = follow.stdout(File::create(&file)?).spawn()?;
     let has = |count: usize| {

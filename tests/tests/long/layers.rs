@@ -276,7 +276,8 @@ fn follow_the_hints(home: &Home) -> Result<()> {
 }
 
 fn a_failover_sets_the_files_aside(home: &Home) -> Result<()> {
-    let (salon, before) = (home.lab.radiator("salon")?, seeded(home, "diary")?);
+    let salon = home.lab.radiator("salon")?;
+    let before = seeded(home, "diary")?;
     wait_until_whole(home, "diary")?;
     salon.power_off()?;
     home.wait(APP_PATIENCE_S, "the failover", |s| s.runs_on("diary").is_some_and(|on| on != "salon"))?;

@@ -33,7 +33,8 @@ fn a_friend_runs_a_job_under_gvisor_within_its_terms() -> Result<()> {
     home.apply(&terms("5"))?;
     home.befriend("salon", "chalet", "alpes")?;
     home.switch_to("salon");
-    let (salon, chalet) = (home.lab.radiator("salon")?, home.lab.radiator("chalet")?);
+    let salon = home.lab.radiator("salon")?;
+    let chalet = home.lab.radiator("chalet")?;
     set_cold(&home, "chalet", true)?;
 
     let private = home.run_job(&[], ":")?;
@@ -91,8 +92,8 @@ fn a_friend_runs_a_job_under_gvisor_within_its_terms() -> Result<()> {
         anyhow::Ok(said.pointer(pointer).and_then(Value::as_f64).unwrap_or(0.0))
     };
     eventually("both accounts", || {
-        let (given, received) =
-            (energy("chalet", "/friends/maison/given/wh")?, energy("salon", "/friends/alpes/received/wh")?);
+        let given = energy("chalet", "/friends/maison/given/wh")?;
+        let received = energy("salon", "/friends/alpes/received/wh")?;
         ensure!(given > 0.0 && (received / given - 1.0).abs() < 0.05, "{given} and {received}");
         Ok(())
     })?;

@@ -26,7 +26,8 @@ fn root_after(home: &Home, old: &str) -> Result<String> {
 
 /// The certificate that a client gets who trusts only this root. It is the same on each port, by name and by address.
 fn verified(home: &Home, root_pem: &str) -> Result<String> {
-    let (root, floating) = (home.lab.dir().join("root.pem"), home.lab.floating().to_string());
+    let root = home.lab.dir().join("root.pem");
+    let floating = home.lab.floating().to_string();
     std::fs::write(&root, root_pem)?;
     let by_name = ["-servername", HOST, "-verify_hostname", HOST];
     let by_address = ["-noservername", "-verify_ip", &floating];

@@ -153,7 +153,8 @@ impl UpdatingHome {
         let status = self.home.wait(180, "the service to run on all replicas", |s| {
             s.runs_on(self.service.as_str()).is_some() && RADIATORS.iter().all(|name| s.in_sync(name))
         })?;
-        let (before, stage) = (self.record().begun_ms, self.stage());
+        let before = self.record().begun_ms;
+        let stage = self.stage();
         for minutes in (8 * 60..16 * 60).step_by(20) {
             self.set_clocks(day, minutes)?;
             std::thread::sleep(ONE_LOOK);

@@ -42,7 +42,8 @@ fn wait_for_empty_queue(home: &ProviderHome) -> Result<()> {
 
 #[test]
 fn no_message_is_lost_doubled_or_changed() -> Result<()> {
-    let (seed, count) = (setting("SEED", 1_u64)?.to_string(), setting("MESSAGES", 10_000_usize)?);
+    let seed = setting("SEED", 1_u64)?.to_string();
+    let count = setting("MESSAGES", 10_000_usize)?;
     let home = &ProviderHome::form("many", Some(DISK_MIB))?;
     home.set_up("example.org", &[])?;
     home.add_paul()?;

@@ -101,7 +101,8 @@ impl AgeingHome {
     }
 
     fn theft(&self) -> Result<()> {
-        let (home, stolen) = (&self.provider.home, RADIATORS[2]);
+        let home = &self.provider.home;
+        let stolen = RADIATORS[2];
         let (serial, key) = self.certificate_after("")?;
         home.lab.radiator(stolen)?.power_off()?;
         let run_elsewhere = [MAIL, "web"];
@@ -120,8 +121,8 @@ impl AgeingHome {
         let is_seen =
             |records: &MailRecords| records.dkim.next.as_ref().is_some_and(|key| key.seen_ms.is_some());
         let keys = self.wait("the records of a new DKIM key", is_seen)?.dkim;
-        let (old, new) =
-            (keys.signing.context("no key signs")?.public, keys.next.context("no new key")?.public);
+        let old = keys.signing.context("no key signs")?.public;
+        let new = keys.next.context("no new key")?.public;
         self.provider.client("evening.py", &["signs_with", &old.name])?;
         self.pass(HOUR_S + 60)?;
         self.wait("the new key to sign", |now| {

@@ -18,7 +18,8 @@ struct Registry(Child);
 
 impl Registry {
     fn start(home: &Home, radiator: &Radiator) -> Result<Self> {
-        let (config, folder) = (home.lab.dir().join("registry.yml"), home.lab.dir().join("registry"));
+        let config = home.lab.dir().join("registry.yml");
+        let folder = home.lab.dir().join("registry");
         let storage = format!("storage: {{ filesystem: {{ rootdirectory: {} }} }}", folder.display());
         if !config.exists() {
             std::fs::write(

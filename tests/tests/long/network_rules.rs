@@ -93,7 +93,8 @@ fn a_confined_service_moves_to_a_radiator_that_has_its_rules() -> Result<()> {
     let status = home.wait(60, "guest to run", |status| status.runs_on("guest").is_some())?;
     let [first, second] =
         if status.runs_on("guest") == Some("salon") { ["salon", "bureau"] } else { ["bureau", "salon"] };
-    let (broken, intact) = (home.lab.radiator(first)?, home.lab.radiator(second)?);
+    let broken = home.lab.radiator(first)?;
+    let intact = home.lab.radiator(second)?;
     let _listener = intact.on_network(|| TcpListener::bind("0.0.0.0:9000"))??;
 
     break_nft(broken)?;

@@ -159,7 +159,8 @@ fn away_from_seat(home: &Home) -> Result<&Radiator> {
 }
 
 fn streams_and_codes_arrive(home: &Home, verb: &str) -> Result<()> {
-    let (web, sum) = (format!("$T {verb} notes/web"), shell(home, "head -c 20000000 $T | cksum")?);
+    let web = format!("$T {verb} notes/web");
+    let sum = shell(home, "head -c 20000000 $T | cksum")?;
     for (script, expected) in [
         (format!("head -c 20000000 $T | {web} cat | cksum"), sum.as_str()),
         (format!("{web} sh -c 'echo out; echo err >&2; exit 7' 2>&1 >/dev/null; echo $?"), "err\n7"),
@@ -292,7 +293,8 @@ fn no_command_is_left_behind(home: &Home) -> Result<()> {
     none("--all")?;
 
     // Only the guard can end it now.
-    let (command, active) = (begin(home, &[])?, radiator_of(home, "notes")?);
+    let command = begin(home, &[])?;
+    let active = radiator_of(home, "notes")?;
     ensure!(active.unit("run", |daemon| daemon.signal(rustix::process::Signal::STOP))?);
     home.lab.cut_all(active.name())?;
     home.wait(120, "a failover", |s| s.runs_on("notes").is_some_and(|on| on != active.name()))?;

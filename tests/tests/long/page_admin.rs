@@ -35,7 +35,8 @@ fn home_with_deleted_mail() -> Result<Home> {
     let home = Home::new(lab("page-admin", &["salon"], &home_images())?, "salon");
     home.form()?;
     set_password(&home)?;
-    let (address, salon) = (home.lab.floating(), home.lab.radiator("salon")?);
+    let address = home.lab.floating();
+    let salon = home.lab.radiator("salon")?;
     home.apply(&format!(
         "home: maison\naddress: {address}/24\nradiators: {{ salon: {{ heats: room, power: 50 }} }}\n\
          services:\n{MAIL_SERVICE}volumes:\n{MAIL_VOLUME}"

@@ -58,7 +58,8 @@ fn heated_home(test: &str, more_services: &str) -> Result<Home> {
              comfort: {{ target: 20 }}\n"
         )
     });
-    let (address, radiators) = (home.lab.floating(), radiators.concat());
+    let address = home.lab.floating();
+    let radiators = radiators.concat();
     home.apply(&format!(
         "home: maison\naddress: {address}/24\nstores: apps/store\nradiators:\n{radiators}services:{TALKER}{more_services}"
     ))?;

@@ -58,7 +58,8 @@ fn site(home: &Home) -> Result<SocketAddr> {
 fn yacy_indexes_its_sites_while_heat_is_wanted_and_starts_a_lost_crawl_again() -> Result<()> {
     let home = Home::new(thermidor_tests::lab("search", &["salon"], &home_images())?, "salon");
     home.form()?;
-    let (salon, server) = (home.lab.radiator("salon")?, format!("http://{}", site(&home)?));
+    let salon = home.lab.radiator("salon")?;
+    let server = format!("http://{}", site(&home)?);
     let site = format!("{server}/old");
     let file = salon.dir().join("home.yaml");
     std::fs::write(
@@ -104,7 +105,8 @@ fn yacy_indexes_its_sites_while_heat_is_wanted_and_starts_a_lost_crawl_again() -
 
     let address = SocketAddr::from((salon.address(), 8092));
     let hello = home.lab.as_client(|| -> Result<String> {
-        let (mut stream, mut answer) = (TcpStream::connect(address)?, String::new());
+        let mut stream = TcpStream::connect(address)?;
+        let mut answer = String::new();
         stream.write_all(b"GET /yacy/hello.html HTTP/1.0\r\n\r\n")?;
         Ok(stream.read_to_string(&mut answer).map(|_| answer)?)
     })??;

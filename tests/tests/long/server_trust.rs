@@ -51,7 +51,8 @@ fn stop_server(nas: &Radiator) -> Result<()> {
 #[test]
 fn a_new_key_or_certificate_is_accepted_by_adding_the_backup_again() -> Result<()> {
     let home = home_with_mail("trust")?;
-    let (salon, nas) = (home.lab.radiator("salon")?, home.lab.radiator("nas")?);
+    let salon = home.lab.radiator("salon")?;
+    let nas = home.lab.radiator("nas")?;
     UsbDisk::formatted(&home, "raid", "ext4")?.plug(nas, MOUNTED)?;
     let file = salon.dir().join("home.yaml").display().to_string();
     let without_consent =
@@ -99,7 +100,8 @@ fn a_new_key_or_certificate_is_accepted_by_adding_the_backup_again() -> Result<(
     BackupServer::SelfSignedRest.start(nas, MOUNTED)?;
     accept_change("far", "the server shows another certificate", &fingerprint(nas)?)?;
 
-    let (words, listen) = (write_words(&home)?, home.listener("neuf")?);
+    let words = write_words(&home)?;
+    let listen = home.listener("neuf")?;
     salon.power_off()?;
     let recover = |more: &[&str]| {
         let what = [
@@ -125,7 +127,8 @@ fn a_new_key_or_certificate_is_accepted_by_adding_the_backup_again() -> Result<(
 #[test]
 fn mail_is_imported_from_a_self_signed_server() -> Result<()> {
     let home = home_with_mail("import-trust")?;
-    let (salon, nas) = (home.lab.radiator("salon")?, home.lab.radiator("nas")?);
+    let salon = home.lab.radiator("salon")?;
+    let nas = home.lab.radiator("nas")?;
     certify_anew(nas)?;
     let script = nas.dir().join("front.py");
     std::fs::write(&script, IMAP_FRONT)?;

@@ -234,7 +234,8 @@ fn the_folders_are_joined(home: &Home) -> Result<()> {
         ensure!(copied.success());
         folders.push(path(&format!("{friend}/notes.spread")));
     }
-    let (out, paper) = (path("joined"), path("paper"));
+    let out = path("joined");
+    let paper = path("paper");
     let said = home.expect_refusal_on("neuf", &["backup", "join", &out, &folders[0], &folders[1]])?;
     ensure!(said.contains("needs the folders of 3 different friends"), "{said}");
     // As an interrupted upload leaves it.
@@ -249,8 +250,8 @@ fn the_folders_are_joined(home: &Home) -> Result<()> {
     ensure!(said.contains("`restic check` has failed"), "{said}");
     let dump =
         format!("restic --no-cache -r {out} -p {out}.password dump latest /volumes/notes/second | sha256sum");
-    let (joined, live) =
-        (neuf.run("sh", &["-c", &dump])?, in_notes(home, "salon", "sha256sum < /data/second")?);
+    let joined = neuf.run("sh", &["-c", &dump])?;
+    let live = in_notes(home, "salon", "sha256sum < /data/second")?;
     ensure!(joined.trim() == live, "{joined} is not {live}");
     Ok(())
 }
@@ -263,7 +264,8 @@ fn the_home_burns_down(home: &mut Home) -> Result<()> {
     FRIENDS[..2].iter().try_for_each(|friend| set_vault(home, friend, "stop"))?;
 
     let paper = home.lab.radiator("neuf")?.dir().join("paper").display().to_string();
-    let (friend, listen) = (home.lab.radiator("colline")?.address().to_string(), home.listener("neuf")?);
+    let friend = home.lab.radiator("colline")?.address().to_string();
+    let listen = home.listener("neuf")?;
     let recover = [
         "recover",
         "--yes",

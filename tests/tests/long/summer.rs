@@ -68,7 +68,8 @@ fn shutdowns_are_planned_moves_down_to_the_last_radiator() {
         Ok(())
     };
     let one_by_one = |home: &RecordHome| -> Result<()> {
-        let (mut on, to) = (RADIATORS.to_vec(), home.service_address());
+        let mut on = RADIATORS.to_vec();
+        let to = home.service_address();
         let connector =
             ClientProcess::start(&home.home.lab, &["connect", "--to", &to, "--every-ms", "100"], &[])?;
         while on.len() > 1 {

@@ -43,7 +43,8 @@ fn beside(home: &mut Home) -> Result<String> {
     wait_for_backup(home, "salon", "home-itself")?;
     let paper = home.lab.radiator("neuf")?.dir().join("paper");
     std::fs::write(&paper, words)?;
-    let (paper, listen) = (paper.to_string_lossy().into_owned(), home.listener("neuf")?);
+    let paper = paper.to_string_lossy().into_owned();
+    let listen = home.listener("neuf")?;
     let chalet = home.lab.radiator("chalet")?.address().to_string();
     let args = [
         "recover",

@@ -49,7 +49,8 @@ fn the_first_home_looks_as_the_tutorial_and_the_readme_show_it() {
     home.form().unwrap();
 
     let salon = home.lab.radiator("salon").unwrap();
-    let (file, address) = (salon.dir().join("home.yaml"), home.lab.floating().to_string());
+    let file = salon.dir().join("home.yaml");
+    let address = home.lab.floating().to_string();
     let answers = ["--domain", "example.org", "--account", "marie", "--floating-address", &address, "--yes"];
     let added =
         salon.thermidor(&[&["add", "mail", "--file", file.to_str().unwrap()], &answers[..]].concat(), 300);
@@ -67,7 +68,8 @@ fn the_first_home_looks_as_the_tutorial_and_the_readme_show_it() {
     shows(&home, unplugged);
 
     home.lab.radiator("cave").unwrap().power_on().unwrap();
-    let (verdict, whole) = (healthy.lines().next().unwrap(), Duration::from_secs(240));
+    let verdict = healthy.lines().next().unwrap();
+    let whole = Duration::from_secs(240);
     let is_back = || {
         std::thread::sleep(Duration::from_millis(500));
         let said = salon.thermidor(&["status", "--check"], 60)?;

@@ -41,7 +41,8 @@ fn rescue(home: &Home) -> Result<()> {
 
 /// Follows the manual on a machine that has returned, and gives the subjects in the inbox.
 fn bring_back(home: &Home, name: &str) -> Result<Vec<String>> {
-    let (radiator, here) = (home.lab.radiator(name)?, home.current_radiator());
+    let radiator = home.lab.radiator(name)?;
+    let here = home.current_radiator();
     let told = format!("without the machine at {}, which is on again", radiator.address());
     await_output(home, here, &["status"], &told)?;
     await_output(home, here, &["events"], &told)?;

@@ -38,7 +38,8 @@ fn names(homes: &FriendHomes) -> Result<BTreeSet<String>> {
 /// acknowledged packs and the time of the previous backup.
 fn cut_off(homes: &FriendHomes) -> Result<(BTreeSet<String>, Option<u64>)> {
     homes.run_ok(&["backup", "run", NOTES, "--to", "alpes"])?;
-    let (old, before) = (names(homes)?, homes.backup_line("alpes")?.made_ms);
+    let old = names(homes)?;
+    let before = homes.backup_line("alpes")?.made_ms;
     homes.write("much", MUCH)?;
     homes.set_backup_interval("1m")?;
     let acknowledged = homes.wait_for("one pack to have come, and another to be coming", || {

@@ -20,7 +20,8 @@ type Requests = Arc<Mutex<Vec<(String, String)>>>;
 
 pub(super) fn server(home: &Home) -> (SocketAddr, Requests) {
     let listener = home.lab.as_client(|| TcpListener::bind((switch::address(CLIENT), 0))).unwrap().unwrap();
-    let (address, requests) = (listener.local_addr().unwrap(), Requests::default());
+    let address = listener.local_addr().unwrap();
+    let requests = Requests::default();
     let heard = requests.clone();
     let answer = move |mut stream: &TcpStream| -> io::Result<()> {
         let mut reader = BufReader::new(stream);

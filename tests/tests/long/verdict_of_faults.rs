@@ -55,9 +55,10 @@ fn the_verdict_agrees_with_a_client_during_each_kind_of_fault_and_after_it() {
                 &format!("a stopped {unit}"),
                 (code, unit != "ingress"),
                 |_, radiator, is_broken| {
-                    match is_broken {
-                        true => drop(radiator.unit(unit, |unit| unit.down9())?),
-                        false => radiator.unit(unit, |unit| unit.up())?,
+                    if is_broken {
+                        drop(radiator.unit(unit, |unit| unit.down9())?)
+                    } else {
+                        radiator.unit(unit, |unit| unit.up())?
                     }
                     Ok(())
                 },

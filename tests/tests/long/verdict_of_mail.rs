@@ -15,7 +15,8 @@ use thermidor_tests::homes::mail_clients::{MAIL_SERVICE, MAIL_VOLUME, set_passwo
 fn the_verdict_on_mail_agrees_with_a_sender() -> Result<()> {
     let home = form_maison("verdict-mail", thermidor_tests::options(&home_images())?)?;
     set_password(&home)?;
-    let (radiators, floating) = (radiators_yaml(), home.lab.floating());
+    let radiators = radiators_yaml();
+    let floating = home.lab.floating();
     let service = MAIL_SERVICE.replace("settings: { ", "settings: { probe_every: 5s, ");
     let yaml = format!(
         "{radiators}address: {floating}/24\nservices:\n{service}    \

@@ -38,7 +38,8 @@ const LEFT_OUT: [&str; 3] = ["./reserve", "./backup/cache", "./thermidor.sock"];
 #[ignore = "`scripts/released COMMIT` runs it"]
 fn keep_what_a_release_stores() -> Result<()> {
     let of = |name| std::env::var(name).with_context(|| format!("run scripts/released, which sets {name}"));
-    let (binary, folder) = (of("THERMIDOR_RELEASED")?, of("THERMIDOR_RELEASED_TO")?);
+    let binary = of("THERMIDOR_RELEASED")?;
+    let folder = of("THERMIDOR_RELEASED_TO")?;
     make(&of("THERMIDOR_RELEASED_COMMIT")?, Path::new(&binary), Path::new(&folder))
 }
 
@@ -139,7 +140,8 @@ fn raft_folder(home: &Home, member: &str) -> PathBuf {
 /// Fills the log with entries that change nothing, until every member has written a snapshot.
 fn snapshot(home: &Home) -> Result<()> {
     println!("  filling the log");
-    let (socket, began) = (socket(home, MAISON[0])?, Instant::now());
+    let socket = socket(home, MAISON[0])?;
+    let began = Instant::now();
     let files = MEMBERS.map(|member| raft_folder(home, member).join("snapshot"));
     let is_done = || files.iter().all(|file| file.exists());
     let fill = || {
@@ -197,7 +199,8 @@ fn leave_uncommitted_entry(home: &Home) -> Result<(&'static str, Value)> {
         let mut members = MAISON;
         members.sort_by_key(|member| status.leader.as_deref() != Some(*member));
         let [leader, follower] = members;
-        let (socket, before) = (socket(home, leader)?, mentions(&raft_folder(home, leader))?);
+        let socket = socket(home, leader)?;
+        let before = mentions(&raft_folder(home, leader))?;
 
         let mut stream = UnixStream::connect(&socket)?;
         home.lab.cut_all(follower)?;
@@ -234,7 +237,8 @@ fn disk(home: &Home, machine: &str, to: &Path) -> Result<()> {
         fs::write(&applied, fs::read_to_string(&applied)?.replace(&*dir.to_string_lossy(), "/root"))?;
     }
 
-    let (from, packed) = (data.to_string_lossy(), to.to_string_lossy());
+    let from = data.to_string_lossy();
+    let packed = to.to_string_lossy();
     let mut args = vec!["--sparse", "--sort=name", "--numeric-owner", "-C", &from];
     let left_out = LEFT_OUT.map(|name| format!("--exclude={name}"));
     args.extend(left_out.iter().map(String::as_str));

@@ -71,7 +71,9 @@ pub fn script_runs_with_both(version: &str, released: &Path) -> Result<()> {
 
 /// Starts the current program on the stopped disks, as after it was replaced by hand.
 fn opens_whole(version: &str) -> Result<()> {
-    let (folder, then, contents) = (kept().join(version), answers(version)?, Contents::of(version)?);
+    let folder = kept().join(version);
+    let then = answers(version)?;
+    let contents = Contents::of(version)?;
     let machines = [&MACHINES[..], &[BARE]].concat();
     let lab = lab(&format!("released-{version}"), &machines, program("thermidor")?, &home_images())?;
     let mut home = Home::new(lab, CHALET);
@@ -143,7 +145,8 @@ fn comes_back_from_its_kit(
     then: &Answers,
     contents: &Contents,
 ) -> Result<()> {
-    let (kit, listen) = (folder.join("kit.txt"), home.listener(BARE)?);
+    let kit = folder.join("kit.txt");
+    let listen = home.listener(BARE)?;
     let kit = kit.to_string_lossy();
     let args = [
         "recover",
@@ -170,8 +173,8 @@ fn comes_back_from_its_kit(
     notes_say(home, &[BARE], RESTORED)?;
     holds(home, &[BARE], &contents.backed_up)?;
     same(then, "mail account ls", &json_output(home, BARE, "mail account ls")?)?;
-    let (secrets, expected) =
-        (secret_names(&json_output(home, BARE, "secret ls")?)?, secret_names(&then["secret ls"])?);
+    let secrets = secret_names(&json_output(home, BARE, "secret ls")?)?;
+    let expected = secret_names(&then["secret ls"])?;
     ensure!(secrets == expected, "the secrets are {secrets:?} instead of {expected:?}");
     home.lab.radiator(BARE)?.power_off()?;
     Ok(())
@@ -215,7 +218,8 @@ fn knows_all_it_knew(home: &Home, folder: &Path, then: &Answers, contents: &Cont
         ("backup ls", &["subject", "friend"]),
     ];
     for (line, keys) in lists {
-        let (was, is) = (told(&then[line], keys), told(&json_output(home, MAISON[0], line)?, keys));
+        let was = told(&then[line], keys);
+        let is = told(&json_output(home, MAISON[0], line)?, keys);
         // There may be newer events.
         ensure!(!was.is_empty() && is.starts_with(&was), "`{line}` returns {is:?}, and returned {was:?}");
     }

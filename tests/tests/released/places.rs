@@ -35,7 +35,8 @@ fn is_recovered(released: &Path, server: Option<BackupServer>) -> Result<()> {
     );
     home.create_and_apply("maison", "salon", &yaml, NOTES)?;
 
-    let (salon, nas) = (home.lab.radiator("salon")?, home.lab.radiator("nas")?);
+    let salon = home.lab.radiator("salon")?;
+    let nas = home.lab.radiator("nas")?;
     let disk = UsbDisk::formatted(&home, "usb", "ext4")?;
     disk.plug(if server.is_some() { nas } else { salon }, MOUNTED)?;
     let address = server.map_or(Ok(MOUNTED.to_owned()), |server| server.start(nas, MOUNTED))?;

@@ -176,7 +176,8 @@ fn found_both(home: &mut Home) -> Result<()> {
 
 /// Writes the build context and the app's Compose file.
 fn write_project(home: &Home, has_app: bool) -> Result<()> {
-    let (folder, image) = (home.lab.radiator(MAISON[0])?.dir(), IMAGES[1]);
+    let folder = home.lab.radiator(MAISON[0])?.dir();
+    let image = IMAGES[1];
     fs::create_dir(folder.join("welcome"))?;
     let dockerfile = format!("FROM {image}\nCOPY page /page\nCMD [\"sleep\", \"infinity\"]\n");
     fs::write(folder.join("welcome/Dockerfile"), dockerfile)?;

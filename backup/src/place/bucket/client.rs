@@ -120,7 +120,8 @@ impl S3Client {
 
     /// Stores a small object. Each task begins with one, and so learns whether the bucket needs checksums.
     pub async fn put(&self, key: &str, content: Bytes) -> Result<(), PlaceError> {
-        let (url, hash) = (self.url(Some(key), &[])?, BlobName::of(&content));
+        let url = self.url(Some(key), &[])?;
+        let hash = BlobName::of(&content);
         loop {
             let headers = self.upload_headers(hash);
             let has_checksum = !headers.is_empty();

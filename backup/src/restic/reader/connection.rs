@@ -63,7 +63,8 @@ impl Route {
 
     /// Repeats a step while the vault can't be reached, for as long as the patience lasts.
     fn persist<T>(&self, mut step: impl AsyncFnMut() -> Result<T, ResticError>) -> Result<T, ResticError> {
-        let (begun, mut pause) = (Instant::now(), BACKOFF.first);
+        let begun = Instant::now();
+        let mut pause = BACKOFF.first;
         // The server of a spread backup is on this machine, and answers only when it has the whole range.
         let longest = if self.repository.folder.is_spread() { Duration::MAX } else { SILENT_MAX };
         let silence = self.patience.silence.min(longest);

@@ -105,7 +105,8 @@ impl Reader {
     }
 
     fn session(&self, wanted: &watch::Receiver<()>) -> ReadSession {
-        let (repository, patience) = (self.repository.clone(), self.patience);
+        let repository = self.repository.clone();
+        let patience = self.patience;
         let route = Route { repository, patience, runtime: Handle::current(), wanted: wanted.clone() };
         let others = self.others.iter().map(|other| other.session(wanted)).collect();
         ReadSession { reader: self.clone(), route, connection: Connection::default(), others }
@@ -237,7 +238,8 @@ impl ReadSession {
         mut each: impl FnMut(usize, Vec<u8>) -> Result<(), ResticError>,
     ) -> Result<(), ResticError> {
         let (Some(first), Some(last)) = (run.first(), run.last()) else { return Ok(()) };
-        let (path, mut at) = (format!("data/{}", self.reader.index.pack_of(first)), u64::from(first.offset));
+        let path = format!("data/{}", self.reader.index.pack_of(first));
+        let mut at = u64::from(first.offset);
         let mut download = self.connection.download(&self.route, path.clone(), at..last.end());
         for (position, location) in run.iter().enumerate() {
             self.route.ensure_wanted()?;
@@ -254,7 +256,8 @@ impl ReadSession {
         id: BlobName,
         mut read: impl FnMut(&mut Self, &Location) -> Result<Vec<u8>, ResticError>,
     ) -> Result<Vec<u8>, ResticError> {
-        let (index, mut damage) = (self.reader.index.clone(), not_indexed(id));
+        let index = self.reader.index.clone();
+        let mut damage = not_indexed(id);
         for location in index.copies(id) {
             match read(self, location) {
                 Err(error @ ResticError::Damaged(_)) => damage = error,

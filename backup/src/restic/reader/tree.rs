@@ -88,9 +88,10 @@ impl Entry {
 
     /// Where a symbolic link points.
     pub fn target(&self) -> OsString {
-        match self.linktarget_raw.is_empty() {
-            true => self.linktarget.clone().into(),
-            false => OsString::from_vec(self.linktarget_raw.clone()),
+        if self.linktarget_raw.is_empty() {
+            self.linktarget.clone().into()
+        } else {
+            OsString::from_vec(self.linktarget_raw.clone())
         }
     }
 }

@@ -42,7 +42,8 @@ impl FileTree for &OpenFolder {
         let Some(folder) = self.folder(folder)? else { return Ok(listing) };
         for found in std::fs::read_dir(folder.entry(""))? {
             let found = found?;
-            let (name, kind) = (found.file_name(), found.file_type()?);
+            let name = found.file_name();
+            let kind = found.file_type()?;
             // A folder is not looked at more closely: it may be a mount that hangs, or that refuses root.
             let entry = if kind.is_dir() {
                 TreeEntry::Folder

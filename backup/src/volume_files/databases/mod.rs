@@ -174,7 +174,8 @@ pub fn databases_among<'n>(
     wanted: impl IntoIterator<Item = &'n OsStr>,
 ) -> io::Result<Vec<Database>> {
     let mut known = folder_databases(sides)?;
-    let (mut found, mut covered) = (Vec::<Database>::new(), BTreeSet::new());
+    let mut found = Vec::<Database>::new();
+    let mut covered = BTreeSet::new();
     for name in wanted {
         if covered.contains(name) {
             continue;

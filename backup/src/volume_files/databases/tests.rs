@@ -22,7 +22,8 @@ fn found(one: &[(&str, &[u8])], other: &[(&str, &[u8])]) -> Vec<String> {
     put_pages(&dir.path().join("one"), one);
     put_pages(&dir.path().join("other"), other);
     let root = OpenFolder::open(dir.path()).unwrap();
-    let (mut first, mut second) = (&root, &root);
+    let mut first = &root;
+    let mut second = &root;
     let mut sides = [
         CopySide::read(&mut first, "one".as_ref()).unwrap(),
         CopySide::read(&mut second, "other".as_ref()).unwrap(),

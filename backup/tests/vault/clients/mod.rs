@@ -201,7 +201,8 @@ async fn locks_come_and_go_and_a_read_only_view_needs_no_flag(client: &str) {
 /// The clients speak plain HTTP/1.1 to a forwarder, which has the home's certificate.
 async fn it_works_over_mutual_tls(client: &str) {
     let it = Session::new(client).await;
-    let (alice, bob) = (Kit::generate().unwrap().transport().unwrap(), Kit::generate().unwrap());
+    let alice = Kit::generate().unwrap().transport().unwrap();
+    let bob = Kit::generate().unwrap();
     let [config, data, sockets] = ["config", "data", "run"].map(|name| it.dir.path().join(name));
     for folder in [&config, &data, &sockets] {
         fs::create_dir(folder).unwrap();

@@ -53,7 +53,8 @@ impl Drop for Recorder {
 impl Recorder {
     pub async fn before(vault: SocketAddr) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let (at, recording) = (listener.local_addr().unwrap(), Arc::new(Mutex::new(Recording::default())));
+        let at = listener.local_addr().unwrap();
+        let recording = Arc::new(Mutex::new(Recording::default()));
         Self { at, task: tokio::spawn(accept(listener, vault, recording.clone())), recording }
     }
 
@@ -95,7 +96,8 @@ async fn pass_on(
     recording: Arc<Mutex<Recording>>,
 ) -> std::io::Result<Response<Incoming>> {
     let (parts, body) = request.into_parts();
-    let (method, path) = (parts.method.to_string(), parts.uri.to_string());
+    let method = parts.method.to_string();
+    let path = parts.uri.to_string();
     let is_chunked = parts.headers.contains_key(TRANSFER_ENCODING);
     let is_pack = method == "POST" && path.contains("/data/");
     let fault = if is_pack { recording.lock().fault.take() } else { None };
@@ -112,8 +114,10 @@ async fn pass_on(
     let answer =
         sender.send_request(Request::from_parts(parts, body)).await.map_err(std::io::Error::other)?;
     let header = |name| answer.headers().get(name).map(|value| value.to_str().unwrap().to_owned());
-    let (answer_type, length) = (header(CONTENT_TYPE), header(CONTENT_LENGTH));
-    let (status, answer_length) = (answer.status().as_u16(), length.map(|length| length.parse().unwrap()));
+    let answer_type = header(CONTENT_TYPE);
+    let length = header(CONTENT_LENGTH);
+    let status = answer.status().as_u16();
+    let answer_length = length.map(|length| length.parse().unwrap());
     let exchange = Exchange { method, path, is_chunked, status, answer_type, answer_length };
     recording.lock().exchanges.push(exchange);
     if fault == Some(UploadFault::LostAnswer) {

@@ -45,7 +45,8 @@ impl Session {
         let program = String::from_utf8(found.stdout).unwrap().trim_end().to_owned();
         let vault = VaultFixture::with(terms(), |settings| settings.silence *= 10).await;
         create(vault.at).await;
-        let (recorder, dir) = (Recorder::before(vault.at).await, tempfile::tempdir().unwrap());
+        let recorder = Recorder::before(vault.at).await;
+        let dir = tempfile::tempdir().unwrap();
         Self { vault, recorder, mail: mail(dir.path(), 3), dir, is_rustic: client == "rustic", program }
     }
 
@@ -108,7 +109,8 @@ impl Session {
 
     /// The files in a folder of the repository on the vault's disk, at any depth.
     pub fn stored(&self, folder: &str) -> Vec<PathBuf> {
-        let (mut files, mut folders) = (Vec::new(), vec![self.vault.folder("repo/mail").join(folder)]);
+        let mut files = Vec::new();
+        let mut folders = vec![self.vault.folder("repo/mail").join(folder)];
         while let Some(folder) = folders.pop() {
             for path in std::fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()) {
                 if path.is_dir() { folders.push(path) } else { files.push(path) }

@@ -84,7 +84,9 @@ async fn five_hourly_services_stay_within_a_free_day_at_backblaze() {
         (partial_restore, 4),
     ];
     let total = |of: fn(&Usage) -> u64| day.iter().map(|(usage, times)| of(usage) * times).sum::<u64>();
-    let (reads, lists, downloaded) = (total(|it| it.reads), total(|it| it.lists), total(|it| it.downloaded));
+    let reads = total(|it| it.reads);
+    let lists = total(|it| it.lists);
+    let downloaded = total(|it| it.downloaded);
     println!("{reads} reads, {lists} lists and {downloaded} bytes: {day:#?}");
     assert!(reads < 2500 && lists < 2500 && downloaded < 1_000_000_000);
 }

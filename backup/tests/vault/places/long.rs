@@ -65,7 +65,8 @@ impl SftpServer {
         );
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let server = Self { port: listener.local_addr().unwrap().port(), connections: Arc::default(), dir };
-        let (dir, connections) = (server.dir.path().to_owned(), server.connections.clone());
+        let dir = server.dir.path().to_owned();
+        let connections = server.connections.clone();
         std::thread::spawn(move || {
             listener
                 .incoming()
@@ -108,7 +109,8 @@ fn accept(stream: TcpStream, mut sshd: Command, connections: Arc<Mutex<Connectio
 #[tokio::test(flavor = "multi_thread")]
 async fn all_uploads_to_a_server_share_two_connections_and_go_on_when_one_breaks() {
     let server = SftpServer::start("");
-    let (mut owners, mut places) = (Vec::new(), Vec::new());
+    let mut owners = Vec::new();
+    let mut places = Vec::new();
     for number in 0..4 {
         let owner = server.owner(&format!("backups/{number}")).await;
         owner.add_file("film", number, 40 << 20);

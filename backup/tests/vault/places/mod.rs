@@ -89,7 +89,8 @@ impl Owner {
 
     /// Returns the bytes that were restored and compared.
     async fn test_restore(&self, record: &BackupRecord, budget: u64) -> u64 {
-        let (server, target) = (self.open().await.unwrap(), tempfile::tempdir().unwrap());
+        let server = self.open().await.unwrap();
+        let target = tempfile::tempdir().unwrap();
         let space = DiskSpace::of(target.path()).unwrap();
         self.job(&server).test_restore(target.path(), space, budget, record).await.unwrap().bytes
     }

@@ -85,7 +85,8 @@ pub struct Circle {
 }
 
 pub fn files_below(root: &Path) -> Files {
-    let (mut files, mut folders) = (Files::new(), vec![root.to_owned()]);
+    let mut files = Files::new();
+    let mut folders = vec![root.to_owned()];
     while let Some(folder) = folders.pop() {
         for entry in fs::read_dir(folder).unwrap().map(Result::unwrap) {
             let path = entry.path();
@@ -141,7 +142,9 @@ impl Circle {
     /// With vaults that have these files.
     pub async fn over(kit: Kit, disks: &Files, record: BackupRecord) -> Self {
         let dir = tempfile::tempdir().unwrap();
-        let (restic, friends, steps) = (restic(dir.path()).await, BTreeMap::new(), Steps::default());
+        let restic = restic(dir.path()).await;
+        let friends = BTreeMap::new();
+        let steps = Steps::default();
         let mut circle = Self { kit, restic, friends, record, steps, dir };
         write_files(&circle.vaults(), disks);
         for name in FIVE {
@@ -161,8 +164,9 @@ impl Circle {
         let vault = Vault::open(&root, VaultSettings::new(home(name))).unwrap();
         let (direct, serving) = listen(vault.clone(), Caller::Proved(home("bob"))).await;
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let (at, door, served) =
-            (listener.local_addr().unwrap(), Arc::new(Mutex::new(Door::Open)), Arc::default());
+        let at = listener.local_addr().unwrap();
+        let door = Arc::new(Mutex::new(Door::Open));
+        let served = Arc::default();
         let keeper = Keeper {
             direct,
             door: door.clone(),
@@ -257,7 +261,8 @@ impl Circle {
                 }),
             )
         };
-        let (reached, record) = (self.friends.iter().map(access).collect(), self.spread().clone());
+        let reached = self.friends.iter().map(access).collect();
+        let record = self.spread().clone();
         let folder = Folder::new(FOLDER).unwrap();
         let setup =
             SpreadSetup { home: home("bob"), generation: 0, kit: self.kit.clone(), folder, record, reached };
@@ -290,7 +295,9 @@ impl Circle {
     }
 
     pub async fn try_backup_at(&mut self, taken: u64, is_scheduled: bool) -> Option<String> {
-        let (server, dir, progress) = (self.open().await, self.photos(), Default::default());
+        let server = self.open().await;
+        let dir = self.photos();
+        let progress = Default::default();
         let files = frozen(&dir, taken, is_scheduled, &progress);
         let record = server
             .run(&self.record, clock, self.job(&server).back_up_files(&files, &self.record, clock))
@@ -304,7 +311,9 @@ impl Circle {
     }
 
     pub async fn repair(&mut self) -> Option<String> {
-        let (server, dir, progress) = (self.open().await, self.photos(), Default::default());
+        let server = self.open().await;
+        let dir = self.photos();
+        let progress = Default::default();
         let files = frozen(&dir, clock(), false, &progress);
         let job = async { self.job(&server).repair(&files, &self.record, clock).await.0 };
         let record = server.run(&self.record, clock, job).await;
@@ -329,7 +338,8 @@ impl Circle {
 
     /// Restores the last backup with restic, and compares it with the photos.
     pub async fn assert_restores(&mut self) {
-        let (server, target) = (self.open().await, tempfile::tempdir().unwrap());
+        let server = self.open().await;
+        let target = tempfile::tempdir().unwrap();
         let space = DiskSpace { used: 0, free: u64::MAX / 2, size: u64::MAX, free_files: None };
         self.job(&server).test_restore(target.path(), space, u64::MAX, &self.record).await.unwrap();
         assert!(files_below(target.path()) == files_below(&self.photos()), "other files were restored");
@@ -373,7 +383,8 @@ struct Keeper {
 impl Keeper {
     async fn serve(self, listener: TcpListener) {
         loop {
-            let (stream, keeper) = (listener.accept().await.unwrap().0, self.clone());
+            let stream = listener.accept().await.unwrap().0;
+            let keeper = self.clone();
             stream.set_nodelay(true).unwrap();
             let service = service_fn(move |request| keeper.clone().pass(request));
             tokio::spawn(
@@ -385,7 +396,8 @@ impl Keeper {
 
     async fn pass(self, request: Request<Incoming>) -> io::Result<Response<Full<Bytes>>> {
         let (parts, body) = request.into_parts();
-        let (method, path) = (parts.method.as_str(), parts.uri.to_string());
+        let method = parts.method.as_str();
+        let path = parts.uri.to_string();
         let is_share = path.contains("/data/") && !path.ends_with('/');
         let door = *self.door.lock();
         if door == Door::Closed || door == Door::Breaking && is_share && method == "POST" {

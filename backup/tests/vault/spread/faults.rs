@@ -15,7 +15,8 @@ async fn the_last_three_friends_take_the_key_of_a_new_kit_and_the_others_when_th
     let mut bob = Circle::new().await;
     bob.back_up().await;
     bob.only(&FIVE[..3]);
-    let (server, new) = (bob.open().await, Kit::generate().unwrap());
+    let server = bob.open().await;
+    let new = Kit::generate().unwrap();
     server.prepare_adding_key().await.unwrap();
     let mut job = bob.job(&server);
     job.kit = &new;

@@ -49,7 +49,8 @@ async fn each_of_five_friends_stores_a_third_and_any_three_give_every_byte() {
             let pack = ask(server.at(), "GET", &path, &[], b"").await.body;
             assert_eq!((BlobName::of(&pack).to_string(), pack.len() as u64), (name, size), "{friends:?}");
             // Across the border of two blocks.
-            let (from, to) = (pack.len() / 3 - 9, pack.len() / 3 + 9);
+            let from = pack.len() / 3 - 9;
+            let to = pack.len() / 3 + 9;
             let part = ask(server.at(), "GET", &path, &[("Range", &format!("bytes={from}-{to}"))], b"").await;
             assert_eq!((part.status, &part.body[..]), (206, &pack[from..=to]), "{friends:?}");
         }
@@ -66,7 +67,9 @@ async fn an_unchanged_backup_reads_only_its_own_shares_back_and_adds_no_challeng
     let served = |bob: &Circle| bob.friends.values().map(|friend| *friend.served.lock()).sum::<usize>();
     let mut bob = Circle::new().await;
     bob.back_up().await;
-    let (before, challenges, taken) = (served(&bob), bob.challenges("lac"), bob.record.proven.unwrap() + 1);
+    let before = served(&bob);
+    let challenges = bob.challenges("lac");
+    let taken = bob.record.proven.unwrap() + 1;
     // As in the copy of a folder, only its metadata is new.
     bob.photo("first", 1, 400_001);
     assert_eq!(bob.try_backup_at(taken, true).await, None);
@@ -132,8 +135,10 @@ async fn a_challenge_finds_a_lost_share_and_filling_repairs_all_damage_there() {
 async fn a_vault_takes_only_shares_that_match_their_header_and_lets_nobody_replace_an_intact_one() {
     let mut bob = Circle::new().await;
     bob.back_up().await;
-    let (file, at) = (bob.stored("lac", "data").pop().unwrap(), bob.friends["lac"].direct);
-    let (share, path) = (fs::read(&file).unwrap(), format!("/bob/{FOLDER}/data/{}", name_of(&file)));
+    let file = bob.stored("lac", "data").pop().unwrap();
+    let at = bob.friends["lac"].direct;
+    let share = fs::read(&file).unwrap();
+    let path = format!("/bob/{FOLDER}/data/{}", name_of(&file));
     assert_eq!(ask(at, "POST", &path, &[], &forged(&share)).await.status, 403);
     assert_eq!(ask(at, "POST", &path, &[], &share).await.status, 200);
     assert_eq!(ask(at, "DELETE", &path, &[], b"").await.status, 403);
@@ -203,7 +208,8 @@ async fn nothing_is_pruned_without_all_friends_and_then_only_after_the_agreed_ti
     let mut bob = Circle::new().await;
     bob.photo("second", 2, 150_000);
     bob.back_up().await;
-    let (first, then) = (bob.record.snapshot.clone().unwrap(), clock() / 1000);
+    let first = bob.record.snapshot.clone().unwrap();
+    let then = clock() / 1000;
     tokio::time::sleep(Duration::from_millis(1100)).await;
     bob.photo("second", 3, 150_000);
     bob.back_up().await;
@@ -218,8 +224,8 @@ async fn nothing_is_pruned_without_all_friends_and_then_only_after_the_agreed_ti
     }
     bob.set(&["lac"], Door::Open);
     // As if a backup had been killed when its first share had arrived.
-    let (share, left_over) =
-        (fs::read(&bob.stored("lac", "data")[0]).unwrap(), BlobName::of(b"left over").to_string());
+    let share = fs::read(&bob.stored("lac", "data")[0]).unwrap();
+    let left_over = BlobName::of(b"left over").to_string();
     assert_eq!(
         ask(bob.friends["lac"].direct, "POST", &format!("/bob/{FOLDER}/data/{left_over}"), &[], &share)
             .await

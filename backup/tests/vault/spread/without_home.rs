@@ -58,12 +58,14 @@ async fn any_three_folders_give_the_same_repository_with_join_and_with_zfec() {
     assert_eq!((all.snapshots, all.left_out, all.lost.len(), all.damaged.len()), (1, 0, 0, 0));
     let whole = files_below(&out("all".into()));
     for friends in triples() {
-        let (ours, theirs) = (out(friends.concat()), out(friends.join("-")));
+        let ours = out(friends.concat());
+        let theirs = out(friends.join("-"));
         join(&ours, &folders(&bob, &friends)).unwrap();
         output(python(program_of_the_manual(1)).arg(&theirs).args(folders(&bob, &friends)));
         assert!(files_below(&ours) == whole && files_below(&theirs) == whole, "{friends:?}");
     }
-    let (by_zfec, restored) = (out("lac-port-colline".into()), out("restored".into()));
+    let by_zfec = out("lac-port-colline".into());
+    let restored = out("restored".into());
     bob.stock_restic(&by_zfec, &["check", "--read-data"]);
     bob.stock_restic(&by_zfec, &["restore", "latest", "--target", restored.to_str().unwrap()]);
     assert!(files_below(&restored) == files_below(&bob.photos()));
@@ -111,7 +113,8 @@ async fn join_goes_around_damage_and_refuses_what_cannot_work() {
 async fn one_folder_with_the_key_is_enough_and_a_missing_share_is_reported() {
     let mut bob = Circle::new().await;
     bob.back_up().await;
-    let (out, three) = (|name: &str| bob.dir.path().join(name), folders(&bob, &FIVE[..3]));
+    let out = |name: &str| bob.dir.path().join(name);
+    let three = folders(&bob, &FIVE[..3]);
     let remove = |friend, kind| fs::remove_file(&bob.stored(friend, kind)[0]).unwrap();
     let by_zfec = |name| python(program_of_the_manual(1)).arg(out(name)).args(&three).output().unwrap();
     FIVE[..2].iter().for_each(|friend| remove(*friend, "keys"));

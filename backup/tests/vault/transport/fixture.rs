@@ -53,11 +53,13 @@ impl Alice {
         let task = tokio::spawn(async move {
             loop {
                 let (stream, _) = listener.accept().await.unwrap();
-                let (acceptor, refusals) = (acceptor.clone(), refusals.clone());
+                let acceptor = acceptor.clone();
+                let refusals = refusals.clone();
                 tokio::spawn(async move {
                     let mut stream = match acceptor.accept(stream).await {
                         Ok(AcceptedConnection::Friend { mut stream, generation, .. }) => {
-                            let (vault, home) = (home("alice"), home("bob"));
+                            let vault = home("alice");
+                            let home = home("bob");
                             let first = Welcome { vault, home, generation, read_only: false };
                             welcome(&mut stream, first).await.unwrap();
                             stream

@@ -155,7 +155,8 @@ async fn silent_clients_are_disconnected() {
 async fn a_vault_that_is_killed_during_a_handshake_is_dialled_again() {
     let alice = Alice::start(PATIENCE).await;
     let ingress = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let (addresses, vault) = ([ingress.local_addr().unwrap().to_string()], alice.at);
+    let addresses = [ingress.local_addr().unwrap().to_string()];
+    let vault = alice.at;
     tokio::spawn(async move {
         drop(ingress.accept().await);
         let (mut client, _) = ingress.accept().await.unwrap();

@@ -22,7 +22,8 @@ async fn upload(alice: &Alice, throttle: Throttle, bytes: usize) {
 
 #[tokio::test]
 async fn uploads_to_several_friends_share_one_limit() {
-    let (alice, uplink) = (Alice::start(PATIENCE).await, Uplink::default());
+    let alice = Alice::start(PATIENCE).await;
+    let uplink = Uplink::default();
     let half = || upload(&alice, uplink.throttle(|| Some(256 << 10)), 192 << 10);
     let begun = Instant::now();
     tokio::join!(half(), half());

@@ -586,7 +586,8 @@ async fn a_vault_is_a_tie_breaker_also_after_a_restart() {
     let addresses = [format!("localhost:{}", vault.at.port())];
     let ballot =
         |generation| Ballot::at_friend(&addresses, own(2, generation), Pin::Key(key(1).public()), KEY);
-    let (preferred, other) = (ballot(3), ballot(3));
+    let preferred = ballot(3);
+    let other = ballot(3);
     play_rounds(&preferred, &other).await;
     let files = vault.dir.path().join("data/friends/bob/repo/home.rounds/locks");
     assert_eq!(std::fs::read_dir(&files).unwrap().count(), 0);

@@ -64,7 +64,8 @@ pub(super) fn obstacles(ranks: &[RankedRadiator], but: Option<NodeId>) -> String
     let mut reasons: Vec<(&str, Vec<String>)> = Vec::new();
     let is_hindered = |r: &RankedRadiator| r.rank.as_ref().is_none_or(|rank| rank.port_blocked);
     for ranked in ranks.iter().filter(|r| is_hindered(r) && Some(r.node) != but) {
-        let (name, words) = (ranked.name.to_string(), ranked.words.as_str());
+        let name = ranked.name.to_string();
+        let words = ranked.words.as_str();
         match reasons.iter_mut().find(|(known, _)| *known == words) {
             Some((_, names)) => names.push(name),
             None => reasons.push((words, vec![name])),

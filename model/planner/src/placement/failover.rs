@@ -99,7 +99,8 @@ fn best_other(case: &ServiceCase<'_>, active: NodeId) -> Option<NodeId> {
 /// unusable, it is recorded as stopped. The service then starts when a radiator with the data returns, or when a person
 /// promotes an older replica.
 fn record_stop_when_lost(case: &ServiceCase<'_>, active: NodeId) -> ServiceDecision {
-    let (view, name) = (case.view, case.name);
+    let view = case.view;
+    let name = case.name;
     let broken = broken_replica(case, active);
     let down_ms = match broken {
         // A time in the future was written by a clock that was ahead.
@@ -165,7 +166,8 @@ fn restart(case: &ServiceCase<'_>, active: NodeId) -> ServiceDecision {
 }
 
 fn failover(case: &ServiceCase<'_>, from: NodeId, to: NodeId) -> ServiceDecision {
-    let (view, name) = (case.view, case.name);
+    let view = case.view;
+    let name = case.name;
 
     // A replica that may be out of date is compared with the others before it serves: also with the old active's, which
     // therefore stays in the in-sync sets.

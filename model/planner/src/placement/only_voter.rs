@@ -13,7 +13,8 @@ pub(crate) fn main_radiator(state: &State) -> Option<NodeId> {
 
 /// The radiator on which a service belongs for that reason. Services that exist for their heat belong anywhere.
 pub(super) fn place_of(view: &View<'_>, service: &ServiceName) -> Option<NodeId> {
-    let (main, spec) = (view.followed?, view.spec.services.get(service)?);
+    let main = view.followed?;
+    let spec = view.spec.services.get(service)?;
     let is_free = main == service
         || view.group_of(service).contains(&main)
         || spec.heat == HeatClass::Elastic

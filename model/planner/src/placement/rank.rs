@@ -63,7 +63,8 @@ fn others_w(view: &View<'_>, service: &ServiceName, node: NodeId) -> f64 {
 
 /// What a radiator's limit leaves for a service, W; `None`: it may take its full power now.
 pub(super) fn allowed_w(view: &View<'_>, service: &ServiceName, node: NodeId) -> Option<f64> {
-    let (limit_w, spec) = (view.heat(node)?.limit_w, view.declared(node)?);
+    let limit_w = view.heat(node)?.limit_w;
+    let spec = view.declared(node)?;
     (limit_w < spec.power_w).then(|| (limit_w - spec.heating.idle_w - others_w(view, service, node)).max(0.0))
 }
 

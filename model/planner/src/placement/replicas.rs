@@ -73,9 +73,10 @@ pub(super) fn small_disks(view: &View<'_>) -> Vec<Problem> {
             let why = why_too_small(view, name, volume, id)?;
             let radiator = &member.name;
             let has_spare = view.state.spare_images.iter().any(|i| i.node == id && i.volume == *name);
-            let room = match has_spare {
-                true => format!("Make room there (its data folder has an earlier replica in volumes/{name})"),
-                false => "Make room there".into(),
+            let room = if has_spare {
+                format!("Make room there (its data folder has an earlier replica in volumes/{name})")
+            } else {
+                "Make room there".into()
             };
             let text = format!("{radiator}'s disk is too small for another replica of {name}: {why}");
             let hint = format!("{room}, or lower `replicas` of {name} in home.yaml");
@@ -218,7 +219,8 @@ impl DeclaredVolume<'_> {
         if stays.is_some_and(|other| other.is_later || self.failed_on(node)) {
             return false;
         }
-        let (view, is_active) = (self.view, self.volume.active == Some(node));
+        let view = self.view;
+        let is_active = self.volume.active == Some(node);
         // A new leader has not had reports from all radiators yet, so it counts those that are missing.
         let fresh = view.observed.leading_ms < view.state.timing.forget_after_ms;
         let is_there = is_active
@@ -242,7 +244,8 @@ impl DeclaredVolume<'_> {
     }
 
     fn add_missing(&self) -> Option<Command> {
-        let (view, volume) = (self.view, self.volume);
+        let view = self.view;
+        let volume = self.volume;
         if !self.lacks_replicas() {
             return None;
         }
@@ -361,7 +364,8 @@ impl DeclaredVolume<'_> {
     /// Removes one replica too many: first one that home.yaml excludes, then one not in sync, then one about to lose
     /// power.
     fn remove_surplus(&self) -> Option<Command> {
-        let (view, volume) = (self.view, self.volume);
+        let view = self.view;
+        let volume = self.volume;
         let wanted = volume.replicas_wanted as usize;
         let in_sync_wanted = (wanted as u32).min(volume.durability.max(1)) as usize;
         // A replica that was passed over may be the only one with the latest writes.

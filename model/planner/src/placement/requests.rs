@@ -35,7 +35,8 @@ pub fn move_obstacle(
     to: NodeId,
 ) -> Option<MoveObstacle> {
     let view = View::new(state, observed, now, state.spec().filter(|_| state.superseded_by().is_none())?);
-    let (spec, present) = (view.spec.services.get(service)?, state.services.get(service)?);
+    let spec = view.spec.services.get(service)?;
+    let present = state.services.get(service)?;
     view.radiators().find(|(id, member)| *id == to && member.off.is_none())?;
     let lasting = |why: String, hint: String| Some(MoveObstacle::Lasting { why, hint });
     if state.overrides.stopped.contains(service) {
@@ -143,9 +144,12 @@ pub fn off_warnings(
 ) -> Vec<String> {
     let Some(spec) = state.spec() else { return Vec::new() };
     let here = state.name_of(node);
-    let words = |(name, why): (ServiceName, String)| match power_off {
-        true => format!("{name} stops until {here} is on again: {why}"),
-        false => format!("{name} goes on running on {here}: {why}. `thermidor service stop {name}` stops it"),
+    let words = |(name, why): (ServiceName, String)| {
+        if power_off {
+            format!("{name} stops until {here} is on again: {why}")
+        } else {
+            format!("{name} goes on running on {here}: {why}. `thermidor service stop {name}` stops it")
+        }
     };
     let declared = state.members.get(&node).and_then(|member| spec.radiators.get(&member.name));
     let heater = (power_off && declared.is_some_and(|it| it.heating.element.is_some())).then(|| {

@@ -22,7 +22,8 @@ fn staying<'a>(state: &'a State, observed: &'a Observed) -> impl Iterator<Item =
 
 /// Changes the usual decision, so that no service stays on a radiator that shuts down.
 pub(super) fn amend(case: &ServiceCase<'_>, usual: ServiceDecision) -> ServiceDecision {
-    let (view, name) = (case.view, case.name);
+    let view = case.view;
+    let name = case.name;
     let running = case.service.active.filter(|_| case.service.phase == Phase::Run);
     let Some(active) = running.filter(|node| view.is_shutting_down(*node)) else { return usual };
     let here = view.name(active);

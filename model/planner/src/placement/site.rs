@@ -16,7 +16,8 @@ fn has_lost_lease(view: &View<'_>, app: &ServiceName, node: NodeId) -> bool {
 
 /// What keeps an app from running on a radiator. It is `passing` unless the group should look for another one.
 pub(super) fn obstacle(view: &View<'_>, app: &ServiceName, node: NodeId) -> Option<Obstacle> {
-    let (spec, service) = (view.spec.services.get(app)?, view.state.services.get(app)?);
+    let spec = view.spec.services.get(app)?;
+    let service = view.state.services.get(app)?;
     let lasting = |hindrance| Some(Obstacle { hindrance, passing: false, remedy: Remedy::Replica });
     // The project that is imported still has the ports.
     let check = if view.state.awaits_data(app) { feasible } else { feasible_on_request };

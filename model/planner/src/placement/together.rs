@@ -134,7 +134,8 @@ fn companions(case: &ServiceCase<'_>) -> Vec<ServiceName> {
 /// Decides for an app of a group. One that can't be at the site is placed on its own, where its replicas can catch up, and
 /// follows later.
 pub(super) fn decide(case: &ServiceCase<'_>, site: &Site) -> ServiceDecision {
-    let (view, name) = (case.view, case.name);
+    let view = case.view;
+    let name = case.name;
     // It can do without the others' network, but not without its folder.
     let stray_folder = folders_of(view, name).find(|folder| !can_stay(view, folder, site.node));
     let to = stray_folder.and_then(|folder| location(view.state.services.get(folder)?)).unwrap_or(site.node);
@@ -161,7 +162,8 @@ fn decide_towards(case: &ServiceCase<'_>, to: NodeId) -> ServiceDecision {
 
 /// `None`: there is no wish, or the site follows it.
 fn answer_wish(case: &ServiceCase<'_>, active: NodeId) -> Option<ServiceDecision> {
-    let (name, wish) = (case.name, case.service.wish?);
+    let name = case.name;
+    let wish = case.service.wish?;
     if wish == active {
         return Some(case.stay_as_requested(wish));
     }
@@ -170,8 +172,10 @@ fn answer_wish(case: &ServiceCase<'_>, active: NodeId) -> Option<ServiceDecision
 }
 
 fn decide_running(case: &ServiceCase<'_>, active: NodeId, to: NodeId, site: &Site) -> ServiceDecision {
-    let (view, name) = (case.view, case.name);
-    let (here, there) = (view.name(active), view.name(to));
+    let view = case.view;
+    let name = case.name;
+    let here = view.name(active);
+    let there = view.name(to);
     let companions = companions(case);
     let others = companions_text(&companions);
     let is_well_here = can_stay(view, name, active);

@@ -10,7 +10,8 @@ use thermidor_model::{NodeId, ServiceName};
 
 /// Decides for a service whose volumes are to change; `None`: it has those that home.yaml gives it.
 pub(super) fn decide(case: &ServiceCase<'_>, active: NodeId) -> Option<ServiceDecision> {
-    let (view, name) = (case.view, case.name);
+    let view = case.view;
+    let name = case.name;
     if !view.state.is_to_change_volumes(name) {
         return None;
     }

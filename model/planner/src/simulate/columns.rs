@@ -107,7 +107,8 @@ impl TableRow {
         what: &'static str,
         range: RangeInclusive<f64>,
     ) -> Result<f64, TableError> {
-        let (line, field) = (self.line, self.field(column));
+        let line = self.line;
+        let field = self.field(column);
         if field.is_empty() {
             return Err(TableError::NoValue { line, what });
         }

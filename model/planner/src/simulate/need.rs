@@ -60,7 +60,8 @@ fn hourly_wh(room: RoomSpec, spec: &RadiatorSpec, weather: &WeatherYear) -> Vec<
 /// A room of which last year's kWh are known gets the loss with which it needs those in this weather.
 pub(super) fn fitted(room: RoomSpec, spec: &RadiatorSpec, weather: &WeatherYear) -> RoomSpec {
     let Some(year_kwh) = room.year_kwh else { return room };
-    let (mut low, mut high) = (room.loss_w_per_k / 20.0, room.loss_w_per_k * 20.0);
+    let mut low = room.loss_w_per_k / 20.0;
+    let mut high = room.loss_w_per_k * 20.0;
     for _ in 0..12 {
         let loss_w_per_k = (low * high).sqrt();
         let wh: f64 = hourly_wh(RoomSpec { loss_w_per_k, ..room }, spec, weather).iter().sum();
@@ -86,7 +87,8 @@ impl HeatNeed {
             .map(|day| day.iter().map(|it| it.given_w.total() - it.given_w.element).sum::<f64>());
         let useful_wh: f64 =
             computed.zip(&days_wh).map(|(given_wh, needed_wh)| given_wh.min(*needed_wh)).sum();
-        let (heating, needed_wh) = (&spec.heating, days_wh.iter().sum::<f64>());
+        let heating = &spec.heating;
+        let needed_wh = days_wh.iter().sum::<f64>();
         let computer_w = spec.power_w.min(heating.limit_w.unwrap_or(f64::MAX));
         let both_w = computer_w + heating.element.as_ref().map_or(0.0, |element| element.power_w);
         let fits = scenario.spec.heating.energy.limit.as_ref().is_none_or(|limit| both_w <= limit.limit_w);

@@ -47,7 +47,8 @@ pub(crate) fn replica_change(
     is_broken: impl Fn(NodeId) -> bool,
 ) -> Option<Command> {
     volume.active.filter(|active| is_alive(*active))?;
-    let (epoch, set_was) = (volume.epoch, volume.set_version);
+    let epoch = volume.epoch;
+    let set_was = volume.set_version;
     if let Some(&node) = volume.in_sync.iter().find(|n| !is_alive(**n)) {
         return Some(Command::DropFromSet {
             volume: name.clone(),

@@ -49,7 +49,8 @@ pub(super) struct SimulatedRadiator {
 impl SimulatedRadiator {
     /// `declared` describes the room, whatever heats it in `home`.
     pub fn new(home: &HomeSpec, name: &RadiatorName, declared: &RadiatorSpec, weather: &WeatherYear) -> Self {
-        let (spec, room) = (&home.radiators[name], fitted(room_of(declared), declared, weather));
+        let spec = &home.radiators[name];
+        let room = fitted(room_of(declared), declared, weather);
         Self {
             spec: spec.clone(),
             room,
@@ -171,11 +172,14 @@ impl SimulatedRadiator {
 
     /// Adds the last step to the totals.
     pub fn count(&mut self, step: &SharedStep<'_>, ends_an_hour: bool) {
-        let (hours, temperature_c) = (step.seconds / 3600.0, self.space.temperature_c());
+        let hours = step.seconds / 3600.0;
+        let temperature_c = self.space.temperature_c();
         let totals = &mut self.totals;
         add_by_class(&mut totals.heat.kwh, &self.given_w, hours / 1000.0);
         add_by_class(&mut self.hour_w, &self.given_w, hours);
-        let (seconds, given, demand_w) = (step.seconds, self.given_w, self.decision.demand_w);
+        let seconds = step.seconds;
+        let given = self.given_w;
+        let demand_w = self.decision.demand_w;
         let judged = EnergySample { seconds, given, demand_w, ..EnergySample::default() }.tallies().total();
         totals.heat.wanted_kwh += judged.wanted_kwh;
         totals.heat.wasted_kwh += judged.wasted_kwh;

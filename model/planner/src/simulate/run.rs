@@ -138,7 +138,9 @@ impl<'a> SimulationRun<'a> {
 
     /// One step of all regulators, rooms and tanks.
     fn heat(&mut self) {
-        let (now, counts, assumed) = (self.now(), self.counts(), self.scenario.assumptions);
+        let now = self.now();
+        let counts = self.counts();
+        let assumed = self.scenario.assumptions;
         let (outdoor_c, sun_w_per_m2) =
             self.scenario.weather.at(self.minute / 60, (self.minute % 60) as f64 / 60.0);
         let follows = self.heating == Heating::AsDeclared;
@@ -180,7 +182,9 @@ impl<'a> SimulationRun<'a> {
 
     /// The radiators report, the leader decides, the radiators follow.
     fn place(&mut self) -> Result<(), SimulationError> {
-        let (now, counts, assumed) = (self.now(), self.counts(), self.scenario.assumptions);
+        let now = self.now();
+        let counts = self.counts();
+        let assumed = self.scenario.assumptions;
         for (radiator, report) in self.radiators.iter().zip(self.leader.observed.reports.values_mut()) {
             radiator.report(report, self.scenario.spec, assumed.service_w);
         }
@@ -212,7 +216,9 @@ impl<'a> SimulationRun<'a> {
     }
 
     pub fn finish(self) -> HomeTotals {
-        let (spec, assumed, mut totals) = (self.scenario.spec, self.scenario.assumptions, self.totals);
+        let spec = self.scenario.spec;
+        let assumed = self.scenario.assumptions;
+        let mut totals = self.totals;
         for ((name, declared), SimulatedRadiator { totals: mut own, room, .. }) in
             spec.radiators.iter().zip(self.radiators)
         {

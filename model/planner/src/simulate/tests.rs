@@ -31,7 +31,8 @@ fn active(run: &SimulationRun<'_>) -> usize {
 
 #[test]
 fn the_power_that_is_paid_for_is_the_heat_that_the_rooms_lose_and_store() {
-    let (spec, weather) = (home("filler: [ load ]\nenergy: { price: 0.2, co2: 100 }"), weather(0.0, 0.0));
+    let spec = home("filler: [ load ]\nenergy: { price: 0.2, co2: 100 }");
+    let weather = weather(0.0, 0.0);
     let mut run = SimulationRun::new(Scenario::new(&spec, &weather), Heating::AsDeclared).unwrap();
     let start_c: Vec<f64> = run.radiators.iter().map(|radiator| radiator.space.temperature_c()).collect();
     run.advance(72).unwrap();
@@ -50,8 +51,8 @@ fn the_power_that_is_paid_for_is_the_heat_that_the_rooms_lose_and_store() {
 
 #[test]
 fn a_roof_pays_for_the_heat_and_a_rented_server_adds_its_rent() {
-    let (spec, weather) =
-        (home("filler: [ load ]\nenergy: { price: 0.2, feed_in: 0.05 }"), weather(0.0, 500.0));
+    let spec = home("filler: [ load ]\nenergy: { price: 0.2, feed_in: 0.05 }");
+    let weather = weather(0.0, 500.0);
     let mut scenario = Scenario::new(&spec, &weather);
     scenario.assumptions.roof_kw = 10.0;
     let mut run = SimulationRun::new(scenario, Heating::ElectricHeaters).unwrap();
@@ -65,9 +66,11 @@ fn a_roof_pays_for_the_heat_and_a_rented_server_adds_its_rent() {
 
 #[test]
 fn a_radiator_that_goes_off_gives_its_service_away_and_its_room_does_not_freeze() {
-    let (spec, weather) = (home("filler: [ load ]"), weather(-2.0, 0.0));
+    let spec = home("filler: [ load ]");
+    let weather = weather(-2.0, 0.0);
     let mut run = SimulationRun::new(Scenario::new(&spec, &weather), Heating::AsDeclared).unwrap();
-    let (here, now_ms) = (active(&run), run.now().unix_ms);
+    let here = active(&run);
+    let now_ms = run.now().unix_ms;
     let off = Off { until_ms: Some(now_ms + 96 * 3_600_000), power_off: false };
     run.leader.apply(now_ms, Command::Off { node: here as u64 + 1, off }).unwrap();
     run.advance(95).unwrap();
@@ -85,9 +88,11 @@ fn a_radiator_that_goes_off_gives_its_service_away_and_its_room_does_not_freeze(
 #[test]
 fn a_changed_target_moves_the_service_with_the_next_report() {
     for more in ["", "filler: [ load ]"] {
-        let (spec, weather) = (home(more), weather(12.0, 0.0));
+        let spec = home(more);
+        let weather = weather(12.0, 0.0);
         let mut run = SimulationRun::new(Scenario::new(&spec, &weather), Heating::AsDeclared).unwrap();
-        let (here, now_ms) = (active(&run), run.now().unix_ms);
+        let here = active(&run);
+        let now_ms = run.now().unix_ms;
         for (index, name) in spec.radiators.keys().enumerate() {
             let celsius = Some(if index == here { 8.0 } else { 24.0 });
             run.leader.apply(now_ms, Command::Target { radiator: name.clone(), celsius }).unwrap();

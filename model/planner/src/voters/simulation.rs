@@ -121,7 +121,8 @@ impl World {
         }
         let log = vec![Rc::new(Entry { term: 0, voters: vec![[1].into()], state })];
         let machine = |&node| {
-            let (disk, guard) = (Disk { term: 0, log: log.clone() }, Some(Holder::new(node, timing(), 0)));
+            let disk = Disk { term: 0, log: log.clone() };
+            let guard = Some(Holder::new(node, timing(), 0));
             let machine = Machine {
                 disk,
                 guard,
@@ -165,7 +166,9 @@ impl World {
     }
 
     fn toggle_power(&mut self, node: NodeId) {
-        let (now_ms, mutant, machine) = (self.now_ms, self.mutant, self.at(node));
+        let now_ms = self.now_ms;
+        let mutant = self.mutant;
+        let machine = self.at(node);
         machine.disk.log.truncate(machine.unflushed_from.take().unwrap_or(usize::MAX));
         machine.claimant.restart(now_ms, mutant);
         machine.guard = machine.guard.is_none().then(|| Holder::new(node, timing(), now_ms * MS));
@@ -180,13 +183,15 @@ impl World {
             disk.append(|entry| drop(done(&mut entry.state, command)));
             self.run(2 * STEP_MS)?;
         }
-        let (back_ms, machine) = (self.now_ms + 3_000, self.at(node));
+        let back_ms = self.now_ms + 3_000;
+        let machine = self.at(node);
         (machine.lead, machine.daemon_from_ms, machine.followed_ms) = (None, back_ms, back_ms);
         Ok(())
     }
 
     fn stand(&mut self, node: NodeId, mut reached: BTreeSet<NodeId>) {
-        let (now_ms, own) = (self.now_ms, &self.machines[&node].disk);
+        let now_ms = self.now_ms;
+        let own = &self.machines[&node].disk;
         let length = |disk: &Disk| (disk.last().term, disk.log.len());
         reached.retain(|other| {
             let other = &self.machines[other];
@@ -222,7 +227,8 @@ impl World {
         lead: &mut Lead,
         reached: &BTreeSet<NodeId>,
     ) -> Result<bool, &'static str> {
-        let (now_ms, disk) = (self.now_ms, self.machines[&node].disk.clone());
+        let now_ms = self.now_ms;
+        let disk = self.machines[&node].disk.clone();
         if reached.iter().any(|other| self.machines[other].disk.term > disk.term) {
             return Ok(false);
         }
@@ -269,7 +275,8 @@ impl World {
     }
 
     fn grant(&mut self, node: NodeId, lead: &mut Lead, state: &State) {
-        let (now_ns, side) = (self.now_ms * MS, self.machines[&node].side);
+        let now_ns = self.now_ms * MS;
+        let side = self.machines[&node].side;
         let is_new = self.now_ms < lead.since_ms + 2_000;
         if !(is_new && self.mutant == Some(Mutant::IgnoresExtension)) {
             lead.ledger.observe(state, now_ns);
@@ -284,7 +291,9 @@ impl World {
     }
 
     fn plan(&mut self, node: NodeId, lead: &mut Lead, reached: &BTreeSet<NodeId>, last: &Entry) {
-        let (now_ms, state, mutant) = (self.now_ms, &last.state, self.mutant);
+        let now_ms = self.now_ms;
+        let state = &last.state;
+        let mutant = self.mutant;
         let radiators = reached.iter().copied().filter(|it| state.members[it].role == Role::Radiator);
         let report = |it: NodeId| Report {
             tie: self.machines[&it].claimant.report.clone(),
@@ -300,7 +309,8 @@ impl World {
             ..Observed::default()
         };
         observed.on_probation = lead.probation.observe(state, &observed);
-        let (wanted, disk) = (voters(state, &observed, &timing()), &mut self.at(node).disk);
+        let wanted = voters(state, &observed, &timing());
+        let disk = &mut self.at(node).disk;
         assert_ne!(wanted.len(), 2);
         if let [_, new] = &last.voters[..] {
             disk.append(|entry| entry.voters = vec![new.clone()]);
@@ -340,7 +350,8 @@ impl World {
     fn step(&mut self) -> Verdict {
         self.now_ms += STEP_MS;
         for node in self.nodes(|it| it.guard.is_some()) {
-            let (now_ns, reached) = (self.now_ms * MS, self.daemons_beside(node));
+            let now_ns = self.now_ms * MS;
+            let reached = self.daemons_beside(node);
             let guard = self.at(node).guard.as_mut().unwrap();
             let actions = guard.tick(now_ns, 0);
             obey(guard, actions);
@@ -387,7 +398,8 @@ fn obey(guard: &mut Holder, actions: Vec<HolderAction>) {
 
 /// One change at a time, far apart. Returns the numbers of voters that the home had.
 fn calm_year(seed: u64, mutant: Option<Mutant>) -> Result<BTreeSet<usize>, &'static str> {
-    let (mut rng, mut counts) = (StdRng::seed_from_u64(seed), BTreeSet::new());
+    let mut rng = StdRng::seed_from_u64(seed);
+    let mut counts = BTreeSet::new();
     let mut world = World::new(HOMES[seed as usize % HOMES.len()], mutant);
     for _ in 0..16 {
         let active = *world.serving().first().ok_or("the service does not run")?;

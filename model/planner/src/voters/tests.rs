@@ -88,7 +88,8 @@ fn long_silent_members_lose_their_vote() {
 
 #[test]
 fn a_member_that_was_away_for_long_votes_after_two_minutes_without_a_gap() {
-    let ((state, mut observed), mut probation) = (home(3, false), Probation::default());
+    let (state, mut observed) = home(3, false);
+    let mut probation = Probation::default();
     for (passed_s, silent_ms, count) in
         [(0, 700_000, 1), (1, 0, 3), (700, 700_000, 1), (100, 0, 1), (10, 3_000, 1), (119, 0, 1), (1, 0, 3)]
     {

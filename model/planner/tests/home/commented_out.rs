@@ -73,7 +73,8 @@ fn a_service_that_waits_for_its_restore_still_waits_when_it_returns() {
 fn comment_out_after_a_start(state: &mut State) {
     let sets = [(box_volume(), state.volumes[&box_volume()].set_version)].into();
     let epoch_was = state.services[&mail()].epoch;
-    let (why, reason) = (thermidor_model::command::ActivationReason::Start, StartReason::Requested);
+    let why = thermidor_model::command::ActivationReason::Start;
+    let reason = StartReason::Requested;
     done(state, Command::Activate { service: mail(), epoch_was, to: 1, sets, why, reason });
     comment_out(state);
 }

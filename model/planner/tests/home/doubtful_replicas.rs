@@ -68,7 +68,8 @@ fn a_member_is_not_dropped_in_favour_of_one_that_may_be_old() {
 fn a_damaged_replica_that_may_have_later_writes_stays_but_another_is_made() {
     let mut state = serving_home(3, 1);
     let set = |state: &State| state.volumes[&box_volume()].set_version;
-    let (volume, set_was) = (box_volume(), set(&state));
+    let volume = box_volume();
+    let set_was = set(&state);
     let drop = |node, set_was, passed_over_at| Command::DropFromSet {
         volume: box_volume(),
         epoch: 1,

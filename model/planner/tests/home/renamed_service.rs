@@ -26,7 +26,8 @@ fn the_volume_of_a_running_service_follows_it_to_its_new_name() {
 #[test]
 fn an_unused_volume_is_created_again_where_its_service_gets_other_volumes() {
     let mut state = serving_home(3, 1);
-    let (post, films) = (ServiceName::new("post").unwrap(), VolumeName::new("films").unwrap());
+    let post = ServiceName::new("post").unwrap();
+    let films = VolumeName::new("films").unwrap();
     let mut spec = home_spec(3);
     spec.services.insert(post.clone(), service_on(films.clone()));
     spec.volumes.insert(films.clone(), volume_spec(64 << 20, 2));

@@ -71,7 +71,8 @@ impl Regulator {
             }
             return false;
         }
-        let (step_k, cadence) = (self.plausibility.step_k(), &self.plausibility.cadence);
+        let step_k = self.plausibility.step_k();
+        let cadence = &self.plausibility.cadence;
         let pauses = self.window.pauses(inputs, temperature_c, step_k.min(0.5), cadence.every_s());
         let heat_w = inputs.computer_w + inputs.element_w;
         match temperature_c.filter(|_| self.doubt.is_none()) {
@@ -127,7 +128,8 @@ impl Regulator {
             self.preheating.cancel();
             return order;
         }
-        let (spec, reading) = (&*self.spec, (inputs.seconds, self.plausibility.step_k()));
+        let spec = &*self.spec;
+        let reading = (inputs.seconds, self.plausibility.step_k());
         let mean_w =
             |seconds| mean_ahead_w(spec, targets, seconds, |limit_w| strongest_w(spec, inputs, limit_w));
         if let Some(ahead_w) = self.preheating.demand_w(targets, target_c, store, reading, mean_w)

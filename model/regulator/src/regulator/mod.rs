@@ -177,7 +177,8 @@ impl Regulator {
 
     /// Goes on with the element's cycle after an edit that has left the element and the sensor alone.
     pub fn continue_cycle_of(&mut self, before: &Self) {
-        let (old, new) = (&before.spec, &self.spec);
+        let old = &before.spec;
+        let new = &self.spec;
         if old.heating.element == new.heating.element && old.sensor == new.sensor && old.heats == new.heats {
             self.element = before.element.continued();
         }

@@ -95,9 +95,10 @@ impl Regulator {
         let likely_c = room.likely_c(self.hidden_k());
         let losing_w = self.room.holding_w(aim_c) - self.room.sun_w();
         let is_short = losing_w.max(order.heat_w) > alone_w;
-        let is_on = match self.element.is_on() {
-            true => likely_c < aim_c + OFF_K,
-            false => likely_c <= aim_c - ON_K && is_short,
+        let is_on = if self.element.is_on() {
+            likely_c < aim_c + OFF_K
+        } else {
+            likely_c <= aim_c - ON_K && is_short
         };
         order.with_element_w = if is_on { both_w } else { 0.0 };
         if is_on || (losing_w > alone_w && likely_c < aim_c + 2.0 * OFF_K) {

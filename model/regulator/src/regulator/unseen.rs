@@ -75,7 +75,8 @@ impl Regulator {
     /// A fall of the reading calls for much heat. A slow sensor has not shown how fast the air follows that, and a coarse
     /// one takes days to show how little heat the room needs.
     fn warier_after(&self, change_k: f64, outdoor_c: Option<f64>, mut room: HeatStore) -> HeatStore {
-        let (is_young, has_fallen) = (self.balance.is_young(), change_k < -FALL_K);
+        let is_young = self.balance.is_young();
+        let has_fallen = change_k < -FALL_K;
         let has_dropped = is_drop(change_k, self.plausibility.step_k());
         if self.is_slow() && (has_dropped || is_young || self.is_blind(outdoor_c)) {
             let share = if has_dropped { 1.0 } else { 0.5 };

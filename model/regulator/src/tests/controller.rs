@@ -104,7 +104,8 @@ fn one_long_step_equals_many_short_ones() {
         loss_w_per_k: [8.0, 10.0],
         between_w_per_k: 90.0,
     };
-    let (mut long, mut short) = (two, two);
+    let mut long = two;
+    let mut short = two;
     long.step([300.0, 20.0], 3.0, 7200.0);
     // Explicit Euler steps, for comparison.
     for _ in 0..720_000 {

@@ -12,8 +12,8 @@ fn settled(spec: RadiatorSpec) -> Rig<'static> {
 #[test]
 fn one_bad_reading_changes_nothing_even_if_it_stands_for_an_hour() {
     for lie_c in [0.0, 35.0, 85.0, -127.0, f64::NAN] {
-        let (mut rig, mut twin) =
-            (settled(with_element(salon(), 1000.0)), settled(with_element(salon(), 1000.0)));
+        let mut rig = settled(with_element(salon(), 1000.0));
+        let mut twin = settled(with_element(salon(), 1000.0));
         let last_c = rig.decision.temperature_c;
         for _ in 0..60 {
             let lied =

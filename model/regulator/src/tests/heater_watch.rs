@@ -53,7 +53,8 @@ impl Watchers {
     }
 
     fn with_plug(host: &str) -> Self {
-        let (on, off) = (format!("http://{host}/on"), format!("http://{host}/off"));
+        let on = format!("http://{host}/on");
+        let off = format!("http://{host}/off");
         let switch = SwitchSpec::Http { on, off, body: None, token: None };
         let mut spec = salon();
         spec.heating.element =
@@ -75,7 +76,8 @@ impl Watchers {
                     |to: &NodeId| alive.contains(to) && !self.cut.contains(&(me.min(*to), me.max(*to)));
                 let answer = |to: NodeId| (to, Some(self.watches[&to].news(self.clock_ms(to))));
                 let answers = HeaterWatch::to_ask(&self.state, me).into_iter().filter(is_reached).map(answer);
-                let (answers, at_ms) = (answers.collect(), self.clock_ms(me));
+                let answers = answers.collect();
+                let at_ms = self.clock_ms(me);
                 let watch = self.watches.get_mut(&me).unwrap();
                 watch.hear(&self.state, at_ms, answers);
                 let duties = watch.duties(&self.state, me);

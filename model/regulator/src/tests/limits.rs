@@ -122,7 +122,8 @@ fn the_element_gives_the_rest_in_slow_cycles_also_on_a_tight_socket() {
         let mut rig = Rig::new(spec, 19.0);
         rig.around_c = -10.0;
         rig.hours(12);
-        let (mut switched, mut computer_w) = (Vec::new(), 0.0);
+        let mut switched = Vec::new();
+        let mut computer_w = 0.0;
         for minute in 0..1440 {
             let was_on = rig.decision.element_on;
             if rig.minute(|_| {}).element_on != was_on {

@@ -8,7 +8,9 @@ use crate::simulation::MassiveRoom;
 fn range_c(spec: &RadiatorSpec, hours: u64, step_ms: u64, report_minutes: u64, step_k: f64) -> (f64, f64) {
     let mut regulator = Regulator::new(spec, Memory::default());
     let mut room = MassiveRoom::new(19.0, (2e5, 8.0), (2.2e6, 10.0), 200.0);
-    let (mut read_c, mut heat_w, mut range) = (19.0, (0.0, 0.0), (f64::MAX, f64::MIN));
+    let mut read_c = 19.0;
+    let mut heat_w = (0.0, 0.0);
+    let mut range = (f64::MAX, f64::MIN);
     for unix_ms in (0..2 * hours * HOUR_MS).step_by(step_ms as usize) {
         if unix_ms.is_multiple_of(report_minutes * 60_000) {
             read_c = (room.air_c() / step_k).round() * step_k;

@@ -4,7 +4,8 @@ use super::*;
 
 /// The meter in every step of 2 s, which the radiators see 30 s late. Each takes what `takes` makes of its share.
 fn meter(sun_w: f64, among: usize, takes: impl Fn(usize, f64) -> f64) -> Vec<f64> {
-    let (mut shares, mut export) = (vec![0.0; among], vec![sun_w; 15]);
+    let mut shares = vec![0.0; among];
+    let mut export = vec![sun_w; 15];
     for step in 0..1800 {
         let mut taken_w = 0.0;
         for (place, share_w) in shares.iter_mut().enumerate() {

@@ -144,7 +144,8 @@ fn a_probe_that_has_slipped_out_does_not_boil_the_tank() {
 fn a_bath_that_empties_a_small_tank_is_no_fault_for_a_slow_sensor() {
     for report_minutes in [1, 10, 30, 60] {
         let mut rig = clean(with_element(tank(80.0, 300.0), 2000.0));
-        let (mut water, mut read_c) = (crate::simulation::Tank::new(80.0, 52.0, 1.1), 52.0);
+        let mut water = crate::simulation::Tank::new(80.0, 52.0, 1.1);
+        let mut read_c = 52.0;
         for minute in 0..720 {
             if (60..75).contains(&minute) {
                 water.draw(10.0, 10.0);

@@ -164,7 +164,8 @@ impl Primary {
         let prompt_ms = self.limits.flush_timeout_ms / PROMPT;
         let nodes: Vec<NodeId> = self.peers.keys().copied().collect();
         for node in nodes {
-            let (member, lost) = (self.config.in_sync.contains(&node), self.must_be_dropped(node));
+            let member = self.config.in_sync.contains(&node);
+            let lost = self.must_be_dropped(node);
             let Some(peer) = self.peers.get_mut(&node) else { continue };
             let was_joining = std::mem::take(&mut peer.joining);
             let Some(stream) = peer.stream.as_mut().filter(|stream| !member && stream.is_complete()) else {
@@ -208,7 +209,8 @@ impl Primary {
 
     fn propose(&mut self, proposed: Proposed) {
         let Proposed { node, join, set_was, .. } = proposed;
-        let (volume, epoch) = (self.volume.clone(), self.config.epoch);
+        let volume = self.volume.clone();
+        let epoch = self.config.epoch;
         let Some(peer) = self.peers.get_mut(&node) else { return };
         let command = if join {
             self.maybe_in = Some((node, set_was));

@@ -166,7 +166,8 @@ impl Primary {
             return Err(CannotServe::EpochUsed { epoch: config.epoch, promised: header.promised });
         }
         let last_change = image.marked.iter().map(|extent| (*extent, TAIL)).collect();
-        let (base, base_members) = (header.latest_position(), header.past.members);
+        let base = header.latest_position();
+        let base_members = header.past.members;
         let asks = image.opened_ms.is_some() && rules.ask_the_others;
         let doubt_until_ms = asks.then_some(now_ms + limits.doubt_ms);
         let mut local = LocalImage::new(image, TAIL, &limits, &rules);
@@ -304,9 +305,12 @@ impl Primary {
     /// Whether all members have everything and no other replica is connected, so that only pings, the lease and
     /// the next scrub depend on the time.
     fn is_settled(&self) -> bool {
-        let is_settled = |(node, peer): (&NodeId, &Peer)| match self.config.in_sync.contains(node) {
-            true => peer.stream.as_ref().is_some_and(|stream| stream.is_complete()),
-            false => peer.session.is_none(),
+        let is_settled = |(node, peer): (&NodeId, &Peer)| {
+            if self.config.in_sync.contains(node) {
+                peer.stream.as_ref().is_some_and(|stream| stream.is_complete())
+            } else {
+                peer.session.is_none()
+            }
         };
         // A flush without changes is answered at once, and an idle volume gets two a second.
         let only_flushes_wait = self.waiting.iter().all(|(_, op)| matches!(op, DeviceOp::Flush));

@@ -108,8 +108,10 @@ impl Primary {
         let seq = self.seq;
         self.flushes.push_back(Flush { seq, request, detach, since_ms: self.now_ms });
         self.local.sync(seq);
-        let (all_durable, everywhere) = (self.local.clean, self.local.everywhere);
-        let (mut to, mut teach) = (Vec::new(), Vec::new());
+        let all_durable = self.local.clean;
+        let everywhere = self.local.everywhere;
+        let mut to = Vec::new();
+        let mut teach = Vec::new();
         for (node, peer) in &mut self.peers {
             if let (Some(session), Some(stream)) = (peer.session, peer.stream.as_mut())
                 && stream.is_complete()
@@ -126,7 +128,8 @@ impl Primary {
         }
         for (node, session) in teach {
             let noted = self.local.map().chain(self.local.marks()).collect();
-            let (line, replicas) = (self.local.header.line, Some(self.local.header.past.replicas));
+            let line = self.local.header.line;
+            let replicas = Some(self.local.header.past.replicas);
             self.send(node, session, Frame::Map { line, noted, replicas });
         }
         for (node, session) in to {

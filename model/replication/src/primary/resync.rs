@@ -175,8 +175,10 @@ impl Primary {
         marked: &[u64],
         noted: &Extents,
     ) {
-        let (epoch, extents) = (self.config.epoch, self.extents());
-        let (in_set, doubts) = (self.is_member(node), self.in_doubt() && self.rules.copy_when_sure);
+        let epoch = self.config.epoch;
+        let extents = self.extents();
+        let in_set = self.is_member(node);
+        let doubts = self.in_doubt() && self.rules.copy_when_sure;
         let behind = self.peers.get(&node).is_some_and(|peer| self.is_behind(peer, header));
         let Some(peer) = self.peers.get_mut(&node) else { return };
         if header.failed {

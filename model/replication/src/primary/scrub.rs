@@ -168,7 +168,9 @@ impl Primary {
 
     fn begin_pass(&mut self, asked: bool) {
         let compared = self.config.replicas.keys().copied().collect();
-        let (extents, began_ms, now_ms) = (self.extents(), self.wall_ms(), self.now_ms);
+        let extents = self.extents();
+        let began_ms = self.wall_ms();
+        let now_ms = self.now_ms;
         let record = &mut self.scrub.record;
         record.pass += 1;
         (record.running, record.asked, record.next, record.extents) = (true, asked, 0, extents);
@@ -215,7 +217,8 @@ impl Primary {
             return self.pause_scrub();
         }
         self.drop_stuck_scrubs();
-        let (record, now_ms) = (&self.scrub.record, self.wall_ms());
+        let record = &self.scrub.record;
+        let now_ms = self.wall_ms();
         // A beginning in the future means that a clock was wrong.
         let due = record.pass == 0
             || now_ms >= record.began_ms.saturating_add(pace.pass_every_ms)
@@ -332,7 +335,9 @@ impl Primary {
 
     /// Drops scrubs and repairs that lost a replica or take too long, and begins them again later.
     fn drop_stuck_scrubs(&mut self) {
-        let (now, held, me) = (self.now_ms, self.scrub.held, self.me);
+        let now = self.now_ms;
+        let held = self.scrub.held;
+        let me = self.me;
         let peers = &self.peers;
         let gone = |node: &NodeId, session: u64| {
             *node != me && peers.get(node).is_none_or(|peer| peer.session != Some(session))

@@ -478,7 +478,8 @@ impl Secondary {
         let durable = if self.positioned { self.local.header.durable_seq } else { 0 };
         let Some(session) = &mut self.session else { return };
         session.unacked = (0, 0);
-        let (id, frames) = (session.id, session.frames);
+        let id = session.id;
+        let frames = session.frames;
         self.send(id, Frame::Ack { frames, durable });
     }
 
@@ -492,7 +493,8 @@ impl Secondary {
         let id = session.id;
         if !session.presented && idle {
             session.presented = true;
-            let (marked, noted) = (self.local.marks().collect(), self.local.map().collect());
+            let marked = self.local.marks().collect();
+            let noted = self.local.map().collect();
             let header = self.local.header.clone();
             let past = Some(header.past);
             let checkpoint = header.checkpoint.clone();

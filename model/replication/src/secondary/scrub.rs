@@ -47,7 +47,8 @@ impl Secondary {
     pub(super) fn send_fetched(&mut self) {
         let size = self.local.header.size_bytes;
         while let Some(session) = &mut self.session {
-            let (id, first) = (session.id, session.fetches.front().copied());
+            let id = session.id;
+            let first = session.fetches.front().copied();
             let Some((_, extent)) = first.filter(|(after, _)| self.local.stored_up_to(*after)) else {
                 return;
             };

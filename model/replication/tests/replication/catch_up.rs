@@ -210,7 +210,9 @@ fn read_again_max(cuts: u64) -> u64 {
 
 #[test]
 fn extents_that_were_rewritten_behind_the_checkpoint_are_not_read_again_after_each_cut() {
-    let (extents, copied, rewritten) = (60_000, 55_000, 50_000);
+    let extents = 60_000;
+    let copied = 55_000;
+    let rewritten = 50_000;
     for cut in [Cut::Link, Cut::Process] {
         let mut pair = Pair::before_a_first_copy(extents);
         pair.run_until_cut(copied);

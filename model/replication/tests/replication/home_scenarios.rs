@@ -145,7 +145,8 @@ fn after_a_promotion_the_newer_replica_is_set_aside() {
     let epoch_was = home.epoch_of_service();
     home.apply(Command::Stop { service: mail(), epoch_was, next: None, reason: StopReason::Requested });
     home.apply(Command::Stopped { service: mail(), epoch_was, node: 1 });
-    let (epoch, set_was) = (home.volume().epoch, home.volume().set_version);
+    let epoch = home.volume().epoch;
+    let set_was = home.volume().set_version;
     home.accept_loss(2);
     let promoted =
         home.apply(Command::Promote { volume: box_volume(), epoch, set_was, node: 2, positions: [].into() });

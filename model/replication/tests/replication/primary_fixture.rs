@@ -131,7 +131,8 @@ impl PrimaryFixture {
     /// A replica's session has the number of its radiator.
     pub fn connect(&mut self, node: NodeId, image: Image) {
         self.handle(PrimaryEvent::Connected { replica: node, session: node });
-        let (marked, noted) = (image.marked.into_iter().collect(), image.noted.into_iter().collect());
+        let marked = image.marked.into_iter().collect();
+        let noted = image.noted.into_iter().collect();
         let past = Some(image.header.past);
         let checkpoint = image.header.checkpoint.clone();
         self.receive(node, Frame::Present { header: image.header, marked, noted, past, checkpoint });

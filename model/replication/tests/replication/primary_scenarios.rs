@@ -63,7 +63,8 @@ fn a_silent_member_is_dropped_through_raft_first_then_the_flush_is_answered() {
     bench.wait(400);
     bench.acknowledge(2);
     bench.wait(100);
-    let (volume, passed_over_at) = (crate::primary_fixture::name(), None);
+    let volume = crate::primary_fixture::name();
+    let passed_over_at = None;
     let drop = Command::DropFromSet { volume, epoch: EPOCH, set_was: 10, node: 3, passed_over_at };
     assert_eq!(bench.proposed(), [drop]);
     assert_eq!(bench.replies(flush), NOT_YET, "proposed is not applied");
@@ -423,7 +424,8 @@ fn opened(node: NodeId) -> Image {
 
 #[test]
 fn after_a_power_cut_members_get_their_full_time_to_connect() {
-    let (config, image) = (config(&[1, 2], &[1, 2]), opened(1));
+    let config = config(&[1, 2], &[1, 2]);
+    let image = opened(1);
     let (active, _) =
         Primary::start(1, &name(), &config, image, 1_000_000, Limits::default(), 200_000).unwrap();
     assert!(active.in_doubt(), "nobody could be heard before");

@@ -41,7 +41,9 @@ impl SecondaryFixture {
 
     /// A `Hello` with a device of this size.
     pub fn hello_of(&mut self, session: u64, epoch: u64, size_bytes: u64) -> Vec<SecondaryEffect> {
-        let (version, volume, replica) = (WIRE_VERSION, name(), id_of(2));
+        let version = WIRE_VERSION;
+        let volume = name();
+        let replica = id_of(2);
         self.handle(session, Frame::Hello { version, volume, epoch, active: 1, replica, size_bytes })
     }
 }

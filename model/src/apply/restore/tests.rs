@@ -129,7 +129,8 @@ fn each_undo_says_which_files_are_in_use_and_which_would_be_deleted() {
 fn the_end_of_a_restore_names_its_friend_and_date() {
     let mut state = serving_home(3, 1);
     order(&mut state, RestoreOrder::Begin { wish: wish(Some("box/marie")) });
-    let (friend, snapshot) = ("alice".parse().unwrap(), "0123abcd".into());
+    let friend = "alice".parse().unwrap();
+    let snapshot = "0123abcd".into();
     let source =
         crate::restore::RestoreSource { friend, snapshot, made_ms: 1_795_629_600_000, remarks: vec![] };
     refused(order(&mut state, RestoreOrder::Chosen { number: 2, source: source.clone() }), "is over");
@@ -191,7 +192,8 @@ fn an_impossible_restore_ends_and_its_reason_stays_until_the_next_one() {
 
 #[test]
 fn backups_go_on_until_files_are_exchanged_and_are_marked_with_the_first_restore_of_the_same_files() {
-    let (mut state, subject) = (serving_home(3, 2), crate::backup::Subject::Service(mail()));
+    let mut state = serving_home(3, 2);
+    let subject = crate::backup::Subject::Service(mail());
     let mark_after = |path| {
         order(&mut state, RestoreOrder::Begin { wish: wish(path) });
         assert!(!state.pauses_backups(&mail()));

@@ -26,7 +26,8 @@ fn images(service: &ServiceSpec) -> BTreeMap<&str, &str> {
 
 /// A new part with a new image counts too, if it has another tag of an image of the app, or replaces a part.
 fn image_changes(was: &ServiceSpec, now: &ServiceSpec) -> Vec<ImageChange> {
-    let (had, has) = (images(was), images(now));
+    let had = images(was);
+    let has = images(now);
     let is_among = |image: &str, all: &BTreeMap<&str, &str>| all.values().any(|it| is_same_image(it, image));
     let replaced = had.iter().find(|(part, old)| !has.contains_key(*part) && !is_among(old, &has));
     let change = |(part, new): (&&str, &&str)| {
@@ -35,7 +36,9 @@ fn image_changes(was: &ServiceSpec, now: &ServiceSpec) -> Vec<ImageChange> {
             None if is_among(new, &had) => return None,
             None => had.values().find(|old| is_same_repository(old, new)).or(replaced.map(|(_, old)| old))?,
         };
-        let (part, old, new) = ((*part).to_owned(), (*old).to_owned(), (*new).to_owned());
+        let part = (*part).to_owned();
+        let old = (*old).to_owned();
+        let new = (*new).to_owned();
         (!is_same_image(&old, &new)).then_some(ImageChange { part, old, new })
     };
     has.iter().filter_map(change).collect()

@@ -149,7 +149,8 @@ fn it_does_not_go_back_long_after_the_switch() {
 #[test]
 fn a_report_counts_once_and_only_from_the_present_epoch() {
     let mut state = after_stages("db", &[StageResult::Done, taken()]);
-    let (bad, good) = (report(&state, failed()), report(&state, StageResult::Done));
+    let bad = report(&state, failed());
+    let good = report(&state, StageResult::Done);
     let mut moved = state.clone();
     moved.services.get_mut(&mail()).unwrap().epoch = 2;
     let late = moved.apply(&Proposal { at_ms: AT, command: bad.clone() });

@@ -7,7 +7,8 @@ use std::collections::BTreeMap;
 
 /// The file's first document, with its aliases resolved. Every single value is a string.
 pub fn compose_as_json(name: &str, text: &str) -> Result<serde_json::Value, SpecErrors> {
-    let (mut marks, mut findings) = (YamlMarks::default(), Findings::default());
+    let mut marks = YamlMarks::default();
+    let mut findings = Findings::default();
     match documents(name, text, &mut marks, &mut findings) {
         Some(all) if findings.problems.is_empty() => {
             Ok(all.first().map(|root| json(root, &marks)).unwrap_or_default())

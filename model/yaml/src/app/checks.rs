@@ -50,7 +50,8 @@ pub(crate) fn check(services: &BTreeMap<ServiceName, Draft>, volumes: usize, fin
     }
     let all_bytes = sizes.iter().fold(0usize, |sum, (bytes, ..)| sum.saturating_add(*bytes));
     if let Some((_, name, place)) = sizes.into_iter().max().filter(|_| all_bytes > STORED_MAX_BYTES) {
-        let (all, most) = (size_text(all_bytes as u64), size_text(STORED_MAX_BYTES as u64));
+        let all = size_text(all_bytes as u64);
+        let most = size_text(STORED_MAX_BYTES as u64);
         findings
             .error(
                 place,

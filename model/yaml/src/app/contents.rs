@@ -42,7 +42,8 @@ pub(super) fn place(
         let arrival = if matches!(origin, Origin::Text(_)) { Arrival::File } else { Arrival::Empty };
         contents.entry(at.to_string()).or_insert(Content { origin, read_only: true, arrival });
     };
-    let (mut written, mut configs): (Vec<String>, Vec<String>) = (Vec::new(), Vec::new());
+    let mut written: Vec<String> = Vec::new();
+    let mut configs: Vec<String> = Vec::new();
     for (name, MountDraft { source, target, read_only, place }) in mounts {
         let source = match source {
             DraftSource::Settled(source) => source,
@@ -97,7 +98,8 @@ pub(super) fn place(
 /// `volumes_from:`. A part's own mounts win, then those of the last one that it names.
 pub(super) fn inherit_mounts(name: &str, drafts: &mut BTreeMap<PartName, PartDraft>) {
     let Some(draft) = drafts.get(name) else { return };
-    let (mut mounts, mut sources) = (draft.spec.mounts.clone(), Vec::new());
+    let mut mounts = draft.spec.mounts.clone();
+    let mut sources = Vec::new();
     for (other, read_only) in draft.volumes_from.iter().rev() {
         let Some(source) = drafts.get(other) else { continue };
         sources.insert(0, (other.clone(), *read_only));
@@ -120,7 +122,8 @@ pub(super) fn written_env_files(
     project: &ComposeProject<'_>,
     former: Option<&AppSpec>,
 ) -> Vec<FoundCaveat> {
-    let (app, mut env_files) = (&entry.name, project.env_files_of_parts.take());
+    let app = &entry.name;
+    let mut env_files = project.env_files_of_parts.take();
     let had_mount = |target: &str| {
         let mut mounts = former.iter().flat_map(|app| app.parts.values()).flat_map(|part| &part.mounts);
         mounts.any(|mount| mount.path == target && !mount.read_only)
@@ -135,9 +138,10 @@ pub(super) fn written_env_files(
     for (part, draft) in drafts {
         for mount in draft.mounts.iter().filter(|mount| !mount.read_only) {
             let Some(path) = path_of(mount).filter(|path| env_files.remove(&path.whole)) else { continue };
-            let fetch = match is_on_host(path) {
-                true => "take the file from the app's radiator".to_owned(),
-                false => format!("run `thermidor cp {app}/{part}:{} {}`", mount.target, path.whole),
+            let fetch = if is_on_host(path) {
+                "take the file from the app's radiator".to_owned()
+            } else {
+                format!("run `thermidor cp {app}/{part}:{} {}`", mount.target, path.whole)
             };
             found.push(FoundCaveat {
                 caveat: Caveat::FixedEnvFile,

@@ -14,11 +14,10 @@ pub(super) fn is_image_of(image: Option<&str>, program: &str) -> bool {
 
 /// What to do about a service that asks for the socket without consent.
 pub(super) fn socket_help(image: Option<&str>) -> String {
-    let instead = match is_image_of(image, "watchtower") {
-        true => {
-            ". Watchtower skips the home's apps: give them `auto_update: true` instead, which needs no socket"
-        }
-        false => "",
+    let instead = if is_image_of(image, "watchtower") {
+        ". Watchtower skips the home's apps: give them `auto_update: true` instead, which needs no socket"
+    } else {
+        ""
     };
     format!(
         "that makes it root on every radiator on which it runs; to allow it write `docker_socket: {SOCKET_CONSENT}` at \

@@ -165,9 +165,10 @@ fn variables(fields: &mut Fields<'_>, findings: &mut Findings) -> Variables {
     let mut variables = Variables::new();
     for (key, node) in given.take_all() {
         let Some(value) = text(node, &given.at(&key.text), findings) else { continue };
-        let value = match value.starts_with("secret:") {
-            true => secret_name(value, node.place, findings).map(|name| secret_marker(&name)),
-            false => Some(value.to_string()),
+        let value = if value.starts_with("secret:") {
+            secret_name(value, node.place, findings).map(|name| secret_marker(&name))
+        } else {
+            Some(value.to_string())
         };
         variables.extend(value.map(|value| (key.text.clone(), value)));
     }

@@ -41,7 +41,8 @@ pub(super) fn load<'a>(
     let from_home = |given: &[(String, Place)]| -> Vec<(String, Place)> {
         given.iter().map(|(path, place)| (project.without_tilde(path), *place)).collect()
     };
-    let (mut files, env_files) = (from_home(&entry.files), from_home(&entry.env_files));
+    let mut files = from_home(&entry.files);
+    let env_files = from_home(&entry.env_files);
     let (first, place) = files.first()?.clone();
     let is_folder = files.len() == 1
         && !first.ends_with(".yaml")

@@ -120,7 +120,8 @@ fn named_volume(
 ) -> Option<DraftSource> {
     let key = line.source.as_str();
     let mut fields = project.definition("volumes", key, line.place, findings)?;
-    let (path, place) = (fields.path.clone(), fields.place);
+    let path = fields.path.clone();
+    let place = fields.place;
     let (is_external, name) = external(&mut fields, findings);
     if let Some((driver, place)) = placed_word(&mut fields, "driver", findings).filter(|(d, _)| d != "local")
     {
@@ -236,7 +237,8 @@ fn file_source(
     findings: &mut Findings,
 ) -> Option<DraftSource> {
     let mut fields = project.definition(section, name, place, findings)?;
-    let (path, place) = (fields.path.clone(), fields.place);
+    let path = fields.path.clone();
+    let place = fields.place;
     let (is_external, _) = external(&mut fields, findings);
     let file = placed_word(&mut fields, "file", findings);
     let variable = placed_word(&mut fields, "environment", findings);

@@ -52,7 +52,8 @@ impl ActiveApp<'_, '_> {
             findings.sum_up(key.place, LEFT_OUT, format!("{} (`profiles: [ {profile} ]`; {why})", key.text));
         };
         let mut waiting: Vec<(Key, PartDraft)> = Vec::new();
-        let (mut added, mut unlisted) = (OwnContents::new(), Vec::<Key>::new());
+        let mut added = OwnContents::new();
+        let mut unlisted = Vec::<Key>::new();
         for (key, node) in services {
             match self.read(&key, node, &drafts, &mut added) {
                 Ok(draft) => waiting.push((key, draft)),
@@ -103,7 +104,8 @@ impl ActiveApp<'_, '_> {
         active: &BTreeMap<PartName, PartDraft>,
         added: &mut OwnContents,
     ) -> Result<PartDraft, NotRunnable> {
-        let (mut findings, mut networks) = (Findings::default(), BTreeMap::new());
+        let mut findings = Findings::default();
+        let mut networks = BTreeMap::new();
         refuse_secrets_of_service(&mut node, &mut findings);
         let draft =
             part::read(key, &node, self.entry, self.project, self.names, &mut networks, &mut findings);
@@ -178,7 +180,8 @@ impl ActiveApp<'_, '_> {
         let found =
             self.spec.contents.iter().find_map(|(place, active)| match (&active.origin, &content.origin) {
                 (Origin::Path(outer), Origin::Path(path)) => {
-                    let (outer, path) = (self.project.whole(outer), self.project.whole(path));
+                    let outer = self.project.whole(outer);
+                    let path = self.project.whole(path);
                     below(&outer, &path).map(|rest| clean(&format!("{place}/{rest}")))
                 }
                 _ => (place == at).then(|| at.to_owned()),

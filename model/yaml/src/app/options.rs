@@ -61,7 +61,8 @@ pub(super) fn read(
             options.devices.push(device);
         } else if device.host.contains('=') {
             // A name of the Container Device Interface: `nvidia.com/gpu=all`.
-            let (driver, device_ids) = (Some("cdi".to_string()), vec![device.host]);
+            let driver = Some("cdi".to_string());
+            let device_ids = vec![device.host];
             options.device_requests.push(DeviceRequestSpec { driver, device_ids, ..Default::default() });
         } else {
             findings

@@ -31,9 +31,10 @@ impl PartNames {
         findings: &mut Findings,
     ) -> Option<Self> {
         let listed = project.own.variables.get("COMPOSE_PROFILES").map_or("", String::as_str);
-        let wanted: Vec<&str> = match entry.profiles.is_empty() {
-            true => listed.split(',').map(str::trim).collect(),
-            false => entry.profiles.iter().map(|(name, _)| name.as_str()).collect(),
+        let wanted: Vec<&str> = if entry.profiles.is_empty() {
+            listed.split(',').map(str::trim).collect()
+        } else {
+            entry.profiles.iter().map(|(name, _)| name.as_str()).collect()
         };
         let services = get(&project.root, "services").map(entries).unwrap_or_default();
         if services.is_empty() {

@@ -155,9 +155,12 @@ fn refuse_misplaced_secrets(root: &mut Node, findings: &mut Findings) {
 
 /// A part may run the image that another one builds.
 fn share_builds(drafts: &mut BTreeMap<PartName, PartDraft>) {
-    let with_tag = |image: &str| match image.rsplit('/').next().is_some_and(|last| last.contains(':')) {
-        true => image.to_string(),
-        false => format!("{image}:latest"),
+    let with_tag = |image: &str| {
+        if image.rsplit('/').next().is_some_and(|last| last.contains(':')) {
+            image.to_string()
+        } else {
+            format!("{image}:latest")
+        }
     };
     let built: BTreeMap<_, _> = drafts
         .values()

@@ -81,7 +81,8 @@ pub(super) fn publish(
     let mut all: Vec<(AppPort, Place)> = Vec::new();
     for (name, draft) in drafts {
         let obstacle = obstacle(&draft.spec.network, networks);
-        let (mut said, mut taken) = (BTreeSet::new(), BTreeSet::new());
+        let mut said = BTreeSet::new();
+        let mut taken = BTreeSet::new();
         for port in &draft.ports {
             let kind = reach(port);
             let change = changes
@@ -164,9 +165,12 @@ pub(super) fn publish(
 
 /// The line of home.yaml that publishes these of the `written` ports, each at a number that is not `taken`.
 fn publishing_line(ports: &[FilePort], written: &[FilePort], taken: &mut BTreeSet<u16>) -> String {
-    let (mut keys, mut changes) = (BTreeSet::new(), Vec::new());
+    let mut keys = BTreeSet::new();
+    let mut changes = Vec::new();
     for range in ports.chunk_by(|a, b| a.place == b.place && number(a) < number(b)) {
-        let (ip, first, last) = (range[0].ip, number(&range[0]), number(&range[range.len() - 1]));
+        let ip = range[0].ip;
+        let first = number(&range[0]);
+        let last = number(&range[range.len() - 1]);
         let numbers = if first == last { first.to_string() } else { format!("{first}-{last}") };
         let is_ambiguous = written
             .iter()

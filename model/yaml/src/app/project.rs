@@ -138,9 +138,10 @@ impl<'a> ComposeProject<'a> {
 
     pub fn machine_path(&self, written: &str, place: Place) -> MachinePath {
         let origin = self.path(written, place);
-        let at = match is_rooted(written) {
-            true => place_of_rooted(&origin),
-            false => place_of_relative(&self.own.folder, &origin),
+        let at = if is_rooted(written) {
+            place_of_rooted(&origin)
+        } else {
+            place_of_relative(&self.own.folder, &origin)
         };
         let unset = self.unset_in_sources.get(&place).cloned().unwrap_or_default();
         MachinePath { whole: self.whole(&origin), is_absolute: written.starts_with('/'), origin, at, unset }

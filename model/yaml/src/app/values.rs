@@ -175,7 +175,8 @@ pub(super) fn duration(fields: &mut Fields<'_>, key: &str, findings: &mut Findin
 /// `80`, or `8000-8010`.
 pub(crate) fn port_range(given: &str) -> Option<RangeInclusive<u16>> {
     let (first, last) = given.split_once('-').unwrap_or((given, given));
-    let (first, last) = (first.trim().parse::<u16>().ok()?, last.trim().parse::<u16>().ok()?);
+    let first = first.trim().parse::<u16>().ok()?;
+    let last = last.trim().parse::<u16>().ok()?;
     (first > 0 && first <= last).then_some(first..=last)
 }
 

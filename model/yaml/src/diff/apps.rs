@@ -177,7 +177,8 @@ fn part_fields(what: &str, was: &PartSpec, now: &PartSpec, own: &'static str, ou
     out.field(format!("{what}.image"), image(was), image(now), APP_RESTARTS);
     by_name(&format!("{what}.environment"), &was.environment, &now.environment, |_| own, out);
     set(format!("{what}.ports"), &was.ports, &now.ports, port_text, "", out);
-    let (had, has) = (&was.options.devices, &now.options.devices);
+    let had = &was.options.devices;
+    let has = &now.options.devices;
     for gone in had.iter().filter(|device| !has.contains(device)) {
         out.remove(format!("{what}.devices"), device_text(gone), APP_RESTARTS);
     }

@@ -110,7 +110,8 @@ impl Difference {
         to: impl Into<String>,
         consequence: impl Into<String>,
     ) {
-        let (what, consequence) = (what.into(), consequence.into());
+        let what = what.into();
+        let consequence = consequence.into();
         // The URL of a sensor or a plug may have a password.
         let [from, to] =
             [from.into(), to.into()].map(|text| thermidor_model::spec::masks::with_bare_urls(&text));

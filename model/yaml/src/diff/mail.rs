@@ -18,7 +18,8 @@ pub(super) fn compare(path: &str, was: &MailSpec, now: &MailSpec, out: &mut Diff
     shared_addresses(path, was, now, out);
     quota(what("quota"), was.features.quota_bytes, now.features.quota_bytes, out);
     send_limit(what("send_limit"), was.features.send_limit, now.features.send_limit, out);
-    let (from, to) = (exact_size_text(was.message_max_bytes), exact_size_text(now.message_max_bytes));
+    let from = exact_size_text(was.message_max_bytes);
+    let to = exact_size_text(now.message_max_bytes);
     out.field(what("message_max"), from, to, "");
     dots_in_folders(what("dots_in_folders"), was.features.dots_in_folders, now.features.dots_in_folders, out);
     let certificate = |mail: &MailSpec| match &mail.certificate {
@@ -141,7 +142,8 @@ fn dots_in_folders(what: String, was: bool, now: bool, out: &mut Difference) {
 }
 
 fn shared_addresses(path: &str, was: &MailSpec, now: &MailSpec, out: &mut Difference) {
-    let (before, after) = (&was.features, &now.features);
+    let before = &was.features;
+    let after = &now.features;
     for alias in before.aliases.keys().chain(after.aliases.keys()).collect::<BTreeSet<_>>() {
         let to = |features: &MailFeatures| features.aliases.get(alias).map(listed).unwrap_or_default();
         let consequence = if after.aliases.contains_key(alias) { String::new() } else { mail_to(alias, now) };

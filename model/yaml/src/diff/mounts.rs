@@ -21,7 +21,8 @@ pub(super) fn hidden_files(old: Option<&HomeSpec>, new: &HomeSpec, state: &State
     let mut refusals = Vec::new();
     for (name, service) in &new.services {
         for mount in service.volumes.iter().filter(|mount| is_hidden(mount)) {
-            let (path, volume) = (&mount.path, &mount.volume);
+            let path = &mount.path;
+            let volume = &mount.volume;
             refusals.push(format!(
                 "`services.{name}.volumes`: the files at {path} are in the root of {volume}: remove `subpath` to go on \
                  with them, or use another volume"

@@ -16,9 +16,10 @@ pub fn separate_networks(spec: &mut HomeSpec, state: &State, plan: &mut Differen
         let is_shared = was.is_some_and(|was| !was.own_network);
         service.own_network = changes || !is_shared;
         if is_shared && changes {
-            let loss = match service.reaches_lan() {
-                true => "other services only at their published ports",
-                false => "only the internet and published ports; `lan: true` keeps the LAN open",
+            let loss = if service.reaches_lan() {
+                "other services only at their published ports"
+            } else {
+                "only the internet and published ports; `lan: true` keeps the LAN open"
             };
             let memory = match service.memory_max_bytes {
                 Some(_) => "",

@@ -81,7 +81,8 @@ fn web(path: &str, was: &WebSpec, now: &WebSpec, out: &mut Difference) {
         [("email", web.email.clone()), ("acme", web.acme.clone()), ("acme_root", root)]
     };
     for ((key, from), (_, to)) in fields(was).into_iter().zip(fields(now)) {
-        let (from, to) = (from.unwrap_or_default(), to.unwrap_or_default());
+        let from = from.unwrap_or_default();
+        let to = to.unwrap_or_default();
         out.field(format!("{path}.{key}"), from, to, "open connections to all sites end");
     }
     let [from, to] = [was, now].map(|web| Vec::from_iter(web.closed_names.iter().cloned()).join(", "));

@@ -9,7 +9,8 @@ use thermidor_model::{RadiatorName, ServiceName, State};
 type Group<'a> = BTreeSet<&'a ServiceName>;
 
 pub(super) fn of_home(old: Option<&HomeSpec>, new: &HomeSpec, state: &State, out: &mut Difference) {
-    let (before, now) = (old.map(HomeSpec::groups).unwrap_or_default(), new.groups());
+    let before = old.map(HomeSpec::groups).unwrap_or_default();
+    let now = new.groups();
     let bonds = new.bonds();
     for group in &now {
         let limit = limit(new, state, group);

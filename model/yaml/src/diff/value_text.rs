@@ -25,14 +25,20 @@ pub(super) fn sensor(sensor: &SensorSpec) -> String {
         }
         SensorSpec::Command { argv, stale_s } => format!("command {}, {}", line(argv), valid(stale_s)),
         SensorSpec::File { path, stale_s } => format!("file {path}, {}", valid(stale_s)),
-        SensorSpec::Mqtt { topic, path, stale_s } => match path.is_empty() {
-            true => format!("mqtt {topic}, {}", valid(stale_s)),
-            false => format!("{path} of mqtt {topic}, {}", valid(stale_s)),
-        },
-        SensorSpec::Hwmon { chip, input } => match input.is_empty() {
-            true => format!("hwmon {chip}"),
-            false => format!("{input} of hwmon {chip}"),
-        },
+        SensorSpec::Mqtt { topic, path, stale_s } => {
+            if path.is_empty() {
+                format!("mqtt {topic}, {}", valid(stale_s))
+            } else {
+                format!("{path} of mqtt {topic}, {}", valid(stale_s))
+            }
+        }
+        SensorSpec::Hwmon { chip, input } => {
+            if input.is_empty() {
+                format!("hwmon {chip}")
+            } else {
+                format!("{input} of hwmon {chip}")
+            }
+        }
         SensorSpec::Thermal { zone } => format!("thermal {zone}"),
         SensorSpec::Converted { sensor: inner, factor, offset } => {
             let conversion =
@@ -67,9 +73,8 @@ pub(super) fn line(words: &[String]) -> String {
         return "[]".into();
     }
     let plain = |c: char| c.is_alphanumeric() || "-_./:=,@%+".contains(c);
-    let word = |word: &String| match !word.is_empty() && word.chars().all(plain) {
-        true => word.clone(),
-        false => format!("{word:?}"),
+    let word = |word: &String| {
+        if !word.is_empty() && word.chars().all(plain) { word.clone() } else { format!("{word:?}") }
     };
     words.iter().map(word).collect::<Vec<_>>().join(" ")
 }

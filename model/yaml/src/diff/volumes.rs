@@ -43,7 +43,8 @@ fn volume_fields(name: &VolumeName, was: &VolumeSpec, now: &VolumeSpec, out: &mu
     // A size that was reached can't be taken back: see the refusals.
     let grows = if now.size_bytes > was.size_bytes { "it grows" } else { "it has not grown to the old size" };
     out.field(what("size"), exact_size_text(was.size_bytes), exact_size_text(now.size_bytes), grows);
-    let (from, to) = (was.replicas.to_string(), now.replicas.to_string());
+    let from = was.replicas.to_string();
+    let to = now.replicas.to_string();
     match was.replicas.saturating_sub(now.replicas) {
         0 => out.field(what("replicas"), from, to, "its data is copied"),
         1 => out.lose(what("replicas"), from, to, "one copy of its data is deleted"),

@@ -33,7 +33,8 @@ pub(super) fn read(
     let given = fields.need("key", "secret:mail/certificate-key", findings);
     let given = given.and_then(|n| Some((n, non_empty_text(n, "certificate.key", findings)?)));
     fields.finish(&["chain", "key"], findings);
-    let (chain_pem, (key_node, given)) = (chain_pem?, given?);
+    let chain_pem = chain_pem?;
+    let (key_node, given) = given?;
     if given.starts_with("secret:") {
         let name = secret_name(given, key_node.place, findings)?;
         return Some(CertificateSpec { chain_pem, key: name, key_file: None });

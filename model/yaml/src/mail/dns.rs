@@ -64,9 +64,11 @@ fn named_provider(node: &Node, path: &str, findings: &mut Findings) -> Option<Op
 }
 
 fn provider_keys(provider: &Provider, fields: &mut Fields<'_>, findings: &mut Findings) -> DnsProviderSpec {
-    let (mut values, mut secrets) = (BTreeMap::new(), BTreeMap::new());
+    let mut values = BTreeMap::new();
+    let mut secrets = BTreeMap::new();
     for key in provider.keys {
-        let (path, example) = (fields.at(key.name), key.example);
+        let path = fields.at(key.name);
+        let example = key.example;
         let node =
             if key.required { fields.need(key.name, example, findings) } else { fields.take(key.name) };
         let Some(node) = node else { continue };
@@ -86,7 +88,8 @@ fn provider_keys(provider: &Provider, fields: &mut Fields<'_>, findings: &mut Fi
 }
 
 fn addresses(fields: &mut Fields<'_>, findings: &mut Findings) -> Vec<IpAddr> {
-    let (path, mut read) = (fields.at("addresses"), Vec::new());
+    let path = fields.at("addresses");
+    let mut read = Vec::new();
     for (given, place) in fields.take_texts("addresses", findings) {
         match given.trim().parse::<IpAddr>().ok().filter(|ip| !ip.is_unspecified() && !ip.is_multicast()) {
             Some(ip) if read.contains(&ip) => {

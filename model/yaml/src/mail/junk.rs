@@ -36,7 +36,8 @@ fn list(
     has_filter: bool,
     findings: &mut Findings,
 ) -> BTreeSet<String> {
-    let (path, mut read) = (fields.at(key), BTreeSet::new());
+    let path = fields.at(key);
+    let mut read = BTreeSet::new();
     let Some(node) = fields.take(key) else { return read };
     let entries = items(node, &path, findings);
     if entries.len() > ENTRIES_MAX {

@@ -133,7 +133,8 @@ fn host_name(node: &Node, path: &str, findings: &mut Findings) -> Option<String>
 }
 
 fn other_domains(fields: &mut Fields<'_>, first: Option<&str>, findings: &mut Findings) -> BTreeSet<String> {
-    let (path, mut read) = (fields.at("domains"), BTreeSet::new());
+    let path = fields.at("domains");
+    let mut read = BTreeSet::new();
     for item in fields.take_items("domains", findings) {
         let Some(domain) = host_name(item, &path, findings) else { continue };
         if first == Some(domain.as_str()) {
@@ -149,7 +150,8 @@ fn other_domains(fields: &mut Fields<'_>, first: Option<&str>, findings: &mut Fi
 
 /// Whether they are friends is checked against the home's state.
 fn friends(fields: &mut Fields<'_>, key: &str, findings: &mut Findings) -> BTreeSet<HomeName> {
-    let (path, mut read) = (fields.at(key), BTreeSet::new());
+    let path = fields.at(key);
+    let mut read = BTreeSet::new();
     for (given, place) in fields.take_texts(key, findings) {
         if name::<HomeName>(given, place, findings).is_some_and(|friend| !read.insert(friend)) {
             findings.error(place, format!("`{path}` names {given} twice")).help("keep one of them");

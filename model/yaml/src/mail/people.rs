@@ -38,7 +38,8 @@ pub(super) fn read(
     findings: &mut Findings,
 ) -> BTreeMap<String, MailAccountSpec> {
     let mut book = AddressBook { domains, claims: Vec::new() };
-    let (path, mut accounts) = (fields.at("accounts"), BTreeMap::new());
+    let path = fields.at("accounts");
+    let mut accounts = BTreeMap::new();
     let declared = entries(fields.take("accounts"), &path, findings);
     book.claims.extend(declared.iter().map(|(key, _)| AddressClaim {
         local: key.text.clone(),
@@ -73,7 +74,8 @@ fn quota(fields: &mut Fields<'_>, findings: &mut Findings) -> Option<u64> {
 
 /// `none` is read as 0. The number 0 is refused, because it could also mean that nothing may be sent.
 fn send_limit(fields: &mut Fields<'_>, findings: &mut Findings) -> Option<u32> {
-    let (node, path) = (fields.take("send_limit")?, fields.at("send_limit"));
+    let node = fields.take("send_limit")?;
+    let path = fields.at("send_limit");
     let given = text(node, &path, findings)?.trim();
     if given == "none" {
         return Some(0);
@@ -210,9 +212,10 @@ impl AddressBook<'_> {
             other.local == local && (other.domain.is_none() || domain.is_none() || other.domain == domain)
         };
         if let Some(other) = self.claims.iter().find(clashes) {
-            let help = match other.domain == domain {
-                true => "an address can belong to only one account; `aliases:` beside `accounts:` shares one",
-                false => "a name without @ counts in every domain: write whole addresses in both places",
+            let help = if other.domain == domain {
+                "an address can belong to only one account; `aliases:` beside `accounts:` shares one"
+            } else {
+                "a name without @ counts in every domain: write whole addresses in both places"
             };
             findings
                 .error(place, format!("`{path}`: the alias `{given}` is taken by {}", other.owner))

@@ -103,9 +103,11 @@ fn address(node: &Node, path: &str, findings: &mut Findings) -> Option<(String, 
 }
 
 fn login(fields: &mut Fields<'_>, findings: &mut Findings) -> Option<RelayLogin> {
-    let (user, given) = (fields.take("user"), fields.take("password"));
+    let user = fields.take("user");
+    let given = fields.take("password");
     let password = given.and_then(|n| password(n, &fields.at("password"), "mail/relay", findings));
-    let (path, user_path) = (&fields.path, fields.at("user"));
+    let path = &fields.path;
+    let user_path = fields.at("user");
     match (user, given) {
         (Some(user), None) => {
             findings

@@ -198,9 +198,10 @@ fn dns_by_provider(_: &mut SchemaGenerator) -> Schema {
     for provider in PROVIDERS {
         let mut own = shape(provider.name);
         for key in provider.keys {
-            own["properties"][key.name] = match key.secret {
-                true => json!({ "type": "string", "pattern": "^secret:" }),
-                false => json!({ "type": ["string", "number"], "examples": [key.example] }),
+            own["properties"][key.name] = if key.secret {
+                json!({ "type": "string", "pattern": "^secret:" })
+            } else {
+                json!({ "type": ["string", "number"], "examples": [key.example] })
             };
         }
         let required = provider.keys.iter().filter(|key| key.required).map(|key| key.name);

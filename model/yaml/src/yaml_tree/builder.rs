@@ -79,7 +79,8 @@ impl<'t, 'f> TreeBuilder<'t, 'f> {
             block_scalar_eof_without_line_feed: matches!(dialect, Dialect::Compose(_)),
             emit_comments: false,
         };
-        let (parser, anchors) = (Parser::new_from_str_with_options(text, options), BTreeMap::new());
+        let parser = Parser::new_from_str_with_options(text, options);
+        let anchors = BTreeMap::new();
         Some(Self { text, file, dialect, parser, anchors, weight: 0, nodes: 0, aliases: 0, findings })
     }
 
@@ -89,7 +90,8 @@ impl<'t, 'f> TreeBuilder<'t, 'f> {
 
     /// The next event that begins or ends a value, or else the end of the text.
     pub fn event(&mut self) -> Option<(Event<'t>, Place)> {
-        let (text, file) = (self.text, self.file);
+        let text = self.text;
+        let file = self.file;
         for parsed in self.parser.by_ref() {
             match parsed {
                 Ok((event, span))
@@ -223,7 +225,8 @@ impl<'t, 'f> TreeBuilder<'t, 'f> {
     }
 
     fn mapping(&mut self, depth: usize) -> Option<Value> {
-        let (mut entries, mut merged) = (Vec::new(), Vec::new());
+        let mut entries = Vec::new();
+        let mut merged = Vec::new();
         let mut seen: BTreeMap<String, Place> = BTreeMap::new();
         loop {
             let (event, place) = self.event()?;

@@ -102,7 +102,8 @@ fn the_entry_in_home_yaml() {
 
 #[test]
 fn two_apps_do_not_share_a_port_of_one_protocol() {
-    let (tcp, udp) = (service("ports: [ '53-54:53-54' ]"), service("ports: [ '53-54:53-54/udp' ]"));
+    let tcp = service("ports: [ '53-54:53-54' ]");
+    let udp = service("ports: [ '53-54:53-54/udp' ]");
     let files = [("t.yml", tcp.as_str()), ("t2.yml", tcp.as_str()), ("u.yml", udp.as_str())];
     assert!(read("apps: { a: t.yml, b: u.yml }", &files).is_ok());
     one("apps: { a: t.yml, b: t2.yml }", &files, "t2.yml:2:", "a publishes 53 here: t.yml:2:");
@@ -184,7 +185,8 @@ fn a_variable_that_is_not_set_mounts_nothing_of_the_system() {
 
 #[test]
 fn the_example_of_a_missing_env_file_is_named() {
-    let (lines, words) = ("apps: { w: w }", "there is no .env, but w/.env.example");
+    let lines = "apps: { w: w }";
+    let words = "there is no .env, but w/.env.example";
     for keys in ["user: '${A:?}'", "volumes: [ '$A/:/a' ]", "volumes: [ '$A:/a' ]"] {
         one(lines, &[("w/compose.yaml", &service(keys)), ("w/.env.example", "")], "w/compose.yaml:2:", words);
     }

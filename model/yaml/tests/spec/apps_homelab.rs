@@ -86,7 +86,9 @@ fn an_external_volume_stays_on_its_nas_unless_the_app_has_data_for_it() {
         app(&(service("volumes: [ 'films:/films' ]") + "volumes: { films: { external: true } }"));
     let shares =
         BTreeMap::from([("films".to_owned(), BTreeMap::from([("type".to_owned(), "nfs".to_owned())]))]);
-    let (mut first, mut elsewhere, mut with_data) = (written.clone(), written.clone(), written.clone());
+    let mut first = written.clone();
+    let mut elsewhere = written.clone();
+    let mut with_data = written.clone();
     assert_eq!(first.adopt_nas_volumes(&shares, None, &BTreeMap::new()), ["films"]);
     assert!(
         first.contents.is_empty() && matches!(first.parts["a"].mounts[0].source, MountSource::Remote { .. })

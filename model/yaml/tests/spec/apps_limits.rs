@@ -4,7 +4,8 @@ use super::apps::{read, service};
 
 /// Empty if the file is accepted. `$A` and the file `b` have 64 KiB each.
 fn refusal(compose: &str) -> String {
-    let (env, other) = (format!("A=x\n{}", "A=$A$A\n".repeat(16)), "#".repeat(1 << 16));
+    let env = format!("A=x\n{}", "A=$A$A\n".repeat(16));
+    let other = "#".repeat(1 << 16);
     let files =
         [("w/compose.yaml", compose), ("w/.env", &env), ("w/b", &other), ("w/c", "C=$A"), ("w/empty", "")];
     read("apps: { w: w }", &files).err().map(|errors| errors.render(false)).unwrap_or_default()

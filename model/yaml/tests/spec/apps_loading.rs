@@ -98,7 +98,8 @@ fn instances_share_names_and_folders_but_not_ports_or_unnamed_volumes() {
     let (app, _) = app_with("", &[("wiki/compose.yaml", compose)]);
     assert_eq!(Vec::from_iter(app.parts.keys().cloned()), ["a", "a-2", "a-3", "b", "b-2"]);
     assert_eq!(Vec::from_iter(app.parts["b-2"].depends_on.keys().cloned()), ["a", "a-2", "a-3"]);
-    let (first, last) = (&app.parts["a"], &app.parts["a-3"]);
+    let first = &app.parts["a"];
+    let last = &app.parts["a-3"];
     assert_eq!(first.network, last.network);
     assert_eq!(app.ports().count(), 1);
     let shared = last.mounts.iter().filter(|mount| first.mounts.contains(mount));

@@ -68,7 +68,8 @@ fn a_spread_backup_needs_more_friends_than_it_was_cut_for() {
     let spread = |friends: &str| {
         spec(&format!("wiki: {{ image: x, backup: {{ every: 1h, spread: [{friends}] }} }}"), "")
     };
-    let (six, four) = (spread("a, b, c, d, e, f"), spread("a, b, c, d"));
+    let six = spread("a, b, c, d, e, f");
+    let four = spread("a, b, c, d");
     let mut state = State::default();
     assert_eq!(four.backup_refusals(&state), [""; 0]);
     let wiki = ServiceName::new("wiki").unwrap();
@@ -98,7 +99,8 @@ fn a_gateway_knows_that_only_it_leads_to_its_friend() {
         spec: spec(vault, "vault: { size: 3g }"),
     };
     let is_only_way = |second: &str| {
-        let (key, alpes) = (PublicKey([1; 32]), HomeName::new("alpes").unwrap());
+        let key = PublicKey([1; 32]);
+        let alpes = HomeName::new("alpes").unwrap();
         let addresses = vec!["porte.example.org/alpes".into(), second.into()];
         let identity = FriendIdentity { key, transport: key, generation: 1, addresses, calls_us: None };
         let friend = Friend {

@@ -189,7 +189,8 @@ fn with_mail() -> State {
     let first = declare(&state, spec(MAIL));
     done(&mut state, first);
     let account = MailAccount { password_hash: "$6$".into(), aliases: [].into() };
-    let (service, account_name) = ("mail".parse().unwrap(), "paul".to_owned());
+    let service = "mail".parse().unwrap();
+    let account_name = "paul".to_owned();
     let command = thermidor_model::Command::SetMailAccount {
         service,
         account: account_name,
@@ -350,7 +351,8 @@ fn a_subpath_is_shown() {
             "home: maison\nradiators: {{ salon: {{ heats: room, power: 250 }} }}\nservices: {{ web: {{ image: web, volumes: [{{ source: data, target: /data{options} }}] }} }}\nvolumes: {{ data: }}\n"
         ))
     };
-    let (root, folder) = (home(""), home(", volume: { subpath: one }"));
+    let root = home("");
+    let folder = home(", volume: { subpath: one }");
     let expected = "\
 - services.web.volumes: data:/data  (the service restarts)
 + services.web.volumes: data/one:/data  (the service restarts; the files that it has there now stay in data)
@@ -377,7 +379,8 @@ fn the_login_of_a_sensor_is_shown() {
             "home: maison\nradiators: {{ salon: {{ heats: room, power: 250, sensor: {sensor} }} }}\n"
         ))
     };
-    let (old, new) = (home(""), home(", token: secret:ha, headers: { Key: secret:key, Unit: C }"));
+    let old = home("");
+    let new = home(", token: secret:ha, headers: { Key: secret:key, Unit: C }");
     let shown = difference(Some(&old), &new, &joined(1));
     assert!(
         shown.to_string().contains("-> http://ha/x, token secret:ha, Key: secret:key, Unit: C, valid"),

@@ -54,7 +54,8 @@ networks: { back: { internal: true } }
                    home.yaml closes that";
     let host = "wiki: the part finder can reach the LAN and the radiators; `lan: false` does not apply to \
                 `network_mode: host`";
-    let (open, closed) = (home("", compose), home("lan: false", compose));
+    let open = home("", compose);
+    let closed = home("lan: false", compose);
     assert_eq!(open.exposure_warnings(None), [allowed, host]);
     assert_eq!(closed.exposure_warnings(None), [host]);
     assert_eq!(open.exposure_warnings(Some(&closed)), [allowed]);

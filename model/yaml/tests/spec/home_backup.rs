@@ -137,7 +137,8 @@ fn a_host_folder_is_named_as_on_the_radiator_or_in_the_container() {
 
 #[test]
 fn a_place_that_does_not_exist_is_refused_unless_it_was_missing_before() {
-    let (right, wrong) = (home(TO_USB, "", ""), home(TO_USB, "backup: { to: [ubs] }", ""));
+    let right = home(TO_USB, "", "");
+    let wrong = home(TO_USB, "backup: { to: [ubs] }", "");
     let refusals = wrong.unknown_place_refusals(&declared(right.clone()));
     assert!(matches!(&refusals[..], [only] if only.contains("names ubs, but there is no such place")));
     assert_eq!(wrong.unknown_place_refusals(&declared(wrong.clone())), [""; 0]);

@@ -98,7 +98,8 @@ fn lists_and_expiry_are_read_and_shown() {
     assert!(both.problems[0].message.contains("both allowed and blocked"));
     assert!(!serde_json::to_string(&mail(ALL)).unwrap().contains("junk"));
 
-    let (month, week) = ("expire: { junk: 30d }", "expire: { junk: 7d }");
+    let month = "expire: { junk: 30d }";
+    let week = "expire: { junk: 7d }";
     assert_eq!(mail("expire: { junk: never }"), mail(""));
     let changes = |was: &str, now: &str| difference(Some(&home(was)), &home(now), &State::default());
     assert!(changes("", lists).to_string().contains("allow_senders: ann@a.example"));
@@ -238,7 +239,8 @@ fn the_plan_refuses_the_name_of_a_removed_account_unless_it_is_reopened() {
 
 #[test]
 fn dots_in_folders_say_what_changes() {
-    let (off, on) = (home("dots_in_folders: false"), home("dots_in_folders: true"));
+    let off = home("dots_in_folders: false");
+    let on = home("dots_in_folders: true");
     assert!(difference(Some(&off), &on, &State::default()).to_string().contains("`A.B` becomes `A/B`"));
     assert!(difference(Some(&on), &off, &State::default()).to_string().contains("`^2e`"));
 }
@@ -310,7 +312,8 @@ fn a_former_host_name_stays_in_the_policy_until_no_mx_record_has_it() {
         state.secrets.insert(acme_secret(host), Sealed { nonce: [0; 12], bytes: vec![1], key: 0 });
     };
     let policy = |state: &State| Vec::from_iter(sts::policy(state, &name()).lines().skip(1)).join(", ");
-    let (first, other) = (home(pages), read(&file(pages).replace("example.org", "example.com")).0);
+    let first = home(pages);
+    let other = read(&file(pages).replace("example.org", "example.com")).0;
     assert!(declared(&[&first, &first, &other]).mail.is_empty(), "no domain stays");
     let back = declared(&[&first, &moved, &first]);
     assert_eq!(back.former_mail_hosts(&name()), ["mail.example.net"]);

@@ -44,14 +44,16 @@ fn a_wrong_span_and_a_rate_that_would_look_like_a_stall_are_refused() {
 
 #[test]
 fn a_change_is_shown() {
-    let (old, new) = (with_up("1m").unwrap(), with_up("{ '07:00-23:00': 256k }").unwrap());
+    let old = with_up("1m").unwrap();
+    let new = with_up("{ '07:00-23:00': 256k }").unwrap();
     let shown = difference(Some(&old), &new, &State::default()).to_string();
     assert!(shown.contains("backup.up") && shown.contains("256 KiB/s at 07:00-23:00"), "{shown}");
 }
 
 #[test]
 fn a_friends_limit_by_hours_is_read_and_shown() {
-    let (old, new) = (with_friends_up("1m").unwrap(), with_friends_up("{ '07:00-23:00': 256k }").unwrap());
+    let old = with_friends_up("1m").unwrap();
+    let new = with_friends_up("{ '07:00-23:00': 256k }").unwrap();
     let Some(RecipeSpec::Vault(vault)) = &new.services["vault"].recipe else { panic!("no vault") };
     let (_, terms) = vault.terms(&"alpes".parse().unwrap());
     assert_eq!(terms.up_bytes_s, None);

@@ -44,7 +44,8 @@ fn read(changed: &str) -> (HomeSpec, UsedVariables) {
 }
 
 fn guarded(changed: &str, knows_variables: bool) -> (Difference, Vec<String>) {
-    let ((old, before), (new, now)) = (read(""), read(changed));
+    let (old, before) = read("");
+    let (new, now) = read(changed);
     let mut out = difference(Some(&old), &new, &State::default());
     let former = FormerDeclaration { spec: &old, variables: knows_variables.then_some(&before) };
     let warnings = guard_variables(Some(&former), &new, &now, &mut out);
@@ -151,7 +152,8 @@ fn a_password_is_also_known_by_its_url_and_when_it_was_spelled_out_before() {
             };
             parse_with_variables(HOME, "home.yaml", &BTreeMap::new(), &files).unwrap()
         };
-        let ((old, _, before), (new, _, now)) = (read(before), read((after, "")));
+        let (old, _, before) = read(before);
+        let (new, _, now) = read((after, ""));
         let mut out = difference(Some(&old), &new, &State::default());
         guard_variables(
             Some(&FormerDeclaration { spec: &old, variables: Some(&before) }),

@@ -91,7 +91,8 @@ fn the_home_signs_the_names_of_the_lan() {
 
 #[test]
 fn opening_a_name_of_the_lan_is_a_change_and_a_public_name_is_not_closed_without_a_provider() {
-    let (closed, open) = (spec(&[&notes("a.lan")]), spec(&[&notes("{ name: a.lan, internet: true }")]));
+    let closed = spec(&[&notes("a.lan")]);
+    let open = spec(&[&notes("{ name: a.lan, internet: true }")]);
     let plan = difference(Some(&closed), &open, &joined(1)).to_string();
     assert!(plan.contains("signed by the home, open to the internet"), "{plan}");
     assert_refused(&[&notes("{ name: a.example.org, internet: false }")], "authority: home");
@@ -171,9 +172,8 @@ services:
         "home: maison\nradiators: {{ salon: {{ heats: room, power: 250 }} }}\n\
          apps:\n  cloud: {{ compose: ./cloud/compose.yaml, {keys} }}\n"
     );
-    let files = |path: &str| match path.ends_with("cloud/compose.yaml") {
-        true => Ok(project.to_string()),
-        false => no_files(path),
+    let files = |path: &str| {
+        if path.ends_with("cloud/compose.yaml") { Ok(project.to_string()) } else { no_files(path) }
     };
     parse(&text, "home.yaml", &BTreeMap::new(), &files).map(|(spec, _)| spec)
 }
@@ -266,7 +266,8 @@ fn webmail_is_a_path_of_the_host_name() {
 
 #[test]
 fn the_policy_is_enforced_and_the_warning_ends_once_mail_has_its_certificate() {
-    let (mut state, service) = (joined(1), thermidor_model::testing::mail());
+    let mut state = joined(1);
+    let service = thermidor_model::testing::mail();
     let command = declare(&state, spec(&[&mail("domain: example.org, certificate: acme, pages: true")]));
     done(&mut state, command);
     let testing = "version: STSv1\r\nmode: testing\r\nmx: mail.example.org\r\nmax_age: 86400\r\n";

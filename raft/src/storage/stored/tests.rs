@@ -71,7 +71,8 @@ fn a_trial_knows_the_home_and_writes_only_what_the_old_program_reads() {
 
 #[test]
 fn every_member_begins_with_the_leaders_state_and_ignores_what_an_old_leader_added() {
-    let (mut leader, mut other) = (old_home(), old_home());
+    let mut leader = old_home();
+    let mut other = old_home();
     apply(&mut leader, old(json!(invite("its words")))).unwrap();
     apply(&mut other, old(json!(invite("another release's words")))).unwrap();
     let begin = begin_after(&leader, THIS);
@@ -100,7 +101,8 @@ fn a_begin_that_an_old_leader_has_passed_on_is_still_one() {
 fn a_program_stops_at_the_begin_of_a_newer_one_and_refuses_its_snapshot() {
     for newer in [THIS.next(FORMAT), THIS.next(FORMAT + 1)] {
         let mut stored = old_home();
-        let (begin, before) = (begin_after(&stored, newer), stored.applied);
+        let begin = begin_after(&stored, newer);
+        let before = stored.applied;
         let refusals = [
             apply(&mut stored, begin).unwrap_err(),
             Stored::from_bytes(&Stored::empty(newer).to_bytes().unwrap(), THIS).err().unwrap(),

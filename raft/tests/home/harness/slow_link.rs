@@ -57,12 +57,13 @@ fn line(to: SocketAddr, bytes_a_s: u32, delay: Delay) -> SocketAddr {
     socket.bind(any()).unwrap();
     let listener: TcpListener = socket.listen(1024).unwrap();
     let near_end = listener.local_addr().unwrap();
-    let (there, back): (Free, Free) =
-        (Arc::new(Mutex::new(Instant::now())), Arc::new(Mutex::new(Instant::now())));
+    let there: Free = Arc::new(Mutex::new(Instant::now()));
+    let back: Free = Arc::new(Mutex::new(Instant::now()));
     tokio::spawn(async move {
         while let Ok((near, _)) = listener.accept().await {
             let Ok(far) = TcpStream::connect(to).await else { continue };
-            let ((near_in, near_out), (far_in, far_out)) = (near.into_split(), far.into_split());
+            let (near_in, near_out) = near.into_split();
+            let (far_in, far_out) = far.into_split();
             tokio::spawn(pass(near_in, far_out, there.clone(), bytes_a_s, delay.clone()));
             tokio::spawn(pass(far_in, near_out, back.clone(), bytes_a_s, delay.clone()));
         }

@@ -119,7 +119,8 @@ async fn keep_line(
     limits: ClientLimits,
     mut standing: watch::Receiver<Standing>,
 ) {
-    let (name, mut pause) = (&used.dialer.access.name, BACKOFF.first);
+    let name = &used.dialer.access.name;
+    let mut pause = BACKOFF.first;
     loop {
         let began = Instant::now();
         let now = standing.borrow_and_update().clone();

@@ -52,7 +52,9 @@ pub(super) fn spawn(
     else {
         return tracing::debug!(from = %ends.client, published, "closed a connection from the gateway");
     };
-    let (entry, shared, name) = (shared.clients.enter(ends), shared.clone(), access.name.clone());
+    let entry = shared.clients.enter(ends);
+    let shared = shared.clone();
+    let name = access.name.clone();
     tokio::spawn(async move {
         let mut gateway = shared.gateway.clone();
         let withdrawn = gateway.wait_for(|used| {

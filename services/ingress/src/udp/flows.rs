@@ -131,7 +131,8 @@ impl Flows {
         key: FlowKey,
     ) -> io::Result<FlowEntry> {
         let task = self.tasks.clone().try_acquire_owned().map_err(io::Error::other)?;
-        let (service, epoch) = (route.name.clone(), route.epoch);
+        let service = route.name.clone();
+        let epoch = route.epoch;
         let seat = Arc::new(self.cuts.enter(SessionLease {
             service: service.clone(),
             epoch,
@@ -198,9 +199,11 @@ impl FlowSocket {
 impl OpenFlow<'_> {
     async fn run(&self, mut queued: ByteQueueEnd<ToPart>) -> io::Result<()> {
         let mut upstream = self.open(self.backend_as_client().await)?;
-        let (mut via, mut datagrams): (Option<ViaMember>, u64) = (None, 0);
+        let mut via: Option<ViaMember> = None;
+        let mut datagrams: u64 = 0;
         let mut unanswered: Vec<Vec<u8>> = Vec::new();
-        let (mut used, mut checked) = (Instant::now(), Instant::now());
+        let mut used = Instant::now();
+        let mut checked = Instant::now();
         let mut idle = std::pin::pin!(sleep_until(used + self.flows.short_idle));
         loop {
             let passed = tokio::select! {
@@ -341,7 +344,8 @@ mod tests {
         let path = dir.path().join("leases");
         let page = LeasePage::create(&path).unwrap();
         page.set("dns", PageLease { epoch: 1, until_ns: u64::MAX }).unwrap();
-        let (leases, cuts) = (Leases::new(&path), SessionRegistry::new(dir.path()));
+        let leases = Leases::new(&path);
+        let cuts = SessionRegistry::new(dir.path());
         let mut flows =
             Flows::new(leases, cuts, Arc::default(), PublishedSockets::default(), CancellationToken::new());
         Arc::get_mut(&mut flows).unwrap().short_idle = Duration::from_millis(50);
@@ -381,14 +385,15 @@ mod tests {
 
     #[test]
     fn when_all_places_are_taken_the_oldest_short_flows_end() {
-        let (began, server) = (Instant::now(), SocketAddr::from(([192, 0, 2, 50], 53)));
+        let began = Instant::now();
+        let server = SocketAddr::from(([192, 0, 2, 50], 53));
         let key = |port: u16| (FlowEnds { client: SocketAddr::from(([192, 0, 2, 9], port)), server }, None);
         let mut open = HashMap::new();
         for port in 0..=FLOWS_MAX as u16 {
             make_room(&mut open);
             let (queue, _) = byte_queue(Arc::new(Semaphore::new(0)));
-            let (datagrams, used) =
-                (if port == 0 { 9 } else { 1 }, began + Duration::from_millis(port.into()));
+            let datagrams = if port == 0 { 9 } else { 1 };
+            let used = began + Duration::from_millis(port.into());
             open.insert(key(port), FlowEntry { queue, epoch: 1, backend: server, datagrams, used });
         }
         assert_eq!(

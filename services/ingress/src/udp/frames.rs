@@ -108,7 +108,8 @@ pub async fn exchange(
 }
 
 async fn read_frames(from: impl AsyncRead + Unpin, arrived: impl Fn(DatagramHead, &[u8])) -> io::Result<()> {
-    let (mut from, mut frame) = (BufReader::new(from), Vec::new());
+    let mut from = BufReader::new(from);
+    let mut frame = Vec::new();
     loop {
         let length = from.read_u32_le().await? as usize;
         if length > FRAME_MAX {
@@ -150,8 +151,8 @@ mod tests {
             server: "[fe80::2]:65535".parse().unwrap(),
         };
         let service = "a".repeat(40).parse().unwrap();
-        let (head, payload) =
-            (DatagramHead { service, epoch: u64::MAX, ends, has_moved: false }, vec![7; DATAGRAM_MAX]);
+        let head = DatagramHead { service, epoch: u64::MAX, ends, has_moved: false };
+        let payload = vec![7; DATAGRAM_MAX];
         let frame = encode(&head, &payload).unwrap();
         assert!(frame.len() <= FRAME_MAX);
         assert_eq!(decode(&frame).unwrap(), (head, &payload[..]));

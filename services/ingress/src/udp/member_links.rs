@@ -70,7 +70,8 @@ impl MemberLinks {
     }
 
     fn begin(self: &Arc<Self>, node: NodeId, address: SocketAddr) -> FrameQueue {
-        let ((queue, queued), links) = (FrameQueue::open(), self.clone());
+        let (queue, queued) = FrameQueue::open();
+        let links = self.clone();
         let run = async move {
             let opened =
                 tokio::time::timeout(slowness::stretched(ANSWER_MAX), links.open(node, address)).await;

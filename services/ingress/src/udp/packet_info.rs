@@ -112,7 +112,8 @@ pub fn send(socket: &UdpSocket, payload: &[u8], from: IpAddr, client: SocketAddr
     control.extend(level.to_ne_bytes());
     control.extend(kind.to_ne_bytes());
     control.extend(info);
-    let (to, buffers) = (SockAddr::from(client), [IoSlice::new(payload)]);
+    let to = SockAddr::from(client);
+    let buffers = [IoSlice::new(payload)];
     let message = MsgHdr::new().with_addr(&to).with_buffers(&buffers).with_control(&control);
     SockRef::from(socket).sendmsg(&message, 0).map(drop)
 }
@@ -124,8 +125,8 @@ mod tests {
     #[tokio::test]
     async fn the_answer_comes_from_the_address_that_was_asked() {
         for (all, one) in [("0.0.0.0:0", "127.0.0.77"), ("[::]:0", "::1")] {
-            let (socket, client) =
-                (listen(all.parse().unwrap()).unwrap(), UdpSocket::bind(all).await.unwrap());
+            let socket = listen(all.parse().unwrap()).unwrap();
+            let client = UdpSocket::bind(all).await.unwrap();
             let server = SocketAddr::new(one.parse().unwrap(), socket.local_addr().unwrap().port());
             client.send_to(b"who", server).await.unwrap();
             let got = receive(&socket).await.unwrap().unwrap();

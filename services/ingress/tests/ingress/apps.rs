@@ -30,7 +30,8 @@ struct Machine {
 impl Machine {
     /// Its interface `own0` is wired to `outside` here.
     async fn plug(outside: &str, commands: &[&str]) -> Self {
-        let ((is, thread), (lives, ends)) = (mpsc::channel(), mpsc::channel::<()>());
+        let (is, thread) = mpsc::channel();
+        let (lives, ends) = mpsc::channel::<()>();
         std::thread::spawn(move || {
             leave_the_network();
             is.send(rustix::thread::gettid().as_raw_nonzero().get().unsigned_abs()).unwrap();
@@ -230,7 +231,8 @@ fn port_53_is_opened_beside_the_radiators_own_name_servers_and_for_the_lan_only(
         part.serve(at("0.0.0.0:53")).await;
         part.serve(at("0.0.0.0:80")).await;
         let mut home = home_of(&part, &[53, 80], [&["0.0.0.0"], &[], &[]]).await;
-        let (own, floating) = (at("10.99.0.2:53"), at("10.99.0.50:53"));
+        let own = at("10.99.0.2:53");
+        let floating = at("10.99.0.50:53");
         home.table.dns_addresses = dns_addresses(own.ip()).await.unwrap();
         home.table.dns_addresses.insert(floating.ip());
         home.publish_routes();
@@ -251,7 +253,8 @@ fn port_53_is_opened_beside_the_radiators_own_name_servers_and_for_the_lan_only(
             Machine::plug("wan0", &["addr add 203.0.113.9/24 dev own0", "route add default via 203.0.113.2"])
                 .await;
         ip("addr add 203.0.113.2/24 dev wan0");
-        let (other, asks_dns) = (at("10.99.0.2:80"), outsider.udp(at("0.0.0.0:0")).await);
+        let other = at("10.99.0.2:80");
+        let asks_dns = outsider.udp(at("0.0.0.0:0")).await;
         assert_eq!(outsider.seen_over_tcp(other).await, "203.0.113.9");
         asks_dns.send_to(b"who", own).await.unwrap();
         assert_eq!(outsider.seen_over_tcp(own).await, "");

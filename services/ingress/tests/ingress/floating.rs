@@ -142,7 +142,8 @@ fn connections_end_when_the_floating_address_moves_away() {
 /// Lets member 1 listen on all addresses.
 async fn listen_everywhere(home: &mut Home) {
     let everywhere: [IpAddr; 2] = [Ipv4Addr::UNSPECIFIED.into(), Ipv6Addr::UNSPECIFIED.into()];
-    let (radiator, port) = (&mut home.radiators[0], home.published);
+    let radiator = &mut home.radiators[0];
+    let port = home.published;
     radiator.task.take().unwrap().abort();
     radiator.begin_on(everywhere.to_vec());
     for radiator in &mut home.radiators[1..] {

@@ -46,7 +46,8 @@ impl Vault {
         let mut config =
             VaultConfig::new(name.parse().unwrap(), 1, &key, [(friend.0.parse().unwrap(), agreed)].into());
         config.passes.extend(passage.map(|passage| (friend.0.parse().unwrap(), passage)));
-        let (dir, ending) = (tempfile::tempdir().unwrap(), CancellationToken::new());
+        let dir = tempfile::tempdir().unwrap();
+        let ending = CancellationToken::new();
         let [at, passed] = [port(), port()].map(|port| SocketAddr::from(([127, 0, 0, 1], port)));
         let folder = dir.path().to_owned();
         config.write(&folder).unwrap();
@@ -83,7 +84,8 @@ struct ClosedHome {
 
 impl ClosedHome {
     async fn new(home: Home) -> Self {
-        let (own_key, passage) = (new_key(), Passage { ports: [22, 25].into(), sends_a_day: 5 });
+        let own_key = new_key();
+        let passage = Passage { ports: [22, 25].into(), sends_a_day: 5 };
         let porte = Vault::start("porte", new_key(), ("maison", &own_key), Some(passage)).await;
         let access = GatewayAccess {
             name: "porte".parse().unwrap(),
@@ -140,7 +142,8 @@ async fn more_clients_than_lines_get_all_their_bytes_also_after_closing_their_ow
     let one = async |_| {
         let mut client = closed.porte.client(CLIENT, 25).await;
         reads(&mut client, "hello").await;
-        let ((mut from, mut to), mut received) = (client.split(), Vec::new());
+        let (mut from, mut to) = client.split();
+        let mut received = Vec::new();
         let sending = async { to.write_all(&sent).await.and(to.shutdown().await) };
         tokio::try_join!(sending, from.read_to_end(&mut received)).unwrap();
         assert!(received == [&sent[..], b"bye"].concat(), "{} bytes", received.len());
@@ -150,7 +153,8 @@ async fn more_clients_than_lines_get_all_their_bytes_also_after_closing_their_ow
 
 /// A way to the gateway that falls silent, as a radiator without power does.
 async fn cable(to: SocketAddr) -> (SocketAddr, CancellationToken) {
-    let (listener, cut) = (TcpListener::bind("127.0.0.1:0").await.unwrap(), CancellationToken::new());
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let cut = CancellationToken::new();
     let ends = (listener.local_addr().unwrap(), cut.clone());
     tokio::spawn(async move {
         while let Some(Ok((mut near, _))) = cut.run_until_cancelled(listener.accept()).await {
@@ -182,7 +186,8 @@ async fn clients_wait_through_the_silent_end_of_the_active_radiator() {
     let mut clients = futures::future::join_all((0..10).map(|_| closed.porte.client(CLIENT, 25))).await;
     // Longer than a radiator has a client to itself.
     tokio::time::sleep(Duration::from_millis(1500)).await;
-    let (backend, mail) = (echo("new").await.0, &mut closed.home.table.services[0]);
+    let backend = echo("new").await.0;
+    let mail = &mut closed.home.table.services[0];
     (mail.epoch, mail.active, mail.ports[0].target) = (5, Some(2), backend.port());
     closed.home.radiators[1].lease(5, u64::MAX);
     closed.home.publish_routes();
@@ -250,8 +255,10 @@ async fn the_vaults_port_is_shared_by_the_name_or_the_key_that_a_caller_asks_for
     closed.home.publish_routes();
     closed.access.ports = [(7746, closed.home.published)].into();
     closed.dial(2, &closed.access).await.unwrap();
-    let (alpes, gateway) = (OwnCertificate::new(&alpes, 1).unwrap(), closed.porte.at.to_string());
-    let (named, pinned) = (format!("{gateway}/maison"), Pin::Key(vault.key.public()));
+    let alpes = OwnCertificate::new(&alpes, 1).unwrap();
+    let gateway = closed.porte.at.to_string();
+    let named = format!("{gateway}/maison");
+    let pinned = Pin::Key(vault.key.public());
     // A backup, a recovery, and a backup to an address without a name.
     for (address, pin) in [(&named, pinned), (&named, Pin::Anybody), (&gateway, pinned)] {
         let met = dial_vault(std::slice::from_ref(address), &alpes, pin, PATIENCE).await.unwrap();

@@ -109,7 +109,8 @@ impl Authority {
             client: Arc::new(client),
             server_name: ServerName::try_from("member.home").unwrap(),
             until_refused: Arc::new(move |certificate| {
-                let (mut refused, peer) = (refused.clone(), peer_of(&certificate).unwrap());
+                let mut refused = refused.clone();
+                let peer = peer_of(&certificate).unwrap();
                 Box::pin(async move { drop(refused.wait_for(|refused| refused.contains(&peer)).await) })
             }),
             peer_of: Arc::new(peer_of),
@@ -188,7 +189,8 @@ struct Home {
 impl Home {
     /// Mail is active on member 1 in epoch 4, with its backend there.
     fn new(backend: SocketAddr, proxy_protocol: bool) -> Self {
-        let (authority, published) = (Authority::new(), port());
+        let authority = Authority::new();
+        let published = port();
         let radiators: Vec<Radiator> = (1..=3u8)
             .map(|node| {
                 let dir = tempfile::tempdir().unwrap();
@@ -247,7 +249,8 @@ impl Home {
 /// Sends `name` as its greeting, then echoes.
 async fn echo(name: &'static str) -> (SocketAddr, Arc<AtomicUsize>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let (at, count) = (listener.local_addr().unwrap(), Arc::new(AtomicUsize::new(0)));
+    let at = listener.local_addr().unwrap();
+    let count = Arc::new(AtomicUsize::new(0));
     let counted = count.clone();
     tokio::spawn(async move {
         while let Ok((mut stream, _)) = listener.accept().await {
@@ -297,7 +300,8 @@ async fn rest(stream: &mut TcpStream) -> (Vec<u8>, bool) {
 async fn an_open_tunnel_ends_when_its_member_is_refused() {
     let (backend, _) = echo("hello").await;
     let home = Home::new(backend, false);
-    let (mut of_a_member, mut of_the_thief) = (home.connect(2).await, home.connect(3).await);
+    let mut of_a_member = home.connect(2).await;
+    let mut of_the_thief = home.connect(3).await;
     for client in [&mut of_a_member, &mut of_the_thief] {
         reads(client, "hello").await;
         client.write_all(b"who am I").await.unwrap();
@@ -350,7 +354,8 @@ async fn of_many_parked_connections_only_one_retries_until_it_succeeds() {
     let mut tries = Vec::new();
     let is_by_one = |tried: &usize| (1..PARKED / 2).contains(tried);
     while tries.len() < 10 && !tries.last().is_some_and(is_by_one) {
-        let (mut tried, until) = (0, Instant::now() + Duration::from_millis(300));
+        let mut tried = 0;
+        let until = Instant::now() + Duration::from_millis(300);
         while let Ok(Ok((stream, _))) = tokio::time::timeout_at(until.into(), listener.accept()).await {
             drop(stream);
             tried += 1;
@@ -503,7 +508,8 @@ async fn an_outdated_table_still_leads_to_the_active() {
 async fn the_table_opens_and_closes_ports_and_an_invalid_one_changes_nothing() {
     let (backend, _) = echo("hello").await;
     let mut home = Home::new(backend, false);
-    let (first, second) = (home.published, port());
+    let first = home.published;
+    let second = port();
     home.radiators[0].listens(first).await;
     home.table.services[0].ports[0].published = second;
     home.publish_routes();

@@ -92,7 +92,8 @@ async fn a_flow_drops_its_datagrams_during_a_pause_and_is_the_same_afterwards() 
 
 /// Counts the bytes that arrive until there is a second of silence.
 async fn drain(client: &mut TcpStream) -> usize {
-    let (mut count, mut buffer) = (0, vec![0; 1 << 16]);
+    let mut count = 0;
+    let mut buffer = vec![0; 1 << 16];
     while let Ok(read) = tokio::time::timeout(Duration::from_secs(1), client.read(&mut buffer)).await {
         let length = read.unwrap();
         assert!(length > 0, "the session has ended");

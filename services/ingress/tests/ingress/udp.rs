@@ -13,7 +13,8 @@ pub fn answer_all(socket: UdpSocket, name: &'static str) {
     tokio::spawn(async move {
         let mut buffer = vec![0; 1 << 16];
         while let Ok((length, from)) = socket.recv_from(&mut buffer).await {
-            let (ip, text) = (from.ip().to_canonical(), String::from_utf8_lossy(&buffer[..length]));
+            let ip = from.ip().to_canonical();
+            let text = String::from_utf8_lossy(&buffer[..length]);
             let answer = format!("{name} {} {text}", SocketAddr::new(ip, from.port()));
             socket.send_to(answer.as_bytes(), from).await.unwrap();
         }
@@ -74,7 +75,8 @@ pub fn home_with(part: PartRoute) -> Home {
 async fn every_radiator_answers_at_each_port_of_a_range_and_a_client_keeps_its_flow() {
     let range = 22_000..22_050;
     let home = home_with(part("app", range.clone()).await);
-    let (client, large) = (client().await, "x".repeat(60_000));
+    let client = client().await;
+    let large = "x".repeat(60_000);
     for radiator in &home.radiators {
         let at = |port| SocketAddr::new(radiator.ip(), port);
         let first = ask(&client, at(range.start), "first").await;
@@ -117,8 +119,8 @@ async fn flows_end_with_the_lease_and_begin_anew_after_a_move_also_with_an_outda
 async fn a_link_ends_when_its_member_is_refused() {
     let published = port();
     let home = home_with(part("app", [published]).await);
-    let (client, at) =
-        (client().await, |node: usize| SocketAddr::new(home.radiators[node - 1].ip(), published));
+    let client = client().await;
+    let at = |node: usize| SocketAddr::new(home.radiators[node - 1].ip(), published);
     ask(&client, at(3), "a-member").await;
     let mut without = home.table.clone();
     without.members.remove(&3);

@@ -75,7 +75,8 @@ fn separator_date(line: &[u8]) -> Option<Timestamp> {
         .iter()
         .rposition(|word| word.contains(':') && word.starts_with(|c: char| c.is_ascii_digit()))?;
     let [.., month, day] = &words[..at] else { return None };
-    let (time, rest) = (words[at], &words[at + 1..]);
+    let time = words[at];
+    let rest = &words[at + 1..];
     let year = rest.iter().find(|word| word.len() == 4 && word.bytes().all(|byte| byte.is_ascii_digit()))?;
     let zone = rest.iter().find(|word| word.starts_with(['+', '-'])).unwrap_or(&"+0000");
     let seconds = if time.matches(':').count() == 1 { ":00" } else { "" };
@@ -176,10 +177,14 @@ impl<R: BufRead + Seek> MboxReader<R> {
             }
         }
         let Some(separator) = self.next.take() else { return Ok(None) };
-        let (mut bytes, mut begins_line, mut empty_line) = (Vec::<u8>::new(), true, 0);
+        let mut bytes = Vec::<u8>::new();
+        let mut begins_line = true;
+        let mut empty_line = 0;
         let mut cuts: Vec<(usize, MboxSeparator)> = Vec::new();
         let mut possible_cut: Option<(usize, MboxSeparator)> = None;
-        let (mut body_start, mut is_length_tried, mut spans_separator) = (None::<BodyStart>, false, false);
+        let mut body_start = None::<BodyStart>;
+        let mut is_length_tried = false;
+        let mut spans_separator = false;
         while self.piece(&mut piece)? {
             cuts.extend(possible_cut.take().filter(|_| piece.contains(&b':') && begins_field(&piece)));
             if begins_line && piece.starts_with(b"From ") {

@@ -108,7 +108,8 @@ pub async fn copy_files(
     counts: &mut ImportCounts,
     mut report: impl FnMut(FileReport<'_>),
 ) -> Result<u64, ImportError> {
-    let (round, mut deleted) = (format!("files/{}", rand::random::<u64>()), 0);
+    let round = format!("files/{}", rand::random::<u64>());
+    let mut deleted = 0;
     let round = (!files.is_gmail).then_some(round.as_str());
     for folder in &files.empty_folders {
         own.make_folder_once(folder).await?;

@@ -119,7 +119,8 @@ pub fn survey(path: &Path) -> Result<MailFiles, SurveyError> {
     let describe = |why| SurveyError::Unreadable { path: path.to_owned(), why };
     let real = fs::canonicalize(path).map_err(describe)?;
     let name = real.file_name().unwrap_or_default().to_string_lossy().into_owned();
-    let (mut found, top) = (MailFiles::default(), FolderNames::default());
+    let mut found = MailFiles::default();
+    let top = FolderNames::default();
     if real.is_dir() {
         let named = if name.ends_with(".mbox") { top.with(plain_name(&name)) } else { top };
         found.folder(path, &named, &name).map_err(describe)?;
@@ -214,7 +215,8 @@ impl MailFiles {
             fs::read_dir(directory)?.map(|entry| Ok(entry?.file_name())).collect::<io::Result<Vec<_>>>()?;
         names.sort();
         for name in names {
-            let (inner, name) = (directory.join(&name), name.to_string_lossy().into_owned());
+            let inner = directory.join(&name);
+            let name = name.to_string_lossy().into_owned();
             if !inner.is_dir() {
                 self.file(&inner, &name, path, loose);
                 continue;

@@ -162,7 +162,9 @@ impl TakeoutLabels {
     /// One folder: a special one, or else that of the rarest label, so that an unknown word for "archived" doesn't
     /// swallow a person's folders. A person's labels also become keywords.
     pub fn place(&self, mut message: OldMessage, labels: Vec<String>) -> OldMessage {
-        let (mut special, mut own, mut is_read) = (Vec::new(), Vec::<String>::new(), true);
+        let mut special = Vec::new();
+        let mut own = Vec::<String>::new();
+        let mut is_read = true;
         for label in labels {
             match self.meaning(&label) {
                 Some(LabelMeaning::Folder(folder)) => special.push(folder),

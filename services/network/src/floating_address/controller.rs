@@ -169,7 +169,8 @@ fn announce(interface: &Interface, ip: IpAddr) -> Result<(), AddressError> {
     let failed =
         |e: io::Error| AddressError::Kernel { what: "announce the floating address", why: e.to_string() };
     raw_socket::send(interface.index, ethertype, &frame).map_err(failed)?;
-    let (index, name) = (interface.index, interface.name.clone());
+    let index = interface.index;
+    let name = interface.name.clone();
     tracing::info!(%ip, interface = %name, "this radiator now holds the floating address");
     tokio::spawn(async move {
         for _ in 1..ANNOUNCEMENTS {

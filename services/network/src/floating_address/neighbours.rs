@@ -16,7 +16,8 @@ const ROUND: Duration = Duration::from_millis(3200);
 
 /// Those of these addresses for which the kernel has asked in vain, in their order. It blocks for some seconds.
 pub fn unanswered(own: Ipv4Addr, addresses: &[Ipv4Addr]) -> io::Result<Vec<Ipv4Addr>> {
-    let (socket, mut left) = (UdpSocket::bind((own, 0))?, addresses.to_vec());
+    let socket = UdpSocket::bind((own, 0))?;
+    let mut left = addresses.to_vec();
     for _ in 0..ROUNDS {
         if left.is_empty() {
             break;

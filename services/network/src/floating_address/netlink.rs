@@ -105,7 +105,8 @@ fn same_network(a: IpAddr, b: IpAddr, prefix: u8) -> bool {
         IpAddr::V4(ip) => (u128::from(u32::from(ip)) << 96, 32),
         IpAddr::V6(ip) => (u128::from(ip), 128),
     };
-    let ((a_bits, a_len), (b_bits, b_len)) = (bits(a), bits(b));
+    let (a_bits, a_len) = bits(a);
+    let (b_bits, b_len) = bits(b);
     a_len == b_len && (prefix == 0 || (a_bits ^ b_bits) >> (128 - u32::from(prefix.min(a_len))) == 0)
 }
 
@@ -270,7 +271,8 @@ fn assigned(message: &AddressMessage) -> Option<Assigned> {
     // On a point-to-point link IFA_ADDRESS is the other end.
     let local = of(|a| if let AddressAttribute::Local(ip) = a { Some(*ip) } else { None });
     let address = of(|a| if let AddressAttribute::Address(ip) = a { Some(*ip) } else { None });
-    let (ip, prefix) = (local.or(address)?, message.header.prefix_len);
+    let ip = local.or(address)?;
+    let prefix = message.header.prefix_len;
     let is_short_lived = message.attributes.iter().any(|attribute| match attribute {
         AddressAttribute::CacheInfo(life) => life.ifa_valid <= LIFETIME_S,
         _ => false,

@@ -26,7 +26,8 @@ pub enum Frontend {
 impl Frontend {
     /// What to do to open these ports.
     pub fn opening(&self, protocol: Protocol, ports: &BTreeSet<u16>) -> String {
-        let (protocol, listed) = (protocol.name(), port_range_texts(ports, "-"));
+        let protocol = protocol.name();
+        let listed = port_range_texts(ports, "-");
         let for_each_rule = |command: &dyn Fn(String) -> String| {
             let ranges = port_range_texts(ports, ":");
             ranges

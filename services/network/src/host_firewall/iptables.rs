@@ -10,7 +10,8 @@ use std::ops::RangeInclusive;
 /// The table `filter` or `nat`.
 pub(super) fn read(name: &str) -> io::Result<Table> {
     let listing = output("iptables", &["--wait", "5", "--table", name, "--list-rules"])?;
-    let (mut table, mut policies) = (Table::default(), Vec::new());
+    let mut table = Table::default();
+    let mut policies = Vec::new();
     for line in String::from_utf8_lossy(&listing).lines() {
         // No text between quotes matters: comments, and prefixes for the log.
         let line = line.replace("\\\"", "").split('"').step_by(2).collect::<Vec<_>>().join("text");
@@ -25,11 +26,12 @@ pub(super) fn read(name: &str) -> io::Result<Table> {
         }
     }
     let denies_ports = |rule: &Rule| matches!(rule.action, Action::Drop) && rule.names_ports();
-    let frontend = match table.chains.contains_key("ufw-before-input") {
-        true => Frontend::Ufw {
+    let frontend = if table.chains.contains_key("ufw-before-input") {
+        Frontend::Ufw {
             has_denials: table.chains.get("ufw-user-input").into_iter().flatten().any(denies_ports),
-        },
-        false => Frontend::Iptables,
+        }
+    } else {
+        Frontend::Iptables
     };
     for (name, hook, drops_by_default) in policies {
         table.bases.push(BaseChain { name: name.into(), hook, drops_by_default, frontend: frontend.clone() });

@@ -69,10 +69,9 @@ fn outgoing(bridge: &str, container: Ipv4Addr) -> Arrival<'_> {
 fn output(program: &str, arguments: &[&str]) -> io::Result<Vec<u8>> {
     let path = format!("{}:/usr/sbin:/sbin", std::env::var("PATH").unwrap_or_else(|_| "/usr/bin".into()));
     let done = Command::new(program).args(arguments).env("PATH", path).stdin(Stdio::null()).output()?;
-    match done.status.success() {
-        true => Ok(done.stdout),
-        false => {
-            Err(io::Error::other(format!("{program}: {}", String::from_utf8_lossy(&done.stderr).trim())))
-        }
+    if done.status.success() {
+        Ok(done.stdout)
+    } else {
+        Err(io::Error::other(format!("{program}: {}", String::from_utf8_lossy(&done.stderr).trim())))
     }
 }

@@ -29,7 +29,8 @@ pub(super) fn read(known: Option<&str>) -> io::Result<Vec<Table>> {
     }
     let mut tables = BTreeMap::<String, Table>::new();
     for (table, chain) in of_kind("chain").filter(|(table, _)| Some(table.as_str()) != known) {
-        let (name, drops_by_default) = (text(&chain["name"]).to_owned(), chain["policy"] == "drop");
+        let name = text(&chain["name"]).to_owned();
+        let drops_by_default = chain["policy"] == "drop";
         let hook = match text(&chain["hook"]) {
             "input" => Hook::Input,
             "forward" => Hook::Forward,
@@ -74,7 +75,8 @@ fn items(value: &Value) -> &[Value] {
 
 /// One rule, or one for each entry of a verdict map.
 fn rules<'a>(statements: &'a [Value], named: &dyn Fn(&str) -> Option<&'a Value>) -> Vec<Rule> {
-    let (mut conditions, mut rules) = (Vec::new(), Vec::new());
+    let mut conditions = Vec::new();
+    let mut rules = Vec::new();
     for statement in statements {
         let mut add = |more: Vec<Condition>, action: Action| {
             rules.push(Rule { conditions: [conditions.clone(), more].concat(), action });

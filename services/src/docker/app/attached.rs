@@ -79,7 +79,9 @@ impl Engine {
     ) -> Result<Option<AttachedCommand>, EngineError> {
         let found = self.inspect_named(container).await?.filter(|found| found.state.running);
         let Some(container) = found.map(|found| found.id) else { return Ok(None) };
-        let (client, what, limit) = (self.client().await?, "run the command", self.config.limits.act);
+        let client = self.client().await?;
+        let what = "run the command";
+        let limit = self.config.limits.act;
         let config = ExecConfig {
             cmd: Some(command.words.clone()),
             user: command.user.clone(),
@@ -118,7 +120,9 @@ impl Engine {
         rows: u16,
         columns: u16,
     ) -> Result<(), EngineError> {
-        let (client, what, limit) = (self.client().await?, "resize a terminal", self.config.limits.ask);
+        let client = self.client().await?;
+        let what = "resize a terminal";
+        let limit = self.config.limits.ask;
         match command {
             CommandId::Exec { id, .. } => {
                 let size = ResizeExecOptions { height: rows, width: columns };

@@ -66,8 +66,8 @@ impl Engine {
         if !found.state.running {
             return Ok(not_running());
         }
-        let (hook, what) =
-            (Hook { command, ..Hook::default() }, format!("test the health of {service}/{part}"));
+        let hook = Hook { command, ..Hook::default() };
+        let what = format!("test the health of {service}/{part}");
         match self.run_in(&found.id, &hook, &what, ServiceClock::default().sleep(limit), READ_MAX).await {
             Ok(end) => Ok(Some(self.to_show(end).outcome(limit))),
             // It has just ended, or is paused.
@@ -82,8 +82,8 @@ impl Engine {
         const LIMIT: Duration = Duration::from_secs(10);
         let Some(found) = self.container_of_part(service, part).await? else { return Ok(false) };
         let command = ["pg_isready", "--quiet", "--host=127.0.0.1"].map(String::from).into();
-        let (hook, what) =
-            (Hook { command, ..Hook::default() }, format!("ask PostgreSQL in {service}/{part}"));
+        let hook = Hook { command, ..Hook::default() };
+        let what = format!("ask PostgreSQL in {service}/{part}");
         Ok(matches!(
             self.run_in(&found.id, &hook, &what, ServiceClock::default().sleep(LIMIT), READ_MAX).await?,
             ExecEnd::Code(REJECTING, _)
@@ -100,7 +100,8 @@ impl Engine {
         let found = self.inspect_named(&self.container(service)).await?;
         let found = found.filter(|found| found.state.running);
         let found = found.ok_or_else(|| ExecError::NotRunning(service.clone()))?;
-        let (hook, what) = (Hook { command, ..Hook::default() }, format!("run a command in {service}"));
+        let hook = Hook { command, ..Hook::default() };
+        let what = format!("run a command in {service}");
         match self.run_in(&found.id, &hook, &what, ServiceClock::default().sleep(limit), ANSWER_MAX).await? {
             ExecEnd::Code(0, output) => Ok(output),
             ExecEnd::Code(_, output) if !output.is_empty() => Err(ExecError::ToolSaid(output)),
@@ -156,7 +157,8 @@ impl Engine {
         time_limit: impl Future<Output = ()>,
         output_max: usize,
     ) -> Result<ExecEnd, EngineError> {
-        let (client, limits) = (self.client().await?, self.config.limits);
+        let client = self.client().await?;
+        let limits = self.config.limits;
         let config = ExecConfig {
             cmd: Some(hook.command.clone()),
             user: hook.user.clone(),

@@ -170,15 +170,14 @@ pub(super) fn file_sources(plan: &AppPlan) -> BTreeSet<PathBuf> {
 /// Before a start: creates the folders that are missing, and fails if a file is. Blocks.
 pub(super) fn make_mountable(binds: &[BindMount], files: &BTreeSet<PathBuf>) -> Result<(), EngineError> {
     for bind in binds {
-        let kind = match files.contains(&bind.source()) {
-            true => {
-                VolumeEntry::at(&bind.host, subpath(bind)).and_then(|entry| entry.kind()).and_then(|kind| {
-                    kind.ok_or_else(|| {
-                        io::Error::other("the file is not in the volume: run `thermidor apply` again")
-                    })
+        let kind = if files.contains(&bind.source()) {
+            VolumeEntry::at(&bind.host, subpath(bind)).and_then(|entry| entry.kind()).and_then(|kind| {
+                kind.ok_or_else(|| {
+                    io::Error::other("the file is not in the volume: run `thermidor apply` again")
                 })
-            }
-            false => kind_or_folder(&bind.host, subpath(bind)),
+            })
+        } else {
+            kind_or_folder(&bind.host, subpath(bind))
         };
         let kind = kind.map_err(|e| cant_mount(bind, e))?;
         // The engine may still find a way, through a link that it resolves in the container. Else it reports why.

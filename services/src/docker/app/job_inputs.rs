@@ -81,7 +81,8 @@ mod tests {
             declaration: declaration.into(),
             images: [(part.to_owned(), names.iter().map(|name| name.to_string()).collect())].into(),
         };
-        let (unagreed, agreed) = (inputs("a", "web", &["x86-1"]), inputs("a", "web", &["x86-1", "wiki@1"]));
+        let unagreed = inputs("a", "web", &["x86-1"]);
+        let agreed = inputs("a", "web", &["x86-1", "wiki@1"]);
         assert!(unagreed.is_same_as(&agreed));
         for (what, now, is_same) in [
             ("another processor", inputs("a", "web", &["arm-1", "wiki@1"]), true),

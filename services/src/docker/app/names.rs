@@ -60,7 +60,8 @@ impl Engine {
         if present == wanted {
             return Ok(());
         }
-        let (client, what) = (self.client().await?, format!("rename {present} to {wanted}"));
+        let client = self.client().await?;
+        let what = format!("rename {present} to {wanted}");
         let options = RenameContainerOptionsBuilder::default().name(&wanted).build();
         let renamed = self
             .call(&what, self.config.limits.act, client.rename_container(&found.inspected.id, options))

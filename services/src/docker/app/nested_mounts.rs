@@ -60,11 +60,13 @@ impl Engine {
         shown: &str,
         has_lease: impl FnOnce() -> bool,
     ) -> Result<Vec<OwnedMutexGuard<()>>, EngineError> {
-        let (binds, mut of_app) = (planned_mounts(container)?, Vec::new());
+        let binds = planned_mounts(container)?;
+        let mut of_app = Vec::new();
         for part in parts {
             of_app.extend(planned_mounts(&part.inspected)?);
         }
-        let (mut turns, mut pauses) = (Vec::new(), Vec::new());
+        let mut turns = Vec::new();
+        let mut pauses = Vec::new();
         // A container that started at the same time would not be paused.
         for volume in contested_volumes(&plan.folder, &binds, &of_app) {
             let key = volume.display().to_string();
@@ -96,9 +98,10 @@ impl Engine {
         plan: &AppPlan,
         binds: &[BindMount],
     ) -> Result<Vec<(u32, PausedCgroup)>, EngineError> {
-        let listed = match self.is_trial {
-            true => self.with_labels(self.labels_of(&plan.service)).await?,
-            false => self.labelled(LABEL_HOME).await?,
+        let listed = if self.is_trial {
+            self.with_labels(self.labels_of(&plan.service)).await?
+        } else {
+            self.labelled(LABEL_HOME).await?
         };
         let containers: BTreeMap<String, Vec<BindMount>> = listed
             .iter()
@@ -109,7 +112,8 @@ impl Engine {
             let running = self.inspect_named(&id).await?.filter(|found| found.state.running);
             let Some(pid) = running.and_then(|found| u32::try_from(found.state.pid).ok()) else { continue };
             let paused = async {
-                let (guard_dir, group) = (self.config.guard_dir.as_deref(), own_group(pid, &id)?);
+                let guard_dir = self.config.guard_dir.as_deref();
+                let group = own_group(pid, &id)?;
                 io::Result::Ok((
                     pid,
                     PausedCgroup::begin(guard_dir, &group, 2 * self.config.limits.act).await?,
@@ -130,7 +134,8 @@ mod tests {
     use super::*;
 
     fn mounts(volume: &str, at: &str, read_only: bool) -> Vec<BindMount> {
-        let (host, subpath) = (volume.into(), Some(at.to_owned()));
+        let host = volume.into();
+        let subpath = Some(at.to_owned());
         vec![BindMount { host, subpath, path: "/data".into(), read_only, mountpoint: None, seed: false }]
     }
 

@@ -66,7 +66,9 @@ impl Engine {
         app: &AppSpec,
         old: &BTreeSet<String>,
     ) -> Result<BTreeSet<String>, EngineError> {
-        let (mut in_the_way, mut others, mut routes) = (BTreeSet::new(), Vec::new(), routes()?);
+        let mut in_the_way = BTreeSet::new();
+        let mut others = Vec::new();
+        let mut routes = routes()?;
         for network in self.networks().await? {
             let is_of_app = network.label(LABEL_SERVICE).is_some_and(|it| it == service.as_str())
                 || network.label(LABEL_SHARED).is_some_and(|name| app.shared_networks().any(|it| it == name));
@@ -143,7 +145,8 @@ impl Engine {
             labels.remove(LABEL_SERVICE);
             labels.insert(LABEL_SHARED.to_owned(), name.clone());
         }
-        let (name, is_sealed) = (self.network_name(plan, key), self.is_trial);
+        let name = self.network_name(plan, key);
+        let is_sealed = self.is_trial;
         Ok(NewNetwork { name, bridge, settings, has_name_server: !is_sealed, is_sealed, labels })
     }
 }

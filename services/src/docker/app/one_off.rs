@@ -34,7 +34,8 @@ impl Engine {
         let id = self.create_one_off(plan, name, &with_command(part, command), epoch, &parts).await?;
         let starting = async {
             let found = self.inspect_named(&id).await?.ok_or_else(|| not_prepared(&shown))?;
-            let (binds, files) = (planned_mounts(&found)?, file_sources(plan));
+            let binds = planned_mounts(&found)?;
+            let files = file_sources(plan);
             for bind in binds.iter().filter(|bind| bind.mountpoint != plan.mountpoint) {
                 demand_mounted(service, bind.mountpoint.as_deref())?;
             }
@@ -50,7 +51,8 @@ impl Engine {
             blocking(move || make_mountable(&binds, &files)).await?;
             drop(folders);
             let all = AttachContainerOptionsBuilder::default().stdin(true).stdout(true).stderr(true);
-            let (client, all) = (self.client().await?, all.stream(true).detach_keys(DETACH_KEYS).build());
+            let client = self.client().await?;
+            let all = all.stream(true).detach_keys(DETACH_KEYS).build();
             let attaching = client.attach_container(&id, Some(all));
             let streams = self.call("attach to the command", self.config.limits.act, attaching).await?;
             self.start_on_checked_mounts(plan, &parts, &found, "the command", has_lease).await?;
@@ -99,7 +101,8 @@ impl Engine {
         name: &str,
         parts: &[FoundPart],
     ) -> Result<PartWiring, EngineError> {
-        let (networks, facts) = (self.ensure_app_networks(plan).await?, self.facts().await?);
+        let networks = self.ensure_app_networks(plan).await?;
+        let facts = self.facts().await?;
         // A part of an inactive profile comes last, so that the others keep their addresses.
         let inactive =
             plan.on_demand.get_key_value(name).map(|(name, part)| (name, without_names_and_addresses(part)));
@@ -145,7 +148,8 @@ fn without_names_and_addresses(part: &PartPlan) -> PartPlan {
 
 fn with_command(part: &PartPlan, command: &UserCommand) -> PartPlan {
     let mut part = part.clone();
-    let (container, options) = (&mut part.container, &mut part.spec.options);
+    let container = &mut part.container;
+    let options = &mut part.spec.options;
     if let Some(entrypoint) = &command.entrypoint {
         (container.entrypoint, container.command) = (Some(vec![entrypoint.clone()]), None);
     }

@@ -126,7 +126,8 @@ impl AppPlan {
     /// The same without its variables, command, health test, labels and log driver, which concern no other part.
     pub(super) fn surroundings_hash(&self, part: &PartPlan) -> String {
         let mut bare = part.clone();
-        let (container, spec) = (&mut bare.container, &mut bare.spec);
+        let container = &mut bare.container;
+        let spec = &mut bare.spec;
         (container.environment, container.command, container.entrypoint, container.healthcheck) =
             Default::default();
         (spec.environment, spec.command, spec.entrypoint, spec.healthcheck) = Default::default();

@@ -104,7 +104,8 @@ impl Engine {
         before: BTreeMap<PartName, ContainerStatus>,
     ) -> Result<(), EngineError> {
         let mut found = self.found_parts(&plan.service).await?;
-        let (mut stale, mut replaced) = (BTreeSet::new(), Vec::new());
+        let mut stale = BTreeSet::new();
+        let mut replaced = Vec::new();
         for (name, status) in before {
             match plan.parts.get(&name) {
                 Some(part) if self.is_part_current(&status, plan, part).await => continue,
@@ -117,7 +118,8 @@ impl Engine {
             .extend(found.iter().filter(|part| part.one_off_epoch().is_some()).map(|part| part.name.clone()));
         // Podman removes no network that a container uses.
         self.remove_with_sharers(&plan.service, &mut found, stale).await?;
-        let (networks, facts) = (self.ensure_app_networks(plan).await?, self.facts().await?);
+        let networks = self.ensure_app_networks(plan).await?;
+        let facts = self.facts().await?;
         let wirings = wire(plan, &networks, facts.is_podman)?;
         let rewired = found.iter().filter(|part| {
             wirings.get(&part.name).is_none_or(|wiring| short_hash(wiring) != part.label.wiring)
@@ -129,7 +131,8 @@ impl Engine {
         let mut ids: BTreeMap<PartName, String> =
             found.into_iter().map(|part| (part.name, part.inspected.id)).collect();
         while let Some(name) = next_to_create(plan, &ids)? {
-            let (part, wiring) = (&plan.parts[name], &wirings[name]);
+            let part = &plan.parts[name];
+            let wiring = &wirings[name];
             let (new, image) = self.new_part(plan, name, part, wiring, &ids).await?;
             let id = self.create_part(&new, &image, name, |_| {}).await?;
             ids.insert(name.clone(), id);
@@ -174,15 +177,19 @@ impl Engine {
         part: &str,
         adjust: impl FnOnce(&mut Value),
     ) -> Result<String, EngineError> {
-        let (service, options) = (&new.plan.service, &new.part.spec.options);
-        let (client, name) = (self.client().await?, self.part_container(service, part));
-        let (what, version) = (format!("create {name}"), client.client_version());
+        let service = &new.plan.service;
+        let options = &new.part.spec.options;
+        let client = self.client().await?;
+        let name = self.part_container(service, part);
+        let what = format!("create {name}");
+        let version = client.client_version();
         let api = format!("/v{}.{}", version.major_version, version.minor_version);
         for mount in &new.part.spec.mounts {
             if let MountSource::Remote { name, options } = &mount.source {
                 let name = self.remote_volume(service, name, options);
                 let volume = json!({ "Name": name, "Driver": "local", "DriverOpts": options });
-                let (what, path) = (format!("create the volume {name}"), format!("{api}/volumes/create"));
+                let what = format!("create the volume {name}");
+                let path = format!("{api}/volumes/create");
                 self.post::<IgnoredAny>(&what, &path, &volume).await?;
             }
         }
@@ -209,7 +216,8 @@ impl Engine {
             path = format!("{path}&platform={}", quoted(platform));
         }
         let _folders = self.lock_shared_folders(new.plan).await;
-        let (binds, files) = (new.binds.clone(), file_sources(new.plan));
+        let binds = new.binds.clone();
+        let files = file_sources(new.plan);
         let holders = blocking(move || place_holders(&binds, &files)).await?;
         let made = self.create_with_log_driver(new, &what, &path, body).await;
         blocking(move || remove_holders(&holders)).await?;

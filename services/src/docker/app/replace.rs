@@ -14,7 +14,8 @@ impl Engine {
         found: &ContainerStatus,
         plan: &AppPlan,
     ) -> Result<BTreeSet<PartName>, EngineError> {
-        let (mut replaced, mut names) = (found.clone(), BTreeSet::new());
+        let mut replaced = found.clone();
+        let mut names = BTreeSet::new();
         for part in self.found_parts(&plan.service).await? {
             if let Some(status) = replaced.parts.get_mut(&part.name)
                 && is_replaceable(plan, &part, status)
@@ -40,7 +41,8 @@ impl Engine {
         let Some(old) = stopped.filter(|part| is_replaceable(plan, part, &status(part))) else {
             return Ok(parts);
         };
-        let (networks, facts) = (self.ensure_app_networks(plan).await?, self.facts().await?);
+        let networks = self.ensure_app_networks(plan).await?;
+        let facts = self.facts().await?;
         let wirings = wire(plan, &networks, facts.is_podman)?;
         let ids = parts.iter().map(|part| (part.name.clone(), part.inspected.id.clone())).collect();
         let (new, image) = self.new_part(plan, name, &plan.parts[name], &wirings[name], &ids).await?;

@@ -145,7 +145,8 @@ impl Engine {
         self.create_unstarted(&name, labels, &part.inspected.image, &what).await?;
         let found = self.unpack_folder(&name, &what, &seeding).await;
         self.remove_named(&name, &name, true).await?;
-        let (found, finished) = (found?, seeding.clone());
+        let found = found?;
+        let finished = seeding.clone();
         blocking(move || finished.finish(&found)).await.map_err(|e| seeding.failed(e))
     }
 
@@ -158,7 +159,8 @@ impl Engine {
         let mut path = Path::new("/").join(plain(&seeding.bind.path));
         for _ in 0..LINKS_MAX {
             let (pieces, coming) = mpsc::channel(PIECES_MAX);
-            let (archive, unpacking) = (ArchivePieces::new(coming), seeding.clone());
+            let archive = ArchivePieces::new(coming);
+            let unpacking = seeding.clone();
             let (downloaded, unpacked) = tokio::join!(
                 self.download(container, what, &path, pieces),
                 blocking(move || unpacking.unpack(archive))

@@ -114,8 +114,9 @@ impl Engine {
             return Ok(None);
         }
         self.ready_volume(plan, name, &app, &parts).await?;
-        let (binds, files, epochs) =
-            (planned_mounts(&part.inspected)?, file_sources(plan), self.epochs.clone());
+        let binds = planned_mounts(&part.inspected)?;
+        let files = file_sources(plan);
+        let epochs = self.epochs.clone();
         for bind in binds.iter().filter(|bind| bind.mountpoint != plan.mountpoint) {
             demand_mounted(service, bind.mountpoint.as_deref())?;
         }
@@ -162,8 +163,8 @@ impl Engine {
         }
         self.check_folders_of(plan, name).await?;
         if let Some(mountpoint) = plan.mountpoint.clone().filter(|_| !self.is_trial) {
-            let (wanted, what) =
-                (plan.sync_writes, format!("can't apply `sync_writes` to the volume of {service}"));
+            let wanted = plan.sync_writes;
+            let what = format!("can't apply `sync_writes` to the volume of {service}");
             let set = blocking(move || set_sync_writes(&mountpoint, wanted)).await;
             set.map_err(|source| EngineError::Files { what, source })?;
         }

@@ -106,7 +106,8 @@ impl Engine {
             return None;
         }
         let epochs = AppEpochs::read(&self.epochs, service);
-        let (mut parts, mut one_offs) = (BTreeMap::new(), Vec::new());
+        let mut parts = BTreeMap::new();
+        let mut one_offs = Vec::new();
         // No part that has stopped makes a running app start again.
         let app_runs = found.iter().any(|part| part.inspected.state.running);
         for part in found {

@@ -74,7 +74,8 @@ impl Engine {
         }
         // Its next start is a new one, and no retry.
         self.apps.unanswered_starts.lock().remove(&inspected.id);
-        let (shown, grace) = (format!("{service}/{}", part.name), own_grace(inspected).min(grace_max));
+        let shown = format!("{service}/{}", part.name);
+        let grace = own_grace(inspected).min(grace_max);
         if let Some(declared) = app.and_then(|app| app.parts.get(&part.name)) {
             inspected.lift_quota();
             match self.run_hooks("pre_stop", &declared.pre_stop, inspected, &shown, grace).await {

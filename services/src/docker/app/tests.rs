@@ -77,7 +77,8 @@ fn network(subnet: &str) -> ListedNetwork {
 }
 
 fn request(engine: &Engine, plan: &AppPlan, name: &str) -> ContainerCreateBody {
-    let (wiring, ids) = (PartWiring::default(), BTreeMap::from([("db".to_owned(), "f00d".to_owned())]));
+    let wiring = PartWiring::default();
+    let ids = BTreeMap::from([("db".to_owned(), "f00d".to_owned())]);
     let part = &plan.parts[name];
     let new = NewPart { plan, name, part, binds: vec![], wiring: &wiring, ids: &ids, cgroup_parent: None };
     engine.part_body(&new).unwrap()
@@ -93,7 +94,8 @@ fn found(name: &str, started_at: Option<&str>, running: bool) -> FoundPart {
 }
 
 fn bind(root: &Path, at: &str, path: &str) -> BindMount {
-    let (host, subpath) = (root.to_owned(), Some(at.to_owned()));
+    let host = root.to_owned();
+    let subpath = Some(at.to_owned());
     BindMount { host, subpath, path: path.into(), read_only: false, mountpoint: None, seed: true }
 }
 
@@ -152,12 +154,14 @@ fn a_subnet_has_room_for_all_parts() {
 
 #[test]
 fn traefik_finds_the_port_and_the_network_of_a_part() {
-    let (dir, label) = (tempfile::tempdir().unwrap(), "traefik.docker.network");
+    let dir = tempfile::tempdir().unwrap();
+    let label = "traefik.docker.network";
     let mut app = app(&["web"]);
     let web = part(&mut app, "web");
     web.inner_ports = vec![8000];
     web.options.labels.insert(label.into(), "project_default".into());
-    let (engine, plan) = (engine(dir.path()), planned(&app));
+    let engine = engine(dir.path());
+    let plan = planned(&app);
     let body = serde_json::to_value(request(&engine, &plan, "web")).unwrap();
     assert_eq!(body["ExposedPorts"], serde_json::json!({ "8000/tcp": {} }));
     assert_eq!(body["Labels"][label], format!("{}_default", engine.container(&plan.service)));
@@ -175,7 +179,8 @@ fn a_part_gets_what_compose_gives_and_keeps_our_labels_and_logs() {
     web.options.labels =
         [LABEL_HOME, "thermidor.trial", "own"].map(|name| (name.to_owned(), "x".to_owned())).into();
     let body = request(&engine(dir.path()), &planned(&app), "web");
-    let (host, labels) = (body.host_config.unwrap(), body.labels.unwrap());
+    let host = body.host_config.unwrap();
+    let labels = body.labels.unwrap();
     assert_eq!((host.cap_drop, host.security_opt, body.hostname), (None, None, None));
     assert_eq!([host.network_mode.as_deref(), host.pid_mode.as_deref()], [Some("container:f00d"); 2]);
     assert_eq!((host.memory, host.nano_cpus), (Some(64 << 20), Some(500_000_000)));
@@ -311,7 +316,8 @@ fn volumes_from_shares_the_volumes_of_the_others_image() {
 
 #[test]
 fn place_holders_leave_nothing_and_a_start_needs_its_files_and_follows_no_link() {
-    let (dir, outside) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let dir = tempfile::tempdir().unwrap();
+    let outside = tempfile::tempdir().unwrap();
     let root = dir.path();
     let site = BindMount { read_only: true, ..bind(root, "folder/site", "/site") };
     let binds = [site, bind(root, "folder/data", "/site/data"), bind(root, "folder/app.conf", "/app.conf")];
@@ -336,7 +342,8 @@ fn place_holders_leave_nothing_and_a_start_needs_its_files_and_follows_no_link()
 
 #[test]
 fn only_an_empty_folder_is_filled_and_only_once() {
-    let (dir, image) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let dir = tempfile::tempdir().unwrap();
+    let image = tempfile::tempdir().unwrap();
     fs::write(image.path().join("first"), "").unwrap();
     let mut archive = tar::Builder::new(Vec::new());
     archive.append_dir_all("data", image.path()).unwrap();

@@ -87,11 +87,12 @@ impl Carry {
                 continue;
             }
 
-            let (from, top) =
-                (aside.path_of(&bind.path), Path::new(bind.subpath.as_deref().unwrap_or_default()));
+            let from = aside.path_of(&bind.path);
+            let top = Path::new(bind.subpath.as_deref().unwrap_or_default());
             place(&from, &fs::symlink_metadata(&from)?, &bind.host, top, Transfer::Copy)?;
             for entry in entries_below(&from, Path::new("/"), &|_| true)? {
-                let (file, below) = (inside(&from, &entry.path), inside(top, &entry.path));
+                let file = inside(&from, &entry.path);
+                let below = inside(top, &entry.path);
                 place(&file, &entry.about, &bind.host, &below, Transfer::Copy)?;
             }
             rustix::fs::syncfs(subpath::create_below(&bind.host, top)?)?;
@@ -118,7 +119,8 @@ mod tests {
     #[test]
     fn only_an_empty_volume_gets_the_data_also_after_an_interruption() {
         let dir = tempfile::tempdir().unwrap();
-        let (volume, outside) = (dir.path().join("volume"), dir.path().join("outside"));
+        let volume = dir.path().join("volume");
+        let outside = dir.path().join("outside");
         let mut aside = SetAside::new(dir.path().join("wiki/web"), "wiki".parse().unwrap(), 3);
         aside.data = ["/app/data/2027/db", "/app/own/notes", "/etc/app.conf", "/etc/other.conf"]
             .map(String::from)

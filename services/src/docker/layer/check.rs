@@ -59,7 +59,8 @@ impl Engine {
         let rules = (self.layer_rules)(&found.service);
         let containers = if found.parts.is_empty() { vec![found] } else { found.parts.values().collect() };
         let mut findings = LayerFindings::default();
-        let (mut has_known, mut has_unknown) = (false, false);
+        let mut has_known = false;
+        let mut has_unknown = false;
 
         for status in containers.into_iter().filter(|status| status.started_at.is_some()) {
             // Otherwise its record could be written while it is set aside.
@@ -69,8 +70,9 @@ impl Engine {
                 continue;
             }
 
-            let (file, rules, app_runs) =
-                (self.layer_record(&found.service, &container), rules.clone(), found.running);
+            let file = self.layer_record(&found.service, &container);
+            let rules = rules.clone();
+            let app_runs = found.running;
             let checked = blocking(move || {
                 let _alone = alone;
                 check(&file, &container, &rules, app_runs).map_err(|e| files("update", &file, e))
@@ -185,7 +187,8 @@ impl ContainerView {
             let name = path.file_name().unwrap_or_default().to_string_lossy();
             !self.mounts.contains(path) && !PLACEHOLDERS.iter().any(|start| name.starts_with(start))
         };
-        let (mut folders, mut searched) = (vec![folder.to_owned()], 0);
+        let mut folders = vec![folder.to_owned()];
+        let mut searched = 0;
         while let Some(folder) = folders.pop().filter(|_| searched < SEARCHED_MAX) {
             let Ok(entries) = children(&self.root, &folder, &is_wanted) else { return true };
             // Images give their files to another user when they start, so the time of the last change says nothing.

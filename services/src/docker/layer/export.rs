@@ -33,15 +33,16 @@ impl Engine {
         rules: &LayerRules,
         folder: &Path,
     ) -> Result<(), EngineError> {
-        let (what, limit) =
-            (format!("read the files of the container {id:.12}"), self.config.limits.image_silence);
+        let what = format!("read the files of the container {id:.12}");
+        let limit = self.config.limits.image_silence;
         let changes: Option<Vec<LayerChange>> =
             self.get_within(&what, &format!("/containers/{id}/changes"), limit).await?;
         let kept = changes.into_iter().flatten().filter(|it| it.kind != DELETED && rules.keeps(&it.path));
         let wanted: BTreeSet<PathBuf> = kept.map(|change| change.path).collect();
 
         let (pieces, coming) = mpsc::channel(PIECES_MAX);
-        let (client, has_wanted) = (self.client().await?, !wanted.is_empty());
+        let client = self.client().await?;
+        let has_wanted = !wanted.is_empty();
         let download = async move {
             if !has_wanted {
                 return Ok(());

@@ -109,7 +109,8 @@ impl Engine {
             format!("{}-{epoch}-{:.12}", container.part().unwrap_or(service.to_string()), container.id);
         let folder = self.set_aside_folder().join(service.as_str()).join(name);
         let aside = SetAside { part: container.part(), ..SetAside::new(folder, service.clone(), epoch) };
-        let (file, container) = (self.layer_record(service, container), container.clone());
+        let file = self.layer_record(service, container);
+        let container = container.clone();
         let saved = self.save_layer(aside, file.clone(), container.clone(), rules).await;
 
         let service = service.clone();
@@ -134,9 +135,12 @@ impl Engine {
         container: Inspected,
         rules: LayerRules,
     ) -> Result<(), EngineError> {
-        let (alone, folder) = (self.lock_layer(&container.id).await, aside.folder.clone());
+        let alone = self.lock_layer(&container.id).await;
+        let folder = aside.folder.clone();
         let failed = |e: io::Error| files("set files aside in", &folder, e);
-        let (id, own_folder, own_file) = (container.id.clone(), folder.clone(), file.clone());
+        let id = container.id.clone();
+        let own_folder = folder.clone();
+        let own_file = file.clone();
         let record = blocking(move || -> io::Result<Option<LayerRecord>> {
             // An earlier attempt may have got as far as the removal.
             if SetAside::read(&own_folder)?.is_some() {
@@ -267,7 +271,8 @@ mod tests {
     #[test]
     fn data_stays_until_a_person_deletes_it_and_other_files_for_a_week() {
         let dir = tempfile::tempdir().unwrap();
-        let (upper, all) = (dir.path().join("upper"), dir.path().join("set-aside"));
+        let upper = dir.path().join("upper");
+        let all = dir.path().join("set-aside");
         for path in ["app/db", "app/db.log", "tmp/upload"] {
             fs::create_dir_all(upper.join(path).parent().unwrap()).unwrap();
             fs::write(upper.join(path), "rows").unwrap();
@@ -299,7 +304,8 @@ mod tests {
 
     #[test]
     fn a_layer_that_does_not_fit_is_not_copied_and_leaves_nothing() {
-        let (store, data) = (tempfile::tempdir().unwrap(), tempfile::tempdir_in("/dev/shm").unwrap());
+        let store = tempfile::tempdir().unwrap();
+        let data = tempfile::tempdir_in("/dev/shm").unwrap();
         let free = thermidor_host::disk_space::DiskSpace::of(data.path()).unwrap().free;
         let save_from = |upper: &Path| {
             fs::create_dir(upper).unwrap();

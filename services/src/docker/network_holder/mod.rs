@@ -44,9 +44,10 @@ impl Engine {
         for (service, containers) in self.by_service().await? {
             for container in containers {
                 let Some(holder) = container.label(LABEL_HOLDER) else { continue };
-                let is_due = match running.remove(holder) {
-                    true => !self.holders.is_fresh(holder),
-                    false => is_standby(&service),
+                let is_due = if running.remove(holder) {
+                    !self.holders.is_fresh(holder)
+                } else {
+                    is_standby(&service)
                 };
                 if is_due && !container.is_running() && !is_busy() {
                     match self.tend_holder(&container.id, holder, is_standby(&service)).await {
@@ -107,7 +108,8 @@ impl Engine {
             }
         }
         self.holders.forget(id);
-        let (client, resolvers) = (self.client().await?, resolver_files());
+        let client = self.client().await?;
+        let resolvers = resolver_files();
         let restarted = match holder.as_ref().filter(|holder| holder.has_failed_by_itself()) {
             Some(_) => Err(EngineError::Unfit("`sleep infinity` has failed in its network holder".into())),
             None => {

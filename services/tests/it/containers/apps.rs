@@ -140,7 +140,8 @@ async fn parts_with_network_holders_keep_their_networks_and_names() {
 async fn an_app_is_one_container_to_the_daemon_and_the_guard() {
     let stage = set().await;
     let (plan, standby) = prepared(&stage, &app(&[("db", FOREVER), ("web", looks_for_db().as_str())])).await;
-    let (diary, place) = (&plan.service, FenceTarget::Container(standby.id.clone()));
+    let diary = &plan.service;
+    let place = FenceTarget::Container(standby.id.clone());
     assert!(!standby.running && standby.epoch == 0 && place.is_empty().unwrap());
 
     let started = start_all(&stage.engine, &plan, 7).await;
@@ -175,7 +176,8 @@ async fn a_command_has_the_mounts_and_networks_of_its_part() {
     let stage = set().await;
     let (plan, _) = prepared(&stage, &app(&[("db", FOREVER), ("web", FOREVER)])).await;
     let words = shell("in=$(cat); echo $in > /data/in; sleep 0.2; getent hosts db >&2 && echo $in; exit 3");
-    let (engine, command) = (&stage.engine, UserCommand { words, ..UserCommand::default() });
+    let engine = &stage.engine;
+    let command = UserCommand { words, ..UserCommand::default() };
     let one_off = engine.start_one_off(&plan, "web", &command, 4, || true).await.unwrap();
     let found = engine.find(&plan.service).await.unwrap().unwrap();
     assert!(found.running && found.epoch == 4 && engine.is_app_current(&found, &plan).await);
@@ -247,7 +249,8 @@ async fn hooks_and_health_tests_run_and_parts_stop_in_their_order() {
     web.post_start = hook("echo after >> /data/log; echo oops; exit 3");
     web.pre_stop = hook("echo before >> /data/log");
     let (plan, _) = prepared(&stage, &app).await;
-    let (engine, diary) = (&stage.engine, &plan.service);
+    let engine = &stage.engine;
+    let diary = &plan.service;
 
     engine.start_part(&plan, "db", 1).await.unwrap();
     assert_eq!(engine.is_part_healthy(diary, "db").await.unwrap(), Some(false));
@@ -365,7 +368,8 @@ async fn parts_join_several_networks_and_a_restore_test_runs_beside_them() {
     let taken = stage.engine.prepare_app(&second).await;
     assert!(matches!(&taken, Readiness::Failed(why) if why.text.contains("10.229.7.0/24")), "{taken:?}");
 
-    let (trial, restored) = (stage.engine.for_test_restores(), stage.folder("restored"));
+    let trial = stage.engine.for_test_restores();
+    let restored = stage.folder("restored");
     let tested = plan_on(restored, None, &app).for_test_restore();
     assert_eq!(trial.prepare_app(&tested).await, Readiness::Ready);
     let beside = start_all(&trial, &tested, 5).await;
@@ -466,7 +470,8 @@ async fn a_part_is_paused_while_a_folder_within_its_own_is_mounted() {
 #[tokio::test]
 async fn a_taken_name_or_a_failing_log_driver_keeps_no_part_from_running() {
     let stage = set().await;
-    let (engine, script) = (&stage.engine, format!("echo hello; {FOREVER}"));
+    let engine = &stage.engine;
+    let script = format!("echo hello; {FOREVER}");
     let mut app = app(&[("db", FOREVER), ("web", script.as_str())]);
     let socket = stage.folder("log").join("s");
     let server = tokio::net::UnixDatagram::bind(&socket).unwrap();
@@ -544,8 +549,8 @@ async fn after_an_unanswered_start(
     verbs: &'static [&'static str],
 ) -> (Engine, AppPlan) {
     let (plan, found) = prepared(stage, &app(&[("job", script)])).await;
-    let (host, id) =
-        (format!("--host=unix://{}", stage.config.socket.display()), found.parts["job"].id.clone());
+    let host = format!("--host=unix://{}", stage.config.socket.display());
+    let id = found.parts["job"].id.clone();
     let start_in_silence = move |request: &str| {
         request.contains(&format!("{id}/start")).then(|| {
             for &verb in verbs {

@@ -24,7 +24,8 @@ async fn a_quota_slows_a_container_without_changing_it_and_is_lifted_for_its_sto
     let group = CpuGroup::of_container(cgroup.folder());
 
     group.throttle(0.1).unwrap();
-    let (began, before_ns) = (Instant::now(), cgroup.cpu_ns().unwrap());
+    let began = Instant::now();
+    let before_ns = cgroup.cpu_ns().unwrap();
     tokio::time::sleep(Duration::from_secs(1)).await;
     let cores = Duration::from_nanos(cgroup.cpu_ns().unwrap() - before_ns).div_duration_f64(began.elapsed());
     assert!(cores < 0.2, "{cores}");

@@ -398,7 +398,8 @@ async fn a_container_has_few_privileges_and_cannot_gain_more() {
 
 /// Forwards a socket of the test to the real one until it is dropped.
 fn bridge(from: &Path, to: &Path) -> tokio::task::JoinHandle<()> {
-    let (listener, to) = (UnixListener::bind(from).unwrap(), to.to_owned());
+    let listener = UnixListener::bind(from).unwrap();
+    let to = to.to_owned();
     tokio::spawn(async move {
         let mut connections = tokio::task::JoinSet::new();
         while let Ok((mut near, _)) = listener.accept().await {

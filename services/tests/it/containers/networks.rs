@@ -15,7 +15,9 @@ fn plan(service: &str) -> ContainerSpec {
 #[tokio::test]
 async fn each_service_has_a_network_for_as_long_as_it_needs_one() {
     let stage = set().await;
-    let (engine, notes, wiki) = (&stage.engine, name("notes"), name("wiki"));
+    let engine = &stage.engine;
+    let notes = name("notes");
+    let wiki = name("wiki");
     let mut subnets = BTreeSet::new();
     for service in [&notes, &wiki] {
         assert_eq!(engine.prepare(&plan(service.as_str())).await, Readiness::Ready);

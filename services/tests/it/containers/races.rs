@@ -11,8 +11,10 @@ use thermidor_services::docker::{BindMount, ContainerSpec};
 #[tokio::test]
 async fn a_volume_is_filled_although_an_earlier_try_creates_its_container_late() {
     let stage = set().await;
-    let (notes, tries) = (name("notes"), Arc::new(AtomicU32::new(0)));
-    let (temporary, counted) = (format!("{}_seed", stage.engine.container(&notes)), tries.clone());
+    let notes = name("notes");
+    let tries = Arc::new(AtomicU32::new(0));
+    let temporary = format!("{}_seed", stage.engine.container(&notes));
+    let counted = tries.clone();
     let host = format!("--host=unix://{}", stage.config.socket.display());
     let create_first = move |request: &str| {
         if request.contains("/containers/create") && counted.fetch_add(1, Ordering::SeqCst) == 0 {

@@ -86,8 +86,9 @@ impl TestEngine {
 
 impl Drop for TestEngine {
     fn drop(&mut self) {
-        let (engine, socket, images) =
-            (self.engine.clone(), self.config.socket.clone(), std::mem::take(&mut self.images));
+        let engine = self.engine.clone();
+        let socket = self.config.socket.clone();
+        let images = std::mem::take(&mut self.images);
         // A separate runtime, because a panicked test unwinds within its own.
         let swept = std::thread::spawn(move || {
             let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();

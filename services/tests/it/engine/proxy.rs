@@ -16,7 +16,8 @@ impl TestEngine {
         intercept: impl Fn(&str) -> Option<String> + Send + Sync + 'static,
     ) -> Engine {
         let (socket, real) = (self.dir.path().join("proxy"), self.config.socket.clone());
-        let (listener, intercept) = (UnixListener::bind(&socket).unwrap(), Arc::new(intercept));
+        let listener = UnixListener::bind(&socket).unwrap();
+        let intercept = Arc::new(intercept);
         tokio::spawn(async move {
             loop {
                 let client = listener.accept().await.unwrap().0;
@@ -28,7 +29,8 @@ impl TestEngine {
 }
 
 async fn relay(mut client: UnixStream, mut engine: UnixStream, intercept: Arc<Intercept>) {
-    let ((mut requests, mut client), (mut answers, mut engine)) = (client.split(), engine.split());
+    let (mut requests, mut client) = client.split();
+    let (mut answers, mut engine) = engine.split();
     let until_intercepted = async {
         let mut bytes = vec![0; 1 << 16];
         while let Ok(length @ 1..) = requests.read(&mut bytes).await {

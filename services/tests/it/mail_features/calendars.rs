@@ -51,7 +51,8 @@ async fn an_account_has_its_own_calendar_which_outlasts_a_restart() {
     assert_eq!(ask(ip, MARIE, "PUT", event, &in_chunks).await, "201");
     assert!(ask(ip, "paul:open it", "GET", event, &[]).await.ends_with("403"));
     assert!(ask(ip, "marie:open it", "GET", event, &[]).await.ends_with("401"));
-    let (moved, to) = ("/marie/calendar/2.ics", "Destination: https://example.org/dav/marie/calendar/2.ics");
+    let moved = "/marie/calendar/2.ics";
+    let to = "Destination: https://example.org/dav/marie/calendar/2.ics";
     let by_proxy = ["-H", "Host: example.org", "-H", "X-Forwarded-Host: example.org", "-H", to];
     assert_eq!(ask(ip, MARIE, "MOVE", event, &by_proxy).await, "201");
 
@@ -83,8 +84,8 @@ async fn after_a_restore_no_sync_token_hides_a_change() {
     let ip = serve(&stage, &config).await;
     wait_for(ip, "PROPFIND", "/marie/", "207").await;
     let put = async |name: &str| {
-        let (path, event) =
-            (format!("/marie/calendar/{name}.ics"), EVENT.replace("UID:1", &format!("UID:{name}")));
+        let path = format!("/marie/calendar/{name}.ics");
+        let event = EVENT.replace("UID:1", &format!("UID:{name}"));
         assert_eq!(ask(ip, MARIE, "PUT", &path, &["--data-binary", &event]).await, "201");
     };
     let delete =

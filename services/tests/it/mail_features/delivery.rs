@@ -89,7 +89,8 @@ async fn a_forwarded_copy_does_not_prove_that_the_inbox_has_the_message() {
 #[tokio::test]
 async fn uids_and_keywords_are_kept_after_dovecot_was_interrupted() {
     let stage = TestEngine::set().await;
-    let (client, volume) = (stage.folder("client").join("interrupted.py"), stage.folder("volume"));
+    let client = stage.folder("client").join("interrupted.py");
+    let volume = stage.folder("volume");
     std::fs::write(&client, include_str!("../../../../tests/mail/interrupted.py")).unwrap();
     let run = |ip: IpAddr, step: &str| {
         let mut python = std::process::Command::new("/usr/bin/python3");

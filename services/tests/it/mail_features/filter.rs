@@ -70,7 +70,8 @@ async fn until_prints(stage: &TestEngine, line: &str, wanted: &str) {
 #[tokio::test]
 async fn own_mail_is_signed_and_other_mail_is_checked_and_what_was_learned_survives_a_kill() {
     let stage = TestEngine::set().await;
-    let (mut config, mut settings) = (household(&paper()), signing_settings());
+    let mut config = household(&paper());
+    let mut settings = signing_settings();
     config.files = files(&settings, None);
     let ip = serve(&stage, &config).await;
     let names = name_server_for(ip);

@@ -15,7 +15,8 @@ async fn folders_rules_and_imports_survive_a_change_of_the_separator() {
     let mut config = household(&paper);
     config.files.insert("managesieve".into(), String::new());
     let ip = serve(&stage, &config).await;
-    let (client, export) = (stage.folder("client").join("folders.py"), stage.folder("export"));
+    let client = stage.folder("client").join("folders.py");
+    let export = stage.folder("export");
     std::fs::write(&client, include_str!("../../../../tests/mail/folders.py")).unwrap();
     std::fs::create_dir(export.join("Shops.sbd")).unwrap();
     let access = MailboxAccess {
@@ -42,7 +43,8 @@ async fn folders_rules_and_imports_survive_a_change_of_the_separator() {
 
         let mbox = format!("From -\nSubject: {step}\n\n");
         std::fs::write(export.join(format!("Shops.sbd/{step}.de")), mbox).unwrap();
-        let (mut own, mut counts) = (OwnMailbox::open(&access).await.unwrap(), ImportCounts::default());
+        let mut own = OwnMailbox::open(&access).await.unwrap();
+        let mut counts = ImportCounts::default();
         copy_files(&survey(&export).unwrap(), &mut own, &mut counts, |_| {}).await.unwrap();
         assert_eq!(counts.copied, 1, "{step}");
         let stored = format!("boxes/paul/Maildir/.Shops.{step}{}de", if has_dots { "^2e" } else { "_" });

@@ -46,7 +46,8 @@ async fn round(
 }
 
 async fn from_files(path: &Path, to: &MailboxAccess) -> Result<ImportCounts, ImportError> {
-    let (mut own, mut counts) = (OwnMailbox::open(to).await?, ImportCounts::default());
+    let mut own = OwnMailbox::open(to).await?;
+    let mut counts = ImportCounts::default();
     copy_files(&survey(path).unwrap(), &mut own, &mut counts, |_| {}).await?;
     Ok(counts)
 }
@@ -83,7 +84,8 @@ async fn old_mail_comes_along_once() {
     in_groups(&new.folder("export"), old_ip, ip, &paper).await;
 
     // A mailbox that is lost or put back gets its mail again.
-    let (file, boxes) = (new.folder("export").join("again"), new.folder("volume").join("boxes"));
+    let file = new.folder("export").join("again");
+    let boxes = new.folder("volume").join("boxes");
     std::fs::write(&file, "From a@b Mon Mar  1 10:00:00 2021\nSubject: again\n\n").unwrap();
     let to = access(ip, &paper, "paul");
     assert_eq!(from_files(&file, &to).await.unwrap().copied, 1);
@@ -110,7 +112,8 @@ async fn after_an_earlier_release(folder: &Path, ip: IpAddr, paper: &TestCertifi
 }
 
 async fn from_a_server(old_ip: IpAddr, ip: IpAddr, paper: &TestCertificate) {
-    let (from, to) = (SocketAddr::new(old_ip, 993), access(ip, paper, "marie"));
+    let from = SocketAddr::new(old_ip, 993);
+    let to = access(ip, paper, "marie");
     let mut there = inbox(old_ip, paper, "marie", "sesame").await.unwrap();
     let mut here = inbox(ip, paper, "marie", "sesame").await.unwrap();
     ask(&mut there, &["CREATE \"Sent Items\"", "CREATE &AMk-t&AOk-.2020", "CREATE Empty", "CREATE Work"])
@@ -265,7 +268,8 @@ async fn provider(paper: &TestCertificate, answering: Answering) -> SocketAddr {
         let mut is_first = true;
         while let Ok((tcp, _)) = listener.accept().await {
             let mut stream = BufStream::new(tls.accept(tcp).await.unwrap());
-            let (mut answer, mut open) = ("* OK ready\r\n".to_owned(), Vec::new());
+            let mut answer = "* OK ready\r\n".to_owned();
+            let mut open = Vec::new();
             while stream.write_all(answer.as_bytes()).await.is_ok() && stream.flush().await.is_ok() {
                 let mut line = String::new();
                 let _client_is_gone = stream.read_line(&mut line).await;
@@ -295,7 +299,8 @@ async fn a_server_that_takes_only_oauth_is_sent_no_password() {
 }
 
 async fn from_gmail(ip: IpAddr, paper: &TestCertificate) {
-    let (from, to) = (provider(paper, gmail_answer).await, access(ip, paper, "paul"));
+    let from = provider(paper, gmail_answer).await;
+    let to = access(ip, paper, "paul");
     let mut progress = ImportProgress::default();
     assert!(matches!(round(from, &to, 4, &mut progress).await, Err(ImportError::Later(_))));
     let mut failures = 0;
@@ -315,7 +320,8 @@ async fn from_gmail(ip: IpAddr, paper: &TestCertificate) {
 }
 
 async fn from_a_server_that_holds_back(ip: IpAddr, paper: &TestCertificate) {
-    let (from, mut progress) = (provider(paper, sparing_answer).await, ImportProgress::default());
+    let from = provider(paper, sparing_answer).await;
+    let mut progress = ImportProgress::default();
     round(from, &access(ip, paper, "marie"), 5, &mut progress).await.unwrap();
     let counts = progress.counts;
     assert_eq!(counts.totals().to_string(), "1 copied, 0 here before, 4 left behind");
@@ -329,7 +335,8 @@ async fn from_a_server_that_holds_back(ip: IpAddr, paper: &TestCertificate) {
 }
 
 async fn from_an_mbox_into_a_small_mailbox(folder: &Path, ip: IpAddr, paper: &TestCertificate) {
-    let (file, to) = (folder.join("Temporary.mbox"), access(ip, paper, "paul"));
+    let file = folder.join("Temporary.mbox");
+    let to = access(ip, paper, "paul");
     let message = |subject: &str, lines: usize| {
         format!(
             "From a@b Mon Mar  1 10:00:00 2021\nSubject: {subject}\n\n{}\n",
@@ -359,7 +366,8 @@ async fn from_an_mbox_into_a_small_mailbox(folder: &Path, ip: IpAddr, paper: &Te
 /// More messages than a group has, each text twice in a row, from a file and from a server.
 async fn in_groups(folder: &Path, old_ip: IpAddr, ip: IpAddr, paper: &TestCertificate) {
     const MESSAGES: usize = 120;
-    let (file, to) = (folder.join("Many.mbox"), access(ip, paper, "marie"));
+    let file = folder.join("Many.mbox");
+    let to = access(ip, paper, "marie");
     let text = |kind: &str, number: usize| format!("Subject: {kind} {}\r\n\r\nhello\r\n", number / 2);
     let separator = "From a@b Mon Mar  1 10:00:00 2021\r\n";
     let mut mbox = Vec::from_iter((0..MESSAGES).map(|n| format!("{separator}{}\r\n", text("filed", n))));
@@ -383,7 +391,8 @@ async fn in_groups(folder: &Path, old_ip: IpAddr, ip: IpAddr, paper: &TestCertif
     let literal = |text: String| format!(" (\\Flagged) {{{}+}}\r\n{text}", text.len());
     let literals = Vec::from_iter((0..MESSAGES).map(|n| literal(text("served", n)))).concat();
     ask(&mut there, &["CREATE Many", &format!("APPEND Many{literals}")]).await;
-    let (began, mut progress) = (Instant::now(), ImportProgress::default());
+    let began = Instant::now();
+    let mut progress = ImportProgress::default();
     round(SocketAddr::new(old_ip, 993), &to, 6, &mut progress).await.unwrap();
     println!("the import of {} messages from a server took {:.2?}", progress.total, began.elapsed());
     assert_eq!((progress.counts.copied, progress.counts.dealt_with()), (60, progress.total));

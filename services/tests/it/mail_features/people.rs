@@ -76,7 +76,8 @@ async fn addresses_quotas_and_filters_work_together() {
     assert!(special.contains(r"\Archive"), "{special}");
     // The second is a router that hides outside clients behind its own address.
     for (client, is_admitted) in [([192, 0, 2, 2], true), ([192, 0, 2, 1], false)] {
-        let (ingress, from) = (SocketAddr::new(ip, 10993), header(client));
+        let ingress = SocketAddr::new(ip, 10993);
+        let from = header(client);
         let login = inbox_at(ingress, Some(&from), &paper, "paul*thermidor-import", "master").await;
         assert_eq!(login.is_ok(), is_admitted, "{client:?}");
     }

@@ -98,7 +98,8 @@ async fn until(stage: &TestEngine, line: &str) {
 #[tokio::test(flavor = "multi_thread")]
 async fn mail_waits_for_a_relay_and_held_mail_is_sealed_and_delivered_once() {
     let stage = TestEngine::set().await;
-    let (paper, mut own) = (paper(), settings("alpes.example"));
+    let paper = paper();
+    let mut own = settings("alpes.example");
     own.features.relays.push(RelaySpec {
         host: "127.0.0.1".into(),
         port: 587,
@@ -126,7 +127,8 @@ async fn mail_waits_for_a_relay_and_held_mail_is_sealed_and_delivered_once() {
         assert_eq!(status.starts_with('4'), waits, "{answer}: {status}");
     }
 
-    let (maison, keys) = (HomeName::new("maison").unwrap(), shell(&stage, "age-keygen 2>/dev/null").await);
+    let maison = HomeName::new("maison").unwrap();
+    let keys = shell(&stage, "age-keygen 2>/dev/null").await;
     let mut theirs = settings("example.org");
     let mut request = hold_request(&theirs, &["contact@example.org".to_owned()].into(), &keys).unwrap();
     request.order.piece_bytes = 200;

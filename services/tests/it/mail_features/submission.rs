@@ -65,7 +65,8 @@ async fn send(sender: &mut Sender, others: usize) -> String {
 #[tokio::test]
 async fn an_account_sends_up_to_its_limit_and_only_with_its_present_password() {
     let stage = TestEngine::set().await;
-    let (paper, volume) = (paper(), stage.folder("volume"));
+    let paper = paper();
+    let volume = stage.folder("volume");
     let people =
         PeopleConfig { send_limit: 5, send_limits: [("paul".to_owned(), 0)].into(), ..Default::default() };
     let mut config = household(&paper);
@@ -88,7 +89,8 @@ async fn an_account_sends_up_to_its_limit_and_only_with_its_present_password() {
 
     stage.engine.kill(&name("mail")).await.unwrap();
     let ip = start(&stage, 2).await;
-    let (mut marie, mut paul) = (log_in(ip, &paper, MARIE).await, log_in(ip, &paper, PAUL).await);
+    let mut marie = log_in(ip, &paper, MARIE).await;
+    let mut paul = log_in(ip, &paper, PAUL).await;
     for (others, code) in [(2, LATER), (6, TOO_MANY), (1, TAKEN), (1, LATER), (0, TAKEN)] {
         assert_eq!(send(&mut log_in(ip, &paper, MARIE).await, others).await, code, "to {others}");
     }
@@ -114,7 +116,8 @@ async fn an_account_sends_up_to_its_limit_and_only_with_its_present_password() {
 #[tokio::test]
 async fn a_sieve_script_forwards_up_to_the_limit_and_the_rest_later() {
     let stage = TestEngine::set().await;
-    let (paper, volume) = (paper(), stage.folder("volume"));
+    let paper = paper();
+    let volume = stage.folder("volume");
     let mut config = household(&paper);
     let people = PeopleConfig { send_limit: 2, ..Default::default() };
     config.files.extend(people.files().unwrap().into_iter().chain(closed_relay()));

@@ -237,7 +237,8 @@ async fn names_of_the_lan_pass_everything_and_change_without_a_cut() {
     let mut web = WebServer::start().await;
     let own_certificate = web.stage.dir.path().join("app.pem");
     fs::write(&own_certificate, web.authority.to_secret()).unwrap();
-    let ((_plain, port), (_secure, tls_port)) = (web.app(&[]), web.app(&[own_certificate.to_str().unwrap()]));
+    let (_plain, port) = web.app(&[]);
+    let (_secure, tls_port) = web.app(&[own_certificate.to_str().unwrap()]);
     let mut sites =
         vec![("notes.lan", port), ("{ name: a.b.home.arpa, tls: true }", tls_port), ("down.lan", 9)];
     web.configure(&home(&sites, "", ""));
@@ -269,7 +270,8 @@ async fn names_of_the_lan_pass_everything_and_change_without_a_cut() {
 
     let mut stream = Program::start(&mut web.curl(&["-N", "https://notes.lan/stream"]));
     assert_eq!(stream.line(), "first");
-    let (ip, roots) = (web.ip.to_string(), web.roots.to_str().unwrap());
+    let ip = web.ip.to_string();
+    let roots = web.roots.to_str().unwrap();
     let mut socket = Program::python(include_str!("socket_client.py"), &[&ip, "notes.lan", roots]);
     assert_eq!(socket.line(), "open");
     sites[2] = ("nas", port);

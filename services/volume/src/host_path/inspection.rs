@@ -23,7 +23,8 @@ fn has_files(path: &Path) -> io::Result<bool> {
     if !path.metadata()?.is_dir() {
         return Ok(true);
     }
-    let (mut ahead, mut folders) = (VecDeque::from([path.to_owned()]), 0);
+    let mut ahead = VecDeque::from([path.to_owned()]);
+    let mut folders = 0;
     while let Some(folder) = ahead.pop_front() {
         let entries = match folder.read_dir() {
             // Only a file server refuses root, so this is no folder of the radiator's own.
@@ -50,7 +51,8 @@ mod tests {
     #[test]
     fn empty_folders_are_no_files() {
         let dir = tempfile::tempdir().unwrap();
-        let (year, photo) = (dir.path().join("library/2026"), dir.path().join("library/2026/cat.jpg"));
+        let year = dir.path().join("library/2026");
+        let photo = dir.path().join("library/2026/cat.jpg");
         assert!(look_at(&year).is_err());
         std::fs::create_dir_all(&year).unwrap();
         std::fs::create_dir(dir.path().join("lost+found")).unwrap();

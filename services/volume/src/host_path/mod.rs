@@ -131,7 +131,8 @@ impl Folder {
 
     /// The marker beside the folder is also there while a disk that belongs on the folder itself is not mounted.
     fn check_own_mount(&self) -> Result<(), FolderError> {
-        let (path, record) = (self.path(), self.mount_record());
+        let path = self.path();
+        let record = self.mount_record();
         let mount = path.canonicalize().and_then(|real| mountinfo::mount_at(&real));
         let is_mounted =
             mount.map_err(|source| FolderError::Record { path: path.clone(), source })?.is_some();
@@ -165,7 +166,8 @@ impl Folder {
 
     /// Checks that the folder exists and belongs to this volume.
     async fn check_marker(&self) -> Result<(), FolderError> {
-        let (path, marker) = (self.path(), self.marker());
+        let path = self.path();
+        let marker = self.marker();
         if self.shared.is_some()
             && let Some(kind) = own_file_system(&path)?
         {
@@ -197,7 +199,8 @@ impl Folder {
 
     /// Creates the folder, or takes over an existing one as it is.
     async fn create(&self) -> Result<(), FolderError> {
-        let (path, marker) = (self.path(), self.marker());
+        let path = self.path();
+        let marker = self.marker();
         let text = serde_json::to_string(&Marker {
             version: RECORD_VERSION,
             home: self.home.to_string(),
@@ -219,7 +222,8 @@ impl Folder {
         if last >= epoch {
             return Err(FolderError::Spent { epoch, last });
         }
-        let (path, at) = (self.attached(), self.mountpoint());
+        let path = self.attached();
+        let at = self.mountpoint();
         let failed = |source| FolderError::Record { path: path.clone(), source };
         let record = AttachRecord { version: RECORD_VERSION, epoch };
         let text = serde_json::to_vec(&record).map_err(|e| failed(e.into()))?;
@@ -280,9 +284,10 @@ pub async fn copy_folder(from: &Path, to: &Path) -> io::Result<()> {
         .arg(to);
     let done = command.env("LC_ALL", "C").stdin(Stdio::null()).kill_on_drop(true).output().await?;
     let words = String::from_utf8_lossy(&done.stderr);
-    match done.status.success() {
-        true => Ok(()),
-        false => Err(io::Error::other(words.lines().next().unwrap_or("cp failed"))),
+    if done.status.success() {
+        Ok(())
+    } else {
+        Err(io::Error::other(words.lines().next().unwrap_or("cp failed")))
     }
 }
 

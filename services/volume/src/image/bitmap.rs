@@ -24,7 +24,8 @@ impl Bitmap {
         let mut changed: Option<Range<usize>> = None;
         for (extents, set) in [(unmark, false), (mark, true)] {
             for extent in extents.iter().filter(|e| **e < self.extents) {
-                let (at, bit) = ((extent / 8) as usize, 1 << (extent % 8));
+                let at = (extent / 8) as usize;
+                let bit = 1 << (extent % 8);
                 let Some(byte) = self.bytes.get_mut(at) else { continue };
                 if (*byte & bit != 0) != set {
                     *byte ^= bit;

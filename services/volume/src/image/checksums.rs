@@ -137,7 +137,8 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let image = dir.path().join("image");
         let checksums = Checksums::beside(&image, ReplicaId(1)).unwrap();
-        let (a, b) = ([1; 32], [2; 32]);
+        let a = [1; 32];
+        let b = [2; 32];
         assert_eq!(checksums.of(9, LEN, &a).unwrap(), ChecksumState::Absent);
         checksums.invalidate(&[9]).unwrap();
         checksums.invalidate_all().unwrap();

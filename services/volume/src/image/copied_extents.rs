@@ -60,9 +60,10 @@ impl CopiedExtents {
 
     /// Makes new copies durable. It costs nothing if there are none.
     pub fn sync(&self) -> io::Result<()> {
-        match self.has_unsynced.swap(false, Ordering::AcqRel) {
-            true => self.file(false)?.sync_data().map_err(sync_error),
-            false => Ok(()),
+        if self.has_unsynced.swap(false, Ordering::AcqRel) {
+            self.file(false)?.sync_data().map_err(sync_error)
+        } else {
+            Ok(())
         }
     }
 }

@@ -72,7 +72,8 @@ mod tests {
 
     #[test]
     fn only_small_sequential_writes_fill_the_hole_ahead() {
-        let (appends, scattered) = ([(0, 4096), (4096, 4096)], [(0, 4096), (SMALL_BYTES, 4096)]);
+        let appends = [(0, 4096), (4096, 4096)];
+        let scattered = [(0, 4096), (SMALL_BYTES, 4096)];
         let stream = [(0, 4096), (4096, 2 * SMALL_BYTES)];
         for (writes, fills) in [(appends, true), (scattered, false), (stream, false)] {
             let image = written(EXTENT_BYTES, &writes);

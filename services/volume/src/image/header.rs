@@ -148,7 +148,8 @@ mod tests {
 
     #[test]
     fn a_damaged_newer_header_falls_back_to_the_older_one() {
-        let (old, mut new) = (header(4).encode().unwrap(), header(5).encode().unwrap());
+        let old = header(4).encode().unwrap();
+        let mut new = header(5).encode().unwrap();
         assert_eq!(Header::choose([&old, &new]), Ok(header(5)));
         new[700] ^= 1;
         assert_eq!(Header::choose([&old, &new]), Ok(header(4)));

@@ -19,7 +19,8 @@ impl Image {
     /// Writes the protocol's part of the header durably, with an error message if there is none yet. The device gets
     /// the size that it contains; new space is zero.
     pub fn save(&self, image: &ImageHeader, words: &str) -> io::Result<()> {
-        let (had_bytes, size_bytes) = (self.size_bytes(), image.size_bytes);
+        let had_bytes = self.size_bytes();
+        let size_bytes = image.size_bytes;
         if size_bytes > had_bytes {
             self.lengthen(had_bytes, size_bytes)?;
         }
@@ -42,7 +43,8 @@ impl Image {
     fn lengthen(&self, had_bytes: u64, size_bytes: u64) -> io::Result<()> {
         // A truncated file must not look complete again.
         self.is_whole()?;
-        let (end, found) = (DATA_OFFSET + had_bytes, self.file.metadata()?.len());
+        let end = DATA_OFFSET + had_bytes;
+        let found = self.file.metadata()?.len();
         if found > end {
             // Left by an earlier, longer device or by an interrupted growth.
             let rest = Op { kind: OpKind::Discard, offset: had_bytes, len: found - end };

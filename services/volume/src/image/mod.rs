@@ -217,7 +217,8 @@ impl Image {
             file.read_exact_at(&mut bits, offset).map_err(io)?;
             Ok(Bitmap::new(bits, extents))
         };
-        let (marks, map) = (read(MARKS_OFFSET)?, read(MAP_OFFSET)?);
+        let marks = read(MARKS_OFFSET)?;
+        let map = read(MAP_OFFSET)?;
         if header.image.failed {
             tracing::warn!(
                 words = header.words,
@@ -333,7 +334,8 @@ impl Image {
         if self.durable_count() == count {
             return Ok(());
         }
-        let (mut slot, at) = ([0; SLOT_BYTES], count % 2 * SLOT_BYTES as u64);
+        let mut slot = [0; SLOT_BYTES];
+        let at = count % 2 * SLOT_BYTES as u64;
         self.file.read_exact_at(&mut slot, at)?;
         self.write_through(&slot, at, ReadWriteFlags::DSYNC)?;
         self.durable_count.fetch_max(count, Ordering::AcqRel);
@@ -613,7 +615,8 @@ impl Image {
     }
 
     fn is_whole(&self) -> io::Result<()> {
-        let (found, needed) = (self.stat()?, DATA_OFFSET + self.size_bytes());
+        let found = self.stat()?;
+        let needed = DATA_OFFSET + self.size_bytes();
         if found.stx_nlink == 0 {
             return Err(io::Error::other("the image was deleted"));
         }

@@ -107,7 +107,9 @@ mod tests {
     #[test]
     fn an_unidentifiable_image_is_set_aside_for_a_new_replica() {
         let dir = tempfile::tempdir().unwrap();
-        let (path, name, id) = (dir.path().join("image"), VolumeName::new("mail").unwrap(), ReplicaId(7));
+        let path = dir.path().join("image");
+        let name = VolumeName::new("mail").unwrap();
+        let id = ReplicaId(7);
         for rest in [&b"half a header"[..], &[0; 4 << 20]] {
             fs::write(&path, rest).unwrap();
             assert!(open_image(&path, &name, id, 1 << 20, false).is_err(), "data was expected");

@@ -127,7 +127,8 @@ impl Image {
         let mut head = vec![0; DATA_OFFSET as usize];
         self.file.read_exact_at(&mut head, 0)?;
         copy.write_all_at(&head, 0)?;
-        let (mut at, mut copied) = (0, 0);
+        let mut at = 0;
+        let mut copied = 0;
         while at < size_bytes {
             let Some(data) = self.data_in(at, size_bytes - at)? else { break };
             if !is_wanted() {
@@ -158,7 +159,8 @@ mod tests {
     fn folders() -> (tempfile::TempDir, FormerImage, VolumePaths) {
         // In memory, where no snapshot is a reflink.
         let root = tempfile::tempdir_in("/dev/shm").unwrap();
-        let (old, new) = (root.path().join("former"), root.path().join("box"));
+        let old = root.path().join("former");
+        let new = root.path().join("box");
         std::fs::create_dir(&old).unwrap();
         assert!(FormerImage::find(old.clone()).unwrap().is_none());
         let image = Image::create(&old.join("image"), &volume(), ReplicaId(7), 16 * EXTENT_BYTES).unwrap();

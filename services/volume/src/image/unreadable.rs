@@ -64,13 +64,16 @@ impl Image {
     /// Reads for the kernel, and records what cannot be read.
     pub fn read_or_report(&self, into: &mut [u8], offset: u64) -> io::Result<()> {
         let Err(error) = self.read(into, offset) else { return Ok(()) };
-        let (first, last) = (offset / EXTENT_BYTES, (offset + into.len().max(1) as u64 - 1) / EXTENT_BYTES);
+        let first = offset / EXTENT_BYTES;
+        let last = (offset + into.len().max(1) as u64 - 1) / EXTENT_BYTES;
         if first == last || error.raw_os_error().is_none() {
             self.log_unreadable(first, &error);
             return Err(error);
         }
         // Reads extent by extent to find the unreadable one.
-        let (mut rest, mut at, mut done) = (into, offset, Ok(()));
+        let mut rest = into;
+        let mut at = offset;
+        let mut done = Ok(());
         while !rest.is_empty() {
             let length = (EXTENT_BYTES - at % EXTENT_BYTES).min(rest.len() as u64);
             let (part, more) = std::mem::take(&mut rest).split_at_mut(length as usize);

@@ -85,7 +85,8 @@ pub(crate) fn run(
         return;
     }
     let tick = slowness::stretched_less(TICK);
-    let (mut ticked, mut pause) = (Instant::now(), tick);
+    let mut ticked = Instant::now();
+    let mut pause = tick;
     loop {
         let arrived = match arrivals.recv_timeout(pause) {
             Ok(arrived) => Some(arrived),
@@ -363,7 +364,9 @@ impl PrimaryOwner {
     /// A proposal is never cancelled, because it may still be looking for the new leader, which the next one needs.
     fn propose(&mut self, command: Command) {
         self.proposals += 1;
-        let (proposal, outcome, queue) = (self.proposals, (self.propose)(command), self.queue.clone());
+        let proposal = self.proposals;
+        let outcome = (self.propose)(command);
+        let queue = self.queue.clone();
         self.runtime.spawn(async move {
             let result = match outcome.await {
                 Ok(Outcome::Set(version)) => ProposalResult::Set(version),
@@ -378,8 +381,10 @@ impl PrimaryOwner {
     }
 
     fn update_view(&self) {
-        let (image, progress) = (self.disk.image(), self.machine.progress());
-        let (in_sync, scrub) = (self.machine.in_sync(), self.machine.scrub_record());
+        let image = self.disk.image();
+        let progress = self.machine.progress();
+        let in_sync = self.machine.in_sync();
+        let scrub = self.machine.scrub_record();
         let is_proved = self.machine.is_known_current() && !image.is_known_current();
         if is_proved {
             image.set_known_current();

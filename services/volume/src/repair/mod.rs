@@ -156,7 +156,8 @@ impl Repair<'_> {
             return Err(Obstacle::ReplicasDiffer);
         }
 
-        let (image, dir) = (self.image, &self.attachment.places.dir);
+        let image = self.image;
+        let dir = &self.attachment.places.dir;
         let seems_sound = are_alike && !is_found_here && ext4::recorded_damage(image).is_none();
         let earlier_attempt = self.snapshot_of_failed_attempt();
         // The image's own epoch is still the previous one, since nothing has been written yet.
@@ -288,7 +289,8 @@ const REPAIRS_APART: Duration = Duration::from_secs(24 * 3600);
 
 impl Process {
     pub(crate) fn ask_for_full_check(&self, check: FullCheck) -> Result<(), Refused> {
-        let (state, mut repair) = (self.state.lock(), self.repair.lock());
+        let state = self.state.lock();
+        let mut repair = self.repair.lock();
         match (&state.role, &repair.damage) {
             (Role::Primary { .. }, Some(Damage::Repairing)) => {
                 Err(Refused::Failed("a repair is already under way".into()))

@@ -57,7 +57,8 @@ async fn pair() -> [TlsStream<Stream>; 2] {
     let far = listener.accept().await.unwrap().0;
     tune(&near).unwrap();
     let name = ServerName::try_from("radiator.test").unwrap();
-    let (connector, acceptor) = (TlsConnector::from(Arc::new(client)), TlsAcceptor::from(Arc::new(server)));
+    let connector = TlsConnector::from(Arc::new(client));
+    let acceptor = TlsAcceptor::from(Arc::new(server));
     let (near, far) = tokio::join!(connector.connect(name, near), acceptor.accept(far));
     [near.unwrap().into(), far.unwrap().into()]
 }
@@ -84,10 +85,12 @@ async fn frames_of_all_sizes_arrive_in_order_before_the_session_ends() {
     let dir = tempfile::tempdir().unwrap();
     let image = image(dir.path());
     let [near, far] = pair().await;
-    let ((near_sender, near_receiver), (far_sender, far_receiver)) = (channel(), channel());
+    let (near_sender, near_receiver) = channel();
+    let (far_sender, far_receiver) = channel();
     let near_life = start(near, image.clone(), Listener(near_sender)).unwrap();
     let far_life = start(far, image, Listener(far_sender)).unwrap();
-    let (near, far) = (opened(&near_receiver), opened(&far_receiver));
+    let near = opened(&near_receiver);
+    let far = opened(&far_receiver);
     let sizes = [1, 4096, 1 << 20, 3, AT_ONCE_BYTES, AT_ONCE_BYTES + 1, 7, 700_000, 0, 5];
     let payloads: Vec<Bytes> =
         (0..400u64).map(|n| vec![n as u8; sizes[n as usize % sizes.len()]].into()).collect();
@@ -120,11 +123,14 @@ async fn a_write_waits_for_the_next_frame_unless_it_is_hurried_or_the_last() {
     let dir = tempfile::tempdir().unwrap();
     let image = image(dir.path());
     let [near, far] = pair().await;
-    let ((near_sender, near_receiver), (far_sender, far_receiver)) = (channel(), channel());
+    let (near_sender, near_receiver) = channel();
+    let (far_sender, far_receiver) = channel();
     let _near_life = start(near, image.clone(), Listener(near_sender)).unwrap();
     let _far_life = start(far, image, Listener(far_sender)).unwrap();
-    let (near, _far) = (opened(&near_receiver), opened(&far_receiver));
-    let (payload, next) = (Bytes::from_static(b"abc"), || far_receiver.recv().unwrap());
+    let near = opened(&near_receiver);
+    let _far = opened(&far_receiver);
+    let payload = Bytes::from_static(b"abc");
+    let next = || far_receiver.recv().unwrap();
     // The writer is busy while the end of the handshake is sent.
     let mut seq = 0;
     let mut hold_one = || loop {
@@ -172,9 +178,11 @@ async fn a_copy_that_waits_for_the_connection_has_no_later_write() {
         payload: Bytes::new(),
     };
     let [near, far] = pair().await;
-    let ((near_sender, near_receiver), (far_sender, far_receiver)) = (channel(), channel());
+    let (near_sender, near_receiver) = channel();
+    let (far_sender, far_receiver) = channel();
     let _near_life = start(near, image.clone(), Listener(near_sender)).unwrap();
-    let (near, large) = (opened(&near_receiver), Bytes::from(vec![0; 1 << 20]));
+    let near = opened(&near_receiver);
+    let large = Bytes::from(vec![0; 1 << 20]);
     // More than the connection takes while nobody reads.
     assert!((0..32).all(|seq| near.send(op(seq, &large))));
     store(1);

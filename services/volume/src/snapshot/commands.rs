@@ -64,7 +64,8 @@ impl Process {
 
     fn snapshot_point(&self) -> Result<SnapshotPoint, Refused> {
         let state = self.state.lock();
-        let (me, record) = (self.options.node, state.configured.as_ref().map(|c| &c.record));
+        let me = self.options.node;
+        let record = state.configured.as_ref().map(|c| &c.record);
         match &state.role {
             Role::Primary { primary, .. } if primary.serves() => Ok(SnapshotPoint::Primary(primary.clone())),
             Role::Primary { .. } | Role::Ending(_) => Err(not_now("the device is paused or cut off")),
@@ -99,7 +100,8 @@ impl Process {
         let _one = self.snapshots.lock().await;
         let image = self.image()?;
         let snapshot_point = self.snapshot_point()?;
-        let (dir, of) = (self.places.dir.clone(), image.clone());
+        let dir = self.places.dir.clone();
+        let of = image.clone();
         let begun = blocking(move || of.snapshots().begin(&name, &of.origin(&dir))).await;
         let begun = begun.map_err(|e| refused(&e))?;
         let held = match snapshot_point {

@@ -101,7 +101,8 @@ pub fn pieces_of(bytes: Range<u64>) -> Range<u64> {
 impl CopiedBlocks {
     /// Creates empty files.
     pub fn create(bytes: &Path, map: &Path, about: &SnapshotMetadata) -> io::Result<Self> {
-        let (bytes, map) = (open(bytes, true)?, open(map, true)?);
+        let bytes = open(bytes, true)?;
+        let map = open(map, true)?;
         bytes.set_len(about.size_bytes)?;
         // The bitmap's blocks are allocated in advance, so that a full disk cannot damage it.
         fallocate(&map, FallocateFlags::empty(), 0, map_bytes(about).max(1))?;
@@ -110,7 +111,8 @@ impl CopiedBlocks {
 
     /// Opens existing files; `None`: they are incomplete.
     pub fn open(bytes: &Path, map: &Path, about: &SnapshotMetadata) -> io::Result<Option<Self>> {
-        let (bytes, map) = (open(bytes, false)?, open(map, false)?);
+        let bytes = open(bytes, false)?;
+        let map = open(map, false)?;
         if bytes.metadata()?.len() != about.size_bytes || map.metadata()?.len() < map_bytes(about) {
             return Ok(None);
         }

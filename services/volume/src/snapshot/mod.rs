@@ -510,7 +510,8 @@ fn load_one(dir: &Path, about: SnapshotMetadata, of: &Origin) -> io::Result<Snap
     if about.lost.is_some() {
         return Ok(Snapshot::new(dir, about, Bytes::Nothing));
     }
-    let (path, size_bytes) = (dir.join("bytes"), about.size_bytes);
+    let path = dir.join("bytes");
+    let size_bytes = about.size_bytes;
     let (bytes, why) = match about.way {
         SnapshotMethod::Reflink => {
             let file = OpenOptions::new().read(true).write(true).open(&path)?;

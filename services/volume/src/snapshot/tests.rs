@@ -102,7 +102,8 @@ fn a_reader_during_writes_sees_one_consistent_state() {
     let (dir, image) = made();
     let mut dice = Dice(7);
     (0..20).for_each(|_| dice.change(&image));
-    let (snapshot, then) = (taken(dir.path(), &image, "s"), device(&image));
+    let snapshot = taken(dir.path(), &image, "s");
+    let then = device(&image);
     let ended = AtomicBool::new(false);
     std::thread::scope(|scope| {
         let reader = scope.spawn(|| {
@@ -126,7 +127,8 @@ fn a_snapshot_is_exact_after_every_step_of_a_copy() {
     let (dir, image) = made();
     let mut dice = Dice(3);
     (0..20).for_each(|_| dice.change(&image));
-    let (snapshot, then) = (taken(dir.path(), &image, "s"), device(&image));
+    let snapshot = taken(dir.path(), &image, "s");
+    let then = device(&image);
     let Bytes::Kept { kept, image: file } = &snapshot.bytes else { panic!("it is a reflink") };
     // The data is copied, but the bitmap has not changed yet.
     let mut piece = vec![0; PIECE_BYTES as usize];

@@ -37,7 +37,8 @@ fn write_marked(mount: &Path, name: &str) {
 
 /// Offset of a file's first bytes in a radiator's device.
 fn place_of(home: &Home, node: NodeId, name: &str) -> u64 {
-    let (device, marker) = (home.device(node), marker(name));
+    let device = home.device(node);
+    let marker = marker(name);
     let found = device.chunks(1024).position(|block| block.starts_with(&marker));
     found.unwrap_or_else(|| panic!("{name} is not in the image of {node}")) as u64 * 1024
 }
@@ -189,10 +190,13 @@ fn comparing_replicas_during_writes_causes_no_false_alarm() {
     let home = Home::at_pace(134, 3, SIZE, &[], NEVER);
     let mount = home.attach(1).unwrap();
     home.until_in_sync(&[1, 2, 3]);
-    let (stop, longest) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicU64::new(0)));
+    let stop = Arc::new(AtomicBool::new(false));
+    let longest = Arc::new(AtomicU64::new(0));
     let writers: Vec<_> = (0..3u8)
         .map(|number| {
-            let (stop, longest, path) = (stop.clone(), longest.clone(), mount.join(format!("busy{number}")));
+            let stop = stop.clone();
+            let longest = longest.clone();
+            let path = mount.join(format!("busy{number}"));
             std::thread::spawn(move || {
                 let file = File::create(path).unwrap();
                 let mut written = 0u64;

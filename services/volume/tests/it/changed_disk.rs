@@ -36,7 +36,8 @@ fn copy(from: &Path, to: &Path) {
 
 /// Checks, with the volume detached, that a replica equals the first one and can be used as well.
 fn holds_the_mails(home: &Home, node: NodeId) {
-    let (whole, other) = (home.device(1), home.device(node));
+    let whole = home.device(1);
+    let other = home.device(node);
     let parts = whole.chunks(MIB as usize).zip(other.chunks(MIB as usize));
     let lacking = parts.filter(|(whole, other)| whole != other).count();
     assert_eq!(lacking, 0, "MiB that radiator {node} lacks, though it counts as in sync");
@@ -71,7 +72,8 @@ fn a_rolled_back_replica_is_resynced_before_it_is_in_sync() {
     let mut home = Home::new(163, 3, 64 * MIB);
     let mount = home.attach(1).unwrap();
     home.until_in_sync(&[1, 2, 3]);
-    let (folder, backup) = (home.radiators[&2].places.dir.clone(), home.root.path().join("backup"));
+    let folder = home.radiators[&2].places.dir.clone();
+    let backup = home.root.path().join("backup");
     home.kill(2);
     home.until_in_sync(&[1, 3]);
     copy(&folder, &backup);
@@ -98,7 +100,8 @@ fn a_rolled_back_replica_does_not_serve_old_data() {
     home.until_in_sync(&[1, 2]);
     home.detach(1).unwrap();
     home.kill(2);
-    let (folder, backup) = (home.radiators[&2].places.dir.clone(), home.root.path().join("backup"));
+    let folder = home.radiators[&2].places.dir.clone();
+    let backup = home.root.path().join("backup");
     copy(&folder, &backup);
     home.start(2);
     let mount = home.attach(1).unwrap();

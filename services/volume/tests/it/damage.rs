@@ -174,7 +174,8 @@ fn a_bad_block_that_only_another_bad_block_leads_to_comes_from_the_other_replica
     let home = Home::at_pace(214, 3, SIZE, &[], NEVER);
     // The folder's block gets the only free place, far from all other metadata.
     let path = home.attach(1).unwrap().join("filler");
-    let (filler, flags) = (File::create(path).unwrap(), rustix::fs::FallocateFlags::KEEP_SIZE);
+    let filler = File::create(path).unwrap();
+    let flags = rustix::fs::FallocateFlags::KEEP_SIZE;
     rustix::fs::fallocate(&filler, rustix::fs::FallocateFlags::empty(), 0, SIZE).unwrap_err();
     rustix::fs::fallocate(&filler, flags | rustix::fs::FallocateFlags::PUNCH_HOLE, 26 * MIB, 3 * MIB)
         .unwrap();

@@ -279,7 +279,8 @@ fn repeated_reboots_lose_no_data() {
     let mut home = Home::new(146, 3, SIZE);
     let mut mount = home.attach(1).unwrap();
     home.until_in_sync(&[1, 2, 3]);
-    let (mut letters, mut longest) = (0, Duration::ZERO);
+    let mut letters = 0;
+    let mut longest = Duration::ZERO;
     // A secondary that never runs long enough to finish its resync.
     for up_ms in [0, 20, 80, 150, 300, 0, 20, 80] {
         home.kill(3);
@@ -320,8 +321,8 @@ fn a_volume_process_is_protected_from_memory_shortage_and_terminal_signals() {
         let own = groups.lines().filter(|l| l.contains(":memory:") || l.starts_with("0::"));
         own.map(str::to_string).collect::<Vec<_>>()
     };
-    let (its, ours) =
-        (group(&about("cgroup")), group(&std::fs::read_to_string("/proc/self/cgroup").unwrap()));
+    let its = group(&about("cgroup"));
+    let ours = group(&std::fs::read_to_string("/proc/self/cgroup").unwrap());
     let named = its.iter().all(|line| line.ends_with("/thermidor-volume-mail"));
     assert!(!apart && named && its != ours, "{its:?}, here {ours:?}\n{}", home.describe());
     // After the name in brackets come state, parent, group and session.
@@ -368,7 +369,8 @@ fn far_away(listen: Ipv4Addr, to: Ipv4Addr, port: u16, late: Duration) {
 #[test]
 fn a_replica_with_300_ms_latency_stays_in_sync_and_delays_flushes_only_by_that() {
     let mut home = Home::new(145, 2, SIZE);
-    let (proxy, real) = (Ipv4Addr::new(127, 0, 145, 102), Ipv4Addr::new(127, 0, 145, 2));
+    let proxy = Ipv4Addr::new(127, 0, 145, 102);
+    let real = Ipv4Addr::new(127, 0, 145, 2);
     far_away(proxy, real, home.record().port, Duration::from_millis(150));
     home.reached_by.insert(2, proxy.into());
     let mount = home.attach(1).unwrap();

@@ -57,9 +57,13 @@ impl Writer {
 
     /// Continues from a letter; all earlier ones exist.
     fn go_on(mount: &Path, from: u32) -> Self {
-        let (begun, done) = (Arc::new(AtomicU32::new(from)), Arc::new(AtomicU32::new(from)));
+        let begun = Arc::new(AtomicU32::new(from));
+        let done = Arc::new(AtomicU32::new(from));
         let ended = Arc::<AtomicBool>::default();
-        let (b, d, e, mount) = (begun.clone(), done.clone(), ended.clone(), mount.to_path_buf());
+        let b = begun.clone();
+        let d = done.clone();
+        let e = ended.clone();
+        let mount = mount.to_path_buf();
         let thread = std::thread::spawn(move || {
             for number in from.. {
                 if e.load(Ordering::SeqCst) {
@@ -228,7 +232,8 @@ fn snapshots_share_blocks_if_the_disk_supports_it() {
 #[test]
 fn a_snapshot_survives_a_killed_volume_process() {
     let mut home = Home::on_disks(143, 1, SIZE, &[(1, 300)]);
-    let (mut taken, mut delivered): (Option<Taken>, u32) = (None, 0);
+    let mut taken: Option<Taken> = None;
+    let mut delivered: u32 = 0;
     for round in 0..3 {
         let at = home.attach(1).unwrap();
         let mut writer = Writer::go_on(&at, delivered);

@@ -37,7 +37,9 @@ impl Writer {
     fn go_on(mount: &Path, from: u32) -> Self {
         let done = Arc::new(AtomicU32::new(from));
         let ended = Arc::<AtomicBool>::default();
-        let (d, e, mount) = (done.clone(), ended.clone(), mount.to_path_buf());
+        let d = done.clone();
+        let e = ended.clone();
+        let mount = mount.to_path_buf();
         let thread = std::thread::spawn(move || {
             for number in from.. {
                 if e.load(Ordering::SeqCst) || deliver(&mount, number..number + 1).is_err() {
@@ -262,7 +264,8 @@ fn a_volume_grows_during_writes_and_on_replicas_that_were_away() {
     writer.goes_on(&home, 10);
     home.kill(3);
     home.until_in_sync(&[1, 2]);
-    let (began, set) = (Instant::now(), home.record().set_version);
+    let began = Instant::now();
+    let set = home.record().set_version;
     home.grow(3 * SIZE);
     until_grown(&home, 1, &mount, 3 * SIZE);
     eprintln!("{} MiB after {:?}, letter {}", mib_of(&mount), began.elapsed(), writer.done());
@@ -289,7 +292,8 @@ fn a_volume_grows_during_writes_and_on_replicas_that_were_away() {
 
 /// Kills the volume process, which is the parent of its tool, at one step of growing.
 fn killers(dir: &Path) -> Vec<(&'static str, PathBuf)> {
-    let (losetup, resize) = ("exec /usr/sbin/losetup \"$@\"", "/usr/sbin/resize2fs \"$@\"");
+    let losetup = "exec /usr/sbin/losetup \"$@\"";
+    let resize = "/usr/sbin/resize2fs \"$@\"";
     let at = |what: &'static str, name: &str, script: String| {
         let tools = dir.join(what.replace(' ', "-"));
         std::fs::create_dir(&tools).unwrap();
@@ -310,7 +314,8 @@ fn killers(dir: &Path) -> Vec<(&'static str, PathBuf)> {
 fn interrupted_growing_is_finished_at_the_next_attach() {
     let dir = tempfile::tempdir().unwrap();
     let mut home = Home::new(155, 2, SIZE);
-    let (mut letters, mut size) = (0, SIZE);
+    let mut letters = 0;
+    let mut size = SIZE;
     for (round, (when, tools)) in killers(dir.path()).into_iter().enumerate() {
         let next = if round % 2 == 0 { 1 } else { 2 };
         home.quit(1);

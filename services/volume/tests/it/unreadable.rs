@@ -208,7 +208,8 @@ fn an_unreadable_sector_of_the_last_copy_affects_one_file_and_the_rest_is_replic
     home.detach(1).unwrap();
     let mount = home.attach(2).unwrap();
     has_all(&mount, 0..15);
-    let (copied, film) = (std::fs::read(mount.join("film")).unwrap(), film());
+    let copied = std::fs::read(mount.join("film")).unwrap();
+    let film = film();
     let lacking: Vec<usize> = (0..film.len()).filter(|at| copied[*at] != film[*at]).collect();
     assert!(lacking.len() <= SECTOR as usize, "{} bytes are lacking", lacking.len());
     assert!(lacking.iter().all(|at| copied[*at] == 0 && at.abs_diff(MIDDLE) < SECTOR as usize));
@@ -328,7 +329,8 @@ const PLACE: Op = Op { kind: OpKind::Write, offset: MIB, len: SECTOR };
 
 /// Gives `check` an image that has the beginning of the film at [`PLACE`], its folder, and the disk under it.
 fn with_an_image(check: impl FnOnce(Image, &Path, &Ageing)) {
-    let (ageing, disk) = (Ageing::new(), tempfile::tempdir().unwrap());
+    let ageing = Ageing::new();
+    let disk = tempfile::tempdir().unwrap();
     ageing.mount(disk.path());
     let image =
         Image::create(&disk.path().join("image"), &crate::home::volume(), ReplicaId(1), 8 * MIB).unwrap();
@@ -357,8 +359,8 @@ fn the_next_process_does_not_read_what_the_disk_has_refused() {
         assert!(image.sync().is_err(), "the disk has taken the write");
         drop(image);
         ageing.sectors.bad.lock().unwrap().clear();
-        let (image, mut read) =
-            (Image::open(&dir.join("image"), &crate::home::volume(), ReplicaId(1)).unwrap(), [0; 32]);
+        let image = Image::open(&dir.join("image"), &crate::home::volume(), ReplicaId(1)).unwrap();
+        let mut read = [0; 32];
         image.read(&mut read, PLACE.offset).unwrap();
         assert_eq!(read, film()[..32]);
     });

@@ -203,7 +203,8 @@ impl Deed {
 
     /// The words after `thermidor`. No text of a person can become an option.
     pub fn arguments(&self) -> Vec<String> {
-        let (mut option, mut last) = (None, None);
+        let mut option = None;
+        let mut last = None;
         let fixed = match self {
             Self::Target { radiator, celsius, until } => {
                 option = until.as_ref().map(|time| ("until", time));

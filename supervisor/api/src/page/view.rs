@@ -157,7 +157,8 @@ impl HomeGlance {
             let lines = home.services.iter().filter(|line| is_mail(&line.name) == of_mail);
             Vec::from_iter(lines.map(|line| Health::from(Condition::of(home, line))))
         };
-        let (members, others) = (home.radiators.iter().filter(|line| line.address.is_some()), healths(false));
+        let members = home.radiators.iter().filter(|line| line.address.is_some());
+        let others = healths(false);
         Self {
             level: Verdict::in_status(home, now).level,
             quorum: home.quorum,
@@ -304,7 +305,8 @@ mod tests {
 
     #[test]
     fn the_row_of_a_backup_names_the_folders_that_its_last_snapshot_lacks() {
-        let (mut state, disk) = (serving_home(1, 1), HomeName::new("disk").unwrap());
+        let mut state = serving_home(1, 1);
+        let disk = HomeName::new("disk").unwrap();
         let folders = ["/mnt/new", "/mnt/old"].map(str::to_owned).into();
         let service = state.declared.as_mut().unwrap().spec.services.get_mut(&mail()).unwrap();
         service.backup = Some(BackupSpec { to: vec![disk.clone()], folders, ..BackupSpec::default() });

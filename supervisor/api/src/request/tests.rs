@@ -36,7 +36,8 @@ fn requests_are_sent_as_released_versions_send_them() {
         },
         r#"{"do":"logs","service":"mail","follow":true,"tail":5}"#,
     );
-    let (subject, change) = (Subject::Service(mail()), BackupChange::ForgetBefore(7));
+    let subject = Subject::Service(mail());
+    let change = BackupChange::ForgetBefore(7);
     let request = ChangeRequest { subject, at: None, change, dry_run: true };
     let fields = serde_json::to_string(&request).unwrap();
     assert_sent_as(ChangeBackups { request }, &fields.replacen('{', r#"{"do":"change-backups","#, 1));

@@ -19,8 +19,10 @@ pub(super) fn is_retrying(report: &Report, service: &ServiceName) -> bool {
 
 /// Radiators that are silent, lack its data or lack one of its devices have warnings of their own.
 fn no_standby(state: &State, leader: &LeaderView, service: &ServiceName) -> Option<Problem> {
-    let (active, spec) = (state.active_radiator(service)?, state.declared_service(service)?);
-    let (mut reasons, mut severity) = (Vec::new(), Severity::Notice);
+    let active = state.active_radiator(service)?;
+    let spec = state.declared_service(service)?;
+    let mut reasons = Vec::new();
+    let mut severity = Severity::Notice;
     for node in state.members_with_data(service).into_iter().filter(|node| *node != active) {
         let name = &state.members.get(&node)?.name;
         let report = leader.reports.get(&node).filter(|_| spec.place.allows(name));
@@ -67,7 +69,8 @@ mod tests {
 
     /// Mail is active on the first radiator, and every one that is not `Ready` awaits its image.
     fn said(readiness: &[Readiness]) -> Vec<String> {
-        let (mut state, mut leader) = (serving_home(3, 1), LeaderView::default());
+        let mut state = serving_home(3, 1);
+        let mut leader = LeaderView::default();
         state.declared.as_mut().unwrap().spec.services.insert(mail(), mail_on(box_volume()));
         for (node, ready) in (1..).zip(readiness) {
             let mut report = super::super::tests::report(node, 0);

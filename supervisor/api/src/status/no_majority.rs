@@ -32,7 +32,9 @@ impl MissingVoters {
 
     /// The error of a command.
     pub fn error(&self) -> CommandError {
-        let (names, needed, voters) = (&self.names, self.needed(), self.voters);
+        let names = &self.names;
+        let needed = self.needed();
+        let voters = self.voters;
         if voters == 1 {
             let text = format!("the home has no majority: no answer from {names}, which has the only vote");
             let hint = format!(
@@ -87,7 +89,8 @@ fn ways_out(missing: Option<MissingVoters>) -> Vec<Problem> {
              switch all radiators on",
         )];
     };
-    let (needed, MissingVoters { names, voters }) = (missing.needed(), missing);
+    let needed = missing.needed();
+    let MissingVoters { names, voters } = missing;
     let switch_on = match voters {
         1 => "it had the only vote: switch it on, and all other radiators too, and check the network"
             .to_owned(),

@@ -191,11 +191,10 @@ fn ended(state: &State, leader: &LeaderView, name: &ServiceName, service: &Servi
         return None;
     }
     let stays_ended = instance.stays_ended(state.declared_service(name)?, service.epoch);
-    let then = match stays_ended {
-        true => {
-            format!("it stays ended (`restart: no`) until `thermidor service restart {name}`")
-        }
-        false => "it is started again".into(),
+    let then = if stays_ended {
+        format!("it stays ended (`restart: no`) until `thermidor service restart {name}`")
+    } else {
+        "it is started again".into()
     };
     let text = format!("{name} has ended on {} ({}); {then}", state.name_of(active), instance.detail);
     let mut problem = Problem::new(ProblemCode::ServiceEnded, text).about(name);

@@ -91,7 +91,8 @@ fn radiator_line(
     let member = node.and_then(|node| state.members.get(node));
     let report = node.and_then(|node| leader?.reports.get(node));
     let declared = state.spec().and_then(|spec| spec.radiators.get(name));
-    let (role, off) = (member.map(|it| it.role), member.and_then(|it| it.off));
+    let role = member.map(|it| it.role);
+    let off = member.and_then(|it| it.off);
     let heats = match (role, declared.map(|it| &it.heats)) {
         (Some(Role::Witness), _) => RadiatorUse::Witness,
         (_, Some(Heats::Room)) => RadiatorUse::Room,

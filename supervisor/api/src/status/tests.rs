@@ -100,7 +100,8 @@ fn a_service_that_has_ended_is_down_on_purpose_only_with_restart_no() {
 #[test]
 fn a_service_is_sick_while_its_port_is_blocked_where_the_floating_address_is() {
     let mut state = serving_home(3, 2);
-    let (mut salon, mut bureau) = (report(1, 0), report(2, 0));
+    let mut salon = report(1, 0);
+    let mut bureau = report(2, 0);
     salon.blocked_ports.insert(mail(), BlockedPort { port: 25, why: "exim4 uses it".into(), blocked_ms: 0 });
     let runs =
         serde_json::json!({ "epoch": 1, "running": true, "healthy": true, "ended_count": 0, "detail": "" });

@@ -232,7 +232,8 @@ fn too_few_radiators(state: &State, problems: &[Problem]) -> Option<Problem> {
 
 /// A service runs or starts, and its clients get no good answer.
 fn unanswered(home: &HomeStatus, line: &ServiceLine, now: UnixMs) -> Option<Problem> {
-    let (name, detail) = (&line.name, &line.detail);
+    let name = &line.name;
+    let detail = &line.detail;
     let place = line.active.as_ref().map(|radiator| format!(" on {radiator}")).unwrap_or_default();
     let failed = line.probe.as_ref().filter(|probe| probe.healthy == Some(false));
     // A restore or an update may keep it stopped, and tells its own troubles.

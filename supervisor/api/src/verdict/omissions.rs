@@ -19,7 +19,8 @@ mod tests {
 
     #[test]
     fn a_meter_without_its_sign_is_a_to_do_with_the_line_to_add() {
-        let (state, mut spec) = (home_of(1), home_spec(1));
+        let state = home_of(1);
+        let mut spec = home_spec(1);
         assert_eq!(to_do(&state, &spec), None);
 
         spec.heating.energy.surplus_lacks_sign = true;

@@ -134,7 +134,8 @@ fn a_service_that_runs_once_needs_a_person_only_if_it_has_failed() {
 
 #[test]
 fn a_completed_job_is_no_problem() {
-    let (mut state, mut view) = (thermidor_model::testing::home_with_job(), healthy().1);
+    let mut state = thermidor_model::testing::home_with_job();
+    let mut view = healthy().1;
     thermidor_model::testing::complete(&mut state);
     let instance = view.reports.get_mut(&1).unwrap().instances.get_mut(&mail()).unwrap();
     (instance.running, instance.ended_by_itself, instance.ended_count) = (false, true, 1);
@@ -164,8 +165,8 @@ fn a_service_that_refuses_is_running_and_one_that_says_nothing_is_down() {
         ("greet", false, Level::Attention, "mail is unhealthy.", "mail is unhealthy on salon: 452"),
         ("connect", false, Level::Down, "mail is unhealthy.", "mail is unhealthy on salon: 452"),
     ] {
-        let (legs, report) =
-            (vec![ProbeLeg { name: leg.into(), took_ms: 1 }], view.reports.get_mut(&1).unwrap());
+        let legs = vec![ProbeLeg { name: leg.into(), took_ms: 1 }];
+        let report = view.reports.get_mut(&1).unwrap();
         report.instances.get_mut(&mail()).unwrap().healthy = Some(false);
         let probe = ProbeReport { healthy: Some(false), age_ms: 0, trouble: "452".into(), legs, is_refusal };
         report.probes.insert(mail(), probe);
@@ -304,7 +305,8 @@ fn the_advice_on_plugs_follows_the_backup_disk() {
 
 /// Mail runs on the first of two radiators. With a status, the home has the tie-breaker `nas`.
 fn home_of_two(tie: Option<TieStatus>) -> (State, LeaderView) {
-    let (mut state, mut view) = (serving_home(2, 1), healthy().1);
+    let mut state = serving_home(2, 1);
+    let mut view = healthy().1;
     view.reports.remove(&3);
     view.silent_ms.remove(&3);
     if tie == Some(TieStatus::Armed) {
@@ -459,7 +461,8 @@ fn a_radiator_stays_plugged_in_until_another_has_the_floating_address() {
     view.voters = [1].into();
     let mut home = HomeStatus::of(&state, Some(&view));
     for (holder, waits) in [(Some("salon"), false), (None, true), (Some("cave"), true)] {
-        let (address, holder) = ("192.0.2.9/24".to_owned(), holder.map(str::to_owned));
+        let address = "192.0.2.9/24".to_owned();
+        let holder = holder.map(str::to_owned);
         home.address = Some(crate::status::AddressLine { address, holder, trouble: None });
         assert_eq!(not_off_yet(&home, "cave", true, &[]).is_some(), waits);
         assert_eq!(not_off_yet(&home, "cave", false, &[]), None);
@@ -564,7 +567,8 @@ fn a_new_service_may_wait_for_its_image_but_not_for_ever() {
 #[test]
 fn a_recovered_service_may_wait_like_a_new_one() {
     let (lost, _) = healthy();
-    let (address, key) = ("192.0.2.1:7470".parse().unwrap(), "key".to_owned());
+    let address = "192.0.2.1:7470".parse().unwrap();
+    let key = "key".to_owned();
     let (_, state) = lost.recovered(NOW, &Recoverer { radiator: "salon".parse().unwrap(), address, key });
     let mut home = HomeStatus::of(&state, Some(&LeaderView::default()));
     assert_eq!(home.services[0].state, ServiceState::Down);

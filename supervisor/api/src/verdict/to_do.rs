@@ -102,7 +102,8 @@ fn no_address(home: &HomeStatus, spec: &HomeSpec) -> Option<Problem> {
 fn undeclared(home: &HomeStatus) -> Option<Problem> {
     let undeclared = home.radiators.iter().filter(|line| line.heats == RadiatorUse::NotDeclared);
     let names = Vec::from_iter(undeclared.map(|line| line.name.as_str()));
-    let (subject, first) = (have(&names)?, names.first()?);
+    let subject = have(&names)?;
+    let first = names.first()?;
     let text = format!("{subject} joined, but only radiators in home.yaml run services and keep copies");
     Some(
         Problem::new(ProblemCode::RadiatorUndeclared, text)

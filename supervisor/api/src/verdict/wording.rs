@@ -13,9 +13,10 @@ pub fn titles(code: &ProblemCode, name: Option<&str>) -> [String; 3] {
             return title.trim_end_matches(": {}").trim_end().replace("{}", "the home");
         };
         let room = TITLE_MAX_CHARS + "{}".len() - title.chars().count();
-        match name.chars().count() <= room {
-            true => title.replace("{}", name),
-            false => title.replace("{}", &String::from_iter(name.chars().take(room - 1).chain(['…']))),
+        if name.chars().count() <= room {
+            title.replace("{}", name)
+        } else {
+            title.replace("{}", &String::from_iter(name.chars().take(room - 1).chain(['…'])))
         }
     })
 }
@@ -81,7 +82,8 @@ mod tests {
             | title and code | what it means | what to do |\n|---|---|---|\n"
             .to_owned();
         for code in CODES {
-            let (words, [title, ..]) = (words(code), titles(code, Some("NAME")));
+            let words = words(code);
+            let [title, ..] = titles(code, Some("NAME"));
             let remedy = with_usual_remedy(Problem::new(code.clone(), "")).remedy();
             writeln!(page, "| **{title}** `{code}` | {} | {} |", words.meaning, remedy.unwrap()).unwrap();
         }

@@ -130,7 +130,8 @@ impl Outgoing {
                 "raise its `size:` in home.yaml"
             )
         );
-        let (open, mut tally) = (self.source.open()?, CopyTally::default());
+        let open = self.source.open()?;
+        let mut tally = CopyTally::default();
 
         let source = CopyEnd { tree: &mut open.parent(), path: &open.below_parent(Path::new(""))? };
         let destination = CopyEnd { tree: &mut AppTree { line, view: Some(view) }, path: &target };

@@ -66,7 +66,8 @@ pub fn fetch(
     let owner = (!ends.keeps_owners).then_some(owner);
 
     // The destination may be inside a database's folder, so it is looked at from the top.
-    let (machine, folder) = (OpenFolder::open(Path::new("/"))?, folder.canonicalize()?);
+    let machine = OpenFolder::open(Path::new("/"))?;
+    let folder = folder.canonicalize()?;
     let source = CopyEnd { tree: &mut AppTree { line, view: Some(view) }, path: &from };
     let destination = CopyEnd { tree: &mut &machine, path: &joined(folder.strip_prefix("/")?, name) };
     let databases =
@@ -109,11 +110,13 @@ fn fetch_database(
     for _ in 0..ATTEMPTS {
         let scratch = tempfile::tempdir_in(folder.entry("")).with_context(unwritable)?;
         let hidden = folder.existing_folder(scratch.path().file_name().unwrap_or_default())?;
-        let (mut files, mut bytes) = (0, 0);
+        let mut files = 0;
+        let mut bytes = 0;
         let read = database.read_at_rest(app, |app, state| {
             for (number, (member, _)) in state.members.iter().enumerate() {
                 let Some(entry) = entry_at(app.line, &view.place(member)?)? else { return Ok(false) };
-                let (name, none) = (PathBuf::from(number.to_string()), DatabaseCopies::default());
+                let name = PathBuf::from(number.to_string());
+                let none = DatabaseCopies::default();
                 let into = (hidden.existing_folder("")?, name.as_path());
                 let done = Download::new(app.line, view, member, into, owner, &none).run(entry)?;
                 if !done.changing.is_empty() {
@@ -298,7 +301,8 @@ impl<'a> Download<'a> {
         attributes: &FileAttributes,
         fill: impl FnOnce(&mut dyn Destination, &File) -> anyhow::Result<bool>,
     ) -> anyhow::Result<bool> {
-        let (local, unwritable) = (self.local(path)?, || unwritable(path));
+        let local = self.local(path)?;
+        let unwritable = || unwritable(path);
         let (folder, name) = parent_of(&self.root, &local).with_context(unwritable)?;
         let next = NamedTempFile::new_in(folder.entry("")).with_context(unwritable)?;
         if !fill(self.line, next.as_file()).with_context(unwritable)? {

@@ -79,7 +79,8 @@ impl DatabaseCopies {
         destination: CopyEnd<'_>,
         shown_root: &Path,
     ) -> anyhow::Result<Self> {
-        let (from, to) = (source.path, destination.path);
+        let from = source.path;
+        let to = destination.path;
         let mut planner = Planner {
             source: source.tree,
             destination: destination.tree,
@@ -106,7 +107,8 @@ impl DatabaseCopies {
     /// The database of which a path at the source is a part.
     pub fn around(&self, path: &Path) -> Option<&DatabaseCopy> {
         path.ancestors().find_map(|entry| {
-            let (copies, name) = (self.0.get(entry.parent()?)?, entry.file_name()?);
+            let copies = self.0.get(entry.parent()?)?;
+            let name = entry.file_name()?;
             copies.iter().find(|copy| copy.has(name))
         })
     }
@@ -162,7 +164,8 @@ impl Planner<'_, '_> {
         let [_, CopySide { entries: present_entries, .. }] = sides;
 
         for database in databases {
-            let (copied, present) = (&database.sides[0], &database.sides[1]);
+            let copied = &database.sides[0];
+            let present = &database.sides[1];
             let Some(anchor) = copied.anchor.clone() else {
                 // Leftovers are ordinary files, as long as they meet no database.
                 match copied.members.first() {
@@ -184,7 +187,8 @@ impl Planner<'_, '_> {
             }
 
             entries.retain(|name, _| !database.has(name));
-            let (renamed, present) = (database.names_if_called(&anchor), database.with_side(1));
+            let renamed = database.names_if_called(&anchor);
+            let present = database.with_side(1);
             self.add(DatabaseCopy::new((from, to), database, anchor, renamed, Some(present)));
         }
 
@@ -196,7 +200,8 @@ impl Planner<'_, '_> {
 
     /// `present` is the database to which the file's new name belongs at the destination.
     fn plan_file(&mut self, from: &Path, to: &Path, present: Option<Database>) -> anyhow::Result<()> {
-        let ((from_folder, name), (to_folder, new_name)) = (split(from), split(to));
+        let (from_folder, name) = split(from);
+        let (to_folder, new_name) = split(to);
         let copied = database_with(&mut [CopySide::read(self.source, from_folder)?], name)?;
         let listing = self.destination.list(to_folder)?;
         // The destination's other files may not show what they are, as with an encrypted database.
@@ -309,9 +314,8 @@ impl DatabaseCopy {
     fn state(&self, source: &mut dyn FileTree) -> io::Result<DatabaseState> {
         let mut stamps =
             Vec::from_iter(source.list(&self.from)?.into_iter().filter(|(name, _)| self.has(name)));
-        let is_anchor = |name: &OsString| match self.renamed.is_empty() {
-            true => self.database.is_anchor(name),
-            false => *name == self.anchor,
+        let is_anchor = |name: &OsString| {
+            if self.renamed.is_empty() { self.database.is_anchor(name) } else { *name == self.anchor }
         };
         stamps.sort_by_key(|(name, _)| is_anchor(name));
         if !stamps.last().is_some_and(|(name, _)| is_anchor(name)) {

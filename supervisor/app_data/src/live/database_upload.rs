@@ -47,7 +47,9 @@ impl DatabaseCopy {
         keeps_owners: bool,
         tally: &mut CopyTally,
     ) -> anyhow::Result<()> {
-        let (files, bytes, is_torn) = (Cell::new(0), Cell::new(0), Cell::new(false));
+        let files = Cell::new(0);
+        let bytes = Cell::new(0);
+        let is_torn = Cell::new(false);
         let mut count = |entry: &SourceEntry, outcome| {
             match outcome {
                 UploadOutcome::Placed if !entry.about.is_dir() => {
@@ -104,7 +106,8 @@ pub(super) fn place_database(
     is_stopped: bool,
 ) -> anyhow::Result<bool> {
     let paths = |all: &[RawPath]| -> Vec<PathBuf> { all.iter().map(|path| path.as_path().into()).collect() };
-    let (replaced, places) = (paths(&placement.replaced), paths(&placement.places));
+    let replaced = paths(&placement.replaced);
+    let places = paths(&placement.places);
     let hidden = upload.existing_folder(HIDDEN)?;
     if !has_begun(&hidden)? {
         let mut present = None;

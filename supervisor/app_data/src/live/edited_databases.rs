@@ -51,7 +51,8 @@ fn databases_in(
     source: &OpenSource<'_>,
     folder: &Path,
 ) -> anyhow::Result<Vec<Database>> {
-    let (mut here, mut in_app) = (source.parent(), AppTree { line, view: None });
+    let mut here = source.parent();
+    let mut in_app = AppTree { line, view: None };
     let below = source.below_parent(folder)?;
     let here = CopySide::read(&mut here, &below)?;
     let names: Vec<OsString> = here.entries.keys().cloned().collect();

@@ -122,7 +122,8 @@ impl FolderEdits {
         written: &WrittenFiles,
     ) -> anyhow::Result<Self> {
         let (free_bytes, filled) = volume_facts(line)?;
-        let (record, place) = (tempfile::tempfile_in(scratch)?, record_place(&folder));
+        let record = tempfile::tempfile_in(scratch)?;
+        let place = record_place(&folder);
         let sent_until = match (folder.beginning, entry_at(line, &place)?) {
             (FolderBeginning::CopiedAt(time), _) => Some(time),
             (FolderBeginning::Delivered, _) => None,
@@ -133,7 +134,8 @@ impl FolderEdits {
             (FolderBeginning::Copied, None) => Some(filled.unwrap_or((i64::MAX, 0))),
             (FolderBeginning::Empty, None) => None,
         };
-        let (source, summary) = (folder.source.clone(), EditSummary { free_bytes, ..EditSummary::default() });
+        let source = folder.source.clone();
+        let summary = EditSummary { free_bytes, ..EditSummary::default() };
         let plan = tempfile::tempfile_in(scratch)?;
         let mut edits = Self {
             folder,
@@ -150,7 +152,8 @@ impl FolderEdits {
             edits.plan_settings_file(line, &open)?;
             return Ok(edits);
         }
-        let (mut recorded, mut batch) = (lines::<SentEntry>(&record)?.peekable(), Vec::new());
+        let mut recorded = lines::<SentEntry>(&record)?.peekable();
+        let mut batch = Vec::new();
         open.walk(&mut |step| {
             let (WalkStep::Enter(entry, _) | WalkStep::Other(entry)) = step else { return Ok(()) };
             let mut sent = SentEntry {
@@ -198,7 +201,9 @@ impl FolderEdits {
         let here = version_here(open, &entry)?;
         let archive = FileArchive::read(&self.folder.source, CONTEXT_MAX_BYTES, &mut Vec::new())?;
         let Some(file) = archive.and_then(|mut archive| archive.0.remove(at)) else { return Ok(()) };
-        let (path, hash, mode_now) = (RawPath::of(at), hash_of(&file.body)?, file.attributes.mode);
+        let path = RawPath::of(at);
+        let hash = hash_of(&file.body)?;
+        let mode_now = file.attributes.mode;
         let order = LiveOrder::Conflict { path: path.clone(), source: hash.clone() };
         let LiveAnswer::Conflict(conflict) = order.ask(line, &[])? else { bail!(UnexpectedAnswer) };
         let Some((in_app, mode)) = conflict else { return Ok(()) };
@@ -246,7 +251,8 @@ impl FolderEdits {
                 None => Vec::new().into_iter(),
             };
         let source = self.folder.source.clone();
-        let (open, mut text) = (source.open()?, Vec::new());
+        let open = source.open()?;
+        let mut text = Vec::new();
         for (mut sent, here) in batch.drain(..) {
             let edit = match here {
                 Some(here) => {
@@ -267,7 +273,8 @@ impl FolderEdits {
         here: EntryVersion,
         in_app: EntryVersion,
     ) -> anyhow::Result<Option<PlannedEdit>> {
-        let (shown, summary) = (self.folder.shown(sent.path.as_path()), &mut self.summary);
+        let shown = self.folder.shown(sent.path.as_path());
+        let summary = &mut self.summary;
         let is_new = in_app == EntryVersion::Absent;
         sent.is_gone = here == EntryVersion::Absent;
         if sent.is_gone {
@@ -320,8 +327,10 @@ impl FolderEdits {
             return Ok(missed);
         }
         let is_due = |edit: &PlannedEdit| overwrites || !(edit.is_conflict || self.summary.has_diverged);
-        let (open, mut outdated, mut unplaced, mut reached) =
-            (self.folder.source.open()?, HashSet::new(), HashSet::new(), PathBuf::new());
+        let open = self.folder.source.open()?;
+        let mut outdated = HashSet::new();
+        let mut unplaced = HashSet::new();
+        let mut reached = PathBuf::new();
         let mut note = |entry: &SourceEntry, outcome| {
             match outcome {
                 UploadOutcome::Placed => reached.clone_from(&entry.at),
@@ -388,7 +397,8 @@ impl FolderEdits {
         record.flush()?;
         let source =
             DataSource { at: String::new(), origin: file.path().into(), left_out: Default::default() };
-        let (open, unrecorded) = (source.open()?, "can't record what was sent");
+        let open = source.open()?;
+        let unrecorded = "can't record what was sent";
         let entry = open.entry(Path::new(""))?.context(unrecorded)?;
         let mut check =
             |_: &SourceEntry, outcome| (outcome == UploadOutcome::Placed).then_some(()).context(unrecorded);

@@ -120,7 +120,8 @@ impl<'a> Upload<'a> {
         let source = self.source;
         let unreadable = || source.unreadable(entry);
         let Some(held) = source.hold(entry)? else { return Ok(None) };
-        let (file, size) = (open_file(&held).with_context(unreadable)?, entry.about.len());
+        let file = open_file(&held).with_context(unreadable)?;
+        let size = entry.about.len();
         self.files += 1;
         for offset in (0..size.max(1)).step_by(PIECE_MAX as usize) {
             let bytes = read_piece(&file, offset, PIECE_MAX.min(size - offset)).with_context(unreadable)?;
@@ -156,7 +157,8 @@ impl<'a> Upload<'a> {
             return Ok(());
         }
         self.step += 1;
-        let (upload, step) = (self.id, self.step);
+        let upload = self.id;
+        let step = self.step;
         LiveOrder::Stage { upload, step, pieces: take(&mut self.pieces) }.ask(self.line, &self.bytes)?;
         self.sent_bytes += self.bytes.len() as u64;
         self.line.show_progress(self.sent_bytes);

@@ -156,7 +156,8 @@ fn entry(folder: &OpenFolder, path: &Path) -> io::Result<Option<ListedEntry>> {
 fn list(folder: &OpenFolder, from: u64) -> io::Result<LiveAnswer> {
     rustix::fs::seek(folder.as_file(), SeekFrom::Start(from))?;
     let mut buffer = [MaybeUninit::uninit(); 8192];
-    let (mut names, mut entries) = (RawDir::new(folder.as_file(), &mut buffer), Vec::new());
+    let mut names = RawDir::new(folder.as_file(), &mut buffer);
+    let mut entries = Vec::new();
     while let Some(found) = names.next().transpose()? {
         let name = found.file_name().to_bytes();
         if !matches!(name, b"." | b"..") {
@@ -325,7 +326,8 @@ mod tests {
 
     #[test]
     fn a_file_that_needs_a_flush_on_the_way_arrives_whole() {
-        let (from, mut to) = (tempfile::tempfile().unwrap(), tempfile::tempfile().unwrap());
+        let from = tempfile::tempfile().unwrap();
+        let mut to = tempfile::tempfile().unwrap();
         from.write_all_at(b"across", UNFLUSHED_MAX - 3).unwrap();
         assert_eq!(copy_with_flushes(&from, &mut to).unwrap(), UNFLUSHED_MAX + 3);
         assert_eq!(read_piece(&to, UNFLUSHED_MAX - 3, 100).unwrap(), b"across");

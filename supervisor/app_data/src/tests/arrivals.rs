@@ -75,7 +75,8 @@ const MOUNTS: [&str; 7] =
     ["./a.conf", "./big.db", "./conf:ro", "./data", "./empty", "./films:ro", "./nginx.conf"];
 
 fn usual() -> (TwoEnds, AppliedApp, Arrangement) {
-    let (ends, mut home) = (TwoEnds::new(), AppliedApp::default());
+    let ends = TwoEnds::new();
+    let mut home = AppliedApp::default();
     for small in ["a.conf", "conf/site", "data/page"] {
         put(&ends.here, small, "1");
     }
@@ -132,7 +133,8 @@ fn a_later_apply_changes_nothing_whatever_has_become_of_the_folder() {
 #[test]
 fn an_interrupted_copy_is_not_completed_from_a_machine_without_the_data() {
     let (_, mut home, _) = usual();
-    let (first, elsewhere) = (home.arrivals(), TwoEnds::new());
+    let first = home.arrivals();
+    let elsewhere = TwoEnds::new();
     fs::create_dir(elsewhere.here.join("data")).unwrap();
     home.apply(&elsewhere, mounting(&MOUNTS)).unwrap();
     assert_eq!(home.arrivals(), first);
@@ -141,7 +143,8 @@ fn an_interrupted_copy_is_not_completed_from_a_machine_without_the_data() {
 
 #[test]
 fn a_missing_secret_is_refused_until_the_home_has_it() {
-    let (ends, mut home) = (TwoEnds::new(), AppliedApp::default());
+    let ends = TwoEnds::new();
+    let mut home = AppliedApp::default();
     let secret = || app_with_contents(&[("folder/password", Arrival::File)]);
     assert!(home.apply(&ends, secret()).unwrap_err().to_string().starts_with("./password is missing"));
     put(&ends.here, "password", "hunter2");
@@ -153,7 +156,8 @@ fn a_missing_secret_is_refused_until_the_home_has_it() {
 
 #[test]
 fn home_yaml_and_git_do_not_restart_an_app_that_reads_their_folder() {
-    let (ends, mut home) = (TwoEnds::new(), AppliedApp::default());
+    let ends = TwoEnds::new();
+    let mut home = AppliedApp::default();
     for name in ["home.yaml", ".git/HEAD", "index.html"] {
         put(&ends.here, name, "1");
     }
@@ -166,7 +170,9 @@ fn home_yaml_and_git_do_not_restart_an_app_that_reads_their_folder() {
 
 #[test]
 fn a_folder_in_another_comes_with_it_unless_a_link_leads_to_it() {
-    let (ends, disk, mut home) = (TwoEnds::new(), TwoEnds::new(), AppliedApp::default());
+    let ends = TwoEnds::new();
+    let disk = TwoEnds::new();
+    let mut home = AppliedApp::default();
     put(&ends.here, "data/db/table", "1");
     put(&disk.here, "one", "2");
     std::os::unix::fs::symlink(&disk.here, ends.here.join("data/photos")).unwrap();
@@ -183,7 +189,8 @@ fn a_folder_in_another_comes_with_it_unless_a_link_leads_to_it() {
 
 #[test]
 fn data_that_comes_after_an_empty_start_arrives_as_edits() {
-    let (ends, mut home) = (TwoEnds::new(), AppliedApp::default());
+    let ends = TwoEnds::new();
+    let mut home = AppliedApp::default();
     home.apply(&ends, mounting(&["./data"])).unwrap();
     home.run();
     put(&ends.here, "data/page", "1");
@@ -211,7 +218,8 @@ fn a_machine_with_neither_a_source_nor_the_former_archive_is_refused() {
 
 #[test]
 fn a_volume_from_before_a_copy_shows_what_it_lacks() {
-    let (ends, mut home) = (TwoEnds::new(), AppliedApp::default());
+    let ends = TwoEnds::new();
+    let mut home = AppliedApp::default();
     let lacking = || never_copied(&ends.root(), &["folder/data", "folder/later"]).unwrap();
     assert!(lacking().is_empty(), "it may not be mounted");
     put(&ends.here, "data/page", "1");

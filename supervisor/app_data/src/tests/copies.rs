@@ -36,7 +36,8 @@ fn filled(ends: &TwoEnds) -> PathBuf {
 #[test]
 fn everything_about_a_folder_is_kept_but_its_sockets() {
     let ends = TwoEnds::within(tempfile::tempdir().unwrap());
-    let (data, copied) = (filled(&ends), ends.volume.join(DATA));
+    let data = filled(&ends);
+    let copied = ends.volume.join(DATA);
     let sparse = File::create(data.join("sparse")).unwrap();
     sparse.set_len(8 << 20).unwrap();
     sparse.write_all_at(b"middle", 4 << 20).unwrap();
@@ -68,7 +69,8 @@ fn a_copy_that_is_interrupted_anywhere_shows_nothing_and_is_completed_by_the_nex
     for (number, arrives) in (0..requests).flat_map(|number| [(number, false), (number, true)]) {
         let ends = TwoEnds::new();
         let data = filled(&ends);
-        let (mut line, mut copy) = (ends.line(&[DATA]), ends.copy());
+        let mut line = ends.line(&[DATA]);
+        let mut copy = ends.copy();
         line.breaks = Some((number, arrives));
         copy.at_rest(&mut line).unwrap_err();
         let is_last = number + 1 == requests;
@@ -82,7 +84,8 @@ fn a_copy_that_is_interrupted_anywhere_shows_nothing_and_is_completed_by_the_nex
 #[test]
 fn bytes_that_were_not_durable_are_not_believed() {
     let ends = TwoEnds::new();
-    let (data, sources) = (filled(&ends), ends.copy().sources);
+    let data = filled(&ends);
+    let sources = ends.copy().sources;
     let mut line = ends.line(&[DATA]);
     // The offer, two requests with bytes, and the seal.
     line.breaks = Some((3, false));
@@ -98,7 +101,8 @@ fn bytes_that_were_not_durable_are_not_believed() {
 #[test]
 fn a_later_pass_sends_only_the_difference_and_deletes_what_is_gone() {
     let ends = TwoEnds::new();
-    let (data, sources) = (filled(&ends), ends.copy().sources);
+    let data = filled(&ends);
+    let sources = ends.copy().sources;
     send(&sources, i64::MAX, &mut ends.line(&[DATA])).unwrap();
     let mut line = ends.line(&[DATA]);
     send(&sources, i64::MAX, &mut line).unwrap();
@@ -121,7 +125,9 @@ fn a_later_pass_sends_only_the_difference_and_deletes_what_is_gone() {
 #[test]
 fn a_folder_that_keeps_changing_is_not_given_to_the_app() {
     let ends = TwoEnds::new();
-    let (data, mut line, mut log) = (filled(&ends), ends.line(&[DATA]), String::new());
+    let data = filled(&ends);
+    let mut line = ends.line(&[DATA]);
+    let mut log = String::new();
     line.before = Box::new(move |order| {
         if matches!(order, CopyOrder::Seal(_)) {
             log.push('x');
@@ -152,7 +158,8 @@ fn nothing_is_copied_over_data_or_through_a_link() {
     let ends = TwoEnds::new();
     filled(&ends);
     put(&ends.volume, "folder/data/db/own", "the app's");
-    let (mut line, mut copy) = (ends.line(&[DATA]), ends.copy());
+    let mut line = ends.line(&[DATA]);
+    let mut copy = ends.copy();
     line.app.settled.insert("folder/data/db".into(), Arrival::Empty);
     copy.at_rest(&mut line).unwrap();
     assert_eq!(text(&ends.volume, "folder/data/b"), "b");
@@ -178,7 +185,8 @@ fn nothing_is_copied_over_data_or_through_a_link() {
 
 #[test]
 fn a_volume_that_is_too_small_is_told_the_size_that_will_do() {
-    let (ends, wiki) = (TwoEnds::new(), "wiki".parse().unwrap());
+    let ends = TwoEnds::new();
+    let wiki = "wiki".parse().unwrap();
     filled(&ends);
     let mut copy = ends.copy();
     assert_eq!(copy.size_refusal(&wiki, 64 << 20, &[]), None);

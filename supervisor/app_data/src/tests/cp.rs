@@ -77,7 +77,8 @@ fn the_destination_is_chosen_as_docker_does() {
 fn the_batches_of_a_long_copy_grow() {
     let ends = TwoEnds::new();
     (0..5200).for_each(|n| put(&ends.here, &format!("in/{n}"), ""));
-    let (mut line, (sender, batches)) = (ends.line(&[]), std::sync::mpsc::channel::<usize>());
+    let mut line = ends.line(&[]);
+    let (sender, batches) = std::sync::mpsc::channel::<usize>();
     line.before = Box::new(move |order| {
         if let CopyOrder::Live(LiveOrder::Place { entries, .. }) = order {
             sender.send(entries.len()).unwrap();
@@ -151,9 +152,11 @@ fn an_inbox_gives_up_only_complete_files_and_replaces_none() {
 #[test]
 fn a_scan_is_consumed_once_and_whole_wherever_the_line_breaks() {
     for breaks in (0..7).flat_map(|number| [(number, false), (number, true)]) {
-        let (ends, (consume, consumed)) = (TwoEnds::new(), std::sync::mpsc::channel());
+        let ends = TwoEnds::new();
+        let (consume, consumed) = std::sync::mpsc::channel();
         put(&ends.here, "scan", vec![1; 5 << 20]);
-        let (mut line, scan) = (ends.line(&[]), ends.volume.join(DATA).join("scan"));
+        let mut line = ends.line(&[]);
+        let scan = ends.volume.join(DATA).join("scan");
         (line.breaks, line.is_patient) = (Some(breaks), true);
         line.before = Box::new(move |_| {
             if let Ok(about) = scan.metadata() {
@@ -170,7 +173,8 @@ fn a_scan_is_consumed_once_and_whole_wherever_the_line_breaks() {
 fn a_scan_stays_here_if_the_volume_goes_back_meanwhile() {
     let ends = TwoEnds::new();
     put(&ends.here, "scan", "1");
-    let (mut line, records) = (ends.line(&[]), ends.volume.join(".thermidor"));
+    let mut line = ends.line(&[]);
+    let records = ends.volume.join(".thermidor");
     line.before = Box::new(move |order| {
         if matches!(order, CopyOrder::Live(LiveOrder::Place { .. })) {
             fs::remove_dir_all(&records).unwrap();
@@ -195,11 +199,13 @@ fn a_part_must_be_named_only_where_parts_disagree() {
 
 #[test]
 fn a_path_in_a_shared_folder_leads_to_that_folders_volume() {
-    let ((mut app, images), media) = (app(), ServiceName::new("media").unwrap());
+    let (mut app, images) = app();
+    let media = ServiceName::new("media").unwrap();
     app.parts.insert("db".into(), app.parts["web"].clone());
     app.parts.get_mut("web").unwrap().mounts[0].source =
         MountSource::Shared { folder: media.clone(), at: DATA.into() };
-    let (film, cache) = (Path::new("/mnt/0/film"), Path::new("/mnt/0/cache"));
+    let film = Path::new("/mnt/0/film");
+    let cache = Path::new("/mnt/0/cache");
     let shared = PartView::containing(&app, &images, Some("web"), film).unwrap();
     assert_eq!(shared.shared_folder, Some(media));
     assert_eq!(shared.place(film), Ok("folder/data/film".into()));
@@ -210,6 +216,7 @@ fn a_path_in_a_shared_folder_leads_to_that_folders_volume() {
         Err(ContainerPathError::Ambiguous { .. })
     ));
 
-    let (folder, path) = (AppSpec { is_folder: true, ..AppSpec::default() }, Path::new("/data/film"));
+    let folder = AppSpec { is_folder: true, ..AppSpec::default() };
+    let path = Path::new("/data/film");
     assert_eq!(PartView::containing(&folder, &images, None, path).unwrap().place(path), shared.place(film));
 }

@@ -47,8 +47,9 @@ fn names(folder: &Path) -> Vec<std::ffi::OsString> {
 fn a_database_is_copied_with_its_own_log_and_never_meets_another() {
     for (has_log, meets_log) in [(false, true), (true, false), (true, true)] {
         let ends = TwoEnds::new();
-        let (good, in_app, out) =
-            (ends.here.join("good"), ends.volume.join(DATA).join("db"), ends.here.join("out"));
+        let good = ends.here.join("good");
+        let in_app = ends.volume.join(DATA).join("db");
+        let out = ends.here.join("out");
         add_rows(&good, 900, has_log);
         add_rows(&in_app, 50, meets_log);
         add_rows(&out, 7, meets_log);
@@ -134,10 +135,12 @@ fn a_copy_deletes_nothing_but_a_database_and_takes_no_half_of_one() {
 #[test]
 fn a_database_that_is_written_between_two_of_its_files_is_not_copied() {
     let ends = TwoEnds::new();
-    let (in_app, here) = (ends.volume.join(DATA).join("db"), ends.here.join("db"));
+    let in_app = ends.volume.join(DATA).join("db");
+    let here = ends.here.join("db");
     for (db, is_inward) in [(in_app, false), (here, true)] {
         add_rows(&db, 50, true);
-        let (mut line, written) = (ends.line(&[]), db.clone());
+        let mut line = ends.line(&[]);
+        let written = db.clone();
         line.before = Box::new(move |order| {
             if matches!(order, CopyOrder::Live(LiveOrder::Read(_) | LiveOrder::Stage { .. })) {
                 add_rows(&written, 1, true);
@@ -177,7 +180,8 @@ fn an_inbox_keeps_a_database_of_several_files() {
 #[test]
 fn an_edit_replaces_only_a_database_that_the_app_never_writes_to() {
     let (ends, here, there) = applied(&["settings"]);
-    let (mine, apps) = (here.join("db"), there.join("db"));
+    let mine = here.join("db");
+    let apps = there.join("db");
     for count in [10, 20] {
         add_rows(&mine, 10, false);
         assert!(apply(&ends, false).databases.is_empty());

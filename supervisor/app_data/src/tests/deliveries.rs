@@ -87,7 +87,8 @@ fn a_file_that_the_app_has_changed_never_goes_back() {
 #[test]
 fn a_database_whose_changes_are_in_its_log_counts_as_changed_by_the_app() {
     let ends = prepared();
-    let (mine, apps) = (ends.here.join("conf/db"), ends.volume.join("folder/conf/db"));
+    let mine = ends.here.join("conf/db");
+    let apps = ends.volume.join("folder/conf/db");
     add_rows(&mine, 10, false);
     start(&ends);
     add_rows(&apps, 1, true);
@@ -120,7 +121,8 @@ fn a_delivery_whose_record_was_not_written_is_repeated_without_a_complaint() {
 
 #[test]
 fn nothing_is_delivered_through_a_link() {
-    let (ends, outside) = (prepared(), TwoEnds::new());
+    let ends = prepared();
+    let outside = TwoEnds::new();
     start(&ends);
     put(&outside.here, "b", "1");
     fs::remove_dir_all(ends.volume.join("folder/conf/sites")).unwrap();
@@ -145,7 +147,8 @@ fn a_secret_that_is_removed_leaves_the_volume() {
 fn an_edit_keeps_the_apps_mode_unless_the_mode_was_changed_here() {
     let ends = prepared();
     start(&ends);
-    let (here, there) = (ends.here.join("acme.json"), ends.volume.join("folder/acme.json"));
+    let here = ends.here.join("acme.json");
+    let there = ends.volume.join("folder/acme.json");
     fs::set_permissions(&there, fs::Permissions::from_mode(0o600)).unwrap();
     let mode_after = |edit: &str| {
         fs::write(&here, edit).unwrap();
@@ -160,7 +163,8 @@ fn an_edit_keeps_the_apps_mode_unless_the_mode_was_changed_here() {
 
 #[test]
 fn a_single_file_that_both_have_changed_is_shown_and_can_be_overwritten() {
-    let (ends, at) = (prepared(), "folder/acme.json");
+    let ends = prepared();
+    let at = "folder/acme.json";
     let conflicts = |overwrites: bool| {
         let source =
             DataSource { at: at.into(), origin: ends.here.join("acme.json"), left_out: Default::default() };

@@ -24,7 +24,8 @@ pub(super) fn apply(ends: &TwoEnds, overwrites: bool) -> EditSummary {
 /// Also returns the folder here and the app's.
 pub(super) fn applied(files: &[&str]) -> (TwoEnds, PathBuf, PathBuf) {
     let ends = TwoEnds::new();
-    let (here, there) = (ends.here.join("data"), ends.volume.join(DATA));
+    let here = ends.here.join("data");
+    let there = ends.volume.join(DATA);
     files.iter().for_each(|name| put(&here, name, "1"));
     apply(&ends, false);
     (ends, here, there)
@@ -128,7 +129,8 @@ fn a_large_folder_counts_as_media_if_it_is_only_read() {
 fn a_shared_folder_away_from_home_yaml_gets_advice_too() {
     let ends = TwoEnds::new();
     ["data/film", "home/home.yaml"].iter().for_each(|name| put(&ends.here, name, "1"));
-    let (mut app, mut copy) = (super::arrivals::mounting(&["./data"]), ends.copy());
+    let mut app = super::arrivals::mounting(&["./data"]);
+    let mut copy = ends.copy();
     (app.is_folder, app.folder) = (true, ends.here.join("data").display().to_string());
     app.contents.get_mut(&copy.sources[0].at).unwrap().origin = Origin::Path(app.folder.clone());
     copy.surveys[0].bytes = 2 << 30;
@@ -139,7 +141,8 @@ fn a_shared_folder_away_from_home_yaml_gets_advice_too() {
 #[test]
 fn an_edit_keeps_the_apps_mode_unless_the_mode_was_changed_here() {
     let (ends, here, there) = applied(&["a"]);
-    let (here, there) = (here.join("a"), there.join("a"));
+    let here = here.join("a");
+    let there = there.join("a");
     fs::set_permissions(&there, fs::Permissions::from_mode(0o600)).unwrap();
     let mode_after = |edit: &str| {
         fs::write(&here, edit).unwrap();

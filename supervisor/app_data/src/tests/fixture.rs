@@ -118,7 +118,8 @@ pub fn text(folder: &Path, path: &str) -> String {
 
 /// Everything in and about a folder that a copy keeps, an entry a line.
 pub fn described(folder: &Path) -> Vec<String> {
-    let (mut lines, mut left) = (Vec::new(), vec![folder.to_owned()]);
+    let mut lines = Vec::new();
+    let mut left = vec![folder.to_owned()];
     while let Some(path) = left.pop() {
         let about = path.symlink_metadata().unwrap();
         let body = if about.is_file() {
@@ -129,7 +130,8 @@ pub fn described(folder: &Path) -> Vec<String> {
         } else {
             format!("{:?}", fs::read_link(&path).ok())
         };
-        let (name, time) = (path.strip_prefix(folder).unwrap(), (about.mtime(), about.mtime_nsec()));
+        let name = path.strip_prefix(folder).unwrap();
+        let time = (about.mtime(), about.mtime_nsec());
         lines.push(format!("{name:?} {:o} {}:{} {time:?} {body}", about.mode(), about.uid(), about.gid()));
     }
     lines.sort();

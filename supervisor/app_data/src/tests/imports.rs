@@ -26,7 +26,8 @@ fn wiki() -> AppSpec {
 
 /// The app is declared while its project runs.
 fn held() -> (TwoEnds, AppliedApp) {
-    let (ends, mut home) = (TwoEnds::new(), AppliedApp::default());
+    let ends = TwoEnds::new();
+    let mut home = AppliedApp::default();
     for name in ["data/page", "data/draft", "wiki.db", "docker/wiki_db/table", "docker/3f9a/cache"] {
         put(&ends.here, name, "early");
     }
@@ -34,7 +35,8 @@ fn held() -> (TwoEnds, AppliedApp) {
         home.project.volumes.insert(name.into(), Ok(ends.here.join("docker").join(name)));
     }
     for part in ["db", "web"] {
-        let (name, part) = (part.to_owned(), Some(part.to_owned()));
+        let name = part.to_owned();
+        let part = Some(part.to_owned());
         home.project.containers.push(ProjectContainer {
             name,
             part,
@@ -80,7 +82,8 @@ impl OldContainers for TestProject {
 
 /// Returns how many requests followed the stop, and what was done to the containers.
 fn import(ends: &TwoEnds, home: &AppliedApp, breaks: Option<usize>) -> (usize, String) {
-    let (mut copy, mut line) = (home.origins(ends).for_import(home.declared()).unwrap(), ends.line(&AWAITED));
+    let mut copy = home.origins(ends).for_import(home.declared()).unwrap();
+    let mut line = ends.line(&AWAITED);
     copy.in_use(&mut line).unwrap();
     (line.asked, line.breaks) = (0, breaks.map(|number| (number, true)));
     let old = TestProject { folder: ends.here.clone(), done: RefCell::default() };
@@ -206,7 +209,8 @@ fn each_instance_gets_its_own_unnamed_volume() {
 
 #[test]
 fn neighbours_and_names_that_would_be_lost_are_named() {
-    let (mut app, mut project) = (AppSpec { project: "wiki".into(), ..wiki() }, held().1.project);
+    let mut app = AppSpec { project: "wiki".into(), ..wiki() };
+    let mut project = held().1.project;
     for (name, part) in &mut app.parts {
         let attachment = Attachment { names: [name.clone()].into(), ..Attachment::default() };
         part.network = PartNetwork::Joined([("default".to_owned(), attachment)].into());

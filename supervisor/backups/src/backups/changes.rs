@@ -42,20 +42,17 @@ pub async fn start_change(
     let (leader, wishes) = (node.leadership().borrow().leader, wanted_backups(state));
     let mut started = StartedTasks { pairs: Vec::new() };
     for pair in pairs {
-        let able = match is_wanted(&wishes, &pair) {
-            true => backup_candidates(state, &pair.0, leader, &BTreeSet::new()),
-            false => home_backup_radiator(state, leader).into_iter().chain([node.id()]).collect(),
+        let able = if is_wanted(&wishes, &pair) {
+            backup_candidates(state, &pair.0, leader, &BTreeSet::new())
+        } else {
+            home_backup_radiator(state, leader).into_iter().chain([node.id()]).collect()
         };
         let (subject, friend) = pair;
         let request = BackupRequest::Change { subject: subject.clone(), friend: friend.clone(), forget };
-        let at_ms = match asked.dry_run {
-            true => 0,
-            false => {
-                begun_by_one(node, state, &able, &request)
-                    .await
-                    .map_err(|why| not_begun(&subject, why))?
-                    .now_ms
-            }
+        let at_ms = if asked.dry_run {
+            0
+        } else {
+            begun_by_one(node, state, &able, &request).await.map_err(|why| not_begun(&subject, why))?.now_ms
         };
         started.pairs.push((subject.to_string(), friend.to_string(), at_ms));
     }
@@ -146,7 +143,8 @@ fn keeps_shares(state: &State, (subject, friend): &JobKey) -> bool {
 
 /// For `status`: backups that home.yaml no longer asks for, at friends whose quota is used up.
 pub(super) fn ways_to_room(state: &State) -> Vec<Problem> {
-    let (known, wishes) = (records(state), wanted_backups(state));
+    let known = records(state);
+    let wishes = wanted_backups(state);
     let is_full = |record: &BackupRecord| record.failure.as_ref().is_some_and(|it| it.quota_used);
     let full: BTreeSet<_> = known
         .iter()

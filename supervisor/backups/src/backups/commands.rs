@@ -150,7 +150,8 @@ pub async fn list(node: &Node) -> Result<BackupList, CommandError> {
     let answers = ask_all(node, &node.state().borrow(), &BTreeSet::new()).await;
     let answered: Vec<_> = answers.iter().filter_map(|(_, answer)| answer.as_ref().ok()).collect();
     let state = state_after(node, &answered).await;
-    let (known, wishes) = (records(&state), wanted_backups(&state));
+    let known = records(&state);
+    let wishes = wanted_backups(&state);
     // An empty record is what remains of deleted backups.
     let recorded = known.iter().filter(|(_, record)| **record != BackupRecord::default());
     let mut pairs: BTreeSet<JobKey> = recorded.map(|(pair, _)| pair.clone()).collect();
@@ -220,7 +221,8 @@ pub async fn start_backups(
     let mut ordered = StartedTasks { pairs: Vec::new() };
     for (subject, friend) in pairs {
         let able = backup_candidates(state, &subject, leader, &BTreeSet::new());
-        let (prove, drill) = (task != Task::Backup, task == Task::TestRestore);
+        let prove = task != Task::Backup;
+        let drill = task == Task::TestRestore;
         let asked = BackupRequest::Do { subject: subject.clone(), friend: friend.clone(), prove, drill };
         let doing = begun_by_one(node, state, &able, &asked).await.map_err(|why| match why {
             Some(why) => CommandError::new(why),
@@ -365,7 +367,9 @@ mod tests {
     #[tokio::test]
     async fn a_task_that_ends_while_the_radiators_are_asked_is_listed_with_its_result() {
         let end_task = |home: Arc<SmallHome>, _, _: BackupRequest| async move {
-            let (subject, friend, now_ms) = (Subject::HomeItself, HomeName::new("alpes")?, unix_ms());
+            let subject = Subject::HomeItself;
+            let friend = HomeName::new("alpes")?;
+            let now_ms = unix_ms();
             let ended = vec![(subject.clone(), friend.clone(), (now_ms, None))];
             let record = Box::new(BackupRecord { drilled: Some(now_ms), ..BackupRecord::default() });
             home.apply(Command::NoteBackup { subject, friend, was: Box::default(), record }).await;
@@ -395,8 +399,8 @@ mod tests {
 
     #[test]
     fn a_service_that_has_declined_backups_is_not_sent_to_add_backup() {
-        let (mut state, mail) =
-            (thermidor_model::testing::serving_home(1, 1), thermidor_model::testing::mail());
+        let mut state = thermidor_model::testing::serving_home(1, 1);
+        let mail = thermidor_model::testing::mail();
         let hint = |state: &State| {
             wanted(state, Some(&Subject::Service(mail.clone())), None).unwrap_err().to_string()
         };

@@ -36,7 +36,8 @@ pub(super) struct DatabaseCopies {
 impl DatabaseCopies {
     /// Finds what has to be copied into `dir`. Blocks.
     pub fn plan(folders: &[LiveFolder], exclude: &[String], dir: PathBuf) -> Self {
-        let (mut copies, mut room_bytes) = (Vec::new(), COPIES_MAX_BYTES);
+        let mut copies = Vec::new();
+        let mut room_bytes = COPIES_MAX_BYTES;
         for LiveFolder { name, path } in folders.iter().filter(|folder| folder.path.is_dir()) {
             let search = |root| database_folders(&root, name, exclude, &mut room_bytes);
             // restic reports what it can't read, and saves the rest.

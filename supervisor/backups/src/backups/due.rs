@@ -237,8 +237,10 @@ mod tests {
     }
 
     fn begun(state: &State, queue: &QueueState, leader: NodeId, left_out: &[JobKey]) -> Vec<String> {
-        let (gone, left_out) = (&BTreeSet::new(), &left_out.iter().cloned().collect());
-        let (leader, instant) = (Some(leader), Instant::now());
+        let gone = &BTreeSet::new();
+        let left_out = &left_out.iter().cloned().collect();
+        let leader = Some(leader);
+        let instant = Instant::now();
         let inputs =
             ScheduleInputs { state, queue, me: ME, leader, gone, left_out, awake: 0, now: NOW, instant };
         let text = |run: &Run| {
@@ -254,13 +256,16 @@ mod tests {
 
     #[test]
     fn a_backup_that_runs_here_or_left_out_keeps_only_its_own_friend_busy() {
-        let (state, mut queue) = (two_friends([2 * HOUR, 2 * HOUR]), QueueState::default());
+        let state = two_friends([2 * HOUR, 2 * HOUR]);
+        let mut queue = QueueState::default();
         assert!(
             matches!(&begun(&state, &queue, 1, &[])[..], [one] if one.contains("alice") && one.contains("carol"))
         );
         assert_eq!(begun(&state, &queue, 1, &[mail_at("carol")]), ["Backup mail alice"]);
         let progress = tokio::sync::watch::Sender::default().subscribe();
-        let (task, place, folder) = (Task::Backup, Place::FirstUpload, "mail".into());
+        let task = Task::Backup;
+        let place = Place::FirstUpload;
+        let folder = "mail".into();
         queue
             .running
             .insert(mail_at("carol"), RunningTask { task, place, begun: Instant::now(), folder, progress });
@@ -272,7 +277,8 @@ mod tests {
 
     #[test]
     fn a_backup_waits_until_a_snapshot_is_free() {
-        let (state, queue) = (two_friends([2 * HOUR, 0]), super::super::BackupQueue::default());
+        let state = two_friends([2 * HOUR, 0]);
+        let queue = super::super::BackupQueue::default();
         queue.lock().request(mail_at("carol"), Task::Repair);
         let mut slots = Vec::from_iter((0..SNAPSHOTS_MAX).map(|_| queue.take_snapshot_slot("mail")));
         assert_eq!(begun(&state, &queue.lock(), 1, &[]), [""; 0]);
@@ -298,7 +304,8 @@ mod tests {
 
     #[test]
     fn the_leader_goes_on_with_the_deletion_of_a_service_that_is_gone() {
-        let (mut state, mut queue) = (two_friends([0, 0]), QueueState::default());
+        let mut state = two_friends([0, 0]);
+        let mut queue = QueueState::default();
         let films = Subject::Service(ServiceName::new("films").unwrap());
         let unfinished = BackupRecord { tidied: Some(0), ..BackupRecord::default() };
         state.backups.insert(films.clone(), [(home("alice"), unfinished)].into());
@@ -312,7 +319,8 @@ mod tests {
     #[test]
     fn backups_wait_only_while_a_restore_holds_the_service_and_deletions_until_its_end() {
         use thermidor_model::restore::{Restore, RestoreStage};
-        let (mut state, mut queue) = (two_friends([2 * HOUR, 0]), QueueState::default());
+        let mut state = two_friends([2 * HOUR, 0]);
+        let mut queue = QueueState::default();
         queue.request(mail_at("carol"), Task::Backup);
         let restore = Restore::new(1, Default::default(), true, NOW);
         state.restores.insert(mail(), restore.clone());

@@ -89,7 +89,8 @@ mod tests {
     #[tokio::test]
     async fn a_copy_keeps_links_and_permissions_and_does_not_follow_the_folder() {
         let dir = tempfile::tempdir().unwrap();
-        let (folder, to) = (dir.path().join("folder"), place(dir.path()).join("one"));
+        let folder = dir.path().join("folder");
+        let to = place(dir.path()).join("one");
         std::fs::create_dir(&folder).unwrap();
         std::fs::set_permissions(&folder, std::fs::Permissions::from_mode(0o750)).unwrap();
         std::fs::write(folder.join("a"), "then").unwrap();

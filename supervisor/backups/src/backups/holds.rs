@@ -128,7 +128,8 @@ impl Holds {
         limit: Duration,
         claim: u64,
     ) -> anyhow::Result<()> {
-        let ((ending, end), (tell, begun)) = (oneshot::channel(), oneshot::channel());
+        let (ending, end) = oneshot::channel();
+        let (tell, begun) = oneshot::channel();
         {
             let mut held = self.held.lock();
             ensure!(!held.contains_key(&service), "another backup holds it");

@@ -103,7 +103,8 @@ async fn run_due_tasks(backups: Backups) {
         }
         let (state, runs) = backups.look(&gone, &left_out, awake);
         for run in runs {
-            let (backups, state) = (backups.clone(), state.clone());
+            let backups = backups.clone();
+            let state = state.clone();
             let work = worker::BackupJob::begin(&backups.queue, &state, run);
             jobs.spawn(async move { work.run(&backups, &state).await });
         }

@@ -64,7 +64,8 @@ fn assert_only_problem(state: &State, words: &[&str]) {
 
 #[test]
 fn the_remedy_fits_the_cause_and_an_old_cause_has_its_time() {
-    let (sftp, bucket) = ("sftp:m@nas:/b", "s3:K@nas/b");
+    let sftp = "sftp:m@nas:/b";
+    let bucket = "s3:K@nas/b";
     for (address, error, step) in [
         (sftp, PlaceError::OtherHostKey, "new key, run `thermidor add backup --to far`"),
         (bucket, PlaceError::OtherCertificate, "new certificate, run `thermidor add backup --to far`"),

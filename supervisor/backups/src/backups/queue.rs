@@ -61,7 +61,9 @@ impl QueueState {
         self.ended.insert(pair.clone(), end.clone());
         let kinds = [BackupTask::Make, BackupTask::Prove, BackupTask::Drill];
         if let Some(task) = kinds.into_iter().find(|kind| requested == Some((*kind).into())) {
-            let (subject, friend, (_, failure)) = (pair.0.to_string(), pair.1.to_string(), end);
+            let subject = pair.0.to_string();
+            let friend = pair.1.to_string();
+            let (_, failure) = end;
             self.ended_requests
                 .insert((pair, task), EndedRequest { subject, friend, task, begun_ms, failure });
         }

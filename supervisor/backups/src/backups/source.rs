@@ -218,7 +218,8 @@ impl BackupSource {
         let volumes = uncopied.map(|(name, path)| LiveFolder { name: name.to_string(), path: path.clone() });
         let on_host =
             self.folders.iter().map(|path| LiveFolder { name: folder_name(path), path: path.into() });
-        let (folders, exclude) = (Vec::from_iter(volumes.chain(on_host)), self.exclude.clone());
+        let folders = Vec::from_iter(volumes.chain(on_host));
+        let exclude = self.exclude.clone();
 
         let dir = folder_copy::place(&paths.data).join(format!("{}-databases", self.name));
         blocking(move || DatabaseCopies::plan(&folders, &exclude, dir)).await

@@ -135,8 +135,8 @@ async fn forget_shares(
     friend: &HomeName,
 ) -> anyhow::Result<BackupRecord> {
     let JobContext { backups, state, restic, .. } = *with;
-    let (connection, folder) =
-        (connect_to_vault(&backups.node, friend).await?, spread_folder(state, subject)?);
+    let connection = connect_to_vault(&backups.node, friend).await?;
+    let folder = spread_folder(state, subject)?;
     let round = VaultJob {
         restic,
         at: connection.local_address(),

@@ -37,7 +37,8 @@ impl BackupStage {
         connection: &VaultConnection,
         source: &BackupSource,
     ) -> anyhow::Result<Self> {
-        let (node, friend) = (&backups.node, &connection.vault);
+        let node = &backups.node;
+        let friend = &connection.vault;
         let stage = Self { dir: place(&backups.paths.data).join(format!("{subject}.{friend}")) };
         if *subject == Subject::HomeItself {
             let whole = backups.build_contexts.state_for_export(state).await;

@@ -76,7 +76,8 @@ pub fn wanted_backups(state: &State) -> Vec<BackupSchedule> {
     if all.is_empty() {
         return wishes;
     }
-    let (retry, content) = (retry_ms(state), content_hash(state));
+    let retry = retry_ms(state);
+    let content = content_hash(state);
     for friend in all {
         let record = state.backups.get(&Subject::HomeItself).and_then(|records| records.get(friend));
         let is_same = record.is_some_and(|record| record.content.as_ref() == Some(&content));

@@ -79,12 +79,14 @@ impl Drop for PairTask {
 impl BackupJob {
     /// Registers the task as running.
     pub(super) fn begin(queue: &BackupQueue, state: &State, Run { subject, task, friends }: Run) -> Self {
-        let (folder, begun) = (state.backup_folder(&subject), Instant::now());
+        let folder = state.backup_folder(&subject);
+        let begun = Instant::now();
         let mut pairs = Vec::new();
         for (admitted, is_requested) in friends {
             let friend = admitted.decision.friend;
             tracing::info!(%subject, %friend, ?task, "{}", admitted.decision.why);
-            let (key, progress) = ((subject.clone(), friend.clone()), watch::Sender::default());
+            let key = (subject.clone(), friend.clone());
+            let progress = watch::Sender::default();
             let place = admitted.place;
             let running =
                 RunningTask { task, place, begun, folder: folder.into(), progress: progress.subscribe() };
@@ -93,7 +95,9 @@ impl BackupJob {
                 inner.ordered.retain(|(pair, requested)| (pair, *requested) != (&key, task));
             }
             inner.running.insert(key, running);
-            let (subject, folder, queue) = (subject.clone(), folder.into(), queue.clone());
+            let subject = subject.clone();
+            let folder = folder.into();
+            let queue = queue.clone();
             pairs.push(PairTask {
                 subject,
                 friend,
@@ -143,7 +147,8 @@ impl BackupJob {
             return None;
         }
 
-        let (node, data) = (&backups.node, &backups.paths.data);
+        let node = &backups.node;
+        let data = &backups.paths.data;
         let attempt = |(index, pair): (usize, &PairTask)| {
             let friend = pair.friend.clone();
             async move { (index, connect_to_place(node, data, &self.subject, &friend).await) }
@@ -268,7 +273,10 @@ pub(super) struct JobContext<'a> {
 
 impl JobContext<'_> {
     async fn serve(&self, pair: PairTask) {
-        let (subject, friend, task, node) = (&pair.subject, &pair.friend, pair.task, &self.backups.node);
+        let subject = &pair.subject;
+        let friend = &pair.friend;
+        let task = pair.task;
+        let node = &self.backups.node;
         let mut was = pair.known(self.state);
         let planned = self.state.backup_record(subject, friend);
         if planned != was {
@@ -309,7 +317,8 @@ impl JobContext<'_> {
         connection: &VaultConnection,
         was: &BackupRecord,
     ) -> BackupRecord {
-        let (backups, state) = (self.backups, self.state);
+        let backups = self.backups;
+        let state = self.state;
         match (self.source, pair.task) {
             (Some(source), _) => self.sent(pair, (round, connection), source, was).await,
             (None, Task::TestRestore) => {
@@ -332,8 +341,9 @@ impl JobContext<'_> {
                     .zip(round.snapshot_count().await.ok())
                     .map(|(before, left)| before.saturating_sub(left));
                 if let Some(count) = count.filter(|_| what != Forget::Rest) {
-                    let (subject, friend, begun_ms) =
-                        (pair.subject.to_string(), pair.friend.to_string(), pair.begun_ms);
+                    let subject = pair.subject.to_string();
+                    let friend = pair.friend.to_string();
+                    let begun_ms = pair.begun_ms;
                     pair.queue
                         .lock()
                         .deletions
@@ -356,7 +366,8 @@ impl JobContext<'_> {
         source: &BackupSource,
         was: &BackupRecord,
     ) -> BackupRecord {
-        let (node, state) = (&self.backups.node, self.state);
+        let node = &self.backups.node;
+        let state = self.state;
         let is_restoring = matches!(&pair.subject, Subject::Service(service) if state.is_restoring(service));
         let content = match pair.subject {
             Subject::HomeItself => Some(content_hash(state)),
@@ -416,7 +427,9 @@ impl JobContext<'_> {
     }
 
     async fn at(&self, work: &PairTask, was: &BackupRecord) -> BackupRecord {
-        let (backups, state, friend) = (self.backups, self.state, &work.friend);
+        let backups = self.backups;
+        let state = self.state;
+        let friend = &work.friend;
         let Some(home) = state.name_at(friend).cloned() else { return was.clone() };
         if work.task == Task::Forget(Forget::Everything) && is_wanted(&wanted_backups(state), &work.key()) {
             let why = "home.yaml asks for these backups again: nothing was deleted";

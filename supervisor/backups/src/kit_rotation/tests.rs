@@ -39,7 +39,8 @@ impl KitHome {
     /// Backs mail up with the kit that the friend knows.
     async fn back_up(&self, lender: &Lender, source: &Path) -> BackupRecord {
         let connection = connect_to_vault(&self.node, &lender.name).await.unwrap();
-        let (restic, subject) = (self.queue.restic(&self.paths).await.unwrap(), Subject::Service(mail()));
+        let restic = self.queue.restic(&self.paths).await.unwrap();
+        let subject = Subject::Service(mail());
         let round = VaultJob {
             restic,
             at: connection.local_address(),
@@ -52,7 +53,8 @@ impl KitHome {
             folder_name: subject.to_string(),
             challenges: challenge_file(&self.paths.data, subject.as_str(), &lender.name),
         };
-        let (was, progress) = (self.record(lender), watch::Sender::new(Progress::default()));
+        let was = self.record(lender);
+        let progress = watch::Sender::new(Progress::default());
         let files = FrozenFiles {
             dir: source,
             taken: unix_ms(),
@@ -65,7 +67,9 @@ impl KitHome {
             exclude: &[],
         };
         let record = round.back_up_files(&files, &was, unix_ms).await;
-        let (friend, was, noted) = (lender.name.clone(), Box::new(was), Box::new(record.clone()));
+        let friend = lender.name.clone();
+        let was = Box::new(was);
+        let noted = Box::new(record.clone());
         self.apply(Command::NoteBackup { subject, friend, was, record: noted }).await;
         record
     }
@@ -100,7 +104,8 @@ async fn a_friend_takes_the_new_kit_while_a_spread_backup_stays_with_the_old_one
     use thermidor_model::spread::SpreadRecord;
     let home = KitHome { home: SmallHome::new().await, queue: BackupQueue::default() };
     let old = thermidor_friends::recovery_kit::ensure_kit(&home.node).await.unwrap();
-    let (alpes, subject) = (home.pair("alpes", &old).await, Subject::Service(mail()));
+    let alpes = home.pair("alpes", &old).await;
+    let subject = Subject::Service(mail());
     // Its other friends are gone.
     let holders = ["alpes", "lac", "port", "colline"].map(|name| HomeName::new(name).unwrap());
     let spread = SpreadRecord { head: Some(1), ..SpreadRecord::for_friends(None, &holders) };
@@ -109,7 +114,8 @@ async fn a_friend_takes_the_new_kit_while_a_spread_backup_stays_with_the_old_one
     home.apply(Command::NoteBackup { subject: subject.clone(), friend, was: Box::default(), record }).await;
 
     replace_kit(&home.node).await.unwrap();
-    let (new, begun) = (kit(&home.node).unwrap().unwrap(), Instant::now());
+    let new = kit(&home.node).unwrap().unwrap();
+    let begun = Instant::now();
     home.bring(&mut Admitted::new()).await;
     alpes.confirm(&new, 1);
     while home.state().accepts_only_old_kit(&alpes.name) {
@@ -138,7 +144,8 @@ async fn a_new_kit_comes_to_a_friend_who_holds_to_the_old_one_until_its_person_h
     assert_eq!(said.waits[0].friend, "alpes");
     let again = replace_kit(&home.node).await.unwrap_err().to_string();
     assert!(again.contains("alpes must confirm that first"), "{again}");
-    let (state, new) = (home.state(), kit(&home.node).unwrap().unwrap());
+    let state = home.state();
+    let new = kit(&home.node).unwrap().unwrap();
     assert_ne!(new, old);
     assert_eq!(kit_for(&home.node, &state, &alpes.name).unwrap(), Some(old.clone()));
     // The export for this friend opens with the old kit, and contains no other one.

@@ -105,7 +105,8 @@ impl Restores {
         service: &ServiceName,
         place: &HomeName,
     ) -> anyhow::Result<Vec<ShownBackup>> {
-        let (subject, data) = (&Subject::Service(service.clone()), &self.paths.data);
+        let subject = &Subject::Service(service.clone());
+        let data = &self.paths.data;
         let connection = &connect_to_place(&self.node, data, subject, place).await?;
         let backups =
             BackupPlace { state, subject, connection, purpose: ReadPurpose::Home, data }.present().await?;

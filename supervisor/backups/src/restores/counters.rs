@@ -67,7 +67,8 @@ impl DownloadSpeed {
         while self.seen.len() > 2 && self.seen.front().is_some_and(|(at, _)| now - *at > MEASURED_MAX) {
             self.seen.pop_front();
         }
-        let ((begun, first), (last, _)) = (*self.seen.front()?, *self.seen.back()?);
+        let (begun, first) = *self.seen.front()?;
+        let (last, _) = *self.seen.back()?;
         let is_known = now - begun >= MEASURED_MIN && now - last < SILENT_MAX && fetched > first;
         is_known.then(|| ((now - begun).as_secs_f64() * missing as f64 / (fetched - first) as f64) as u64)
     }

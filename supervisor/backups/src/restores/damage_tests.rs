@@ -29,7 +29,8 @@ impl MailHome {
 
     /// Restores into a folder, which fails; returns the folder and the message.
     async fn save_intact(&self) -> (PathBuf, String) {
-        let (dir, telling) = (self.dir.path().join("saved"), Default::default());
+        let dir = self.dir.path().join("saved");
+        let telling = Default::default();
         let failed =
             self.restores.restore_into(&mail(), &Default::default(), &dir, &telling).await.unwrap_err();
         (dir, format!("{failed:#}"))
@@ -111,11 +112,13 @@ async fn damage_in_an_older_backup_does_not_hold_up_the_newest() {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_end_of_a_restore_names_a_friend_that_was_away() {
     let home = MailHome::new().await;
-    let (alice, carol) = (home.add_friend("alice").await, home.add_friend("carol").await);
+    let alice = home.add_friend("alice").await;
+    let carol = home.add_friend("carol").await;
     carol.task.abort();
     home.put("a", "a letter");
     home.back_up(&alice).await;
-    let (subject, friend) = (Subject::Service(mail()), carol.name.clone());
+    let subject = Subject::Service(mail());
+    let friend = carol.name.clone();
     let record = Box::new(BackupRecord { made: Some(1), ..BackupRecord::default() });
     home.apply(Command::NoteBackup { subject, friend, was: Box::default(), record }).await;
     home.begin(Default::default()).await;

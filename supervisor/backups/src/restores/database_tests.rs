@@ -52,7 +52,8 @@ impl MailHome {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_database_that_began_again_is_noticed_although_its_rows_were_in_its_log() {
     let home = MailHome::new().await;
-    let (alice, db) = (home.add_friend("alice").await, home.root().join("data/db"));
+    let alice = home.add_friend("alice").await;
+    let db = home.root().join("data/db");
     create(&db);
     add(&db, 200_000);
     home.back_up(&alice).await;
@@ -67,7 +68,8 @@ async fn a_database_that_began_again_is_noticed_although_its_rows_were_in_its_lo
 #[tokio::test(flavor = "multi_thread")]
 async fn a_merge_leaves_a_database_alone_and_its_advice_puts_it_back() {
     let home = MailHome::new().await;
-    let (alice, db) = (home.add_friend("alice").await, home.root().join("data/my notes"));
+    let alice = home.add_friend("alice").await;
+    let db = home.root().join("data/my notes");
     create(&db);
     home.put("data/attachment", "old");
     home.back_up(&alice).await;
@@ -111,7 +113,8 @@ async fn a_merge_leaves_a_database_alone_and_its_advice_puts_it_back() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_deleted_database_comes_back_from_one_backup_of_several_places() {
     let home = MailHome::new().await;
-    let (alice, carol) = (home.add_friend("alice").await, home.add_friend("carol").await);
+    let alice = home.add_friend("alice").await;
+    let carol = home.add_friend("carol").await;
     let databases = ["db", "gone/db"].map(|path| home.root().join(path));
     databases.iter().for_each(|db| create(db));
     home.back_up_at(&carol, hours_ago(1)).await;
@@ -131,7 +134,8 @@ async fn a_deleted_database_comes_back_from_one_backup_of_several_places() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_database_is_replaced_from_the_last_backup_of_any_place_that_has_it() {
     let home = MailHome::new().await;
-    let (alice, carol) = (home.add_friend("alice").await, home.add_friend("carol").await);
+    let alice = home.add_friend("alice").await;
+    let carol = home.add_friend("carol").await;
     let db = home.root().join("data/db");
     home.put("data/attachment", "old");
     create(&db);
@@ -177,7 +181,8 @@ async fn a_replacement_that_waits_for_a_choice_stays_a_replacement() {
 #[tokio::test(flavor = "multi_thread")]
 async fn webmails_damaged_database_is_replaced_and_no_mailbox_changes() {
     let home = MailHome::with_mail_recipe().await;
-    let (alice, db) = (home.add_friend("alice").await, home.root().join("webmail/roundcube.db"));
+    let alice = home.add_friend("alice").await;
+    let db = home.root().join("webmail/roundcube.db");
     let uids = "boxes/marie/Maildir/dovecot-uidlist";
     create(&db);
     home.put(uids, "3 V1700000000 N1\n");
@@ -214,7 +219,8 @@ async fn a_vanished_folder_comes_back_with_a_whole_database_but_not_with_half_of
     assert!(said.contains("database /srv/sql was left alone") && !said.contains("PostgreSQL"), "{said}");
     assert_eq!((home.read(segment).as_deref(), home.read("sql/ibdata1")), (Some("old"), None));
 
-    let (half, saved) = (home.part("/srv/sql"), home.dir.path().join("saved"));
+    let half = home.part("/srv/sql");
+    let saved = home.dir.path().join("saved");
     let said = home.restores.restore_into(&mail(), &half, &saved, &Default::default()).await.unwrap();
     assert!(said.contains("keeps some of its files in another folder"), "{said}");
 }

@@ -98,7 +98,8 @@ pub(super) async fn half_saved_text(
     trees: &[BlobName],
 ) -> anyhow::Result<Option<String>> {
     let Some(path) = &wish.path else { return Ok(None) };
-    let (contents, path) = (offer.backups.contents().await?, format!("{ALL_VOLUMES}/{path}"));
+    let contents = offer.backups.contents().await?;
+    let path = format!("{ALL_VOLUMES}/{path}");
     let split = match contents.database_at(trees, &path).await.map_err(|e| offer.explain(service, e))? {
         Some(found) => found.is_split.then_some(found.database),
         None => contents.split_database_in(trees, &path).await.map_err(|e| offer.explain(service, e))?,

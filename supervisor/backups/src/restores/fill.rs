@@ -79,7 +79,8 @@ impl Restores {
         let counter = self.progress.begin(service, total);
         // Bringing deleted files back replaces nothing, so one damaged backup among many needs no decision.
         let accepts_damage = wish.accept_damaged || wish.deleted_since_s.is_some();
-        let (mut left_out, mut read_anew) = (Vec::new(), None);
+        let mut left_out = Vec::new();
+        let mut read_anew = None;
         loop {
             let progress = Arc::<FetchProgress>::default();
             let contents = match &read_anew {
@@ -133,7 +134,8 @@ impl Restores {
         plan: &RestorePlan,
         to_fill: Vec<Place>,
     ) -> anyhow::Result<Vec<VolumeFetch>> {
-        let (offer, only_deleted) = (&plan.offer, wish.deleted_since_s.is_some());
+        let offer = &plan.offer;
+        let only_deleted = wish.deleted_since_s.is_some();
         let mut fetches = Vec::new();
         for place in self.places_in_use(state, service, &RestoreOptions::default()).await? {
             if to_fill.iter().all(|it| it.volume != place.volume) {
@@ -268,7 +270,8 @@ async fn fetch_all(
 /// The error for a volume whose files could not be restored. If the volume became full, the restored files are deleted
 /// at once, because the service needs the space too.
 async fn not_brought(place: &Place, error: anyhow::Error) -> anyhow::Error {
-    let (volume, root) = (&place.volume, place.root.clone());
+    let volume = &place.volume;
+    let root = place.root.clone();
     if !matches!(error.downcast_ref(), Some(ResticError::DiskFull)) {
         return error.context(volume.to_string());
     }

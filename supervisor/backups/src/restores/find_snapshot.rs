@@ -113,10 +113,9 @@ impl Restores {
             offers.extend(found.ok().flatten());
         }
         let now = offers.iter().map(|offer| offer.backups.now).max().unwrap_or_default();
-        let since = offers.iter().filter_map(|offer| match offer.is_since {
-            true => Some(&offer.snapshot),
-            false => offer.since.as_ref(),
-        });
+        let since = offers
+            .iter()
+            .filter_map(|offer| if offer.is_since { Some(&offer.snapshot) } else { offer.since.as_ref() });
         let since = since.max_by_key(|snapshot| snapshot.rank(now)).cloned();
         let is_announced = |snapshot: &Snapshot| is_announced(state, service, wish, purpose, snapshot);
         offers
@@ -136,7 +135,9 @@ impl Restores {
             let mut newer = newer(&seen, best.snapshot.time, best.snapshot.order(), before);
             newer.extend(best.partial.as_ref().and_then(|partial| best.passed_over(partial)));
             if !newer.is_empty() {
-                let (newer, vault, time) = (newer.join("; "), &best.vault, seconds(best.snapshot.time));
+                let newer = newer.join("; ");
+                let vault = &best.vault;
+                let time = seconds(best.snapshot.time);
                 let path = path_options(wish);
                 let to = if purpose == ReadPurpose::Folder { " --to FOLDER" } else { "" };
                 let words = format!(
@@ -172,7 +173,8 @@ impl Restores {
         lost: Option<HomeLoss>,
         purpose: ReadPurpose,
     ) -> anyhow::Result<Option<SnapshotOffer>> {
-        let (subject, data) = (&Subject::Service(service.clone()), &self.paths.data);
+        let subject = &Subject::Service(service.clone());
+        let data = &self.paths.data;
         let connection = &connect_to_place(&self.node, data, subject, friend).await?;
         let place = BackupPlace { state, subject, connection, purpose, data };
         let mut backups = match wish.as_of_s {
@@ -196,7 +198,9 @@ impl Restores {
         {
             backups.snapshots.truncate(at + 1);
         }
-        let (snapshots, partial, now) = (backups.snapshots.clone(), &backups.partial, backups.now);
+        let snapshots = backups.snapshots.clone();
+        let partial = &backups.partial;
+        let now = backups.now;
         if snapshots.is_empty() {
             return Ok(None);
         }
@@ -228,7 +232,8 @@ impl Restores {
             ),
         };
         let is_since = is_since(&snapshot);
-        let (vault, since) = (friend.clone(), since.0.filter(|_| !is_since));
+        let vault = friend.clone();
+        let since = since.0.filter(|_| !is_since);
         Ok(Some(SnapshotOffer {
             vault,
             snapshot,
@@ -390,7 +395,8 @@ fn choose(
         return (snapshots.into_iter().rfind(|s| s.id.as_str().starts_with(id)), None);
     }
     let before = before.and_then(timestamp);
-    let (mut chosen, mut passed_over) = (None::<Snapshot>, None);
+    let mut chosen = None::<Snapshot>;
+    let mut passed_over = None;
     for snapshot in snapshots.into_iter().filter(|s| before.is_none_or(|before| s.time < before)) {
         if BlobName::read(snapshot.id.as_str()).is_some_and(|name| partial.contains(&name)) {
             passed_over = Some(snapshot);
@@ -435,7 +441,8 @@ impl SnapshotOffer {
     /// A remark for people if later snapshots were skipped, or could not be seen.
     pub fn remark(&self) -> String {
         let said = |partial: &Snapshot| {
-            let (time, id) = (seconds(partial.time), short_id(partial));
+            let time = seconds(partial.time);
+            let id = short_id(partial);
             format!(
                 "; a later backup, of {time}, lacks files that could not be read: to restore it, add \
                  `--snapshot {id}`"
@@ -467,7 +474,8 @@ impl SnapshotOffer {
         let command = |path: &str, snapshot: &Snapshot| {
             format!("`thermidor restore {service}{path}{to} --snapshot {}`", short_id(snapshot))
         };
-        let (before, time) = (command(&path, &self.snapshot), seconds(self.snapshot.time));
+        let before = command(&path, &self.snapshot);
+        let time = seconds(self.snapshot.time);
         let brings = match purpose {
             ReadPurpose::Folder => "restores what it had before",
             _ if wish.merges() => "adds what it had before to what is there",

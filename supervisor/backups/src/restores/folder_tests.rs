@@ -18,7 +18,8 @@ fn album() -> ServiceName {
 
 /// Gives mail and a second service these settings.
 async fn declare_backups(home: &MailHome, friend: &Friend, backup: BackupSpec) {
-    let (mut spec, backup) = (home_spec(1), Some(BackupSpec { to: vec![friend.name.clone()], ..backup }));
+    let mut spec = home_spec(1);
+    let backup = Some(BackupSpec { to: vec![friend.name.clone()], ..backup });
     spec.services.get_mut(&mail()).unwrap().backup = backup.clone();
     spec.services.insert(album(), ServiceSpec { backup, ..plain_service() });
     home.apply(declare(&home.state(), spec)).await;
@@ -29,7 +30,8 @@ async fn declare_backups(home: &MailHome, friend: &Friend, backup: BackupSpec) {
 async fn lost_with_folder(folder: &Path) -> (MailHome, State, String, Friend) {
     let home = MailHome::new().await;
     home.task.abort();
-    let (alice, folder) = (home.add_friend("alice").await, folder.display().to_string());
+    let alice = home.add_friend("alice").await;
+    let folder = folder.display().to_string();
     declare_backups(&home, &alice, BackupSpec { folders: [folder.clone()].into(), ..Default::default() })
         .await;
     home.put("sea", "blue");

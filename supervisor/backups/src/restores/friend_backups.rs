@@ -135,7 +135,9 @@ impl BackupPlace<'_> {
             if snapshots.is_empty() { Default::default() } else { self.unsigned(&repository.folder).await? };
         // The friend's clock or this one may be behind, hardly both.
         let now = unix_ms().max(clock);
-        let (cache, connection, contents) = (cache_for("contents"), connection.clone(), OnceCell::new());
+        let cache = cache_for("contents");
+        let connection = connection.clone();
+        let contents = OnceCell::new();
         Ok(FriendBackups {
             snapshots,
             partial,

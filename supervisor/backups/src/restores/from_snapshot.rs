@@ -40,7 +40,9 @@ impl Restores {
         let place = Place::of(&self.paths, volume);
         // The thread ends once this attempt is given up.
         let attempt = Arc::new(());
-        let (wanted, from, restored) = (Arc::downgrade(&attempt), snapshot.clone(), place.in_snapshot());
+        let wanted = Arc::downgrade(&attempt);
+        let from = snapshot.clone();
+        let restored = place.in_snapshot();
         let is_wanted = move || wanted.strong_count() > 0;
         let copy = place.run(move |root| restore::link_unchanged(root, &from, &restored, is_wanted)).await?;
         copy_folder(&snapshot, &copy).await?;

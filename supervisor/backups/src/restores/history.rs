@@ -38,7 +38,8 @@ impl Restores {
         }
         let friends = places_of(state, subject);
         let asked = friends.iter().map(|friend| self.history_at(state, subject, friend));
-        let (mut all, mut failures) = (BackupHistory::default(), Vec::new());
+        let mut all = BackupHistory::default();
+        let mut failures = Vec::new();
         for (friend, found) in friends.iter().zip(futures::future::join_all(asked).await) {
             match found {
                 Ok(BackupHistory { items, warnings }) => {
@@ -84,7 +85,8 @@ impl Restores {
             (kept_snapshots(&backups.snapshots, &[kept.before], |it| backups.is_complete(it)), kept)
         });
         let kept = Vec::from_iter(kept);
-        let (mut items, mut before) = (Vec::new(), None);
+        let mut items = Vec::new();
+        let mut before = None;
         for snapshot in &backups.snapshots {
             let recorded = recorded_size(snapshot, &record);
             let (files, bytes) = recorded.or_else(|| counts.get(&snapshot.tree?).copied()).unzip();
@@ -129,7 +131,8 @@ async fn count(backups: &FriendBackups, record: &BackupRecord, counts: &mut Coun
         match backups.contents().await?.size(tree, "").await {
             Ok(size) => {
                 counts.insert(tree, (size.files, size.bytes));
-                let (path, json) = (backups.cache.join(COUNTS), serde_json::to_vec(counts)?);
+                let path = backups.cache.join(COUNTS);
+                let json = serde_json::to_vec(counts)?;
                 tokio::task::spawn_blocking(move || write_atomic(&path, &json)).await??;
             }
             Err(e) => result = Err(backups.blame(e)),

@@ -79,7 +79,8 @@ impl Restores {
     ) -> anyhow::Result<(Vec<Place>, Vec<(Place, Skipped)>)> {
         let stage = state.restores.get(service).map(|restore| restore.stage);
         let was_lost = stage == Some(RestoreStage::Filling { held: true });
-        let (mut all, mut skipped) = (places(&self.paths, state, service), Vec::new());
+        let mut all = places(&self.paths, state, service);
+        let mut skipped = Vec::new();
         for place in concerned_folders(state, service, wish) {
             if wish.path.is_some() {
                 self.ensure_restorable(state, service, wish, &place).await?;

@@ -123,9 +123,12 @@ async fn work_on_stages(restores: Restores) {
             if !is_due || !restores.is_ready(&home, service, restore.stage) {
                 continue;
             }
-            let (number, stage) = (restore.number, restore.stage);
-            let (restores, home, name, restore) =
-                (restores.clone(), home.clone(), service.clone(), restore.clone());
+            let number = restore.number;
+            let stage = restore.stage;
+            let restores = restores.clone();
+            let home = home.clone();
+            let name = service.clone();
+            let restore = restore.clone();
             let handle = tokio::spawn(async move { restores.work_on(&home, &name, &restore).await });
             tasks.insert(service.clone(), Task { number, stage, addresses: addresses.clone(), handle });
         }
@@ -140,7 +143,8 @@ impl Restores {
     /// Does a stage and records the result. A stage that fails pauses, so that a friend that is away is not contacted
     /// all the time.
     async fn work_on(&self, home: &State, service: &ServiceName, restore: &Restore) {
-        let (number, stage) = (restore.number, restore.stage);
+        let number = restore.number;
+        let stage = restore.stage;
         let mut rest = AGAIN.min(Duration::from_millis(retry_ms(home)));
         let done = self.do_stage(home, service, restore).await;
         let is_done = done.is_ok();

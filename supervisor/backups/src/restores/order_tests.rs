@@ -15,7 +15,8 @@ const YEAR_MS: u64 = 365 * 86_400_000;
 impl MailHome {
     /// Makes and records a backup as the daemon does, by a clock that shows `time_ms`. Returns its short id.
     async fn back_up_next(&self, friend: &Friend, time_ms: u64) -> String {
-        let (state, subject) = (self.state(), Subject::Service(mail()));
+        let state = self.state();
+        let subject = Subject::Service(mail());
         let order = Some(state.next_backup_order(&subject));
         let id = self.back_up_in_order(friend, time_ms, order).await;
         let was = state.backups.get(&subject).and_then(|records| records.get(&friend.name));
@@ -34,7 +35,8 @@ impl MailHome {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_last_backup_of_all_friends_is_the_newest_whatever_the_clocks_showed() {
     let home = MailHome::new().await;
-    let (alice, carol) = (home.add_friend("alice").await, home.add_friend("carol").await);
+    let alice = home.add_friend("alice").await;
+    let carol = home.add_friend("carol").await;
     home.put("a", "first");
     home.back_up_next(&alice, unix_ms()).await;
     home.put("a", "ahead");
@@ -62,7 +64,8 @@ async fn the_last_backup_of_all_friends_is_the_newest_whatever_the_clocks_showed
 #[tokio::test(flavor = "multi_thread")]
 async fn a_restore_does_not_take_a_backup_that_was_made_while_it_waited() {
     let home = MailHome::new().await;
-    let (alice, carol) = (home.add_friend("alice").await, home.add_friend("carol").await);
+    let alice = home.add_friend("alice").await;
+    let carol = home.add_friend("carol").await;
     home.put("a", "intact");
     home.back_up_next(&alice, unix_ms()).await;
     home.put("a", "spoilt");
@@ -98,7 +101,8 @@ async fn a_backup_of_the_recovered_home_does_not_pass_for_the_lost_data_if_the_l
 #[tokio::test(flavor = "multi_thread")]
 async fn a_restore_keeps_to_the_backup_that_it_has_named_although_an_earlier_upload_ends_meanwhile() {
     let home = MailHome::new().await;
-    let (alice, carol) = (home.add_friend("alice").await, home.add_friend("carol").await);
+    let alice = home.add_friend("alice").await;
+    let carol = home.add_friend("carol").await;
     home.put("a", "intact");
     let snapshot = home.back_up_next(&alice, unix_ms()).await;
     home.put("a", "spoilt");
@@ -117,7 +121,8 @@ async fn a_restore_keeps_to_the_backup_that_it_has_named_although_an_earlier_upl
 #[tokio::test(flavor = "multi_thread")]
 async fn a_recovered_service_goes_on_with_its_backup_when_another_friend_goes_away() {
     let home = MailHome::new().await;
-    let (alice, carol) = (home.add_friend("alice").await, home.add_friend("carol").await);
+    let alice = home.add_friend("alice").await;
+    let carol = home.add_friend("carol").await;
     home.put("a", "older");
     home.back_up_next(&carol, unix_ms() - 60_000).await;
     home.put("a", "newest");

@@ -19,7 +19,8 @@ async fn next_second() -> u64 {
 
 impl MailHome {
     pub(super) async fn with_mail_recipe() -> Self {
-        let (home, mut spec) = (Self::new().await, home_spec(1));
+        let home = Self::new().await;
+        let mut spec = home_spec(1);
         spec.services.insert(mail(), mail_on(box_volume()));
         home.apply(declare(&home.state(), spec)).await;
         home
@@ -42,7 +43,8 @@ impl MailHome {
 
     /// All messages, named as for `deliver`.
     fn messages(&self) -> Vec<String> {
-        let (boxes, mut all) = (self.root().join("boxes"), Vec::new());
+        let boxes = self.root().join("boxes");
+        let mut all = Vec::new();
         let mut folders = vec![boxes.clone()];
         while let Some(folder) = folders.pop() {
             for path in std::fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()) {
@@ -72,7 +74,8 @@ impl MailHome {
     /// Has the friend delete a snapshot, as a thief with the home's key could.
     async fn delete_snapshot(&self, friend: &Friend, id: &str) {
         let connection = connect_to_vault(&self.node, &friend.name).await.unwrap();
-        let (home, vault) = (connection.home.clone(), connection.vault.clone());
+        let home = connection.home.clone();
+        let vault = connection.vault.clone();
         let stream = tokio::net::TcpStream::connect(connection.local_address()).await.unwrap();
         let client = VaultClient::handshake(stream, home.clone(), vault.clone(), Duration::from_secs(60));
         let says = StatementBody::Delete(vec![(BlobKind::Snapshots, BlobName::read(id).unwrap())]);
@@ -131,7 +134,8 @@ async fn a_mail_folder_comes_back_with_its_subfolders_and_a_wrong_one_is_refused
 #[tokio::test(flavor = "multi_thread")]
 async fn what_was_deleted_since_a_time_comes_back_from_all_backups_since_then_and_each_backup_is_listed() {
     let home = MailHome::with_mail_recipe().await;
-    let (alice, carol) = (home.add_friend("alice").await, home.add_friend("carol").await);
+    let alice = home.add_friend("alice").await;
+    let carol = home.add_friend("carol").await;
     carol.task.abort();
     ["marie/cur/long-gone:2,S", "marie/cur/old:2,S", "marie/cur/filed:2,S"]
         .iter()

@@ -147,7 +147,8 @@ impl Restores {
         if let Some(path) = &wish.path {
             return Err(offer.missing_path(state, service, &trees, path).await?.into());
         }
-        let (id, vault) = (short_id(&offer.snapshot), &offer.vault);
+        let id = short_id(&offer.snapshot);
+        let vault = &offer.vault;
         anyhow::bail!(
             "{vault}'s backup {id} of {service} has none of the volumes that {service} has now: if one was renamed \
              since, give it its earlier name again in home.yaml. To look at everything in it, run \

@@ -24,7 +24,8 @@ pub(super) async fn report_progress_of<T>(
     mut tell: impl FnMut(Counted),
 ) -> T {
     tokio::pin!(work);
-    let (begun, mut speed) = (Instant::now(), DownloadSpeed::default());
+    let begun = Instant::now();
+    let mut speed = DownloadSpeed::default();
     loop {
         tokio::select! {
             done = &mut work => return done,

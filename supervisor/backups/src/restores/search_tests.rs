@@ -62,7 +62,8 @@ impl MailHome {
 #[tokio::test(flavor = "multi_thread")]
 async fn deleted_files_come_from_all_places_and_nothing_is_missing_only_if_all_were_asked() {
     let home = MailHome::new().await;
-    let (disk, bucket) = (home.add_friend("disk").await, home.add_friend("bucket").await);
+    let disk = home.add_friend("disk").await;
+    let bucket = home.add_friend("bucket").await;
     home.back_up_notes(&disk, 90, &[("long-gone", "unwanted")]).await;
     home.back_up_notes(&bucket, 30, &[("list", "first")]).await;
     home.back_up_notes(&disk, 20, &[("list", "second"), ("on-disk", "only there")]).await;
@@ -86,7 +87,8 @@ async fn deleted_files_come_from_all_places_and_nothing_is_missing_only_if_all_w
     let said = home.outcome(deleted_since(24)).await.unwrap_err();
     assert!(said.contains("at bucket were not available") && !said.contains("missing"), "{said}");
 
-    let (folder, all) = (tempfile::tempdir().unwrap(), RestoreOptions::default());
+    let folder = tempfile::tempdir().unwrap();
+    let all = RestoreOptions::default();
     let said = home.restores.restore_into(&mail(), &all, folder.path(), &Default::default()).await.unwrap();
     assert!(said.contains("at bucket were not available"), "{said}");
 }
@@ -94,7 +96,8 @@ async fn deleted_files_come_from_all_places_and_nothing_is_missing_only_if_all_w
 #[tokio::test(flavor = "multi_thread")]
 async fn a_path_that_the_newest_backup_lacks_comes_from_the_last_one_of_any_place_that_has_it() {
     let home = MailHome::new().await;
-    let (disk, bucket) = (home.add_friend("disk").await, home.add_friend("bucket").await);
+    let disk = home.add_friend("disk").await;
+    let bucket = home.add_friend("bucket").await;
     home.back_up_notes(&disk, 30, &[("list", "first")]).await;
     home.back_up_notes(&bucket, 20, &[("list", "last"), ("in-bucket", "only here")]).await;
     home.back_up_notes(&bucket, 10, &[]).await;

@@ -94,7 +94,8 @@ impl Restores {
             self.shared.lock().services.edit(service).forget_end();
         }
 
-        let (jobs, restore) = (jobs_with_inputs(state, service), restore.clone());
+        let jobs = jobs_with_inputs(state, service);
+        let restore = restore.clone();
         // An app has one volume.
         let Some(place) = places(&self.paths, state, service).pop().filter(|_| !jobs.is_empty()) else {
             return Ok(());
@@ -158,12 +159,15 @@ impl Restores {
     }
 
     async fn swap(&self, state: &State, service: &ServiceName, wanted: &Restore) -> anyhow::Result<bool> {
-        let (number, turn, mut earlier) = (wanted.number, wanted.turn, false);
+        let number = wanted.number;
+        let turn = wanted.turn;
+        let mut earlier = false;
         let exclusions =
             state.declared_service(service).map(|spec| spec.backup_exclusions()).unwrap_or_default();
         let mut left_aside = Vec::new();
         for place in self.filled_places(state, service, wanted).await? {
-            let (restored, boxes) = (place.in_snapshot(), place.mailboxes(state, service));
+            let restored = place.in_snapshot();
+            let boxes = place.mailboxes(state, service);
             let part = wanted.wish.path.as_deref().and_then(path_in_volume);
             let staged = restored.clone();
             if !place.run(move |root| restore::has_restored(root, number, &staged)).await? {
@@ -174,7 +178,8 @@ impl Restores {
                 if let Some(boxes) = boxes
                     && let Some(next) = restore::next_files(root, number, turn, &restored)?
                 {
-                    let (next, present) = (OpenFolder::open(&next)?, OpenFolder::open(root)?);
+                    let next = OpenFolder::open(&next)?;
+                    let present = OpenFolder::open(root)?;
                     let present = match &part {
                         Some(part) if is_inside_maildir(part, &boxes) => {
                             PresentMail::PartlyReplaced(&present)
@@ -191,7 +196,8 @@ impl Restores {
             };
             earlier |= place.run(swap).await?;
 
-            let (volume, patterns) = (place.volume.clone(), exclusions.clone());
+            let volume = place.volume.clone();
+            let patterns = exclusions.clone();
             for path in place.run(move |root| restore::put_back_excluded(root, &volume, &patterns)).await? {
                 left_aside
                     .push(state.part_in_container(service, &format!("{}/{}", place.volume, path.display())));
@@ -223,7 +229,8 @@ impl Restores {
         let mut all = restore::MergeResult::default();
         let label = timestamp(wanted.begun_ms).unwrap_or_default().strftime("%Y-%m-%d").to_string();
         for place in self.filled_places(state, service, wanted).await? {
-            let (restored, label) = (place.in_snapshot(), label.clone());
+            let restored = place.in_snapshot();
+            let label = label.clone();
             // Under a cover there would seem to be nothing to merge. A folder that is open is not affected.
             let no_start = self.no_start(state, service).await?;
             let staging = place.run(|root| OpenFolder::open(root)?.folder(restore::STAGING)).await?;

@@ -53,7 +53,8 @@ impl MailHome {
 
     pub async fn new() -> Self {
         let home = SmallHome::new().await;
-        let (node, paths) = (home.node.clone(), home.paths.clone());
+        let node = home.node.clone();
+        let paths = home.paths.clone();
         let restores = Restores {
             leader: Leader::new(node.clone()),
             node,
@@ -147,7 +148,8 @@ impl MailHome {
         let stage = self.dir.path().join("stage");
         make_private(&stage).unwrap();
         std::fs::create_dir(stage.join("volumes")).unwrap();
-        let (from, to) = (self.root(), stage.join("volumes").join(volume));
+        let from = self.root();
+        let to = stage.join("volumes").join(volume);
         assert!(std::process::Command::new("cp").arg("-a").args([from, to]).status().unwrap().success());
         let source = Source {
             dir: stage,
@@ -274,7 +276,8 @@ async fn a_restore_of_a_path_that_no_backup_has_ends_and_names_what_there_is() {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_unreachable_friend_is_reported_and_another_one_is_used() {
     let home = MailHome::new().await;
-    let (alice, carol) = (home.add_friend("alice").await, home.add_friend("carol").await);
+    let alice = home.add_friend("alice").await;
+    let carol = home.add_friend("carol").await;
     home.put("a", "early");
     home.back_up(&alice).await;
     home.back_up(&carol).await;
@@ -343,7 +346,8 @@ async fn a_person_chooses_the_snapshot_of_a_service_that_started_empty() {
     let later = home.back_up(&alice).await;
     tokio::time::sleep(Duration::from_millis(1100)).await;
 
-    let (before, since) = ("before the fire".to_owned(), "begun again, after".to_owned());
+    let before = "before the fire".to_owned();
+    let since = "begun again, after".to_owned();
     for path in [None, Some("box/a".to_owned())] {
         let asked = fill(&state, RestoreOptions { path, ..wish() }).await.unwrap_err();
         for id in [&early, &later] {
@@ -391,7 +395,8 @@ async fn mail_that_began_empty_gets_what_it_had_beside_what_has_come_since() {
 async fn a_recovered_service_takes_nothing_old_unasked_while_a_friend_may_have_newer() {
     const DAY_MS: u64 = 24 * 3_600_000;
     let home = MailHome::new().await;
-    let (alice, carol) = (home.add_friend("alice").await, home.add_friend("carol").await);
+    let alice = home.add_friend("alice").await;
+    let carol = home.add_friend("carol").await;
     // The export is as old as carol's backup, and does not know that alice has a newer one.
     let record = BackupRecord { made: Some(clock::unix_ms()), ..BackupRecord::default() };
     let mut state = (*home.state()).clone();
@@ -472,11 +477,14 @@ async fn a_renamed_service_finds_what_was_backed_up_under_its_former_name() {
     home.put("a", "a letter");
     home.back_up(&alice).await;
     let record = BackupRecord { made: Some(1), ..BackupRecord::default() };
-    let (subject, friend) = (Subject::Service(mail()), alice.name.clone());
-    let (was, record) = (Box::new(BackupRecord::default()), Box::new(record));
+    let subject = Subject::Service(mail());
+    let friend = alice.name.clone();
+    let was = Box::new(BackupRecord::default());
+    let record = Box::new(record);
     home.apply(Command::NoteBackup { subject, friend, was, record }).await;
 
-    let (post, mut spec) = (ServiceName::new("post").unwrap(), home_spec(1));
+    let post = ServiceName::new("post").unwrap();
+    let mut spec = home_spec(1);
     let service = spec.services.remove(&mail()).unwrap();
     spec.services.insert(post.clone(), service);
     home.apply(declare(&home.state(), spec)).await;
@@ -523,7 +531,8 @@ async fn no_service_starts_on_files_that_are_half_moved() {
         assert_eq!((home.read("a").as_deref(), home.read("b")), (Some("restored"), None));
         anyhow::bail!("it was started")
     };
-    let (state, service) = (home.state(), mail());
+    let state = home.state();
+    let service = mail();
     let started = start_covered(&home.paths, &home.restores.shared, &state, &service, start);
     assert_eq!(started.await.unwrap_err().to_string(), "it was started");
     assert_eq!(home.read(&format!("{BEFORE}/b")).as_deref(), Some("b of before"));

@@ -101,7 +101,9 @@ impl Restores {
         }
         let lost = state.unrestored_since(service).map(HomeLoss::Began);
         let offer = self.find_offer(&state, service, wish, lost, ReadPurpose::Folder).await?;
-        let (source, trees, path) = (offer.source(), vec![tree_of(&offer.snapshot)?], wanted_path(wish));
+        let source = offer.source();
+        let trees = vec![tree_of(&offer.snapshot)?];
+        let path = wanted_path(wish);
         if offer.size(&path).await?.entries == 0 {
             let missing = wish.path.as_ref().with_context(|| format!("{source} is empty"))?;
             return Err(offer.missing_path(&state, service, &trees, missing).await?.into());
@@ -113,10 +115,11 @@ impl Restores {
         let half_saved = half_saved_text(service, wish, &offer, &trees).await?;
         let remarks = held_more.map(|question| question.to_string()).into_iter().chain(half_saved);
         let held_more = remarks.reduce(|first, second| format!("{first}.\n{second}"));
-        let (contents, selection) =
-            (offer.backups.contents().await?, Selection { trees, path, present: None });
+        let contents = offer.backups.contents().await?;
+        let selection = Selection { trees, path, present: None };
         let needed = contents.needed_space(&selection).await.map_err(|e| offer.explain(service, e))?.size;
-        let (part, root) = (dir.join(PART), dir.to_owned());
+        let part = dir.join(PART);
+        let root = dir.to_owned();
         let free = tokio::task::spawn_blocking(move || {
             std::fs::DirBuilder::new().recursive(true).mode(0o700).create(&root)?;
             restore::free_for_restore(&root, PART)
@@ -133,7 +136,8 @@ impl Restores {
         )?;
         let size = thermidor_api::format::bytes(needed.bytes);
         telling.send_replace(format!("Restoring {size} of {service} from {source}{}", offer.remark()));
-        let (selection, part) = (&selection, &part);
+        let selection = &selection;
+        let part = &part;
         let attempt = |progress: Arc<FetchProgress>| async move {
             let mut told = 0;
             // One line for each percent.
@@ -149,13 +153,15 @@ impl Restores {
         let damaged = match while_unreachable(attempt, AGAIN, AWAY_MAX, telling).await {
             Ok(damage) => damaged_names(&damage),
             Err(e) => {
-                let (why, part) = (offer.explain(service, e), part.display());
+                let why = offer.explain(service, e);
+                let part = part.display();
                 anyhow::bail!(
                     "{why:#}. What has arrived is in {part}, and the same command goes on from there"
                 );
             }
         };
-        let (from, to) = (part.join("volumes"), dir.to_owned());
+        let from = part.join("volumes");
+        let to = dir.to_owned();
         tokio::task::spawn_blocking(move || {
             restore::sync_staging(&to)?;
             for entry in std::fs::read_dir(&from)? {

@@ -29,8 +29,8 @@ pub fn run(paths: &Paths, order: CommandOrder) -> CommandEnd {
     let has_terminal = order.command.has_terminal;
     let socket = start(paths, order)?;
     let _raw = has_terminal.then(RawTerminal::begin).transpose().map_err(refused)?;
-    let (mut writer, (outgoing, queue)) =
-        (socket.try_clone().map_err(lost)?, sync_channel::<StreamMessage>(1));
+    let mut writer = socket.try_clone().map_err(lost)?;
+    let (outgoing, queue) = sync_channel::<StreamMessage>(1);
     // If the daemon has closed the connection, its last message says why.
     thread::spawn(move || queue.iter().try_for_each(|message| message.write_to(&mut writer)));
     let (end, ended) = channel();
@@ -78,7 +78,8 @@ fn lost(why: io::Error) -> CommandError {
 }
 
 fn wait_for_start(socket: &mut UnixStream) -> Result<(), CommandError> {
-    let (began, mut said) = (Instant::now(), String::new());
+    let began = Instant::now();
+    let mut said = String::new();
     loop {
         match StreamMessage::read_from(socket).map_err(lost)? {
             StreamMessage::Started => return Ok(()),

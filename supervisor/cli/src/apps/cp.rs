@@ -186,8 +186,8 @@ fn caller() -> (u32, u32) {
 }
 
 fn report(tally: &CopyTally, args: &CpArgs) -> Result<(), CommandError> {
-    let (verb, files) =
-        (if args.moves { "Moved" } else { "Copied" }, if tally.files == 1 { "file" } else { "files" });
+    let verb = if args.moves { "Moved" } else { "Copied" };
+    let files = if tally.files == 1 { "file" } else { "files" };
     eprintln!("{verb} {} {files} ({}) to {}.", tally.files, bytes(tally.bytes), args.destination.display());
     if !tally.skipped.is_empty() {
         eprintln!(
@@ -207,12 +207,11 @@ fn report(tally: &CopyTally, args: &CpArgs) -> Result<(), CommandError> {
             tally.databases
         );
     }
-    match tally.changing.is_empty() {
-        true => Ok(()),
-        false => {
-            Err(refused(format!("not copied, because they changed while they were read: {}", tally.changing))
-                .with_hint("stop the app or program that writes to them, and run the command again"))
-        }
+    if tally.changing.is_empty() {
+        Ok(())
+    } else {
+        Err(refused(format!("not copied, because they changed while they were read: {}", tally.changing))
+            .with_hint("stop the app or program that writes to them, and run the command again"))
     }
 }
 

@@ -159,7 +159,8 @@ impl Destination for CopyConnection<'_> {
             return;
         }
         self.drawn = Instant::now();
-        let (taken, total) = (self.began.elapsed(), self.total_bytes.max(bytes));
+        let taken = self.began.elapsed();
+        let total = self.total_bytes.max(bytes);
         let left_s = seconds_left(total - bytes, bytes, taken);
         say(&self.bar.update(taken, bytes, total, left_s).unwrap_or_default());
     }
@@ -185,7 +186,8 @@ impl Destination for CopyConnection<'_> {
 /// Records in the volume what a copy has brought, so that `apply` can tell later edits from the app's own changes.
 pub fn record_copied(paths: &Paths, name: &ServiceName, app: &AppSpec, copy: &DataCopy) {
     let record = || {
-        let (mut line, now_ms) = (CopyConnection::waiting(paths, name, 0, RECORD_PATIENCE), unix_ms() as i64);
+        let mut line = CopyConnection::waiting(paths, name, 0, RECORD_PATIENCE);
+        let now_ms = unix_ms() as i64;
         for folder in FollowedFolder::copied(app, &copy.sources, (now_ms / 1000, now_ms % 1000 * 1_000_000)) {
             FolderEdits::find(&mut line, folder, &paths.data, &Default::default())?.send(&mut line, false)?;
         }

@@ -57,7 +57,8 @@ pub struct ImportArgs {
 }
 
 pub fn main(paths: &Paths, args: &ImportArgs) -> Result<(), CommandError> {
-    let (name, state): (_, State) = (&args.app, client::ask(paths, request::State)?);
+    let name = &args.app;
+    let state: State = client::ask(paths, request::State)?;
     let app = waiting_app(&state, name, args.start_empty)?;
     if args.start_empty {
         return start_empty(paths, args, &state);
@@ -247,7 +248,8 @@ fn agreed(args: &ImportArgs, question: &str) -> Result<bool, CommandError> {
 }
 
 fn start_empty(paths: &Paths, args: &ImportArgs, state: &State) -> Result<(), CommandError> {
-    let (name, awaited) = (&args.app, state.awaited_contents(&args.app));
+    let name = &args.app;
+    let awaited = state.awaited_contents(&args.app);
     for (at, content) in &awaited {
         print_line(&format!("- {}  (stays where it is, and can't be copied later)", content.source_text(at)));
     }
@@ -299,7 +301,8 @@ fn import(
     to.end_stage();
     // That may have taken hours.
     let project = old.project()?;
-    let (networks, now) = (old.networks_in_the_way(&project)?, project.containers);
+    let networks = old.networks_in_the_way(&project)?;
+    let now = project.containers;
     ensure!(
         now.iter()
             .map(|it| (&it.mounts, &it.image_id))
@@ -349,7 +352,8 @@ impl DockerContainers<'_> {
 
     /// From now on Ctrl-C, or the end of the terminal, lets the command start the containers again before it ends.
     fn cancel_at_signals(&self, is_cancelled: &Arc<AtomicBool>) -> anyhow::Result<()> {
-        let (interrupted, is_cancelled) = (until_signal(&self.engine.runtime)?, is_cancelled.clone());
+        let interrupted = until_signal(&self.engine.runtime)?;
+        let is_cancelled = is_cancelled.clone();
         self.engine.runtime.spawn(async move {
             interrupted.await;
             is_cancelled.store(true, Ordering::SeqCst);

@@ -126,11 +126,12 @@ pub fn main(paths: &Paths, verb: ServiceVerb) -> Result<(), CommandError> {
         }
         ServiceVerb::AcceptFolders { name } => {
             let changes: Vec<String> = client::ask(paths, request::AcceptFolders { app: name.clone() })?;
-            match changes.is_empty() {
-                true => eprintln!(
+            if changes.is_empty() {
+                eprintln!(
                     "Nothing changes: the folders of {name} on this radiator are as the home knows them."
-                ),
-                false => eprintln!("{}", changes.join("\n")),
+                )
+            } else {
+                eprintln!("{}", changes.join("\n"))
             }
         }
     }

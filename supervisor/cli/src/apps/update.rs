@@ -83,7 +83,8 @@ impl UpdateLimits {
 
 pub fn main(paths: &Paths, args: &UpdateArgs) -> Result<(), CommandError> {
     let format = args.output.format;
-    let (mut offers, mut ends) = (Vec::new(), Vec::new());
+    let mut offers = Vec::new();
+    let mut ends = Vec::new();
     let done = match args.app.clone().filter(|_| args.cancel || args.undo) {
         Some(service) if args.undo => undo(paths, &service, args.yes, &mut ends),
         Some(service) => client::ask(paths, request::Update(Cancel { service })).map(|line| {

@@ -169,12 +169,11 @@ fn site_lines(report: &WebReport) -> Vec<String> {
         lines.push(format!("  {}  {record}{kept}", site.name));
     }
     if report.gateway.is_none() && public.iter().any(|site| !site.is_for_lan_only) {
-        lines.push(match report.router_forwards {
-            true => {
-                "The home asks the router for these forwards; `thermidor status` names any that it refuses:"
-                    .into()
-            }
-            false => "In the router, forward:".into(),
+        lines.push(if report.router_forwards {
+            "The home asks the router for these forwards; `thermidor status` names any that it refuses:"
+                .into()
+        } else {
+            "In the router, forward:".into()
         });
         lines.extend(report.http_port.map(|http| format!("  80/tcp to {}", SocketAddr::new(ip, http))));
         lines.push(format!("  443/tcp and 443/udp to {}", SocketAddr::new(ip, https)));
@@ -270,7 +269,8 @@ Install it from "
         );
         assert_eq!(code, qr_code("http://192.168.1.50/").unwrap());
         let closed = SiteReport { is_for_lan_only: true, is_kept: true, ..site("vault.example.org", false) };
-        let (address, https_port) = (report.address, report.https_port);
+        let address = report.address;
+        let https_port = report.https_port;
         let shown =
             text(&WebReport { address, https_port, sites: vec![closed], ..WebReport::default() }).unwrap();
         assert!(

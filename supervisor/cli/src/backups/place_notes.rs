@@ -51,7 +51,8 @@ pub fn conclude(
     is_place_named: bool,
 ) -> Result<(), CommandError> {
     let state: State = client::ask(paths, request::State)?;
-    let (mut away, mut hint) = (Vec::new(), None);
+    let mut away = Vec::new();
+    let mut hint = None;
     for (subject, name) in failed {
         let is_away = |disk| state.is_away_in_turn(subject, disk);
         if !is_place_named && is_away(name) && !state.disks_in_turn(name).into_iter().all(is_away) {

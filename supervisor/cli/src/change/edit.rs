@@ -39,7 +39,8 @@ pub fn main(paths: &Paths, args: &EditArgs) -> Result<(), CommandError> {
     let state: State = client::ask(paths, request::State)?;
     let declared = home_yaml::declared(&state)?;
     home_yaml::ensure_no_witness(paths)?;
-    let (of_home, scratch) = (HomeCopy::of(paths, &state)?, home_yaml::scratch_folder(paths)?);
+    let of_home = HomeCopy::of(paths, &state)?;
+    let scratch = home_yaml::scratch_folder(paths)?;
     let own = of_home.file_here()?.or(of_home.own_file()?);
     let file = match &own {
         Some(file) => file.clone(),

@@ -92,7 +92,8 @@ fn check_home(file: &Path, text: &str) -> Result<(), CommandError> {
 
 /// `compose` is the name of a file in the folder, or empty for the folder's usual files.
 fn check_project(folder: &Path, compose: &str, lines: &[String]) -> Result<(), CommandError> {
-    let (file, name) = (folder.join(ASSUMED_FILE), app_name(folder));
+    let file = folder.join(ASSUMED_FILE);
+    let name = app_name(folder);
     let from_here: PathBuf = Path::new(".").join(folder).join(compose).components().collect();
     let compose = compose_line(&format!("./{compose}"));
     let home = assumed_home(lines);

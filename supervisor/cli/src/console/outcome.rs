@@ -58,7 +58,8 @@ impl Wait {
             return Ok(());
         }
         let began = Instant::now();
-        let (mut last, mut since) = (Progress::Waiting(String::new()), began);
+        let mut last = Progress::Waiting(String::new());
+        let mut since = began;
         loop {
             let now = progress(&show::home(paths)?);
             if let Progress::Waiting(words) = &now
@@ -102,7 +103,8 @@ pub fn runs(home: &HomeStatus, name: &str, on: Option<&str>) -> Progress {
     let Some(line) = line(home, name) else {
         return Progress::Waiting(format!("{name} is not declared yet"));
     };
-    let (condition, active) = (Condition::of(home, line), line.active.as_deref());
+    let condition = Condition::of(home, line);
+    let active = line.active.as_deref();
     let problems = merged_problems(home);
     let about = |codes: &[ProblemCode]| {
         problems.iter().find(|it| it.service() == Some(name) && codes.contains(&it.code))

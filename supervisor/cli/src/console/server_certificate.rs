@@ -63,7 +63,8 @@ mod tests {
 
     #[test]
     fn a_script_trusts_only_the_servers_that_its_flags_cover() {
-        let (named, other) = (Fingerprint([1; 32]), Fingerprint([2; 32]));
+        let named = Fingerprint([1; 32]);
+        let other = Fingerprint([2; 32]);
         let trusted = |consent: ServerConsent<'_>| {
             [None, Some(named), Some(other)].map(|shown| consent.ensure("Trust it?", shown).is_ok())
         };

@@ -107,9 +107,10 @@ fn compared(check: Option<&ScrubStatus>) -> String {
         at => format!("last {}", local_time(at)),
     };
     let now = if check.running { format!("; running: {}", check.progress()) } else { String::new() };
-    let without = match check.left_out.is_empty() {
-        true => String::new(),
-        false => format!("; not compared on {}", check.left_out.join(", ")),
+    let without = if check.left_out.is_empty() {
+        String::new()
+    } else {
+        format!("; not compared on {}", check.left_out.join(", "))
     };
     format!("{last}{now}{without}")
 }

@@ -41,7 +41,8 @@ fn text(disk: &SurveyedDisk) -> String {
         rows.extend(content.within.iter().map(|inner| row("- ", inner)));
     }
 
-    let (used, free) = (bytes(disk.used_bytes), bytes(disk.free_bytes));
+    let used = bytes(disk.used_bytes);
+    let free = bytes(disk.free_bytes);
     let head = format!("The disk at {}: {used} used, {free} free", disk.mount_point.display());
     format!("{head}\n\n{}", table(["WHAT", "SIZE", "WHERE"], rows))
 }

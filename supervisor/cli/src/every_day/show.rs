@@ -28,10 +28,11 @@ pub fn require_quorum(home: &HomeStatus) -> Result<(), CommandError> {
     if let Some(why) = &home.refused {
         return Err(CommandError { exit: 3, ..refusal::error(why) });
     }
-    match home.quorum {
-        true => Ok(()),
-        false => Err(CommandError::no_quorum("this may be out of date, because the home has no majority")
-            .with_hint("`thermidor status` shows what to do")),
+    if home.quorum {
+        Ok(())
+    } else {
+        Err(CommandError::no_quorum("this may be out of date, because the home has no majority")
+            .with_hint("`thermidor status` shows what to do"))
     }
 }
 
@@ -346,7 +347,10 @@ pub struct EventsArgs {
 }
 
 pub fn events(paths: &Paths, args: EventsArgs) -> Result<(), CommandError> {
-    let (name, follow, tail, format) = (args.name.as_deref(), args.follow, args.tail, args.output.format);
+    let name = args.name.as_deref();
+    let follow = args.follow;
+    let tail = args.tail;
+    let format = args.output.format;
     let mut printed = Ok(());
     let mut show = |line: String| {
         match (format, serde_json::from_str::<EventLine>(&line)) {
@@ -402,7 +406,8 @@ mod tests {
     #[test]
     fn an_address_that_could_not_be_added_is_not_called_held() {
         let mut home = HomeStatus::of(&thermidor_model::testing::serving_home(3, 1), None);
-        let (address, trouble) = ("10.99.0.50/24".to_string(), Some("no interface".to_string()));
+        let address = "10.99.0.50/24".to_string();
+        let trouble = Some("no interface".to_string());
         home.address = Some(thermidor_api::status::AddressLine { address, holder: None, trouble });
         assert!(status_text(&home).contains(", 10.99.0.50/24 is not there\n"));
     }

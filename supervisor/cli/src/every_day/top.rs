@@ -99,7 +99,8 @@ fn text(home: &HomeStatus, usage: &HomeUsage) -> String {
     });
     let columns = ["SERVICE", "ACTIVE", "STATE", "CPU", "MEMORY", "DISK", "POWER", "PROBE"];
     let services = heat_table(home.heats, columns, services);
-    let (mode, details) = (heat_text::mode(home), heat_text::below_table(&home.radiators));
+    let mode = heat_text::mode(home);
+    let details = heat_text::below_table(&home.radiators);
     let details = if home.heats { details } else { String::new() };
     format!("{head}{mode}\n\n{radiators}{details}\n\n{services}")
 }
@@ -129,7 +130,8 @@ impl Keys {
         let mut single = self.0.clone();
         single.local_modes -= LocalModes::ICANON | LocalModes::ECHO | LocalModes::ISIG;
         tcsetattr(stdin(), OptionalActions::Now, &single)?;
-        let (input, mut key) = (stdin(), [0]);
+        let input = stdin();
+        let mut key = [0];
         let limit = Timespec { tv_sec: time.as_secs() as _, tv_nsec: 0 };
         let read = match poll(&mut [PollFd::new(&input, PollFlags::IN)], Some(&limit)) {
             Ok(0) | Err(rustix::io::Errno::INTR) => Ok(None),

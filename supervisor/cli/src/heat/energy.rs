@@ -101,7 +101,8 @@ fn kwh(kwh: f64) -> String {
 
 /// What the tables leave out.
 fn notes(report: &EnergyReport) -> Vec<String> {
-    let (total, mut notes) = (&report.total, Vec::new());
+    let total = &report.total;
+    let mut notes = Vec::new();
     let unjudged_kwh = total.given_kwh - total.wanted_kwh - total.wasted_kwh;
     if unjudged_kwh >= SHOWN_MIN_KWH {
         notes.push(format!("{} had no known demand, and are neither wanted nor wasted", kwh(unjudged_kwh)));

@@ -26,9 +26,12 @@ pub fn power_notes(radiators: &[RadiatorLine], now_ms: u64) -> Vec<String> {
             heat.prices_until_ms.map(|end| format!("; prices are known until {}", time_of_day(end, now_ms)));
         Some(format!("Power costs {:.2} €/kWh{}.", heat.price?, known.unwrap_or_default()))
     });
-    let surplus = reports().find_map(|heat| heat.surplus_w).map(|watts| match watts > 0.0 {
-        true => format!("The house has a surplus of {watts:.0} W."),
-        false => format!("The house buys {:.0} W.", watts.abs()),
+    let surplus = reports().find_map(|heat| heat.surplus_w).map(|watts| {
+        if watts > 0.0 {
+            format!("The house has a surplus of {watts:.0} W.")
+        } else {
+            format!("The house buys {:.0} W.", watts.abs())
+        }
     });
     price.into_iter().chain(surplus).collect()
 }

@@ -45,7 +45,8 @@ pub struct HistoryArgs {
 }
 
 pub fn main(paths: &Paths, args: &HistoryArgs) -> Result<(), CommandError> {
-    let (radiator, now_ms) = (&args.radiator, unix_ms());
+    let radiator = &args.radiator;
+    let now_ms = unix_ms();
     let until_ms = args.until.as_deref().map_or(Ok(now_ms + 1), past_moment_ms)?.min(now_ms + 1);
     let since_ms = past_moment_ms(&args.since)?;
     if since_ms >= until_ms {
@@ -134,7 +135,8 @@ impl HistoryRows {
 
     fn table(&self) -> String {
         let format = if self.step_ms.is_multiple_of(DAY_MS) { "%Y-%m-%d" } else { "%Y-%m-%d %H:%M" };
-        let (mut rows, mut last_ms) = (Vec::new(), None);
+        let mut rows = Vec::new();
+        let mut last_ms = None;
         for point in self.points() {
             if last_ms
                 .replace(point.at_ms)

@@ -63,13 +63,14 @@ pub fn off(paths: &Paths, args: OffArgs) -> Result<(), CommandError> {
     }
 
     client::ask(paths, request::Off { radiator: radiator.clone(), until_ms, power_off })?;
-    let (going, gone) = match power_off {
-        true => (
+    let (going, gone) = if power_off {
+        (
             "; cut its power once its services and any floating address have moved away. Its room on the web page \
              shows that, and so does `thermidor status --wide`",
             "you can unplug it",
-        ),
-        false => (": its services move away, and its computer keeps running", "it heats only against frost"),
+        )
+    } else {
+        (": its services move away, and its computer keeps running", "it heats only against frost")
     };
     let mut moving = movable_services(&home, radiator.as_str());
     moving.retain(|name| !staying.contains(name));
@@ -113,9 +114,10 @@ fn movable_services(home: &HomeStatus, radiator: &str) -> Vec<String> {
 pub fn on(paths: &Paths, radiator: RadiatorName, wait: Wait) -> Result<(), CommandError> {
     client::ask(paths, request::On { radiator: radiator.clone() })?;
     let name = radiator.as_str();
-    let unwaited = match show::home(paths).is_ok_and(|home| is_away(&home, name)) {
-        true => format!("{name} counts as on, but does not answer yet: plug it in."),
-        false => format!("{name} is on."),
+    let unwaited = if show::home(paths).is_ok_and(|home| is_away(&home, name)) {
+        format!("{name} counts as on, but does not answer yet: plug it in.")
+    } else {
+        format!("{name} is on.")
     };
     wait.only_if_watched().until(paths, &unwaited, |home| is_back(home, name))
 }
@@ -175,8 +177,8 @@ pub fn target(
     TargetArgs { radiator, celsius, until }: TargetArgs,
 ) -> Result<(), CommandError> {
     let is_until_next = until.as_deref() == Some("next");
-    let (wish, until_ms) =
-        (target_wish(&celsius)?, until.as_deref().filter(|_| !is_until_next).map(moment_ms).transpose()?);
+    let wish = target_wish(&celsius)?;
+    let until_ms = until.as_deref().filter(|_| !is_until_next).map(moment_ms).transpose()?;
     let state: State = client::ask(paths, request::State)?;
     let home = show::home(paths)?;
     let line = home.radiators.iter().find(|line| line.name == radiator.as_str());

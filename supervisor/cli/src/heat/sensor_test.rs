@@ -45,7 +45,8 @@ pub fn main(
 
 /// All radiators read the home's own sensors, which are shown again only if they differ.
 fn text(all: &[RadiatorSensors]) -> String {
-    let (mut parts, mut shown) = (Vec::new(), Vec::new());
+    let mut parts = Vec::new();
+    let mut shown = Vec::new();
     for RadiatorSensors { radiator, sensors, error } in all {
         parts.extend(error.iter().map(|why| format!("{radiator} can't be asked: {why}")));
         for test in sensors {

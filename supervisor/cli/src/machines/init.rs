@@ -75,7 +75,9 @@ pub fn init(paths: &Paths, args: InitArgs) -> Result<(), CommandError> {
     }
     let home = args.home;
     let awaited = take_identity(paths, listen, earlier.is_some(), |data| {
-        let (data, home, radiator) = (data.to_owned(), home.clone(), radiator.clone());
+        let data = data.to_owned();
+        let home = home.clone();
+        let radiator = radiator.clone();
         let options = InitOptions { data, home, radiator, listen, advertise: Some(listen), timing };
         thermidor_raft::init(&options).map_err(CommandError::from)
     })?;

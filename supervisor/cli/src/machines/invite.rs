@@ -22,9 +22,10 @@ pub struct InviteArgs {
 pub fn invite(paths: &Paths, args: &InviteArgs) -> Result<(), CommandError> {
     let InviteArgs { ttl, witness } = args;
     let ttl_s = duration_s(ttl)?;
-    let (token, machine) = match witness {
-        true => (client::ask(paths, request::InviteWitness { ttl_s })?, "witness"),
-        false => (client::ask(paths, request::Invite { ttl_s })?, "machine"),
+    let (token, machine) = if *witness {
+        (client::ask(paths, request::InviteWitness { ttl_s })?, "witness")
+    } else {
+        (client::ask(paths, request::Invite { ttl_s })?, "machine")
     };
     println!("{token}");
     eprintln!("Valid for {ttl}, for one {machine}. On that machine, run: thermidor join TOKEN");

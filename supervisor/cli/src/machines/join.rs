@@ -74,12 +74,14 @@ pub fn join(paths: &Paths, args: JoinArgs) -> Result<(), CommandError> {
     checks::machine(paths, engine.as_deref()).iter().for_each(checks::Finding::print);
     print_ports(listen, witness);
     let awaited = take_identity(paths, listen, earlier.is_some(), |data| {
-        let (data, name) = (data.to_owned(), radiator.clone());
+        let data = data.to_owned();
+        let name = radiator.clone();
         let options =
             JoinOptions { data, token: token.text(), name, listen, advertise: Some(listen), witness };
-        let joined = match is_own_port(listen, earlier_listen) {
-            true => runtime()?.block_on(join_on_own_port(&options)),
-            false => runtime()?.block_on(thermidor_raft::join(&options)),
+        let joined = if is_own_port(listen, earlier_listen) {
+            runtime()?.block_on(join_on_own_port(&options))
+        } else {
+            runtime()?.block_on(thermidor_raft::join(&options))
         };
         joined.map(drop).map_err(|e| not_joined(e, &token))
     })?;
@@ -97,22 +99,24 @@ pub fn join(paths: &Paths, args: JoinArgs) -> Result<(), CommandError> {
 
 fn parse_token(text: &str) -> Result<Token, CommandError> {
     let is_code = text.chars().all(|c| c.is_ascii_digit() || c == '-');
-    text.parse::<Token>().map_err(|e| match is_code {
-        true => {
+    text.parse::<Token>().map_err(|e| {
+        if is_code {
             CommandError::from(e).with_hint("if this is a code, run `thermidor join` alone: it asks for one")
+        } else {
+            e.into()
         }
-        false => e.into(),
     })
 }
 
 fn already(paths: &Paths) -> CommandError {
     let already = CommandError::from(JoinError::Already(paths.data.clone()));
-    match is_alone(paths) {
-        true => already.with_hint(START_OVER),
-        false => already.with_hint(
+    if is_alone(paths) {
+        already.with_hint(START_OVER)
+    } else {
+        already.with_hint(
             "if that is the home to join, nothing is left to do. It has other members, so only `thermidor leave` frees \
              this machine for another one",
-        ),
+        )
     }
 }
 
@@ -194,10 +198,11 @@ fn print_arrival(paths: &Paths, radiator: &RadiatorName, listen: SocketAddr, wit
         _ => "see `thermidor status`",
     };
     eprintln!("\nNext: {next}.\n");
-    match arrived.is_some() || peers.iter().any(|peer| !peer.blocked.contains(&address.port())) {
-        true => print_step(&format!("the home reaches {radiator} at {address}")),
-        false => print_obstacle(&format!(
+    if arrived.is_some() || peers.iter().any(|peer| !peer.blocked.contains(&address.port())) {
+        print_step(&format!("the home reaches {radiator} at {address}"))
+    } else {
+        print_obstacle(&format!(
             "the home has not reached {radiator} at {address} yet; it keeps trying, and `thermidor doctor` checks again"
-        )),
+        ))
     }
 }

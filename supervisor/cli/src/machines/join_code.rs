@@ -68,9 +68,10 @@ fn chosen(mut homes: Vec<NearbyHome>) -> Result<NearbyHome, CommandError> {
             }
             let said = answer(&format!("Which home (1 to {})? ", homes.len()))?;
             number_of(&said, &homes).ok_or_else(|| {
-                let text = match said.is_empty() {
-                    true => "no home was chosen".into(),
-                    false => format!("`{said}` is not one of these homes"),
+                let text = if said.is_empty() {
+                    "no home was chosen".into()
+                } else {
+                    format!("`{said}` is not one of these homes")
                 };
                 CommandError::new(text).with_hint("type its number, or run `thermidor join TOKEN`")
             })?

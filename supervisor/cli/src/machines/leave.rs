@@ -36,13 +36,10 @@ pub fn leave(paths: &Paths, radiator: Option<RadiatorName>, yes: bool) -> Result
         ensure_confirmed("Remove it?", Some(&hint))?;
     }
     let left = client::ask(paths, request::Leave { radiator: radiator.clone() });
-    left.map_err(|refused| match refused.code == ProblemCode::LastMember {
-        true => refused.with_hint(
+    left.map_err(|refused| if refused.code == ProblemCode::LastMember { refused.with_hint(
             "`thermidor init HOME --start-over` creates a new home on this machine, and `thermidor join --start-over` joins \
              another one. Both keep the old data aside",
-        ),
-        false => refused,
-    })?;
+        ) } else { refused })?;
     eprintln!("{radiator} has left the home. To add it again, run `thermidor invite` on a member.");
     Ok(())
 }
@@ -104,11 +101,12 @@ pub fn stolen(paths: &Paths, radiator: RadiatorName) -> Result<(), CommandError>
     eprintln!(
         "{radiator} was removed from the home. The home has a new certificate authority and a new home key."
     );
-    match done.sealed_anew {
-        true => eprintln!("The secrets are sealed under the new home key."),
-        false => eprintln!(
+    if done.sealed_anew {
+        eprintln!("The secrets are sealed under the new home key.")
+    } else {
+        eprintln!(
             "The secrets are still sealed under the old home key, until a second radiator has the new one."
-        ),
+        )
     }
     if !done.waits_for.is_empty() {
         let names = done.waits_for.join(", ");
@@ -120,14 +118,13 @@ pub fn stolen(paths: &Paths, radiator: RadiatorName) -> Result<(), CommandError>
     eprintln!("The thief can read what is on {radiator}'s disk: its replicas of volumes,");
     let (kits, secrets): (Vec<_>, Vec<_>) =
         done.secrets.iter().partition(|name| [KIT_SECRET, OLD_KIT_SECRET].contains(&name.as_str()));
-    match secrets.is_empty() {
-        true => eprintln!("but no passwords, because none are set as secrets."),
-        false => {
-            eprintln!(
-                "and these secrets. Change each where it is used, then here with `thermidor secret set NAME`:"
-            );
-            secrets.iter().for_each(|name| println!("  {name}"));
-        }
+    if secrets.is_empty() {
+        eprintln!("but no passwords, because none are set as secrets.")
+    } else {
+        eprintln!(
+            "and these secrets. Change each where it is used, then here with `thermidor secret set NAME`:"
+        );
+        secrets.iter().for_each(|name| println!("  {name}"));
     }
     if !kits.is_empty() {
         eprintln!(

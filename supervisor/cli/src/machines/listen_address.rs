@@ -65,7 +65,8 @@ pub fn print_ports(listen: SocketAddr, is_witness: bool) {
 }
 
 fn cannot_listen(listen: SocketAddr, error: &std::io::Error) -> CommandError {
-    let (ip, port) = (listen.ip(), listen.port());
+    let ip = listen.ip();
+    let port = listen.port();
     match error.kind() {
         ErrorKind::AddrNotAvailable => CommandError::new(format!(
             "this machine does not have the address {ip}"

@@ -318,9 +318,10 @@ pub fn alias(paths: &Paths, service: ServiceName, verb: AliasArgs) -> Result<(),
         }
         AliasArgs::Rm { alias, accounts } => {
             let accounts = named(accounts)?;
-            let done = match accounts.is_empty() {
-                true => format!("the alias {alias} was deleted"),
-                false => format!("{alias} no longer leads to {}", accounts.join(", ")),
+            let done = if accounts.is_empty() {
+                format!("the alias {alias} was deleted")
+            } else {
+                format!("{alias} no longer leads to {}", accounts.join(", "))
             };
             let ask = RemoveAlias { alias, accounts: accounts.into_iter().collect() };
             client::ask(paths, request::Mail { service: service.clone(), ask })?;

@@ -113,7 +113,8 @@ fn zone_line(name: &str, kind: RecordKind, value: &str) -> String {
 
 /// What must not be entered yet is a comment, so that the whole can be pasted.
 fn zone_entry(planned: &PlannedRecord, is_reason_new: bool) -> String {
-    let (record, why) = (&planned.record, planned.why.as_deref().unwrap_or_default());
+    let record = &planned.record;
+    let why = planned.why.as_deref().unwrap_or_default();
     let (standing, mark) = match planned.standing {
         RecordStanding::Right => ("is there".into(), ""),
         RecordStanding::Missing => ("is missing".into(), ""),
@@ -275,7 +276,8 @@ mail.example.org. 300 IN A 192.0.2.1
 
     #[test]
     fn a_tick_has_one_line_and_advice_is_wrapped() {
-        let (a, b) = ("a".repeat(60), "b".repeat(60));
+        let a = "a".repeat(60);
+        let b = "b".repeat(60);
         let shown = |verdict| paragraph(&CheckFinding::new("key", verdict, format!("{a} {b} c")));
         assert_eq!(shown(CheckVerdict::Good), format!("✓ {a} {b} c"));
         assert_eq!(shown(CheckVerdict::Problem), format!("! {a}\n  {b} c"));

@@ -119,7 +119,8 @@ pub fn test(paths: &Paths, service: ServiceName, args: TestArgs) -> Result<(), C
     let TestArgs { address, from } = args;
     let sent: SentTest = ask(paths, &service, SendTest { to: address.clone(), from })?;
     eprintln!("sending from {} to {address}", sent.from);
-    let (began, mut shown) = (Instant::now(), 0);
+    let began = Instant::now();
+    let mut shown = 0;
     let waits = || {
         CommandError::new("the message is not delivered yet")
             .with_hint("it is tried again by itself: `thermidor mail queue` shows it while it waits")

@@ -44,7 +44,9 @@ fn compare(paths: &Paths, volume: &VolumeName, pass: u64) -> Result<(), CommandE
 }
 
 fn wait(paths: &Paths, volume: &VolumeName, pass: u64) -> Result<ScrubStatus, CommandError> {
-    let (mut done, mut moved, mut told) = (None, Instant::now(), false);
+    let mut done = None;
+    let mut moved = Instant::now();
+    let mut told = false;
     let on_terminal = std::io::stderr().is_terminal();
     loop {
         let home: HomeStatus = client::ask(paths, request::Status)?;

@@ -91,9 +91,10 @@ pub fn remove_volume(paths: &Paths, volume: VolumeName, yes: bool) -> Result<(),
     }
     if !yes {
         let holders: Vec<String> = line.replicas.iter().map(|r| r.radiator.clone()).collect();
-        match holders.is_empty() {
-            true => eprintln!("This deletes {volume}, which has no data yet."),
-            false => eprintln!("This deletes {volume} and all its data on {}, for good.", holders.join(", ")),
+        if holders.is_empty() {
+            eprintln!("This deletes {volume}, which has no data yet.")
+        } else {
+            eprintln!("This deletes {volume} and all its data on {}, for good.", holders.join(", "))
         }
         let hint = format!("`thermidor volume rm {volume} --yes` deletes it without asking");
         ensure_confirmed("Delete it?", Some(&hint))?;
@@ -122,7 +123,8 @@ pub fn repair(paths: &Paths, volume: &VolumeName, accept_loss: bool) -> Result<(
             (None, Some(checked), Some(found)) => {
                 println!("{}", checked_text(volume, checked));
                 if found.entries > 0 {
-                    let (path, count) = (found.path.display(), found.entries);
+                    let path = found.path.display();
+                    let count = found.entries;
                     println!(
                         "Files and folders that have lost their names: {count}, in {path} on {}",
                         now.radiator

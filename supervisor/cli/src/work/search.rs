@@ -72,7 +72,8 @@ fn read_feed(mut ask: impl FnMut() -> Result<String, YacyError>) -> Result<Feed,
 }
 
 pub fn main(paths: &Paths, args: &SearchArgs) -> Result<(), CommandError> {
-    let (state, home): (State, _) = (client::ask(paths, request::State)?, show::home(paths)?);
+    let state: State = client::ask(paths, request::State)?;
+    let home = show::home(paths)?;
     let mut services = state.spec().into_iter().flat_map(|spec| &spec.services);
     let (name, spec) =
         services.find(|(_, spec)| matches!(spec.recipe, Some(RecipeSpec::Yacy(_)))).ok_or_else(|| {
@@ -86,7 +87,8 @@ pub fn main(paths: &Paths, args: &SearchArgs) -> Result<(), CommandError> {
     let port = port.ok_or_else(|| failed("its port is not published".into()))?.published;
     let ip = address(&home, name).ok_or_else(|| failed("it is not running".into()))?;
     let query = form(&[("query", &args.words.join(" ")), ("maximumRecords", &args.count.to_string())]);
-    let (runtime, page) = (runtime()?, format!("/yacysearch.json?{query}"));
+    let runtime = runtime()?;
+    let page = format!("/yacysearch.json?{query}");
     let feed = read_feed(|| runtime.block_on(public_page((ip, port).into(), &page)))
         .map_err(|why| failed(why.to_string()))?;
     let hits = feed.channels.into_iter().flat_map(|channel| channel.items);

@@ -42,9 +42,12 @@ mod tests {
 
     #[test]
     fn a_friend_is_a_problem_after_half_an_hour_whoever_looks_and_until_it_answers() {
-        let (mut state, alpes, began) = (home_of(1), HomeName::new("alpes").unwrap(), Instant::now());
-        let (key, transport, addresses) =
-            (PublicKey([1; 32]), PublicKey([2; 32]), vec!["alpes.example".into()]);
+        let mut state = home_of(1);
+        let alpes = HomeName::new("alpes").unwrap();
+        let began = Instant::now();
+        let key = PublicKey([1; 32]);
+        let transport = PublicKey([2; 32]);
+        let addresses = vec!["alpes.example".into()];
         let identity = FriendIdentity { key, transport, generation: 1, addresses, calls_us: None };
         let words = ["a", "b", "c", "d"].map(String::from);
         let friend = Friend { identity, words, confirmed_ms: Some(1), claims: None, kit_claims: vec![] };

@@ -49,7 +49,9 @@ pub fn access(node: &Node, state: &State) -> anyhow::Result<Option<GatewayAccess
 /// Runs as long as the daemon.
 pub async fn run(node: Node, paths: Paths, shared: SharedObserved) {
     let mut applied = node.state();
-    let (mut connected_at, mut record_at, mut pause) = (Instant::now(), Instant::now(), Duration::ZERO);
+    let mut connected_at = Instant::now();
+    let mut record_at = Instant::now();
+    let mut pause = Duration::ZERO;
     loop {
         let state = applied.borrow_and_update();
         // A daemon that has just started knows no declaration yet, and the ingress must keep its lines.

@@ -188,7 +188,8 @@ async fn leave_word(
     }
     let signer = kit.signer()?;
     let word = sign(&signer, between, LaterGeneration { generation, since: state.generation_ms })?;
-    let (home, vault) = (between.home.clone(), between.vault.clone());
+    let home = between.home.clone();
+    let vault = between.vault.clone();
     let left_there = async {
         let mut client = VaultClient::handshake(to.stream, home, vault, PATIENCE).await?;
         if client.generation_claim().await?.as_ref() != Some(&word) {

@@ -166,12 +166,9 @@ pub async fn accept_friend(
     let state = node.state().borrow();
     check_given_name(&state, name.as_ref())?;
     let own = introduction(&kit, &state, name).map_err(refused)?;
-    let stream = dial_pairing(addresses, DIAL_MAX).await.map_err(|why| match are_private(addresses) {
-        true => refused(why).with_hint(
+    let stream = dial_pairing(addresses, DIAL_MAX).await.map_err(|why| if are_private(addresses) { refused(why).with_hint(
             "that address works only inside the other home's network: give its public address or name instead",
-        ),
-        false => refused(why),
-    })?;
+        ) } else { refused(why) })?;
     let paired = pairing::guest(stream, &code, own.clone(), objection(&state, &own), FRAME_MAX).await;
     let mut paired = paired.map_err(|e| match &e {
         PairingError::NotTaken(IntroductionError::SameName(name)) => CommandError::from(e.problem()).with_hint(format!(
@@ -208,7 +205,8 @@ fn reached_at(told: &mut Vec<String>, dialled: &[String]) {
 
 /// Refuses during the pairing what the home would refuse to record after it.
 fn objection(state: &Arc<State>, own: &Introduction) -> Objection {
-    let (state, own) = (state.clone(), own.clone());
+    let state = state.clone();
+    let own = own.clone();
     Box::new(move |friend: &Introduction| state.friend_refusal(own.name_for(friend), &identity(&own, friend)))
 }
 
@@ -223,7 +221,8 @@ fn identity(own: &Introduction, friend: &Introduction) -> FriendIdentity {
 }
 
 fn meet(own: &Introduction, paired: &Paired) -> Command {
-    let (home, identity) = (own.name_for(&paired.friend).clone(), identity(own, &paired.friend));
+    let home = own.name_for(&paired.friend).clone();
+    let identity = identity(own, &paired.friend);
     Command::MeetFriend { home, identity, words: paired.words.map(str::to_owned) }
 }
 
@@ -245,7 +244,8 @@ mod tests {
         applied.wait_for(|state| state.pairing.is_some()).await.unwrap();
 
         let (ours, theirs) = UnixStream::pair().unwrap();
-        let (wrong, own) = (Code::generate(), introduction(&kit, &home.state(), None).unwrap());
+        let wrong = Code::generate();
+        let own = introduction(&kit, &home.state(), None).unwrap();
         let guest = pairing::guest(theirs, &wrong, own.clone(), objection(&home.state(), &own), FRAME_MAX);
         let (host, guest) = tokio::join!(receive_guest(&home.node, ours), guest);
         assert!(host.is_err() && matches!(guest, Err(PairingError::WrongCode)));

@@ -87,7 +87,8 @@ pub async fn connect_to_spread(
 ) -> anyhow::Result<VaultConnection> {
     let record = state.spread_of(subject).with_context(|| format!("{subject} has no spread backup"))?;
     let kit = if keeps_old_kit(state, subject, &record) { previous_kit(node, state)? } else { kit(node)? };
-    let (kit, folder) = (kit.context("the home has no recovery kit")?, spread_folder(state, subject)?);
+    let kit = kit.context("the home has no recovery kit")?;
+    let folder = spread_folder(state, subject)?;
     let home = state.home.clone().context("this home is not created yet")?;
     let asked = record.holders.iter().filter(|(name, holder)| {
         !holder.is_former || record.needs_filling() && state.friends.contains_key(*name)
@@ -101,7 +102,8 @@ pub async fn connect_to_spread(
         };
         (friend.clone(), connected)
     });
-    let (mut reached, mut friends) = (BTreeMap::new(), Vec::new());
+    let mut reached = BTreeMap::new();
+    let mut friends = Vec::new();
     for (friend, connected) in join_all(attempts).await {
         let way = connected.as_ref().map(|connection| access(connection, data, &folder)).map_err(|error| {
             let there = state.name_at(&friend).unwrap_or(&home);

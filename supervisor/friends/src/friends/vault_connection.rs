@@ -108,17 +108,19 @@ async fn connect(
 pub async fn connect_for_work(node: &Node, friend: &HomeName) -> anyhow::Result<VaultStream> {
     let state = node.state().borrow();
     let kit = kit_for(node, &state, friend)?.context("the home has no recovery kit")?;
-    let (known, own) = (confirmed(&state, friend)?, super::transport_identity(&kit, &state)?);
+    let known = confirmed(&state, friend)?;
+    let own = super::transport_identity(&kit, &state)?;
     Ok(dial_work(&known.identity.addresses, &own, pinned_key(known), WORK_DIAL_MAX).await?)
 }
 
 pub fn confirmed<'a>(state: &'a State, friend: &HomeName) -> anyhow::Result<&'a Friend> {
     let known = state.friends.get(friend).filter(|known| known.is_confirmed());
     known.ok_or_else(|| {
-        crate::command_errors::advised(
+        thermidor_api::CommandError::advised(
             format!("{friend} is not a friend"),
             ": ",
             "`thermidor friend ls` lists all friends",
         )
+        .into()
     })
 }

@@ -174,7 +174,8 @@ pub async fn vault_status(node: &Node, paths: &Paths, state: &State) -> Option<R
 
 /// Records that a friend claims to have another recovery kit.
 async fn record_kit_claim(node: &Node, state: &State, home: &HomeName, friend: &Friend, said: NewKeys) {
-    let (key, transport) = (PublicKey(said.key.0), PublicKey(said.transport.0));
+    let key = PublicKey(said.key.0);
+    let transport = PublicKey(said.transport.0);
     let is_known = friend.kit_claims.iter().any(|known| known.key == key && known.transport == transport);
     let Some(own) = state.name_at(home).cloned().filter(|_| !is_known && friend.identity.key != key) else {
         return;
@@ -183,7 +184,8 @@ async fn record_kit_claim(node: &Node, state: &State, home: &HomeName, friend: &
     if friend.kit_claims.len() >= KIT_CLAIMS_MAX {
         return debug!(friend = %home, "it claims yet another recovery kit");
     }
-    let (between, known) = (HomeAndVault { home: home.clone(), vault: own }, HomeKey(friend.identity.key.0));
+    let between = HomeAndVault { home: home.clone(), vault: own };
+    let known = HomeKey(friend.identity.key.0);
     let words = tokio::task::spawn_blocking(move || said.words(&known, &between).map(str::to_owned)).await;
     let words = match words {
         Ok(words) => words,
@@ -202,7 +204,8 @@ async fn record_kit_claim(node: &Node, state: &State, home: &HomeName, friend: &
 /// Records which friends have connected with a higher generation to the vault that is active here, and which have
 /// stopped sending backups.
 async fn record_friend_status(node: &Node, paths: &Paths, shared: &SharedObserved, state: &State) {
-    let (mut quiet_friends, mut is_known) = (Vec::new(), true);
+    let mut quiet_friends = Vec::new();
+    let mut is_known = true;
     for name in vaults(state) {
         if !state.is_active_on(name, node.id()) {
             continue;

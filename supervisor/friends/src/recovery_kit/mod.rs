@@ -130,7 +130,8 @@ async fn replacement(node: &Node) -> anyhow::Result<Command> {
         return Err(CommandError::from(FriendRefusal::NoKitToReplace.problem()).into());
     };
     let new = Kit::generate()?;
-    let (keys, was) = (NewKeys::of(&new)?, record.key);
+    let keys = NewKeys::of(&new)?;
+    let was = record.key;
     let mut friends = Vec::new();
     for friend in state.friends.keys() {
         let home = state.name_at(friend).context("this home is not created yet")?;
@@ -213,7 +214,8 @@ pub async fn split_kit(node: &Node, among: &[String], needed: usize) -> Result<K
     let state = node.state().borrow();
     let home = state.home.clone().ok_or_else(|| CommandError::new("this home is not created yet"))?;
     let shares = kit.split(terms).map_err(|e| refused(&e))?;
-    let (date, friends) = (today(), printed_friends(&state));
+    let date = today();
+    let friends = printed_friends(&state);
     let mut pages = Vec::new();
     let mut split = String::new();
     for (share, person) in shares.iter().zip(persons) {

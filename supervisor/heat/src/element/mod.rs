@@ -120,7 +120,8 @@ impl Element {
         let Some(switch) = switch else { return };
         let (wish, wished) = watch::channel(None);
         let (tell, state) = watch::channel(ElementState::default());
-        let (previous, own) = (self.task.take(), switch.clone());
+        let previous = self.task.take();
+        let own = switch.clone();
         self.task = Some(tokio::spawn(async move {
             // The old one's `off` does not follow the new one's `on`.
             finished(previous).await;

@@ -43,9 +43,10 @@ pub struct PlugCheck {
 impl PlugCheck {
     pub fn observe(&mut self, is_told_on: bool, report: PlugReport, declared_w: f64, passed: Duration) {
         let heats = report.given_w(declared_w) >= declared_w * HEATING_SHARE;
-        let (stayed, disproved) = match heats {
-            true => (&mut self.stayed_on, &mut self.stayed_off),
-            false => (&mut self.stayed_off, &mut self.stayed_on),
+        let (stayed, disproved) = if heats {
+            (&mut self.stayed_on, &mut self.stayed_off)
+        } else {
+            (&mut self.stayed_off, &mut self.stayed_on)
         };
         *disproved = Duration::ZERO;
         if heats != is_told_on {
@@ -81,7 +82,8 @@ mod tests {
 
     #[test]
     fn a_heater_that_is_unplugged_is_found_over_several_turns_and_one_that_sticks_too() {
-        let (mut check, idle) = (PlugCheck::default(), PlugReport::Watts(0.4));
+        let mut check = PlugCheck::default();
+        let idle = PlugReport::Watts(0.4);
         assert_eq!([pass(&mut check, 10, true, idle), pass(&mut check, 60, false, idle)], [None, None]);
         assert_eq!(pass(&mut check, 10, true, idle), Some(PlugFault::GivesNoHeat));
         assert_eq!(

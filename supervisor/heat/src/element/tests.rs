@@ -67,7 +67,8 @@ async fn closing_waits_until_the_element_is_off() {
 #[tokio::test]
 async fn a_replaced_element_that_fails_is_reported_and_holds_the_new_one_back_until_it_is_off() {
     let dir = tempfile::tempdir().unwrap();
-    let (folder, log) = (dir.path().join("a"), dir.path().join("log"));
+    let folder = dir.path().join("a");
+    let log = dir.path().join("log");
     std::fs::create_dir(&folder).unwrap();
     let mut element = Element::default();
     element.follow(Some(&logging(&folder.join("log"), "a")), None, open);
@@ -234,7 +235,8 @@ async fn mosquitto_s_plug_follows_after_an_outage_and_goes_off_by_the_will() {
 #[tokio::test]
 async fn mosquitto_s_foreign_plug_gets_off_also_if_it_connects_late_but_not_after_an_on() {
     let server = Mosquitto::on_loopback(None).unwrap();
-    let (topic, login) = ("cmnd/plug/POWER", crate::mqtt::Login::at(&server));
+    let topic = "cmnd/plug/POWER";
+    let login = crate::mqtt::Login::at(&server);
     let switch = Switch::Mqtt { login, topic: topic.into(), on: "ON".into(), off: "OFF".into() };
     let repeating = tokio::spawn(ForeignPlug::switch_off(switch).await.unwrap().repeat_if_unconfirmed());
     let (plug, mut commands) = subscribed(&server).await;

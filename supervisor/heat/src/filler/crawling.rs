@@ -35,7 +35,8 @@ mod tests {
 
     #[test]
     fn it_pauses_at_once_in_a_warm_room_or_over_the_limit_and_then_rests() {
-        let (mut crawling, began) = (Crawling::default(), Instant::now());
+        let mut crawling = Crawling::default();
+        let began = Instant::now();
         let moments = [
             (0, 0.0, false),
             (2, 20.0, false),

@@ -30,7 +30,8 @@ impl JobLanes {
     }
 
     pub fn observe(&mut self, lane: Lane, cores: f64, now: Instant) -> Consumer {
-        let (cpu, is_busy) = (self.cpu_of(lane), self.share(lane).is_busy);
+        let cpu = self.cpu_of(lane);
+        let is_busy = self.share(lane).is_busy;
         let usage = &mut self.usage[lane as usize];
         usage.note(cpu, now);
         let consumer = usage.consumer(LaneShare::FLOOR, cores);

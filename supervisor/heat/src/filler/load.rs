@@ -51,7 +51,8 @@ impl PlainLoad {
         *self.pace.lock() = (cores, Instant::now() + time);
         let needed = (cores.ceil() as usize).min(std::thread::available_parallelism()?.get());
         while self.threads < needed {
-            let (pace, number) = (self.pace.clone(), self.threads);
+            let pace = self.pace.clone();
+            let number = self.threads;
             std::thread::Builder::new().name("load".into()).spawn(move || keep_busy(&pace, number))?;
             self.threads += 1;
         }
@@ -62,7 +63,8 @@ impl PlainLoad {
 /// All threads but the last are busy all the time, which leaves whole cores to others.
 fn keep_busy(pace: &Pace, number: usize) {
     loop {
-        let (began, cpu_before_ns) = (Instant::now(), thread_cpu_ns());
+        let began = Instant::now();
+        let cpu_before_ns = thread_cpu_ns();
         let (cores, until) = *pace.lock();
         let share = if began < until { (cores - number as f64).clamp(0.0, 1.0) } else { 0.0 };
         let busy = PERIOD.mul_f64(share);

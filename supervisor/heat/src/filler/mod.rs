@@ -147,7 +147,8 @@ impl Filler {
         for lane in [Lane::Home, Lane::Friends, Lane::Anyway] {
             let ahead =
                 consumers.iter().take(place(Taker::Lane(lane)).unwrap_or(0)).map(|it| it.used).sum::<f64>();
-            let (core_w, is_forbidden) = (moment.watts_per_core(), wanted.limit_w <= 0.0);
+            let core_w = moment.watts_per_core();
+            let is_forbidden = wanted.limit_w <= 0.0;
             let (cores, room_cores) = match lane {
                 Lane::Anyway if wanted.radiator.is_some_and(|it| wanted.limit_w >= it.power_w) => {
                     (cores, cores)
@@ -164,7 +165,8 @@ impl Filler {
                 self.lanes.grant(lane, given).err().map(|e| format!("can't set the quota of jobs: {e}")),
             );
         }
-        let (load_cores, crawlers_w) = (quota(Taker::Load), moment.watts_of(self.elastic.crawlers_used()));
+        let load_cores = quota(Taker::Load);
+        let crawlers_w = moment.watts_of(self.elastic.crawlers_used());
         let steady_w = moment.steady_w(&consumers) - crawlers_w;
         self.steer_crawlers(&wanted, moment.wanted_w - steady_w, steady_w + crawlers_w > wanted.limit_w, now);
         let useful_cores: f64 = workers.values().chain(&lanes).map(|consumer| consumer.used).sum();

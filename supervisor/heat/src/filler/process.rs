@@ -29,7 +29,8 @@ pub fn run(makes_load: bool) -> anyhow::Result<()> {
 
 /// Leaves the last order in `order`.
 async fn obey(order: &mut FillerOrder, mut load: Option<PlainLoad>) -> anyhow::Result<()> {
-    let (mut terminate, mut interrupt) = (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?);
+    let mut terminate = signal(SignalKind::terminate())?;
+    let mut interrupt = signal(SignalKind::interrupt())?;
     let (sender, mut lines) = mpsc::channel(1);
     // Not the runtime's own input, for which it would wait at its end.
     std::thread::Builder::new()

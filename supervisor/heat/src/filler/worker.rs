@@ -195,8 +195,8 @@ impl Worker {
             }
         } else if self.may_begin_job(now) {
             self.may_run = !self.is_boinc();
-            let (started, title) =
-                (start(self.engine.clone(), self.folders.clone(), work.clone()), self.title().to_owned());
+            let started = start(self.engine.clone(), self.folders.clone(), work.clone());
+            let title = self.title().to_owned();
             self.begin_job(async move { started.await.with_context(|| format!("can't start {title}")) }, now);
         } else if self.job.is_none() {
             // A start that has failed may have left a container without a quota.
@@ -215,7 +215,8 @@ impl Worker {
     /// BOINC's container ends without its lease.
     fn stop(&mut self, now: Instant) -> std::io::Result<()> {
         if self.may_run && self.may_begin_job(now) {
-            let (engine, name) = (self.engine.clone(), self.name.clone());
+            let engine = self.engine.clone();
+            let name = self.name.clone();
             let stopped = async move {
                 engine.stop_filler(&name, STOP_GRACE).await.with_context(|| format!("can't stop {name}"))
             };

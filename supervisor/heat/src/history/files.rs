@@ -34,7 +34,8 @@ impl HistoryFiles {
     }
 
     pub fn read(&self, span: &Range<UnixMs>) -> io::Result<Vec<HistoryPoint>> {
-        let (wanted, mut points) = (month_of(span.start)..=month_of(span.end), Vec::new());
+        let wanted = month_of(span.start)..=month_of(span.end);
+        let mut points = Vec::new();
         for month in self.months()?.iter().filter(|month| wanted.contains(*month)) {
             points.extend(self.read_month(month)?.into_iter().filter(|point| span.contains(&point.at_ms)));
         }

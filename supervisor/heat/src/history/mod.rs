@@ -134,7 +134,8 @@ pub async fn piece(
     radiator: RadiatorName,
     span: Range<UnixMs>,
 ) -> Result<HistoryPiece, CommandError> {
-    let (own, asked) = (state.node(&radiator), &ReadHistory { radiator, span, to_the_present: true });
+    let own = state.node(&radiator);
+    let asked = &ReadHistory { radiator, span, to_the_present: true };
     let mut answers =
         join_all(radiators(state).map(|(id, _)| async move { (id, ask(node, id, asked).await) })).await;
     // The radiator's own points come last, and so count.
@@ -158,7 +159,8 @@ pub async fn curve(
     span: Range<UnixMs>,
     step_ms: u64,
 ) -> Result<Vec<HistoryPoint>, CommandError> {
-    let (state, now_ms) = (node.state().borrow(), unix_ms());
+    let state = node.state().borrow();
+    let now_ms = unix_ms();
     let asking = |span| ReadHistory { radiator: radiator.clone(), span, to_the_present: true };
     let kept = span.start.max(now_ms.saturating_sub(KEPT_MS))..span.end.min(now_ms + STEP_MS);
     let recent = asking(kept.start.max(now_ms.saturating_sub(3 * STEP_MS))..kept.end);
@@ -188,7 +190,8 @@ pub async fn curve(
 
 /// Fetches the others' new points every five minutes, and saves all once an hour.
 pub async fn run(node: Node, data: PathBuf, heat: SharedHeat) {
-    let (started_ms, mut has_own_from) = (unix_ms(), BTreeSet::new());
+    let started_ms = unix_ms();
+    let mut has_own_from = BTreeSet::new();
     tokio::time::sleep(FIRST_AFTER).await;
     for round in 1..=u32::MAX {
         let state = node.state().borrow();
@@ -285,8 +288,10 @@ mod tests {
 
     #[tokio::test]
     async fn a_point_is_the_mean_of_its_five_minutes_and_the_disk_gets_nothing_before_it_is_saved() {
-        let (data, heat) = (tempfile::tempdir().unwrap(), SharedHeat::default());
-        let (salon, start_ms) = (RadiatorName::new("salon").unwrap(), 6_000_000 * STEP_MS);
+        let data = tempfile::tempdir().unwrap();
+        let heat = SharedHeat::default();
+        let salon = RadiatorName::new("salon").unwrap();
+        let start_ms = 6_000_000 * STEP_MS;
         for (at_ms, temperature_c, seconds) in [
             (5, Some(9.0), 1.0),
             (start_ms, Some(19.0), 100.0),

@@ -128,7 +128,8 @@ impl AssistantBridge {
 
     /// Returns when the settings have changed; with an error when the daemon ends.
     pub async fn serve(mut self, mut reports: watch::Receiver<Option<Report>>) -> Result<(), RecvError> {
-        let (mut states, mut link) = (self.node.state(), self.broker.link());
+        let mut states = self.node.state();
+        let mut link = self.broker.link();
         let mut lists = self.broker.subscribe(&self.inventory.topic());
         let mut births = self.broker.subscribe(BIRTH_TOPIC);
         let mut availability = self.broker.subscribe(&self.own.state("availability"));
@@ -265,7 +266,8 @@ impl AssistantBridge {
                 return;
             }
         };
-        let (id, mut states) = (self.node.id(), self.node.state());
+        let id = self.node.id();
+        let mut states = self.node.state();
         // What is unstored may still reach the home, so its opposite counts even if the state has that already.
         let overrules = matches!(order, KnobOrder::HeatOff | KnobOrder::HeatOn)
             && self.heat.lock().unstored_heat_off.is_some();
@@ -285,7 +287,8 @@ impl AssistantBridge {
     }
 
     async fn carry_out(&self, order: KnobOrder) -> Result<(), CommandError> {
-        let (node, radiator) = (&self.node, self.settings.radiator.clone());
+        let node = &self.node;
+        let radiator = self.settings.radiator.clone();
         match order {
             KnobOrder::Target(celsius) => set_target(node, radiator, celsius).await.map(drop),
             KnobOrder::Dial(celsius) => dial(node, radiator, celsius).await.map(drop),
@@ -317,7 +320,8 @@ impl AssistantBridge {
     /// Gives the home what the thermostat obeys already, as soon as the home can take it.
     async fn store_heat(&self) {
         let Some(off) = self.heat.lock().unstored_heat_off else { return };
-        let (mut states, radiator) = (self.node.state(), &self.settings.radiator);
+        let mut states = self.node.state();
+        let radiator = &self.settings.radiator;
         if self.speaks_for_home().is_none() {
             return;
         }

@@ -59,7 +59,8 @@ pub fn discovery(state: &State, prefix: &str, home: &DeviceTopics) -> RetainedPa
 
 fn of_home(home: &DeviceTopics) -> Vec<Entity> {
     let control = |name: &str, what: &str| {
-        let (state, command) = (home.state(what), home.command(what));
+        let state = home.state(what);
+        let command = home.command(what);
         json!({ "name": name, "state_topic": state, "command_topic": command })
     };
     let mut mode = control("Mode", "mode");

@@ -135,7 +135,8 @@ fn every_topic_that_an_entity_reads_is_published() {
 
 #[test]
 fn states_change_only_noticeably() {
-    let (state, mut figures) = (home_of(1), ShownFigures::default());
+    let state = home_of(1);
+    let mut figures = ShownFigures::default();
     let mut line = |report: Report| {
         let shown = shown(&state, &mut figures, &report);
         states::OF_RADIATOR.map(|what| shown[&format!("thermidor/maison/salon/{what}")].clone()).join("|")

@@ -54,8 +54,10 @@ async fn mosquitto_s_oversized_retained_message_costs_no_connection() {
     server.publish("camera", &"x".repeat(3 * MESSAGE_MAX), true).unwrap();
     server.publish("salon", "20", true).unwrap();
     let broker = Broker::connect(Login::at(&server), "test", None);
-    let (mut camera, mut salon) = (broker.subscribe("camera"), broker.subscribe("salon"));
-    let (large, small) = (next(&mut camera).await, next(&mut salon).await);
+    let mut camera = broker.subscribe("camera");
+    let mut salon = broker.subscribe("salon");
+    let large = next(&mut camera).await;
+    let small = next(&mut salon).await;
     assert!(large.oversized && large.retained && large.payload.is_empty(), "{large:?}");
     assert!(!small.oversized && small.retained && small.payload == "20", "{small:?}");
     assert_eq!(*broker.link().borrow(), Link::Up(1));

@@ -256,7 +256,8 @@ fn published_prices_become_slots_in_euros() {
 fn the_last_reading_serves_until_it_is_stale_and_a_trouble_keeps_its_words() {
     let garbage =
         |why: &str| SensorError::Unusable { from: "it".into(), what: "one", flaw: Flaw::Garbage(why.into()) };
-    let (second, twenty) = (Duration::from_secs, Some(SensorValue::Number(20.0)));
+    let second = Duration::from_secs;
+    let twenty = Some(SensorValue::Number(20.0));
     let words = Some("it did not return one: first".into());
     let mut latest = LatestReading::default();
     latest.accept(SensorValue::Number(20.0), second(60));

@@ -18,9 +18,10 @@ pub(crate) fn client(headers: &HeaderMap) -> Result<reqwest::Client, SensorError
         tracing::debug!("another thread has just installed the crypto provider");
     }
     // Headers may be secrets, and are meant for this server alone.
-    let redirects = match headers.is_empty() {
-        true => Policy::default(),
-        false => Policy::custom(|attempt| attempt.error("it redirects")),
+    let redirects = if headers.is_empty() {
+        Policy::default()
+    } else {
+        Policy::custom(|attempt| attempt.error("it redirects"))
     };
     // dns-update switches on more features of reqwest; devices are still asked in the plainest way.
     reqwest::Client::builder()
@@ -50,9 +51,12 @@ pub(super) async fn http(
     url: &str,
     max_bytes: usize,
 ) -> Result<Vec<u8>, SensorError> {
-    let failed = |source: reqwest::Error| match source.is_timeout() {
-        true => SensorError::Slow { from: shown_url(url) },
-        false => SensorError::Http { url: shown_url(url), source: source.without_url() },
+    let failed = |source: reqwest::Error| {
+        if source.is_timeout() {
+            SensorError::Slow { from: shown_url(url) }
+        } else {
+            SensorError::Http { url: shown_url(url), source: source.without_url() }
+        }
     };
     let answer = client.get(url).send().await.and_then(|a| a.error_for_status());
     let mut answer = answer.map_err(failed)?;

@@ -38,7 +38,8 @@ pub(super) struct HeardMessage {
 
 impl LatestReading {
     pub(super) fn accept(&mut self, value: SensorValue, until: Duration) {
-        let (heard, doubts) = (self.heard.take(), std::mem::take(&mut self.doubts));
+        let heard = self.heard.take();
+        let doubts = std::mem::take(&mut self.doubts);
         *self = Self { value: Some((value, until)), heard, doubts, ..Self::default() };
     }
 
@@ -51,7 +52,8 @@ impl LatestReading {
             self.value = None;
         }
         let first = self.failure.as_ref().filter(|first| first.is_like(&error));
-        let (is_repeated, was_garbage) = (first.is_some(), first.is_some_and(SensorError::is_garbage));
+        let is_repeated = first.is_some();
+        let was_garbage = first.is_some_and(SensorError::is_garbage);
         let is_garbage = error.is_garbage();
         self.is_told = (is_repeated && self.is_told) || (is_garbage && was_garbage);
         if !is_repeated || (is_garbage && !was_garbage) {

@@ -78,9 +78,10 @@ pub(super) fn listed(names: impl IntoIterator<Item = String>) -> String {
     let shown =
         |name: String| format!("`{}`", name.chars().filter(|c| !c.is_control()).take(80).collect::<String>());
     let mut names: Vec<String> = names.into_iter().map(shown).collect();
-    let last = match names.len() > LISTED_MAX {
-        true => format!("{} more", names.split_off(LISTED_MAX - 1).len()),
-        false => names.pop().unwrap_or_default(),
+    let last = if names.len() > LISTED_MAX {
+        format!("{} more", names.split_off(LISTED_MAX - 1).len())
+    } else {
+        names.pop().unwrap_or_default()
     };
     if names.is_empty() { last } else { format!("{} and {last}", names.join(", ")) }
 }

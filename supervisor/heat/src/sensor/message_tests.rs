@@ -55,7 +55,8 @@ fn the_room_s_temperature_is_found_beside_all_others_and_in_any_unit() {
 
 #[test]
 fn a_huge_message_is_searched_only_near_its_top() {
-    let (long_key, hours) = ("k".repeat(500_000), r#"{"temperature":3},"#.repeat(20_000));
+    let long_key = "k".repeat(500_000);
+    let hours = r#"{"temperature":3},"#.repeat(20_000);
     let huge =
         format!(r#"{{"{long_key}":[{}0],"hourly":[{hours}{{}}],"temperature":14}}"#, "0,".repeat(200_000));
     assert_eq!(read(Temperature, "", None, &huge), Ok(14.0));

@@ -116,7 +116,8 @@ impl PayloadReader {
         };
         // A message with one field was made for this.
         let value = self.signed(value, key, json, is_ours && leaves(json).len() > 1)?;
-        let (place, mut doubts) = (format!("`{}`", steps.join(".")), ReadingDoubts::default());
+        let place = format!("`{}`", steps.join("."));
+        let mut doubts = ReadingDoubts::default();
         if self.quantity == Quantity::Price && is_ours && entity.is_none() && self.conversions.is_empty() {
             doubts.tax = prices::tax_doubt(json, &steps.join("."), str::to_owned);
         }
@@ -198,7 +199,8 @@ impl PayloadReader {
 
     /// The JSON itself, and what is at each step.
     fn walk<'a>(&self, json: &'a Value, steps: &[String]) -> Result<Vec<&'a Value>, Flaw> {
-        let (mut chain, mut at) = (vec![json], json);
+        let mut chain = vec![json];
+        let mut at = json;
         for step in steps {
             let next = match at {
                 Value::Array(items) => step.parse::<usize>().ok().and_then(|index| items.get(index)),
@@ -226,9 +228,10 @@ impl PayloadReader {
         if self.quantity.is_truth() {
             // A person who is not at home may have the name of any other place as their state.
             let is_person = origin.split(['/', '.']).any(|part| ["person", "device_tracker"].contains(&part));
-            let truth = match is_person && self.quantity == Quantity::Presence {
-                true => text.trim() == "home",
-                false => truth(word, key).ok_or_else(|| is_not("neither on nor off"))?,
+            let truth = if is_person && self.quantity == Quantity::Presence {
+                text.trim() == "home"
+            } else {
+                truth(word, key).ok_or_else(|| is_not("neither on nor off"))?
             };
             return Ok(SensorValue::Truth(truth));
         }

@@ -118,7 +118,8 @@ impl Rapl {
 
     /// Energy between two readings, J. Some firmware counts less for the whole machine than its parts take.
     fn joules(&self, before: &[u64], after: &[u64]) -> f64 {
-        let (mut whole_j, mut parts_j) = (0.0_f64, 0.0);
+        let mut whole_j = 0.0_f64;
+        let mut parts_j = 0.0;
         for ((zone, b), a) in self.0.iter().zip(before).zip(after) {
             let uj = if a >= b { a - b } else { (zone.wraps_at_uj.saturating_sub(*b)).saturating_add(*a) };
             if zone.is_whole() {
@@ -289,7 +290,8 @@ impl PowerMeter {
         let busy_time = Duration::from_secs_f64(busy as f64 / TICKS_PER_S);
         let counted_w =
             self.rapl.as_ref().map(|rapl| rapl.joules(&before.counters, &after.counters) / seconds);
-        let (busy_share, range_w) = (busy as f64 / all as f64, self.range_w(declared_w));
+        let busy_share = busy as f64 / all as f64;
+        let range_w = self.range_w(declared_w);
         let is_doubted =
             counted_w.is_some_and(|w| self.check.doubts(busy_share, w, range_w)) && self.is_checked;
         Ok(Some(match counted_w.filter(|_| !is_doubted) {
@@ -399,7 +401,8 @@ mod tests {
 
     #[test]
     fn without_counters_the_power_lies_between_idle_and_full_and_idle_is_no_services() {
-        let (dir, begun) = (tempfile::tempdir().unwrap(), Instant::now());
+        let dir = tempfile::tempdir().unwrap();
+        let begun = Instant::now();
         let mail = ServiceName::new("mail").unwrap();
         let cpu = |time| BTreeMap::from([(mail.clone(), time)]);
         let mut meter = PowerMeter::new(dir.path(), dir.path()).with_idle(20.0);
@@ -412,7 +415,8 @@ mod tests {
 
     #[test]
     fn what_counters_miss_of_the_idle_power_is_added() {
-        let (dir, begun) = (tempfile::tempdir().unwrap(), Instant::now());
+        let dir = tempfile::tempdir().unwrap();
+        let begun = Instant::now();
         let zone = dir.path().join("class/powercap/intel-rapl:0");
         fs::create_dir_all(&zone).unwrap();
         fs::write(zone.join("max_energy_range_uj"), "1000000000").unwrap();
@@ -432,7 +436,8 @@ mod tests {
     /// Loads a machine of 10 to 160 W until the meter shows a limit of 50 W. The counters show what these make of the
     /// watts above idle. Returns the most that it really took once it had settled, and the last trouble.
     fn limited(package: fn(f64) -> f64, psys: fn(f64) -> f64, least_share: f64) -> (f64, Option<String>) {
-        let (dir, begun) = (tempfile::tempdir().unwrap(), Instant::now());
+        let dir = tempfile::tempdir().unwrap();
+        let begun = Instant::now();
         fs::copy("/proc/meminfo", dir.path().join("meminfo")).unwrap();
         let count = |joules: [f64; 2]| {
             for (number, (name, joules)) in ["package-0", "psys"].into_iter().zip(joules).enumerate() {
@@ -443,8 +448,11 @@ mod tests {
                 fs::write(zone.join("energy_uj"), format!("{:.0}", joules * 1e6)).unwrap();
             }
         };
-        let (mut joules, mut busy, mut share, mut most_w, mut trouble) =
-            ([1.0; 2], 0, least_share, 0.0_f64, None);
+        let mut joules = [1.0; 2];
+        let mut busy = 0;
+        let mut share = least_share;
+        let mut most_w = 0.0_f64;
+        let mut trouble = None;
         count(joules);
         let mut meter = PowerMeter::new(dir.path(), dir.path()).with_idle(10.0);
         meter.check_counters(true);
@@ -485,7 +493,8 @@ mod tests {
 
     #[test]
     fn on_a_shared_machine_the_own_filler_counts() {
-        let (dir, begun) = (tempfile::tempdir().unwrap(), Instant::now());
+        let dir = tempfile::tempdir().unwrap();
+        let begun = Instant::now();
         let mut meter = PowerMeter::new(dir.path(), dir.path()).shared(true).with_idle(20.0);
         meter.count_filler(7 * SECOND);
         meter.measure_at(begun, 100.0, &BTreeMap::new());

@@ -283,13 +283,12 @@ impl Sensors {
                 .push(SensorRole::Meter.trouble("the plug reports no watts, only whether it is on"));
         }
         let passed = std::mem::replace(&mut self.collected, Instant::now()).elapsed();
-        match home.energy.surplus_lacks_sign {
-            true => {
-                let trouble = self.nights.observe(readings.surplus_w, now().minute_of_day, passed);
-                readings.surplus_w.take_if(|_| trouble.is_some());
-                readings.troubles.extend(trouble.map(|why| SensorRole::Surplus.trouble(why)));
-            }
-            false => self.nights = NightWatch::default(),
+        if home.energy.surplus_lacks_sign {
+            let trouble = self.nights.observe(readings.surplus_w, now().minute_of_day, passed);
+            readings.surplus_w.take_if(|_| trouble.is_some());
+            readings.troubles.extend(trouble.map(|why| SensorRole::Surplus.trouble(why)));
+        } else {
+            self.nights = NightWatch::default();
         }
         let switched = truth(SensorRole::Plug).map(PlugReport::Switched);
         readings.plug = number(SensorRole::Plug).map(PlugReport::Watts).or(switched);

@@ -166,9 +166,10 @@ async fn nobody_waits_for_sensors_that_hang_and_they_are_ended() {
 async fn a_token_is_sent_to_its_server_alone_is_in_no_error_and_counts_when_it_changes() {
     let url = http_device(|request| {
         let has = |line: &str| request.lines().any(|sent| sent == line);
-        Some(match ["authorization: Bearer right", "key: right", "unit: C"].into_iter().all(has) {
-            true => ("200 OK".into(), r#"{"state": "19.5"}"#.into()),
-            false => ("401 Unauthorized".into(), String::new()),
+        Some(if ["authorization: Bearer right", "key: right", "unit: C"].into_iter().all(has) {
+            ("200 OK".into(), r#"{"state": "19.5"}"#.into())
+        } else {
+            ("401 Unauthorized".into(), String::new())
         })
     })
     .await;
@@ -219,7 +220,8 @@ async fn a_command_s_arguments_are_in_no_trouble() {
 
 #[tokio::test]
 async fn a_long_list_of_prices_is_asked_for_once_and_outlasts_stale() {
-    let (now_ms, asked) = (unix_ms(), Arc::new(AtomicUsize::new(0)));
+    let now_ms = unix_ms();
+    let asked = Arc::new(AtomicUsize::new(0));
     // A slot that begins in the last second of a minute is taken to begin with the next one.
     let first_ms = now_ms - 2000;
     let entry = |hour: u64| {

@@ -115,7 +115,8 @@ impl RunningSensor {
 
     /// The value and the trouble. Neither: the first reading is under way.
     pub(super) fn latest(&self) -> (Option<SensorValue>, Option<Diagnosis>) {
-        let (latest, now) = (self.latest.borrow(), since_boot());
+        let latest = self.latest.borrow();
+        let now = since_boot();
         let (value, trouble) = latest.at(now);
         if value.is_some() {
             return (value, trouble);
@@ -224,7 +225,9 @@ impl SensorTask {
             }
             SensorSpec::File { path, .. } => external::file(path, max_bytes).await?,
             source => {
-                let (root, source, quantity) = (root.to_owned(), source.clone(), self.reader.quantity);
+                let root = root.to_owned();
+                let source = source.clone();
+                let quantity = self.reader.quantity;
                 let text =
                     external::blocking(&self.from, move || sysfs::read(&root, &source, quantity)).await?;
                 (text.into_bytes(), Duration::ZERO)
@@ -251,7 +254,9 @@ impl SensorTask {
     async fn listen(self, broker: Broker) {
         let mut messages = broker.subscribe(&self.reader.topic);
         let mut link = broker.link();
-        let (mut last, mut last_retained, mut places) = (None, None, BTreeMap::new());
+        let mut last = None;
+        let mut last_retained = None;
+        let mut places = BTreeMap::new();
         loop {
             tokio::select! {
                 biased;

@@ -124,9 +124,10 @@ pub(super) fn place(json: &Value) -> Result<Option<Vec<String>>, Flaw> {
     prefer(&|leaf, all| {
         let name = name_of(leaf).0;
         // A thermostat's many other temperatures are settings, or those of its floor.
-        match all.iter().any(|other| name_of(other).0 == "localtemperature") {
-            true => ["localtemperature", "temperature"].contains(&name.as_str()),
-            false => ["temperature", "temp", "tmp", "t"].contains(&name.as_str()) || has_any(&name, RIVALS),
+        if all.iter().any(|other| name_of(other).0 == "localtemperature") {
+            ["localtemperature", "temperature"].contains(&name.as_str())
+        } else {
+            ["temperature", "temp", "tmp", "t"].contains(&name.as_str()) || has_any(&name, RIVALS)
         }
     });
     match found.as_slice() {

@@ -43,7 +43,8 @@ impl SensorList {
     pub fn tests(&self) -> Vec<SensorTest> {
         let troubles = || self.readings.troubles.iter().chain(&self.readings.awaited);
         let running = self.running.iter().map(|(role, sensor)| {
-            let ((source, heard), (value, _)) = (sensor.last_message(), sensor.latest());
+            let (source, heard) = sensor.last_message();
+            let (value, _) = sensor.latest();
             let place = heard.as_ref().map(|heard| heard.place.clone());
             let trouble = troubles().find(|trouble| trouble.sensor == *role);
             let doubt = self.readings.doubts.iter().find(|doubt| doubt.sensor == *role);

@@ -246,7 +246,8 @@ impl HeatSources {
 fn metered(estimate: ByClass, meter_w: Option<f64>) -> ByClass {
     let Some(meter_w) = meter_w else { return estimate };
     let factor = meter_w / estimate.total().max(1.0);
-    let (useful_work, plain_load) = (factor * estimate.useful_work, factor * estimate.plain_load);
+    let useful_work = factor * estimate.useful_work;
+    let plain_load = factor * estimate.plain_load;
     ByClass { services: meter_w - useful_work - plain_load, useful_work, plain_load, element: 0.0 }
 }
 

@@ -62,7 +62,8 @@ pub struct MemoryFile {
 
 impl MemoryFile {
     pub fn open(data: &Path) -> Self {
-        let (path, now) = (data.join(FILE), Instant::now());
+        let path = data.join(FILE);
+        let now = Instant::now();
         let read = StoredMemory::read(&path);
         let damage = read.as_ref().err().map(|e| {
             format!(

@@ -201,7 +201,8 @@ impl Thermostat {
         let unstored = self.heat.lock().unstored_heat_off;
         room.heat_off =
             unstored.unwrap_or_else(|| node.state().borrow().overrides.heat_off.contains(&room.name));
-        let (given, element_w) = (self.sources.given(), self.sources.heat().element_w);
+        let given = self.sources.given();
+        let element_w = self.sources.heat().element_w;
         let holds = self.sources.element_may_be_on();
         let own = Draw { computer_w: given.total() - given.element, element_w, holds, ..self.wish };
         room.house_is_full = !house_allows_element(

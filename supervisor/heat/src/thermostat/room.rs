@@ -75,7 +75,8 @@ impl HeatedRoom {
         let at = Instant::now();
         let seconds = (at - std::mem::replace(&mut self.stepped, at)).as_secs_f64();
         if let Some(home) = state.spec() {
-            let (own_w, turn) = (computer_w - steady_w + element_w, SurplusTurn::of(home, &self.name));
+            let own_w = computer_w - steady_w + element_w;
+            let turn = SurplusTurn::of(home, &self.name);
             self.surplus_w = surplus_share(self.surplus_w, readings.surplus_w, own_w, seconds, turn);
         }
         let member = state.node(&self.name).and_then(|node| state.members.get(&node));
@@ -124,8 +125,9 @@ mod tests {
 
     #[test]
     fn a_simulated_room_is_warmed_by_the_element_and_starts_again_only_with_another_sensor() {
-        let (dir, state, salon) =
-            (tempfile::tempdir().unwrap(), home_of(1), RadiatorName::new("salon").unwrap());
+        let dir = tempfile::tempdir().unwrap();
+        let state = home_of(1);
+        let salon = RadiatorName::new("salon").unwrap();
         std::fs::write(dir.path().join(CONTROL_FILE), r#"{"target_c": 21}"#).unwrap();
         let declare = |before, power_w, start_c| {
             let sensor = SensorSpec::Simulated {

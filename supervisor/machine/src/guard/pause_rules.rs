@@ -76,7 +76,8 @@ mod tests {
 
     #[tokio::test]
     async fn only_a_shutdown_ends_the_pauses_and_only_after_the_last_wait() {
-        let (mut watch, began) = (PauseWatch::default(), Instant::now());
+        let mut watch = PauseWatch::default();
+        let began = Instant::now();
         let usual = PauseRules { daemon_pid: Some(std::process::id()), ..PauseRules::default() };
         let shutdown = PauseRules { is_shutting_down: true, ..usual.clone() };
         let mut is_over = |rules, second| watch.is_over(rules, began + Duration::from_secs(second));

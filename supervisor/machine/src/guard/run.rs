@@ -100,7 +100,8 @@ where
     let mut renew = tokio::time::interval(Duration::from_millis(guard.options.timing.renew_ms));
     renew.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     let mut turned_ns = boottime_ns();
-    let (mut asked, mut rests) = (Instant::now(), false);
+    let mut asked = Instant::now();
+    let mut rests = false;
     let calm_pause = renew.period() * CALM_EVERY;
     let mut floors = FloorsWatch::default();
     loop {

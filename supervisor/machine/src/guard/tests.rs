@@ -178,7 +178,8 @@ impl Guarded {
         script: &Scripted,
         timing: Timing,
     ) -> (CancellationToken, tokio::task::JoinHandle<()>) {
-        let (ending, script) = (CancellationToken::new(), script.clone());
+        let ending = CancellationToken::new();
+        let script = script.clone();
         let asked = move |request| {
             let answer = ask(&script, request);
             async move { answer }

@@ -95,10 +95,7 @@ pub fn hold(paths: &Paths) -> anyhow::Result<()> {
         let data = FolderWatch::new(&paths.data);
         while !is_pending(&paths) {
             // The watch does not see into that folder.
-            match prepared_dir(&paths).exists() {
-                true => std::thread::sleep(POLL_EVERY),
-                false => data.wait(),
-            }
+            if prepared_dir(&paths).exists() { std::thread::sleep(POLL_EVERY) } else { data.wait() }
         }
         tracing::info!("this machine has a new identity: exiting, to be restarted with it");
         terminate();
@@ -124,7 +121,8 @@ pub fn finish(paths: &Paths) -> anyhow::Result<()> {
 }
 
 fn exchange(paths: &Paths) -> anyhow::Result<()> {
-    let (prepared, arriving) = (prepared_dir(paths), arriving_dir(paths));
+    let prepared = prepared_dir(paths);
+    let arriving = arriving_dir(paths);
     if Identity::exists(&prepared) {
         let number = fs::read_to_string(prepared.join(NUMBER_FILE))?.parse()?;
         Former::numbered(paths, number).set_aside()?;
@@ -165,7 +163,8 @@ impl Preparation {
         if !try_exclusive(&alone)? || is_pending(paths) {
             bail!("another `thermidor join` or `thermidor init` is running on this machine");
         }
-        let (dir, former) = (prepared_dir(paths), Former::next(paths)?);
+        let dir = prepared_dir(paths);
+        let former = Former::next(paths)?;
         let prepare = || {
             durable_file::remove_dir_if_there(&dir)?;
             durable_file::make_dir(&dir)?;

@@ -17,7 +17,8 @@ const WANTS: &str = "multi-user.target.wants";
 
 /// Has the next boot run the switcher of a staged program.
 pub fn add(unit_dir: &Path, paths: &Paths, program: &Path) -> io::Result<()> {
-    let (unit, wants) = (unit_dir.join(NAME), unit_dir.join(WANTS));
+    let unit = unit_dir.join(NAME);
+    let wants = unit_dir.join(WANTS);
     write_atomic_with_mode(&unit, text(paths, program).as_bytes(), 0o644)?;
     make_dir(&wants)?;
     remove_if_there(&wants.join(NAME))?;
@@ -45,7 +46,8 @@ pub fn remove(unit_dir: &Path) -> io::Result<()> {
 fn text(paths: &Paths, program: &Path) -> String {
     let log = record::log(paths);
     let run = format!("THERMIDOR_RUN={}", paths.run.display());
-    let (program, data) = (program.to_string_lossy(), paths.data.to_string_lossy());
+    let program = program.to_string_lossy();
+    let data = paths.data.to_string_lossy();
     let command = ["env", &run, &program, "switch", "--data", &data];
     let command = command.map(|word| quoted(word).replace('$', "$$")).join(" ");
     format!(

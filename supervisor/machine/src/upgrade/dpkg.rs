@@ -44,7 +44,8 @@ fn run(command: &mut Command) -> Result<String> {
     command.env("LC_ALL", "C").env("DEBIAN_FRONTEND", "noninteractive").stdin(Stdio::null());
     command.env("NEEDRESTART_SUSPEND", "1");
     let done = command.output().with_context(|| format!("can't run {program}"))?;
-    let (output, errors) = (String::from_utf8_lossy(&done.stdout), String::from_utf8_lossy(&done.stderr));
+    let output = String::from_utf8_lossy(&done.stdout);
+    let errors = String::from_utf8_lossy(&done.stderr);
     if !done.status.success() {
         tracing::debug!("{program} failed:\n{output}{errors}");
         // apt names missing dependencies on its standard output.
@@ -174,7 +175,8 @@ pub fn repack(package: &Path) -> Result<()> {
     let parent = package.parent().context("the package has no folder")?;
     thermidor_host::durable_file::make_dir(parent)?;
     let folder = tempfile::tempdir_in(parent)?;
-    let (root, built) = (folder.path().join("root"), folder.path().join("built.deb"));
+    let root = folder.path().join("root");
+    let built = folder.path().join("built.deb");
     let control = root.join("DEBIAN");
     fs::create_dir_all(&control)?;
     for folder in [&root, &control] {
@@ -212,7 +214,8 @@ mod tests {
     use super::*;
 
     fn package(folder: &Path, name: &str) -> PathBuf {
-        let (root, file) = (folder.join(name), folder.join(format!("{name}.deb")));
+        let root = folder.join(name);
+        let file = folder.join(format!("{name}.deb"));
         fs::create_dir_all(root.join("DEBIAN")).unwrap();
         let control =
             format!("Package: {name}\nVersion: 1.2+3\nArchitecture: arm64\nMaintainer: x\nDescription: x\n");

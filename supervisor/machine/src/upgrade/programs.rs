@@ -26,9 +26,11 @@ pub fn are_equal(one: &Path, other: &Path) -> io::Result<bool> {
     if (first.dev(), first.ino()) == (second.dev(), second.ino()) {
         return Ok(true);
     }
-    let (mut one, mut other) = (BufReader::new(fs::File::open(one)?), BufReader::new(fs::File::open(other)?));
+    let mut one = BufReader::new(fs::File::open(one)?);
+    let mut other = BufReader::new(fs::File::open(other)?);
     loop {
-        let (ours, theirs) = (one.fill_buf()?, other.fill_buf()?);
+        let ours = one.fill_buf()?;
+        let theirs = other.fill_buf()?;
         let length = ours.len().min(theirs.len());
         if length == 0 || ours[..length] != theirs[..length] {
             return Ok(ours.is_empty() && theirs.is_empty());

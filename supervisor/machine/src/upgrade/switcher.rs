@@ -181,7 +181,8 @@ impl Switcher<'_> {
         let committed = if tells_its_version { None } else { version::committed(&self.paths.data).ok() };
 
         let slowness = self.peers.identity().own.timing.slowness();
-        let (names, waited) = (self.record.names.clone(), self.phase_began.elapsed());
+        let names = self.record.names.clone();
+        let waited = self.phase_began.elapsed();
         Sight { me, is_witness, members, names, home, committed, waited, slowness }
     }
 
@@ -276,9 +277,12 @@ impl Switcher<'_> {
         let SwitchRecord { progress, locations, from, to, participants, .. } = &self.record;
         let data = &self.paths.data;
         let has_new_number = VersionFile::read(data)?.is_some_and(|file| file.version == *to);
-        let write_new_number = || match has_new_number {
-            true => Ok(()),
-            false => VersionFile { version: *to, participants: participants.clone() }.write(data),
+        let write_new_number = || {
+            if has_new_number {
+                Ok(())
+            } else {
+                VersionFile { version: *to, participants: participants.clone() }.write(data)
+            }
         };
         let write_old_number = || match *from {
             _ if !has_new_number => Ok(()),

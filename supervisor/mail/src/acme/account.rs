@@ -45,7 +45,9 @@ struct GuardedNames {
 }
 
 pub(crate) async fn run(parts: &MailParts) {
-    let (mut applied, me, mut troubles) = (parts.node.state(), parts.node.id(), LastTroubles::new());
+    let mut applied = parts.node.state();
+    let me = parts.node.id();
+    let mut troubles = LastTroubles::new();
     let report = |problems| parts.shared.lock().set_problems(ProblemCode::Caa, problems);
     let mut right: Option<(GuardedNames, Instant)> = None;
     loop {
@@ -80,7 +82,8 @@ pub(crate) async fn run(parts: &MailParts) {
 
 async fn keep_copy(parts: &MailParts, state: &State) -> anyhow::Result<()> {
     let Some((web, volume, below)) = storage(parts, state)? else { return Ok(()) };
-    let (web, thefts) = (web.clone(), state.keys.sealed_under);
+    let web = web.clone();
+    let thefts = state.keys.sealed_under;
     let reading = move || stored::account(&volume, &below, &web, thefts);
     let Some((account, url)) = tokio::task::spawn_blocking(reading).await?? else { return Ok(()) };
     if web_config::acme_account(&parts.node, state)?.as_ref() != Some(&account) {
@@ -117,7 +120,8 @@ async fn problems(state: &State, names: &GuardedNames) -> Result<Vec<Problem>, D
         }
     }
     let Some(binding) = &names.binding else { return Ok(all) };
-    let (mut open, mut texts) = (Vec::new(), Vec::new());
+    let mut open = Vec::new();
+    let mut texts = Vec::new();
     for name in &binding.names {
         match binding.standing(&applying_records(&resolver, name).await?) {
             CaaStanding::OnlyOurs => {}

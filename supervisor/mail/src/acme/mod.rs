@@ -23,7 +23,8 @@ const AWAITED_EVERY: Duration = Duration::from_secs(3);
 const RENEWED_EVERY: Duration = Duration::from_secs(30);
 
 pub(super) async fn run(parts: &MailParts) {
-    let (mut applied, me) = (parts.node.state(), parts.node.id());
+    let mut applied = parts.node.state();
+    let me = parts.node.id();
     let mut troubles = LastTroubles::new();
     loop {
         let has_work = |state: &State| !wanted(state, me).is_empty() || unused_secret(state, me).is_some();
@@ -97,7 +98,8 @@ async fn carry_over(
     host: &str,
 ) -> anyhow::Result<()> {
     let Some((web, volume, below)) = storage(parts, state)? else { return Ok(()) };
-    let (directory, hostname) = (web.acme.clone(), host.to_owned());
+    let directory = web.acme.clone();
+    let hostname = host.to_owned();
     let reading = move || stored::read(&volume, &below, directory.as_deref(), &hostname, unix_ms());
     let Some(found) = tokio::task::spawn_blocking(reading).await?? else { return Ok(()) };
 

@@ -67,7 +67,8 @@ pub(super) fn account(
     }
     // Without a mail address, Caddy takes the newest.
     let Some((_, name)) = found.into_iter().max() else { return Ok(None) };
-    let (json, key_pem) = (text(&users, &format!("{name}.json"))?, text(&users, &format!("{name}.key"))?);
+    let json = text(&users, &format!("{name}.json"))?;
+    let key_pem = text(&users, &format!("{name}.key"))?;
     anyhow::ensure!(key_pem.matches("PRIVATE KEY-----").count() == 2, "its key is incomplete");
     let url = serde_json::from_str::<serde_json::Value>(&json)?["location"].as_str().map(String::from);
     let url = url.filter(|url| is_account_url(url)).context("it has no usable URL")?;
@@ -132,7 +133,8 @@ mod tests {
         assert!(of(None).unwrap().is_none());
         let folder =
             volume.path().join("caddy/certificates/acme-v02.api.letsencrypt.org-directory").join(HOST);
-        let (chain, key) = (folder.join(format!("{HOST}.crt")), folder.join(format!("{HOST}.key")));
+        let chain = folder.join(format!("{HOST}.crt"));
+        let key = folder.join(format!("{HOST}.key"));
         fs::create_dir_all(&folder).unwrap();
         let issue = |name: &str| {
             let made = rcgen::generate_simple_self_signed(vec![name.to_owned()]).unwrap();

@@ -183,7 +183,8 @@ impl MailConfigs {
         }
         let place = format!("{host}-{}", &identity.fingerprint()[..16]);
         let dir = self.paths.service(name.as_str()).join("tls").join(place);
-        let (pem, key) = (dir.join("pem"), dir.join("key"));
+        let pem = dir.join("pem");
+        let key = dir.join("key");
         if !pem.exists() || !key.exists() {
             return Ok(None);
         }

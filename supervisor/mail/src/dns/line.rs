@@ -26,14 +26,13 @@ pub(super) async fn findings(
     record: Option<&ChecksRecord>,
 ) -> Vec<CheckFinding> {
     let gateway = parts.node.state().borrow().mail_gateway();
-    let (is_at_router, sends) =
-        (lookup::is_at_router(settings, gateway.as_ref()), gateway.as_ref().is_some_and(|it| it.sends));
+    let is_at_router = lookup::is_at_router(settings, gateway.as_ref());
+    let sends = gateway.as_ref().is_some_and(|it| it.sends);
     let through_gateway = async {
-        match sends {
-            true => {
-                Some(greeting::of_large_provider(resolver, SMTP_PORT, |at| greeting_through(parts, at)).await)
-            }
-            false => None,
+        if sends {
+            Some(greeting::of_large_provider(resolver, SMTP_PORT, |at| greeting_through(parts, at)).await)
+        } else {
+            None
         }
     };
     // Boxed: all of them together would not fit on a thread's stack.
@@ -77,7 +76,8 @@ async fn gateway_facts(
     arriving: Option<&mut AddressFacts>,
     [is_line_open, is_gateway_open]: [bool; 2],
 ) -> GatewayFacts {
-    let (receives, sends) = (gateway::receives(settings, Some(&gateway), resolver).await, gateway.sends);
+    let receives = gateway::receives(settings, Some(&gateway), resolver).await;
+    let sends = gateway.sends;
     let mut seen_from = Vantage::Home;
     if let Some(AddressFacts { address, incoming: Some(greeting), .. }) = arriving {
         if receives && (is_line_open || greeting.is_ok()) {
@@ -87,11 +87,10 @@ async fn gateway_facts(
             seen_from = if receives { Vantage::GatewayItself } else { Vantage::Outside };
         }
     }
-    let sender = match sends && !receives {
-        true => {
-            Some(ipv4(settings, resolver, &gateway::addresses(&gateway, resolver).await, None, false).await)
-        }
-        false => None,
+    let sender = if sends && !receives {
+        Some(ipv4(settings, resolver, &gateway::addresses(&gateway, resolver).await, None, false).await)
+    } else {
+        None
     };
     GatewayFacts { name: gateway.name, receives, sends, sender, seen_from }
 }

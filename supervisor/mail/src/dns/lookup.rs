@@ -42,7 +42,8 @@ pub(crate) async fn values(settings: &MailSpec, name: &str, kind: Kind) -> Resul
 
 /// The hosts in the MX records of all domains.
 pub(crate) async fn mx_hosts(settings: &MailSpec) -> Result<BTreeSet<String>, DnsError> {
-    let (resolver, mut hosts) = (resolver(settings).await?, BTreeSet::new());
+    let resolver = resolver(settings).await?;
+    let mut hosts = BTreeSet::new();
     for domain in domains(settings) {
         let values = published(&resolver, &domain, Kind::MX).await?;
         hosts.extend(values.iter().map(|value| mx_parts(value).1.to_owned()));

@@ -159,7 +159,8 @@ impl<'a> ServiceDns<'a> {
     /// Takes the inputs from a state that is proved to be the home's present one. A radiator that is cut off from the
     /// home may still reach the provider, and would write retired keys or former friends again.
     async fn catch_up(&mut self, scope: WriteScope) -> Result<(), CommandError> {
-        let (parts, number) = (self.parts, rand::random::<u64>());
+        let parts = self.parts;
+        let number = rand::random::<u64>();
         let addresses = self.inputs.addresses.clone();
         // The state remembers the number, which shows when this radiator has applied all that came before.
         let own = self.command(ChecksChange::Own { addresses: addresses.clone(), backup_hosts: Vec::new() });
@@ -189,7 +190,8 @@ impl<'a> ServiceDns<'a> {
 
     /// Records the addresses and friends' hosts, if they are new.
     pub(super) async fn note_own(&self) -> Result<(), CommandError> {
-        let (record, RecordInputs { addresses, backup_hosts, .. }) = (self.record(), self.inputs.clone());
+        let record = self.record();
+        let RecordInputs { addresses, backup_hosts, .. } = self.inputs.clone();
         let is_known = (addresses.is_empty() || addresses == record.addresses)
             && backup_hosts.iter().all(|host| record.own.contains(host));
         if is_known { Ok(()) } else { self.note(ChecksChange::Own { addresses, backup_hosts }).await }
@@ -321,7 +323,8 @@ impl<'a> ServiceDns<'a> {
         outcome: &mut ZonesOutcome,
     ) -> bool {
         outcome.records = self.plan(zones, records, scope == WriteScope::All { turn_mx: true }).await;
-        let (mut has_made_room, mut is_halted) = (false, false);
+        let mut has_made_room = false;
+        let mut is_halted = false;
         for planned in &mut outcome.records {
             let purpose = planned.record.purpose;
             let what = label(&planned.record);

@@ -49,9 +49,11 @@ fn duties(state: &State, me: NodeId) -> DnsDuties {
 }
 
 pub(crate) async fn run(parts: &MailParts) {
-    let (mut states, me) = (parts.node.state(), parts.node.id());
+    let mut states = parts.node.state();
+    let me = parts.node.id();
     let mut memories: BTreeMap<ServiceName, WriteMemory> = BTreeMap::new();
-    let (mut known, mut next) = (DnsDuties::new(), Instant::now());
+    let mut known = DnsDuties::new();
+    let mut next = Instant::now();
     let mut tended_ms = unix_ms();
     loop {
         let present = duties(&states.borrow_and_update(), me);
@@ -88,7 +90,8 @@ async fn tend(
 ) -> Result<(), CommandError> {
     let mut dns = ServiceDns::of(parts, service).await?;
     dns.note_own().await?;
-    let (record, now_ms) = (dns.record(), unix_ms());
+    let record = dns.record();
+    let now_ms = unix_ms();
     let is_check_due =
         may_check && record.is_due(now_ms, last_night_ms(now_ms, thermidor_host::time_zone::get()));
     let goal = |dns: &ServiceDns<'_>| Some((dns.settings.clone(), dns.inputs.clone()));

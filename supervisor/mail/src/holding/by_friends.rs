@@ -28,7 +28,8 @@ const PATIENCE: Duration = Duration::from_secs(15);
 const SILENT_TRIES: u32 = 30;
 
 pub(super) async fn run(parts: &MailParts) {
-    let (mut pace, mut troubles) = (OrderPace::default(), LastTroubles::new());
+    let mut pace = OrderPace::default();
+    let mut troubles = LastTroubles::new();
     loop {
         let (state, services) = next_turn(parts, TURN, |state, service, settings| {
             !concerned(state, service, settings).is_empty()
@@ -120,7 +121,8 @@ async fn ask(
     }
     let connection = connect_to_vault(&parts.node, friend).await?;
     let stream = TcpStream::connect(connection.local_address()).await?;
-    let (home, vault) = (connection.home.clone(), connection.vault.clone());
+    let home = connection.home.clone();
+    let vault = connection.vault.clone();
     let mut client = VaultClient::handshake(stream, home, vault, PATIENCE).await?;
     match client.ask_to_hold(request).await {
         Ok(offer) => Ok(holder_of(&request.order, &offer)),

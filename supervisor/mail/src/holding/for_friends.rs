@@ -15,7 +15,8 @@ use thermidor_model::{ServiceName, State};
 use tracing::{debug, info, warn};
 
 pub(super) async fn run(parts: &MailParts) {
-    let (mut pace, mut troubles) = (OrderPace::default(), LastTroubles::new());
+    let mut pace = OrderPace::default();
+    let mut troubles = LastTroubles::new();
     loop {
         let (state, services) =
             next_turn(parts, TURN, |_, _, settings| !settings.features.holds_for.is_empty()).await;

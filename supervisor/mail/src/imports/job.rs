@@ -44,7 +44,9 @@ pub async fn take_turns(parts: MailParts, service: ServiceName, ids: Vec<u32>) {
     let jobs = state.mail.get(&service).into_iter().flat_map(|records| records.imports.running());
     let mut imports = Vec::new();
     for job in jobs.filter(|job| ids.contains(&job.id)) {
-        let (parts, service, recorded) = (parts.clone(), service.clone(), job.progress.clone());
+        let parts = parts.clone();
+        let service = service.clone();
+        let recorded = job.progress.clone();
         imports.push(RunningImport {
             parts,
             service,
@@ -73,7 +75,8 @@ impl RunningImport {
     /// Returns whether the import has ended.
     async fn turn(&mut self) -> bool {
         let address = self.container().await;
-        let (began_ms, mut pause) = (unix_ms(), ROUND_EVERY);
+        let began_ms = unix_ms();
+        let mut pause = ROUND_EVERY;
         if !self.state().mail_account_names(&self.service).contains(&self.job.account) {
             self.due = Instant::now() + pause;
             return self
@@ -122,7 +125,9 @@ impl RunningImport {
     async fn round(&mut self, address: SocketAddr) -> anyhow::Result<()> {
         until_admitted(&self.parts, &self.service, ImportClient::Host).await?;
         let (password, access) = {
-            let (node, state, name) = (&self.parts.node, self.state(), import_secret(self.job.id));
+            let node = &self.parts.node;
+            let state = self.state();
+            let name = import_secret(self.job.id);
             let sealed = state.secrets.get(&name).context("its password was deleted: start it again")?;
             let access = logins::access(node, &state, &self.service, &self.job.account, address)?;
             (home_keys::open(node, &name, sealed)?, access)
@@ -139,7 +144,8 @@ impl RunningImport {
         else {
             return Ok(());
         };
-        let (mut recorded_at, before) = (Instant::now(), self.job.progress.counts.dealt_with());
+        let mut recorded_at = Instant::now();
+        let before = self.job.progress.counts.dealt_with();
         if self.job.progress.rounds == 0 {
             self.record().await;
         }

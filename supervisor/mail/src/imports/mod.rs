@@ -45,7 +45,8 @@ fn wanted(state: &State, me: NodeId) -> BTreeSet<AccountImports> {
 
 pub(super) async fn run(parts: &MailParts) {
     let mut states = parts.node.state();
-    let (mut tasks, mut running) = (JoinSet::new(), BTreeMap::<AccountImports, AbortHandle>::new());
+    let mut tasks = JoinSet::new();
+    let mut running = BTreeMap::<AccountImports, AbortHandle>::new();
     loop {
         let wanted = wanted(&states.borrow_and_update(), parts.node.id());
         running.retain(|imports, task| {

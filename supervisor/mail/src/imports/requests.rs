@@ -26,7 +26,8 @@ pub async fn answer(
     service: ServiceName,
     ask: ImportsRequest,
 ) -> Result<EncodedAnswer, CommandError> {
-    let (node, service) = (&parts.node, &service);
+    let node = &parts.node;
+    let service = &service;
     let state = node.state().borrow();
     let Some(settings) = state.mail_settings(service) else {
         return Err(CommandError::new(format!("{service} is not a service with the recipe `mail`"))

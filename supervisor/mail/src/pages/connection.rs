@@ -30,7 +30,8 @@ pub(super) async fn take_form<F: Future<Output = AnswerPage>>(
     mut stream: UnixStream,
     answer: impl Fn(PostedForm) -> F,
 ) -> io::Result<()> {
-    let (arrived, answered) = (Notify::new(), Notify::new());
+    let arrived = Notify::new();
+    let answered = Notify::new();
     let service = service_fn(|request| async {
         let form = PostedForm::read(request).await;
         arrived.notify_one();

@@ -25,7 +25,8 @@ const FORMS_MAX: usize = 8;
 const AGAIN: Duration = Duration::from_secs(10);
 
 pub(super) async fn run(parts: &MailParts) {
-    let (mut applied, me) = (parts.node.state(), parts.node.id());
+    let mut applied = parts.node.state();
+    let me = parts.node.id();
     loop {
         let waiting = applied.wait_for(|state| server_here(state, me).is_some());
         let found = waiting.await.map(|state| server_here(&state, me).cloned());

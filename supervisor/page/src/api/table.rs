@@ -211,7 +211,8 @@ async fn explanation(call: Call) -> Answered {
 
 async fn logs(call: Call) -> Answered {
     const PLAIN: &str = "text/plain; charset=utf-8";
-    let (service, tail) = (call.name::<ServiceName>()?, call.optional::<u16>("tail")?.unwrap_or(100).into());
+    let service = call.name::<ServiceName>()?;
+    let tail = call.optional::<u16>("tail")?.unwrap_or(100).into();
     let is_followed =
         call.values.get("follow").is_some_and(String::is_empty) || call.optional("follow")? == Some(true);
     let view = call.visit.daemon.ask(View).await?;

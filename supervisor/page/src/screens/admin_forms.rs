@@ -24,7 +24,8 @@ pub(super) fn new_account(scene: &Scene<'_>, service: &ServiceName) -> Html {
 }
 
 pub(super) fn backup_place(scene: &Scene<'_>) -> Html {
-    let (services, places) = (&scene.view.services_with_data, &scene.view.backup_places);
+    let services = &scene.view.services_with_data;
+    let places = &scene.view.backup_places;
     let Some((service, place)) = services.first().zip(places.first()) else { return html! {} };
     let deed = Deed::AddBackup { service: service.clone(), place: place.clone() };
     html! {

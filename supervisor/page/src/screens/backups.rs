@@ -12,7 +12,8 @@ use thermidor_model::backup_days::DAYS_SHOWN;
 use thermidor_model::{ProblemCode, ProblemSubject};
 
 fn bars(days: [Option<bool>; DAYS_SHOWN]) -> Html {
-    let (known, made) = (days.iter().flatten().count(), days.iter().flatten().filter(|it| **it).count());
+    let known = days.iter().flatten().count();
+    let made = days.iter().flatten().filter(|it| **it).count();
     html! {
         @if known > 0 {
             span.days role="img" aria-label={ "Days with a backup: " (made) " of " (known) } {

@@ -47,7 +47,8 @@ impl Plot {
         let known = Vec::from_iter(
             points.iter().filter_map(|point| Some((point.at_ms, self.place(point, value(point)?)))),
         );
-        let (mut line, mut area) = (String::new(), String::new());
+        let mut line = String::new();
+        let mut area = String::new();
         for run in known.chunk_by(|(before_ms, _), (at_ms, _)| at_ms - before_ms <= self.step_ms) {
             let places = Vec::from_iter(run.iter().map(|(_, (x, y))| format!("{x:.0} {y:.0}"))).join(" ");
             // A single point shows by its round ends.
@@ -139,7 +140,8 @@ pub(super) fn history(points: &[HistoryPoint], span: ChartSpan, scene: &Scene<'_
 
 /// The share of the present heat that services and jobs use. The history does not tell them from an idle machine.
 fn useful_share(home: &HomeStatus) -> Option<f64> {
-    let (mut useful_w, mut all_w) = (0.0_f64, 0.0_f64);
+    let mut useful_w = 0.0_f64;
+    let mut all_w = 0.0_f64;
     for line in home.radiators.iter().filter(|line| !is_unreachable(line)) {
         let Some(given) = line.heat.as_ref().map(|heat| heat.given) else { continue };
         let here = home.services.iter().filter(|service| service.active.as_ref() == Some(&line.name));
@@ -153,20 +155,23 @@ fn useful_share(home: &HomeStatus) -> Option<f64> {
 
 /// The heat of all radiators since midnight; nothing before the first reading.
 pub(super) fn today(scene: &Scene<'_>) -> Html {
-    let (locale, now_ms) = (scene.locale, scene.view.now_ms);
-    let (midnight_ms, mut hours_wh) = (locale.midnight_before(now_ms), [[0.0; 4]; 24]);
+    let locale = scene.locale;
+    let now_ms = scene.view.now_ms;
+    let midnight_ms = locale.midnight_before(now_ms);
+    let mut hours_wh = [[0.0; 4]; 24];
     // The first point after a gap may stand for only a few seconds of its step.
     let pairs = scene.extras.last_day.values().flat_map(|points| points.windows(2));
     let whole = pairs.filter(|pair| pair[1].at_ms - pair[0].at_ms <= STEP_MS).map(|pair| &pair[1]);
     for point in whole.filter(|point| (midnight_ms..now_ms).contains(&point.at_ms)) {
-        let (given, hours) = (point.given_w, STEP_MS.min(now_ms - point.at_ms) as f64 / HOUR_MS as f64);
+        let given = point.given_w;
+        let hours = STEP_MS.min(now_ms - point.at_ms) as f64 / HOUR_MS as f64;
         let sums = hours_wh[locale.local(point.at_ms).hour() as usize].iter_mut();
         sums.zip([given.services, given.useful_work, given.plain_load, given.element])
             .for_each(|(sum, w)| *sum += w * hours);
     }
     let class_wh: [f64; 4] = std::array::from_fn(|class| hours_wh.iter().map(|hour| hour[class]).sum());
-    let (all_wh, most_wh) =
-        (class_wh.iter().sum::<f64>(), hours_wh.iter().map(|hour| hour.iter().sum()).fold(0.0, f64::max));
+    let all_wh = class_wh.iter().sum::<f64>();
+    let most_wh = hours_wh.iter().map(|hour| hour.iter().sum()).fold(0.0, f64::max);
     if all_wh <= 0.0 || !scene.home.heats {
         return html! {};
     }

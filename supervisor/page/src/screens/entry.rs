@@ -117,7 +117,8 @@ pub fn trust(site: &SiteFacts, locale: &Locale) -> Html {
 }
 
 pub(super) fn me(scene: &Scene<'_>) -> Html {
-    let (viewer, locale) = (&scene.view.viewer, scene.locale);
+    let viewer = &scene.view.viewer;
+    let locale = scene.locale;
     let role = match viewer.role {
         PageRole::Family => scene.say(Word::FamilyRole).to_owned(),
         PageRole::Read => scene.say(Word::ReadRole).to_owned(),

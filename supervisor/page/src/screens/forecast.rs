@@ -67,9 +67,10 @@ fn outlook(heat: &HeatReport, given_w: f64, now_c: f64, target_c: f64) -> Option
     let loss_w_per_k = heat.loss_w_per_k.filter(|loss| *loss > 0.0)?;
     let most_c = heat.outdoor_c? + given_w / loss_w_per_k;
     let constant_s = 1000.0 * heat.capacity_kj_per_k? / loss_w_per_k;
-    Some(match most_c > target_c {
-        true => Outlook::WarmIn(constant_s * ((most_c - now_c) / (most_c - target_c)).ln()),
-        false => Outlook::Reaches(most_c),
+    Some(if most_c > target_c {
+        Outlook::WarmIn(constant_s * ((most_c - now_c) / (most_c - target_c)).ln())
+    } else {
+        Outlook::Reaches(most_c)
     })
 }
 

@@ -76,7 +76,8 @@ fn brand(home: &str) -> Html {
 
 /// With `site` the script keeps the screen up to date.
 pub(super) fn header(view: &HomeView, section: Word, site: Option<&SiteFacts>, locale: &Locale) -> Html {
-    let (viewer, has_mail) = (&view.viewer, view.apps.values().any(|app| app.kind == AppKind::Mail));
+    let viewer = &view.viewer;
+    let has_mail = view.apps.values().any(|app| app.kind == AppKind::Mail);
     let is_admin = viewer.has(Right::Manage);
     let places = [
         ("/", "home", Word::Home, true),

@@ -64,7 +64,8 @@ pub(super) fn may_set(scene: &Scene<'_>, line: &RadiatorLine) -> bool {
 
 /// `None` if nothing there could follow a target.
 pub(super) fn setting(scene: &Scene<'_>, line: &RadiatorLine) -> Option<Setting> {
-    let (view, is_tank) = (scene.view, line.heats == RadiatorUse::Water);
+    let view = scene.view;
+    let is_tank = line.heats == RadiatorUse::Water;
     let plan = view.rooms.get(&line.name).filter(|plan| plan.has_sensor && line.has_filler == Some(true))?;
     let minute = minute_of_week(scene.locale.local(view.now_ms).datetime());
     let celsius = plan.held_c.or(plan.comfort.as_ref().map(|comfort| comfort.target_at(minute)))?;
@@ -93,7 +94,8 @@ pub(super) fn setting(scene: &Scene<'_>, line: &RadiatorLine) -> Option<Setting>
 }
 
 fn stepper(scene: &Scene<'_>, line: &RadiatorLine, setting: &Setting) -> Html {
-    let (locale, (lowest, highest)) = (scene.locale, setting.range_c);
+    let locale = scene.locale;
+    let (lowest, highest) = setting.range_c;
     if let Some(mode) = setting.overruled_by {
         return html! { p.step.fixed { b { (line.target_c.map(|c| locale.degrees(c)).unwrap_or_default()) } small { (scene.say(mode)) } } };
     }
@@ -163,9 +165,12 @@ fn words(
 }
 
 pub(super) fn room(scene: &Scene<'_>, line: &RadiatorLine) -> Html {
-    let (locale, plan) = (scene.locale, scene.view.rooms.get(&line.name));
+    let locale = scene.locale;
+    let plan = scene.view.rooms.get(&line.name);
     let day = scene.extras.last_day.get(&line.name).map_or(&[][..], Vec::as_slice);
-    let (heat_w, is_tank, setting) = (heat_w(line), line.heats == RadiatorUse::Water, setting(scene, line));
+    let heat_w = heat_w(line);
+    let is_tank = line.heats == RadiatorUse::Water;
+    let setting = setting(scene, line);
     let most_w = line.declared_w.unwrap_or(100.0) + plan.map_or(0.0, |plan| plan.element_w);
     let shown_w = heat_w.filter(|_| scene.home.heats);
     let fins = (FINS as f64 * shown_w.unwrap_or(0.0) / most_w).ceil().clamp(0.0, FINS as f64) as usize;
@@ -275,7 +280,8 @@ pub(super) fn from_outside() -> Html {
 }
 
 pub(super) fn house(scene: &Scene<'_>) -> Html {
-    let (locale, radiators) = (scene.locale, &scene.home.radiators);
+    let locale = scene.locale;
+    let radiators = &scene.home.radiators;
     let rooms = Vec::from_iter(radiators.iter().filter(|line| line.heats != RadiatorUse::Witness));
     let heats_w = Vec::from_iter(rooms.iter().filter_map(|line| heat_w(line)));
     let outdoor_c = radiators.iter().find_map(|line| line.heat.as_ref()?.outdoor_c);

@@ -109,7 +109,8 @@ impl Locale {
 
     /// With as much of the date as it takes.
     pub(super) fn moment(&self, at_ms: UnixMs, now_ms: UnixMs) -> String {
-        let (at, apart_ms) = (self.local(at_ms), at_ms.abs_diff(now_ms));
+        let at = self.local(at_ms);
+        let apart_ms = at_ms.abs_diff(now_ms);
         match apart_ms / DAY_MS {
             _ if at.date() == self.local(now_ms).date() || (at_ms > now_ms && apart_ms < DAY_MS / 2) => {
                 self.clock(at_ms)

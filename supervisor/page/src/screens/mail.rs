@@ -49,7 +49,8 @@ fn space(scene: &Scene<'_>, account: &AccountLine) -> Option<String> {
 }
 
 fn set_up(scene: &Scene<'_>, mailbox: &MailboxView) -> Html {
-    let (locale, own) = (scene.locale, mailbox.own.as_ref());
+    let locale = scene.locale;
+    let own = mailbox.own.as_ref();
     let row = |word, value: Html| html! { div { dt { (scene.say(word)) } dd { (value) } } };
     html! {
         section.card #{ "set-up-" (mailbox.service) } {

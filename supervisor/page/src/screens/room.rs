@@ -58,7 +58,8 @@ pub(super) fn screen(scene: &Scene<'_>, name: &RadiatorName, span: ChartSpan) ->
 }
 
 fn change(scene: &Scene<'_>, name: &RadiatorName, line: &RadiatorLine, setting: &Setting) -> Html {
-    let (locale, (lowest, highest)) = (scene.locale, setting.range_c);
+    let locale = scene.locale;
+    let (lowest, highest) = setting.range_c;
     html! {
         section #change .card {
             h2 { (scene.say(Word::ChangeFor)) }
@@ -149,7 +150,8 @@ fn how_to_add_a_sensor(name: &RadiatorName, has_broker: bool) -> Html {
 }
 
 fn radiator(scene: &Scene<'_>, name: &RadiatorName, line: &RadiatorLine) -> Html {
-    let (heat, radiator) = (line.heat.as_ref(), || name.clone());
+    let heat = line.heat.as_ref();
+    let radiator = || name.clone();
     let watts = |watts: Option<f64>| watts.map(|watts| format!("{watts:.0} W"));
     let measured = |is: bool| if is { "measured" } else { "estimated" };
     let element_w = scene.view.rooms.get(&line.name).map(|plan| plan.element_w).filter(|watts| *watts > 0.0);

@@ -45,7 +45,8 @@ fn period(view: &HomeView, row: usize, span: Option<&ComfortSpan>, locale: &Loca
 }
 
 pub fn page(view: &HomeView, name: &str, comfort: &ComfortSpec, locale: &Locale) -> Html {
-    let (title, count) = (title(view, name), comfort.schedule.len());
+    let title = title(view, name);
+    let count = comfort.schedule.len();
     let content = html! {
         form.narrow method="post" action={ "/rooms/" (name) "/schedule#schedule" } {
             h1 { (title) }

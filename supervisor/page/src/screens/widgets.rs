@@ -104,7 +104,8 @@ pub(super) fn copyable(text: &str, locale: &Locale) -> Html {
 
 pub(super) fn qr_code(text: &str, locale: &Locale) -> Html {
     let Ok(code) = QrCode::new(text) else { return html! {} };
-    let (width, colors) = (code.width(), code.to_colors());
+    let width = code.width();
+    let colors = code.to_colors();
     let dark = colors.iter().enumerate().filter(|(_, color)| **color == Color::Dark);
     let path: String =
         dark.map(|(at, _)| format!("M{} {}h1v1h-1z", at % width + 4, at / width + 4)).collect();

@@ -64,7 +64,8 @@ fn unescaped(text: &str) -> String {
 
 /// What a person reads or hears, piece by piece, but for commands and what is marked as another language.
 fn texts(html: &str, language: Language) -> Vec<String> {
-    let (mut found, mut open) = (Vec::new(), Vec::new());
+    let mut found = Vec::new();
+    let mut open = Vec::new();
     for (tag, text) in html.split('<').skip(2).map(|piece| piece.split_once('>').unwrap()) {
         let own = between(tag, " lang=\"", "\"").next().map(|code| code == language.code());
         let is_read = own.or(open.last().copied()).unwrap_or(true) && tag != "code";
@@ -412,7 +413,8 @@ fn a_waiting_restore_names_its_mailbox_and_its_disk_and_can_be_cancelled() {
 #[test]
 fn the_admin_chooses_the_data_of_a_held_service() {
     let mut home = states::all().into_iter().find(|home| home.name == "lived-in").unwrap();
-    let (service, snapshot) = (thermidor_model::testing::mail(), "0123abcd".to_owned());
+    let service = thermidor_model::testing::mail();
+    let snapshot = "0123abcd".to_owned();
     let backup = RestoreSource {
         friend: "usb".parse().unwrap(),
         snapshot: snapshot.clone(),

@@ -290,8 +290,8 @@ impl StoredHome {
     }
 
     fn curve(&self, radiator: &str, span: ChartSpan, locale: &Locale) -> Vec<HistoryPoint> {
-        let (times, comfort) =
-            (span.times(NOW_MS, locale), self.view.rooms.get(radiator).and_then(|it| it.comfort.as_ref()));
+        let times = span.times(NOW_MS, locale);
+        let comfort = self.view.rooms.get(radiator).and_then(|it| it.comfort.as_ref());
         let Some(comfort) = comfort else { return Vec::new() };
         let line = self.view.status.radiators.iter().find(|line| line.name == radiator);
         let end_ms = NOW_MS - line.and_then(|line| line.silent_ms).unwrap_or(0);
@@ -404,7 +404,8 @@ impl StoredHome {
 
     /// The HTML of each page that this role may see, by a name that is its path where it has one. `None` is a visitor.
     pub fn pages(&self, role: Option<PageRole>, language: Language) -> BTreeMap<String, String> {
-        let (site, locale) = (self.site(), Locale { language, zone: TimeZone::UTC });
+        let site = self.site();
+        let locale = Locale { language, zone: TimeZone::UTC };
         let error = CommandError::new(self.text("there is no such page")).into();
         let Some(role) = role else {
             let pages = [

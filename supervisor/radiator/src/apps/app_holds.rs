@@ -48,7 +48,8 @@ impl AppHolds {
 
     /// Releases this member's holds that no command uses, those of an earlier daemon too.
     pub async fn run(self) {
-        let (mut states, mut in_use) = (self.node.state(), self.in_use.subscribe());
+        let mut states = self.node.state();
+        let mut in_use = self.in_use.subscribe();
         loop {
             let mut unused = states.borrow_and_update().overrides.holds.clone();
             let used = in_use.borrow_and_update().clone();

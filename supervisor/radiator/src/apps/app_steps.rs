@@ -91,7 +91,8 @@ pub async fn start(containers: &Containers, service: &ServiceName, epoch: u64) -
 
 /// The end of an import lets an app start and gives it its subnets at once, so the last list may be of the former plan.
 async fn is_outdated(containers: &Containers, plan: &AppPlan) -> bool {
-    let (service, hash) = (&plan.service, plan.hash());
+    let service = &plan.service;
+    let hash = plan.hash();
     if containers.shared.lock().containers.get(service).is_none_or(|seen| seen.found.plan_hash == hash) {
         return false;
     }
@@ -250,7 +251,8 @@ pub async fn prepare_shared_folders(containers: &Containers, app: &ServiceName) 
 /// To be asked last before a container starts, and after the start was noted: then either this sees that a folder has
 /// closed, or the folder sees its user.
 pub fn shared_folders_are_open(containers: &Containers, app: &ServiceName) -> bool {
-    let (state, found) = (containers.node.state().borrow(), containers.shared.lock());
+    let state = containers.node.state().borrow();
+    let found = containers.shared.lock();
     let mut folders = found.containers.get(app).into_iter().flat_map(|seen| &seen.found.folders);
     folders.all(|folder| found.is_folder_open(&state, containers.node.id(), folder))
 }

@@ -305,7 +305,8 @@ mod tests {
 
     #[tokio::test(flavor = "multi_thread")]
     async fn a_service_is_exported_from_a_current_copy_also_after_its_removal() {
-        let (home, notes) = (SmallHome::new().await, ServiceName::new("notes").unwrap());
+        let home = SmallHome::new().await;
+        let notes = ServiceName::new("notes").unwrap();
         let contexts = BuildContexts::new(home.node.clone(), &home.paths);
         let specs = ContainerSpecs::new(
             home.node.clone(),
@@ -314,7 +315,8 @@ mod tests {
             Arc::new(|_, _, _, _| Ok(())),
         );
         home.apply(declare(&home.state(), parsed(NOTES))).await;
-        let (mut state, me) = (State::clone(&home.state()), home.node.id());
+        let mut state = State::clone(&home.state());
+        let me = home.node.id();
         for (holder, driver, why) in [
             (me + 1, VolumeDriver::Replicated, "no up-to-date copy"),
             (me, VolumeDriver::Local, "stop notes"),
@@ -340,7 +342,8 @@ mod tests {
             MountSource::Volume { at: "text/".into(), seed: true }
         );
 
-        let (mut stopping, mut leaving) = (state.clone(), state.clone());
+        let mut stopping = state.clone();
+        let mut leaving = state.clone();
         stopping.overrides.stopped.insert(notes.clone());
         leaving.declared.as_mut().unwrap().spec = parsed("");
         for mut ending in [stopping, leaving] {

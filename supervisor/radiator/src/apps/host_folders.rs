@@ -51,7 +51,8 @@ async fn follow(
     with_known: bool,
     mounts: &mut MountWatch,
 ) -> Looks {
-    let (node, folders) = (containers.node.id(), state.host_folders_of(app));
+    let node = containers.node.id();
+    let folders = state.host_folders_of(app);
     let is_active = state.is_active_on(app, node);
     let has_unknown = folders.values().any(Option::is_none);
     let is_due = has_unknown || (is_active && with_known && !folders.is_empty());
@@ -102,7 +103,8 @@ async fn follow(
 fn runs_as_declared(containers: &Containers, app: &ServiceName) -> bool {
     let plans = containers.specs.app_plans();
     let Some(Ok(plan)) = plans.get(app) else { return false };
-    let (hash, observed) = (plan.hash(), containers.shared.lock());
+    let hash = plan.hash();
+    let observed = containers.shared.lock();
     observed.containers.get(app).is_some_and(|seen| seen.found.running && seen.found.plan_hash == hash)
 }
 
@@ -118,7 +120,8 @@ pub async fn accept(containers: &Containers, app: ServiceName) -> Result<Vec<Str
     if !state.services.contains_key(&app) {
         return Err(CommandError::from(state.unknown_service(&app)));
     }
-    let (folders, here) = (state.host_folders_of(&app), state.name_of(node.id()));
+    let folders = state.host_folders_of(&app);
+    let here = state.name_of(node.id());
     if folders.is_empty() {
         return Err(CommandError::new(format!("{app} has no folders under `host:` in home.yaml")));
     }
@@ -142,7 +145,8 @@ pub async fn accept(containers: &Containers, app: ServiceName) -> Result<Vec<Str
         let disk =
             look.mount.as_ref().map_or_else(|| "the system's disk".into(), |at| format!("the mount {at}"));
         sentences.push(format!("{app} now accepts {path} as it is on {here}: {files}, on {disk}."));
-        let (now, accepted_on) = (KnownFolder::accepted(&look, node.id()), Some(node.id()));
+        let now = KnownFolder::accepted(&look, node.id());
+        let accepted_on = Some(node.id());
         propose_command(node, Command::NoteHostFolder { app: app.clone(), path, was, now, accepted_on })
             .await?;
     }

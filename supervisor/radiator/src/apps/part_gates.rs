@@ -26,10 +26,13 @@ pub fn close(containers: &Containers, service: &ServiceName, part: &PartName) {
     if app.parts.len() == 1 && neighbours.is_empty() {
         return;
     }
-    let (containers, gate, turn) = (containers.clone(), (service.clone(), part.clone()), rand::random());
+    let containers = containers.clone();
+    let gate = (service.clone(), part.clone());
+    let turn = rand::random();
     containers.shared.lock().services.edit(service).closed_gates.insert(part.clone(), turn);
     tokio::spawn(async move {
-        let ((service, part), mut awaited) = (&gate, BTreeMap::new());
+        let (service, part) = &gate;
+        let mut awaited = BTreeMap::new();
         let waiting = async {
             awaited = awaited_ports(&containers, service, &app, Some(part.as_str())).await;
             loop {

@@ -81,7 +81,8 @@ fn wanted(containers: &Containers, app: &ServiceName, part: &str) -> Option<(Str
 
 async fn test_while_wanted(containers: Containers, app: ServiceName, part: PartName) {
     let Some(start) = wanted(&containers, &app, &part) else { return };
-    let (began, mut passes_since) = (Instant::now(), None);
+    let began = Instant::now();
+    let mut passes_since = None;
     let mut tell_at = began + TELL_AFTER;
     while wanted(&containers, &app, &part).as_ref() == Some(&start) {
         let answer = match containers.engine.test_part_health(&app, &part).await {

@@ -27,7 +27,10 @@ pub(super) fn held_until_ms(app: &AppSpec, job: &str) -> u64 {
 /// Ends the hold of a skipped job, if it has one, as soon as its servers are ready.
 pub(super) fn release_when_ready(containers: &Containers, service: &ServiceName, app: &AppSpec, job: &str) {
     let Some(epoch) = held_in(containers, service, job) else { return };
-    let (containers, service, app, job) = (containers.clone(), service.clone(), app.clone(), job.to_owned());
+    let containers = containers.clone();
+    let service = service.clone();
+    let app = app.clone();
+    let job = job.to_owned();
     tokio::spawn(async move {
         let ports = awaited_ports(&containers, &service, &app, None).await;
         for server in app.servers_awaited_through(&job) {

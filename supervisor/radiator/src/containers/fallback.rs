@@ -34,8 +34,10 @@ pub(super) async fn run(containers: Containers) {
     let mut watched = WatchedContainers::new();
     loop {
         changes.borrow_and_update();
-        let (plans, state) = (containers.specs.plans(), containers.node.state().borrow());
-        let (mut problems, mut every) = (Vec::new(), IDLE_EVERY);
+        let plans = containers.specs.plans();
+        let state = containers.node.state().borrow();
+        let mut problems = Vec::new();
+        let mut every = IDLE_EVERY;
         for (service, plan) in plans.iter() {
             let Ok(plan) = plan else { continue };
             let Some(trial) = containers.trial_of(plan) else { continue };
@@ -64,7 +66,8 @@ fn wanted_image(state: &State, plan: &ContainerSpec) -> ImageSource {
 impl Containers {
     /// Notes the image of a container that an upgrade is about to replace.
     pub(super) async fn remember_previous_image(&self, plan: &ContainerSpec) -> Result<(), EngineError> {
-        let (service, state) = (&plan.service, self.node.state().borrow());
+        let service = &plan.service;
+        let state = self.node.state().borrow();
         let recipe = state.declared_service(service).and_then(|spec| spec.recipe.as_ref());
         if !matches!(recipe, Some(RecipeSpec::Mail(_) | RecipeSpec::Web(_))) {
             return Ok(());
@@ -88,7 +91,8 @@ impl Containers {
 
     /// Says so if the previous image runs in place of the new one.
     pub(super) fn image_problem(&self, plan: &ContainerSpec) -> Option<Problem> {
-        let (service, state) = (&plan.service, self.node.state().borrow());
+        let service = &plan.service;
+        let state = self.node.state().borrow();
         let trial = self.trial_of(plan)?;
         let why = trial.why_rejected(&wanted_image(&state, plan))?;
         let text = format!("{service} is back on its previous image, because the new one failed ({why})");
@@ -101,7 +105,8 @@ impl Containers {
     }
 
     async fn store_trial(&self, service: &ServiceName, trial: Option<ImageTrial>) {
-        let (specs, service) = (self.specs.clone(), service.clone());
+        let specs = self.specs.clone();
+        let service = service.clone();
         blocking(move || specs.set_image_trial(&service, trial)).await;
     }
 
@@ -131,7 +136,8 @@ impl Containers {
         trial: ImageTrial,
         watched: &mut WatchedContainers,
     ) -> Result<(), EngineError> {
-        let (service, wanted) = (&plan.service, wanted_image(state, plan));
+        let service = &plan.service;
+        let wanted = wanted_image(state, plan);
         // An update judges its own image.
         if state.is_between_versions(service) {
             return Ok(());
@@ -169,7 +175,9 @@ impl Containers {
         version: &str,
         watched: &mut WatchedContainers,
     ) -> Option<(TrialFinding, Instant)> {
-        let (service, hash, now) = (&plan.service, plan.hash(), Instant::now());
+        let service = &plan.service;
+        let hash = plan.hash();
+        let now = Instant::now();
         let mut observed = self.shared.lock();
         let found = &observed.containers.get(service)?.found;
         if observed.engine_trouble.is_some() || found.plan_hash != hash || found.image_version != version {

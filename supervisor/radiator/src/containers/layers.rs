@@ -38,7 +38,8 @@ pub(super) async fn note_runs(containers: Containers) {
     let mut changes = containers.shared.containers_changed.subscribe();
     loop {
         changes.mark_unchanged();
-        let (state, node) = (containers.node.state().borrow(), containers.node.id());
+        let state = containers.node.state().borrow();
+        let node = containers.node.id();
         // A daemon that has just started may not know its home yet.
         let mut is_done = state.spec().is_some();
         for found in listed(&containers) {
@@ -123,7 +124,8 @@ async fn check_if_due(
     let Some(spec) = state.declared_service(service).filter(|spec| spec.recipe.is_none()) else { return };
     let runs = started(found).into_iter().map(|it| (it.id.clone(), it.started_at.clone(), it.running));
     let subject = CheckSubject { runs: runs.collect(), disposable: spec.disposable.clone() };
-    let (began, last) = (Instant::now(), checks.get(service));
+    let began = Instant::now();
+    let last = checks.get(service);
     if last.is_some_and(|last| last.subject == subject && last.next.is_none_or(|next| began < next)) {
         return;
     }

@@ -68,7 +68,8 @@ impl Containers {
 
     /// Kills what the guard would kill for a service.
     pub async fn kill_registered(&self, service: &ServiceName) -> anyhow::Result<()> {
-        let (run_dir, name) = (self.paths.run.clone(), service.clone());
+        let run_dir = self.paths.run.clone();
+        let name = service.clone();
         let ended = tokio::task::spawn_blocking(move || {
             let registry = FenceRegistry::read(&run_dir)?;
             let registered = registry.services.get(&name);

@@ -38,7 +38,9 @@ const ENGINE_CHECK_INTERVAL: Duration = Duration::from_secs(20);
 fn disk_trouble(space: DiskSpace, data: &Path, reserve_missing: u64, rate: &mut FillRate) -> Option<Problem> {
     let filling = rate.warning(space, Instant::now());
     let mib = |bytes: u64| bytes >> 20;
-    let (free, size, data) = (mib(space.free), mib(space.size), data.display());
+    let free = mib(space.free);
+    let size = mib(space.size);
+    let data = data.display();
     if space.free < NOTHING_BYTES || reserve_missing > 0 {
         let hint = format!(
             "free some space on this disk, but delete nothing in {data}: it holds the home's data. Services that stopped \
@@ -79,11 +81,13 @@ fn full(text: String) -> Problem {
 
 /// Checks for as long as the daemon lives.
 pub async fn run(node: Node, paths: Paths, shared: SharedObserved) {
-    let (mut disk_rate, volume_rates) =
-        (FillRate::default(), std::sync::Arc::<parking_lot::Mutex<BTreeMap<_, _>>>::default());
+    let mut disk_rate = FillRate::default();
+    let volume_rates = std::sync::Arc::<parking_lot::Mutex<BTreeMap<_, _>>>::default();
     loop {
         let state = node.state().borrow();
-        let (on_disk, of, reserve) = (paths.clone(), state.clone(), node.reserve().clone());
+        let on_disk = paths.clone();
+        let of = state.clone();
+        let reserve = node.reserve().clone();
         let looking = tokio::task::spawn_blocking(move || {
             // An image that can't be read is no room for anything; the new replica logs why.
             let reusable = former_images::reusable_bytes(&on_disk, &of).unwrap_or_default();
@@ -98,7 +102,9 @@ pub async fn run(node: Node, paths: Paths, shared: SharedObserved) {
         tell(&shared, trouble);
         shared.lock().disk = space;
         shared.lock().reusable_bytes = reusable;
-        let (me, paths, rates) = (node.id(), paths.clone(), volume_rates.clone());
+        let me = node.id();
+        let paths = paths.clone();
+        let rates = volume_rates.clone();
         let serves = served_by(&state, me).next().is_some() || apps_here(&state, me).next().is_some();
         let of_volumes = move || {
             [
@@ -110,10 +116,8 @@ pub async fn run(node: Node, paths: Paths, shared: SharedObserved) {
         };
         // A look into a paused volume would wait until the pause ends.
         if !shared.lock().has_paused_lease() {
-            let troubles = match serves {
-                true => tokio::task::spawn_blocking(of_volumes).await,
-                false => Ok(Vec::new()),
-            };
+            let troubles =
+                if serves { tokio::task::spawn_blocking(of_volumes).await } else { Ok(Vec::new()) };
             match troubles {
                 Ok(troubles) => shared.lock().full_volumes = troubles,
                 Err(e) => tracing::warn!("can't read the free space of the volumes: {e}"),
@@ -199,7 +203,8 @@ pub async fn watch_engine_disk(containers: Containers) {
             folders =
                 asked.inspect_err(|e| debug!("the engine's folders are unknown: {e}")).unwrap_or_default();
         }
-        let (of_engine, data) = (folders.clone(), containers.paths.data.clone());
+        let of_engine = folders.clone();
+        let data = containers.paths.data.clone();
         let problem = blocking(move || engine_disk_nearly_full(&of_engine, &data)).await;
         containers.shared.lock().set_problems(ProblemCode::EngineDiskFull, Vec::from_iter(problem));
         tick(ENGINE_CHECK_INTERVAL).await;
@@ -211,7 +216,8 @@ fn engine_disk_nearly_full(folders: &[PathBuf], data: &Path) -> Option<Problem> 
     let apart = folders.iter().filter(|folder| device(folder) != device(data));
     let mut spaces = apart.filter_map(|folder| Some((folder, DiskSpace::of(folder).ok()?)));
     let (folder, space) = spaces.find(|(_, space)| space.is_nearly_full())?;
-    let (free, folder) = (space.free >> 20, folder.display());
+    let free = space.free >> 20;
+    let folder = folder.display();
     let text = format!("the container engine's disk is nearly full: {free} MiB are free under {folder}");
 
     let problem = Problem::new(ProblemCode::EngineDiskFull, text);
@@ -283,7 +289,8 @@ mod tests {
 
     #[test]
     fn a_small_disk_of_the_engine_is_reported_unless_the_homes_data_are_on_it_too() {
-        let (data, disk) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+        let data = tempfile::tempdir().unwrap();
+        let disk = tempfile::tempdir().unwrap();
         let mounted =
             Command::new("mount").args(["-t", "tmpfs", "-o", "size=8m", "none"]).arg(disk.path()).status();
         assert!(mounted.unwrap().success());

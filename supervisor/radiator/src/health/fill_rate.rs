@@ -54,7 +54,8 @@ mod tests {
 
     #[test]
     fn a_volume_is_reported_from_nine_tenths_on_with_the_days_that_are_left() {
-        let (mut rate, began) = (FillRate::default(), Instant::now());
+        let mut rate = FillRate::default();
+        let began = Instant::now();
         let mut after = |hours: u32, used: u64| {
             let space = DiskSpace { used, free: 24_000 - used, size: 25_000, free_files: None };
             rate.warning(space, began + SAMPLE_EVERY * hours)
@@ -71,7 +72,8 @@ mod tests {
 
     #[test]
     fn there_is_no_forecast_without_growth_or_in_the_first_hour() {
-        let (mut rate, began) = (FillRate::default(), Instant::now());
+        let mut rate = FillRate::default();
+        let began = Instant::now();
         for (minutes, used) in [(0, 920), (30, 950), (90, 920), (200, 910)] {
             let space = DiskSpace { used, free: 1000 - used, size: 1000, free_files: None };
             assert!(

@@ -25,7 +25,8 @@ pub async fn run(containers: Containers) {
     let mut changes = RulesetChanges::open().inspect_err(|e| warn!("can't follow the firewall: {e}")).ok();
     let mut states = containers.node.state();
     let needed_in = |state: &State| NeededPorts::of_member(state, containers.node.address().port(), false);
-    let (mut last, mut reported) = (Vec::new(), Vec::new());
+    let mut last = Vec::new();
+    let mut reported = Vec::new();
     loop {
         let state = states.borrow_and_update();
         let needed = needed_in(&state);
@@ -79,9 +80,10 @@ async fn way_out(containers: &Containers, firewall: &HostFirewall, networks: &[I
         }
     }
     // An engine that does not answer is a problem of its own.
-    let (engine, command) = match containers.engine.is_podman().await.ok()? {
-        true => ("Podman", "podman network reload --all"),
-        false => ("Docker", "systemctl restart docker"),
+    let (engine, command) = if containers.engine.is_podman().await.ok()? {
+        ("Podman", "podman network reload --all")
+    } else {
+        ("Docker", "systemctl restart docker")
     };
     let text = format!("containers can't reach the internet, because {engine}'s firewall rules are missing");
     Some(no_way_out(text, format!("run `{command}`")))

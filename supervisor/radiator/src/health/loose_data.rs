@@ -130,8 +130,8 @@ pub(crate) fn problems(observed: &Observed, state: &State, node: NodeId) -> Vec<
 }
 
 fn in_layer(service: &ServiceName, radiator: &str, data: &LooseData, has_others: bool) -> Problem {
-    let (file, of_part) =
-        (&data.file, data.part.as_ref().map(|part| format!(" of {part}")).unwrap_or_default());
+    let file = &data.file;
+    let of_part = data.part.as_ref().map(|part| format!(" of {part}")).unwrap_or_default();
     let rest = data.folder.as_ref().map(|folder| format!(", like all else in {folder}")).unwrap_or_default();
     let text = format!("{service} stays on {radiator}: {file}{of_part} is in no volume and no backup{rest}");
     // An apply replaces the container, with the data of all the other places.
@@ -166,7 +166,8 @@ fn in_layer(service: &ServiceName, radiator: &str, data: &LooseData, has_others:
 }
 
 fn left_behind(aside: &SetAside, radiator: &str) -> Option<Problem> {
-    let (service, file) = (&aside.service, aside.data.first()?);
+    let service = &aside.service;
+    let file = aside.data.first()?;
     // These are only examples, so the files beside them may matter as much.
     let has_all = |folder: &&Path| aside.data.iter().all(|it| Path::new(it).starts_with(folder));
     let common =

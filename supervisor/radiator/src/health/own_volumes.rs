@@ -60,7 +60,8 @@ fn unreplicated(found: &ContainerStatus, state: &State) -> Option<String> {
     let is_disposable = |folder: &str| disposable.clone().any(|path| is_within(folder, path));
     let mut in_use = found.unkept.iter().filter(|own| found.running && !own.is_set_aside());
     let own = in_use.find(|own| !is_disposable(own.folder()))?;
-    let (service, folder) = (&found.service, own.folder());
+    let service = &found.service;
+    let folder = own.folder();
     Some(format!(
         "{service} keeps data in {folder}, where it has no volume: it does not move by itself, and a failover leaves that data behind. A new \
          volume starts empty, so declare one in home.yaml, give {service} `volumes: [ \"NAME:{folder}\" ]` together with \
@@ -73,12 +74,10 @@ fn unreplicated(found: &ContainerStatus, state: &State) -> Option<String> {
 fn set_aside(found: &ContainerStatus) -> Vec<String> {
     let service = &found.service;
     // Removing the container would also lose the way to the volumes that are still in use.
-    let deletion = match found.unkept.iter().all(|own| own.is_set_aside()) {
-        true => format!(
-            ". To delete it, run `{}` after `thermidor service stop {service}`",
-            delete_command(found)
-        ),
-        false => String::new(),
+    let deletion = if found.unkept.iter().all(|own| own.is_set_aside()) {
+        format!(". To delete it, run `{}` after `thermidor service stop {service}`", delete_command(found))
+    } else {
+        String::new()
     };
     let words = |folder: &str| {
         format!(
@@ -136,7 +135,8 @@ mod tests {
     #[test]
     fn the_container_of_a_removed_service_stays_and_is_named_if_it_has_data() {
         let removed = State::default();
-        let (with_data, without) = (observed(false, &["/db"]), observed(false, &[]));
+        let with_data = observed(false, &["/db"]);
+        let without = observed(false, &[]);
         assert!(strays_without_data(&with_data, &removed).is_empty());
         let words = "mail is no longer in home.yaml; its data in /db is kept on this radiator for a service of that \
                      name, not for a renamed one. To delete it, run `docker rm 0123456789ab && docker volume rm f00d`";

@@ -172,7 +172,8 @@ mod tests {
     #[test]
     fn a_silent_service_is_overdue_after_three_minutes_in_which_it_was_not_throttled() {
         let listener = TcpListener::bind("0.0.0.0:0").unwrap();
-        let (port, pid) = (listener.local_addr().unwrap().port(), std::process::id());
+        let port = listener.local_addr().unwrap().port();
+        let pid = std::process::id();
         let served = [Served {
             service: mail(),
             part: None,
@@ -185,7 +186,8 @@ mod tests {
         }];
         let _client = TcpStream::connect(("127.0.0.1", port)).unwrap();
         listener.accept().unwrap();
-        let (mut watches, began) = (Watches::default(), Instant::now());
+        let mut watches = Watches::default();
+        let began = Instant::now();
         assert_eq!(watches.look(&served, began), PortFindings::default());
         drop(listener);
         TcpStream::connect(("127.0.0.1", port)).unwrap_err();

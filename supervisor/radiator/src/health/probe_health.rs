@@ -196,7 +196,8 @@ mod tests {
 
     #[test]
     fn only_a_service_that_has_answered_falls_silent_and_a_refusal_is_an_answer() {
-        let (now, silence) = (Instant::now(), Probed { is_silent: true, ..said(Some(false)) });
+        let now = Instant::now();
+        let silence = Probed { is_silent: true, ..said(Some(false)) };
         let mut health = Health::new(&found(3), RHYTHM, now);
         health.record(silence.clone(), now);
         assert_eq!((health.fell_silent(), health.is_awaited()), (None, true));
@@ -231,7 +232,8 @@ mod tests {
 
     #[test]
     fn a_pause_does_not_use_up_the_time_to_start() {
-        let (begun, pause) = (Instant::now(), 2 * RHYTHM.patience);
+        let begun = Instant::now();
+        let pause = 2 * RHYTHM.patience;
         let mut health = Health::new(&found(3), RHYTHM, begun);
         health.skip(pause, begun + pause);
         for _ in 0..2 {

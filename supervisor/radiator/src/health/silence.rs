@@ -198,7 +198,8 @@ mod tests {
         restored.restores.insert(mail(), Restore::new(1, Default::default(), false, 0));
         let mut updated = serving_home(3, 1);
         let wish = UpdateWish { changes: Default::default(), wait_s: 60, timeout_s: 300 };
-        let (stage, why) = (UpdateStage::Fetching, Default::default());
+        let stage = UpdateStage::Fetching;
+        let why = Default::default();
         let update = Update {
             number: 1,
             wish,

@@ -27,7 +27,8 @@ const SILENT_LOOK_EVERY: Duration = Duration::from_secs(1);
 
 /// Runs for as long as the daemon lives.
 pub async fn run(node: Node, shared: SharedObserved) {
-    let (mut watches, mut changes) = (Watches::default(), shared.containers_changed.subscribe());
+    let mut watches = Watches::default();
+    let mut changes = shared.containers_changed.subscribe();
     let mut every = LOOK_EVERY;
     loop {
         tokio::select! {
@@ -81,7 +82,8 @@ fn served(found: &Observed, state: &State, me: NodeId) -> Vec<Served> {
             let running = RunningPart::of(found, service, part).filter(|it| !it.addresses.is_empty())?;
             let of_app = spec.app.as_ref().zip(part).and_then(|(app, part)| app.parts.get(part));
             let may_restart = of_app.map_or(spec.restart, |part| part.restart != Restart::No);
-            let (part, has_udp) = (part.cloned(), !udp.is_empty());
+            let part = part.cloned();
+            let has_udp = !udp.is_empty();
             Some(Served {
                 service: service.clone(),
                 part,

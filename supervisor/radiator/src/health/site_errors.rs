@@ -22,10 +22,12 @@ const ANSWER_MAX: Duration = Duration::from_secs(15);
 
 /// Runs for as long as the daemon lives.
 pub async fn run(node: Node, shared: SharedObserved) {
-    let (mut failing_since, mut round_at) = (BTreeMap::<u16, Instant>::new(), Instant::now());
+    let mut failing_since = BTreeMap::<u16, Instant>::new();
+    let mut round_at = Instant::now();
     loop {
         tick(LOOK_AGAIN_EVERY).await;
-        let (state, before) = (node.state().borrow(), std::mem::take(&mut failing_since));
+        let state = node.state().borrow();
+        let before = std::mem::take(&mut failing_since);
         let mut problems = Vec::new();
         if let Some(server) = server_here(&state, &node) {
             let is_round = round_at <= Instant::now();

@@ -40,7 +40,8 @@ fn is_full(space: DiskSpace) -> bool {
 }
 
 fn trouble(volume: &VolumeName, space: DiskSpace, filling: Option<String>) -> Option<Problem> {
-    let (free, size) = (space.free >> 20, space.size >> 20);
+    let free = space.free >> 20;
+    let size = space.size >> 20;
     let files_low = (space.size / BYTES_PER_FILE_MAX / LOW_SHARE).min(FILES_LOW);
     let what = match (filling, space.free_files) {
         (Some(filling), _) => format!("{free} of {size} MiB are free{filling}"),

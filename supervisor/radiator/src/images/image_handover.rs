@@ -195,7 +195,8 @@ impl ImageHandover {
 
     /// Returns whether the image is here now.
     async fn get_from_members(&self, image: &WantedImage) -> bool {
-        let (state, me) = (self.node.state().borrow(), self.node.id());
+        let state = self.node.state().borrow();
+        let me = self.node.id();
         let radiators = state.radiators().filter(|(id, _)| **id != me);
         let mut others: BTreeSet<NodeId> = radiators.map(|(id, _)| *id).collect();
         let began = Instant::now();
@@ -227,7 +228,8 @@ impl ImageHandover {
 
     /// Whether a service that has this image is down.
     async fn is_urgent(&self, image: &str) -> bool {
-        let (services, apps) = (self.containers.specs.plans(), self.containers.specs.app_plans());
+        let services = self.containers.specs.plans();
+        let apps = self.containers.specs.app_plans();
         let of_services = services.values().flatten().map(|plan| (&plan.service, &plan.image));
         let of_apps = apps.values().flatten();
         let of_apps = of_apps.flat_map(|app| app.parts.values().map(|p| (&app.service, &p.container.image)));
@@ -260,7 +262,8 @@ impl ImageHandover {
     }
 
     async fn load(&self, from: NodeId, image: &WantedImage, offered: &OfferedImage) -> anyhow::Result<()> {
-        let (node, ticket) = (self.node.clone(), rand::random::<u64>());
+        let node = self.node.clone();
+        let ticket = rand::random::<u64>();
         call(&node, from, &ExportImage::Export { id: offered.id.clone(), ticket }, ASK_MAX).await?;
         let archive = futures::stream::unfold(Some(node), move |node: Option<Node>| async move {
             let node = node?;
@@ -280,7 +283,8 @@ impl ImageHandover {
 
     pub fn begin_export(&self, from: NodeId, request: ExportImage) -> Acknowledged {
         let ExportImage::Export { id, ticket } = request;
-        let ((sender, pieces), engine) = (mpsc::channel(EXPORT_AHEAD), self.engine.clone());
+        let (sender, pieces) = mpsc::channel(EXPORT_AHEAD);
+        let engine = self.engine.clone();
         let image = id.clone();
         let task = tokio::spawn(async move { engine.export_image(&id, &sender, EXPORT_PATIENCE).await });
         let mut exports = self.exports.lock();
@@ -307,7 +311,8 @@ impl ImageHandover {
     pub async fn piece(&self, to: NodeId, request: NextPiece) -> Result<RawBytes, ExportError> {
         let NextPiece::Piece { ticket } = request;
         let mut export = self.exports.lock().remove(&(to, ticket)).ok_or(ExportError::Ended)?;
-        let (mut piece, until) = (vec![MORE], tokio::time::Instant::now() + PIECE_AFTER);
+        let mut piece = vec![MORE];
+        let until = tokio::time::Instant::now() + PIECE_AFTER;
         while piece.len() < PIECE_BYTES {
             let Ok(next) = tokio::time::timeout_at(until, export.pieces.recv()).await else { break };
             let Some(bytes) = next else {

@@ -230,7 +230,8 @@ async fn agree(containers: &Containers, image: &UnagreedImage) -> anyhow::Result
         version = containers.engine.registry_digest(&image.id, &image.source).await?;
     }
     let Some(version) = version else { return Ok(false) };
-    let (service, epoch) = (image.service.clone(), image.epoch);
+    let service = image.service.clone();
+    let epoch = image.epoch;
     let agreed = ImageVersion { image: image.source.name(), version };
     info!(%service, image = %agreed.image, version = %agreed.version, "every radiator gets this version");
     let command = match image.part.as_str() {

@@ -117,7 +117,9 @@ mod tests {
 
     #[test]
     fn the_address_is_given_back_once_it_is_drained_and_leaves_the_table_once_it_is_gone() {
-        let (mut release, state, now) = (AddressRelease::default(), home(8, None), Instant::now());
+        let mut release = AddressRelease::default();
+        let state = home(8, None);
+        let now = Instant::now();
         let drain = |is_done| Some(DrainStatus { address: leaving(), is_done });
         assert_eq!(release.advance(&state, 1, &guard(500), None, now), None);
         assert_eq!(release.leaving(), Some(leaving()));
@@ -133,7 +135,8 @@ mod tests {
 
     #[test]
     fn the_drain_begins_with_the_stop_of_the_service_and_has_no_gap() {
-        let (mut early, mut state) = (EarlyDrain::default(), serving_home(3, 1));
+        let mut early = EarlyDrain::default();
+        let mut state = serving_home(3, 1);
         let spec = &mut state.declared.as_mut().unwrap().spec;
         spec.address = Some(AddressSpec { ip: leaving().ip, prefix: 24 });
         spec.services.get_mut(&mail()).unwrap().ports =

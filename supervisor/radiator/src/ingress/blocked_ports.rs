@@ -45,11 +45,10 @@ impl BlockedPorts {
                 if *count <= NAMED_MAX && !state.awaits_first_import(service) {
                     let udp = if kind == PortKind::Udp { "/udp" } else { "" };
                     let awaits_import = needs_import(&state.awaited_contents(service));
-                    let why = match awaits_import {
-                        true => {
-                            format!("its project may have it until `thermidor import {service}` stops that")
-                        }
-                        false => why.clone(),
+                    let why = if awaits_import {
+                        format!("its project may have it until `thermidor import {service}` stops that")
+                    } else {
+                        why.clone()
                     };
                     let text = format!("port {port}{udp} of {service} is not open: {why}");
                     let mut problem = Problem::new(ProblemCode::PortBlocked, text);
@@ -168,7 +167,8 @@ mod tests {
 
     #[test]
     fn a_port_that_another_program_has_is_a_trouble_of_the_service() {
-        let (mut ports, now) = (BlockedPorts::default(), Instant::now());
+        let mut ports = BlockedPorts::default();
+        let now = Instant::now();
         assert!(reported(&mut ports, &[], now).problems.is_empty(), "no ingress has run");
         let report = reported(&mut ports, &["0.0.0.0", "[::]"], now);
         assert_eq!(
@@ -193,7 +193,8 @@ mod tests {
 
     #[test]
     fn the_leader_is_told_how_long_a_port_has_been_blocked_without_a_break() {
-        let (mut ports, began) = (BlockedPorts::default(), Instant::now());
+        let mut ports = BlockedPorts::default();
+        let began = Instant::now();
         let mut blocked_ms = |failed: &[&str], after_s: u64| {
             let report = reported(&mut ports, failed, began + Duration::from_secs(after_s));
             report.blocked_ports.get(&mail()).map(|blocked| blocked.blocked_ms)

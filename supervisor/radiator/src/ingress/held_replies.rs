@@ -209,7 +209,8 @@ mod tests {
     #[tokio::test]
     async fn a_move_waits_for_replies_but_not_for_ever() {
         let dir = tempfile::tempdir().unwrap();
-        let (paths, volume) = (paths(dir.path()), box_volume());
+        let paths = paths(dir.path());
+        let volume = box_volume();
         assert!(try_to_wait(&paths, &volume).now_or_never().unwrap().unwrap(), "nobody waits");
 
         let lock = ReplyLock::take(&paths.run, volume.as_str()).unwrap();

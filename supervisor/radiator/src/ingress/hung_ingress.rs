@@ -73,7 +73,8 @@ impl Silence {
 
 /// Watches the ingress for as long as the daemon lives, and says whether it has been silent for a while.
 pub async fn run(paths: &Paths, is_silent: watch::Sender<bool>) {
-    let (mut known, mut silence) = (None, Silence::default());
+    let mut known = None;
+    let mut silence = Silence::default();
     loop {
         tick(slowness::stretched_less(LOOK_EVERY)).await;
         let seen = running_process(paths, "ingress")
@@ -102,7 +103,8 @@ mod tests {
 
     /// After how many looks an ingress is killed that does this and computes for so long between two of them.
     fn killed_after(activities: &[Activity], computed_ms: u64) -> Option<u64> {
-        let (mut silence, mut activities) = (Silence::default(), activities.iter().cycle());
+        let mut silence = Silence::default();
+        let mut activities = activities.iter().cycle();
         (1..=300_u64).find(|look| {
             let computed = Duration::from_millis(3_600_000 + look * computed_ms);
             silence.is_hang(Usage { activity: *activities.next().unwrap(), computed }, COMPUTED_MAX)

@@ -276,7 +276,8 @@ mod tests {
 
     #[test]
     fn an_ingress_that_stays_away_is_a_trouble_but_one_that_restarts_is_none() {
-        let (mut missing, began) = (MissingIngress::default(), Instant::now());
+        let mut missing = MissingIngress::default();
+        let began = Instant::now();
         let mut is_told = |(after_s, is_missed): (u64, bool)| {
             missing.trouble(is_missed, began + Duration::from_secs(after_s)).is_some()
         };

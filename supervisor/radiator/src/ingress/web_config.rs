@@ -188,7 +188,8 @@ mod tests {
 
     #[test]
     fn the_roots_are_written_again_only_after_a_failure_or_for_another_authority() {
-        let (mut roots, mut state) = (WrittenRoots::default(), State::default());
+        let mut roots = WrittenRoots::default();
+        let mut state = State::default();
         let [first, second] = ["first", "second"].map(|name| Some(PathBuf::from(name)));
         assert_eq!(roots.folder(&state, || None), None);
         assert_eq!(roots.folder(&state, || first.clone()), first);

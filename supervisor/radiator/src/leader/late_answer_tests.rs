@@ -9,8 +9,11 @@ const SECOND_NS: u64 = 1_000_000_000;
 
 /// The leader's side of a member with a home of its own.
 pub(super) async fn test_leader(dir: &std::path::Path) -> Leader {
-    let (data, listen) = (dir.join("data"), "127.0.0.1:0".parse().unwrap());
-    let (home, radiator, timing) = ("maison".parse().unwrap(), "salon".parse().unwrap(), Default::default());
+    let data = dir.join("data");
+    let listen = "127.0.0.1:0".parse().unwrap();
+    let home = "maison".parse().unwrap();
+    let radiator = "salon".parse().unwrap();
+    let timing = Default::default();
     init(&InitOptions { data: data.clone(), home, radiator, listen, advertise: None, timing }).unwrap();
     let handlers = Default::default();
     let options = StartOptions { data, listen, advertise: None, handlers, snapshot_every: None };
@@ -35,8 +38,10 @@ pub(super) fn ask(node: NodeId) -> LeaseRequest {
 async fn a_late_answer_of_an_old_leadership_forgets_no_lease() {
     let dir = tempfile::tempdir().unwrap();
     let leader = test_leader(dir.path()).await;
-    let (state, now) = (serving_home(3, 2), boottime_ns());
-    let (old, present) = (since(20), since(10));
+    let state = serving_home(3, 2);
+    let now = boottime_ns();
+    let old = since(20);
+    let present = since(10);
     let granted = leader.book(&present).unwrap().ledger.grant(&state, &ask(2), now, unix_ms());
     assert!(granted.services.contains_key(&mail()), "{granted:?}");
     let lease = || leader.book(&present).unwrap().ledger.lease_of(&state, &mail(), now + SECOND_NS / 100);

@@ -8,7 +8,8 @@ use thermidor_model::testing::serving_home;
 async fn a_lease_that_ends_during_a_round_makes_the_next_one_due_at_once() {
     let dir = tempfile::tempdir().unwrap();
     let leader = test_leader(dir.path()).await;
-    let (state, now) = (serving_home(3, 2), boottime_ns());
+    let state = serving_home(3, 2);
+    let now = boottime_ns();
     let mut book = leader.book(&since(10)).unwrap();
     book.ledger.grant(&state, &ask(2), now, unix_ms());
     let end = book.ledger.next_end_ns(now).unwrap();

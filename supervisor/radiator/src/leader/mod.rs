@@ -188,9 +188,10 @@ impl Leader {
             book.ledger.only_renews(&state, request.node)
         };
         // A new service waits for its first lease; a renewal is one of several under way.
-        let proven = match only_renews {
-            true => self.node.read_index_by_heartbeat().await,
-            false => self.node.read_index().await.map(drop),
+        let proven = if only_renews {
+            self.node.read_index_by_heartbeat().await
+        } else {
+            self.node.read_index().await.map(drop)
         };
         let ms = boottime_ns().saturating_sub(received_ns) / 1_000_000;
         if ms > SLOW_PROOF_MS || proven.is_err() {
@@ -412,7 +413,8 @@ impl Leader {
         // What waits for other members must not hold up a failover.
         let (membership, commands): (Vec<_>, Vec<_>) = due.partition(needs_membership_turn);
         if let Some(turn) = turn.ok().filter(|_| !membership.is_empty()) {
-            let (this, leadership) = (self.clone(), leadership.clone());
+            let this = self.clone();
+            let leadership = leadership.clone();
             tokio::spawn(async move {
                 for action in membership {
                     this.execute(&leadership, action).await;
@@ -447,9 +449,10 @@ impl Leader {
             }
             _ => return Ok(None),
         };
-        match self.book(leadership)?.ledger.stop_granting(right.clone(), epoch, boottime_ns()) {
-            true => Ok(Some(right)),
-            false => Err(LeaderError::LeaseHeld(right)),
+        if self.book(leadership)?.ledger.stop_granting(right.clone(), epoch, boottime_ns()) {
+            Ok(Some(right))
+        } else {
+            Err(LeaderError::LeaseHeld(right))
         }
     }
 
@@ -586,7 +589,8 @@ mod tests {
         };
         assert!(is_at_rest(&state, &rest));
         let but = |change: fn(&mut State, &mut Observed)| {
-            let (mut state, mut observed) = (state.clone(), rest.clone());
+            let mut state = state.clone();
+            let mut observed = rest.clone();
             change(&mut state, &mut observed);
             is_at_rest(&state, &observed)
         };

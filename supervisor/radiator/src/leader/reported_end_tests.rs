@@ -9,7 +9,9 @@ use thermidor_model::testing::{mail, serving_home};
 async fn no_lease_is_granted_while_its_end_is_being_recorded() {
     let dir = tempfile::tempdir().unwrap();
     let leader = test_leader(dir.path()).await;
-    let (state, now, present) = (serving_home(3, 2), boottime_ns(), since(10));
+    let state = serving_home(3, 2);
+    let now = boottime_ns();
+    let present = since(10);
     let epoch_was = state.services[&mail()].epoch;
     let stopped = Action::Propose(Command::Stopped { service: mail(), epoch_was, node: 2 });
     assert!(leader.stop_granting(&present, &stopped).unwrap().is_some());
@@ -22,7 +24,8 @@ async fn no_lease_is_granted_while_its_end_is_being_recorded() {
 async fn no_end_is_reported_while_a_lease_may_be_held_nor_by_an_old_leadership() {
     let dir = tempfile::tempdir().unwrap();
     let leader = test_leader(dir.path()).await;
-    let (state, present) = (serving_home(3, 2), since(10));
+    let state = serving_home(3, 2);
+    let present = since(10);
     let epoch_was = state.services[&mail()].epoch;
     let stopped = Action::Propose(Command::Stopped { service: mail(), epoch_was, node: 2 });
     leader.book(&present).unwrap().ledger.grant(&state, &ask(2), boottime_ns(), unix_ms());
@@ -32,7 +35,8 @@ async fn no_end_is_reported_while_a_lease_may_be_held_nor_by_an_old_leadership()
 
 #[test]
 fn a_bar_is_lifted_only_if_no_proposal_can_take_effect_any_more() {
-    let (state, right) = (serving_home(3, 2), LeaseScope::Service(mail()));
+    let state = serving_home(3, 2);
+    let right = LeaseScope::Service(mail());
     let is_granted_after = |results: Vec<Result<Outcome, ProposeError>>| {
         let mut ledger = GrantedLeases::begin(state.timing, 0, TermStart::Elected);
         for result in &results {

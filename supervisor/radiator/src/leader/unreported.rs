@@ -37,7 +37,8 @@ mod tests {
 
     #[test]
     fn a_daemon_is_absent_once_its_guard_has_asked_for_long_without_a_report() {
-        let (mut unreported, timing) = (Unreported::default(), Timing::default());
+        let mut unreported = Unreported::default();
+        let timing = Timing::default();
         let after_a_cut_ms = 10 * timing.daemon_absent_max_ms;
         assert!(unreported.note_request(1, 0, &timing));
 

@@ -124,7 +124,8 @@ mod tests {
 
     #[test]
     fn a_night_of_crashes_is_counted_in_full_by_a_few_events() {
-        let (mut ledger, began) = (CrashLedger::default(), Instant::now());
+        let mut ledger = CrashLedger::default();
+        let began = Instant::now();
         let mut counts = Vec::new();
         for minute in 0..12 * 60 {
             let now = began + Duration::from_mins(minute);
@@ -139,7 +140,8 @@ mod tests {
 
     #[test]
     fn lack_of_memory_gets_its_event_also_among_other_crashes() {
-        let (mut ledger, now) = (CrashLedger::default(), Instant::now());
+        let mut ledger = CrashLedger::default();
+        let now = Instant::now();
         let mut has_event = |code| ledger.note(key(false), code, now, 7);
         assert!((0..SINGLE_EVENTS_MAX).all(|_| has_event(1)));
         assert_eq!([139, 3].map(has_event), [false, false]);

@@ -117,7 +117,8 @@ mod tests {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let url = format!("http://{}/sesame", listener.local_addr().unwrap());
         let serve = async {
-            let (mut stream, mut request) = (listener.accept().await.unwrap().0, Vec::new());
+            let mut stream = listener.accept().await.unwrap().0;
+            let mut request = Vec::new();
             let is_whole = |text: &str| {
                 let length =
                     text.lines().find_map(|line| line.strip_prefix("content-length: ")?.parse().ok());

@@ -51,7 +51,9 @@ fn kept_images(radiator: String, folders: &[PathBuf]) -> Option<Problem> {
 pub async fn run(node: Node, paths: Paths, shared: SharedObserved) {
     loop {
         tick(EVERY).await;
-        let (state, paths, on) = (node.state().borrow(), paths.clone(), node.outdated_callers(ON_FOR));
+        let state = node.state().borrow();
+        let paths = paths.clone();
+        let on = node.outdated_callers(ON_FOR);
         let radiator = state.name_of(node.id());
         let folders = blocking(move || former_images::with_own_writes(&paths, &state)).await;
         let folders = folders.unwrap_or_else(|e| {

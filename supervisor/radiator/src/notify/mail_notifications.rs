@@ -52,12 +52,11 @@ pub fn message(
 /// Sends a message to the SMTP server.
 pub async fn send(smtp: &SmtpSpec, password: Option<String>, message: Message) -> anyhow::Result<()> {
     let SmtpSpec { host, port, .. } = smtp;
-    let tls = match smtp.tls {
-        false => Tls::None,
-        true => {
-            let parameters = TlsParameters::new(host.clone()).map_err(|why| anyhow!("{why}"))?;
-            if *port == 465 { Tls::Wrapper(parameters) } else { Tls::Required(parameters) }
-        }
+    let tls = if smtp.tls {
+        let parameters = TlsParameters::new(host.clone()).map_err(|why| anyhow!("{why}"))?;
+        if *port == 465 { Tls::Wrapper(parameters) } else { Tls::Required(parameters) }
+    } else {
+        Tls::None
     };
     let mut transport = AsyncSmtpTransport::<Tokio1Executor>::builder_dangerous(host).port(*port).tls(tls);
     if let (Some(user), Some(password)) = (&smtp.user, password) {

@@ -294,8 +294,8 @@ async fn send(
     digest: &Digest,
 ) -> anyhow::Result<()> {
     let node = sealed.node();
-    let (spec, home) =
-        (declared(state).ok_or_else(|| anyhow!("home.yaml has no `notify:`"))?, home_name(state));
+    let spec = declared(state).ok_or_else(|| anyhow!("home.yaml has no `notify:`"))?;
+    let home = home_name(state);
     match (channel, spec) {
         (Channel::Mail, NotifySpec { smtp: Some(smtp), .. }) => {
             let password = smtp.password.as_ref().map(|name| open_named(node, state, name)).transpose()?;

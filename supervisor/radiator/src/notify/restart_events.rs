@@ -8,7 +8,8 @@ use thermidor_raft::Node;
 
 /// Runs for as long as the daemon lives.
 pub async fn run(node: Node, shared: SharedObserved) {
-    let (mut changes, mut known) = (shared.containers_changed.subscribe(), BTreeMap::new());
+    let mut changes = shared.containers_changed.subscribe();
+    let mut known = BTreeMap::new();
     while changes.changed().await.is_ok() {
         let (here, mut events) = (node.state().borrow().name_of(node.id()), Vec::new());
         for (service, seen) in &shared.lock().containers {

@@ -136,7 +136,8 @@ impl AppRuns {
 
     /// An app's instance for the report, on its active. `trouble` is that of its last step.
     pub(super) fn instance(&self, found: &ContainerStatus, trouble: Option<&String>) -> Option<Instance> {
-        let (run, decided) = (self.runs.get(&found.service)?, self.decisions.get(&found.service)?);
+        let run = self.runs.get(&found.service)?;
+        let decided = self.decisions.get(&found.service)?;
         let is_stopped =
             decided.has_ended() && decided.parts.values().any(|it| it.state == PartState::Stopped);
         let is_up = (run.has_started() || is_stopped) && !run.is_stopping();
@@ -176,7 +177,8 @@ impl Observed {
         // A daemon that has just started may not know its home yet.
         let Some(spec) = state.spec() else { return false };
         let engine_answers = self.engine_trouble.is_none();
-        let (mut runs, mut decisions) = (RunsByApp::new(), BTreeMap::new());
+        let mut runs = RunsByApp::new();
+        let mut decisions = BTreeMap::new();
         for (name, service) in state.services.iter().filter(|(_, service)| service.active == Some(node)) {
             let Some(app) = state.declared_app(name) else { continue };
             let mut run = self.apps.runs.remove(name).filter(|run| run.epoch() == service.epoch);

@@ -100,8 +100,10 @@ mod tests {
 
     #[test]
     fn a_completed_job_is_reported_after_a_move_as_it_was_before() {
-        let (mut state, now) = (home_with_job(), Instant::now());
-        let (mut before, after) = (prepared(&state), prepared(&state));
+        let mut state = home_with_job();
+        let now = Instant::now();
+        let mut before = prepared(&state);
+        let after = prepared(&state);
         end(&mut before, 0);
         assert_eq!(after.completed_instance(&state, 1, &mail(), now), None);
         complete(&mut state);

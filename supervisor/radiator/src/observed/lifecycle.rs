@@ -18,7 +18,8 @@ impl Observed {
 
         // The ends of parts are counted in their app's run.
         for (service, before) in self.containers.iter().filter(|(_, before)| before.found.parts.is_empty()) {
-            let (record, after) = (self.services.edit(service), seen.get(service).map(|a| &a.found));
+            let record = self.services.edit(service);
+            let after = seen.get(service).map(|a| &a.found);
             if after.is_none_or(|a| a.running || a.epoch != before.found.epoch) {
                 record.ended_by_itself = false;
             }

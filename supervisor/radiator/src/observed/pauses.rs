@@ -108,7 +108,8 @@ mod tests {
     #[test]
     fn a_pause_is_reported_once_and_only_if_the_same_epoch_goes_on() {
         for (after, is_resumed) in [(page(4, 51), true), (page(5, 51), false), (BTreeMap::new(), false)] {
-            let (mut found, now) = (Observed::default(), Instant::now());
+            let mut found = Observed::default();
+            let now = Instant::now();
             assert!(
                 found.note_leases(&page(4, 10), 9 * SECOND_NS, now).is_empty() && !found.has_paused_lease()
             );
@@ -126,7 +127,8 @@ mod tests {
 
     #[test]
     fn health_checks_that_fail_because_of_a_pause_do_not_count() {
-        let (mut found, began) = (Observed::default(), Instant::now());
+        let mut found = Observed::default();
+        let began = Instant::now();
         let list = |found: &mut Observed, healthy, at| {
             let mut listed = seen(true, Some("08:00"));
             let app = &mut listed.get_mut(&service()).unwrap().found;

@@ -26,7 +26,8 @@ pub(super) fn ended_count(found: &Observed, now: Instant) -> u32 {
 
 #[test]
 fn a_container_that_ends_between_two_checks_is_noticed_and_pauses_longer_each_time() {
-    let (mut found, now) = (Observed::default(), Instant::now());
+    let mut found = Observed::default();
+    let now = Instant::now();
     found.update_containers(seen(false, None), now);
     assert_eq!(ended_count(&found, now), 0, "made, not started yet");
     found.update_containers(seen(false, Some("08:00")), now);
@@ -43,7 +44,8 @@ fn a_container_that_ends_between_two_checks_is_noticed_and_pauses_longer_each_ti
 
 #[test]
 fn an_end_by_itself_is_told_from_a_stop_a_failed_start_and_the_end_of_the_engine() {
-    let (mut found, now) = (Observed::default(), Instant::now());
+    let mut found = Observed::default();
+    let now = Instant::now();
     let by_itself =
         |found: &Observed| found.actual(BTreeMap::new(), now).ended_by_itself.contains(&service());
     found.update_containers(seen(false, None), now);
@@ -65,7 +67,8 @@ fn an_end_by_itself_is_told_from_a_stop_a_failed_start_and_the_end_of_the_engine
 
 #[test]
 fn a_failed_start_counts_as_an_end_and_is_retried_after_a_pause() {
-    let (mut found, now) = (Observed::default(), Instant::now());
+    let mut found = Observed::default();
+    let now = Instant::now();
     found.update_containers(seen(false, None), now);
     for _ in 0..2 {
         found.services.edit(&service()).note_crash(4, "Docker refused to start lamp".into(), now);
@@ -91,7 +94,8 @@ fn a_failed_try_is_told_during_the_next_one_with_the_same_image() {
 
 #[test]
 fn an_engine_that_has_never_answered_needs_a_person_only_after_a_minute() {
-    let (mut found, now) = (Observed::default(), Instant::now());
+    let mut found = Observed::default();
+    let now = Instant::now();
     let is_failure_after = |found: &mut Observed, seconds| {
         let at = now + Duration::from_secs(seconds);
         found.note_engine_failure("no socket".into(), at, |_| false);
@@ -107,7 +111,8 @@ fn an_engine_that_has_never_answered_needs_a_person_only_after_a_minute() {
 
 #[test]
 fn containers_that_ended_with_their_engine_are_noticed_and_fail_over_later() {
-    let (mut found, now) = (Observed::default(), Instant::now());
+    let mut found = Observed::default();
+    let now = Instant::now();
     found.services.edit(&service()).readiness = Some(Readiness::Ready);
     found.update_containers(seen(true, Some("08:00")), now);
     let runs = |found: &Observed| found.instance(&service(), now).unwrap().running;
@@ -131,7 +136,8 @@ fn containers_that_ended_with_their_engine_are_noticed_and_fail_over_later() {
 
 #[test]
 fn containers_only_wait_while_none_runs_or_is_to_run_and_the_engine_answers() {
-    let (mut found, now) = (Observed::default(), Instant::now());
+    let mut found = Observed::default();
+    let now = Instant::now();
     let state = thermidor_model::testing::serving_home(3, 1);
     found.update_containers(seen(false, None), now);
     assert_eq!(found.standbys(&state, 2), Some(vec![service()]));
@@ -144,7 +150,8 @@ fn containers_only_wait_while_none_runs_or_is_to_run_and_the_engine_answers() {
 
 #[test]
 fn a_slow_start_is_no_reason_to_start_elsewhere() {
-    let (mut found, now) = (Observed::default(), Instant::now());
+    let mut found = Observed::default();
+    let now = Instant::now();
     found.services.edit(&service()).start.note_request();
     found.update_containers(seen(false, None), now);
     found.note_engine_failure("Docker did not answer".into(), now, |_| false);
@@ -157,7 +164,8 @@ fn a_slow_start_is_no_reason_to_start_elsewhere() {
 
 #[test]
 fn a_container_that_was_stopped_without_its_engine_stays_ended() {
-    let (mut found, now) = (Observed::default(), Instant::now());
+    let mut found = Observed::default();
+    let now = Instant::now();
     found.update_containers(seen(true, Some("08:00")), now);
     found.services.edit(&service()).is_stopping = true;
     found.set_ended(&service());
@@ -169,7 +177,8 @@ fn a_container_that_was_stopped_without_its_engine_stays_ended() {
 
 #[test]
 fn one_that_is_stopped_on_purpose_or_was_found_ended_has_not_died() {
-    let (mut found, now) = (Observed::default(), Instant::now());
+    let mut found = Observed::default();
+    let now = Instant::now();
     found.update_containers(seen(false, Some("08:00")), now);
     assert_eq!(ended_count(&found, now), 0, "it ended before this daemon looked");
     found.update_containers(seen(true, Some("08:01")), now);
@@ -180,7 +189,8 @@ fn one_that_is_stopped_on_purpose_or_was_found_ended_has_not_died() {
 
 #[test]
 fn a_start_stays_open_when_the_home_gives_up_on_the_engine_and_is_awaited_again_after_a_list() {
-    let (mut found, now) = (Observed::default(), Instant::now());
+    let mut found = Observed::default();
+    let now = Instant::now();
     let later = now + Duration::from_millis(ENGINE_AWAY_MAX_MS);
     found.update_containers(seen(false, None), now);
     found.services.edit(&service()).start.note_request();
@@ -195,7 +205,8 @@ fn a_start_stays_open_when_the_home_gives_up_on_the_engine_and_is_awaited_again_
 
 #[test]
 fn a_restart_ends_with_the_run_and_a_stop_outlasts_the_container() {
-    let (mut found, now) = (Observed::default(), Instant::now());
+    let mut found = Observed::default();
+    let now = Instant::now();
     found.update_containers(seen(true, Some("08:00")), now);
     let record = found.services.edit(&service());
     (record.needs_restart, record.is_stopping) = (true, true);
@@ -225,8 +236,10 @@ fn started(running: bool) -> docker::ContainerStatus {
 
 #[test]
 fn a_started_container_is_reached_without_a_list_and_an_older_list_does_not_end_it() {
-    let (mut found, asked) = (Observed::default(), Instant::now());
-    let (now, later) = (asked + Duration::from_secs(1), asked + Duration::from_secs(2));
+    let mut found = Observed::default();
+    let asked = Instant::now();
+    let now = asked + Duration::from_secs(1);
+    let later = asked + Duration::from_secs(2);
     found.update_containers(seen(false, None), asked);
     assert!(found.note_running(&started(true), now));
     assert_eq!(found.backend(&service()), Some(IpAddr::from(IP)));
@@ -244,7 +257,8 @@ fn a_started_container_is_reached_without_a_list_and_an_older_list_does_not_end_
 
 #[test]
 fn a_container_that_has_ended_or_was_not_listed_is_left_to_the_list() {
-    let (mut found, now) = (Observed::default(), Instant::now());
+    let mut found = Observed::default();
+    let now = Instant::now();
     assert!(!found.note_running(&started(true), now), "none was listed");
     found.update_containers(seen(false, None), now);
     assert!(!found.note_running(&started(false), now), "it ended at once");

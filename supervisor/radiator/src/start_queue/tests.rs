@@ -81,7 +81,8 @@ fn starts_that_keep_failing_leave_room_for_other_services_and_for_holders() {
 #[test]
 fn starts_do_not_pile_up_in_a_slow_engine() {
     // The engine shares its time among the starts, each of which needs 1 to 3 s of it.
-    let (mut radiator, tick) = (Radiator::new(), 0.1);
+    let mut radiator = Radiator::new();
+    let tick = 0.1;
     let mut due: Vec<_> = (0..100).map(|n| (format!("s{n}"), f64::from(1 + n % 3))).collect();
     let mut starts = Vec::new();
     while !due.is_empty() {

@@ -79,7 +79,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_measurement_that_hangs_is_not_begun_again_and_serves_the_next_question() {
-        let (measure, long) = (SlowMeasure::default(), Duration::from_hours(1));
+        let measure = SlowMeasure::default();
+        let long = Duration::from_hours(1);
         let (finish, finished) = oneshot::channel();
         assert_eq!(measure.get(long, Duration::ZERO, async { finished.await.unwrap() }).await, None);
         assert_eq!(measure.get(Duration::ZERO, Duration::ZERO, ready(2)).await, None);

@@ -65,7 +65,8 @@ async fn serve(
     let StreamMessage::Open(order) = timeout(COMMAND_TIMEOUT, next(from)).await?? else {
         bail!("there is no command")
     };
-    let (state, service) = (node.state().borrow(), &order.service);
+    let state = node.state().borrow();
+    let service = &order.service;
     let _held = match order.place {
         CommandPlace::Exec => None,
         CommandPlace::OneOff { with_dependencies } => {
@@ -97,9 +98,12 @@ async fn open<'a>(
     order: &CommandOrder,
     caller: &mut ToCaller,
 ) -> anyhow::Result<RemoteSession<'a>> {
-    let (began, service, mut states) = (Instant::now(), &order.service, node.state());
+    let began = Instant::now();
+    let service = &order.service;
+    let mut states = node.state();
     let place = |state: &State| state.services.get(service).and_then(|it| Some((it.active?, it.epoch)));
-    let (mut view_due, mut reason) = (began, None);
+    let mut view_due = began;
+    let mut reason = None;
     loop {
         let state = states.borrow_and_update();
         ensure!(
@@ -126,7 +130,8 @@ async fn open<'a>(
             }
             None => None,
         };
-        let (trusts_reports, mut cause) = (began.elapsed() >= slowness::stretched(STALE_MAX), None);
+        let trusts_reports = began.elapsed() >= slowness::stretched(STALE_MAX);
+        let mut cause = None;
         if (why.is_none() || trusts_reports) && Instant::now() >= view_due {
             let view = leader.ask_view().await;
             view_due = Instant::now() + VIEW_EVERY;

@@ -141,7 +141,8 @@ impl CommandSessions {
             CommandStart::Started(attached) => attached,
             CommandStart::Waits(why) => return Ok(StreamMessage::Waits(why)),
         };
-        let ((typed, to_write), (printed, to_poll)) = (mpsc::channel(QUEUE_MAX), mpsc::channel(QUEUE_MAX));
+        let (typed, to_write) = mpsc::channel(QUEUE_MAX);
+        let (printed, to_poll) = mpsc::channel(QUEUE_MAX);
         let (heard, closed) = Default::default();
         let session =
             Arc::new(CommandSession { id, input: typed, output: Mutex::new(to_poll), heard, closed });

@@ -19,7 +19,8 @@ pub(super) enum CommandStart {
 }
 
 pub(super) async fn start(containers: &Containers, order: &CommandOrder) -> anyhow::Result<CommandStart> {
-    let (state, service) = (containers.node.state().borrow(), &order.service);
+    let state = containers.node.state().borrow();
+    let service = &order.service;
     let placed = state.services.get(service);
     let here = placed.filter(|it| it.active == Some(containers.node.id()) && it.phase == Phase::Run);
     let Some(epoch) = here.map(|it| it.epoch).filter(|epoch| containers.has_lease(service, *epoch)) else {
@@ -56,7 +57,8 @@ pub(super) async fn start(containers: &Containers, order: &CommandOrder) -> anyh
 }
 
 async fn exec(containers: &Containers, order: &CommandOrder) -> anyhow::Result<CommandStart> {
-    let (engine, service) = (&containers.engine, &order.service);
+    let engine = &containers.engine;
+    let service = &order.service;
     let container = match &order.part {
         Some(part) => engine.present_name(service, part).await?,
         None => engine.container(service),
@@ -143,7 +145,8 @@ async fn one_off(
     part: &str,
     epoch: u64,
 ) -> anyhow::Result<AttachedCommand> {
-    let (app, plans) = (&order.service, containers.specs.app_plans());
+    let app = &order.service;
+    let plans = containers.specs.app_plans();
     let plan = plans
         .get(app)
         .context("it is not declared in home.yaml")?

@@ -76,7 +76,8 @@ async fn remove_image(node: &Node, paths: &Paths, removed: &RemovedImage) -> any
             Err(e) => return Err(e).context("its volume process did not stop"),
         }
     }
-    let (dir, id) = (paths.volume(removed.volume.as_str()), removed.id);
+    let dir = paths.volume(removed.volume.as_str());
+    let id = removed.id;
     if let Some(folder) = removed_folder(node, paths, removed) {
         folder.remove().await?;
     }
@@ -90,7 +91,8 @@ async fn remove_image(node: &Node, paths: &Paths, removed: &RemovedImage) -> any
     .await??;
     let of_it = |other: &&RemovedImage| other.node == removed.node && other.volume == removed.volume;
     if is_deleted && state.removed_images.iter().filter(of_it).all(|other| other.id == id) {
-        let (paths, volume) = (paths.clone(), removed.volume.clone());
+        let paths = paths.clone();
+        let volume = removed.volume.clone();
         let kept = spawn_blocking(move || kept_images(&paths, &volume)).await??;
         if !kept.is_empty() {
             let radiator = state.name_of(removed.node);

@@ -74,9 +74,10 @@ fn failed_copies(volume: &VolumeName, record: &Volume, leader: Option<&LeaderVie
         let report = leader.and_then(|leader| leader.reports.get(node)?.replicas.get(volume));
         report.is_some_and(|replica| matches!(replica.state, ReplicaState::Failed(_)) && !replica.disk_full)
     };
-    match !record.driver.is_folder() && record.in_sync.iter().all(has_failed) {
-        true => record.in_sync.clone(),
-        false => BTreeSet::new(),
+    if !record.driver.is_folder() && record.in_sync.iter().all(has_failed) {
+        record.in_sync.clone()
+    } else {
+        BTreeSet::new()
     }
 }
 
@@ -89,12 +90,13 @@ fn holder(
 ) -> Result<Option<NodeId>, CommandError> {
     if let Some(name) = on {
         let node = member(state, name)?;
-        return match failed.contains(&node) {
-            true => Ok(Some(node)),
-            false => Err(CommandError::new(format!(
+        return if failed.contains(&node) {
+            Ok(Some(node))
+        } else {
+            Err(CommandError::new(format!(
                 "{name} does not have the last copy of {volume}, or it has not failed"
             ))
-            .with_hint(format!("`thermidor volume show {volume}` shows all replicas"))),
+            .with_hint(format!("`thermidor volume show {volume}` shows all replicas")))
         };
     }
     if failed.len() > 1 {
@@ -130,7 +132,8 @@ mod tests {
 
     #[test]
     fn a_failed_replica_is_checked_only_if_no_other_one_has_all_data() {
-        let (mut state, volume) = (serving_home(3, 1), box_volume());
+        let mut state = serving_home(3, 1);
+        let volume = box_volume();
         let failed = || ReplicaState::Failed("the disk failed".into());
         let found = |state: &State, leader: &LeaderView, on: Option<&str>| {
             let on = on.map(|name| RadiatorName::new(name).unwrap());
@@ -155,7 +158,8 @@ mod tests {
 
     #[test]
     fn a_replica_that_waits_for_room_is_not_checked_whatever_its_words_are() {
-        let (mut state, volume) = (serving_home(3, 1), box_volume());
+        let mut state = serving_home(3, 1);
+        let volume = box_volume();
         state.volumes.get_mut(&volume).unwrap().in_sync = [1].into();
         let is_checked = |words: &str, disk_full| {
             let mut leader = reported(&[(1, ReplicaState::Failed(words.into()))]);

@@ -114,7 +114,9 @@ pub fn with_own_writes(paths: &Paths, state: &State) -> io::Result<Vec<PathBuf>>
 /// Gives a new replica its image from a former one, if there is one. Otherwise its process creates an empty one.
 pub async fn reuse(paths: &Paths, node: NodeId, volume: &VolumeName, mut state: StateWatch) {
     loop {
-        let (paths, name, now) = (paths.clone(), volume.clone(), state.borrow_and_update());
+        let paths = paths.clone();
+        let name = volume.clone();
+        let now = state.borrow_and_update();
         let (answer, answered) = oneshot::channel();
         // Not one of the runtime's threads: the daemon must be able to end during a copy.
         let thread = std::thread::Builder::new().name("former-image".into()).spawn(move || {
@@ -177,7 +179,8 @@ mod tests {
 
     #[test]
     fn after_a_rescue_an_image_is_kept_until_it_is_proved_to_have_nothing_newer() {
-        let (before, volume) = (serving_home(2, 1), box_volume());
+        let before = serving_home(2, 1);
+        let volume = box_volume();
         let mut state = before.clone();
         done(&mut state, Command::RaiseGeneration { generation_was: 1, remain: vec![2] });
         let positions = [(volume.clone(), Position { epoch: 1, seq: 40 })].into();
@@ -212,7 +215,8 @@ mod tests {
     fn only_an_image_that_the_home_has_given_up_is_overwritten() {
         let mut state = serving_home(3, 1);
         done(&mut state, Command::Leave { node: 3 });
-        let (node, volume) = (join(&mut state, "cave", Role::Radiator), box_volume());
+        let node = join(&mut state, "cave", Role::Radiator);
+        let volume = box_volume();
         let reuse = |state: &State, image, worth| reuse_of(state, node, &volume, ReplicaId(image), worth);
         assert_eq!(reuse(&state, 3, Worth::Expendable), None, "it has no replica");
         let set_was = state.volumes[&volume].set_version;

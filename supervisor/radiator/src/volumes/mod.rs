@@ -314,7 +314,8 @@ impl Volumes {
     /// Returns once the state of each volume that is active here is known, or its process counts as gone.
     pub async fn wait_until_asked(&self) {
         let is_one_unknown = || {
-            let (state, found) = (self.state.borrow(), self.shared.lock());
+            let state = self.state.borrow();
+            let found = self.shared.lock();
             let mut active = state.volumes.iter().filter(|(_, volume)| volume.active == Some(self.node));
             active.any(|(name, _)| !found.devices.contains_key(name))
         };

@@ -252,7 +252,8 @@ pub async fn run(node: Node, paths: Paths, shared: SharedObserved) {
     loop {
         tick(EVERY).await;
         restarted.retain(|_, at| at.elapsed() < STALE_RESTARTS_APART);
-        let (state, mut problems) = (node.state().borrow(), Vec::new());
+        let state = node.state().borrow();
+        let mut problems = Vec::new();
         let (healths, devices) = {
             let found = shared.lock();
             (found.file_systems.clone(), found.devices.clone())

@@ -218,7 +218,8 @@ mod tests {
 
     #[test]
     fn a_snapshot_is_looked_for_where_it_is() {
-        let (volume, name) = (box_volume(), SnapshotName::new("s").unwrap());
+        let volume = box_volume();
+        let name = SnapshotName::new("s").unwrap();
         let found =
             |of: &[(&str, &str)]| whose(&list(of), &volume, &name, "salon").map_err(|e| e.to_string());
         assert_eq!(found(&[("bureau", "s"), ("salon", "t")]), Ok("bureau".into()));

@@ -96,7 +96,8 @@ pub async fn run(node: Node, paths: Paths) {
         served_by(&state, node.id()).filter(runs).cloned().collect::<Vec<_>>()
     };
 
-    let (node, paths) = (&node, &paths);
+    let node = &node;
+    let paths = &paths;
     let write_back = |volume: VolumeName| async move {
         let mountpoint = VolumePaths { dir: paths.volume(volume.as_str()) }.mount();
         let is_covered = is_covered(&node.state().borrow(), &volume);
@@ -135,7 +136,9 @@ async fn repeat<F: Future<Output = io::Result<u32>>>(
     mut volumes: impl FnMut() -> Vec<VolumeName>,
     write_back: impl Fn(VolumeName) -> F,
 ) {
-    let (mut busy, mut failing, mut running) = (BTreeSet::new(), BTreeSet::new(), FuturesUnordered::new());
+    let mut busy = BTreeSet::new();
+    let mut failing = BTreeSet::new();
+    let mut running = FuturesUnordered::new();
     let mut resting = BTreeMap::<VolumeName, u32>::new();
     let mut due = interval_at(next_tick(every), every);
     due.set_missed_tick_behavior(MissedTickBehavior::Delay);

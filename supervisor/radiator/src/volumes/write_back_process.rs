@@ -96,7 +96,8 @@ struct Connection {
 impl Connection {
     fn new(socket: UnixStream, at_end: impl FnOnce() + Send + 'static) -> io::Result<Self> {
         let waiting = Arc::new(Mutex::new(Some(BTreeMap::new())));
-        let (answers, shared) = (socket.try_clone()?, waiting.clone());
+        let answers = socket.try_clone()?;
+        let shared = waiting.clone();
         std::thread::Builder::new().name("write-back".into()).spawn(move || {
             if let Err(e) = deliver_answers(&answers, &shared).and(answers.shutdown(Shutdown::Both)) {
                 warn!("can't read the answers of the write-back process: {e}");

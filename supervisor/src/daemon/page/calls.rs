@@ -61,7 +61,8 @@ struct Answers {
 
 pub(super) fn listen(paths: &Paths) -> std::io::Result<UnixListener> {
     // The run folder above it is closed to all but root.
-    let (folder, socket) = (paths.page(), paths.page().join(SOCKET));
+    let folder = paths.page();
+    let socket = paths.page().join(SOCKET);
     fs::create_dir_all(&folder)?;
     fs::set_permissions(&folder, Permissions::from_mode(0o711))?;
     durable_file::remove_if_there(&socket)?;
@@ -96,7 +97,8 @@ impl Answers {
         let mut line = Framed::new(stream, LinesCodec::new_with_max_length(CALL_MAX));
         let text = timeout(ASK_MAX, line.next()).await?.context("it has sent nothing")??;
         let PageCall { token, is_secure, ask } = serde_json::from_str(&text)?;
-        let (token, needs) = (token.unwrap_or_default(), ask.needs());
+        let token = token.unwrap_or_default();
+        let needs = ask.needs();
         let viewer = match self.viewer(&token, is_secure, needs) {
             Ok(viewer) => viewer,
             Err(refused) => return send_reply(&mut line, Reply::Refused(refused)).await,
@@ -150,7 +152,8 @@ impl Answers {
     }
 
     async fn status(&self) -> (Arc<State>, HomeStatus) {
-        let (watch, mut kept) = (&self.parts.watch, self.status.lock().await);
+        let watch = &self.parts.watch;
+        let mut kept = self.status.lock().await;
         let state = watch.node.state().borrow();
         if let Some((_, _, status)) =
             kept.as_ref().filter(|(at, of, _)| at.elapsed() < STATUS_KEPT && Arc::ptr_eq(of, &state))
@@ -173,7 +176,8 @@ impl Answers {
         token: &str,
     ) -> Result<EncodedAnswer, CommandError> {
         let PageParts { paths, watch, logins, mail, specs, .. } = &self.parts;
-        let (node, history) = (&watch.node, (paths.data.as_path(), &watch.heat));
+        let node = &watch.node;
+        let history = (paths.data.as_path(), &watch.heat);
         let state = node.state().borrow();
         match ask {
             PageRequest::Sign { message, reply } => reply.with(logins.site.sign(&message)?.into()),

@@ -101,10 +101,13 @@ pub(super) async fn run(
     turn: OwnedSemaphorePermit,
 ) -> Result<DeedReport, CommandError> {
     let deed = permitted(&node.state().borrow(), &viewer, deed)?;
-    let (command, output) = (deed.command(), Arc::new(Mutex::new(Vec::new())));
+    let command = deed.command();
+    let output = Arc::new(Mutex::new(Vec::new()));
     let is_shown = may_read_output(&viewer, &deed);
     let running = tokio::spawn({
-        let (node, paths, output) = (node.clone(), paths.clone(), output.clone());
+        let node = node.clone();
+        let paths = paths.clone();
+        let output = output.clone();
         async move {
             let mut running = std::pin::pin!(execute(&paths, &deed, &output));
             // A command that fails late, or never ends, may have changed something too.
@@ -153,8 +156,8 @@ async fn execute(
         .stderr(prints)
         .spawn()?;
     ours.set_nonblocking(true)?;
-    let (mut channel, mut printed) =
-        (UnixStream::from_std(ours)?, pipe::Receiver::from_owned_fd(printed.into())?);
+    let mut channel = UnixStream::from_std(ours)?;
+    let mut printed = pipe::Receiver::from_owned_fd(printed.into())?;
     channel.write_all(&serde_json::to_vec(deed)?).await?;
     channel.shutdown().await?;
     let mut result = Vec::new();

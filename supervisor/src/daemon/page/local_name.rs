@@ -71,10 +71,12 @@ async fn answer_questions(node: &Node, own: IpAddr, has_page: bool) -> io::Resul
     socket.join_multicast_v4(&GROUP.0, &interface)?;
     socket.set_multicast_if_v4(&interface)?;
     socket.set_multicast_ttl_v4(255)?;
-    let (socket, mut packet) = (UdpSocket::from_std(socket.into())?, vec![0; 1500]);
+    let socket = UdpSocket::from_std(socket.into())?;
+    let mut packet = vec![0; 1500];
     loop {
         let (length, from) = socket.recv_from(&mut packet).await?;
-        let (state, has_leader) = (node.state().borrow(), node.leadership().borrow().leader.is_some());
+        let state = node.state().borrow();
+        let has_leader = node.leadership().borrow().leader.is_some();
         let ip = address_to_tell(&state, node.id(), own, has_leader);
         // A simple resolver asks from another port, and waits there.
         let is_simple = from.port() != GROUP.1;
@@ -160,7 +162,8 @@ mod tests {
     }
 
     fn answer_to(types: &[RecordType], ip: &str, is_simple: bool) -> Vec<u8> {
-        let (mut asked, name) = (Message::query(), Name::from_ascii("maison.local.").unwrap());
+        let mut asked = Message::query();
+        let name = Name::from_ascii("maison.local.").unwrap();
         asked.add_queries(types.iter().map(|kind| Query::query(name.clone(), *kind)));
         answer(&asked.to_vec().unwrap(), &["maison.local".into()], ip.parse().unwrap(), is_simple).unwrap()
     }

@@ -82,7 +82,9 @@ impl Logins {
     }
 
     pub(super) fn login(&self, token: &str) -> Option<PageLogin> {
-        let (hash, now, state) = (secret_hash(token), unix_ms(), self.node.state().borrow());
+        let hash = secret_hash(token);
+        let now = unix_ms();
+        let state = self.node.state().borrow();
         let Some(login) = state.page.login(&hash, now) else {
             return self.local.borrow().login(&hash, now).cloned();
         };
@@ -104,7 +106,9 @@ impl Logins {
     }
 
     pub(super) fn link(&self, secret: &str) -> Result<PageLink, CommandError> {
-        let (hash, now, state) = (secret_hash(secret), unix_ms(), self.node.state().borrow());
+        let hash = secret_hash(secret);
+        let now = unix_ms();
+        let state = self.node.state().borrow();
         let link =
             state.page.link(&hash, now).cloned().or_else(|| self.local.borrow().link(&hash, now).cloned());
         link.ok_or_else(|| refused(PageRefusal::NoLink))
@@ -119,7 +123,8 @@ impl Logins {
     ) -> Result<String, CommandError> {
         // A stranger must not write to the home's log.
         self.link(secret)?;
-        let (link_hash, token) = (secret_hash(secret), new_device_token());
+        let link_hash = secret_hash(secret);
+        let token = new_device_token();
         let is_local = self.local.borrow().links.contains_key(&link_hash);
         let change = PageChange::UseLink { link_hash, hash: secret_hash(&token), device, over_tls };
         if is_local { self.change_here(&change) } else { self.propose(change).await }.map(|()| token)
@@ -145,7 +150,8 @@ impl Logins {
         cookie: &str,
         client: IpAddr,
     ) -> Result<Option<String>, CommandError> {
-        let (hash_was, state) = (secret_hash(cookie), self.node.state().borrow());
+        let hash_was = secret_hash(cookie);
+        let state = self.node.state().borrow();
         let is_exposed = state.page.login(&hash_was, unix_ms()).is_some_and(|login| login.is_exposed(cookie));
         if !is_exposed || self.may_be_app(client) {
             return Ok(None);
@@ -165,7 +171,8 @@ impl Logins {
         self.ensure_possible()?;
         let is_local = self.leader.ask_view().await.is_none();
         let role = if is_local { PageRole::Read } else { role };
-        let (secret, expires_ms) = (new_secret(), unix_ms() + 1000 * ttl_s.min(INVITATION_S));
+        let secret = new_secret();
+        let expires_ms = unix_ms() + 1000 * ttl_s.min(INVITATION_S);
         let change =
             PageChange::AddLink { hash: secret_hash(&secret), link: PageLink { person, role, expires_ms } };
         if is_local { self.change_here(&change) } else { self.open_with(change).await }?;
@@ -213,12 +220,14 @@ impl Logins {
     }
 
     pub fn list(&self) -> LoginList {
-        let (state, local) = (self.node.state().borrow(), self.local.borrow().clone());
+        let state = self.node.state().borrow();
+        let local = self.local.borrow().clone();
         listed([&state.page, &local].map(|records| (records, hashes_of(records, |_, _| true))))
     }
 
     pub async fn revoke(&self, who: &str) -> Result<LoginList, CommandError> {
-        let (state, local) = (self.node.state().borrow(), self.local.borrow().clone());
+        let state = self.node.state().borrow();
+        let local = self.local.borrow().clone();
         let is_meant = |person: &str, id: &str| person == who || id == who;
         let meant = [&state.page, &local].map(|records| (records, hashes_of(records, is_meant)));
         let ended = listed(meant.clone());
@@ -246,7 +255,8 @@ impl Logins {
     }
 
     fn change_here(&self, change: &PageChange) -> Result<(), CommandError> {
-        let (mut changed, made) = (Ok(None), self.node.state().borrow().page.logins_made);
+        let mut changed = Ok(None);
+        let made = self.node.state().borrow().page.logins_made;
         self.local.send_modify(|records| {
             // Far from the numbers of the home's own logins.
             records.logins_made = records.logins_made.max(made + 1000);

@@ -30,8 +30,8 @@ pub(super) async fn of_viewer(
 ) -> Result<Vec<MailboxView>, CommandError> {
     let (Some(home), mut views) = (state.spec(), Vec::new()) else { return Ok(Vec::new()) };
     for (service, settings) in state.mail_services() {
-        let (programs, mut accounts) =
-            (ProgramSettings::of(home, service, settings), mail_accounts(state, service)?);
+        let programs = ProgramSettings::of(home, service, settings);
+        let mut accounts = mail_accounts(state, service)?;
         let mut used = BTreeMap::new();
         if viewer.has(Right::Mail) && accounts.iter().any(|account| account.quota_bytes.is_some()) {
             let told = tokio::time::timeout(USED_MAX, ask(parts, service, UsedSpace)).await;

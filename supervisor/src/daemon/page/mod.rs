@@ -64,7 +64,8 @@ pub async fn run(parts: PageParts) {
 }
 
 async fn follow_port(parts: &PageParts) {
-    let (mut applied, mut local) = (parts.watch.node.state(), parts.logins.local.subscribe());
+    let mut applied = parts.watch.node.state();
+    let mut local = parts.logins.local.subscribe();
     loop {
         let now = wanted(&applied.borrow_and_update(), &parts.logins);
         report(parts, None);

@@ -72,7 +72,9 @@ pub async fn run(probes: Probes) {
             if under_way.len() >= PROBES_MAX || !under_way.insert(service.clone()) {
                 continue;
             }
-            let (probes, state, done) = (probes.clone(), state.clone(), done.clone());
+            let probes = probes.clone();
+            let state = state.clone();
+            let done = done.clone();
             tokio::spawn(async move {
                 let limit = slowness::stretched_less(PROBE_MAX);
                 let probed = tokio::time::timeout(limit, probes.probe_with_present_trust(&state, &found))

@@ -54,9 +54,10 @@ pub(super) async fn probe(
         !(may_wait && is_unknown())
     });
     let told = |(name, fault): &(String, String)| {
-        let advice = match settings.is_signed_at_home(name) || settings.closed_names.contains(name) {
-            true => format!("see `thermidor logs {server}`"),
-            false => "the internet must reach the home under this name, see `thermidor web`".to_owned(),
+        let advice = if settings.is_signed_at_home(name) || settings.closed_names.contains(name) {
+            format!("see `thermidor logs {server}`")
+        } else {
+            "the internet must reach the home under this name, see `thermidor web`".to_owned()
         };
         format!("{name} {fault}: {}", web::last_failure(&log, name).unwrap_or(advice))
     };

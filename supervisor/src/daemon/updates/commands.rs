@@ -110,7 +110,9 @@ impl Updates {
     }
 
     pub(super) async fn offer(&self, state: &State, service: &ServiceName, is_named: bool) -> UpdateOffer {
-        let (mut changes, mut notes, mut errors) = (BTreeMap::new(), BTreeSet::new(), Vec::new());
+        let mut changes = BTreeMap::new();
+        let mut notes = BTreeSet::new();
+        let mut errors = Vec::new();
         let images = images_of(&self.containers, service).unwrap_or_else(|why| {
             errors.push(why.to_string());
             BTreeMap::new()

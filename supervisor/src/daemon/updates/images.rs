@@ -83,7 +83,9 @@ impl Updates {
         let mut fetches = self.fetches.lock();
         fetches.retain(|number, _| state.updates.values().any(|update| update.number == *number));
         let begin = || {
-            let (updates, service, update) = (self.clone(), service.clone(), update.clone());
+            let updates = self.clone();
+            let service = service.clone();
+            let update = update.clone();
             tokio::spawn(async move {
                 let fetched = updates.get_new_images(&service, &update).await;
                 let progress = fetched.map_or_else(ImageProgress::Failed, |()| ImageProgress::Done);

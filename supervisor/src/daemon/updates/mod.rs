@@ -59,7 +59,8 @@ async fn work_on_stages(updates: &Updates) {
     loop {
         let state = states.borrow_and_update();
         let due = |service: &ServiceName| {
-            let (update, placed) = (state.open_update(service)?, state.services.get(service)?);
+            let update = state.open_update(service)?;
+            let placed = state.services.get(service)?;
             // A service that leaves must be able to detach its volumes.
             let is_here = placed.active == Some(node.id()) && placed.phase == Phase::Run;
             let limits_s = (update.wish.wait_s, update.wish.timeout_s);
@@ -74,8 +75,10 @@ async fn work_on_stages(updates: &Updates) {
         });
         for (service, update) in &state.updates {
             if let Some(key) = due(service).filter(|_| !tasks.contains_key(service)) {
-                let (updates, state, name, update) =
-                    (updates.clone(), state.clone(), service.clone(), update.clone());
+                let updates = updates.clone();
+                let state = state.clone();
+                let name = service.clone();
+                let update = update.clone();
                 let task = tokio::spawn(async move { updates.work_on(&state, &name, &update, key.2).await });
                 tasks.insert(service.clone(), (key, task));
             }
@@ -89,7 +92,8 @@ async fn work_on_stages(updates: &Updates) {
 impl Updates {
     /// Does a stage, and records its result.
     async fn work_on(&self, state: &State, service: &ServiceName, update: &Update, epoch: u64) {
-        let (number, stage) = (update.number, update.stage);
+        let number = update.number;
+        let stage = update.stage;
         let grace_s = state.declared_service(service).map_or(0, |spec| spec.stop_grace_s);
         let mut attempts = 0;
         let result = loop {
@@ -147,9 +151,10 @@ impl Updates {
             UpdateStage::Copying => self.go_back(state, service, update).await,
             UpdateStage::Swapping => {
                 let _no_start = self.restores.until_still(state, service).await?;
-                Ok(match self.restores.swap_staged(state, service, update.number).await? {
-                    true => StageResult::Done,
-                    false => StageResult::Failed(UpdateCause::CopyGone.into()),
+                Ok(if self.restores.swap_staged(state, service, update.number).await? {
+                    StageResult::Done
+                } else {
+                    StageResult::Failed(UpdateCause::CopyGone.into())
                 })
             }
             UpdateStage::Cleaning(_) | UpdateStage::Over(_) => self.clean(state, service, update).await,

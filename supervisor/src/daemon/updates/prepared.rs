@@ -46,7 +46,8 @@ impl Updates {
     /// The first stage of an update that `apply` has begun. Unless a person waits, an image that can't be had is asked for
     /// again and again, while the old version runs, and so is anything else that the new containers need.
     pub(super) async fn have_prepared(&self, service: &ServiceName, update: &Update) -> StageResult {
-        let (mut has_to_fetch, mut unready_since) = (update.rolls_back(), None);
+        let mut has_to_fetch = update.rolls_back();
+        let mut unready_since = None;
         loop {
             if has_to_fetch && let Ok(images) = images_of(&self.containers, service) {
                 has_to_fetch = false;
@@ -76,7 +77,8 @@ impl Updates {
     }
 
     pub async fn why_unprepared(&self, question: &PreparedQuestion) -> Option<String> {
-        let (service, state) = (&question.service, self.containers.node.state().borrow());
+        let service = &question.service;
+        let state = self.containers.node.state().borrow();
         let is_known = question.versions.iter().all(|(part, wanted)| {
             state.part_version(service, part, &wanted.image) == Some(wanted.version.as_str())
         });

@@ -170,7 +170,8 @@ impl Updates {
         update: &Update,
     ) -> anyhow::Result<StageResult> {
         let snapshot = update.snapshot.as_ref().context("it has no snapshot")?;
-        let (name, me) = (snapshot_name(update, snapshot.epoch)?, self.containers.node.id());
+        let name = snapshot_name(update, snapshot.epoch)?;
+        let me = self.containers.node.id();
         let volumes: Vec<&VolumeName> = state.volumes_of(service).map(|(volume, _)| volume).collect();
         let no_start = self.restores.until_still(state, service).await?;
         // A client may have come between the verdict and the stop.
@@ -178,9 +179,10 @@ impl Updates {
             return Ok(StageResult::Failed(UpdateCause::ClientsHaveWritten.into()));
         }
 
-        let here = match snapshot.holders.contains(&me) {
-            true => self.ensure_kept(me, &volumes, &name).await,
-            false => Err(SnapshotGone::NeverHere(state.name_of(me)).into()),
+        let here = if snapshot.holders.contains(&me) {
+            self.ensure_kept(me, &volumes, &name).await
+        } else {
+            Err(SnapshotGone::NeverHere(state.name_of(me)).into())
         };
         if let Err(lost) = here {
             drop(no_start);

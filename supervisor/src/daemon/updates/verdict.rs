@@ -116,7 +116,8 @@ impl Updates {
         epoch: u64,
     ) -> StageResult {
         let passed = Duration::from_millis(unix_ms().saturating_sub(update.since_ms));
-        let (mut judge, began) = (Judge::new(&update.wish, passed), Instant::now());
+        let mut judge = Judge::new(&update.wish, passed);
+        let began = Instant::now();
         let paused_time = || self.containers.shared.lock().services.of(service).paused_time(boottime_ns());
         let paused_before = paused_time();
         loop {
@@ -130,9 +131,12 @@ impl Updates {
                 continue;
             }
 
-            let seen = seen.unwrap_or_else(|e| match e.is_temporary() {
-                true => Wellness::Unseen(e.to_string()),
-                false => Wellness::Unwell(e.to_string()),
+            let seen = seen.unwrap_or_else(|e| {
+                if e.is_temporary() {
+                    Wellness::Unseen(e.to_string())
+                } else {
+                    Wellness::Unwell(e.to_string())
+                }
             });
             if matches!(seen, Wellness::Well(_)) {
                 self.let_clients_in(service, update.number, epoch).await;

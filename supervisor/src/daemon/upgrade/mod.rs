@@ -311,9 +311,11 @@ fn ensure_no_installation(paths: &Paths) -> Result<()> {
 /// Stores a part of the new package, and returns the offset of the next one.
 fn receive(paths: &Paths, offset: u64, part: &[u8]) -> Result<u64> {
     ensure_no_installation(paths)?;
-    let (path, is_first) = (record::new_package(paths), offset == 0);
+    let path = record::new_package(paths);
+    let is_first = offset == 0;
     if is_first {
-        let (free, folder) = (DiskSpace::of(&paths.data)?.free >> 20, paths.data.display());
+        let free = DiskSpace::of(&paths.data)?.free >> 20;
+        let folder = paths.data.display();
         let needed = ROOM_BYTES >> 20;
         ensure!(
             free >= needed,

@@ -173,7 +173,8 @@ mod tests {
 
     #[tokio::test(flavor = "multi_thread")]
     async fn pauses_are_ended_before_and_while_the_services_stop() {
-        let (home, dir) = (SmallHome::new().await, tempfile::tempdir().unwrap());
+        let home = SmallHome::new().await;
+        let dir = tempfile::tempdir().unwrap();
         let paths = Paths { data: dir.path().into(), run: dir.path().into() };
         let page = LeasePage::create(&paths.lease_page()).unwrap();
         let pause = |name| page.set(name, PageLease { epoch: 1, until_ns: boottime_ns() }).unwrap();

@@ -6,7 +6,8 @@ use std::{env, fs};
 
 /// The lines that differ, without those that both texts have at their beginning and end.
 pub fn difference(kept: &str, now: &str) -> String {
-    let (kept, now): (Vec<&str>, Vec<&str>) = (kept.lines().collect(), now.lines().collect());
+    let kept: Vec<&str> = kept.lines().collect();
+    let now: Vec<&str> = now.lines().collect();
     let same = |pair: &(&&str, &&str)| pair.0 == pair.1;
     let begin = kept.iter().zip(&now).take_while(same).count();
     let end = kept[begin..].iter().rev().zip(now[begin..].iter().rev()).take_while(same).count();

@@ -67,7 +67,8 @@ pub fn write_messages(dir: &Path, numbers: Range<u64>) -> Result<()> {
 
 /// A hash of the names, owners, permissions, times and contents of everything below a folder.
 pub fn fingerprint(root: &Path) -> Result<blake3::Hash> {
-    let (mut hasher, mut folders) = (blake3::Hasher::new(), vec![root.to_owned()]);
+    let mut hasher = blake3::Hasher::new();
+    let mut folders = vec![root.to_owned()];
     while let Some(folder) = folders.pop() {
         let entries = fs::read_dir(&folder).with_context(|| folder.display().to_string())?;
         let mut paths = entries.map(|entry| Ok(entry?.path())).collect::<io::Result<Vec<PathBuf>>>()?;
@@ -98,7 +99,8 @@ mod tests {
     #[test]
     fn a_copy_has_the_same_fingerprint_until_a_byte_or_a_file_differs() {
         let dir = tempfile::tempdir().unwrap();
-        let (source, copy) = (dir.path().join("source"), dir.path().join("copy"));
+        let source = dir.path().join("source");
+        let copy = dir.path().join("copy");
         write_small(&source, 3).unwrap();
         write_large(&source, 5000).unwrap();
         assert!(
@@ -107,7 +109,8 @@ mod tests {
         let wanted = fingerprint(&source).unwrap();
         assert_eq!(fingerprint(&copy).unwrap(), wanted);
         let large = copy.join("large");
-        let (time, mut content) = (large.metadata().unwrap().modified().unwrap(), fs::read(&large).unwrap());
+        let time = large.metadata().unwrap().modified().unwrap();
+        let mut content = fs::read(&large).unwrap();
         content[4999] ^= 1;
         fs::write(&large, content).unwrap();
         File::open(&large).unwrap().set_modified(time).unwrap();

@@ -63,7 +63,8 @@ async fn take_step(orders: &HomeOrders) -> Result<()> {
     // A restore has nothing of what the backup has cached.
     let cache = state.join(format!("cache-{step:?}"));
     std::fs::create_dir_all(&cache).with_context(|| cache.display().to_string())?;
-    let (kit, is_place) = (vault::bobs_kit()?, orders.to.starts_with('/'));
+    let kit = vault::bobs_kit()?;
+    let is_place = orders.to.starts_with('/');
     let (server, forwarder);
     let at = if is_place {
         server = open_place(orders, &kit).await?;
@@ -100,7 +101,8 @@ async fn take_step(orders: &HomeOrders) -> Result<()> {
 
 async fn open_place(orders: &HomeOrders, kit: &Kit) -> Result<PlaceServer> {
     let spec = BackupPlaceSpec::at(orders.to.parse()?);
-    let (store, writer) = (Store::of(&spec, None).await?, Writer { generation: GENERATION, since: 0 });
+    let store = Store::of(&spec, None).await?;
+    let writer = Writer { generation: GENERATION, since: 0 };
     let place = if let HomeStep::Init = orders.step {
         std::fs::create_dir_all(Path::new(&orders.to).join("thermidor"))?;
         OwnPlace::prepare(store, kit, &HomeName::new(BOB)?, &HomeName::new(ALICE)?, writer).await?

@@ -69,14 +69,16 @@ fn measure(ground: &BenchEnvironment) -> Result<Vec<Figure>> {
     let [bytes, count, blobs] = [LARGE_BYTES, SMALL_FILES, BLOBS].map(|size| size * percent / 100);
     let server = pinned_program("rest-server")?;
     let dir = tempfile::tempdir_in(&ground.scratch).context("make a folder")?;
-    let (large, small) = (dir.path().join("large"), dir.path().join("small"));
+    let large = dir.path().join("large");
+    let small = dir.path().join("small");
 
     let wanted = GROUP.wanted_figures()?;
     let wants = |part: &str| wanted.iter().any(|name| name.contains(part));
     // Peaks of memory are those of both kinds of files.
     let wants_peaks = wanted.iter().any(|name| name.ends_with("_rss"));
-    let (mut of_large, mut of_small, mut blobs_mib) =
-        (BackupRounds::default(), BackupRounds::default(), None);
+    let mut of_large = BackupRounds::default();
+    let mut of_small = BackupRounds::default();
+    let mut blobs_mib = None;
     if wants_peaks || wants("_large") {
         ground.log(format!("one file of {} MiB", bytes >> 20));
         files::write_large(&large, bytes)?;
@@ -99,7 +101,8 @@ fn measure(ground: &BenchEnvironment) -> Result<Vec<Figure>> {
 
 /// Measures the four targets in turn; another one is the first in each round.
 fn compare(ground: &BenchEnvironment, source: &Path, server: &Path, rounds: usize) -> Result<BackupRounds> {
-    let (wanted, mut all) = (files::fingerprint(source)?, BackupRounds::default());
+    let wanted = files::fingerprint(source)?;
+    let mut all = BackupRounds::default();
     for round in 0..rounds {
         for turn in round..round + 4 {
             let place = tempfile::tempdir_in(&ground.scratch).context("make a folder")?;

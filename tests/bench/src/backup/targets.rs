@@ -128,8 +128,8 @@ impl TripFolders<'_> {
     pub fn with_disk(&self) -> Result<RoundTrip> {
         let disk = std::path::absolute(self.place.join("disk"))?.display().to_string();
         self.step_to("init", &disk)?;
-        let ((backup, server_mib), (restore, _)) =
-            (self.step_to("backup", &disk)?, self.step_to("restore", &disk)?);
+        let (backup, server_mib) = self.step_to("backup", &disk)?;
+        let (restore, _) = self.step_to("restore", &disk)?;
         Ok(RoundTrip { backup, restore, server_mib })
     }
 

@@ -118,7 +118,8 @@ mod tests {
     #[tokio::test]
     async fn the_last_value_answered_of_each_caller_is_what_is_there() {
         let shelf = Arc::new(Shelf::default());
-        let (warm_up, mut time) = (Duration::from_millis(5), Duration::from_millis(50));
+        let warm_up = Duration::from_millis(5);
+        let mut time = Duration::from_millis(50);
         // On a busy machine, a short run may end before the first answer.
         let measured = loop {
             let measured = run(&[shelf.clone(), shelf.clone()], 3, 7, warm_up, time).await.unwrap();

@@ -69,7 +69,8 @@ async fn call(connection: Arc<HomeConnection>, caller: usize, end: Instant) -> R
     let mut number = (caller as u64) << 32;
     while Instant::now() < end {
         number += 1;
-        let (key, value) = (format!("lost/{number}"), value(number));
+        let key = format!("lost/{number}");
+        let value = value(number);
         match connection.propose(key.clone(), &value).await {
             Ok(Outcome::Done) => {
                 account.longest_gap = account.longest_gap.max(last.elapsed());

@@ -124,14 +124,16 @@ fn figures(all: &[Rounds; 4]) -> Vec<Figure> {
         let of_rounds = |side: &[Measured]| -> Vec<f64> {
             side.iter().map(|measured| quantile(&measured.latencies_ms, share)).collect()
         };
-        let (ours, theirs) = (of_rounds(&all[0].ours), of_rounds(&all[0].theirs));
+        let ours = of_rounds(&all[0].ours);
+        let theirs = of_rounds(&all[0].theirs);
         Figure::new(name, "ms", quantile(&ours, 0.5), ours)
             .with_baseline(ANCHOR, quantile(&theirs, 0.5), theirs)
             .with_goal(Bound::RatioAtMost(1.0))
     };
     let rate = |side: &[Measured]| side.iter().map(|measured| measured.per_second).collect::<Vec<f64>>();
     let throughput = LOADS.iter().zip(all).map(|((callers, name), both)| {
-        let (ours, theirs) = (rate(&both.ours), rate(&both.theirs));
+        let ours = rate(&both.ours);
+        let theirs = rate(&both.theirs);
         let figure = Figure::new(name, "1/s", quantile(&ours, 0.5), ours.clone()).with_baseline(
             ANCHOR,
             quantile(&theirs, 0.5),

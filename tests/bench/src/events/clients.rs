@@ -14,7 +14,8 @@ const CONNECTED: Duration = Duration::from_secs(2);
 
 /// Timed from the power cut until a client that only listens is reset.
 pub fn idle_client_reset(home: &EventHome) -> Result<f64> {
-    let (holder, to) = (holder(home)?, home.record.service_address().parse()?);
+    let holder = holder(home)?;
+    let to = home.record.service_address().parse()?;
     let mut client = home.record.home.lab.as_client(|| Lines::greeted_listener(to))??;
     std::thread::sleep(CONNECTED);
     let began = Instant::now();

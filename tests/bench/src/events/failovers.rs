@@ -17,7 +17,8 @@ use thermidor_tests::homes::three_radiators::SERVICE;
 const WRITE_PAUSE: Duration = Duration::from_millis(200);
 
 pub fn cable_pulled(home: &EventHome) -> Result<f64> {
-    let (active, lab) = (settled_active(home)?, &home.record.home.lab);
+    let active = settled_active(home)?;
+    let lab = &home.record.home.lab;
     let began = Instant::now();
     lab.cut_all(active.name())?;
     let seconds = seconds_until_served_elsewhere(home, began)?;
@@ -82,7 +83,8 @@ pub fn disk_full(home: &EventHome) -> Result<f64> {
     let active = settled_active(home)?;
     active.fill_disk()?;
     ensure!(!has_other_active(home)?, "the service moved while the disk was being filled");
-    let (began, is_over) = (Instant::now(), AtomicBool::new(false));
+    let began = Instant::now();
+    let is_over = AtomicBool::new(false);
     let seconds = std::thread::scope(|scope| {
         let writer = scope.spawn(|| write_to_full_disk(active, &is_over));
         let seconds = seconds_until_served_elsewhere(home, began);
@@ -130,7 +132,8 @@ fn seconds_until_served_elsewhere(home: &EventHome, began: Instant) -> Result<f6
 }
 
 fn has_other_active(home: &EventHome) -> Result<bool> {
-    let (state, old) = (state(home)?, home.active()?.name());
+    let state = state(home)?;
+    let old = home.active()?.name();
     let active = state.services.get(SERVICE).and_then(|service| service.active);
     Ok(active.is_some_and(|node| state.name_of(node) != old))
 }

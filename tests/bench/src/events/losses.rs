@@ -12,7 +12,8 @@ const ATTEMPT_MAX: Duration = Duration::from_millis(100);
 
 /// Timed from the loss of the second voter until the service's process stands still on the radiator that remains.
 pub fn majority_lost(home: &EventHome) -> Result<f64> {
-    let (active, lab) = (home.active()?, &home.record.home.lab);
+    let active = home.active()?;
+    let lab = &home.record.home.lab;
     let is_record = |words: &[String]| words.iter().any(|word| word == "/usr/local/bin/record");
     lab.cut_all(home.standby()?.name())?;
     ensure!(active.runs_any(is_record)?, "the service stopped although a majority remained");
@@ -25,7 +26,8 @@ pub fn majority_lost(home: &EventHome) -> Result<f64> {
 
 /// Timed from the start of `thermidor leave --stolen` until both other radiators refuse the stolen one's keys.
 pub fn radiator_stolen(home: &EventHome) -> Result<f64> {
-    let (stolen, rest) = (home.standby()?, [home.active()?, home.third()?]);
+    let stolen = home.standby()?;
+    let rest = [home.active()?, home.third()?];
     let files = copied(&home.record, stolen.name())?;
     let is_let_in = |radiator: &str, port: u16, patience: Duration| -> Result<bool> {
         Ok(taken_at(&home.record, files.path(), radiator, &[port], patience)?.contains(&true))

@@ -86,7 +86,9 @@ const FIGURES: [&str; EVENTS.len()] = {
 /// An event that fails has no figure, which fails the group after the others were stored.
 fn measure(ground: &BenchEnvironment) -> Result<Vec<Figure>> {
     let wanted = GROUP.wanted_figures()?;
-    let (mut healthy, mut figures, mut failures) = (None, Vec::new(), Vec::new());
+    let mut healthy = None;
+    let mut figures = Vec::new();
+    let mut failures = Vec::new();
     for event in EVENTS.iter().filter(|event| wanted.contains(&event.name)) {
         match repeat(event, &mut healthy, ground) {
             Ok(samples) => figures.push(Figure::new(event.name, "s", quantile(&samples, 0.5), samples)),

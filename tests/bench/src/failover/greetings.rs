@@ -44,7 +44,8 @@ impl GreetedClient {
     /// Starts it on the client's machine, and waits until it is greeted.
     pub fn start(lab: &Lab, to: SocketAddr, every: Duration) -> Result<Self> {
         let client = Self { report: Arc::default(), stop: Stop::default() };
-        let (report, stop) = (client.report.clone(), client.stop.clone());
+        let report = client.report.clone();
+        let stop = client.stop.clone();
         let connect = move || {
             run_with_progress(to, every, Duration::MAX, &stop, |now| report.lock().clone_from(now));
         };

@@ -18,14 +18,16 @@ pub fn measure(ground: &BenchEnvironment) -> Result<Vec<Figure>> {
     for (busy, pause, wait) in
         [(0, "mail_move_pause", "mail_move_wait"), (BUSY, "mail_move_pause_busy", "mail_move_wait_busy")]
     {
-        let (mut moves, mut cuts) = (Vec::new(), Vec::new());
+        let mut moves = Vec::new();
+        let mut cuts = Vec::new();
         for is_move in rounds()?.flat_map(|round| in_turn(round, [true, false])) {
             let kind = home.active()?.1;
             let from = home.gather(kind)?;
             let load = busy_loops(ground, busy)?;
-            let (what, gaps, gap) = match is_move {
-                true => ("move", &mut moves, home.move_first(&from)?),
-                false => ("power cut", &mut cuts, home.cut(&from)?[0]),
+            let (what, gaps, gap) = if is_move {
+                ("move", &mut moves, home.move_first(&from)?)
+            } else {
+                ("power cut", &mut cuts, home.cut(&from)?[0])
             };
             ground.log(format!(
                 "{what}: pause {:.2} s, longest wait {:.2} s",

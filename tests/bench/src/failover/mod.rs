@@ -153,7 +153,8 @@ fn cut_power(
 }
 
 fn beyond_lease(ground: &BenchEnvironment, home: &mut PowerCutHome) -> Result<Figure> {
-    let (mut gaps, mut starts) = (Vec::new(), Vec::new());
+    let mut gaps = Vec::new();
+    let mut starts = Vec::new();
     for _ in rounds()? {
         let kind = home.active()?.1;
         starts.push(start_and_stop(home.radiator(&home.gather(kind)?)?)?.0);
@@ -169,7 +170,8 @@ fn beyond_lease(ground: &BenchEnvironment, home: &mut PowerCutHome) -> Result<Fi
 }
 
 fn moves(home: &PowerCutHome) -> Result<Figure> {
-    let (mut pauses, mut restarts) = (Vec::new(), Vec::new());
+    let mut pauses = Vec::new();
+    let mut restarts = Vec::new();
     for _ in rounds()? {
         let from = home.gather(home.active()?.1)?;
         let (start, stop) = start_and_stop(home.radiator(&from)?)?;

@@ -18,7 +18,8 @@ pub fn start_and_stop(radiator: &Radiator) -> Result<(f64, f64)> {
     docker(&["network", "create", NAME])?;
     let run = ["run", "--detach", "--name", NAME, "--network", NAME, "--stop-signal", "KILL"];
     docker(&[&run[..], &["thermidor/record:1", "perl", "-MIO::Socket::INET", "-e", CODE]].concat())?;
-    let (stop, start) = (docker(&["stop", NAME])?, docker(&["start", NAME])?);
+    let stop = docker(&["stop", NAME])?;
+    let start = docker(&["start", NAME])?;
     docker(&["rm", "--force", NAME])?;
     docker(&["network", "rm", NAME])?;
     Ok((start, stop))

@@ -23,9 +23,11 @@ impl Breakdown {
 
     fn parse(smaps: &str) -> Result<Self> {
         let lines: Vec<&str> = smaps.lines().collect();
-        let (mut sum, mut is_above_guard_page) = (Self::default(), false);
+        let mut sum = Self::default();
+        let mut is_above_guard_page = false;
         for mapping in lines.split_inclusive(|line| line.starts_with("VmFlags:")) {
-            let (word, fields) = (|at: usize| mapping[0].split_whitespace().nth(at), mapping.join("\n"));
+            let word = |at: usize| mapping[0].split_whitespace().nth(at);
+            let fields = mapping.join("\n");
             let kib = field(&fields, "Anonymous")?;
             match word(5) {
                 Some(name) if name.starts_with('/') => sum.relocated_kib += kib,

@@ -75,7 +75,8 @@ fn figures(windows: &[Vec<Usage>], active: usize) -> Vec<Figure> {
         windows.iter().map(of_window).collect()
     };
     let median = |name, unit, samples: Vec<f64>| Figure::new(name, unit, quantile(&samples, 0.5), samples);
-    let (is_standby, is_active) = (|index: usize| index != active, |index: usize| index == active);
+    let is_standby = |index: usize| index != active;
+    let is_active = |index: usize| index == active;
     vec![
         median("idle_cpu", "% of a core", most(&is_standby, |usage| usage.cpu_percent))
             .with_goal(Bound::AtMost(1.0)),

@@ -114,12 +114,14 @@ impl WatchedProcess {
     }
 
     fn look(&mut self) -> Result<()> {
-        let (verb, pid) = (self.verb, self.pid);
+        let verb = self.verb;
+        let pid = self.pid;
         let read = |name: &str| {
             let path = format!("/proc/{pid}/{name}");
             fs::read_to_string(&path).with_context(|| format!("read {path}: has `{verb}` ended?"))
         };
-        let (status, stat) = (read("status")?, read("stat")?);
+        let status = read("status")?;
+        let stat = read("stat")?;
         self.looks.push(Used {
             own_kib: field(&status, "RssAnon")? + field(&status, "RssShmem")?,
             locked_kib: if field(&status, "VmLck")? > 0 { field(&status, "RssFile")? } else { 0 },
@@ -136,7 +138,8 @@ fn processes(radiator: &Radiator, verbs: &[&'static str]) -> Result<Vec<WatchedP
     let mut found = Vec::new();
     for &verb in verbs {
         let pids = radiator.pids_of(verb);
-        let (name, count) = (radiator.name(), pids.len());
+        let name = radiator.name();
+        let count = pids.len();
         ensure!(count == 1 || !UNITS.contains(&verb), "{name} runs {count} processes of {verb}");
         found.extend(pids.into_iter().map(|pid| WatchedProcess::new(verb, pid)));
     }
@@ -153,7 +156,8 @@ fn together(processes: &[WatchedProcess], seconds: f64) -> Usage {
     let memory_mib = (0..looks).map(resident_kib).max().unwrap_or(0) as f64 / 1024.0;
     let mut usage = Usage { memory_mib, ..Usage::default() };
     for process in processes {
-        let (from, to) = (&process.looks[0], &process.looks[looks - 1]);
+        let from = &process.looks[0];
+        let to = &process.looks[looks - 1];
         let cpu_percent = to.cpu_s_since(from) / seconds * 100.0;
         let wakeups_per_s = to.threads.wakeups.saturating_sub(from.threads.wakeups) as f64 / seconds;
         usage.wakeups_per_s += wakeups_per_s;

@@ -25,7 +25,8 @@ pub async fn peak_memory(vault: &Vault) -> Result<f64> {
     let content = Arc::new(content);
     let mut uploads = JoinSet::new();
     for number in 0..UPLOADS {
-        let (at, content) = (forwarder.at(), content.clone());
+        let at = forwarder.at();
+        let content = content.clone();
         uploads.spawn(async move {
             // The first bytes differ, since the vault stores equal contents only once.
             let first = number.to_le_bytes();

@@ -145,7 +145,8 @@ fn seen(home: &Home) -> Result<()> {
 fn recover(home: &mut Home, bare: &str, words: &str) -> Result<f64> {
     let page = home.lab.radiator(bare)?.dir().join("page");
     std::fs::write(&page, words).context("the page")?;
-    let (page, listen) = (page.display().to_string(), home.listener(bare)?);
+    let page = page.display().to_string();
+    let listen = home.listener(bare)?;
     let friend = home.lab.radiator(CHALET)?.address().to_string();
     let began = Instant::now();
     let args =

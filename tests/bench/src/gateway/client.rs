@@ -34,13 +34,15 @@ pub fn greeted(at: SocketAddr) -> Result<TcpStream> {
 
 /// Of one connection.
 pub fn gbit_per_second(at: SocketAddr, direction: Direction) -> Result<f64> {
-    let (mut stream, mut block) = (greeted(at)?, vec![0; BLOCK]);
+    let mut stream = greeted(at)?;
+    let mut block = vec![0; BLOCK];
     let mut transfer = || match direction {
         Direction::Download => download(&mut stream, &mut block),
         Direction::Upload => upload(&mut stream, &block),
     };
     transfer()?;
-    let (began, mut bytes) = (Instant::now(), 0);
+    let began = Instant::now();
+    let mut bytes = 0;
     while began.elapsed() < TIME {
         transfer()?;
         bytes += TRANSFER;

@@ -88,7 +88,8 @@ fn greetings(
 ) -> Result<[Figure; 2]> {
     homes.closed_line.delay(LINE_DELAY)?;
     let listener = homes.vps().on_network(|| TcpListener::bind(homes.public(0)))??;
-    let (vps, container) = (listener.local_addr()?, homes.container()?);
+    let vps = listener.local_addr()?;
+    let container = homes.container()?;
     let round_trip_ms = homes.salon().on_network(|| median_ms(|| Ok(TcpStream::connect(vps)?)))??;
     let direct_ms = homes.salon().on_network(|| median_ms(|| client::greeted(container)))??;
     ground.log(format!(

@@ -21,7 +21,8 @@ const SSH_USERS: &str = "sshd:*:64998:65534::/run/sshd:/bin/false\ntunnel:*:6499
 
 /// Returns where the internet reaches the service. OpenSSH chooses its default cipher.
 pub fn start_ssh(homes: &GatewayHomes) -> Result<SocketAddr> {
-    let (vps, salon) = (homes.vps(), homes.salon());
+    let vps = homes.vps();
+    let salon = homes.salon();
     let [control, entrance] = SSH_PORTS.map(|port| homes.public(port));
     let dir = vps.dir().display();
     let prepare = format!(
@@ -92,7 +93,8 @@ pub fn start_rathole(homes: &GatewayHomes) -> Result<SocketAddr> {
 /// At the nice value that Thermidor's processes give themselves. The output goes to the machine's logs.
 fn start(machine: &Radiator, program: &Path, args: &str) -> Result<()> {
     let name = program.file_name().context("a program has a name")?.to_string_lossy();
-    let (nice, log) = (priority::OTHERS, machine.dir().join(format!("logs/{name}.log")));
+    let nice = priority::OTHERS;
+    let log = machine.dir().join(format!("logs/{name}.log"));
     let script = format!("nice -n {nice} {} {args} >{} 2>&1 &", program.display(), log.display());
     Ok(machine.run("sh", &["-c", &script]).map(drop)?)
 }

@@ -89,7 +89,8 @@ fn room(weather: &WeatherYear) -> Vec<Figure> {
 /// A mini-PC and a heater in a room with air and walls, whose sensor reports every five minutes.
 fn heater(weather: &WeatherYear) -> [Figure; 3] {
     let trial = DeviceTrial::mini_pc(RoomTrial { massive: true, ..RoomTrial::default() }, Thermometer::USUAL);
-    let (ours, theirs) = (trial.regulated(weather.hours()), trial.with_hysteresis(weather.hours()));
+    let ours = trial.regulated(weather.hours());
+    let theirs = trial.with_hysteresis(weather.hours());
     let beside = |name, unit, of: fn(&DeviceFigures) -> f64| {
         exact(name, unit, of(&ours)).with_baseline("hysteresis", of(&theirs), vec![of(&theirs)])
     };
@@ -105,7 +106,8 @@ fn heater(weather: &WeatherYear) -> [Figure; 3] {
 fn year(weather: &WeatherYear) -> Result<Vec<Figure>> {
     let (spec, _) = parse(HOME, "home-simulated.yaml", &BTreeMap::new(), &no_files)
         .map_err(|errors| anyhow!("{}", errors.render(false)))?;
-    let (mut seconds, mut totals) = (Vec::new(), HomeTotals::default());
+    let mut seconds = Vec::new();
+    let mut totals = HomeTotals::default();
     for _ in 0..YEARS {
         let began = Instant::now();
         totals = simulate(&Scenario::new(&spec, weather), Heating::AsDeclared)?;

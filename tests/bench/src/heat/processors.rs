@@ -73,7 +73,8 @@ pub fn measure(ground: &BenchEnvironment, work: &Work) -> Result<Vec<Figure>> {
         home.apply(&yaml(full_w, Some((work, full_w))))?;
         std::thread::sleep(START);
     }
-    let (mut errors, mut with_ms) = (Vec::new(), Vec::new());
+    let mut errors = Vec::new();
+    let mut with_ms = Vec::new();
     for share in SHARES {
         let wanted_w = share * full_w;
         home.apply(&yaml(full_w, Some((work, wanted_w))))?;
@@ -123,7 +124,8 @@ fn power_during<T>(declared_w: f64, act: impl FnOnce() -> Result<T>) -> Result<(
 }
 
 fn full_power() -> Result<f64> {
-    let (cores, began) = (std::thread::available_parallelism()?.get(), Instant::now());
+    let cores = std::thread::available_parallelism()?.get();
+    let began = Instant::now();
     let keep_all_busy = || {
         std::thread::scope(|threads| {
             for _ in 0..cores {
@@ -144,7 +146,8 @@ fn write_lines(service: SocketAddr) -> Result<()> {
 /// Keeps the service busy for this time, and returns how long each answer took, ms.
 fn ask(radiator: &Radiator, service: SocketAddr, time: Duration) -> Result<Vec<f64>> {
     radiator.on_network(|| {
-        let (began, mut latencies_ms) = (Instant::now(), Vec::new());
+        let began = Instant::now();
+        let mut latencies_ms = Vec::new();
         while began.elapsed() < time {
             let asked = Instant::now();
             ensure!(record::list(service)?.len() == LINES, "the service has lost lines");

@@ -19,7 +19,8 @@ const REQUESTING: u32 = 10;
 
 /// Repeats `work` for about that long, and returns how often it was done.
 fn repeat(span: Duration, mut work: impl FnMut() -> Result<()>) -> Result<u32> {
-    let (began, mut count) = (Instant::now(), 0);
+    let began = Instant::now();
+    let mut count = 0;
     while began.elapsed() < span {
         work()?;
         count += 1;

@@ -130,7 +130,9 @@ fn median(name: &'static str, unit: &'static str, samples: Vec<f64>) -> Figure {
 }
 
 fn compare(ground: &BenchEnvironment, load: &ProxyLoad, rounds: usize, haproxy: &str) -> Result<[Figure; 2]> {
-    let (mut ours, mut theirs, mut tunnelled) = (Vec::new(), Vec::new(), Vec::new());
+    let mut ours = Vec::new();
+    let mut theirs = Vec::new();
+    let mut tunnelled = Vec::new();
     for round in 0..rounds {
         let direct = (load.run)(BACKEND_PORT)?;
         let mut sides =
@@ -158,11 +160,15 @@ fn at_rest(pid: u32, rounds: usize) -> Result<[Figure; 2]> {
     let mut sessions: Vec<AnswerClient> =
         (0..SILENT_SESSIONS).map(|_| AnswerClient::connect(INGRESS_PORT)).collect::<Result<_>>()?;
     sessions.iter_mut().try_for_each(|session| session.fetch(SMALL))?;
-    let (mut percent, mut wakeups, mut threads) = (Vec::new(), Vec::new(), ThreadCounts::default());
+    let mut percent = Vec::new();
+    let mut wakeups = Vec::new();
+    let mut threads = ThreadCounts::default();
     for _ in 0..rounds {
-        let (began, before) = (Instant::now(), threads.read(pid)?);
+        let began = Instant::now();
+        let before = threads.read(pid)?;
         std::thread::sleep(IDLE_TIME);
-        let (after, seconds) = (threads.read(pid)?, began.elapsed().as_secs_f64());
+        let after = threads.read(pid)?;
+        let seconds = began.elapsed().as_secs_f64();
         percent.push((after.cpu_ns - before.cpu_ns) as f64 / 1e9 / seconds * 100.0);
         wakeups.push((after.wakeups - before.wakeups) as f64 / seconds);
     }

@@ -50,8 +50,8 @@ fn measure(ground: &BenchEnvironment) -> Result<Vec<Figure>> {
     let mut home = Home::new(thermidor_tests::lab("bench-mail", &RADIATORS, &home_images())?, RADIATORS[0]);
     home.form()?;
     set_password(&home)?;
-    let (address, radiators) =
-        (home.lab.floating(), RADIATORS.map(|r| format!("{r}: {{ heats: room, power: 250 }}")).join(", "));
+    let address = home.lab.floating();
+    let radiators = RADIATORS.map(|r| format!("{r}: {{ heats: room, power: 250 }}")).join(", ");
     home.apply(&format!(
         "home: maison\naddress: {address}/24\nradiators: {{ {radiators} }}\nservices:\n{MAIL_SERVICE}\
          volumes:\n  mail: {{ size: 1g, replicas: 3 }}\n"

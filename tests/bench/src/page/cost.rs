@@ -44,9 +44,11 @@ pub fn processor(radiators: &[Radiator], window: Duration) -> Result<Processor> 
     let watched = |pids: fn(&Radiator) -> Vec<u32>| {
         Vec::from_iter(radiators.iter().flat_map(pids).map(|pid| (pid, ThreadCounts::default())))
     };
-    let (mut daemons, mut pages) = (watched(daemon), watched(page_processes));
+    let mut daemons = watched(daemon);
+    let mut pages = watched(page_processes);
     let mut look = || anyhow::Ok([used_ns(&mut daemons)?, used_ns(&mut pages)?]);
-    let (before, began) = (look()?, Instant::now());
+    let before = look()?;
+    let began = Instant::now();
     let mut after = before;
     // Each look also counts threads that will have ended by the last one.
     while began.elapsed() < window {

@@ -101,18 +101,21 @@ fn costs(
     serving: &str,
     unused: cost::Memory,
 ) -> Result<[Figure; 3]> {
-    let (mut memory_mib, mut cpu_percent, mut stream_kb_s) = (Vec::new(), Vec::new(), Vec::new());
+    let mut memory_mib = Vec::new();
+    let mut cpu_percent = Vec::new();
+    let mut stream_kb_s = Vec::new();
     for round in rounds()? {
         std::thread::sleep(SETTLE);
         let without = cost::processor(home.lab.radiators(), WINDOW)?;
         let pages = open_pages(home, token)?;
         std::thread::sleep(SETTLE);
-        let (bytes_before, began) = (pages[0].bytes(), Instant::now());
+        let bytes_before = pages[0].bytes();
+        let began = Instant::now();
         let with = cost::processor(home.lab.radiators(), WINDOW)?;
         stream_kb_s.push((pages[0].bytes() - bytes_before) as f64 / 1000.0 / began.elapsed().as_secs_f64());
         let radiator = home.lab.radiator(serving)?;
-        let (daemon, page) =
-            (cost::memory(&cost::daemon(radiator))?, cost::memory(&cost::page_processes(radiator))?);
+        let daemon = cost::memory(&cost::daemon(radiator))?;
+        let page = cost::memory(&cost::page_processes(radiator))?;
         let grown_mib = daemon.proportional - unused.proportional;
         ground.log(format!(
             "round {round}: the page's process has {:.1} MiB ({:.1} anonymous), the daemon {grown_mib:.1} more ({:.1})",
@@ -163,11 +166,13 @@ fn loaded_files(html: &str) -> impl Iterator<Item = &str> {
 
 /// From the start of `thermidor target` until the last page has the new target.
 fn changes(ground: &BenchEnvironment, home: &Home, token: &str) -> Result<Figure> {
-    let (opened, room) = (Instant::now(), home.current_radiator());
+    let opened = Instant::now();
+    let room = home.current_radiator();
     let pages = open_pages(home, token)?;
     ground
         .log(format!("a stream's first event: {:.1} kB", pages[0].live_after(opened)?.bytes as f64 / 1000.0));
-    let (mut shown_s, mut command_s) = (Vec::new(), Vec::new());
+    let mut shown_s = Vec::new();
+    let mut command_s = Vec::new();
     for celsius in ["16.5", "17.5"].into_iter().cycle().take(CHANGES) {
         // At any moment between two of the page's own looks.
         std::thread::sleep(Duration::from_millis(rand::rng().random_range(300..1300)));
@@ -194,7 +199,9 @@ fn power_cuts(
     token: &str,
     runs: usize,
 ) -> Result<[Figure; 2]> {
-    let (mut live_s, mut with_s, mut without_s) = (Vec::new(), Vec::new(), Vec::new());
+    let mut live_s = Vec::new();
+    let mut with_s = Vec::new();
+    let mut without_s = Vec::new();
     for run in 1..=runs {
         plugs.gather(Victim::ActiveAndLeader)?;
         let pages = if run % 2 == 1 { open_pages(&plugs.home, token)? } else { Vec::new() };

@@ -46,8 +46,10 @@ pub struct OpenPage {
 impl OpenPage {
     /// Opens it on the client's machine, at the floating address, and waits until it is live.
     pub fn open(lab: &Lab, token: &str) -> Result<Self> {
-        let (page, began) = (Self { heard: Arc::default() }, Instant::now());
-        let (heard, token) = (page.heard.clone(), token.to_owned());
+        let page = Self { heard: Arc::default() };
+        let began = Instant::now();
+        let heard = page.heard.clone();
+        let token = token.to_owned();
         let to = SocketAddr::from((lab.floating(), PAGE_PORT));
         // A thread is in the network of the one that starts it.
         lab.as_client(|| drop(std::thread::spawn(move || keep_following(to, &token, &heard))))?;
@@ -105,7 +107,9 @@ fn follow(to: SocketAddr, token: &str, heard: &Heard) -> Result<()> {
         format!("GET /stream?screen=/ HTTP/1.0\r\nHost: {to}\r\nAuthorization: Bearer {token}\r\n\r\n")
             .as_bytes(),
     )?;
-    let (mut stream, mut beat_at, mut event) = (BufReader::new(stream), connected_at, String::new());
+    let mut stream = BufReader::new(stream);
+    let mut beat_at = connected_at;
+    let mut event = String::new();
     while !heard.is_closed.load(Ordering::Relaxed) {
         let left = SILENT_MAX.saturating_sub(beat_at.elapsed()).max(Duration::from_millis(1));
         stream.get_ref().set_read_timeout(Some(left))?;

@@ -102,7 +102,8 @@ fn figure_name(case: &Case, cost: &Cost) -> String {
 
 /// A case that fails lacks figures, which fails the group after the others were stored.
 fn measure(ground: &BenchEnvironment) -> Result<Vec<Figure>> {
-    let (wanted, mut figures) = (GROUP.wanted_figures()?, Vec::new());
+    let wanted = GROUP.wanted_figures()?;
+    let mut figures = Vec::new();
     for case in &CASES {
         if let Err(error) = measure_case(ground, case, &wanted, &mut figures) {
             eprintln!("{} failed: {error:#}", case.name);
@@ -129,7 +130,8 @@ fn measure_case(
     let homes = [form(few)?, form(many)?];
     for cost in &COSTS {
         let Some(name) = wanted_name(cost) else { continue };
-        let (mut small, mut large) = (Vec::new(), Vec::new());
+        let mut small = Vec::new();
+        let mut large = Vec::new();
         for round in rounds()? {
             let [less, more] = (cost.measure)(&homes).context(name)?;
             ground.log(format!("{name}, round {round}: {less:.3} and {more:.3} {}", cost.unit));

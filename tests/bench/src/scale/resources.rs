@@ -36,14 +36,17 @@ pub fn memory_mib(home: &SizedHome) -> Result<f64> {
 
 /// Watches both homes during the same seconds.
 pub fn idle_cpu_percent([small, large]: &[SizedHome; 2]) -> Result<[f64; 2]> {
-    let (small, large) = (pids(small)?, pids(large)?);
+    let small = pids(small)?;
+    let large = pids(large)?;
     let mut counts: BTreeMap<u32, ThreadCounts> = BTreeMap::new();
     let mut cpu_ns = |pids: &[u32]| -> Result<u64> {
         pids.iter().map(|pid| Ok(counts.entry(*pid).or_default().read(*pid)?.cpu_ns)).sum()
     };
     let mut so_far = || -> Result<[u64; 2]> { Ok([cpu_ns(&small)?, cpu_ns(&large)?]) };
-    let (began, before) = (Instant::now(), so_far()?);
+    let began = Instant::now();
+    let before = so_far()?;
     std::thread::sleep(IDLE);
-    let (seconds, after) = (began.elapsed().as_secs_f64(), so_far()?);
+    let seconds = began.elapsed().as_secs_f64();
+    let after = so_far()?;
     Ok([0, 1].map(|home: usize| (after[home] - before[home]) as f64 / 1e9 / seconds * 100.0))
 }

@@ -72,11 +72,15 @@ async fn take_step(SpreadOrders { step, state, files, vaults }: &SpreadOrders) -
         SpreadStep::Backup => ResticSettings::new(cache),
         SpreadStep::Restore => ResticSettings::for_restore(cache),
     };
-    let (restic, kit, home) = (Restic::find(settings).await?, vault::bobs_kit()?, HomeName::new(BOB)?);
-    let (mut forwarders, mut reached) = (Vec::new(), BTreeMap::new());
+    let restic = Restic::find(settings).await?;
+    let kit = vault::bobs_kit()?;
+    let home = HomeName::new(BOB)?;
+    let mut forwarders = Vec::new();
+    let mut reached = BTreeMap::new();
     for (friend, at) in FRIENDS.into_iter().zip(vaults) {
         let forwarder = vault::forwarder(*at).await?;
-        let (at, challenges) = (forwarder.at(), state.join(friend));
+        let at = forwarder.at();
+        let challenges = state.join(friend);
         let access = HolderAccess { at, home: home.clone(), kit: kit.clone(), read_only: false, challenges };
         reached.insert(HomeName::new(friend)?, Ok(access));
         forwarders.push(forwarder);
@@ -114,7 +118,8 @@ async fn take_step(SpreadOrders { step, state, files, vaults }: &SpreadOrders) -
     if *step == SpreadStep::Restore {
         return restore(&job, files, &state.join("contents")).await;
     }
-    let (was, progress) = (BackupRecord::default(), Default::default());
+    let was = BackupRecord::default();
+    let progress = Default::default();
     let frozen = FrozenFiles {
         dir: files,
         taken: unix_ms(),

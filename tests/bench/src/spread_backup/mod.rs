@@ -54,7 +54,8 @@ fn measure(ground: &BenchEnvironment) -> Result<Vec<Figure>> {
     ensure!(percent > 0, "THERMIDOR_BENCH_PERCENT must not be 0");
     let [bytes, slow_bytes] = [BYTES, SLOW_BYTES].map(|size| size * percent / 100);
     let dir = tempfile::tempdir_in(&ground.scratch).context("make a folder")?;
-    let (source, slow_source) = (dir.path().join("large"), dir.path().join("slow"));
+    let source = dir.path().join("large");
+    let slow_source = dir.path().join("slow");
     files::write_large(&source, bytes)?;
     files::write_large(&slow_source, slow_bytes)?;
 
@@ -67,7 +68,8 @@ fn measure(ground: &BenchEnvironment) -> Result<Vec<Figure>> {
         let (_, restore, _) = round_trip(ground, &slow_source, friends, Some(SLOW_LINE))?;
         anyhow::Ok(slow_bytes as f64 / f64::from(1 << 20) / restore.seconds)
     };
-    let (from_five, from_one) = (speed(&FRIENDS)?, speed(&FRIENDS[..1])?);
+    let from_five = speed(&FRIENDS)?;
+    let from_one = speed(&FRIENDS[..1])?;
 
     let beside = |name, unit, ours: f64, anchor, theirs: f64, aim| {
         Figure::new(name, unit, ours, vec![ours]).with_baseline(anchor, theirs, vec![theirs]).with_goal(aim)
@@ -106,7 +108,8 @@ fn round_trip(
     line: Option<u64>,
 ) -> Result<(HomeCost, HomeCost, u64)> {
     let dir = tempfile::tempdir_in(&ground.scratch).context("make a folder")?;
-    let (place, restored) = (dir.path(), dir.path().join("restored"));
+    let place = dir.path();
+    let restored = dir.path().join("restored");
     let step = |step, files: &Path, line| {
         let start = |friend: &&str| Vault::start_as(&place.join("vaults").join(friend), friend, line);
         let vaults = friends.iter().map(start).collect::<Result<Vec<_>>>()?;
@@ -126,7 +129,8 @@ fn round_trip(
         ));
         Ok(HomeCost { seconds, own, largest_mib: kib / 1024.0 })
     };
-    let (backup, restore) = (step("backup", source, None)?, step("restore", &restored, line)?);
+    let backup = step("backup", source, None)?;
+    let restore = step("restore", &restored, line)?;
     ensure!(files::fingerprint(&restored)? == files::fingerprint(source)?, "the restored files differ");
     let stored = files_below(&place.join("vaults"))?.into_iter().filter(|(path, _)| !path.ends_with("log"));
     Ok((backup, restore, stored.map(|(_, bytes)| bytes).sum()))

@@ -91,7 +91,8 @@ pub fn round_trip(place: &Path, file: &Path) -> Result<TahoeCost> {
     })?;
 
     let used = || processor_seconds(client.id()).map(|(own, _)| own);
-    let (before, back) = (used()?, place.join("downloaded"));
+    let before = used()?;
+    let back = place.join("downloaded");
     let capability = output(curl("uri").arg("--upload-file").arg(file))?;
     let between = used()?;
     output(curl(&format!("uri/{capability}")).arg("--output").arg(&back))?;

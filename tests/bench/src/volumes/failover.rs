@@ -19,7 +19,8 @@ const FAILS_WITHIN: Duration = Duration::from_secs(10);
 pub fn run(home: &mut VolumeHome, mut mount: PathBuf, times: usize, say: &dyn Fn(&str)) -> Result<Vec<f64>> {
     let mut samples = Vec::new();
     for time in 0..times {
-        let (active, next) = (NODES[time % NODES.len()], NODES[(time + 1) % NODES.len()]);
+        let active = NODES[time % NODES.len()];
+        let next = NODES[(time + 1) % NODES.len()];
         let (taken, after) = one(home, &mount, active, next, time)?;
         say(&format!("failover {} of {times}: {:.3} s", time + 1, taken.as_secs_f64()));
         samples.push(taken.as_secs_f64());

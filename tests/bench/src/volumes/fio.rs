@@ -116,14 +116,16 @@ pub fn append(file: &Path, time: Duration) -> Result<SyncedWrites> {
     let time = runtime(time);
     let job =
         run(file, &["--rw=write", "--bs=4k", "--fallocate=none", "--create_on_open=1", "--fsync=1", &time])?;
-    let (length, written) = (std::fs::metadata(file)?.len() as f64, job.write.io_bytes);
+    let length = std::fs::metadata(file)?.len() as f64;
+    let written = job.write.io_bytes;
     ensure!(written > 0.0 && length == written, "fio appended {written} bytes, and the file has {length}");
     job.synced_writes()
 }
 
 /// Overwrites random blocks of 4 KiB in a file from [`seq_write`], with an fsync after each `writes_per_fsync` of them.
 pub fn random(file: &Path, writes_per_fsync: u32, time: Duration) -> Result<SyncedWrites> {
-    let (time, fsync) = (runtime(time), format!("--fsync={writes_per_fsync}"));
+    let time = runtime(time);
+    let fsync = format!("--fsync={writes_per_fsync}");
     let job = run(file, &["--rw=randwrite", "--bs=4k", "--time_based", "--overwrite=1", &time, &fsync])?;
     job.synced_writes()
 }

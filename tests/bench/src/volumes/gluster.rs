@@ -53,7 +53,8 @@ impl Gluster {
         let gluster = Self { dir: dir.to_owned(), bricks, _daemon: daemon };
         let point = gluster.mount();
         std::fs::create_dir_all(&point)?;
-        let (nice, source) = (priority::OTHERS.to_string(), format!("{address}:/{VOLUME}"));
+        let nice = priority::OTHERS.to_string();
+        let source = format!("{address}:/{VOLUME}");
         tool("nice", &["-n", &nice, "mount", "-t", "glusterfs", &source, &point.to_string_lossy()])?;
         gluster.raise_sessions()?;
         // Wait until all bricks are connected; before that, files would have fewer than three copies.

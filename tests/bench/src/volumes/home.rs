@@ -80,7 +80,8 @@ pub fn run_replica(orders: &str) -> Result<()> {
     let ProcessArguments { node, root, volume_dir, listen, scrub_interval_ms } =
         serde_json::from_str(orders).context("orders")?;
     tracing_subscriber::fmt().with_writer(std::io::stderr).with_max_level(tracing::Level::INFO).init();
-    let (dir, raft) = (root.join(node.to_string()), root.join("raft.sock"));
+    let dir = root.join(node.to_string());
+    let raft = root.join("raft.sock");
     let options = VolumeOptions {
         name: volume()?,
         dir: volume_dir,

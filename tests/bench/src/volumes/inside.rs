@@ -57,7 +57,8 @@ pub fn run(orders: &Orders) -> Result<Report> {
     }
     report.rss_mib = sides.home.pids().into_iter().map(most_memory).collect::<Result<_>>()?;
     if wanted.contains(&TAKEOVER) {
-        let (mount, runs) = (sides.dir(Storage::Volume), setting("THERMIDOR_BENCH_RUNS", RUNS)?);
+        let mount = sides.dir(Storage::Volume);
+        let runs = setting("THERMIDOR_BENCH_RUNS", RUNS)?;
         report.failovers = failover::run(&mut sides.home, mount, runs, &say)?;
     }
     Ok(report)
@@ -81,7 +82,8 @@ fn one_turn(
     report: &mut Report,
 ) -> Result<Vec<f64>> {
     let dir = sides.dir(side);
-    let (overwritten, new) = (dir.join(OVERWRITTEN), dir.join(NEW));
+    let overwritten = dir.join(OVERWRITTEN);
+    let new = dir.join(NEW);
     Ok(match workload {
         DiskWorkload::Sequence => {
             let before = processor_time(&sides.home.pids())?;

@@ -39,7 +39,8 @@ pub fn content(name: &str) -> Vec<u8> {
 /// Delivers one message like a mail server: writes and fsyncs it in `tmp`, renames it to `new`, fsyncs that folder.
 /// Returns its path.
 fn deliver(maildir: &Path, name: &str) -> io::Result<PathBuf> {
-    let (tmp, new) = (maildir.join("tmp").join(name), maildir.join("new").join(name));
+    let tmp = maildir.join("tmp").join(name);
+    let new = maildir.join("new").join(name);
     let mut file = File::create(&tmp)?;
     file.write_all(&content(name))?;
     file.sync_all()?;

@@ -84,7 +84,8 @@ fn aim(measure: Measure, report: &Report) -> Option<Bound> {
         Measure::Fsync32Iops | Measure::Mail | Measure::Postfix => Some(Bound::RatioAtLeast(5.0)),
         Measure::SmallFiles => Some(Bound::RatioAtLeast(100.0)),
         Measure::FsyncP50 => {
-            let (looped, trips) = (report.of(measure, Storage::Loop), &report.round_trip_ms);
+            let looped = report.of(measure, Storage::Loop);
+            let trips = &report.round_trip_ms;
             let measured = !looped.is_empty() && !trips.is_empty();
             measured.then(|| Bound::AtMost(1.5 * quantile(looped, 0.5) + quantile(trips, 0.5)))
         }
@@ -141,7 +142,8 @@ fn table(report: &Report) -> Table {
             with_spread(quantile(samples, 0.5), Spread::of(samples))
         };
         let ratio = |side| {
-            let (ours, theirs) = (report.of(measure, Storage::Volume), report.of(measure, side));
+            let ours = report.of(measure, Storage::Volume);
+            let theirs = report.of(measure, side);
             if ours.is_empty() || theirs.is_empty() {
                 return String::new();
             }

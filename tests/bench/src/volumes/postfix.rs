@@ -97,7 +97,8 @@ fn last_words() -> Result<String> {
 pub fn accepted_per_second(dir: &Path) -> Result<f64> {
     let dir = dir.join("postfix");
     std::fs::create_dir(&dir).with_context(|| format!("make {}", dir.display()))?;
-    let (mount, image) = (format!("{}:/srv/mail", dir.display()), mail_image().reference());
+    let mount = format!("{}:/srv/mail", dir.display());
+    let image = mail_image().reference();
     let container = Container;
     docker(&[
         "run",
@@ -132,7 +133,8 @@ pub fn accepted_per_second(dir: &Path) -> Result<f64> {
     );
     docker(&["stop", "--time", "10", CONTAINER])?;
     drop(container);
-    let (accepted, there) = (delivered.acknowledged.len(), messages(&dir)?);
+    let accepted = delivered.acknowledged.len();
+    let there = messages(&dir)?;
     ensure!(there >= accepted, "{accepted} messages were accepted, {there} are there");
     // Without deliveries Postfix slows each sender down to a message a second, on any disk.
     ensure!(std::fs::read_dir(dir.join("boxes"))?.next().is_some(), "nothing was delivered");

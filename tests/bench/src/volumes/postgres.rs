@@ -99,7 +99,8 @@ impl Postgres {
 
     /// Runs the TPC-B-like script; returns transactions/s.
     pub fn pgbench(&mut self, clients: u32, seconds: u32) -> Result<f64> {
-        let (clients, time) = (format!("--client={clients}"), format!("--time={seconds}"));
+        let clients = format!("--client={clients}");
+        let time = format!("--time={seconds}");
         // Its own vacuum would empty the history, which is checked at the end.
         let text =
             self.client("pgbench", &["--builtin=tpcb-like", "--no-vacuum", &clients, &time, DATABASE])?;

@@ -23,7 +23,8 @@ impl RandomData {
             files.push(file.with_context(|| format!("open {}", path.display()))?);
         }
         let mut stream = blake3::Hasher::new().update(&seed.to_le_bytes()).finalize_xof();
-        let (mut piece, mut hashes) = (vec![0; MIB], HashSet::new());
+        let mut piece = vec![0; MIB];
+        let mut hashes = HashSet::new();
         for _ in 0..mib {
             stream.fill(&mut piece);
             hashes.extend(piece.chunks(BLOCK_BYTES).map(blake3::hash));
@@ -38,7 +39,8 @@ impl RandomData {
     /// An error unless every block is somewhere in that file, which consists of whole MiB.
     pub fn check_in(&self, path: &Path) -> Result<()> {
         let file = File::open(path).with_context(|| format!("open {}", path.display()))?;
-        let (mut piece, mut lacking) = (vec![0; MIB], self.0.clone());
+        let mut piece = vec![0; MIB];
+        let mut lacking = self.0.clone();
         for at in (0..file.metadata()?.len()).step_by(MIB) {
             if lacking.is_empty() {
                 break;
@@ -60,7 +62,8 @@ mod tests {
     #[test]
     fn a_changed_block_and_earlier_data_are_noticed() {
         let dir = tempfile::tempdir().unwrap();
-        let (one, other) = (dir.path().join("one"), dir.path().join("other"));
+        let one = dir.path().join("one");
+        let other = dir.path().join("other");
         let earlier = RandomData::write(1, 1, &[one.as_path(), other.as_path()]).unwrap();
         earlier.check_in(&other).unwrap();
         let later = RandomData::write(2, 1, &[one.as_path()]).unwrap();

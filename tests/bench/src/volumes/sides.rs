@@ -39,10 +39,12 @@ struct Looped {
 impl Looped {
     /// Creates it with the options of a volume's file system.
     fn make(dir: &Path) -> Result<Self> {
-        let (file, point) = (dir.join("file"), dir.join("mnt"));
+        let file = dir.join("file");
+        let point = dir.join("mnt");
         std::fs::create_dir_all(&point)?;
         File::create(&file)?.set_len(SIZE_BYTES)?;
-        let (path, at) = (file.to_string_lossy(), point.to_string_lossy());
+        let path = file.to_string_lossy();
+        let at = point.to_string_lossy();
         let lazy = "lazy_itable_init=1,lazy_journal_init=1";
         tool("mkfs.ext4", &["-q", "-F", "-m", "0", "-i", "16384", "-E", lazy, "-J", "size=32", &path])?;
         let device = Command::new("losetup").args(["--find", "--show", "--direct-io=on", &path]).output()?;

@@ -100,7 +100,8 @@ impl SyncSides {
             VolumeHome::start(dir, NODES.map(|_| dir.join("volumes")), (2 * mib).max(VOLUME_MIN_MIB) << 20)?;
         let in_volume = home.promote(1, None)?.join("data");
         home.until_in_sync()?;
-        let (dd_from, dd_to) = (dir.join("dd-from"), dir.join("dd-to"));
+        let dd_from = dir.join("dd-from");
+        let dd_to = dir.join("dd-to");
         let data = RandomData::write(0, mib, &[in_volume.as_path(), dd_from.as_path(), dd_to.as_path()])?;
         Ok(Self { home, in_volume, dd_from, dd_to, mib, seed: 0, data })
     }
@@ -118,7 +119,8 @@ impl SyncSides {
                 RandomData::write(self.seed, self.mib, &[self.in_volume.as_path(), self.dd_from.as_path()])?;
         }
         let _limit = case.is_gigabit.then(|| GigabitLimit::to(address(STANDBY))).transpose()?;
-        let (mut ours, mut dd) = (Duration::ZERO, Duration::ZERO);
+        let mut ours = Duration::ZERO;
+        let mut dd = Duration::ZERO;
         for is_ours in in_turn(round, [true, false]) {
             if is_ours {
                 ours = self.home.time_sync(STANDBY)?;

@@ -45,7 +45,8 @@ fn seeds() {
     ] {
         seed(&[frame.unwrap()]);
     }
-    let (home, mut greeting) = (thermidor_model::name::HomeName::new("bob").unwrap(), Vec::new());
+    let home = thermidor_model::name::HomeName::new("bob").unwrap();
+let mut greeting = Vec::new();
     let welcome = transport::Welcome { vault: home.clone(), home, generation: 1, read_only: false };
     RUNTIME.block_on(transport::welcome(&mut greeting, welcome)).unwrap();
     seed(&[greeting]);

@@ -39,7 +39,8 @@ libfuzzer_sys::fuzz_target!(init: seeds(), |input: &[u8]| {
 fn pass_on(value: &ImapValue) {
     let text = value.text();
     let folder = ListedFolder { name: text.clone(), separator: Some('.'), attributes: Vec::new() };
-    let (received, bytes) = (message::imap_date(&text), text.clone().into_bytes());
+    let received = message::imap_date(&text);
+let bytes = text.clone().into_bytes();
     black_box((value.number("UID"), message::fingerprint(&bytes), message::left_behind("", &bytes, "")));
     let message = OldMessage { flags: vec![text], received, bytes, ..OldMessage::default() };
     for sent in [folder_name::from_listed(&folder, "INBOX."), message.arguments()] {

@@ -18,7 +18,8 @@ fn home(name: &str) -> HomeName {
 }
 
 fn serve(input: &[u8]) {
-    let (folder, signer) = (tempfile::tempdir().unwrap(), Signer::from_seed(&[1; 32]).unwrap());
+    let folder = tempfile::tempdir().unwrap();
+let signer = Signer::from_seed(&[1; 32]).unwrap();
     let vault = Vault::open(folder.path(), VaultSettings::new(home("alice"))).unwrap();
     let terms = Terms {
         key: Some(signer.public()),
@@ -62,7 +63,8 @@ fn statement(endpoint: &str, number: u64, says: StatementBody) -> String {
 }
 
 fn seeds() {
-    let (kind, name) = (BlobKind::Data, BlobName::of(b"pack"));
+    let kind = BlobKind::Data;
+let name = BlobName::of(b"pack");
     let ask = |line: &str, header: &str| format!("{line} HTTP/1.1\r\n{header}\r\n\r\n");
     let get = |path: &str| ask(&format!("GET /bob/{path}"), "Accept: application/vnd.x.restic.rest.v2");
     let upload = format!("/bob/data/{name} pack");

@@ -15,7 +15,8 @@ fn the_trajectory_is_boptests() {
     let mut compared = 0;
     for line in csv.lines().skip(1) {
         let fields: Vec<f64> = line.split(',').map(|f| f.parse().unwrap()).collect();
-        let (at_s, golden_c) = (fields[0], fields[2 + 1] - 273.15);
+        let at_s = fields[0];
+        let golden_c = fields[2 + 1] - 273.15;
         let place = at_s / STEP_S;
         let index = place.floor() as usize;
         let Some(next) = run.temperature_c.get(index + 1) else { continue };

@@ -18,7 +18,8 @@ fn piedmont() -> Vec<(f64, f64)> {
 
 /// With one heat capacity and with air and walls; the second has a setback, and no outdoor sensor, and the last lacks only that.
 fn rooms() -> [RoomTrial; 4] {
-    let (plain, massive) = (RoomTrial::default(), RoomTrial { massive: true, ..RoomTrial::default() });
+    let plain = RoomTrial::default();
+    let massive = RoomTrial { massive: true, ..RoomTrial::default() };
     let blind = RoomTrial { without_outdoor_sensor: true, ..massive };
     [plain, RoomTrial { night_setback: true, ..blind }, massive, blind]
 }
@@ -30,7 +31,8 @@ fn a_mini_pc_with_a_heater_is_warmer_than_with_hysteresis_and_switches_no_more()
         .map(|room| [Thermometer::USUAL, Thermometer::HALVES].map(|it| DeviceTrial::mini_pc(room, it)))
         .as_flattened()
     {
-        let (ours, theirs) = (trial.regulated(&weather), trial.with_hysteresis(&weather));
+        let ours = trial.regulated(&weather);
+        let theirs = trial.with_hysteresis(&weather);
         let figures = [&ours, &theirs].map(|it| (it.under_kh, it.switchings, it.kwh));
         assert!(
             ours.under_kh <= 0.7 * theirs.under_kh && ours.switchings <= theirs.switchings,
@@ -81,7 +83,8 @@ fn a_stuck_sensor_overheats_no_room_by_more_than_3_k_and_is_found() {
 
 #[test]
 fn a_sensor_that_sticks_at_the_worst_moment_overheats_no_room_by_more_than_3_k_until_it_is_found() {
-    let (mannheim, piedmont) = (mannheim(), piedmont());
+    let mannheim = mannheim();
+    let piedmont = piedmont();
     let from_day = |day: usize| &mannheim[day * 24..(day + 9) * 24];
     let [plain, setback, massive, blind] = rooms();
     let blind_plain = RoomTrial { without_outdoor_sensor: true, ..plain };
@@ -120,8 +123,10 @@ fn a_sensor_that_sticks_at_the_worst_moment_overheats_no_room_by_more_than_3_k_u
 fn without_outdoors_no_rule_keeps_a_stuck_room_both_from_frost_and_within_3_k() {
     const FROST_C: f64 = 7.0;
     const TOO_WARM_C: f64 = 19.0 + 3.0;
-    let (mannheim, [.., blind]) = (mannheim(), rooms());
-    let (january, october) = (&mannheim[..9 * 24], &mannheim[290 * 24..299 * 24]);
+    let mannheim = mannheim();
+    let [.., blind] = rooms();
+    let january = &mannheim[..9 * 24];
+    let october = &mannheim[290 * 24..299 * 24];
     let bitter = Vec::from_iter(january.iter().map(|(outdoor_c, sun)| (outdoor_c - 8.0, *sun)));
     let healthy = DeviceTrial::workstation(blind, Thermometer::USUAL);
     let stuck = DeviceTrial {
@@ -161,7 +166,8 @@ fn a_slow_or_coarse_sensor_causes_no_alarm_in_the_first_days() {
 
 #[test]
 fn an_unplugged_heater_is_reported_within_two_days_by_whole_degrees_alone() {
-    let (weather, room) = (mannheim(), RoomTrial { without_outdoor_sensor: true, ..RoomTrial::default() });
+    let weather = mannheim();
+    let room = RoomTrial { without_outdoor_sensor: true, ..RoomTrial::default() };
     let trial = DeviceTrial { unplugged: Some(100), ..DeviceTrial::mini_pc(room, Thermometer::WHOLES) };
     for day in [0, 10, 20, 30, 40, 320, 330, 340, 350] {
         let troubles = trial.regulated(&weather[day * 24..][..148]).troubles;
@@ -174,7 +180,8 @@ fn an_unplugged_heater_is_reported_within_two_days_by_whole_degrees_alone() {
 
 #[test]
 fn a_large_element_keeps_a_room_warm_between_hourly_reports() {
-    let (weather, [.., massive, _]) = (mannheim(), rooms());
+    let weather = mannheim();
+    let [.., massive, _] = rooms();
     let trial = DeviceTrial::mini_pc(massive, Thermometer::HOURLY);
     let [ours, theirs] = [trial.regulated(&weather), trial.with_hysteresis(&weather)].map(|it| it.under_kh);
     assert!(ours <= theirs, "{ours} K·h against {theirs}");

@@ -30,7 +30,8 @@ fn the_room_is_held_better_than_by_hysteresis_with_no_more_energy() {
         RoomTrial { without_outdoor_sensor: true, ..plain },
         RoomTrial { massive: true, sensor_step_k: 0.1, ..plain },
     ] {
-        let (ours, theirs) = (year(trial), year(RoomTrial { rule: ControlRule::Hysteresis, ..trial }));
+        let ours = year(trial);
+        let theirs = year(RoomTrial { rule: ControlRule::Hysteresis, ..trial });
         assert!(ours.under_kh <= theirs.under_kh.min(302.0), "{trial:?}: {ours:?}");
         assert!(ours.within_share >= 0.95 && ours.kwh <= 1.01 * theirs.kwh, "{trial:?}: {ours:?}");
     }

@@ -147,7 +147,8 @@ impl UploadApp {
 
     /// Empty if the app does not have it.
     pub fn download(self, home: &Home, path: &str) -> Result<String> {
-        let (to, path) = (SocketAddr::from((home.lab.floating(), self.port)), format!("/{path}"));
+        let to = SocketAddr::from((home.lab.floating(), self.port));
+        let path = format!("/{path}");
         eventually(&format!("{} to answer", self.name), || {
             home.lab.as_client(|| request_page(to, &path, None))?
         })

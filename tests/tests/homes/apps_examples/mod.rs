@@ -103,7 +103,8 @@ fn ask_by_udp(to: SocketAddr, question: &[u8]) -> Result<Vec<u8>> {
 }
 
 fn greeting_by_tcp(to: SocketAddr) -> Result<Vec<u8>> {
-    let (mut stream, mut greeting) = (TcpStream::connect_timeout(&to, ANSWER_MAX)?, Vec::new());
+    let mut stream = TcpStream::connect_timeout(&to, ANSWER_MAX)?;
+    let mut greeting = Vec::new();
     stream.set_read_timeout(Some(ANSWER_MAX))?;
     stream.read_to_end(&mut greeting)?;
     ensure!(!greeting.is_empty(), "the connection was closed");
@@ -146,7 +147,8 @@ fn wait_for_blocks(home: &Home, than: u64) -> Result<u64> {
 
 /// Runs one of Mosquitto's clients until it succeeds.
 fn broker(home: &Home, program: &str, port: u16, args: &[&str]) -> Result<String> {
-    let (host, port) = (home.lab.floating().to_string(), port.to_string());
+    let host = home.lab.floating().to_string();
+    let port = port.to_string();
     eventually(program, || {
         let mut command = home.lab.client("timeout");
         Ok(output(command.args(["5", program, "-h", &host, "-p", &port]).args(args))?)

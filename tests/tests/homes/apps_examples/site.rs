@@ -49,7 +49,8 @@ pub fn everything_passes(home: &Home) -> Result<()> {
         let report: serde_json::Value = serde_json::from_str(&home.run_here(&["web", "-o", "json"])?)?;
         Ok(report["root"]["pem"].as_str().context("there is none")?.to_owned())
     })?;
-    let (dir, floating) = (tempfile::tempdir()?, home.lab.floating());
+    let dir = tempfile::tempdir()?;
+    let floating = home.lab.floating();
     fs::write(dir.path().join("root"), root)?;
     fs::write(dir.path().join("hosts"), format!("{floating} page.lan\n"))?;
     fs::write(

@@ -57,7 +57,8 @@ pub fn backs_up_restores_and_undoes(home: &Home) -> Result<()> {
 }
 
 pub fn changes_passwords(home: &Home, (account, password): (&str, &str)) -> Result<()> {
-    let (person, address) = (logged_in(home, &["invite", account])?, format!("{account}@maison.example"));
+    let person = logged_in(home, &["invite", account])?;
+    let address = format!("{account}@maison.example");
     let screen = person.get("/mail")?.body;
     ensure!(screen.contains(&address) && !screen.contains("marie@"), "{screen}");
     let send = |password: &str, more: &[(&str, &str)]| {

@@ -61,7 +61,8 @@ fn wait_for_site(home: &Home, host: &str, path: &str, wanted: &str) -> Result<()
 }
 
 fn add_by_command(home: &Home, file: &Path) -> Result<()> {
-    let (before, path) = (fs::read_to_string(file)?, file.to_string_lossy());
+    let before = fs::read_to_string(file)?;
+    let path = file.to_string_lossy();
     let add = |more: &[&'static str]| [&["add", "--file", &path, "--yes"], more].concat();
     ensure!(home.run_here(&add(&["--list", "greets"]))?.contains("rooted"));
     ensure!(home.expect_refusal_on("salon", &add(&["greeter"]))?.contains("TITLE (Title)"));
@@ -82,8 +83,9 @@ fn add_by_command(home: &Home, file: &Path) -> Result<()> {
 
 fn add_on_page(home: &Home) -> Result<()> {
     let link = |arguments: &[&str]| link_path(&page_command(home, arguments)?, "https");
-    let (of_admin, of_family, at) =
-        (link(&[])?, link(&["invite", "paul"])?, home.lab.radiator("salon")?.address());
+    let of_admin = link(&[])?;
+    let of_family = link(&["invite", "paul"])?;
+    let at = home.lab.radiator("salon")?.address();
     let admin = eventually("a login", || PageClient::secure(home, at)?.logged_in(&of_admin))?;
     let family = PageClient::secure(home, at)?.logged_in(&of_family)?;
     ensure!(family.get("/add")?.status == 403 && family.form("/add/greeter", &[])?.status == 403);

@@ -170,7 +170,8 @@ impl Ledger<'_> {
     fn merges_leave_it_alone(&mut self) -> Result<String> {
         let Self { homes, engine, .. } = *self;
         let has_attachment = self.has_attachment();
-        let (part, folder) = (self.part(), format!("{}:/data", self.engine));
+        let part = self.part();
+        let folder = format!("{}:/data", self.engine);
         let advice = format!("thermidor restore {APP} {part} --replace");
         let advises = |said: String| {
             ensure!(said.contains(&format!("`{advice}`")), "no advice: {said}");

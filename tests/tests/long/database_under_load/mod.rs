@@ -42,7 +42,9 @@ impl Ledger {
         let mounts: Vec<_> = (0..volumes.len()).map(|n| format!("\"{name}-{n}:/v{n}\"")).collect();
         let declared: Vec<_> =
             volumes.iter().enumerate().map(|(n, keys)| format!("{name}-{n}: {{ {keys} }}")).collect();
-        let (mounts, declared, last) = (mounts.join(", "), declared.join(", "), volumes.len() - 1);
+        let mounts = mounts.join(", ");
+        let declared = declared.join(", ");
+        let last = volumes.len() - 1;
         let mode = mode.map(|mode| format!(", while: {mode}")).unwrap_or_default();
         format!(
             "{}services:\n  {name}:\n    image: {IMAGE}\n    volumes: [ {mounts} ]\n    \
@@ -66,7 +68,8 @@ impl Ledger {
     }
 
     fn back_up_and_restore(&self, homes: &FriendHomes) -> Result<()> {
-        let (home, name) = (&homes.home, self.name);
+        let home = &homes.home;
+        let name = self.name;
         home.apply(&self.home_yaml())?;
         // The first backup begins by itself, perhaps before the databases exist.
         wait_for_backup(home, home.current_radiator(), name)?;
@@ -82,7 +85,8 @@ impl Ledger {
         let ["ok", "0", first, "ok", "0", second] = opened.lines().collect::<Vec<_>>()[..] else {
             bail!("a database is damaged, or its money has changed: {opened}");
         };
-        let (first, second) = (first.parse::<u64>()?, second.parse::<u64>()?);
+        let first = first.parse::<u64>()?;
+        let second = second.parse::<u64>()?;
         println!("{name}: {first} and {second} transactions; {before} before the backup, {after} after it");
         ensure!(
             (second..=second + 1).contains(&first),

@@ -189,7 +189,9 @@ fn back_up_again(homes: &FriendHomes) -> Result<()> {
 
 fn compare(homes: &FriendHomes, when: &str, backed_up: &Inbox) -> Result<()> {
     let inbox = homes.wait_for("a login", || Inbox::read(&homes.home).map(Some))?;
-    let (wanted, found, lost) = (backed_up.count(), inbox.count(), inbox.lacks(backed_up));
+    let wanted = backed_up.count();
+    let found = inbox.count();
+    let lost = inbox.lacks(backed_up);
     report(&format!(
         "{when}: {wanted} messages were backed up, {found} are there, {lost} are lost or changed"
     ))?;

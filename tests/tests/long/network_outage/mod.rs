@@ -273,7 +273,8 @@ fn an_isolated_loser_sends_and_writes_nothing_and_is_killed_when_it_learns() -> 
         ensure!(processes(loser).is_empty(), "it is still there");
         Ok(())
     })?;
-    let (sent, answer) = (drain(&mut outgoing)? + drain(&mut download)?, redis.answer());
+    let sent = drain(&mut outgoing)? + drain(&mut download)?;
+    let answer = redis.answer();
     ensure_kept(sent == 0 && answer.is_err(), || {
         format!("two actives: the loser has sent {sent} bytes, and has answered {answer:?}")
     })?;

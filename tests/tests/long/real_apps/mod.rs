@@ -154,7 +154,8 @@ fn move_under_requests(home: &Home, guide: &Guide) -> Result<()> {
 /// Returns the notes that each app has confirmed.
 fn cut_power_under_writes(home: &Home) -> Result<Vec<Vec<String>>> {
     GUIDES.iter().try_for_each(|guide| move_app(home, guide.app, RADIATORS[2]))?;
-    let (is_cut, under_way) = (AtomicBool::new(false), AtomicUsize::new(0));
+    let is_cut = AtomicBool::new(false);
+    let under_way = AtomicUsize::new(0);
     let write = |guide: Guide| {
         let mut notes = vec![FIRST_NOTE.to_owned()];
         for note in

@@ -26,7 +26,8 @@ fn add_on_page(home: &Home, radiator: &Radiator) -> Result<()> {
 #[test]
 fn no_way_of_changing_the_home_undoes_another() -> Result<()> {
     let home = &new_home("remedies-yaml", &["salon", "bureau"], None)?;
-    let (salon, bureau) = (home.lab.radiator("salon")?, home.lab.radiator("bureau")?);
+    let salon = home.lab.radiator("salon")?;
+    let bureau = home.lab.radiator("bureau")?;
     write_entry(home, "greeter", false)?;
     let head = format!(
         "stores: [ {} ]\nradiators:\n  bureau: {{ heats: room, power: 20 }}",

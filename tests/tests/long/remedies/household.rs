@@ -46,7 +46,8 @@ pub fn new_home(test: &str, radiators: &[&str], disk_mib: Option<u64>) -> Result
 
 /// Types a line on a terminal, in the machine's folder, and then the answers. Its editor saves `edited.yaml`.
 pub fn terminal(machine: &Radiator, line: &str, answers: &str) -> Result<String> {
-    let (typed, program) = (machine.dir().join("typed"), thermidor_tests::program("thermidor")?);
+    let typed = machine.dir().join("typed");
+    let program = thermidor_tests::program("thermidor")?;
     fs::write(&typed, answers)?;
     let script = format!(
         "cd {}; PATH={}:$PATH; {line}",

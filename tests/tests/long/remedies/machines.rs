@@ -11,8 +11,9 @@ use thermidor_tests::homes::places::shell;
 #[test]
 fn the_remedies_for_a_machine_work() -> Result<()> {
     let home = &new_home("remedies-machines", &["salon", "bureau", "cave"], Some(600))?;
-    let (bureau, cave, floating) =
-        (home.lab.radiator("bureau")?, home.lab.radiator("cave")?, home.lab.floating());
+    let bureau = home.lab.radiator("bureau")?;
+    let cave = home.lab.radiator("cave")?;
+    let floating = home.lab.floating();
     let head = "address: 192.0.2.50/24\nradiators:\n  bureau: { heats: room, power: 30 }\n  cave: { heats: room, power: 30 }";
     home.apply(&YAML.replace("radiators:", head))?;
     let advice = shown(home, FloatingAddressMissing)?;

@@ -35,7 +35,8 @@ fn each_to_do_ends_when_its_advice_is_followed() -> Result<()> {
 }
 
 fn invite(home: &Home, name: &str) -> Result<()> {
-    let (said, machine) = (shown(home, NoFailover)?.run("thermidor invite", "")?, home.lab.radiator(name)?);
+    let said = shown(home, NoFailover)?.run("thermidor invite", "")?;
+    let machine = home.lab.radiator(name)?;
     let token = said.lines().find(|line| line.starts_with("thermidor-1")).context("no token")?;
     let join = said
         .lines()
@@ -59,7 +60,8 @@ fn notifications_and_heat(home: &Home) -> Result<()> {
                 .with_context(|| format!("{all:?}"))
         })
     };
-    let (right, wrong) = (format!("'http://{address}/topic'"), format!("'http://{}:1/topic'", address.ip()));
+    let right = format!("'http://{address}/topic'");
+    let wrong = format!("'http://{}:1/topic'", address.ip());
     let advice = shown(home, NobodyToNotify)?;
     advice.edit(
         "notify:",
@@ -100,7 +102,8 @@ fn notifications_and_heat(home: &Home) -> Result<()> {
 }
 
 fn backups(home: &Home) -> Result<()> {
-    let (salon, disk) = (home.lab.radiator("salon")?, UsbDisk::formatted(home, "usb", "ext4")?);
+    let salon = home.lab.radiator("salon")?;
+    let disk = UsbDisk::formatted(home, "usb", "ext4")?;
     disk.plug(salon, USB)?;
     let advice = shown(home, NoBackup)?;
     // Into a pipe it prints no kit, which leaves that to do.

@@ -138,7 +138,8 @@ fn vault_line(status: &Value) -> Value {
 /// Plaine's vault is rolled back to before the last backup: this is reported, no more backups go there, and alpes is
 /// used.
 fn an_old_state(homes: &FriendHomes) -> Result<()> {
-    let (kept, ferme) = (homes.stored_backups("plaine")?, homes.radiator("plaine")?);
+    let kept = homes.stored_backups("plaine")?;
+    let ferme = homes.radiator("plaine")?;
     let old = ferme.dir().join("old");
     copy(homes, &kept, &old)?;
     homes.write("newest", 2)?;

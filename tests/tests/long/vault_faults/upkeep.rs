@@ -8,7 +8,8 @@ use thermidor_tests::homes::friends::{FriendHomes, LONG_INTERVAL, MAISON, NOTES,
 pub fn rotten_pack(homes: &FriendHomes) -> Result<()> {
     let (pack, _) =
         files(&homes.packs("plaine")?)?.into_iter().max_by_key(|(_, size)| *size).context("no pack")?;
-    let (whole, file) = (std::fs::read(&pack)?, std::fs::File::options().write(true).open(&pack)?);
+    let whole = std::fs::read(&pack)?;
+    let file = std::fs::File::options().write(true).open(&pack)?;
     file.write_all_at(b"rotten bytes", 100)?;
     homes.run_failing(&["backup", "check", NOTES, "--from", "plaine"])?;
     let warnings = homes.warnings()?;

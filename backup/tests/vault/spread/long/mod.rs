@@ -69,7 +69,8 @@ async fn one_full_friend_is_left_out_and_two_use_up_the_quota() {
 async fn proofs_read_from_all_friends_in_turn() {
     let mut bob = Circle::new().await;
     bob.back_up().await;
-    let (server, large) = (bob.open().await, bob.stored("lac", "data").pop().unwrap());
+    let server = bob.open().await;
+    let large = bob.stored("lac", "data").pop().unwrap();
     for _ in 0..30 {
         assert_eq!(
             ask(server.at(), "GET", &format!("/bob/{FOLDER}/data/{}", name_of(&large)), &[], b"")

@@ -45,7 +45,8 @@ fn a_stop_is_recorded_when_the_last_copy_is_broken_so_that_an_older_replica_can_
     );
 
     let v = &home.state.volumes[&volume];
-    let (epoch, set_was) = (v.epoch, v.set_version);
+    let epoch = v.epoch;
+    let set_was = v.set_version;
     apply(&mut home, Command::Promote { volume, epoch, set_was, node: BUREAU, positions: [].into() });
     assert!(
         matches!(home.commands()[..], [Command::Activate { to: BUREAU, .. }, ..]),

@@ -247,7 +247,8 @@ fn a_stop_is_recorded_when_the_last_in_sync_radiator_stays_silent_so_that_an_old
     home.observed.leading_ms = 60_000;
     let promote = |home: &Home| {
         let v = &home.state.volumes[&volume];
-        let (epoch, set_was) = (v.epoch, v.set_version);
+        let epoch = v.epoch;
+        let set_was = v.set_version;
         Command::Promote { volume: volume.clone(), epoch, set_was, node: BUREAU, positions: [].into() }
     };
     let apply = |home: &mut Home, command: Command| {

@@ -397,7 +397,8 @@ impl Home {
     /// Unreachable replicas leave the in-sync sets, others are resynced.
     pub fn replicate(&mut self) {
         for (name, volume) in self.state.volumes.clone() {
-            let (is_alive, is_broken) = (|n| self.alive.contains(&n), |n| self.broken.contains(&n));
+            let is_alive = |n| self.alive.contains(&n);
+            let is_broken = |n| self.broken.contains(&n);
             if let Some(command) = replica_change(&name, &volume, is_alive, is_broken) {
                 self.apply(command);
             }

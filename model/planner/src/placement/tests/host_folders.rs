@@ -51,8 +51,9 @@ fn known(home: &Home) -> Option<&KnownFolder> {
 
 #[test]
 fn the_first_start_waits_for_the_radiator_with_the_disk_however_cold_the_others_are() {
-    let (bare, strays, disk) =
-        (FolderLook::default(), FolderLook::new("/", true), FolderLook::new(USB, false));
+    let bare = FolderLook::default();
+    let strays = FolderLook::new("/", true);
+    let disk = FolderLook::new(USB, false);
     let mut home = declared(mounting(USB, false));
     home.demand_w.insert(BUREAU, 250.0);
     run(&mut home, &[(SALON, bare.clone()), (BUREAU, strays.clone())]);

@@ -14,7 +14,8 @@ fn volume(name: String) -> VolumeName {
 fn many_services() -> Home {
     Home::declared(|spec| {
         for number in 0..20 {
-            let (first, last) = (volume(format!("a{number}")), volume(format!("z{number}")));
+            let first = volume(format!("a{number}"));
+            let last = volume(format!("z{number}"));
             let mut declared = service_spec(None);
             declared.ports.clear();
             declared.volumes =

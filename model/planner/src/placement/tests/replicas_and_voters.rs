@@ -52,7 +52,8 @@ fn a_broken_replica_is_dropped_removed_and_created_again() {
 #[test]
 fn a_radiator_that_joins_again_gets_a_replica_at_once() {
     let mut home = Home::running_in(SALON);
-    let (volume, epoch) = (maildir(), home.state.volumes[&maildir()].epoch);
+    let volume = maildir();
+    let epoch = home.state.volumes[&maildir()].epoch;
     let set_was = home.state.volumes[&volume].set_version;
     home.apply(Command::DropFromSet { volume, epoch, set_was, node: CAVE, passed_over_at: None });
     home.apply(Command::RemoveReplica { volume: maildir(), set_was: set_was + 1, node: CAVE });
@@ -163,7 +164,8 @@ fn a_replica_on_a_long_silent_radiator_is_replaced() {
 fn a_replica_that_may_have_the_latest_writes_is_never_surplus() {
     let mut home = Home::running_in(SALON);
     let volume = home.state.volumes[&maildir()].clone();
-    let (epoch, set_was) = (volume.epoch, volume.set_version);
+    let epoch = volume.epoch;
+    let set_was = volume.set_version;
     let passed_over_at = Some(Position { epoch, seq: 7 });
     home.apply(Command::DropFromSet { volume: maildir(), epoch, set_was, node: BUREAU, passed_over_at });
     let mut spec = home_spec();

@@ -12,7 +12,8 @@ fn a_volume_that_does_not_fit_on_a_disk_is_not_copied_repeatedly() {
     let mut home = Home::running_in(SALON);
     // Every copy there ends with a full disk.
     home.broken.insert(CAVE);
-    let (mut last, mut copies) = (home.state.volumes[&maildir()].replicas.get(&CAVE).copied(), 0);
+    let mut last = home.state.volumes[&maildir()].replicas.get(&CAVE).copied();
+    let mut copies = 0;
     for _ in 0..HOUR {
         home.tick();
         let now = home.state.volumes[&maildir()].replicas.get(&CAVE).copied();

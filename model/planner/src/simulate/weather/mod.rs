@@ -112,7 +112,8 @@ impl WeatherYear {
 
     /// Temperature and sun at a share of an hour. The year repeats.
     pub(super) fn at(&self, hour: usize, share: f64) -> (f64, f64) {
-        let ((from_c, sun), (to_c, _)) = (self.hours[hour % YEAR_HOURS], self.hours[(hour + 1) % YEAR_HOURS]);
+        let (from_c, sun) = self.hours[hour % YEAR_HOURS];
+        let (to_c, _) = self.hours[(hour + 1) % YEAR_HOURS];
         (from_c + share * (to_c - from_c), sun)
     }
 }
@@ -153,8 +154,8 @@ fn filled(values: &[Option<f64>], is_daily: bool) -> Result<(Vec<f64>, usize), T
         values.iter().enumerate().filter_map(|(hour, value)| Some((hour, (*value)?))).collect();
     let gap = |from: usize, until: usize| TableError::Gap { from: date_text(from), until: date_text(until) };
     let &(first, first_value) = known.first().ok_or_else(|| gap(0, YEAR_HOURS - 1))?;
-    let (mut all, mut longest): (Vec<f64>, usize) =
-        (values.iter().map(|value| value.unwrap_or(0.0)).collect(), 0);
+    let mut all: Vec<f64> = values.iter().map(|value| value.unwrap_or(0.0)).collect();
+    let mut longest: usize = 0;
     let nexts = known.iter().copied().skip(1).chain([(first + YEAR_HOURS, first_value)]);
     for (&(from, before), (until, after)) in known.iter().zip(nexts) {
         longest = longest.max(until - from - 1);
@@ -162,9 +163,10 @@ fn filled(values: &[Option<f64>], is_daily: bool) -> Result<(Vec<f64>, usize), T
             return Err(gap(from + 1, until - 1));
         }
         for hour in from + 1..until {
-            all[hour % YEAR_HOURS] = match is_daily && until - from > 6 {
-                true => all[(hour + YEAR_HOURS - 24) % YEAR_HOURS],
-                false => before + (after - before) * (hour - from) as f64 / (until - from) as f64,
+            all[hour % YEAR_HOURS] = if is_daily && until - from > 6 {
+                all[(hour + YEAR_HOURS - 24) % YEAR_HOURS]
+            } else {
+                before + (after - before) * (hour - from) as f64 / (until - from) as f64
             };
         }
     }

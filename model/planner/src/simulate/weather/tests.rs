@@ -13,7 +13,8 @@ struct Hour {
 
 fn hour(at: usize) -> Hour {
     let month = (1..=12).find(|month| at < first_hour_of(month + 1)).unwrap();
-    let (day, hour) = ((at - first_hour_of(month)) / 24 + 1, at % 24);
+    let day = (at - first_hour_of(month)) / 24 + 1;
+    let hour = at % 24;
     Hour {
         month,
         day,

@@ -61,7 +61,8 @@ impl World {
     /// A leader with this state has reached these members.
     pub(super) fn meet(&mut self, state: &State, reached: &BTreeSet<NodeId>) {
         let Some(round) = &state.tie_round else { return };
-        let (now_ms, pair) = (self.now_ms, [round.preferred, round.other]);
+        let now_ms = self.now_ms;
+        let pair = [round.preferred, round.other];
         if pair.iter().all(|node| reached.contains(node)) {
             for node in pair {
                 self.at(node).claimant.met_ms = now_ms;
@@ -111,7 +112,8 @@ impl World {
     }
 
     fn gains_by_winning(&self, node: NodeId, round: &Round) -> bool {
-        let (machine, voter) = (&self.machines[&node], stand_in(round.number));
+        let machine = &self.machines[&node];
+        let voter = stand_in(round.number);
         machine.claimant.won != Some(round.number)
             && machine.disk.last().voters.iter().any(|set| set.contains(&voter))
             && machine.disk.has_quorum(&[node, voter].into())
@@ -119,7 +121,9 @@ impl World {
 
     /// One step of a claim: a write, and a list once that is confirmed.
     fn claim(&mut self, node: NodeId, round: &Round) {
-        let (now_ms, number, delay_ms) = (self.now_ms, round.number, self.place.delay_ms);
+        let now_ms = self.now_ms;
+        let number = round.number;
+        let delay_ms = self.place.delay_ms;
         let claimant = &mut self.machines.get_mut(&node).unwrap().claimant;
         let write = claimant.write.filter(|write| write.round == number);
         if write.is_none() && now_ms < claimant.met_ms + CLAIM_AFTER_MS {

@@ -149,7 +149,9 @@ impl SmallHome {
                 }
             }
         };
-        let (rules, now_ms, until_ms) = (self.rules, self.now_ms, self.lease_until_ms);
+        let rules = self.rules;
+        let now_ms = self.now_ms;
+        let until_ms = self.lease_until_ms;
         let node = self.node(id);
         (node.fenced, node.attached) = (false, false);
         node.payloads.clear();

@@ -17,7 +17,8 @@ impl SmallHome {
 
     /// The device is attached: everything is read back.
     pub(super) fn attach(&mut self, id: NodeId) {
-        let (epoch, now_ms) = (self.epoch_of(id), self.now_ms);
+        let epoch = self.epoch_of(id);
+        let now_ms = self.now_ms;
         let node = &self.nodes[&id];
         let serves = matches!(&node.machine, Machine::Active(active) if active.serving(now_ms));
         if !serves || node.attached || node.fenced || node.disk.header.promised != epoch {

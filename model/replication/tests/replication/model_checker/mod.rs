@@ -340,7 +340,8 @@ impl SmallHome {
 
     /// Gives the radiator another disk: blank, with that identity.
     pub fn exchange_disk(&mut self, id: NodeId, replica: ReplicaId) {
-        let (size_bytes, rules) = (self.raft.volume().size_bytes, self.rules);
+        let size_bytes = self.raft.volume().size_bytes;
+        let rules = self.rules;
         let node = self.node(id);
         node.disk = Disk::new(ImageHeader::new(box_volume(), replica, size_bytes));
         node.machine = Machine::Follower(Secondary::with_rules(opened(&node.disk), LIMITS, rules));
@@ -447,7 +448,8 @@ impl SmallHome {
             Action::LoseAnswer { flight } => {
                 self.budget.losses -= 1;
                 self.flights[flight].silent = true;
-                let (node, epoch) = (self.flights[flight].node, self.flights[flight].epoch);
+                let node = self.flights[flight].node;
+                let epoch = self.flights[flight].epoch;
                 self.deliver_answer(node, epoch, ProposalResult::Unknown);
             }
             Action::ApplyLate { flight } => {

@@ -95,7 +95,9 @@ impl Disk {
 
     /// The image, for a process that opens it at that time.
     pub fn image(&self, opened_ms: u64) -> Image {
-        let (header, marked, noted) = (self.header.clone(), self.marked.clone(), self.noted.clone());
+        let header = self.header.clone();
+        let marked = self.marked.clone();
+        let noted = self.noted.clone();
         Image { header, marked, noted, opened_ms: Some(opened_ms) }
     }
 
@@ -254,7 +256,8 @@ impl Disk {
     /// Sets the device's size durably. The new part is zero, even if the device was longer once.
     pub fn resize(&mut self, size_bytes: u64) {
         if size_bytes > self.header.size_bytes {
-            let (had, count) = (self.count(), (size_bytes / BLOCK) as usize);
+            let had = self.count();
+            let count = (size_bytes / BLOCK) as usize;
             self.stable.truncate(had);
             self.cached.truncate(had);
             self.stable.resize(count, 0);

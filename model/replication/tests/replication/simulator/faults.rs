@@ -68,7 +68,8 @@ impl World {
     }
 
     pub fn renew_lease(&mut self, id: NodeId) {
-        let (epoch, active) = (self.raft.volume().epoch, self.raft.volume().active);
+        let epoch = self.raft.volume().epoch;
+        let active = self.raft.volume().active;
         let until = self.now_us + LEASE_MS * MS;
         let now_us = self.now_us;
         let lost = !self.calm && self.dice.permille(100);

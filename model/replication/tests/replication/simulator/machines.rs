@@ -26,7 +26,8 @@ impl World {
 
     /// Starts the machine that the applied state requires, if a radiator has none, or an idle one.
     pub fn renew_machine(&mut self, id: NodeId) {
-        let (rules, now_ms) = (self.rules, self.now_us / MS);
+        let rules = self.rules;
+        let now_ms = self.now_us / MS;
         let now_us = self.now_us;
         let node = self.node(id);
         if matches!(&node.machine, Machine::Active(_) if !node.fenced) {
@@ -79,7 +80,8 @@ impl World {
         node.payloads.clear();
         node.buffers.clear();
         node.requests.clear();
-        let (life, until_ms) = (node.life, node.lease.1 / MS);
+        let life = node.life;
+        let until_ms = node.lease.1 / MS;
         let limits = self.limits;
         if view.active == Some(id) && leased {
             // No time passes here: the daemon reads the home's state before it attaches the volume.

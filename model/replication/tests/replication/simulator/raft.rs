@@ -50,7 +50,8 @@ impl Raft {
 
     pub fn add_replica(&mut self, node: NodeId) {
         self.next_id += 1;
-        let (set_was, id) = (self.volume().set_version, ReplicaId(self.next_id));
+        let set_was = self.volume().set_version;
+        let id = ReplicaId(self.next_id);
         self.apply(Command::AddReplica { volume: box_volume(), set_was, node, id });
     }
 

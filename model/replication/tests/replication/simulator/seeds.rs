@@ -66,9 +66,12 @@ fn whatever_breaks_nothing_flushed_is_lost_and_the_home_heals() {
         assert_eq!(result, Ok(()), "seed {seed}");
         return;
     }
-    let (from, seeds) = (number("FROM").unwrap_or(0), number("SEEDS").unwrap_or(SEEDS));
+    let from = number("FROM").unwrap_or(0);
+    let seeds = number("SEEDS").unwrap_or(SEEDS);
     let threads = std::thread::available_parallelism().map_or(1, usize::from);
-    let (next, sum, began) = (AtomicU64::new(from), Mutex::new(Sum::default()), Instant::now());
+    let next = AtomicU64::new(from);
+    let sum = Mutex::new(Sum::default());
+    let began = Instant::now();
     std::thread::scope(|scope| {
         for _ in 0..threads {
             scope.spawn(|| run_some(&next, from + seeds, &sum));

@@ -231,7 +231,8 @@ fn going_back_leaves_a_port_to_the_service_that_has_it_now() {
 fn the_files_of_the_former_declaration_are_kept_for_as_long_as_it_may_return() {
     let mut state = serving_home(3, 1);
     let build = |hash: &str| {
-        let (context, dockerfile) = (".".into(), "Dockerfile".into());
+        let context = ".".into();
+        let dockerfile = "Dockerfile".into();
         Some(BuildSpec { context, dockerfile, args: BTreeMap::new(), hash: Some(hash.into()) })
     };
     apply(&mut state, |service| service.build = build("old"));

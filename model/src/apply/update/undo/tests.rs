@@ -213,7 +213,8 @@ fn a_backup_before_a_changed_tag_has_the_old_tag_and_brings_it_back() {
 #[test]
 fn a_changed_tag_goes_back_with_its_mounts_also_by_a_repaired_backup_and_after_another_apply() {
     let mut state = backed_up_home();
-    let (recorded, was) = (state.images_of_data(&mail()), state.declared_service(&mail()).cloned());
+    let recorded = state.images_of_data(&mail());
+    let was = state.declared_service(&mail()).cloned();
     let mut spec = state.spec().unwrap().clone();
     let service = spec.services.get_mut(&mail()).unwrap();
     service.image = Some("example/plain:2".into());

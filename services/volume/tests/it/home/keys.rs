@@ -45,7 +45,8 @@ pub fn link(root: &Path, node: NodeId) -> PeerTls {
         client: Arc::new(client),
         server_name: ServerName::try_from("radiator.test").unwrap(),
         until_refused: {
-            let (root, known) = (root.to_owned(), known.clone());
+            let root = root.to_owned();
+            let known = known.clone();
             Arc::new(move |given| {
                 let from = known.iter().find(|(_, c)| *c == given).map(|(n, _)| *n);
                 let file = refusal(&root, node, from.unwrap());

@@ -338,7 +338,8 @@ impl Home {
 
     /// Removes a replica from the in-sync set.
     pub fn drop_from_set(&self, node: NodeId) -> Outcome {
-        let (record, volume) = (self.record(), volume());
+        let record = self.record();
+        let volume = volume();
         self.raft.apply(Command::DropFromSet {
             volume,
             epoch: record.epoch,

@@ -36,7 +36,8 @@ fn an_idle_volume_sleeps_and_a_secondary_still_reports_the_loss_of_its_primary()
     for (node, most_per_s) in [(1, 15.0), (2, 9.0)] {
         home.until("the process wakes for little but a ping a second", || {
             let seen = home.status(2);
-            let (began, before) = (Instant::now(), sleeps(home.pid(node)));
+            let began = Instant::now();
+            let before = sleeps(home.pid(node));
             let waited = home.wait(async {
                 tokio::time::timeout(AWAIT_MAX * 3 / 4, control.changed(&seen, &mut Connection::default()))
                     .await
@@ -58,7 +59,8 @@ fn an_idle_volume_sleeps_and_a_secondary_still_reports_the_loss_of_its_primary()
         assert_eq!(astray.changed(&first, &mut connection).await.unwrap().pid, seen.pid);
     });
     home.until("it follows", || home.status(2).state == ReplicaState::Following);
-    let (seen, mut connection) = (home.status(2), Connection::default());
+    let seen = home.status(2);
+    let mut connection = Connection::default();
     let kill = async {
         tokio::time::sleep(Duration::from_millis(100)).await;
         home.signal(1, Signal::KILL);

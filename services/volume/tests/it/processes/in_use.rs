@@ -49,7 +49,8 @@ fn a_copy_of_the_mount_blocks_detaching_only_until_the_second_request() {
     // In this namespace, because another one would hold the volumes of all tests that run at the same time.
     let copy = tempfile::tempdir().unwrap();
     rustix::mount::mount_bind(&mount, copy.path()).unwrap();
-    let (refused, done) = (home.detach(1), home.detach(1));
+    let refused = home.detach(1);
+    let done = home.detach(1);
     rustix::mount::unmount(copy.path(), UnmountFlags::DETACH).unwrap();
     assert!(refused.unwrap_err().to_string().contains("another mount namespace"));
     done.unwrap();

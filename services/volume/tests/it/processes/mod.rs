@@ -152,7 +152,8 @@ fn repeated_attaching_does_not_leak_memory() {
         seen.push(own_memory_kib(home.pid(1)));
     }
     // Memory that is allocated once may stay; memory that leaks at each attach would add up.
-    let (early, late) = (seen[..4].iter().max().unwrap(), seen[12..].iter().min().unwrap());
+    let early = seen[..4].iter().max().unwrap();
+    let late = seen[12..].iter().min().unwrap();
     assert!(*late < early + 16 * 1024, "KiB after each round: {seen:?}");
 }
 
@@ -269,7 +270,8 @@ fn missing_foreign_and_truncated_images_are_unchanged_and_not_in_sync() {
     home.until_in_sync(&[1, 2]);
     deliver(&mount, 0..2).unwrap();
     home.detach(1).unwrap();
-    let (ours, other) = (home.radiators[&2].places.image(), home.radiators[&1].places.image());
+    let ours = home.radiators[&2].places.image();
+    let other = home.radiators[&1].places.image();
     let aside = ours.with_extension("test");
     home.quit(2);
     std::fs::rename(&ours, &aside).unwrap();

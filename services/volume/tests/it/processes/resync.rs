@@ -23,7 +23,8 @@ fn fill(mount: &Path, files: std::ops::Range<u8>) {
 
 /// The extents in which two radiators' images differ.
 fn differing(home: &Home, one: u64, other: u64) -> u64 {
-    let (one, other) = (home.device(one), home.device(other));
+    let one = home.device(one);
+    let other = home.device(other);
     let extents = one.chunks(MIB as usize).zip(other.chunks(MIB as usize));
     extents.filter(|(one, other)| one != other).count() as u64
 }

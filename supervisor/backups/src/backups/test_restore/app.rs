@@ -137,7 +137,8 @@ mod tests {
         let part = PartSpec { restart: Restart::No, ..PartSpec::default() };
         let app = AppSpec { parts: [("db".to_owned(), part)].into(), ..AppSpec::default() };
         for running in [true, false] {
-            let (started_at, exit_code) = (Some("08:00".to_owned()), (!running).then_some(1));
+            let started_at = Some("08:00".to_owned());
+            let exit_code = (!running).then_some(1);
             let seen = SeenPart { started_at, running, exit_code, oom: false, healthy: Some(false) };
             let mut run = AppRun::begin(EPOCH, &BTreeMap::new());
             run.observe(&app, &[("db".to_owned(), seen)].into(), false, 0);

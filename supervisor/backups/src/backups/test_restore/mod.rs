@@ -241,7 +241,8 @@ impl RunningTestRestore<'_> {
         if !app::may_start(app) {
             return self.restore(was, test_restore).await;
         }
-        let (config, run) = (self.scratch.config(), self.scratch.run());
+        let config = self.scratch.config();
+        let run = self.scratch.run();
         let plan =
             self.backups.specs.app_plan_on(self.state, service, spec, &self.places(spec), [&config, &run]);
         let plan =

@@ -103,7 +103,8 @@ impl Drop for Sandbox {
         if self.is_clear {
             return;
         }
-        let (dir, engine) = (self.dir.clone(), self.engine.clone());
+        let dir = self.dir.clone();
+        let engine = self.engine.clone();
         let (tell, told) = mpsc::channel();
         let clearing = std::thread::Builder::new().name("clear-drill".into()).spawn(move || {
             // The receiver may have given up: then the next daemon removes them.
@@ -179,10 +180,13 @@ mod tests {
         let socket = dir.join("docker.sock");
         let listener = UnixListener::bind(&socket).unwrap();
         let asked = Arc::new(Mutex::new(Vec::new()));
-        let (notes, place) = (asked.clone(), place.to_owned());
+        let notes = asked.clone();
+        let place = place.to_owned();
         std::thread::spawn(move || {
             for stream in listener.incoming() {
-                let (mut stream, notes, place) = (stream.unwrap(), notes.clone(), place.clone());
+                let mut stream = stream.unwrap();
+                let notes = notes.clone();
+                let place = place.clone();
                 std::thread::spawn(move || {
                     let mut head = Vec::new();
                     let mut byte = [0];

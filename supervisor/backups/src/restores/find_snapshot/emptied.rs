@@ -110,7 +110,8 @@ fn is_far_less(now: &ListedSize, was: &ListedSize) -> bool {
 /// Measuring takes a while, so it looks at few: one a little back, one farther back, the oldest, then between them.
 fn look(count: usize, is_fuller: impl Fn(usize) -> Option<bool>) -> SearchStep {
     let Some(last) = count.checked_sub(1) else { return SearchStep::Nowhere };
-    let (mut from, mut at) = (0_usize, 0_usize);
+    let mut from = 0_usize;
+    let mut at = 0_usize;
     loop {
         match is_fuller(at) {
             None => return SearchStep::At(at),

@@ -22,7 +22,8 @@ const RENAMED: [(&str, &str); 5] = [
 
 /// The texts of the Compose file and of the seccomp profiles that it names.
 pub fn files(project: &str, file_name: &str, mut app: AppSpec) -> BTreeMap<String, String> {
-    let (mut files, mut volumes) = (BTreeMap::new(), BTreeMap::new());
+    let mut files = BTreeMap::new();
+    let mut volumes = BTreeMap::new();
     for (name, part) in app.parts.iter_mut().chain(&mut app.on_demand) {
         for option in &mut part.options.security_opt {
             if let Some(profile) = option.strip_prefix("seccomp=").filter(|it| it.starts_with('{')) {

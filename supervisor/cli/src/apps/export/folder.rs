@@ -172,7 +172,8 @@ pub(super) mod tests {
     use durable_file::names_in;
 
     pub(in super::super) fn owner_of(home: &str, service: &str) -> ExportOwner {
-        let (home, service) = (home.parse().unwrap(), service.parse().unwrap());
+        let home = home.parse().unwrap();
+        let service = service.parse().unwrap();
         ExportOwner { home, authority_pem: "first".into(), generation: 1, service }
     }
 

@@ -93,7 +93,8 @@ pub fn main(paths: &Paths, args: &ExportArgs) -> Result<(), CommandError> {
     let unreadable = export.run()?;
 
     export.plan.warnings.iter().for_each(|words| eprintln!("warning: {words}"));
-    let (app, folder) = (&args.app, args.folder.display());
+    let app = &args.app;
+    let folder = args.folder.display();
     warn_of_earlier_copies(&args.folder);
     let from_backup = format!("`thermidor restore {app} --to FOLDER` fetches the files of its last backup");
     if !unreadable.is_empty() {
@@ -512,7 +513,8 @@ async fn used_bytes(folder: &Path) -> anyhow::Result<u64> {
 
 /// The jobs whose completion is recorded in this copy of their app's volume. Compose must still run the others.
 fn completed(jobs: &BTreeSet<String>, copy: &Path) -> anyhow::Result<BTreeSet<String>> {
-    let (root, mut done) = (OpenFolder::open(copy)?, BTreeSet::new());
+    let root = OpenFolder::open(copy)?;
+    let mut done = BTreeSet::new();
     for job in jobs {
         if read_record::<bool>(&root, &completion_record(job))? {
             done.insert(job.clone());
@@ -527,9 +529,10 @@ fn remove_records(copy: &Path) -> std::io::Result<()> {
     for entry in fs::read_dir(copy)? {
         let entry = entry?;
         if entry.file_name().to_string_lossy().starts_with(APP_RECORDS) && entry.file_name() != BEFORE {
-            match entry.file_type()?.is_dir() {
-                true => fs::remove_dir_all(entry.path())?,
-                false => fs::remove_file(entry.path())?,
+            if entry.file_type()?.is_dir() {
+                fs::remove_dir_all(entry.path())?
+            } else {
+                fs::remove_file(entry.path())?
             }
         }
     }

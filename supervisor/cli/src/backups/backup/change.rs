@@ -50,7 +50,8 @@ pub(super) fn forget(paths: &Paths, args: ForgetArgs) -> Result<(), CommandError
 }
 
 pub(super) fn repair(paths: &Paths, args: RepairArgs) -> Result<(), CommandError> {
-    let (subject, change) = (subject(&args.service)?, BackupChange::Repair);
+    let subject = subject(&args.service)?;
+    let change = BackupChange::Repair;
     carry_out(paths, ChangeRequest { subject, at: Some(args.at), change, dry_run: true }, args.yes)
 }
 

@@ -466,8 +466,8 @@ mod tests {
     fn a_command_reports_its_own_task_among_several_of_its_kind() {
         let task = BackupTask::Drill;
         let after = |(begun_ms, why, state): (u64, Option<&str>, _)| {
-            let (line, failure) =
-                (BackupLine::of("mail", "alpes", &Default::default(), None), why.map(String::from));
+            let line = BackupLine::of("mail", "alpes", &Default::default(), None);
+            let failure = why.map(String::from);
             let items =
                 vec![BackupLine { state, ended: Some((begun_ms + 10, failure.clone())), ..line.clone() }];
             let ended = EndedRequest { subject: line.subject, friend: line.friend, task, begun_ms, failure };

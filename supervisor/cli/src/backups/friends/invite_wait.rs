@@ -29,7 +29,8 @@ pub(super) fn wait(
     before: &[FriendLine],
     given: &FriendInvitation,
 ) -> Result<FriendLine, CommandError> {
-    let (mut silent, mut burnt) = (0, 0);
+    let mut silent = 0;
+    let mut burnt = 0;
     loop {
         world.pause();
         let list = match world.ask() {

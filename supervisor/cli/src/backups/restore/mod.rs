@@ -417,7 +417,8 @@ fn follow(
     ask: &RestoreRequest,
     before: &State,
 ) -> Result<(), CommandError> {
-    let (mut said, asked) = (String::new(), Instant::now());
+    let mut said = String::new();
+    let asked = Instant::now();
     let mut meter = ProgressBar::new(std::io::stderr().is_terminal());
     loop {
         let home = home(paths)?;
@@ -544,7 +545,8 @@ mod tests {
     #[test]
     fn a_state_from_before_the_request_is_not_followed() {
         let begin = RestoreRequest::Begin { wish: RestoreOptions::default() };
-        let (filling, swapped) = (state_with(1, FILLING, 0), state_with(1, RestoreStage::Swapped, 0));
+        let filling = state_with(1, FILLING, 0);
+        let swapped = state_with(1, RestoreStage::Swapped, 0);
         let mut ended = state_with(2, FILLING, 0);
         ended.restores.clear();
         for (ask, before, after) in [
@@ -643,7 +645,8 @@ mod tests {
     #[test]
     fn a_moment_is_a_date_a_time_or_a_duration_ago() {
         let three_days_ago = || jiff::Timestamp::now().as_second() as u64 - 3 * 86400;
-        let (earliest, moment) = (three_days_ago(), moment_s("3d").unwrap());
+        let earliest = three_days_ago();
+        let moment = moment_s("3d").unwrap();
         assert!((earliest..=three_days_ago()).contains(&moment));
         assert_eq!(moment_s("2026-11-25T18:00:00Z").unwrap(), 1_795_629_600);
         let day = moment_s("2026-11-25").unwrap();

@@ -109,7 +109,8 @@ pub fn add(paths: &Paths, args: &AddArgs) -> Result<(), CommandError> {
 /// `None`: the pairing is not finished.
 fn new_friend(paths: &Paths, args: &AddArgs, state: &State) -> Result<Option<HomeName>, CommandError> {
     if !vault::has_vault(state) {
-        let (public, lend) = (args.answers.gateway.public.as_deref(), args.backup.lend.as_deref());
+        let public = args.answers.gateway.public.as_deref();
+        let lend = args.backup.lend.as_deref();
         vault::add(paths, &args.file, [public, lend], &args.consent)?;
     }
     if args.consent.dry_run {

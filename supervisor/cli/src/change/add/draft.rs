@@ -60,7 +60,8 @@ mod tests {
     #[test]
     fn only_a_draft_that_is_kept_changes_the_file_and_nothing_else_of_it() {
         let dir = tempfile::tempdir().unwrap();
-        let (file, link) = (dir.path().join("real.yaml"), dir.path().join("home.yaml"));
+        let file = dir.path().join("real.yaml");
+        let link = dir.path().join("home.yaml");
         fs::write(&file, "old").unwrap();
         fs::set_permissions(&file, Permissions::from_mode(0o640)).unwrap();
         std::os::unix::fs::symlink("real.yaml", &link).unwrap();

@@ -113,13 +113,15 @@ impl NewPassage {
         text: &str,
         vault: &ServiceName,
     ) -> Result<(String, String), CommandError> {
-        let (settings, passes) = (["services", vault.as_str(), "settings"], "passes");
+        let settings = ["services", vault.as_str(), "settings"];
+        let passes = "passes";
         let own = NewKey { key: self.home.to_string().into(), value: self.terms.clone(), comment: "" };
         let first = NewKey { key: passes.into(), value: format!("{{ {} }}", own.line()), comment: "" };
         let lines = Vec::from_iter(self.addresses().iter().chain([&first]).map(NewKey::line)).join("\n");
-        let grown = match thermidor_yaml::written_keys(text, &settings).contains(passes) {
-            true => thermidor_yaml::with_keys(text, &[&settings[..], &[passes]].concat(), &[own]),
-            false => thermidor_yaml::with_keys(text, &settings, &[first]),
+        let grown = if thermidor_yaml::written_keys(text, &settings).contains(passes) {
+            thermidor_yaml::with_keys(text, &[&settings[..], &[passes]].concat(), &[own])
+        } else {
+            thermidor_yaml::with_keys(text, &settings, &[first])
         };
         let grown =
             grown.and_then(|text| thermidor_yaml::with_keys(&text, &settings, self.addresses().as_slice()));
@@ -135,9 +137,10 @@ impl NewPassage {
     pub fn next_steps(&self, state: &State) -> String {
         let (home, here) =
             (&self.home, state.name_at(&self.home).map(ToString::to_string).unwrap_or_default());
-        let pairing = match state.friends.contains_key(home) {
-            true => String::new(),
-            false => format!("`thermidor friend invite` pairs this home with {home}. "),
+        let pairing = if state.friends.contains_key(home) {
+            String::new()
+        } else {
+            format!("`thermidor friend invite` pairs this home with {home}. ")
         };
         format!("{pairing}The home.yaml of {home} then needs `gateway: {here}`.")
     }
@@ -149,13 +152,14 @@ fn public_address(given: Option<&str>, spec: &HomeSpec, state: &State) -> Result
     let own = spec.address.map(|it| it.ip).or(only_member.map(|member| member.address.ip()));
     let own = own.filter(|ip| is_public(*ip)).map(|ip| ip.to_string());
     answer("add", "Public name or address of this gateway", "--public", given.or(own.as_deref()), |given| {
-        match are_private(&[host(given)?]) {
-            true => Err(CommandError::advised(
+        if are_private(&[host(given)?]) {
+            Err(CommandError::advised(
                 format!("the internet does not reach {given}"),
                 ": ",
                 "give the router's public name or address",
-            )),
-            false => Ok(given.to_owned()),
+            ))
+        } else {
+            Ok(given.to_owned())
         }
     })
 }
@@ -184,12 +188,13 @@ fn ports(given: Option<&str>, home: &HomeName, spec: &HomeSpec) -> Result<BTreeS
 }
 
 pub(super) fn host(given: &str) -> Result<String, CommandError> {
-    match !given.is_empty() && given.chars().all(|c| c.is_ascii_alphanumeric() || "-._:[]".contains(c)) {
-        true => Ok(given.to_owned()),
-        false => Err(CommandError::advised(
+    if !given.is_empty() && given.chars().all(|c| c.is_ascii_alphanumeric() || "-._:[]".contains(c)) {
+        Ok(given.to_owned())
+    } else {
+        Err(CommandError::advised(
             format!("`{given}` is not a host"),
             ": ",
             "write it as in porte.example.org",
-        )),
+        ))
     }
 }

@@ -32,9 +32,10 @@ pub struct HomeFile<'a> {
 impl<'a> HomeFile<'a> {
     pub fn of(path: &'a Path, state: &State) -> Result<Self, CommandError> {
         let is_new = !path.try_exists().unwrap_or(true);
-        let text = match is_new {
-            true => state.declared.as_ref().map_or_else(|| founded(state), |d| d.text.clone()),
-            false => apply::read(path)?,
+        let text = if is_new {
+            state.declared.as_ref().map_or_else(|| founded(state), |d| d.text.clone())
+        } else {
+            apply::read(path)?
         };
         Ok(Self {
             path,
@@ -54,7 +55,8 @@ impl<'a> HomeFile<'a> {
         consent: &Consent,
     ) -> Result<Self, CommandError> {
         let copy = HomeCopy::of(paths, state)?;
-        let (file, files) = (Self::of(path, state)?, LocalFiles::of(&copy, path)?);
+        let file = Self::of(path, state)?;
+        let files = LocalFiles::of(&copy, path)?;
         if !consent.dry_run {
             if files.clashes_with(&file.text) || !files.clashing().is_empty() {
                 files.update(consent.yes)?;
@@ -89,11 +91,9 @@ impl<'a> HomeFile<'a> {
 
     /// Fails if the file has changed since it was read.
     pub fn ensure_unchanged(&self) -> Result<(), CommandError> {
-        let (file, name) = (self.path, self.path.display());
-        let is_as_before = match self.is_new {
-            true => !file.exists(),
-            false => apply::read(file)? == self.saved,
-        };
+        let file = self.path;
+        let name = self.path.display();
+        let is_as_before = if self.is_new { !file.exists() } else { apply::read(file)? == self.saved };
         if !is_as_before {
             let text = format!("{name} was changed meanwhile; nothing was changed by this command");
             return Err(CommandError::new(text).with_hint("run it again"));

@@ -89,7 +89,8 @@ pub fn main(paths: &Paths, args: &AddArgs) -> Result<(), CommandError> {
         ),
         _ if args.app.list => args.app.print_list(paths, &args.file, wanted),
         _ if wanted == "backup" && args.app.store.is_none() => {
-            let (mut answers, mut app) = (AddAnswers::default(), store_command::StoreFlags::default());
+            let mut answers = AddAnswers::default();
+            let mut app = store_command::StoreFlags::default();
             answers.gateway.public.clone_from(&args.answers.gateway.public);
             app.name.clone_from(&args.app.name);
             if answers != args.answers || app != args.app {

@@ -133,7 +133,8 @@ impl Recipe {
         state: &State,
         home: &HomeStatus,
     ) -> Result<NewService, CommandError> {
-        let (domain, account) = (answers.domain.as_deref(), answers.account.as_deref());
+        let domain = answers.domain.as_deref();
+        let account = answers.account.as_deref();
         self.ensure_own_flags(answers)?;
         let (lines, login, endpoint, wanted_gib) = match self {
             Self::Mail => {
@@ -253,13 +254,14 @@ fn account_of(given: &str, domain: &str) -> Result<String, CommandError> {
     let typed = given.trim().to_ascii_lowercase();
     // Whoever types the whole address means the account.
     let name = typed.strip_suffix(domain).and_then(|rest| rest.strip_suffix('@')).unwrap_or(&typed);
-    match spec::is_account_name(name) && name != PROBE_ACCOUNT {
-        true => Ok(name.to_string()),
-        false => Err(CommandError::advised(
+    if spec::is_account_name(name) && name != PROBE_ACCOUNT {
+        Ok(name.to_string())
+    } else {
+        Err(CommandError::advised(
             format!("`{given}` is not a valid account name"),
             ": ",
             "write the part of the address before the @ with a-z, 0-9, `.`, `-` and `_`",
-        )),
+        ))
     }
 }
 

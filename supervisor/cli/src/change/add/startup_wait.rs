@@ -55,8 +55,12 @@ impl StartupWait<'_> {
         );
         let runtime = runtime()?;
         let began = Instant::now();
-        let (mut shown, mut started, mut wrong) = (0, None, None);
-        let (mut waits_for, mut since, mut told) = (String::new(), began, false);
+        let mut shown = 0;
+        let mut started = None;
+        let mut wrong = None;
+        let mut waits_for = String::new();
+        let mut since = began;
+        let mut told = false;
         loop {
             let home: Result<HomeStatus, CommandError> = client::ask(self.paths, request::Status);
             let obstacle = match &home {

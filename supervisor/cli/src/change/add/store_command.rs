@@ -166,11 +166,10 @@ impl StoreFlags {
     pub fn print_list(&self, paths: &Paths, file: &Path, words: &str) -> Result<(), CommandError> {
         let home_file = HomeFile::of(file, &client::ask(paths, request::State)?)?;
         let apps = self.stores(paths, &home_file)?.search(words)?;
-        match apps.is_empty() {
-            true => eprintln!("No app matches `{words}`."),
-            false => {
-                print_line(&table(["APP", "DESCRIPTION"], apps.into_iter().map(|app| [app.id, app.summary])))
-            }
+        if apps.is_empty() {
+            eprintln!("No app matches `{words}`.")
+        } else {
+            print_line(&table(["APP", "DESCRIPTION"], apps.into_iter().map(|app| [app.id, app.summary])))
         }
         Ok(())
     }
@@ -200,9 +199,10 @@ impl StoreFlags {
             if is_known || !(asks_all || question.is_required) {
                 continue;
             }
-            match can_ask() {
-                true => drop(answers.insert(question.variable.clone(), ask(field, &question)?)),
-                false => missing.push(format!("{} ({})", question.variable, question.label)),
+            if can_ask() {
+                drop(answers.insert(question.variable.clone(), ask(field, &question)?))
+            } else {
+                missing.push(format!("{} ({})", question.variable, question.label))
             }
         }
         if missing.is_empty() {
@@ -219,7 +219,8 @@ fn read_answers(path: &Path) -> Result<BTreeMap<String, String>, CommandError> {
     let answers = thermidor_yaml::parse_answers_file(&text).map_err(|e| failed(e.to_string()))?;
     let unresolved = unresolved_answers(&text, &answers);
     if !unresolved.is_empty() {
-        let (file, names) = (path.display(), unresolved.join(", "));
+        let file = path.display();
+        let names = unresolved.join(", ");
         let why = format!("in {file}, the value of {names} names a variable that this file does not set");
         return Err(CommandError::new(format!("{why}; nothing was changed")).with_hint(
             "the shell's variables don't count there: write the value itself, between single quotes",

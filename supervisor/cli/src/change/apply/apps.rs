@@ -85,11 +85,13 @@ impl AppFolders {
         size_bytes: Option<u64>,
         state: Option<&State>,
     ) -> anyhow::Result<()> {
-        let (is_live, unknown) = (state.is_some(), State::default());
+        let is_live = state.is_some();
+        let unknown = State::default();
         let state = state.unwrap_or(&unknown);
         let home_file = std::path::absolute(file)?;
         let base = home_file.parent().context("home.yaml is in no folder")?;
-        let (settled, former) = (state.settled_contents(name), state.declared_app(name));
+        let settled = state.settled_contents(name);
+        let former = state.declared_app(name);
         app.keep_places(settled, &|path| resolve(base, path).display().to_string())?;
         anyhow::ensure!(
             !app.is_folder || !resolve(base, &app.folder).is_file(),
@@ -261,7 +263,8 @@ impl AppFolders {
 
 /// A line of the plan about an app's data.
 pub fn data_change(kind: Kind, app: &ServiceName, to: String, consequence: &str) -> Change {
-    let (what, consequence) = (format!("apps.{app}.data"), consequence.to_owned());
+    let what = format!("apps.{app}.data");
+    let consequence = consequence.to_owned();
     Change { kind, what, from: String::new(), to, consequence, loses: false }
 }
 
@@ -319,10 +322,11 @@ impl PendingCopies {
             side_by_side::transfer(self.copies, |it| it.copy.bytes(), |it, shown| it.run(paths, shown));
         let failures: Vec<String> =
             ends.into_iter().filter_map(Result::err).map(|e| format!("{e:#}")).collect();
-        match failures.is_empty() {
-            true => Ok(()),
-            false => Err(refused(failures.join("\n"))
-                .with_hint("home.yaml is applied; `thermidor apply` goes on with the copy")),
+        if failures.is_empty() {
+            Ok(())
+        } else {
+            Err(refused(failures.join("\n"))
+                .with_hint("home.yaml is applied; `thermidor apply` goes on with the copy"))
         }
     }
 }

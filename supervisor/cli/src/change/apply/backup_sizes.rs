@@ -98,7 +98,8 @@ fn volume_size(name: &VolumeName, coming_bytes: u64, state: &State, home: &HomeS
 fn folder_size(path: &Path, has_other_radiators: bool) -> SourceSize {
     let counted = Arc::new(AtomicU64::new(0));
     let (sender, receiver) = mpsc::channel();
-    let (root, total) = (path.to_owned(), counted.clone());
+    let root = path.to_owned();
+    let total = counted.clone();
     std::thread::spawn(move || sender.send(count(root, &total)).is_ok());
 
     let ended = receiver.recv_timeout(COUNTING_TIMEOUT);

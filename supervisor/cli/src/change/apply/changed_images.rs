@@ -125,10 +125,11 @@ impl ChangedImages {
                 follow_order(paths, &name, line)?.filter(|end| !end.is_good()).map(|end| end.service),
             );
         }
-        match failed.is_empty() {
-            true => Ok(()),
-            false => Err(CommandError::new(format!("{} could not be updated", failed.join(", ")))
-                .with_hint("the rest of home.yaml is applied")),
+        if failed.is_empty() {
+            Ok(())
+        } else {
+            Err(CommandError::new(format!("{} could not be updated", failed.join(", ")))
+                .with_hint("the rest of home.yaml is applied"))
         }
     }
 }
@@ -210,7 +211,8 @@ mod tests {
         let state = serving_home(3, 1);
         let mut tagged = state.spec().unwrap().clone();
         tagged.services.get_mut(&mail()).unwrap().image = Some("example/plain:2".into());
-        let (mut renamed, mut unmounted) = (tagged.clone(), tagged);
+        let mut renamed = tagged.clone();
+        let mut unmounted = tagged;
         let service = renamed.services.remove(&mail()).unwrap();
         renamed.services.insert("post".parse().unwrap(), service);
         unmounted.services.get_mut(&mail()).unwrap().volumes.clear();

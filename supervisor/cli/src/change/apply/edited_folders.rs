@@ -52,7 +52,8 @@ fn leaves_edits(summary: &EditSummary, overwrites: bool) -> bool {
 impl EditedFolders {
     /// An app that can't be reached only gets a warning: it may have no edits, and its radiator may be off for months.
     pub fn find(paths: &Paths, state: &State, apps: &[FollowedApp], overwritten: &[ServiceName]) -> Self {
-        let (written, has_given_up) = (WrittenFiles::default(), AtomicBool::new(false));
+        let written = WrittenFiles::default();
+        let has_given_up = AtomicBool::new(false);
         let apps: Vec<&FollowedApp> = apps.iter().filter(|app| !app.folders.is_empty()).collect();
         let found = side_by_side::map(apps, |app| {
             // Without a majority every app would take as long.
@@ -67,7 +68,8 @@ impl EditedFolders {
             has_given_up.fetch_or(line.has_given_up(), Ordering::Relaxed);
             (app, edits, line.has_given_up())
         });
-        let (mut folders, mut unsent) = (Vec::new(), Vec::new());
+        let mut folders = Vec::new();
+        let mut unsent = Vec::new();
         for (app, of_folders, is_unreachable) in found {
             let overwrites = overwritten.contains(&app.name);
             for (folder, edits) in app.folders.iter().zip(of_folders) {
@@ -196,10 +198,11 @@ impl EditedFolders {
                 (Err(e), true) => failures.push(format!("{app} lacks edits in {folder}: {e:#}")),
             }
         }
-        match failures.is_empty() {
-            true => Ok(()),
-            false => Err(refused(failures.join("\n"))
-                .with_hint("the rest is applied; follow any warning above, and run `thermidor apply` again")),
+        if failures.is_empty() {
+            Ok(())
+        } else {
+            Err(refused(failures.join("\n"))
+                .with_hint("the rest is applied; follow any warning above, and run `thermidor apply` again"))
         }
     }
 }
@@ -213,13 +216,15 @@ impl FollowedApp {
         line: &mut CopyConnection<'_>,
         written: &WrittenFiles,
     ) -> anyhow::Result<FolderEdits> {
-        let (name, origin) = (&self.name, &folder.source.origin);
+        let name = &self.name;
+        let origin = &folder.source.origin;
         anyhow::ensure!(
             !state.is_restoring(name) && !state.is_between_versions(name) && !state.awaits_data(name),
             "a restore, an update or a copy is under way: run `thermidor apply` again after it"
         );
         let edits = FolderEdits::find(line, folder.clone(), &paths.data, written)?;
-        let (more, free) = (edits.summary.growth_bytes, edits.summary.free_bytes);
+        let more = edits.summary.growth_bytes;
+        let free = edits.summary.free_bytes;
         let content = state.declared_app(name).and_then(|app| app.contents.get(&folder.source.at));
         if more >= LARGE_BYTES
             && let Some(media) =
@@ -244,10 +249,11 @@ pub fn ensure_acceptable(now: &State, spec: &HomeSpec, revision_was: u64) -> Res
         && now.interrupted_restores(spec).is_empty()
         && now.interrupted_updates(spec).is_empty()
         && now.services_without_complete_radiator(spec).is_empty();
-    match is_acceptable {
-        true => Ok(()),
-        false => Err(CommandError::new("the home was changed meanwhile, so nothing was applied")
-            .with_hint("run the command again")),
+    if is_acceptable {
+        Ok(())
+    } else {
+        Err(CommandError::new("the home was changed meanwhile, so nothing was applied")
+            .with_hint("run the command again"))
     }
 }
 

@@ -107,9 +107,8 @@ mod tests {
         let compose = format!(
             "services: {{ {part}: {{ image: postgres, volumes: [ {mounts} ] }} }}\nvolumes: {{ pg: {{}}, new: {{}} }}"
         );
-        let files = |path: &str| match path.ends_with("compose.yaml") {
-            true => Ok(compose.clone()),
-            false => thermidor_yaml::no_files(path),
+        let files = |path: &str| {
+            if path.ends_with("compose.yaml") { Ok(compose.clone()) } else { thermidor_yaml::no_files(path) }
         };
         let home = "home: maison\nradiators: { salon: {} }\napps: { shop: ./shop/compose.yaml }";
         let (mut spec, _) = thermidor_yaml::parse(home, "home.yaml", &BTreeMap::new(), &files).unwrap();

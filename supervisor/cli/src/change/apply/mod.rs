@@ -90,9 +90,12 @@ impl Consent {
 
 pub fn main(paths: &Paths, args: &ApplyArgs) -> Result<(), CommandError> {
     if let Some(file) = args.file.as_deref().or((!args.pull).then_some(Path::new("home.yaml"))) {
-        let text = read(file).map_err(|e| match e.hint.is_none() && !file.exists() {
-            true => e.with_hint("`thermidor edit` changes the home's own home.yaml, on any radiator"),
-            false => e,
+        let text = read(file).map_err(|e| {
+            if e.hint.is_none() && !file.exists() {
+                e.with_hint("`thermidor edit` changes the home's own home.yaml, on any radiator")
+            } else {
+                e
+            }
         })?;
         let (text, doubt) = old_copy::offer_update(paths, file, text, &args.consent)?;
         let mut proposal = Proposal::of(paths, file, text, args.consent.keep_overrides)?;
@@ -160,7 +163,8 @@ pub fn carry_out(
             proposal.revision(),
         )?;
     }
-    let (sent_early, mut sent_late) = (early.send(paths), Ok(()));
+    let sent_early = early.send(paths);
+    let mut sent_late = Ok(());
     let state_before = proposal.state.clone();
     let executed = proposal.execute(paths);
     if executed.is_err() && sends_early {
@@ -177,13 +181,12 @@ pub fn carry_out(
     })?;
     sent_early.and(sent_late)?;
     crate::mail::accounts::await_declared_changes(paths, &state_before)?;
-    match changed.is_empty() {
-        true => Ok(()),
-        false => {
-            wait.only_if_watched().until(paths, "`thermidor status` shows when the services run.", |home| {
-                outcome::all_run(home, &changed)
-            })
-        }
+    if changed.is_empty() {
+        Ok(())
+    } else {
+        wait.only_if_watched().until(paths, "`thermidor status` shows when the services run.", |home| {
+            outcome::all_run(home, &changed)
+        })
     }
 }
 
@@ -204,7 +207,8 @@ fn borrow_projects(
     file: &Path,
     text: &str,
 ) -> Result<BorrowedFiles, CommandError> {
-    let (mut missing, reader) = (missing_projects(state, file), HomeReader::new(file)?);
+    let mut missing = missing_projects(state, file);
+    let reader = HomeReader::new(file)?;
     if missing.is_empty() || reader.check_briefly(text).is_ok() {
         return Ok(BorrowedFiles::default());
     }
@@ -255,9 +259,12 @@ impl Proposal {
         let mut state =
             state.inspect_err(|_| folders.refusals.iter().for_each(|words| eprintln!("! {words}")))?;
         contexts.append(&mut folders.archives);
-        let is_here = |hash: &str| match state.is_context_file(hash) {
-            true => ContextFiles::of(paths).read(hash).is_some(),
-            false => state.contexts.contains_key(hash),
+        let is_here = |hash: &str| {
+            if state.is_context_file(hash) {
+                ContextFiles::of(paths).read(hash).is_some()
+            } else {
+                state.contexts.contains_key(hash)
+            }
         };
         contexts.retain(|hash, _| !is_here(hash.as_str()));
         let keys = certificates::read_keys(file, &text, &spec)?;
@@ -446,16 +453,18 @@ impl Proposal {
 
     /// A text that was made from an earlier revision would undo what was applied since.
     pub fn ensure_revision(&self, made_from: u64) -> Result<(), CommandError> {
-        match self.revision() == made_from {
-            true => Ok(()),
-            false => Err(CommandError::new(STALE).with_hint("try again")),
+        if self.revision() == made_from {
+            Ok(())
+        } else {
+            Err(CommandError::new(STALE).with_hint("try again"))
         }
     }
 
     pub fn ensure_not_refused(&self) -> Result<(), CommandError> {
-        match self.difference.refusals.is_empty() {
-            true => Ok(()),
-            false => Err(CommandError::new("the home refuses this home.yaml; nothing was changed")),
+        if self.difference.refusals.is_empty() {
+            Ok(())
+        } else {
+            Err(CommandError::new("the home refuses this home.yaml; nothing was changed"))
         }
     }
 

@@ -91,12 +91,13 @@ pub fn offer_update(
     }
     ensure_no_witness(paths)?;
     let copy = HomeCopy::of(paths, &state)?;
-    match LocalFiles::of(&copy, file)?.update(true)? {
-        true => Ok((super::read(file)?, None)),
-        false => Err(CommandError::new(
+    if LocalFiles::of(&copy, file)?.update(true)? {
+        Ok((super::read(file)?, None))
+    } else {
+        Err(CommandError::new(
             "the files are up to date, but without some of your edits; nothing was applied",
         )
-        .with_hint("make those edits again, then run `thermidor apply`")),
+        .with_hint("make those edits again, then run `thermidor apply`"))
     }
 }
 
@@ -144,7 +145,9 @@ mod tests {
     #[test]
     fn only_a_file_that_has_missed_a_change_gets_the_warning() {
         let dir = tempfile::tempdir().unwrap();
-        let (paths, file, mut state) = (Paths::of(dir.path()), dir.path().join("home.yaml"), home_of(1));
+        let paths = Paths::of(dir.path());
+        let file = dir.path().join("home.yaml");
+        let mut state = home_of(1);
         std::fs::write(&file, "").unwrap();
         state.declared.as_mut().unwrap().text = "a: 1\n".into();
         let warning = |state: &State, text: &str| {

@@ -112,7 +112,8 @@ impl<'a> HomeReader<'a> {
             UnreadableHome::EnvFile(why) => CommandError::new(format!("can't read .env: {why}")),
             UnreadableHome::Spec(errors) => {
                 write_rendered(&errors);
-                let (name, n) = (self.file.display(), errors.problems.len());
+                let name = self.file.display();
+                let n = errors.problems.len();
                 CommandError::new(format!(
                     "{name}: {n} error{}; nothing was changed",
                     if n == 1 { "" } else { "s" }
@@ -166,7 +167,9 @@ impl<'a> HomeReader<'a> {
         let name = self.file.file_name().and_then(|name| name.to_str());
         let name =
             name.filter(|name| name.ends_with(".yaml") || name.ends_with(".yml")).unwrap_or("home.yaml");
-        let (name, folder, variables) = (name.to_owned(), self.whole.clone(), parsed.variables.clone());
+        let name = name.to_owned();
+        let folder = self.whole.clone();
+        let variables = parsed.variables.clone();
         within_limit(SourceFiles { name, folder, files, shell, variables, replaced: Vec::new() })
     }
 

@@ -18,9 +18,11 @@ struct AppliedHome {
 /// Reads a home.yaml as `apply` does, in a shell with these variables.
 fn applied(file: &Path, shell: &[(&str, &str)]) -> AppliedHome {
     let shell = shell.iter().map(|(name, value)| (name.to_string(), value.to_string())).collect();
-    let (text, reader) = (read(file).unwrap(), HomeReader::in_shell(file, shell).unwrap());
+    let text = read(file).unwrap();
+    let reader = HomeReader::in_shell(file, shell).unwrap();
     let parsed = reader.parse(&text).unwrap();
-    let (sources, mut spec) = (reader.sources(&text, &parsed), parsed.spec);
+    let sources = reader.sources(&text, &parsed);
+    let mut spec = parsed.spec;
     let mut packed = pack_contexts(file, &mut spec).unwrap();
     let nowhere = Paths { data: "/nowhere/data".into(), run: "/nowhere/run".into() };
     packed.extend(AppFolders::of(&nowhere, file, &mut spec, None).unwrap().archives);
@@ -56,7 +58,8 @@ fn set_mode(path: &Path, mode: u32) {
 
 #[test]
 fn every_kind_of_file_comes_back_and_only_the_variables_of_the_shell_that_matter() {
-    let (old, new) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let old = tempfile::tempdir().unwrap();
+    let new = tempfile::tempdir().unwrap();
     let home = format!(
         "{HEAD}apps: {{ wiki: ../wiki }}\nservices:\n  site: {{ build: ./site, env_file: site.env }}\n  \
          mail:\n    recipe: mail\n    volumes: [ mail ]\n    settings:\n      domain: $DOMAIN\n      \
@@ -103,7 +106,8 @@ fn every_kind_of_file_comes_back_and_only_the_variables_of_the_shell_that_matter
 
 #[test]
 fn a_project_that_is_built_from_the_folder_of_home_yaml_keeps_its_name_and_its_context() {
-    let (old, new) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let old = tempfile::tempdir().unwrap();
+    let new = tempfile::tempdir().unwrap();
     let folder = old.path().join("blog");
     let home = format!("{HEAD}apps: {{ wiki: . }}\n");
     write_all(&folder, &[("home.yaml", &home), ("Dockerfile", "FROM x\n"), ("private/env", "PW=hunter2\n")]);
@@ -120,7 +124,8 @@ fn a_project_that_is_built_from_the_folder_of_home_yaml_keeps_its_name_and_its_c
 
 #[test]
 fn a_file_with_an_absolute_path_goes_back_there_and_none_is_replaced() {
-    let (old, new) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let old = tempfile::tempdir().unwrap();
+    let new = tempfile::tempdir().unwrap();
     let (marie, env) = (old.path().join("marie"), old.path().join("marie/wiki/.env"));
     let home = format!("{HEAD}apps: {{ wiki: ~/wiki }}\n");
     let compose = "services: { a: { image: x, command: $PW } }\n";

@@ -43,7 +43,8 @@ fn a_folder_is_pointed_to_apps() {
 
 #[test]
 fn only_a_target_that_ends_is_in_the_plan() {
-    let (spec, salon) = (home(""), "salon".parse::<RadiatorName>().unwrap());
+    let spec = home("");
+    let salon = "salon".parse::<RadiatorName>().unwrap();
     let overrides = Overrides { targets_c: [(salon.clone(), 25.5)].into(), ..Overrides::default() };
     let state = State { overrides, ..State::default() };
     let status = HomeStatus::of(&state, None);
@@ -89,7 +90,8 @@ fn a_size_that_no_disk_can_hold_is_refused_and_one_that_was_never_reached_is_tak
 #[test]
 fn only_the_target_of_an_edited_room_ends() {
     let [bureau, salon] = ["bureau", "salon"].map(|name| name.parse::<RadiatorName>().unwrap());
-    let (mut state, mut old) = (serving_home(3, 1), home(""));
+    let mut state = serving_home(3, 1);
+    let mut old = home("");
     old.radiators.insert(bureau.clone(), old.radiators[&salon].clone());
     let mut new = old.clone();
     new.radiators.get_mut(&salon).unwrap().comfort.as_mut().unwrap().target_c = 19.0;
@@ -117,7 +119,8 @@ fn a_place_that_does_not_exist_is_refused_unless_its_address_is_unchanged() {
         );
         super::validate(&dir.path().join("home.yaml"), &text).unwrap().0
     };
-    let (there, gone) = (with_place(""), with_place("/nope"));
+    let there = with_place("");
+    let gone = with_place("/nope");
     let refusals = [(None, &there), (None, &gone), (Some(&there), &gone), (Some(&gone), &gone)]
         .map(|(old, new)| super::missing_places(old, new).len());
     assert_eq!(refusals, [0, 1, 1, 0]);

@@ -70,7 +70,8 @@ impl CommonVersions {
 
     /// The text of a home.yaml with the home's changes. `None`: both have changed the same lines, or that is unknown.
     pub fn merged(&self, file: &Path, own: &str, of_home: &str) -> Option<String> {
-        let (ours, theirs) = (line_hashes(own), line_hashes(of_home));
+        let ours = line_hashes(own);
+        let theirs = line_hashes(of_home);
         if ours == theirs {
             return Some(own.to_owned());
         }
@@ -95,7 +96,8 @@ mod tests {
     #[test]
     fn the_record_of_an_earlier_version_still_counts() {
         let dir = tempfile::tempdir().unwrap();
-        let (paths, mut state) = (Paths::of(dir.path()), thermidor_model::testing::home_of(1));
+        let paths = Paths::of(dir.path());
+        let mut state = thermidor_model::testing::home_of(1);
         state.declared.as_mut().unwrap().text = "a\n".into();
         let record = serde_json::json!({ "/new.yaml": blake3::hash(b"a\n").to_string(), "/old.yaml": "0" });
         std::fs::write(paths.data.join("applied-files.json"), record.to_string()).unwrap();
@@ -106,7 +108,8 @@ mod tests {
 
     #[test]
     fn changes_to_different_lines_are_merged_and_no_others() {
-        let (file, mut known) = (Path::new("/home.yaml"), CommonVersions::default());
+        let file = Path::new("/home.yaml");
+        let mut known = CommonVersions::default();
         assert_eq!(known.merged(file, "a\n", "b\n"), None);
         known.texts.insert(file.into(), line_hashes("a\nb\nc\n"));
         assert_eq!(known.merged(file, "a\nb\nc", "a\nc\n").unwrap(), "a\nc\n");

@@ -98,7 +98,9 @@ pub fn is_current(paths: &Paths, state: &State, file: &Path) -> bool {
 
 impl<'a> LocalFiles<'a> {
     pub fn of(copy: &'a HomeCopy<'_>, file: &Path) -> Result<Self, CommandError> {
-        let (paths, state, file) = (copy.paths, copy.state, whole(file)?);
+        let paths = copy.paths;
+        let state = copy.state;
+        let file = whole(file)?;
         let mut entries = BTreeMap::new();
         if let Some(tree) = &copy.tree {
             let others = tree.entries.iter().filter(|(path, _)| path.as_path() != Path::new(&tree.name));
@@ -224,8 +226,8 @@ impl<'a> LocalFiles<'a> {
 
     /// The files that were added elsewhere to a project that is here.
     fn added_elsewhere(&self) -> Vec<&Path> {
-        let (mut all, missing) =
-            (self.those(&[Standing::NeverHere]), missing_projects(self.state, &self.file));
+        let mut all = self.those(&[Standing::NeverHere]);
+        let missing = missing_projects(self.state, &self.file);
         all.retain(|path| {
             self.is_tracked()
                 && matches!(self.entries[*path].body, EntryBody::File(_))
@@ -237,12 +239,12 @@ impl<'a> LocalFiles<'a> {
 
     /// The files that were deleted elsewhere, and that `apply` would take in again merely because they are here.
     fn deleted_elsewhere(&self) -> Vec<&Path> {
-        let would_be_read = |path: &Path| match path
-            .file_stem()
-            .is_some_and(|it| it.as_encoded_bytes().ends_with(b"compose.override"))
-        {
-            true => self.entries.keys().any(|it| it.parent() == path.parent()),
-            false => path.ancestors().skip(1).any(|it| self.entries.contains_key(it)),
+        let would_be_read = |path: &Path| {
+            if path.file_stem().is_some_and(|it| it.as_encoded_bytes().ends_with(b"compose.override")) {
+                self.entries.keys().any(|it| it.parent() == path.parent())
+            } else {
+                path.ancestors().skip(1).any(|it| self.entries.contains_key(it))
+            }
         };
         let gone =
             self.known.files.keys().filter(|path| !self.entries.contains_key(*path) && **path != self.file);
@@ -276,7 +278,8 @@ impl<'a> LocalFiles<'a> {
         self.set_aside(&Vec::from_iter(brought), "is a version that the home has replaced")?;
         behind.into_iter().try_for_each(|path| self.replace(path))?;
 
-        let (added, deleted) = (self.added_elsewhere(), self.deleted_elsewhere());
+        let added = self.added_elsewhere();
+        let deleted = self.deleted_elsewhere();
         self.add(|path| added.iter().any(|it| it.starts_with(path)))?;
         self.set_aside(&deleted, "is no longer in the home's copy")?;
         deleted.into_iter().try_for_each(|path| fs::remove_file(path).map_err(unwritable(path)))
@@ -339,7 +342,8 @@ impl<'a> LocalFiles<'a> {
     /// Brings all files up to date, and keeps edits that are not applied yet. A file whose edits can't be kept is first
     /// copied to a new folder. Returns whether there was none.
     pub fn update(self, yes: bool) -> Result<bool, CommandError> {
-        let (file, of_home) = (&self.file, &super::declared(self.state)?.text);
+        let file = &self.file;
+        let of_home = &super::declared(self.state)?.text;
         let own = (!is_missing(file)).then(|| apply::read(file)).transpose()?;
         let merged = self.merged(own.as_ref().unwrap_or(of_home));
         let text = merged.as_ref().unwrap_or(of_home);
@@ -368,11 +372,10 @@ impl<'a> LocalFiles<'a> {
 
     /// A file outside the folders may belong to the machine, so nobody is told to delete it.
     fn why_it_differs(&self, path: &Path) -> &'static str {
-        match self.is_outside(path) {
-            true => "differs from the home's. It stays as it is, because it is outside your folders.",
-            false => {
-                "still differs from the home's, because you have changed it. To drop that change, delete the file and run this again."
-            }
+        if self.is_outside(path) {
+            "differs from the home's. It stays as it is, because it is outside your folders."
+        } else {
+            "still differs from the home's, because you have changed it. To drop that change, delete the file and run this again."
         }
     }
 
@@ -408,8 +411,10 @@ mod tests {
     #[test]
     fn an_edit_in_the_folder_from_which_an_earlier_version_has_applied_is_no_clash() {
         let dir = tempfile::tempdir().unwrap();
-        let (paths, state) = (Paths::of(dir.path()), thermidor_model::testing::home_of(1));
-        let (file, env) = (dir.path().join("home.yaml"), dir.path().join(".env"));
+        let paths = Paths::of(dir.path());
+        let state = thermidor_model::testing::home_of(1);
+        let file = dir.path().join("home.yaml");
+        let env = dir.path().join(".env");
         let files = BTreeMap::from([(".env".to_owned(), "A=1".to_owned())]);
         let sources = SourceFiles { name: "home.yaml".into(), files, ..SourceFiles::default() };
         let tree = Some(crate::change::home_yaml::tree(&paths, &state, &sources).unwrap());
@@ -429,7 +434,8 @@ mod tests {
     #[test]
     fn a_script_does_not_replace_a_clashing_file_without_consent() {
         let dir = tempfile::tempdir().unwrap();
-        let (paths, mut state) = (Paths::of(dir.path()), thermidor_model::testing::home_of(1));
+        let paths = Paths::of(dir.path());
+        let mut state = thermidor_model::testing::home_of(1);
         state.declared.as_mut().unwrap().text = "a: 1\n".into();
         let file = dir.path().join("home.yaml");
         fs::write(&file, "a: 2\n").unwrap();
@@ -445,7 +451,8 @@ mod tests {
     #[test]
     fn nobody_is_told_to_delete_a_file_of_the_machine() {
         let dir = tempfile::tempdir().unwrap();
-        let (paths, state) = (Paths::of(dir.path()), thermidor_model::testing::home_of(1));
+        let paths = Paths::of(dir.path());
+        let state = thermidor_model::testing::home_of(1);
         let copy = HomeCopy { paths: &paths, state: &state, tree: None };
         let files = LocalFiles::of(&copy, &dir.path().join("home/home.yaml")).unwrap();
         let advises_deletion = |name: &str| files.why_it_differs(&dir.path().join(name)).contains("delete");
@@ -456,14 +463,17 @@ mod tests {
     fn a_fresh_copy_of_a_replaced_version_is_outdated_and_can_be_brought_back_after_an_update() {
         use crate::change::home_yaml::replaced_versions::note_replaced;
         let dir = tempfile::tempdir().unwrap();
-        let (paths, mut state) = (Paths::of(dir.path()), thermidor_model::testing::home_of(1));
+        let paths = Paths::of(dir.path());
+        let mut state = thermidor_model::testing::home_of(1);
         state.declared.as_mut().unwrap().text = "a: 3\n".into();
         let version = |tag: u32| SourceFiles {
             name: "home.yaml".into(),
             files: [("./compose.yaml".to_owned(), format!("image: x:{tag}"))].into(),
             ..SourceFiles::default()
         };
-        let (mut second, mut third, mut again) = (version(2), version(3), version(3));
+        let mut second = version(2);
+        let mut third = version(3);
+        let mut again = version(3);
         note_replaced(&mut second, "a: 2\n", &version(1), "a: 1\n");
         note_replaced(&mut third, "a: 3\n", &second, "a: 2\n");
         note_replaced(&mut again, "a: 3\n", &third, "a: 3\n");
@@ -471,7 +481,8 @@ mod tests {
 
         let tree = Some(crate::change::home_yaml::tree(&paths, &state, &third).unwrap());
         let copy = HomeCopy { paths: &paths, state: &state, tree };
-        let (file, compose) = (dir.path().join("home.yaml"), dir.path().join("compose.yaml"));
+        let file = dir.path().join("home.yaml");
+        let compose = dir.path().join("compose.yaml");
         let files = || LocalFiles::of(&copy, &file).unwrap();
         let is_outdated = |tag: u32| {
             fs::write(&compose, format!("image: x:{tag}")).unwrap();

@@ -63,12 +63,10 @@ pub fn main(paths: &Paths, args: &HomeYamlArgs) -> Result<(), CommandError> {
 }
 
 pub fn ensure_no_witness(paths: &Paths) -> Result<(), CommandError> {
-    match crate::every_day::checks::is_witness(paths) {
-        true => {
-            Err(CommandError::new("a witness can't open the home's files")
-                .with_hint("run this on a radiator"))
-        }
-        false => Ok(()),
+    if crate::every_day::checks::is_witness(paths) {
+        Err(CommandError::new("a witness can't open the home's files").with_hint("run this on a radiator"))
+    } else {
+        Ok(())
     }
 }
 

@@ -108,8 +108,8 @@ impl SourceTree {
         self.entries.entry(cleaned(folder)).or_insert(top);
         for entry in tar::Archive::new(tar).entries()? {
             let mut entry = entry?;
-            let (path, is_executable) =
-                (cleaned(&folder.join(entry.path()?)), entry.header().mode()? & 0o111 != 0);
+            let path = cleaned(&folder.join(entry.path()?));
+            let is_executable = entry.header().mode()? & 0o111 != 0;
             let body = if entry.header().entry_type().is_dir() {
                 EntryBody::Folder
             } else if let Some(target) = entry.link_name()? {

@@ -52,7 +52,8 @@ pub(super) fn adopt(
     name: &HomeName,
     login: &PlaceLogin,
 ) -> anyhow::Result<Option<String>> {
-    let (keys, address) = (keys_of(home), &login.place.address);
+    let keys = keys_of(home);
+    let address = &login.place.address;
     let Some(declared) = home.state.declared.as_mut().and_then(|it| it.spec.backup_places.get_mut(name))
     else {
         let PlaceKind::Folder(path) = address.kind() else { return Ok(None) };

@@ -277,7 +277,8 @@ impl ExportSearch<'_> {
         let connection = connected.map_err(not_let_in)?;
         let claimed = connection.place().map_or(0, |place| place.last_writer.generation);
         self.last_generation.set(self.last_generation.get().max(claimed));
-        let (vault, home) = (connection.vault.clone(), connection.home.clone());
+        let vault = connection.vault.clone();
+        let home = connection.home.clone();
         let mut snapshots = self.newest_in(restic, &connection, None).await;
         // A view of the past has what was deleted since, but after two weeks it lacks the indexes that were replaced.
         if self.as_of.is_some() {
@@ -371,8 +372,9 @@ impl ExportSearch<'_> {
 /// and later backups would contain them too.
 fn maybe_older(offer: &ExportOffer, now: UnixMs, troubles: &[String]) -> CommandError {
     let age = now.saturating_sub(u64::try_from(offer.snapshot.time.as_millisecond()).unwrap_or_default());
-    let (vault, time, hours) =
-        (&offer.vault, offer.snapshot.time.strftime("%Y-%m-%d %H:%M UTC"), age / 3_600_000);
+    let vault = &offer.vault;
+    let time = offer.snapshot.time.strftime("%Y-%m-%d %H:%M UTC");
+    let hours = age / 3_600_000;
     let age = if hours < 48 { format!("{hours} hours") } else { format!("{} days", hours / 24) };
     refused(format!(
         "the newest available backup of the home is from {time}, {age} ago, at {vault}; there may be a newer one \

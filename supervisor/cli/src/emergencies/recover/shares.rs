@@ -76,8 +76,10 @@ mod tests {
 
     /// Two of three, as files.
     fn split() -> Split {
-        let (dir, kit) = (tempfile::tempdir().unwrap(), Kit::generate().unwrap());
-        let (mut words, mut files) = (Vec::new(), Vec::new());
+        let dir = tempfile::tempdir().unwrap();
+        let kit = Kit::generate().unwrap();
+        let mut words = Vec::new();
+        let mut files = Vec::new();
         for share in kit.split(SplitTerms::new(2, 3).unwrap()).unwrap() {
             let home = HomeName::new("maison").unwrap();
             let page = share.page("carol", &home, "2026-11-27", &[alice()]).unwrap();
@@ -102,7 +104,8 @@ mod tests {
 
     #[test]
     fn an_error_names_the_file_that_causes_it() {
-        let (one, other) = (split(), split());
+        let one = split();
+        let other = split();
         let refuse = |files: &[&PathBuf], words: &[&str]| {
             let files: Vec<PathBuf> = files.iter().map(|file| (*file).clone()).collect();
             let why = read_kit(&files, nobody).unwrap_err().to_string();

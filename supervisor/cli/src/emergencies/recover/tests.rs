@@ -201,8 +201,8 @@ async fn the_build_contexts_of_an_export_come_back_as_files() {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_newest_is_taken_whoever_has_it_but_not_without_a_word_while_a_friend_is_away() {
     let stage = RecoverFixture::new();
-    let (alice, carol) =
-        (Friend::new("alice", &stage.kit, 3).await, Friend::new("carol", &stage.kit, 3).await);
+    let alice = Friend::new("alice", &stage.kit, 3).await;
+    let carol = Friend::new("carol", &stage.kit, 3).await;
     let away = Friend::new("dora", &stage.kit, 3).await;
     away.task.abort();
     stage.keep(&alice, |_| {}).await;
@@ -219,8 +219,8 @@ async fn the_newest_is_taken_whoever_has_it_but_not_without_a_word_while_a_frien
 #[tokio::test(flavor = "multi_thread")]
 async fn the_last_export_is_taken_although_its_clock_was_behind() {
     let mut stage = RecoverFixture::new();
-    let (alice, carol) =
-        (Friend::new("alice", &stage.kit, 3).await, Friend::new("carol", &stage.kit, 3).await);
+    let alice = Friend::new("alice", &stage.kit, 3).await;
+    let carol = Friend::new("carol", &stage.kit, 3).await;
     stage.home.state.backups.insert(Subject::HomeItself, Default::default());
     stage.keep(&alice, |_| {}).await;
     let order = Some(stage.home.state.next_backup_order(&Subject::HomeItself));
@@ -235,8 +235,8 @@ async fn the_last_export_is_taken_although_its_clock_was_behind() {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_old_export_is_not_taken_without_a_word_while_a_friend_can_not_be_asked() {
     let stage = RecoverFixture::new();
-    let (alice, carol) =
-        (Friend::new("alice", &stage.kit, 3).await, Friend::new("carol", &stage.kit, 3).await);
+    let alice = Friend::new("alice", &stage.kit, 3).await;
+    let carol = Friend::new("carol", &stage.kit, 3).await;
     stage.kept(21, &carol, |_| {}).await;
     stage.keep(&alice, |home| home.state.generation = 5).await;
     let page = |friend: &Friend| thermidor_backup::recovery_kit::Friend {
@@ -260,8 +260,8 @@ async fn an_old_export_is_not_taken_without_a_word_while_a_friend_can_not_be_ask
 #[tokio::test(flavor = "multi_thread")]
 async fn friends_on_the_page_are_asked_too_and_an_old_export_is_enough_where_all_answer() {
     let stage = RecoverFixture::new();
-    let (alice, carol) =
-        (Friend::new("alice", &stage.kit, 3).await, Friend::new("carol", &stage.kit, 3).await);
+    let alice = Friend::new("alice", &stage.kit, 3).await;
+    let carol = Friend::new("carol", &stage.kit, 3).await;
     stage.kept(21, &carol, |_| {}).await;
     stage.kept(9, &alice, |home| home.state.generation = 5).await;
     let (paths, data) = stage.bare_machine();
@@ -287,15 +287,17 @@ fn known_at(addresses: Vec<String>) -> thermidor_model::friends::Friend {
         calls_us: None,
     };
     let words = std::array::from_fn(|_| "a".to_owned());
-    let (confirmed_ms, claims, kit_claims) = (Some(1), None, vec![]);
+    let confirmed_ms = Some(1);
+    let claims = None;
+    let kit_claims = vec![];
     thermidor_model::friends::Friend { identity, words, confirmed_ms, claims, kit_claims }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn friends_that_an_old_export_names_are_asked_too() {
     let stage = RecoverFixture::new();
-    let (alice, carol) =
-        (Friend::new("alice", &stage.kit, 3).await, Friend::new("carol", &stage.kit, 3).await);
+    let alice = Friend::new("alice", &stage.kit, 3).await;
+    let carol = Friend::new("carol", &stage.kit, 3).await;
     let knows_alice = |home: &mut HomeExport| {
         home.state.friends.insert(alice.name.clone(), known_at(vec![alice.address.clone()]));
     };

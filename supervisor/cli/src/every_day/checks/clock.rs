@@ -23,9 +23,10 @@ const FIX: &str = "`timedatectl set-ntp true`";
 /// `peers` are the other members that have answered.
 pub fn check(peers: &[PeerLine]) -> Finding {
     let now_ms = unix_ms();
-    let step = match peers.is_empty() {
-        true => format!("the clock shows {}", local_time(now_ms)),
-        false => "the clock agrees with those of the other members".into(),
+    let step = if peers.is_empty() {
+        format!("the clock shows {}", local_time(now_ms))
+    } else {
+        "the clock agrees with those of the other members".into()
     };
     let earliest_ms = program_date_ms().unwrap_or(0).saturating_sub(DAY_MS).max(EARLIEST_MS);
     Finding::new("clock", problem(now_ms, earliest_ms, peers)).with_step(step)

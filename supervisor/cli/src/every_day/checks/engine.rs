@@ -29,9 +29,10 @@ struct EngineInfo {
 /// Why the container engine at this socket can't be used. `podman` is Podman's socket, if there is one.
 pub fn problem(socket: &Path, podman: Option<PathBuf>, limit: Duration) -> Option<String> {
     let at = socket.display();
-    let restart = match socket.ends_with("podman.sock") {
-        true => "run `systemctl restart podman.socket podman.service`",
-        false => "run `systemctl restart docker`",
+    let restart = if socket.ends_with("podman.sock") {
+        "run `systemctl restart podman.socket podman.service`"
+    } else {
+        "run `systemctl restart docker`"
     };
     let asked = async {
         let stream = match UnixStream::connect(socket).await {
@@ -111,7 +112,8 @@ mod tests {
     #[test]
     fn an_engine_that_does_not_run_or_hangs_is_reported_with_the_commands_that_fix_it() {
         let dir = tempfile::tempdir().unwrap();
-        let (docker, podman) = (dir.path().join("docker.sock"), dir.path().join("podman.sock"));
+        let docker = dir.path().join("docker.sock");
+        let podman = dir.path().join("podman.sock");
         let words = problem(&docker, None, ANSWER_MAX).unwrap();
         assert!(words.contains("docker.io") && words.contains("enable --now podman.socket"), "{words}");
         let frozen = UnixListener::bind(&podman).unwrap();

@@ -25,9 +25,10 @@ pub fn own_address(paths: &Paths) -> Option<IpAddr> {
 pub fn check(needed: &NeededPorts, own: IpAddr, peers: &[PeerLine]) -> Vec<Finding> {
     let firewall = HostFirewall::read();
     let unread = firewall.failure().filter(|_| peers.is_empty()).map(String::from);
-    let step = match peers.is_empty() {
-        true => "no firewall was found in the way",
-        false => "no firewall blocks the other radiators from reaching this one",
+    let step = if peers.is_empty() {
+        "no firewall was found in the way"
+    } else {
+        "no firewall blocks the other radiators from reaching this one"
     };
     let by_rules = needed
         .closed_tcp(&firewall, own)

@@ -39,7 +39,8 @@ pub fn main(paths: &Paths, args: &StatusArgs) -> Result<(), CommandError> {
     if let Some(name) = &args.service {
         return show::services(paths, Some(name.as_str()), args.output.format);
     }
-    let (home, now) = (show::home(paths)?, unix_ms());
+    let home = show::home(paths)?;
+    let now = unix_ms();
     let verdict = Verdict::in_status(&home, now);
     match args.output.format {
         Format::Table if args.wide => print_line(&show::status_text(&home)),
@@ -66,9 +67,10 @@ pub fn list(paths: &Paths, format: Format) -> Result<(), CommandError> {
         return show::services(paths, None, format);
     }
     let home = show::home(paths)?;
-    match home.services.is_empty() {
-        true => eprintln!("No service is declared yet."),
-        false => print_styled(&services(&home, Terminal::of_output())),
+    if home.services.is_empty() {
+        eprintln!("No service is declared yet.")
+    } else {
+        print_styled(&services(&home, Terminal::of_output()))
     }
     show::require_quorum(&home)
 }

@@ -39,7 +39,8 @@ const ROWS: [TotalsRow; 14] = [
 ];
 
 pub fn text(comparison: &Comparison) -> String {
-    let (home, assumed) = (&comparison.as_declared, comparison.assumptions);
+    let home = &comparison.as_declared;
+    let assumed = comparison.assumptions;
     let rows = ROWS.map(|(title, number, decimals)| {
         let cell = |totals| format!("{:.decimals$}", number(totals));
         [title.to_owned(), cell(home), cell(&comparison.electric_heaters)]
@@ -115,9 +116,10 @@ fn radiators(home: &HomeTotals) -> String {
             format!("{:.1} W/K", radiator.loss_w_per_k),
             format!("{:.0} kWh", heat.kwh.total()),
             format!("{:.0} kWh", heat.wasted_kwh),
-            match radiator.is_tank {
-                true => format!("{:.0} of {:.0} l", heat.too_cold_l, heat.drawn_l),
-                false => format!("{:.0} K·h", heat.under_kh),
+            if radiator.is_tank {
+                format!("{:.0} of {:.0} l", heat.too_cold_l, heat.drawn_l)
+            } else {
+                format!("{:.0} K·h", heat.under_kh)
             },
             format!("{:.1} to {:.1} °C", radiator.lowest_c, radiator.highest_c),
         ]

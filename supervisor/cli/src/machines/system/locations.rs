@@ -44,7 +44,9 @@ impl Locations {
 
 /// Reads `A=b "C=d e"`, which systemctl quotes as for a shell.
 fn variables(line: &str) -> BTreeMap<String, String> {
-    let (mut words, mut word, mut is_quoted) = (Vec::new(), String::new(), false);
+    let mut words = Vec::new();
+    let mut word = String::new();
+    let mut is_quoted = false;
     let mut characters = line.trim_end().chars();
     while let Some(character) = characters.next() {
         match character {

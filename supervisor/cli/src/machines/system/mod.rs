@@ -206,9 +206,10 @@ fn next(paths: &Paths) -> String {
 /// Where the data are.
 fn what_stays(root: &Path, paths: &Paths) -> String {
     let data = root.join(paths.data.strip_prefix("/").unwrap_or(&paths.data));
-    match thermidor_raft::Identity::exists(&data) {
-        true => format!("This radiator's data are still in {}, and its home still lists it.", data.display()),
-        false => format!("No home has data in {}.", data.display()),
+    if thermidor_raft::Identity::exists(&data) {
+        format!("This radiator's data are still in {}, and its home still lists it.", data.display())
+    } else {
+        format!("No home has data in {}.", data.display())
     }
 }
 
@@ -301,9 +302,10 @@ fn remove(root: &Path) -> Result<Vec<PathBuf>, CommandError> {
             fs::remove_file(&path).map_err(failed("remove", &path))?;
         }
         removed.push(path);
-        match is_packaged(root) {
-            true => link(root, name, PACKAGED_UNIT_DIR)?,
-            false => remove_if_there(&root.join(WANTS_DIR).join(name)).map(drop)?,
+        if is_packaged(root) {
+            link(root, name, PACKAGED_UNIT_DIR)?
+        } else {
+            remove_if_there(&root.join(WANTS_DIR).join(name)).map(drop)?
         }
     }
     for (path, _) in SETTINGS {
@@ -407,7 +409,8 @@ mod tests {
     /// A root folder, and a program elsewhere.
     fn system() -> (tempfile::TempDir, PathBuf, PathBuf) {
         let dir = tempfile::tempdir().unwrap();
-        let (root, program) = (dir.path().join("root"), dir.path().join("thermidor"));
+        let root = dir.path().join("root");
+        let program = dir.path().join("thermidor");
         fs::create_dir(&root).unwrap();
         fs::write(&program, "program").unwrap();
         (dir, root, program)

@@ -178,7 +178,8 @@ fn read_packages(files: &[PathBuf]) -> Result<Vec<PackageFile>, CommandError> {
     };
     let packages = files.iter().map(read).collect::<Result<Vec<_>, _>>()?;
     if let Some([one, other]) = packages.windows(2).find(|pair| pair[0].version != pair[1].version) {
-        let (first, second) = (one.path.display(), other.path.display());
+        let first = one.path.display();
+        let second = other.path.display();
         return Err(CommandError::new(format!(
             "{first} has version {}, and {second} has {}",
             one.version, other.version
@@ -274,7 +275,8 @@ impl UpgradedMember<'_> {
             offset = next;
         }
 
-        let (hash, left_out) = (package.hash.clone(), left_out.clone());
+        let hash = package.hash.clone();
+        let left_out = left_out.clone();
         self.ask(Install { hash, patience_s: patience.as_secs(), left_out })
             .map_err(|e| stopped(e.to_string()))?;
         let software = self.wait_for_apt().ok_or_else(|| stopped("apt does not end".into()))?;

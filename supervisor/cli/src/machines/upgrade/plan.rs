@@ -170,7 +170,8 @@ mod tests {
     use thermidor_model::testing::serving_home;
 
     fn package(architecture: &str) -> PackageFile {
-        let (path, hash) = (format!("/{architecture}.deb").into(), String::new());
+        let path = format!("/{architecture}.deb").into();
+        let hash = String::new();
         PackageFile { path, version: "2".into(), architecture: architecture.into(), bytes: 1, hash }
     }
 

@@ -49,7 +49,9 @@ pub(super) fn import(
     let runtime = runtime()?;
     let mut access: Result<MailboxAccess, ImportError> = Ok(ask(again)?);
     eprintln!("0 of {total} messages");
-    let (mut copied, mut copied_bytes, mut attempts) = (0, 0, 0);
+    let mut copied = 0;
+    let mut copied_bytes = 0;
+    let mut attempts = 0;
     let mut has_encrypted = false;
     let (mut counts, deleted) = loop {
         let mut counts = ImportCounts::default();

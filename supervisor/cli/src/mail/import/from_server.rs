@@ -94,7 +94,8 @@ impl AccountImports<'_> {
 
     /// Shows the progress until the import has been through all folders.
     pub fn wait(&self, id: u32) -> Result<(), CommandError> {
-        let (mut shown, mut misses) = (String::new(), 0);
+        let mut shown = String::new();
+        let mut misses = 0;
         while misses < MISSES_MAX {
             match self.list()?.into_iter().find(|view| view.id == id) {
                 None => misses += 1,

@@ -124,11 +124,13 @@ impl DnsFlags {
         let question = "Your DNS provider, or `manual` to write them yourself";
         let provider = answer(COMMAND, question, "--dns", self.dns.as_deref(), provider_of)?;
         let set = self.keys_of(provider)?;
-        let (mut pairs, mut secrets) = (Vec::new(), Vec::new());
+        let mut pairs = Vec::new();
+        let mut secrets = Vec::new();
         if let Some(Provider { name, keys }) = provider {
             pairs.push(format!("provider: {name}"));
             for key in *keys {
-                let (given, flag) = (set.get(key.name).copied(), format!("--dns-set {}", key.name));
+                let given = set.get(key.name).copied();
+                let flag = format!("--dns-set {}", key.name);
                 let question = format!("The {} at {name}, such as {}", key.name, key.example);
                 let value = if key.secret {
                     let value = given.or(key.required.then_some(key.example));
@@ -164,9 +166,10 @@ impl DnsFlags {
                 let known: Vec<String> =
                     keys.iter().map(|key| format!("`{}={}`", key.name, key.example)).collect();
                 return Err(usage("--dns-set names no key of this provider".into()).with_hint(
-                    match known.is_empty() {
-                        true => "it is of no use with `manual`".to_owned(),
-                        false => format!("it has {}", known.join(", ")),
+                    if known.is_empty() {
+                        "it is of no use with `manual`".to_owned()
+                    } else {
+                        format!("it has {}", known.join(", "))
                     },
                 ));
             };
@@ -210,7 +213,8 @@ impl RelayFlags {
             }),
         })?;
         let Some((host, port)) = address else { return Ok(None) };
-        let (mut pairs, mut secrets) = (vec![format!("host: \"{host}:{port}\"")], Vec::new());
+        let mut pairs = vec![format!("host: \"{host}:{port}\"")];
+        let mut secrets = Vec::new();
         if let Some(user) =
             optional("Your login there (Enter for none)", "--relay-user", self.relay_user.as_deref(), asks)?
         {
@@ -238,7 +242,8 @@ fn seen_from(home_file: &Path, root: &Path) -> Result<PathBuf, CommandError> {
     let whole = |path: &Path| {
         std::path::absolute(path).map_err(|e| usage(format!("can't find {}: {e}", path.display())))
     };
-    let (home_file, root) = (whole(home_file)?, whole(root)?);
+    let home_file = whole(home_file)?;
+    let root = whole(root)?;
     if !root.is_file() {
         return Err(usage(format!("--relay-root: there is no file {}", root.display())));
     }

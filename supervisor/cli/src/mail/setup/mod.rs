@@ -85,9 +85,10 @@ pub fn setup(paths: &Paths, service: ServiceName, args: SetupArgs) -> Result<(),
     // These findings are about the home's own line, which mail then leaves alone.
     let findings = if with_gateway.is_some() { Vec::new() } else { findings };
     draft.settings.text = with_gateway.unwrap_or(draft.settings.text);
-    let relay = match draft.settings.has("relay") {
-        true => None,
-        false => args.relay.answered(findings.iter().any(hinders_sending), &args.file)?,
+    let relay = if draft.settings.has("relay") {
+        None
+    } else {
+        args.relay.answered(findings.iter().any(hinders_sending), &args.file)?
     };
     let spec = draft.add_answers(Vec::new(), relay)?;
 
@@ -182,7 +183,8 @@ impl<'a> MailDraft<'a> {
         state: &State,
         home: &HomeStatus,
     ) -> Result<Self, CommandError> {
-        let (file, domain) = (&args.file, &args.domain);
+        let file = &args.file;
+        let domain = &args.domain;
         let (old, _) = apply::validate(file, text)?;
         if old.services.contains_key(service) {
             let settings = SettingsText::of(file, service, text.to_owned());
@@ -215,7 +217,8 @@ impl<'a> MailDraft<'a> {
             state,
             home,
         )?;
-        let (plain, duties) = (account_line(&account, ""), duty_aliases(&account, None, service, state));
+        let plain = account_line(&account, "");
+        let duties = duty_aliases(&account, None, service, state);
         for line in new.entries.iter_mut().flat_map(|entry| &mut entry.lines).filter(|line| **line == plain) {
             *line = account_line(&account, &duties);
         }
@@ -231,7 +234,9 @@ impl<'a> MailDraft<'a> {
         args: &SetupArgs,
         state: &State,
     ) -> Result<(), CommandError> {
-        let (name, domain, mut keys) = (args.file.display(), &args.domain, Vec::new());
+        let name = args.file.display();
+        let domain = &args.domain;
+        let mut keys = Vec::new();
         if mail.all_domains().all(|own| own != domain) {
             if self.settings.has("domains") {
                 return Err(CommandError::new(format!(
@@ -329,7 +334,8 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let args = SetupLine::parse_from(["setup"].into_iter().chain(line.split(' '))).args;
         let args = SetupArgs { file: folder.path().join("home.yaml"), ..args };
-        let (service, state) = (ServiceName::new(service).unwrap(), serving_home(1, 1));
+        let service = ServiceName::new(service).unwrap();
+        let state = serving_home(1, 1);
         let mut draft = MailDraft::of(text, &service, &args, &state, &HomeStatus::of(&state, None))?;
         let spec = draft.add_features(&args)?;
         Ok((

@@ -101,7 +101,8 @@ mod tests {
         let head = "home: maison\nradiators: { salon: { heats: room, power: 250 } }\nvolumes: { post: }\nservices:\n  \
                     post:\n    recipe: mail\n    settings:\n      domain: example.org\n      spam_filter: false # slow\n";
         let tail = "    volumes: [ post ]\n";
-        let (folder, service) = (tempfile::tempdir().unwrap(), ServiceName::new("post").unwrap());
+        let folder = tempfile::tempdir().unwrap();
+        let service = ServiceName::new("post").unwrap();
         let file = folder.path().join("home.yaml");
         let run = |text: String, off: Option<MailSwitch>| {
             let mut settings = SettingsText::of(&file, &service, text);

@@ -57,7 +57,8 @@ impl StartedMail<'_> {
 
     fn wait_for_answer(&self) -> Result<(), CommandError> {
         let Self { paths, service, .. } = *self;
-        let (endpoint, user) = (&Endpoint::Submission, &format!("{}@{}", self.account, self.settings.domain));
+        let endpoint = &Endpoint::Submission;
+        let user = &format!("{}@{}", self.account, self.settings.domain);
         StartupWait { paths, service, endpoint, user, password: None, limit: START_MAX }.wait()
     }
 
@@ -96,10 +97,7 @@ impl StartedMail<'_> {
             other => format!("thermidor mail --service {other}"),
         };
         let mut steps = Vec::from_iter(
-            (!has_gateway).then(|| match spec.router_forwards {
-                true => format!("See with `thermidor status` whether the router refuses to forward any of the TCP ports {ports}."),
-                false => format!("On the router, forward the TCP ports {ports} to {to}."),
-            }),
+            (!has_gateway).then(|| if spec.router_forwards { format!("See with `thermidor status` whether the router refuses to forward any of the TCP ports {ports}.") } else { format!("On the router, forward the TCP ports {ports} to {to}.") }),
         );
         steps.extend((lacks_floating_address(spec) && !has_gateway).then(|| {
             format!("{to} is one radiator, and mail can't be reached while that is off. Give the home an address that \

@@ -68,7 +68,8 @@ pub fn main(paths: &Paths, verb: JobCommand) -> Result<(), CommandError> {
             Ok(())
         }
         JobCommand::Logs { job, task } => {
-            let (is_one, mut has_any) = (task.is_some(), false);
+            let is_one = task.is_some();
+            let mut has_any = false;
             server.each_file(&JobsRequest::Logs { job, task }, |task, log| {
                 has_any = true;
                 let mut bytes = Vec::new();

@@ -16,7 +16,9 @@ pub fn get(server: &JobsServer, job: u64, folder: &Path) -> Result<(), CommandEr
     let (mut record, mut except) = open_record(folder, &line.id)
         .map_err(|why| CommandError::new(format!("can't use {}: {why}", folder.display())))?;
     except.retain(|task| is_there(task));
-    let (mut copied, mut broken, mut empty) = (0_u64, 0, 0_u64);
+    let mut copied = 0_u64;
+    let mut broken = 0;
+    let mut empty = 0_u64;
     server.each_file(&JobsRequest::Results { job, except }, |task, archive| {
         if is_there(task) {
             let path = folder.join(task);
@@ -63,7 +65,8 @@ fn open_record(folder: &Path, id: &str) -> io::Result<(File, Vec<String>)> {
         return Err(io::Error::other("it is not a folder"));
     }
     fs::create_dir_all(folder)?;
-    let (path, mut text) = (folder.join(format!(".thermidor-job-{id:.8}")), String::new());
+    let path = folder.join(format!(".thermidor-job-{id:.8}"));
+    let mut text = String::new();
     let no_link = rustix::fs::OFlags::NOFOLLOW.bits().cast_signed();
     let mut file =
         OpenOptions::new().read(true).append(true).create(true).custom_flags(no_link).open(path)?;

@@ -230,9 +230,12 @@ pub fn main(paths: &Paths, server: &JobsServer, args: NewJobArgs) -> Result<(), 
     let own: Vec<PathBuf> =
         args.each.iter().flat_map(|folder| tasks.iter().map(|name| folder.join(name))).collect();
     if let Some(shared) = args.shared.as_ref().filter(|_| args.each.is_some()) {
-        let is_shared = |name: &&String| match shared.is_dir() {
-            true => shared.join(name).exists(),
-            false => shared.file_name() == Some(name.as_ref()),
+        let is_shared = |name: &&String| {
+            if shared.is_dir() {
+                shared.join(name).exists()
+            } else {
+                shared.file_name() == Some(name.as_ref())
+            }
         };
         if let Some(name) = tasks.iter().find(is_shared) {
             return Err(CommandError::new(format!(

@@ -53,7 +53,8 @@ impl EntryFields {
             [] => price(list, others)?,
             _ if others.iter().any(|leaf| leaf.steps == named) => named.join("."),
             _ => {
-                let (named, has) = (named.join("."), listed(others.iter().map(|leaf| leaf.path())));
+                let named = named.join(".");
+                let has = listed(others.iter().map(|leaf| leaf.path()));
                 return Err(Flaw::Absent(format!("its entries have no `{named}`, but {has}").into()));
             }
         };

@@ -57,7 +57,8 @@ pub(super) fn slots(
     if lists.len() > LISTS_MAX {
         return Err(ambiguous());
     }
-    let (mut all, mut places) = (DatedPrices::new(), Vec::new());
+    let mut all = DatedPrices::new();
+    let mut places = Vec::new();
     // Lists that agree are one: today and tomorrow, and both together.
     for list in &lists {
         let (prices, place) = read(list, field, declared)?;
@@ -80,7 +81,8 @@ pub(super) fn slots(
             slots.push(PriceSlot { from_ms, until_ms, price });
         }
     }
-    let (place, mut doubts) = (listed(places), ReadingDoubts::default());
+    let place = listed(places);
+    let mut doubts = ReadingDoubts::default();
     if let Some(list) = lists.first() {
         let fields = EntryFields::of(list, field)?;
         if field.is_empty() && declared.is_empty() {
@@ -124,7 +126,8 @@ fn read(
     let fields = EntryFields::of(list, field)?;
     let unit = units::of(list, &fields, !declared.is_empty())?;
     let zone = if fields.start.to_lowercase().contains("utc") { TimeZone::UTC } else { time_zone::get() };
-    let (mut prices, mut repeats) = (DatedPrices::new(), 0);
+    let mut prices = DatedPrices::new();
+    let mut repeats = 0;
     for entry in list.entries.iter() {
         let entry = leaves(entry);
         let value = |path: &str| entry.iter().find(|leaf| leaf.path() == path).map(|leaf| leaf.value);

@@ -194,7 +194,9 @@ impl Case<'_> {
     }
 
     fn ensure_all_ready(&self, participants: &BTreeSet<NodeId>) -> Result<(), Obstacle> {
-        let (mut not_staged, mut failed, mut not_ready) = (Vec::new(), Vec::new(), Vec::new());
+        let mut not_staged = Vec::new();
+        let mut failed = Vec::new();
+        let mut not_ready = Vec::new();
         let others =
             self.sight.members.iter().filter(|(id, _)| **id != self.sight.me && participants.contains(id));
         for (id, member) in others {

@@ -53,7 +53,8 @@ pub async fn skip_completed_jobs(
     epoch: u64,
     due: &mut BTreeSet<PartName>,
 ) -> anyhow::Result<()> {
-    let (app, state) = (&plan.service, containers.node.state().borrow());
+    let app = &plan.service;
+    let state = containers.node.state().borrow();
     let repeated = state.repeated_jobs.get(app).map(|jobs| jobs & &*due).unwrap_or_default();
     let Some(declared) = state.declared_app(app) else { return Ok(()) };
     for job in recorded_among(&state, app, due) {
@@ -95,7 +96,9 @@ async fn is_still_complete(
     job: &str,
     is_repeated: bool,
 ) -> anyhow::Result<bool> {
-    let (app, engine, name) = (&plan.service, &containers.engine, inputs_record(job));
+    let app = &plan.service;
+    let engine = &containers.engine;
+    let name = inputs_record(job);
     let read = move |root: &OpenFolder| read_record::<Option<JobRecord>>(root, &name);
     match in_volume(&containers.paths, app, read).await? {
         Some(JobRecord { inputs: None, .. }) => Ok(false),
@@ -159,7 +162,8 @@ fn has_exited_well(containers: &Containers, app: &ServiceName, part: &str) -> bo
 /// Watches the jobs among the parts that have just `started`, and records those that complete.
 pub fn watch_jobs(containers: &Containers, app: &ServiceName, started: &BTreeSet<PartName>) {
     for job in recorded_among(&containers.node.state().borrow(), app, started) {
-        let (containers, app) = (containers.clone(), app.clone());
+        let containers = containers.clone();
+        let app = app.clone();
         tokio::spawn(async move {
             if let Err(e) = record_completion(&containers, &app, &job).await {
                 warn!(service = %app, "can't record that {job} has completed, so it will run again: {e:#}");

@@ -85,9 +85,10 @@ pub fn kept_warnings(state: &State, node: NodeId, paths: &Paths) -> Vec<Problem>
             "{name} keeps its own version of {}{more}: both it and you have changed that",
             source.display()
         );
-        let replace = match content.arrival.is_file() && !content.read_only {
-            true => "run `thermidor apply home.yaml` on a terminal, which asks".to_owned(),
-            false => format!("copy it in with `thermidor cp` and run `thermidor restart {name}`"),
+        let replace = if content.arrival.is_file() && !content.read_only {
+            "run `thermidor apply home.yaml` on a terminal, which asks".to_owned()
+        } else {
+            format!("copy it in with `thermidor cp` and run `thermidor restart {name}`")
         };
         let hint = format!(
             "to go on with it, fetch it over yours with `thermidor cp {name}:PATH FILE` and run `thermidor apply \
@@ -104,7 +105,8 @@ fn uncopied_warning(state: &State, name: &ServiceName, paths: &Paths) -> Option<
     if state.awaits_data(name) || state.is_restoring(name) || state.is_between_versions(name) {
         return None;
     }
-    let (app, settled) = (state.declared_app(name)?, state.settled_contents(name));
+    let app = state.declared_app(name)?;
+    let settled = state.settled_contents(name);
     // One that lies in another has come with that, or was never to be copied.
     let is_outermost = |at: &str| !settled.keys().any(|folder| folder != at && is_within(at, folder));
     let copied = app.contents.iter().filter(|(at, it)| it.arrival.is_copied_once() && is_outermost(at));

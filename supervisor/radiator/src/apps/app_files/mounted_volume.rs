@@ -23,7 +23,8 @@ pub async fn in_volume<T: Send + 'static>(
     app: &ServiceName,
     work: impl FnOnce(&OpenFolder) -> anyhow::Result<T> + Send + 'static,
 ) -> anyhow::Result<T> {
-    let (point, above) = (mountpoint(paths, app), paths.volume(app.as_str()));
+    let point = mountpoint(paths, app);
+    let above = paths.volume(app.as_str());
     let working = tokio::task::spawn_blocking(move || {
         let root = OpenFolder::open(&point).with_context(|| format!("can't open {}", point.display()))?;
         // The table of mounts grows with every app, and only a bind mount needs it.

@@ -64,11 +64,13 @@ async fn carry_out(
     let CopyRequest { app, session: number, order } = request;
     let session = shared.copy_lock(&app);
     let mut session = session.lock_owned().await;
-    let (begins, finishes) = (matches!(order, CopyOrder::Begin), matches!(order, CopyOrder::Finish { .. }));
+    let begins = matches!(order, CopyOrder::Begin);
+    let finishes = matches!(order, CopyOrder::Finish { .. });
     // The state here may lack the declaration that was applied a moment ago.
-    let state = match begins || finishes {
-        true => node.current_state(within(COMMAND_TIMEOUT)).await,
-        false => Ok(node.state().borrow()),
+    let state = if begins || finishes {
+        node.current_state(within(COMMAND_TIMEOUT)).await
+    } else {
+        Ok(node.state().borrow())
     };
     let state = match state {
         Ok(state) => state,
@@ -232,8 +234,9 @@ mod tests {
 
     #[test]
     fn a_volume_takes_a_copy_only_where_it_is_attached_and_while_its_app_waits() {
-        let (mut state, shared, wiki) =
-            (joined(1), SharedObserved::default(), ServiceName::new("wiki").unwrap());
+        let mut state = joined(1);
+        let shared = SharedObserved::default();
+        let wiki = ServiceName::new("wiki").unwrap();
         let command = declare(
             &state,
             home_with_app("wiki", app_with_contents(&[("folder/data", Arrival::CopiedOnce)])),

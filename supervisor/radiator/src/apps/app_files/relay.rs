@@ -132,8 +132,9 @@ async fn why_not_placed(node: &Node, leader: &Leader, app: &ServiceName) -> Copy
         matches!(view.reports.get(node).and_then(|r| r.images.get(app)), Some(Readiness::Failed(_)))
     };
     let holders = state.members_with_data(app);
-    match !holders.is_empty() && holders.iter().all(has_failed) {
-        true => CopyAnswer::Refused(why),
-        false => CopyAnswer::Again(why),
+    if !holders.is_empty() && holders.iter().all(has_failed) {
+        CopyAnswer::Refused(why)
+    } else {
+        CopyAnswer::Again(why)
     }
 }

@@ -94,7 +94,8 @@ mod tests {
             fs::write(dir.path().join("db/notes.db"), [&b"SQLite format 3\0"[..], &[0; 4080]].concat())
                 .unwrap();
             fs::write(dir.path().join("photo.jpg"), "pixels").unwrap();
-            let (root, name) = (OpenFolder::open(dir.path()).unwrap(), inputs_record("migrate"));
+            let root = OpenFolder::open(dir.path()).unwrap();
+            let name = inputs_record("migrate");
             if let Some(day) = completed {
                 let record =
                     json!({ "inputs": { "declaration": "a", "images": {} }, "since_ms": day * DAY_MS });
@@ -102,7 +103,8 @@ mod tests {
             }
 
             let wish = RestoreOptions { path: path.map(String::from), replace: true, ..Default::default() };
-            let (friend, snapshot) = ("alice".parse().unwrap(), "0123abcd".into());
+            let friend = "alice".parse().unwrap();
+            let snapshot = "0123abcd".into();
             let source = Some(RestoreSource { friend, snapshot, made_ms: 10 * DAY_MS, remarks: Vec::new() });
             let restore = Restore { stage, source, ..Restore::new(1, wish, false, 0) };
             repeat_restored_jobs(dir.path(), &["migrate".to_owned()].into(), &restore).unwrap();

@@ -126,7 +126,8 @@ impl BuildContexts {
 
     /// Reads a file, which is then kept for another [`UNUSED_MAX`].
     async fn read(&self, hash: &str) -> Option<Bytes> {
-        let (this, hash) = (self.clone(), hash.to_owned());
+        let this = self.clone();
+        let hash = hash.to_owned();
         let read = spawn_blocking(move || {
             let mut unused_since = this.unused_since.lock();
             unused_since.remove(&hash);
@@ -138,7 +139,8 @@ impl BuildContexts {
     /// Reads a file that `join` has put aside. They are only copied from there, one by one: in the present folder, those
     /// of another home would be deleted as unused.
     async fn read_former(&self, hash: &str) -> Option<Bytes> {
-        let (paths, hash) = (self.paths.clone(), hash.to_owned());
+        let paths = self.paths.clone();
+        let hash = hash.to_owned();
         let read = spawn_blocking(move || {
             let all = Former::all(&paths).ok()?;
             all.iter().find_map(|former| ContextFiles::within(former.dir()).read(&hash))
@@ -147,7 +149,8 @@ impl BuildContexts {
     }
 
     pub async fn write(&self, hash: &str, bytes: Bytes) -> io::Result<()> {
-        let (this, hash) = (self.clone(), hash.to_owned());
+        let this = self.clone();
+        let hash = hash.to_owned();
         let written = spawn_blocking(move || {
             let mut unused_since = this.unused_since.lock();
             unused_since.remove(&hash);

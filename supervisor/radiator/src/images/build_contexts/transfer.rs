@@ -113,7 +113,8 @@ impl BuildContexts {
         if self.is_witness() {
             return Err(ContextError::OnAWitness);
         }
-        let (ReadContext::Part { hash, offset }, files) = (request, self.files.clone());
+        let ReadContext::Part { hash, offset } = request;
+        let files = self.files.clone();
         let read = spawn_blocking(move || files.read_part(&hash, offset, PART_BYTES)).await;
         let read = read.map_err(|e| ContextError::Unreadable(e.to_string()))?;
         read.map(|part| RawBytes(part.into())).map_err(|e| ContextError::Unreadable(e.to_string()))
