@@ -40,6 +40,8 @@ requests! {
         Status -> HomeStatus,
         /// The processor time, memory and disk space that the services use.
         Usage -> crate::usage::HomeUsage,
+        /// How the workers of this member's daemon are doing.
+        Workers -> Vec<thermidor_worker::WorkerStatus>,
         /// What fills the disks of a radiator; `None`: of this one.
         Disks { radiator: Option<RadiatorName> } -> crate::usage::DiskSurvey,
         /// Why a service runs where it does.

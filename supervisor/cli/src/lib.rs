@@ -57,7 +57,7 @@ enum CliCommand {
     #[command(flatten)]
     Lab(lab::LabCommand),
     /// Check this machine and the home, and say how to fix each fault.
-    Doctor(Output),
+    Doctor(every_day::doctor::DoctorArgs),
     /// Install or remove the systemd units, without the package.
     #[command(subcommand)]
     System(machines::system::SystemCommand),
@@ -338,7 +338,7 @@ pub fn main(
     }
     match cli.verb {
         CliCommand::Lab(command) => Err(command.hand_over()),
-        CliCommand::Doctor(output) => every_day::doctor::main(paths, output.format),
+        CliCommand::Doctor(args) => every_day::doctor::main(paths, &args),
         CliCommand::System(verb) => machines::system::main(paths, &verb, commit),
         CliCommand::Upgrade(args) => machines::upgrade::main(paths, &args),
         CliCommand::Init(args) => machines::init::init(paths, args),

@@ -4,7 +4,10 @@ use crate::standard_streams;
 use std::io::IsTerminal;
 use std::process::ExitCode;
 use thermidor_api::CommandError;
+use thermidor_worker::LastErrorLayer;
 use tracing_subscriber::EnvFilter;
+use tracing_subscriber::layer::SubscriberExt as _;
+use tracing_subscriber::util::SubscriberInitExt as _;
 
 /// Sends the log to standard error, and chooses the implementation of TLS.
 pub fn begin() {
@@ -17,6 +20,8 @@ pub fn begin() {
         .with_target(false)
         // The subscriber would report a line that it could not write to the same stderr, and panic if its disk is full.
         .log_internal_errors(false)
+        .finish()
+        .with(LastErrorLayer)
         .init();
     // Only fails if a provider is already installed, and then it is this one.
     let _installed_before = rustls::crypto::aws_lc_rs::default_provider().install_default();

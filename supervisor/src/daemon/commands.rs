@@ -70,7 +70,10 @@ async fn wait_for_first_state(node: &Node) {
 async fn execute(context: &Context, request: Request) -> Result<EncodedAnswer, CommandError> {
     let Context { node, leader, paths, .. } = context;
     // These show what is wrong when the state does not arrive.
-    if !matches!(request, Request::Status(_) | Request::State(_) | Request::CheckPeers { .. }) {
+    if !matches!(
+        request,
+        Request::Status(_) | Request::State(_) | Request::Workers(_) | Request::CheckPeers { .. }
+    ) {
         wait_for_first_state(node).await;
     }
     let state = node.state().borrow();
@@ -89,6 +92,7 @@ async fn execute(context: &Context, request: Request) -> Result<EncodedAnswer, C
             reply.with(context.restores.history(&state, &subject).await?)
         }
         Request::Explain { service, reply } => reply.with(explain(node, leader, &state, service).await?),
+        Request::Workers(reply) => reply.with(context.workers.statuses()),
         Request::Usage(reply) => reply.with(usage::of_home(node, &state).await),
         Request::Disks { radiator, reply } => reply.with(usage::survey_of(node, &state, radiator).await?),
         Request::Jobs(reply) => reply.with(thermidor_work::access::of_home(node, &state)?),

@@ -32,6 +32,7 @@ use thermidor_radiator::volumes::Volumes;
 use thermidor_raft::Node;
 use thermidor_services::docker::{Engine, EngineConfig};
 use thermidor_work::yacy_stop;
+use thermidor_worker::Workers;
 
 const HOOKS: ServiceHooks = ServiceHooks {
     around_start: |paths, shared, state, service, start| {
@@ -79,6 +80,7 @@ pub struct Context {
     pub upgrades: Upgrades,
     pub command_sessions: CommandSessions,
     pub usage: UsageMeter,
+    pub workers: Workers,
     pub logins: super::page::Logins,
     mail_configs: MailConfigs,
     mail_pauses: Arc<parking_lot::Mutex<thermidor_mail::LoginPauses>>,
@@ -176,6 +178,7 @@ impl Context {
             command_sessions: CommandSessions::new(containers.clone()),
             usage: UsageMeter::new(containers.clone()),
             logins: super::page::Logins::new(node.clone(), leader.clone()),
+            workers: Workers::default(),
             mail_pauses: Arc::default(),
             app_holds: AppHolds::new(node.clone()),
             tie_breaker: TieBreaker::new(node.clone(), leader.clone(), paths.clone(), shared.clone()),

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::fs;
 
 /// The product's crates, each with those that it may use. It may also use whatever those may.
-const ARROWS: [(&str, &[&str]); 36] = [
+const ARROWS: [(&str, &[&str]); 37] = [
     ("model", &[]),
     ("yaml", &["model"]),
     ("replication", &["model"]),
@@ -29,7 +29,8 @@ const ARROWS: [(&str, &[&str]); 36] = [
     ("imap", &["tls"]),
     ("mail-import", &["imap", "model", "host"]),
     ("services", &["volume", "imap"]),
-    ("api", &["planner", "raft", "backup", "services", "mail-import"]),
+    ("worker", &["model", "host"]),
+    ("api", &["worker", "planner", "raft", "backup", "services", "mail-import"]),
     ("app-data", &["api"]),
     ("app-store", &["api", "yaml"]),
     ("machine", &["app-data", "ingress"]),

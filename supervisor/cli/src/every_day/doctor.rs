@@ -1,7 +1,7 @@
 //! `thermidor doctor`: what this machine lacks, and the command that fixes it.
 
 use super::checks::{self, Finding, clock, firewall};
-use crate::console::output::Format;
+use crate::console::output::{Format, Output, print_rows};
 use crate::console::terminal::Terminal;
 use crate::every_day::status_screen;
 use crate::machines::listen_address::saved_address;
@@ -15,6 +15,8 @@ use thermidor_host::clock::unix_ms;
 use thermidor_host::paths::{HOME_PORT, Paths};
 use thermidor_ingress::{IngressStatus, LastBeat, Routes, SILENT_INGRESS};
 use thermidor_machine::replaced_program::{NO_INGRESS, running_process};
+use thermidor_model::spec::units::{duration_text, rounded_duration};
+use thermidor_worker::WorkerStatus;
 
 #[derive(Serialize)]
 struct Findings {
@@ -25,8 +27,43 @@ struct Findings {
     verdict: Option<Verdict>,
 }
 
-pub fn main(paths: &Paths, format: Format) -> Result<(), CommandError> {
+#[derive(Debug, clap::Args)]
+pub(crate) struct DoctorArgs {
+    /// List the workers of this machine's daemon instead, each with its last error.
+    #[arg(long)]
+    workers: bool,
+    #[command(flatten)]
+    output: Output,
+}
+
+pub(crate) fn main(paths: &Paths, args: &DoctorArgs) -> Result<(), CommandError> {
     client::ensure_readable(paths)?;
+    if args.workers { list_workers(paths, args.output.format) } else { check(paths, args.output.format) }
+}
+
+fn list_workers(paths: &Paths, format: Format) -> Result<(), CommandError> {
+    let workers = client::ask(paths, request::Workers)?;
+    let now_ms = unix_ms();
+    let header = ["WORKER", "INTERVAL", "ROUNDS", "STATE", "LAST ERROR"];
+    print_rows(workers, format, header, |worker| worker_row(worker, now_ms))
+}
+
+fn worker_row(worker: WorkerStatus, now_ms: u64) -> [String; 5] {
+    let time_since = |at_ms: u64| rounded_duration(now_ms.saturating_sub(at_ms));
+    let state = match worker.busy_since_ms {
+        _ if worker.failures > 0 => format!("failing ({} in a row)", worker.failures),
+        Some(since_ms) => format!("busy for {}", time_since(since_ms)),
+        None => "waiting".to_owned(),
+    };
+    let interval = worker.interval_ms.map_or("-".to_owned(), duration_text);
+    let last_error = match worker.last_error {
+        Some(error) => format!("{} ago: {}", time_since(error.at_ms), error.text),
+        None => "-".to_owned(),
+    };
+    [worker.name, interval, worker.rounds.to_string(), state, last_error]
+}
+
+fn check(paths: &Paths, format: Format) -> Result<(), CommandError> {
     let is_witness = checks::is_witness(paths);
     let mut findings = checks::machine(paths, (!is_witness).then(checks::own_engine).as_deref());
     findings.extend(member(paths, is_witness));
@@ -142,6 +179,20 @@ fn run_folder(paths: &Paths) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use thermidor_worker::LoggedError;
+
+    #[test]
+    fn a_workers_row_tells_its_state_and_the_age_of_its_last_error() {
+        let waiting = WorkerStatus { name: "routes".into(), rounds: 7, ..WorkerStatus::default() };
+        assert_eq!(worker_row(waiting.clone(), 0), ["routes", "-", "7", "waiting", "-"]);
+
+        let busy = WorkerStatus { interval_ms: Some(5000), busy_since_ms: Some(0), ..waiting };
+        assert_eq!(worker_row(busy.clone(), 3000), ["routes", "5s", "7", "busy for 3 s", "-"]);
+
+        let last_error = Some(LoggedError { at_ms: 1000, text: "no room".into() });
+        let failing = WorkerStatus { failures: 2, last_error, ..busy };
+        assert_eq!(worker_row(failing, 3000)[3..], ["failing (2 in a row)", "2 s ago: no room"]);
+    }
 
     #[test]
     fn a_missing_ingress_is_reported_once_a_port_is_published() {
