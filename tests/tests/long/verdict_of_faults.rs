@@ -56,7 +56,7 @@ fn the_verdict_agrees_with_a_client_during_each_kind_of_fault_and_after_it() {
                 (code, unit != "ingress"),
                 |_, radiator, is_broken| {
                     if is_broken {
-                        drop(radiator.unit(unit, |unit| unit.down9())?)
+                        radiator.unit(unit, |unit| unit.down9())?;
                     } else {
                         radiator.unit(unit, |unit| unit.up())?
                     }

@@ -39,7 +39,6 @@ pub(super) use wanted::{home_backup_radiator, retry_ms, subjects_at};
 use due::ScheduleInputs;
 use queue::BackupQueue;
 use std::collections::BTreeSet;
-use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use thermidor_backup::schedule::JobKey;

@@ -4,6 +4,7 @@ use super::tests::MailHome;
 use super::*;
 use std::path::Path;
 use thermidor_api::RestoreRequest;
+use thermidor_backup::volume_files;
 use thermidor_host::clock::unix_ms;
 use thermidor_model::restore::RestoreOptions;
 use thermidor_model::testing::mail;
@@ -45,7 +46,7 @@ impl MailHome {
     }
 
     fn names(&self, folder: &str) -> Vec<std::ffi::OsString> {
-        restore::OpenFolder::open(&self.root().join(folder)).unwrap().names().unwrap()
+        volume_files::OpenFolder::open(&self.root().join(folder)).unwrap().names().unwrap()
     }
 }
 

@@ -17,6 +17,7 @@ use thermidor_api::format::timestamp;
 use thermidor_api::status::{HomeStatus, LARGE_WRITE_BYTES};
 use thermidor_backup::restic::{ContentSize, ResticError};
 use thermidor_backup::restore::{self, Contents, DamagedFiles, FetchProgress, PresentFiles, Selection};
+use thermidor_backup::volume_files;
 use thermidor_host::disk_space::DiskSpace;
 use thermidor_host::ticks::within;
 use thermidor_model::backup_sources::path_on_radiator;
@@ -173,7 +174,7 @@ impl Restores {
                     offer.source()
                 )));
             }
-            let free = place.run(|root| restore::free_for_restore(root, restore::STAGING)).await?;
+            let free = place.run(|root| restore::free_for_restore(root, volume_files::STAGING)).await?;
             if let Err(short) = restore::check_space(&needed.size, free) {
                 let volume = &place.volume;
                 if let Some(folder) = path_on_radiator(volume) {
@@ -252,7 +253,7 @@ async fn fetch_all(
 ) -> anyhow::Result<Vec<String>> {
     let mut left_out = Vec::new();
     for VolumeFetch { place, selection, .. } in fetches {
-        let staging = place.root.join(restore::STAGING);
+        let staging = place.root.join(volume_files::STAGING);
         let fetched = if accepts_damage {
             let damage = contents.fetch_intact(selection, &staging, progress, DamagedFiles::Deleted).await;
             damage.map(|damage| left_out.extend(damaged_names(&damage)))
@@ -302,7 +303,7 @@ mod tests {
 
     /// What happened to a volume's half restored files after this error of restic, and the message.
     async fn after(root: &Path, error: ResticError) -> (bool, String) {
-        let half = root.join(restore::STAGING).join("half");
+        let half = root.join(volume_files::STAGING).join("half");
         std::fs::create_dir_all(half.parent().unwrap()).unwrap();
         std::fs::write(&half, "half").unwrap();
         let place = Place { volume: "box".into(), root: root.to_owned() };

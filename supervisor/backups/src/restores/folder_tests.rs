@@ -4,6 +4,7 @@ use super::tests::MailHome;
 use super::*;
 use std::path::Path;
 use thermidor_api::events::Wording;
+use thermidor_backup::volume_files;
 use thermidor_host::clock::unix_ms;
 use thermidor_model::backup::BackupSpec;
 use thermidor_model::backup_sources::folder_name;
@@ -65,7 +66,7 @@ async fn no_app_starts_before_a_folder_that_it_shares_is_restored() {
     // The other restore was cancelled, so this one fills the folder.
     state.restores.remove(&album());
     fill(&home, &state).await.unwrap();
-    let staged = photos.path().join(restore::STAGING).join("volumes");
+    let staged = photos.path().join(volume_files::STAGING).join("volumes");
     assert!(staged.join(folder_name(photos.path().to_str().unwrap())).join("sea").exists());
 }
 

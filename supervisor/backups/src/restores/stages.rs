@@ -2,6 +2,7 @@
 
 use super::Restores;
 use super::covers::NoStart;
+use thermidor_backup::volume_files;
 
 use super::databases::left_alone;
 use super::find_snapshot::ALL_VOLUMES;
@@ -233,7 +234,7 @@ impl Restores {
             let label = label.clone();
             // Under a cover there would seem to be nothing to merge. A folder that is open is not affected.
             let no_start = self.no_start(state, service).await?;
-            let staging = place.run(|root| OpenFolder::open(root)?.folder(restore::STAGING)).await?;
+            let staging = place.run(|root| OpenFolder::open(root)?.folder(volume_files::STAGING)).await?;
             drop(no_start);
             // The restore concerns one of several volumes.
             let Some(staging) = staging else { continue };

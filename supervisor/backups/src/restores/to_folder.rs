@@ -97,7 +97,8 @@ impl Restores {
                 format!("{} is not empty", dir.display()),
                 ": ",
                 "give an empty folder",
-            ));
+            )
+            .into());
         }
         let lost = state.unrestored_since(service).map(HomeLoss::Began);
         let offer = self.find_offer(&state, service, wish, lost, ReadPurpose::Folder).await?;
@@ -185,7 +186,8 @@ impl Restores {
                 text,
                 ". ",
                 format!("`thermidor backup ls {service}` lists the other backups"),
-            ));
+            )
+            .into());
         }
         let unsaid = held_more.map(|unsaid| format!("{unsaid}.\n")).unwrap_or_default();
         let absences = String::from_iter(offer.absences().iter().map(|absence| format!("{absence}.\n")));
