@@ -1,6 +1,7 @@
-//! Which contents of an app's volume are still to be copied into it. [`Volume::settled`] has those into which nothing is
-//! copied any more. That is in the state and not only in the volume, so a volume that was lost is never filled again
-//! from a folder that has grown old.
+//! Decides which contents of an app's volume are still to be copied into it.
+//!
+//! [`Volume::settled`] lists the contents into which nothing is copied any more. The list is in the state and not only
+//! in the volume, so a volume that was lost is never filled again from a folder that has grown old.
 
 use crate::name::ServiceName;
 use crate::problem::{Problem, ProblemCode, Severity};
@@ -9,11 +10,11 @@ use crate::state::{State, Volume};
 use std::collections::BTreeMap;
 use std::path::Path;
 
-/// The folder of an app's unnamed volumes. As a content that is copied once, it holds the app for `thermidor import`.
-/// It is settled as soon as the app may run.
+/// The folder of an app's unnamed volumes. If it is declared as a content that is copied once, the app waits for
+/// `thermidor import`. The folder is settled as soon as the app may run.
 pub const UNNAMED: &str = "unnamed";
 
-/// Whether a path in a volume is this folder, or lies in it.
+/// Whether `path`, a path in a volume, is `folder` or lies in it.
 pub fn is_within(path: &str, folder: &str) -> bool {
     Path::new(path).starts_with(folder)
 }
@@ -25,7 +26,7 @@ impl Arrival {
 }
 
 impl Content {
-    /// What people call the content at this path of the volume.
+    /// Returns the name by which people know this content, which lies at the path `at` of the volume.
     pub fn source_text(&self, at: &str) -> String {
         match &self.origin {
             Origin::Path(path) => path.clone(),
@@ -37,7 +38,7 @@ impl Content {
 }
 
 impl AppSpec {
-    /// The contents that are still to be copied, without those that lie in one of them.
+    /// Returns the contents that are still to be copied, except for those that lie inside another such content.
     pub fn awaited(&self, settled: &BTreeMap<String, Arrival>) -> BTreeMap<&str, &Content> {
         let mut awaited: BTreeMap<&str, &Content> = BTreeMap::new();
         // A folder sorts before what it contains.
@@ -57,7 +58,7 @@ pub fn needs_import(awaited: &BTreeMap<&str, &Content>) -> bool {
 }
 
 impl Volume {
-    /// Once an app waits for nothing it may run, and so all its contents are settled.
+    /// Settles all contents once the app waits for nothing, because it may run from then on.
     pub(crate) fn settle_if_complete(&mut self, app: &AppSpec) {
         if app.awaited(&self.settled).is_empty() {
             self.settled.extend(app.contents.iter().map(|(at, content)| (at.clone(), content.arrival)));
@@ -71,13 +72,13 @@ impl State {
         self.declared_service(name)?.app.as_deref()
     }
 
-    /// [`Volume::settled`] of an app's volume, also if the app has left home.yaml.
+    /// Returns [`Volume::settled`] of an app's volume, even if the app has left home.yaml.
     pub fn settled_contents(&self, app: &ServiceName) -> &BTreeMap<String, Arrival> {
         static NONE: BTreeMap<String, Arrival> = BTreeMap::new();
         self.volumes.get(app.as_str()).map_or(&NONE, |volume| &volume.settled)
     }
 
-    /// The contents before whose arrival an app does not start.
+    /// Returns the contents that must arrive before an app starts.
     pub fn awaited_contents(&self, app: &ServiceName) -> BTreeMap<&str, &Content> {
         self.declared_app(app).map(|spec| spec.awaited(self.settled_contents(app))).unwrap_or_default()
     }
@@ -96,14 +97,14 @@ impl State {
         self.awaits_first_data(app) && needs_import(&self.awaited_contents(app))
     }
 
-    /// Whether every app on this network of `app` has yet to be imported. Compose may have its subnet until then.
+    /// Whether every app on this network of `app` has yet to be imported. Compose may hold the subnet until then.
     pub fn network_awaits_import(&self, app: &ServiceName, network: &AppNetwork) -> bool {
         let joins = |other: &AppSpec| other.shared_networks().any(|it| Some(it) == network.shared.as_deref());
         let others = self.services.keys().filter(|other| self.declared_app(other).is_some_and(joins));
         others.chain([app]).all(|it| self.awaits_first_import(it))
     }
 
-    /// "waits for ./data: …", with the commands that end the wait.
+    /// Returns a text such as "waits for ./data: …", with the commands that end the wait.
     pub fn awaited_data_text(&self, app: &ServiceName) -> Option<String> {
         self.awaited_data(app).map(|(sources, hint)| format!("waits for {sources}: {hint}"))
     }
@@ -113,23 +114,24 @@ impl State {
         let mut problem = Problem::new(ProblemCode::DataAwaited, format!("{app} waits for {sources}"))
             .about(app)
             .advise(": ", hint);
-        // Its project goes on serving until then.
+        // The app's Compose project goes on serving until the import.
         if self.awaits_first_import(app) {
             problem.severity = Severity::Notice;
         }
         Some(problem)
     }
 
-    /// Where the data come from, and what brings them.
+    /// Returns the sources of the awaited data, and a hint with the commands that copy them.
     fn awaited_data(&self, app: &ServiceName) -> Option<(String, String)> {
         let awaited = self.awaited_contents(app);
         let sources: Vec<String> = awaited.iter().map(|(at, content)| content.source_text(at)).collect();
-        let how = if needs_import(&awaited) {
+
+        let copy_hint = if needs_import(&awaited) {
             format!("`thermidor import {app}` copies that, on the machine where Docker has it")
         } else {
             "`thermidor apply home.yaml` copies that, and goes on after an interruption".into()
         };
-        let without = format!("`thermidor import {app} --start-empty` starts it without");
-        (!sources.is_empty()).then(|| (sources.join(", "), format!("{how}; {without}")))
+        let start_empty_hint = format!("`thermidor import {app} --start-empty` starts it without");
+        (!sources.is_empty()).then(|| (sources.join(", "), format!("{copy_hint}; {start_empty_hint}")))
     }
 }

@@ -1,5 +1,5 @@
-//! A command that works on an app's volume holds the app. A held app has a radiator with its volume mounted, also if it
-//! is stopped, and moves neither for heat nor for its crashes.
+//! A command that works on an app's volume holds the app. A held app has a radiator with its volume mounted, even if
+//! the app is stopped, and moves neither for heat nor for its crashes.
 
 use crate::name::{NodeId, ServiceName};
 use crate::spec::PartName;
@@ -9,8 +9,8 @@ use std::collections::BTreeSet;
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AppHold {
     pub app: ServiceName,
-    /// The member on which the command was given. It ends the hold; the leader does so if that member falls silent.
+    /// The member on which the command was given. That member ends the hold, or the leader if it becomes unreachable.
     pub holder: NodeId,
-    /// The parts that run meanwhile although the app is stopped.
+    /// The parts that run during the hold although the app is stopped.
     pub parts: BTreeSet<PartName>,
 }

@@ -1,4 +1,4 @@
-//! `auto_update` of an app: which newer images it takes without being asked.
+//! An app's `auto_update`: decides which newer images the app takes without being asked.
 
 use crate::name::{ServiceName, UnixMs};
 use crate::spec::{PartName, PartSpec};
@@ -25,7 +25,7 @@ impl State {
         names.filter(|name| self.declared_app(name).is_some_and(|app| app.auto_update)).cloned().collect()
     }
 
-    /// The update to begin, given the newer images that the registries have.
+    /// Returns the update to begin, given the newer images that the registries have.
     pub fn nightly_update(
         &self,
         service: &ServiceName,
@@ -33,20 +33,23 @@ impl State {
         now_ms: UnixMs,
     ) -> Option<UpdateWish> {
         let app = self.declared_app(service).filter(|app| app.auto_update)?;
+
         // Parts with the same image keep the same version.
         changes.retain(|_, change| {
             !app.parts.values().any(|part| opts_out(part) && part.image.as_ref() == Some(&change.image))
         });
+
         let has_failed = |last: &Update| {
             let tried = &last.wish.changes;
             last.has_gone_back()
                 && !tried.is_empty()
                 && tried.iter().all(|(part, it)| changes.get(part) == Some(it))
         };
-        // Another update would take the way back from a version that has not proved healthy.
+        // Another update would make it impossible to roll back a version that has not proved healthy.
         let awaits_person =
             |last: &Update| last.stage.end() == Some(UpdateEnd::StaysNew) && last.way_back(now_ms).is_some();
         let must_wait = self.updates.get(service).is_some_and(|last| has_failed(last) || awaits_person(last));
+
         (!must_wait && !changes.is_empty()).then_some(UpdateWish {
             changes,
             wait_s: WAIT_DEFAULT_S,
@@ -71,16 +74,16 @@ mod tests {
         state
     }
 
-    fn wish(state: &State, new: &str) -> Option<UpdateWish> {
+    fn request(state: &State, new: &str) -> Option<UpdateWish> {
         let change = VersionChange { image: "example/web:1".into(), old: Some("a".into()), new: new.into() };
         state.nightly_update(&ServiceName::new("wiki").unwrap(), [("web".to_owned(), change)].into(), 0)
     }
 
     #[test]
     fn the_app_must_opt_in_and_a_part_may_opt_out() {
-        assert!(wish(&home(true, "true"), "b").is_some());
-        assert_eq!(wish(&home(false, "true"), "b"), None);
-        assert_eq!(wish(&home(true, "False"), "b"), None);
+        assert!(request(&home(true, "true"), "b").is_some());
+        assert_eq!(request(&home(false, "true"), "b"), None);
+        assert_eq!(request(&home(true, "False"), "b"), None);
     }
 
     #[test]
@@ -88,7 +91,7 @@ mod tests {
         let mut state = home(true, "true");
         let failed = Update {
             number: 1,
-            wish: wish(&state, "b").unwrap(),
+            wish: request(&state, "b").unwrap(),
             stage: UpdateStage::Over(UpdateEnd::WentBack),
             since_ms: 0,
             snapshot: None,
@@ -98,7 +101,8 @@ mod tests {
             applied: None,
         };
         state.updates.insert(ServiceName::new("wiki").unwrap(), failed);
-        assert_eq!(wish(&state, "b"), None);
-        assert!(wish(&state, "c").is_some());
+
+        assert_eq!(request(&state, "b"), None);
+        assert!(request(&state, "c").is_some());
     }
 }

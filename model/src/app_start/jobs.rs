@@ -1,5 +1,5 @@
-//! Which parts are skipped at later starts once they have completed. Running a seed job again would overwrite real data. But
-//! a server may exit with code 0 too, and some jobs prepare what a move leaves behind.
+//! Decides which parts are skipped at later starts once they have completed. Running a seed job again would overwrite
+//! real data. But a server may exit with code 0 too, and some jobs prepare what a move leaves behind.
 
 use crate::spec::system_paths::{PathKind, kind_of};
 use crate::spec::{
@@ -9,19 +9,20 @@ use crate::spec::{
 use std::collections::BTreeSet;
 use std::path::Path;
 
-/// Where a hardened server has a tmpfs in which no job leaves anything.
+/// The folders where a hardened server has a tmpfs in which no job leaves anything.
 const TEMPORARY_FOLDERS: [&str; 5] = ["/run", "/tmp", "/var/cache", "/var/run", "/var/tmp"];
 
 impl AppSpec {
-    /// Whether a part waits for this one to complete, or `once:` lists it. Only then is it certain to be no server.
+    /// Whether another part waits for the part `name` to complete, or `once:` lists it. Only then is it certain to be
+    /// no server.
     pub fn is_awaited_job(&self, name: &str) -> bool {
         let mut dependencies = self.parts.values().filter_map(|part| part.depends_on.get(name));
         self.once.contains(name)
             || dependencies.any(|dependency| dependency.condition == Condition::Completed)
     }
 
-    /// Whether the ports that a part's image exposes would show that it is a server. A job often has a server's image, but
-    /// then a command of its own.
+    /// Whether the ports that a part's image exposes would show that the part is a server. A job often has a server's
+    /// image, but then it has a command of its own.
     pub fn is_server_if_exposed(&self, name: &str) -> bool {
         let runs_image =
             self.parts.get(name).is_some_and(|it| it.command.is_none() && it.entrypoint.is_none());
@@ -29,7 +30,7 @@ impl AppSpec {
         !self.is_awaited_job(name) && (runs_image || is_needed)
     }
 
-    /// The parts whose completion is recorded, unless [`Self::is_server_if_exposed`] rules them out.
+    /// Returns the parts whose completion is recorded, unless [`Self::is_server_if_exposed`] rules them out.
     pub fn recorded_jobs(&self, sites: &[WebSite]) -> BTreeSet<PartName> {
         let serves = |name: &PartName, part: &PartSpec| {
             !part.ports.is_empty()
@@ -38,33 +39,39 @@ impl AppSpec {
                 || sites.iter().any(|site| site.part.as_ref() == Some(name))
                 || self.parts.values().any(|other| other.network == PartNetwork::OfPart(name.clone()))
         };
+
         let jobs = self.parts.iter().filter(|(name, part)| {
             let may_be_job =
                 part.restart != Restart::Always && (self.is_awaited_job(name) || !serves(name, part));
-            self.once.contains(*name) || (may_be_job && !self.has_passing_effect(name, part))
+            self.once.contains(*name) || (may_be_job && !self.has_transient_effect(name, part))
         });
         jobs.map(|(name, _)| name.clone()).collect()
     }
 
-    /// The servers for which a job may wait by itself, because Compose waits only for their start. If the job is skipped,
-    /// those that wait for its completion must wait for these instead.
+    /// Returns the servers for which a job may wait by itself, because Compose waits only for their start. If the job
+    /// is skipped, the parts that wait for its completion must wait for these servers instead.
     pub fn servers_awaited_through(&self, job: &str) -> BTreeSet<PartName> {
-        let mut waits = self.parts.values().filter_map(|part| part.depends_on.get(job));
-        let is_awaited = waits.any(|dependency| dependency.condition == Condition::Completed);
-        let needed = self.parts.get(job).filter(|_| is_awaited).into_iter().flat_map(|part| &part.depends_on);
+        let mut dependencies_on_job = self.parts.values().filter_map(|part| part.depends_on.get(job));
+        if !dependencies_on_job.any(|dependency| dependency.condition == Condition::Completed) {
+            return BTreeSet::new();
+        }
+
+        let needed = self.parts.get(job).into_iter().flat_map(|part| &part.depends_on);
         let started = needed.filter(|(_, it)| it.condition == Condition::Started).map(|(name, _)| name);
         started.filter(|name| self.parts.contains_key(*name)).cloned().collect()
     }
 
     /// Whether a job's work is lost with a move or a reboot.
-    fn has_passing_effect(&self, name: &str, job: &PartSpec) -> bool {
+    fn has_transient_effect(&self, name: &str, job: &PartSpec) -> bool {
         let options = &job.options;
-        let shares_namespace = matches!(job.network, PartNetwork::Host | PartNetwork::OfPart(_))
-            && (!options.cap_add.is_empty() || !options.sysctls.is_empty())
-            || [&options.pid, &options.ipc].iter().any(|mode| mode.as_deref() == Some("host"));
+        let shares_network = matches!(job.network, PartNetwork::Host | PartNetwork::OfPart(_));
+        let may_configure_network = !options.cap_add.is_empty() || !options.sysctls.is_empty();
+        let shares_pid_or_ipc =
+            [&options.pid, &options.ipc].iter().any(|mode| mode.as_deref() == Some("host"));
+        let shares_namespace = (shares_network && may_configure_network) || shares_pid_or_ipc;
         let touches_machine = options.privileged || !options.devices.is_empty() || shares_namespace;
 
-        // Through the network it may fill a database that is in memory.
+        // Through the network, the job may fill a database that is in memory.
         let needed = self.needed_by(name);
         let fills_memory = needed.iter().filter_map(|other| self.parts.get(other)).any(|other| {
             let in_memory = other.mounts.iter().filter(|mount| is_tmpfs(mount)).map(|mount| &mount.path);
@@ -73,7 +80,8 @@ impl AppSpec {
             !in_memory.chain(other.options.tmpfs.keys()).all(is_temporary)
         });
 
-        // Or the memory or the layer of a server without a volume. A cache beside a database is no reason to repeat a seed.
+        // It may also fill the memory or the layer of a server without a volume. A cache beside a database is no
+        // reason to repeat a seed.
         let servers = needed.iter().filter(|other| !self.is_awaited_job(other));
         let servers: Vec<&PartSpec> = servers.filter_map(|other| self.parts.get(other)).collect();
         let fills_layer = !servers.is_empty() && !servers.iter().flat_map(|it| &it.mounts).any(keeps_writes);
@@ -82,13 +90,13 @@ impl AppSpec {
             || fills_memory
             || fills_layer
             || !options.tmpfs.is_empty()
-            || job.mounts.iter().any(|mount| is_tmpfs(mount) || self.is_of_machine(mount))
+            || job.mounts.iter().any(|mount| is_tmpfs(mount) || self.mounts_machine_resource(mount))
     }
 
-    fn is_of_machine(&self, mount: &PartMount) -> bool {
+    fn mounts_machine_resource(&self, mount: &PartMount) -> bool {
         match &mount.source {
             MountSource::EngineSocket => true,
-            // A socket or a device takes orders also if it is mounted read-only.
+            // A socket or a device takes orders even if it is mounted read-only.
             MountSource::Host { path, .. } => {
                 kind_of(path) == PathKind::System || !(mount.read_only || self.is_shared(path))
             }
@@ -114,7 +122,7 @@ fn keeps_writes(mount: &PartMount) -> bool {
 }
 
 impl ServiceSpec {
-    /// [`AppSpec::recorded_jobs`]; none if it is no app.
+    /// Returns [`AppSpec::recorded_jobs`], or an empty set if the service is not an app.
     pub fn recorded_jobs(&self) -> BTreeSet<PartName> {
         self.app.as_ref().map(|app| app.recorded_jobs(&self.web)).unwrap_or_default()
     }
@@ -232,6 +240,7 @@ mod tests {
                 true,
             ),
         ];
+
         for (what, change, is_recorded) in cases {
             let mut app = app();
             change(&mut app);

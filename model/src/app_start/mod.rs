@@ -12,24 +12,26 @@ use crate::spec::{AppSpec, Condition, Dependency, PartName, PartSpec};
 use run::{PartRecord, PartStage};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// What is to be done for an app now, and how its parts are.
+/// What is to be done for an app now, and the state of each of its parts.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct AppDecision {
-    /// They may start at the same time.
+    /// The parts to start. They may start at the same time.
     pub start: BTreeSet<PartName>,
-    /// They run, and have to start again because a part that they depend on has.
+    /// The running parts to stop, because a person has stopped them or they have to start again.
     pub stop: BTreeSet<PartName>,
-    /// Parts for whose health another one waits.
+    /// The parts to test, because another part waits for their health.
     pub test: BTreeSet<PartName>,
-    /// When the first pause ends, ms.
+    /// When to decide again: the earliest time at which a restart delay or the hold of a skipped job ends.
     pub next_ms: Option<u64>,
     pub parts: BTreeMap<PartName, PartReport>,
-    /// Ends in a row of the part that keeps crashing. 0 while another part works: a move would only interrupt that.
+    /// How often in a row the part that keeps crashing has exited. It is 0 while another part works, because a move
+    /// would only interrupt that part.
     pub crashes: u32,
 }
 
 impl AppDecision {
-    /// Whether every part runs and is not unhealthy, has completed, or was stopped. `None` while some are on their way.
+    /// Whether every part runs and is not unhealthy, has completed, or was stopped. Returns `None` while some parts
+    /// are on their way and none has a problem.
     pub fn healthy(&self) -> Option<bool> {
         let states = || self.parts.values().map(|part| part.state);
         if states().any(PartState::is_trouble) {
@@ -50,77 +52,83 @@ impl AppDecision {
         self.parts.values().all(|part| is_over(part.state))
     }
 
-    /// The parts in trouble, else those that are on their way, in words.
+    /// Describes the parts that have a problem or, if there are none, the parts that are on their way.
     pub fn detail(&self) -> String {
-        let is_sick = self.healthy() == Some(false);
-        let is_told = |state: PartState| if is_sick { state.is_trouble() } else { !state.is_well() };
-        let told = self.parts.iter().filter(|(_, part)| is_told(part.state));
-        told.map(|(name, part)| format!("{name} {part}")).collect::<Vec<_>>().join("; ")
+        let is_unhealthy = self.healthy() == Some(false);
+        let is_shown = |state: PartState| if is_unhealthy { state.is_trouble() } else { !state.is_well() };
+        let shown = self.parts.iter().filter(|(_, part)| is_shown(part.state));
+        shown.map(|(name, part)| format!("{name} {part}")).collect::<Vec<_>>().join("; ")
     }
 }
 
-/// The parts in groups, each of which depends only on earlier ones.
+/// Returns the parts in groups, each of which depends only on earlier groups.
 fn start_order(app: &AppSpec) -> Vec<Vec<&PartName>> {
-    let mut rest: BTreeMap<&PartName, &PartSpec> = app.parts.iter().collect();
+    let mut remaining: BTreeMap<&PartName, &PartSpec> = app.parts.iter().collect();
     let mut groups = Vec::new();
-    while !rest.is_empty() {
-        let is_free = |part: &PartSpec| part.depends_on.keys().all(|other| !rest.contains_key(other));
+    while !remaining.is_empty() {
+        let is_free = |part: &PartSpec| part.depends_on.keys().all(|other| !remaining.contains_key(other));
         let mut group: Vec<&PartName> =
-            rest.iter().filter(|(_, part)| is_free(part)).map(|(name, _)| *name).collect();
-        // home.yaml is refused if it has a circle.
+            remaining.iter().filter(|(_, part)| is_free(part)).map(|(name, _)| *name).collect();
+
+        // This only ends the loop: a home.yaml with a dependency cycle is refused.
         if group.is_empty() {
-            group = rest.keys().copied().collect();
+            group = remaining.keys().copied().collect();
         }
-        rest.retain(|name, _| !group.contains(name));
+
+        remaining.retain(|name, _| !group.contains(name));
         groups.push(group);
     }
     groups
 }
 
-/// `now_ms` is of the clock with which the run was observed.
+/// Decides which parts start, stop and are tested. `now_ms` must come from the clock with which `run` was observed.
 pub fn decide_parts(app: &AppSpec, run: &AppRun, now_ms: u64) -> AppDecision {
-    let mut deciding = PartDecider { app, run, now_ms, held: BTreeMap::new(), made: AppDecision::default() };
+    let mut decider =
+        PartDecider { app, run, now_ms, held: BTreeMap::new(), decision: AppDecision::default() };
     for name in start_order(app).into_iter().flatten() {
         let part = &app.parts[name];
         let record = run.record(name);
-        let mut report = deciding.decide(name, part);
+        let mut report = decider.decide(name, part);
         if record.stage != PartStage::Unstarted && !record.is_over(part.restart) {
             report.ends = record.recent_crashes(now_ms);
         }
-        deciding.made.parts.insert(name.clone(), report);
+        decider.decision.parts.insert(name.clone(), report);
     }
-    let mut made = deciding.made;
+
+    let mut decision = decider.decision;
     // A part may crash for want of a stopped one, and would do so on any radiator.
-    if run.stopped.is_empty()
-        && !made.parts.values().any(|part| matches!(part.state, PartState::Runs | PartState::Healthy))
-    {
-        let crashing = made.parts.iter().filter(|(_, part)| part.state == PartState::Crashing);
-        made.crashes = crashing.map(|(name, _)| run.record(name).crashes).max().unwrap_or(0);
+    let has_working_part =
+        decision.parts.values().any(|part| matches!(part.state, PartState::Runs | PartState::Healthy));
+    if run.stopped.is_empty() && !has_working_part {
+        let crashing = decision.parts.iter().filter(|(_, part)| part.state == PartState::Crashing);
+        decision.crashes = crashing.map(|(name, _)| run.record(name).crashes).max().unwrap_or(0);
     }
+
     if run.is_stopping() {
-        return AppDecision { parts: made.parts, ..AppDecision::default() };
+        return AppDecision { parts: decision.parts, ..AppDecision::default() };
     }
-    made
+    decision
 }
 
-/// How likely it is that a condition will be met, the best first.
+/// How likely it is that a condition will be met. The best prospect comes first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum PartProspect {
     OnItsWay,
     /// The other part has failed, but may recover.
     Doubtful,
-    /// Not until a person starts a part.
+    /// The condition is not met until a person starts a part.
     Stopped,
     Never,
 }
 
+/// Builds an [`AppDecision`] part by part. A part must be decided after the parts on which it depends.
 struct PartDecider<'a> {
     app: &'a AppSpec,
     run: &'a AppRun,
     now_ms: u64,
-    /// The parts that wait for others.
+    /// The parts that are stopped or wait for others, each with its prospect of starting.
     held: BTreeMap<&'a PartName, PartProspect>,
-    made: AppDecision,
+    decision: AppDecision,
 }
 
 impl<'a> PartDecider<'a> {
@@ -131,12 +139,13 @@ impl<'a> PartDecider<'a> {
             if record.stage != PartStage::Running {
                 return PartReport::new(PartState::Stopped, "");
             }
-            self.made.stop.insert(name.clone());
+            self.decision.stop.insert(name.clone());
             return PartReport::new(PartState::Runs, "it is being stopped");
         }
         if record.stage == PartStage::Running {
             return self.decide_running(name, part, record);
         }
+
         if record.is_held(self.now_ms) {
             self.held.insert(name, PartProspect::OnItsWay);
             self.decide_again_at(record.held_until_ms);
@@ -149,20 +158,23 @@ impl<'a> PartDecider<'a> {
                 _ => PartReport::new(PartState::Failed, &record.last_end),
             };
         }
-        if let Some((prospect, words)) = self.worst_wait(part) {
+
+        if let Some((prospect, detail)) = self.worst_unmet_condition(part) {
             self.held.insert(name, prospect);
             return match prospect {
-                PartProspect::Never => PartReport::new(PartState::Blocked, &words),
-                PartProspect::Stopped => PartReport::new(PartState::Stopped, &format!("it waits {words}")),
-                _ => PartReport::new(PartState::Waits, &words),
+                PartProspect::Never => PartReport::new(PartState::Blocked, &detail),
+                PartProspect::Stopped => PartReport::new(PartState::Stopped, &format!("it waits {detail}")),
+                _ => PartReport::new(PartState::Waits, &detail),
             };
         }
+
         let due_ms = record.due_ms();
         if due_ms <= self.now_ms {
-            self.made.start.insert(name.clone());
+            self.decision.start.insert(name.clone());
         } else {
             self.decide_again_at(due_ms);
         }
+
         match record.crashes {
             0 => PartReport::new(PartState::Starts, ""),
             _ if record.keeps_crashing(self.now_ms) => PartReport::new(PartState::Crashing, &record.last_end),
@@ -171,19 +183,20 @@ impl<'a> PartDecider<'a> {
     }
 
     fn decide_again_at(&mut self, due_ms: u64) {
-        self.made.next_ms = Some(self.made.next_ms.map_or(due_ms, |next| next.min(due_ms)));
+        self.decision.next_ms = Some(self.decision.next_ms.map_or(due_ms, |next| next.min(due_ms)));
     }
 
     fn decide_running(&mut self, name: &PartName, part: &PartSpec, record: &PartRecord) -> PartReport {
         let run = self.run;
-        let newer = part.depends_on.iter().find(|(other, dependency)| {
+        let restarted = part.depends_on.iter().find(|(other, dependency)| {
             dependency.restarts && run.record(other).start_number > record.start_number
         });
-        if newer.is_some() || record.is_being_stopped {
-            self.made.stop.insert(name.clone());
-            let why = newer.map(|(other, _)| format!("{other} has started again")).unwrap_or_default();
-            return PartReport::new(PartState::Restarts, &why);
+        if restarted.is_some() || record.is_being_stopped {
+            self.decision.stop.insert(name.clone());
+            let reason = restarted.map(|(other, _)| format!("{other} has started again")).unwrap_or_default();
+            return PartReport::new(PartState::Restarts, &reason);
         }
+
         if record.has_passed {
             PartReport::new(PartState::Healthy, "")
         } else if record.keeps_crashing(self.now_ms) {
@@ -197,18 +210,24 @@ impl<'a> PartDecider<'a> {
         }
     }
 
-    /// Of all that a part waits for, what is least likely to come.
-    fn worst_wait(&mut self, part: &PartSpec) -> Option<(PartProspect, String)> {
-        let waits = part.depends_on.iter().filter_map(|(other, dependency)| self.wait(other, *dependency));
-        waits.max_by_key(|(prospect, _)| *prospect)
+    /// Returns the condition that is least likely to be met, of all those that a part waits for.
+    fn worst_unmet_condition(&mut self, part: &PartSpec) -> Option<(PartProspect, String)> {
+        let unmet =
+            part.depends_on.iter().filter_map(|(other, dependency)| self.unmet_condition(other, *dependency));
+        unmet.max_by_key(|(prospect, _)| *prospect)
     }
 
-    /// `None`: this dependency keeps nothing from starting.
-    fn wait(&mut self, other: &PartName, dependency: Dependency) -> Option<(PartProspect, String)> {
+    /// Returns the prospect of the dependency on `other`, and a text that says what is awaited. Returns `None` if the
+    /// dependency keeps nothing from starting.
+    fn unmet_condition(
+        &mut self,
+        other: &PartName,
+        dependency: Dependency,
+    ) -> Option<(PartProspect, String)> {
         let record = self.run.record(other);
         let is_over = record.is_over(self.app.parts.get(other)?.restart);
-        let runs = record.stage == PartStage::Running && !self.made.stop.contains(other);
-        // What would be stopped again as soon as the other is back waits for that.
+        let runs = record.stage == PartStage::Running && !self.decision.stop.contains(other);
+        // A part that would be stopped again as soon as `other` is back waits until then.
         let has_run = record.start_number > 0 && (is_over || !dependency.restarts);
         let (is_met, goal) = match dependency.condition {
             Condition::Started => (runs || has_run, "start"),
@@ -218,8 +237,9 @@ impl<'a> PartDecider<'a> {
         if is_met {
             return None;
         }
+
         let needs_health = dependency.condition == Condition::Healthy;
-        let (prospect, why) = match self.held.get(other) {
+        let (prospect, reason) = match self.held.get(other) {
             Some(prospect @ (PartProspect::OnItsWay | PartProspect::Stopped)) => (*prospect, String::new()),
             Some(prospect) => (*prospect, ", which waits for a part that has failed".into()),
             None if is_over => (PartProspect::Never, format!(", which {}", record.last_end)),
@@ -241,13 +261,14 @@ impl<'a> PartDecider<'a> {
             }
             None => (PartProspect::OnItsWay, String::new()),
         };
+
         if dependency.is_optional && prospect != PartProspect::OnItsWay {
             return None;
         }
         if needs_health && runs && prospect != PartProspect::Never {
-            self.made.test.insert(other.clone());
+            self.decision.test.insert(other.clone());
         }
-        Some((prospect, format!("for {other} to {goal}{why}")))
+        Some((prospect, format!("for {other} to {goal}{reason}")))
     }
 }
 

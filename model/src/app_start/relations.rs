@@ -5,18 +5,18 @@ use crate::spec::{AppSpec, Condition, PartName, Restart};
 use std::collections::{BTreeMap, BTreeSet};
 
 impl AppSpec {
-    /// The parts on which this one depends, also through others.
+    /// Returns the parts on which `part` depends, directly or through others.
     pub fn needed_by(&self, part: &str) -> BTreeSet<PartName> {
         let mut needed = BTreeSet::new();
-        let mut next = vec![part];
-        while let Some(name) = next.pop() {
+        let mut pending = vec![part];
+        while let Some(name) = pending.pop() {
             let others = self.any_part(name).into_iter().flat_map(|part| part.depends_on.keys());
-            next.extend(others.filter(|other| needed.insert((*other).clone())).map(String::as_str));
+            pending.extend(others.filter(|other| needed.insert((*other).clone())).map(String::as_str));
         }
         needed
     }
 
-    /// The parts of inactive profiles that must complete before this one runs, in their order.
+    /// Returns the parts of inactive profiles that must complete before `part` runs, in their order.
     pub fn jobs_before(&self, part: &str) -> Vec<PartName> {
         let mut jobs = Vec::from_iter(self.needed_by(part));
         jobs.retain(|name| self.on_demand.contains_key(name));
@@ -24,7 +24,7 @@ impl AppSpec {
         jobs
     }
 
-    /// The active part for which one of an inactive profile still has to wait.
+    /// Returns an active part for which `part`, a part of an inactive profile, still has to wait.
     pub fn unmet_dependency(
         &self,
         part: &str,
@@ -49,13 +49,13 @@ impl AppSpec {
         self.parts.get(name).is_some_and(|part| part.restart == Restart::No) || self.is_awaited_job(name)
     }
 
-    /// Whether a part runs a command of its own in another part's image, whose `EXPOSE` then says nothing about it.
+    /// Whether a part runs its own command in another part's image. The image's `EXPOSE` then says nothing about it.
     pub fn is_worker(&self, name: &str) -> bool {
         let Some(part) = self.parts.get(name) else { return false };
-        let alike = self
+        let with_same_image = self
             .parts
             .values()
             .filter(|it| it.image == part.image && (it.image.is_some() || it.build == part.build));
-        (part.command.is_some() || part.entrypoint.is_some()) && alike.count() > 1
+        (part.command.is_some() || part.entrypoint.is_some()) && with_same_image.count() > 1
     }
 }

@@ -42,7 +42,8 @@ impl PartState {
         matches!(self, Self::Runs | Self::Healthy | Self::Completed | Self::Stopped)
     }
 
-    /// Whether a person should look at it.
+    /// Whether a person should look at a part in this state.
+    #[deprecated = "is_trouble=>is_problem"]
     pub fn is_trouble(self) -> bool {
         matches!(self, Self::Blocked | Self::Unhealthy | Self::Crashing | Self::Failed)
     }
@@ -53,12 +54,13 @@ impl PartReport {
         Self { state, detail: detail.to_owned(), ends: 0 }
     }
 
-    /// Whether it has ended more than once lately, though not yet often enough for a mail or a move.
+    /// Whether the part has exited more than once lately, though not yet often enough for a mail or a move.
     pub fn is_unsteady(&self) -> bool {
         self.ends > 1 && matches!(self.state, PartState::Runs | PartState::Restarts)
     }
 
-    /// Its words, and how often it has ended.
+    /// Describes the part's state, and how often it has exited.
+    #[deprecated = "with_ends=>text_with_exit_count"]
     pub fn with_ends(&self) -> String {
         match self.ends {
             0 => self.to_string(),
@@ -68,7 +70,7 @@ impl PartReport {
     }
 }
 
-/// What follows the part's name in a sentence.
+/// Writes what follows the part's name in a sentence.
 impl fmt::Display for PartReport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let verb = match self.state {
@@ -85,6 +87,7 @@ impl fmt::Display for PartReport {
             PartState::Failed => "has failed",
             PartState::Stopped => "is stopped",
         };
+
         if self.detail.is_empty() { f.write_str(verb) } else { write!(f, "{verb} ({})", self.detail) }
     }
 }

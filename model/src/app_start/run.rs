@@ -5,30 +5,33 @@ use crate::spec::{AppSpec, PartName, Restart};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// First and longest pause before a part that has ended is started again.
+/// The first and the longest delay before a part that has ended is started again.
 pub(super) const RESTART_BACKOFF: Backoff = Backoff::from_millis(500, 30_000);
 
-/// How long a part must run before its earlier ends are forgotten, ms; and the same if it then ends with code 0.
+/// How long a part must run before its earlier exits are forgotten.
 pub(super) const STEADY_MS: u64 = 60_000;
-const WORKED_MS: u64 = 10_000;
+/// Replaces [`STEADY_MS`] for a part that then exits with code 0.
+const STEADY_IF_SUCCEEDED_MS: u64 = 10_000;
 
-/// Ends in a row from which on a part keeps crashing. A few are usual while a database comes up.
-const CRASHES_SICK: u32 = 5;
+/// After this many exits in a row, a part counts as crashing. A few are usual while a database comes up.
+const CRASH_LOOP_THRESHOLD: u32 = 5;
 
 /// A part's container, as the engine describes it.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[deprecated = "SeenPart=>ObservedPart"]
 pub struct SeenPart {
-    /// Names its last start; `None`: it never started.
+    /// Identifies the container's last start. `None` if it has never started.
     pub started_at: Option<String>,
     pub running: bool,
     pub exit_code: Option<i64>,
     pub oom: bool,
-    /// The engine's verdict from its health test.
+    /// The engine's verdict from the container's health test.
     pub healthy: Option<bool>,
 }
 
-/// What a health test that the daemon has run itself has settled.
+/// The result of a health test that the daemon has run itself.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[deprecated = "HealthAnswer=>HealthTestResult"]
 pub enum HealthAnswer {
     Passed,
     NoTest,
@@ -36,7 +39,7 @@ pub enum HealthAnswer {
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum PartStage {
-    /// It has to start whatever `restart` says.
+    /// The part has to start, whatever `restart` says.
     #[default]
     Unstarted,
     Running,
@@ -48,34 +51,34 @@ pub(super) enum PartStage {
 #[serde(default)]
 pub(super) struct PartRecord {
     pub stage: PartStage,
-    /// The last start that was seen, also of an earlier run.
+    /// The last start that was observed, which may belong to an earlier run.
     pub started_at: Option<String>,
-    /// When it started, ended, or was refused.
+    /// When the part started or ended, or its start was refused.
     pub since_ms: u64,
-    /// Larger for later starts; 0: it has not started.
+    /// Orders the starts of a run: a later start has a larger number. It is 0 if the part has not started.
     pub start_number: u64,
-    /// Ends and refused starts in a row.
+    /// The number of exits and refused starts in a row.
     pub crashes: u32,
-    /// Ends with another code than 0, in all.
+    /// The total number of exits with a code other than 0.
     pub failures: u32,
-    /// "ended with code 3"
+    /// How the part last ended, such as "ended with code 3".
     pub last_end: String,
     pub has_completed: bool,
-    /// It was skipped, and counts as completed only from this time on, unless its servers are ready earlier.
+    /// A skipped job counts as completed only from this time on, unless its servers are ready earlier.
     pub held_until_ms: u64,
     pub is_being_stopped: bool,
     pub verdict: Option<bool>,
-    /// Its health test has passed since its start, and since the engine last called it unhealthy.
+    /// Whether the health test has passed since the part's start, and since the engine last called it unhealthy.
     pub has_passed: bool,
     pub lacks_test: bool,
-    /// How its health test has failed, until it passes.
+    /// The output of the failed health test. It is kept until the test passes.
     pub test_failure: String,
 }
 
 static UNSTARTED: std::sync::LazyLock<PartRecord> = std::sync::LazyLock::new(PartRecord::default);
 
 impl PartRecord {
-    /// Whether it has ended and stays so.
+    /// Whether the part has ended and is not started again.
     pub fn is_over(&self, restart: Restart) -> bool {
         match (self.stage, restart) {
             (PartStage::Unstarted | PartStage::Running, _) | (_, Restart::Always) => false,
@@ -89,7 +92,7 @@ impl PartRecord {
         self.stage == PartStage::Succeeded && now_ms < self.held_until_ms
     }
 
-    /// When its pause ends.
+    /// Returns the time at which the part's restart delay ends.
     pub fn due_ms(&self) -> u64 {
         match self.crashes {
             0 => 0,
@@ -97,49 +100,57 @@ impl PartRecord {
         }
     }
 
-    /// Its `crashes`, unless it has run steadily since.
+    /// Returns `crashes`, or 0 if the part has run steadily since.
     pub fn recent_crashes(&self, now_ms: u64) -> u32 {
         let is_steady = self.stage == PartStage::Running && now_ms.saturating_sub(self.since_ms) >= STEADY_MS;
         if is_steady { 0 } else { self.crashes }
     }
 
     pub fn keeps_crashing(&self, now_ms: u64) -> bool {
-        self.recent_crashes(now_ms) >= CRASHES_SICK
+        self.recent_crashes(now_ms) >= CRASH_LOOP_THRESHOLD
     }
 
-    fn start(&mut self, seen: &SeenPart, start_number: u64, now_ms: u64) {
-        self.started_at.clone_from(&seen.started_at);
-        (self.stage, self.since_ms, self.start_number) = (PartStage::Running, now_ms, start_number);
-        (self.is_being_stopped, self.has_passed, self.verdict) = (false, false, None);
+    fn start(&mut self, observed: &SeenPart, start_number: u64, now_ms: u64) {
+        self.started_at.clone_from(&observed.started_at);
+        self.stage = PartStage::Running;
+        self.since_ms = now_ms;
+        self.start_number = start_number;
+        self.is_being_stopped = false;
+        self.has_passed = false;
+        self.verdict = None;
         self.held_until_ms = 0;
         self.test_failure.clear();
     }
 
-    fn end(&mut self, seen: &SeenPart, now_ms: u64) {
-        let is_success = seen.exit_code == Some(0);
-        if now_ms.saturating_sub(self.since_ms) >= if is_success { WORKED_MS } else { STEADY_MS } {
+    fn end(&mut self, observed: &SeenPart, now_ms: u64) {
+        let is_success = observed.exit_code == Some(0);
+        let steady_ms = if is_success { STEADY_IF_SUCCEEDED_MS } else { STEADY_MS };
+        if now_ms.saturating_sub(self.since_ms) >= steady_ms {
             self.crashes = 0;
         }
+
         self.stage = if is_success { PartStage::Succeeded } else { PartStage::Failed };
         self.since_ms = now_ms;
         self.crashes += 1;
         self.failures += u32::from(!is_success);
         self.has_completed |= is_success;
-        self.last_end = match seen.exit_code {
-            _ if seen.oom && !is_success => "ran out of memory: raise mem_limit".into(),
+        self.last_end = match observed.exit_code {
+            _ if observed.oom && !is_success => "ran out of memory: raise mem_limit".into(),
             Some(code) => format!("ended with code {code}"),
             None => "lost its container".into(),
         };
     }
 
-    /// It has not ended by itself.
+    /// Makes a part due to start again after an end that it has not caused itself.
     fn interrupt(&mut self) {
-        (self.stage, self.start_number, self.crashes) = (PartStage::Unstarted, 0, 0);
+        self.stage = PartStage::Unstarted;
+        self.start_number = 0;
+        self.crashes = 0;
         self.is_being_stopped = false;
     }
 }
 
-/// An app from a start of the whole to its next stop. Each part starts at least once in it.
+/// The history of an app from a start of the whole app to its next stop. Each part starts at least once in a run.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct AppRun {
@@ -152,9 +163,9 @@ pub struct AppRun {
 }
 
 impl AppRun {
-    /// How these containers have ended before does not count.
-    pub fn begin(epoch: u64, seen: &BTreeMap<PartName, SeenPart>) -> Self {
-        let earlier = seen.iter().filter(|(_, part)| !part.running).map(|(name, part)| {
+    /// Begins a run. How the `observed` containers have ended before does not count.
+    pub fn begin(epoch: u64, observed: &BTreeMap<PartName, SeenPart>) -> Self {
+        let earlier = observed.iter().filter(|(_, part)| !part.running).map(|(name, part)| {
             (name.clone(), PartRecord { started_at: part.started_at.clone(), ..PartRecord::default() })
         });
         Self { epoch, parts: earlier.collect(), ..Self::default() }
@@ -173,19 +184,21 @@ impl AppRun {
         self.is_stopping
     }
 
-    /// All parts are about to be stopped. Nothing starts in this run any more.
+    /// Records that all parts are about to be stopped. Nothing starts in this run any more.
+    #[deprecated = "note_stop=>record_stop"]
     pub fn note_stop(&mut self) {
         self.is_stopping = true;
     }
 
-    /// A part is about to be stopped, to start again.
+    /// Records that a part is about to be stopped in order to start again.
+    #[deprecated = "note_part_stop=>record_part_stop"]
     pub fn note_part_stop(&mut self, part: &str) {
         if let Some(record) = self.parts.get_mut(part).filter(|record| record.stage == PartStage::Running) {
             record.is_being_stopped = true;
         }
     }
 
-    /// Takes the parts that a person has stopped. Each starts again when it is no longer among them, also a job.
+    /// Sets the parts that a person has stopped. Each starts again when it is no longer among them, even a job.
     pub fn keep_stopped(&mut self, parts: BTreeSet<PartName>) {
         for (name, record) in &mut self.parts {
             if parts.contains(name) && record.stage != PartStage::Running {
@@ -195,10 +208,14 @@ impl AppRun {
         self.stopped = parts;
     }
 
-    /// A part's container is to be replaced: it starts again, also if it had ended for good.
+    /// Records that a part's container is to be replaced. The part starts again, even if it had ended for good.
+    #[deprecated = "note_replacement=>record_replacement"]
     pub fn note_replacement(&mut self, part: &str) {
         let Some(record) = self.parts.get_mut(part) else { return };
-        (record.has_completed, record.lacks_test, record.failures) = (false, false, 0);
+        record.has_completed = false;
+        record.lacks_test = false;
+        record.failures = 0;
+
         match record.stage {
             PartStage::Running => record.is_being_stopped = true,
             PartStage::Succeeded | PartStage::Failed => record.interrupt(),
@@ -206,22 +223,27 @@ impl AppRun {
         }
     }
 
-    /// A part could not be started. It is tried again after a pause.
-    pub fn note_refusal(&mut self, part: &str, why: &str, now_ms: u64) {
+    /// Records that a part could not be started. It is tried again after a delay.
+    #[deprecated = "note_refusal=>record_refusal"]
+    pub fn note_refusal(&mut self, part: &str, error: &str, now_ms: u64) {
         let record = self.parts.entry(part.to_owned()).or_default();
         if record.stage != PartStage::Running {
-            (record.stage, record.since_ms) = (PartStage::Unstarted, now_ms);
+            record.stage = PartStage::Unstarted;
+            record.since_ms = now_ms;
             record.crashes += 1;
-            record.last_end = format!("could not be started: {why}");
+            record.last_end = format!("could not be started: {error}");
         }
     }
 
-    /// A job counts as completed without a start, because it has completed in an earlier run. It may have been waiting
-    /// for a server, so it is held until [`Self::note_servers_ready`], or at most until that time.
+    /// Counts a job as completed without a start, because it has completed in an earlier run. It may have been waiting
+    /// for a server, so it is held until [`Self::record_servers_ready`], or at most until `held_until_ms`.
+    #[deprecated = "note_skipped=>record_skipped"]
     pub fn note_skipped(&mut self, part: &str, held_until_ms: u64) {
         self.starts += 1;
         let record = self.parts.entry(part.to_owned()).or_default();
-        (record.stage, record.start_number, record.has_completed) = (PartStage::Succeeded, self.starts, true);
+        record.stage = PartStage::Succeeded;
+        record.start_number = self.starts;
+        record.has_completed = true;
         record.held_until_ms = held_until_ms;
         record.last_end = "has completed earlier".into();
     }
@@ -231,6 +253,7 @@ impl AppRun {
         !self.is_stopping && self.record(part).is_held(now_ms)
     }
 
+    #[deprecated = "note_servers_ready=>record_servers_ready"]
     pub fn note_servers_ready(&mut self, job: &str) {
         if let Some(record) = self.parts.get_mut(job) {
             record.held_until_ms = 0;
@@ -242,7 +265,7 @@ impl AppRun {
         !self.is_stopping && self.record(part).stage == PartStage::Succeeded
     }
 
-    /// Whether a part runs, or may be about to: the engine can carry out a start long after it was asked.
+    /// Whether a part runs, or may be about to: the engine can carry out a start long after the request.
     pub fn is_under_way(&self, part: &str) -> bool {
         let record = self.record(part);
         let is_due =
@@ -250,75 +273,88 @@ impl AppRun {
         record.stage == PartStage::Running || (is_due && !self.is_stopping)
     }
 
-    /// Names the present start of a part that runs.
+    /// Returns what identifies the present start of a part, or `None` if the part does not run.
     pub fn running_since(&self, part: &str) -> Option<&str> {
         let record = self.record(part);
-        record.started_at.as_deref().filter(|_| record.stage == PartStage::Running)
+        if record.stage == PartStage::Running { record.started_at.as_deref() } else { None }
     }
 
-    /// Takes the result of a health test that began while the part ran since `started_at`.
-    pub fn note_health(&mut self, part: &str, started_at: &str, answer: HealthAnswer) {
-        let is_same = self.running_since(part) == Some(started_at);
-        let Some(record) = self.parts.get_mut(part).filter(|_| is_same) else { return };
-        match answer {
+    /// Records the result of a health test that began while the part ran since `started_at`.
+    #[deprecated = "note_health=>record_health"]
+    pub fn note_health(&mut self, part: &str, started_at: &str, result: HealthAnswer) {
+        if self.running_since(part) != Some(started_at) {
+            return;
+        }
+        let Some(record) = self.parts.get_mut(part) else { return };
+        match result {
             HealthAnswer::Passed => record.has_passed = true,
             HealthAnswer::NoTest => record.lacks_test = true,
         }
     }
 
-    /// Takes how such a test has failed, and keeps it as one line.
-    pub fn note_test_failure(&mut self, part: &str, started_at: &str, why: &str) {
-        let is_same = self.running_since(part) == Some(started_at);
-        let Some(record) = self.parts.get_mut(part).filter(|_| is_same) else { return };
-        let words = why.split(|c: char| c.is_whitespace() || c.is_control()).filter(|word| !word.is_empty());
+    /// Records, as one line, the error of a health test that began while the part ran since `started_at`.
+    #[deprecated = "note_test_failure=>record_test_failure"]
+    pub fn note_test_failure(&mut self, part: &str, started_at: &str, error: &str) {
+        if self.running_since(part) != Some(started_at) {
+            return;
+        }
+        let Some(record) = self.parts.get_mut(part) else { return };
+
+        let words =
+            error.split(|c: char| c.is_whitespace() || c.is_control()).filter(|word| !word.is_empty());
         record.test_failure = words.collect::<Vec<_>>().join(" ");
     }
 
-    /// Takes what the engine lists. `is_after_gap`: the engine or the daemon was away since the last list. If nothing
-    /// runs then, the engine has ended the parts, and a server's code 0 does not mean that its work is done.
+    /// Updates the records from the engine's list of containers.
+    ///
+    /// `is_after_gap` says that the engine or the daemon was away since the last list. If nothing runs then, the
+    /// engine has ended the parts, and a server's code 0 does not mean that its work is done.
     ///
     /// Returns the parts that have ended since the last list, although the home was not stopping them.
     pub fn observe(
         &mut self,
         app: &AppSpec,
-        seen: &BTreeMap<PartName, SeenPart>,
+        observed: &BTreeMap<PartName, SeenPart>,
         is_after_gap: bool,
         now_ms: u64,
     ) -> Vec<PartName> {
         let mut ended = Vec::new();
-        let have_all_ended = is_after_gap && !seen.values().any(|part| part.running);
+        let have_all_ended = is_after_gap && !observed.values().any(|part| part.running);
         let missing = SeenPart::default();
         let start_number = self.starts + 1;
+
         for name in app.parts.keys() {
             let record = self.parts.entry(name.clone()).or_default();
-            let seen = seen.get(name).unwrap_or(&missing);
-            if seen.started_at.is_some() && seen.started_at != record.started_at {
-                record.start(seen, start_number, now_ms);
+            let observed = observed.get(name).unwrap_or(&missing);
+
+            if observed.started_at.is_some() && observed.started_at != record.started_at {
+                record.start(observed, start_number, now_ms);
                 self.starts = start_number;
             }
             if record.stage != PartStage::Running {
                 continue;
             }
 
-            if !seen.running && !record.is_being_stopped && !self.is_stopping {
+            if !observed.running && !record.is_being_stopped && !self.is_stopping {
                 ended.push(name.clone());
             }
-            if seen.running {
-                if seen.healthy != record.verdict {
-                    record.verdict = seen.healthy;
-                    record.has_passed = seen.healthy.unwrap_or(record.has_passed);
+            if observed.running {
+                if observed.healthy != record.verdict {
+                    record.verdict = observed.healthy;
+                    record.has_passed = observed.healthy.unwrap_or(record.has_passed);
                 }
                 if record.has_passed {
                     record.test_failure.clear();
                 }
             } else if record.is_being_stopped
-                || (have_all_ended && !(seen.exit_code == Some(0) && app.is_job(name)))
+                || (have_all_ended && !(observed.exit_code == Some(0) && app.is_job(name)))
             {
                 record.interrupt();
             } else {
-                record.end(seen, now_ms);
+                record.end(observed, now_ms);
             }
         }
+
         ended
     }
 

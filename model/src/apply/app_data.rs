@@ -25,20 +25,24 @@ impl State {
         epoch: u64,
         contents: &BTreeSet<String>,
     ) -> Applied {
-        let (Some(app), Some((volume_name, volume))) = (
-            self.declared_app(name).cloned(),
-            self.volumes.iter_mut().find(|(it, _)| it.as_str() == name.as_str()),
-        ) else {
+        let Some(app) = self.declared_app(name).cloned() else {
+            return refuse(ServiceRefusal::UnknownApp { app: name.clone() });
+        };
+        let Some((volume_name, volume)) =
+            self.volumes.iter_mut().find(|(it, _)| it.as_str() == name.as_str())
+        else {
             return refuse(ServiceRefusal::UnknownApp { app: name.clone() });
         };
         if volume.epoch != epoch {
             return refuse(VolumeRefusal::OtherEpoch { volume: volume_name.clone(), epoch: volume.epoch });
         }
-        let has_waited = !app.awaited(&volume.settled).is_empty();
+
+        let was_waiting = !app.awaited(&volume.settled).is_empty();
         let arrived = app.contents.iter().filter(|(path, _)| contents.contains(*path));
         volume.settled.extend(arrived.map(|(path, content)| (path.clone(), content.arrival)));
         volume.settle_if_complete(&app);
-        if has_waited && !self.awaits_data(name) {
+
+        if was_waiting && !self.awaits_data(name) {
             self.record(at, ServiceEvent::DataArrived { app: name.clone() });
         }
         Ok(Outcome::Done)
@@ -64,7 +68,7 @@ mod tests {
         done(state, command);
     }
 
-    fn with(contents: &[(&str, Arrival)]) -> HomeSpec {
+    fn home_with_contents(contents: &[(&str, Arrival)]) -> HomeSpec {
         home_with_app("wiki", app_with_contents(contents))
     }
 
@@ -80,13 +84,13 @@ mod tests {
     fn an_app_waits_for_each_folder_once() {
         let copied = ["folder/data", "folder/data/db", "folder/database"].map(|at| (at, Arrival::CopiedOnce));
         let mut state = joined(1);
-        apply(&mut state, with(&copied));
+        apply(&mut state, home_with_contents(&copied));
         assert_eq!(awaited(&state), ["folder/data", "folder/database"]);
         let text = state.awaited_data_text(&wiki()).unwrap();
         assert!(text.starts_with("waits for ./data, ./database: `thermidor apply home.yaml`"), "{text}");
 
         let late = state.apply(&Proposal { at_ms: 0, command: arrived(7, "folder/data") });
-        assert!(matches!(&late, Outcome::Refused(why) if why.is_stale()), "{late:?}");
+        assert!(matches!(&late, Outcome::Refused(refusal) if refusal.is_stale()), "{late:?}");
         done(&mut state, arrived(0, "folder/data"));
         assert_eq!(awaited(&state), ["folder/database"]);
         assert!(!state.settled_contents(&wiki()).contains_key(UNNAMED));
@@ -95,30 +99,35 @@ mod tests {
         assert!(state.settled_contents(&wiki()).contains_key(UNNAMED));
 
         apply(&mut state, home_spec(1));
-        apply(&mut state, with(&copied));
+        apply(&mut state, home_with_contents(&copied));
         assert!(!state.awaits_data(&wiki()), "its volume was kept");
+
         apply(&mut state, home_spec(1));
         done(&mut state, Command::RemoveVolume { volume: "wiki".parse().unwrap() });
-        apply(&mut state, with(&copied));
+        apply(&mut state, home_with_contents(&copied));
         assert!(state.awaits_data(&wiki()));
     }
 
     #[test]
     fn nothing_is_awaited_where_the_app_may_have_run() {
         let mut state = joined(1);
-        apply(&mut state, with(&[("folder/data", Arrival::Empty)]));
+        apply(&mut state, home_with_contents(&[("folder/data", Arrival::Empty)]));
         let later = ["folder/data", "folder/data/more", "folder/new", UNNAMED];
-        apply(&mut state, with(&later.map(|at| (at, Arrival::CopiedOnce))));
+        apply(&mut state, home_with_contents(&later.map(|at| (at, Arrival::CopiedOnce))));
         assert_eq!(awaited(&state), ["folder/new"]);
     }
 
     #[test]
     fn an_app_that_waits_has_its_volume_attached_and_no_part_running() {
         let mut state = joined(1);
-        apply(&mut state, with(&[("folder/data", Arrival::CopiedOnce)]));
+        apply(&mut state, home_with_contents(&[("folder/data", Arrival::CopiedOnce)]));
         let service = state.services.get_mut("wiki").unwrap();
         let volume = state.volumes.get_mut("wiki").unwrap();
-        (service.active, service.epoch, volume.active, volume.epoch) = (Some(1), 1, Some(1), 1);
+        service.active = Some(1);
+        service.epoch = 1;
+        volume.active = Some(1);
+        volume.epoch = 1;
+
         let step = |running| {
             let actual = Actual {
                 containers: [(wiki(), Container { running, epoch: 1, current: true })].into(),

@@ -12,7 +12,7 @@ impl State {
         self.overrides.holds.values().any(|hold| hold.app == *app)
     }
 
-    /// Of a stopped app, only the parts start that a hold names.
+    /// Whether a part may start. In a stopped app, only the parts that a hold names may.
     pub fn may_start_part(&self, app: &ServiceName, part: &str) -> bool {
         !self.overrides.stopped.contains(app)
             || self.overrides.holds.values().any(|hold| hold.app == *app && hold.parts.contains(part))
@@ -23,7 +23,8 @@ impl State {
         if self.declared_app(app).is_none() {
             return refuse(ServiceRefusal::UnknownApp { app: app.clone() });
         }
-        // The leader may not have acted on the stop yet, and would not once the app is held.
+
+        // The leader may not have acted on the stop yet, and would not do so once the app is held.
         if self.overrides.stopped.contains(app)
             && !self.is_held(app)
             && let Some(placed) = self.services.get_mut(app)
@@ -32,6 +33,7 @@ impl State {
         {
             placed.phase = Phase::Stop { next: None };
         }
+
         self.overrides.holds.insert(id, hold.clone());
         Ok(Outcome::Done)
     }

@@ -1,4 +1,4 @@
-//! The steps of the web server's security updates. Those of mail are among the changes of its records.
+//! Applies the steps of the web server's security updates. Mail's updates are among the changes of the mail records.
 
 use super::{Applied, refuse};
 use crate::auto_update::AutoUpdateChange;
@@ -18,6 +18,7 @@ impl State {
         if !self.is_web_server(service) {
             return refuse(MailRefusal::NotWebServer(service.clone()));
         }
+
         let mut record = self.web_auto_update.clone();
         let event = record.change(self, at, service, change)?;
         self.web_auto_update = record;

@@ -18,10 +18,11 @@ use std::collections::{BTreeMap, BTreeSet};
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Survivor {
     pub node: NodeId,
-    /// Of the images that it has.
+    /// The positions of the volume images that the member has.
     pub positions: BTreeMap<VolumeName, Position>,
+    /// Whether the member has heard from the leader lately, so that its state knows of all backups.
     pub heard_leader_lately: bool,
-    /// Nobody could go on without it, unless the home has run twice.
+    /// Whether the member was the only voter. If so, nobody could go on without it, unless the home has run twice.
     pub was_only_voter: bool,
 }
 
@@ -59,6 +60,7 @@ impl State {
         let service = promoted.service.clone();
         let passed_over = promoted.passed_over.get(&node).zip(positions.get(volume));
         let earlier = self.backup_check(&service);
+
         let check = BackupCheck {
             replicas: self.replicas_at(&service, node, positions),
             has_own_writes: passed_over.is_some_and(|(passed, position)| *position > passed.at),
@@ -68,7 +70,7 @@ impl State {
         self.begin_backup_check(at, &service, check);
     }
 
-    /// The replicas that a member has of a service's volumes. One without a position counts as empty.
+    /// Returns the positions of a member's replicas of a service's volumes. A replica without one counts as empty.
     fn replicas_at(
         &self,
         service: &ServiceName,
@@ -92,7 +94,7 @@ impl State {
         if let Some(index) = self.backup_check_index(service) {
             let earlier = self.backup_checks.remove(index);
             check.has_own_writes |= earlier.has_own_writes;
-            // After one rescue a member hears from the leader all the time, but that is itself.
+            // After one rescue a member hears from the leader all the time, but only because it is the leader.
             check.knows_all_backups &= earlier.knows_all_backups;
             for (volume, position) in earlier.replicas {
                 check.replicas.entry(volume).and_modify(|now| *now = position.min(*now)).or_insert(position);
@@ -109,14 +111,14 @@ impl State {
         }
     }
 
-    /// Whether a place may have backups of a service. Its `backup:` may have been added after this state was written.
+    /// Whether a place may have backups of a service, whose `backup:` may have been added after this state was written.
     pub fn may_have_backups(&self, service: &ServiceName) -> bool {
         let has_place = self.friends_and_places().any(|place| self.takes_backups(place));
         let has_data = self.spec().is_some_and(|spec| spec.services_with_data().any(|it| it == service));
         has_place && (has_data || self.is_backed_up(service))
     }
 
-    /// Lets the service go on, on a new branch of each volume. Does nothing if it is not held.
+    /// Lets the service go on, on a new branch of each volume. Does nothing if the service is not held.
     pub(super) fn end_backup_check(&mut self, at: UnixMs, service: &ServiceName, is_restored: bool) {
         let Some(index) = self.backup_check_index(service) else { return };
         for (volume, from) in self.backup_checks.remove(index).replicas {
@@ -132,9 +134,12 @@ impl State {
         verdict: &BackupVerdict,
     ) -> Applied {
         let index = self.backup_check_index(service).filter(|at| self.backup_checks[*at].number == number);
-        let Some(index) = index.filter(|_| self.fetching_restore(service).is_none()) else {
+        let Some(index) = index else {
             return refuse(RestoreRefusal::Outdated(service.clone()));
         };
+        if self.fetching_restore(service).is_some() {
+            return refuse(RestoreRefusal::Outdated(service.clone()));
+        }
 
         let event = match verdict {
             BackupVerdict::Serve => {
@@ -142,8 +147,9 @@ impl State {
                 RestoreEvent::ReplicaIsNewest { service: service.clone() }
             }
             BackupVerdict::Restore(backup) => {
-                let wish = RestoreOptions { from: Some(backup.friend.clone()), ..RestoreOptions::default() };
-                self.begin_restore(at, service, &wish)?;
+                let options =
+                    RestoreOptions { from: Some(backup.friend.clone()), ..RestoreOptions::default() };
+                self.begin_restore(at, service, &options)?;
                 RestoreEvent::BackupIsNewer { service: service.clone(), backup: backup.clone() }
             }
             BackupVerdict::Ask(question) => {
@@ -151,11 +157,12 @@ impl State {
                 RestoreEvent::Held { service: service.clone(), question: question.clone() }
             }
         };
+
         self.record(at, event);
         Ok(Outcome::Done)
     }
 
-    /// A person lets the service go on from its replica, whatever the backups have.
+    /// Lets the service go on from its replica, whatever the backups have, because a person has chosen so.
     pub(super) fn waive_backup_check(&mut self, at: UnixMs, service: &ServiceName) -> Applied {
         if self.fetching_restore(service).is_some() {
             self.drop_unswapped_restore(service);
@@ -166,7 +173,8 @@ impl State {
         Ok(Outcome::Done)
     }
 
-    /// Another volume of this name begins with epoch 0, so it gets a branch of its own, which outdates the earlier backups.
+    /// Ends the history of a volume. A later volume of this name begins with epoch 0, so it gets a branch of its own,
+    /// which outdates the earlier backups.
     pub(super) fn end_history(&mut self, at: UnixMs, volume: &VolumeName) {
         self.begin_branch(volume, Branch { id: at, from: Position::default(), is_restored: true });
         self.backup_checks.retain_mut(|check| {

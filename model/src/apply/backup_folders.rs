@@ -8,7 +8,7 @@ use crate::state::{State, declared_service_of};
 use std::collections::BTreeMap;
 
 impl State {
-    /// The name of a subject's folder in every friend's vault, and its tag in restic.
+    /// Returns the name of a subject's folder in every friend's vault, which is also its tag in restic.
     pub fn backup_folder<'a>(&'a self, subject: &'a Subject) -> &'a str {
         match subject {
             Subject::HomeItself => HOME_ITSELF,
@@ -23,52 +23,56 @@ impl State {
         declared.is_some_and(|spec| spec.backup.is_some()) || known.is_some_and(|all| !all.is_empty())
     }
 
-    /// The renamed services whose backups follow them, old name to new.
+    /// Maps the old name to the new name for each renamed service whose backups follow it.
     pub fn renamed_with_backups(&self, spec: &HomeSpec) -> BTreeMap<ServiceName, ServiceName> {
         let renamed = self.renamed(spec);
         let follows = |old: &ServiceName, new: &ServiceName| {
             // A service that takes the place of several can't go on in the folder of each.
-            let is_only_one = renamed.values().filter(|other| *other == new).count() == 1;
-            let may_have_some = self.is_backed_up(old) || self.unrestored.contains_key(old);
+            let is_only_predecessor = renamed.values().filter(|other| *other == new).count() == 1;
+            let may_have_backups = self.is_backed_up(old) || self.unrestored.contains_key(old);
             let are_folders = [old, new].iter().all(|name| !NOT_FOLDERS.contains(&name.as_str()));
-            is_only_one && may_have_some && are_folders
+            is_only_predecessor && may_have_backups && are_folders
         };
         let following = renamed.iter().filter(|(old, new)| follows(old, new));
         let mut following: BTreeMap<_, _> = following.map(|(old, new)| (old.clone(), new.clone())).collect();
-        for (holder, own) in self.returned_folders(spec) {
-            if !following.values().any(|new| *new == own) {
-                following.insert(holder, own);
+
+        for (holder, owner) in self.returned_folders(spec) {
+            if !following.values().any(|new| *new == owner) {
+                following.insert(holder, owner);
             }
         }
         following
     }
 
-    /// Services that stay, but give all their volumes back to a service that returns under the name of their folder.
+    /// Finds the services that stay, but give all their volumes back to a service that returns under the name of their
+    /// folder. Maps each of them to the service that returns.
     fn returned_folders(&self, spec: &HomeSpec) -> BTreeMap<ServiceName, ServiceName> {
         let returns = |name: &ServiceName| {
             spec.services.contains_key(name) && !self.spec().is_some_and(|s| s.services.contains_key(name))
         };
-        let gives_all = |holder: &ServiceName, own: &ServiceName| {
+        let gives_all = |holder: &ServiceName, owner: &ServiceName| {
             let mut held =
                 self.volumes.keys().filter(|v| self.service_of_volume(v) == Some(holder)).peekable();
-            held.peek().is_some() && held.all(|volume| declared_service_of(spec, volume) == Some(own))
+            held.peek().is_some() && held.all(|volume| declared_service_of(spec, volume) == Some(owner))
         };
-        let returned = self.backup_folders.iter().filter(|(holder, own)| {
-            spec.services.contains_key(*holder) && returns(own) && gives_all(holder, own)
+
+        let returned = self.backup_folders.iter().filter(|(holder, owner)| {
+            spec.services.contains_key(*holder) && returns(owner) && gives_all(holder, owner)
         });
-        returned.map(|(holder, own)| (holder.clone(), own.clone())).collect()
+        returned.map(|(holder, owner)| (holder.clone(), owner.clone())).collect()
     }
 
-    /// Lets backups follow renamed services. The two names exchange what belongs to them: so no two services ever have
-    /// the same folder, and what friends keep of an earlier service with the new name is not lost.
+    /// Lets backups follow renamed services. The two names exchange what belongs to them, so that no two services ever
+    /// have the same folder, and what friends keep of an earlier service with the new name is not lost.
     pub(super) fn rename_backups(&mut self, spec: &HomeSpec) {
         for (old, new) in self.renamed_with_backups(spec) {
             let folder = |name: &ServiceName| self.backup_folders.get(name).unwrap_or(name).clone();
-            let of_old = folder(&old);
-            let of_new = folder(&new);
-            self.backup_folders.insert(old.clone(), of_new);
-            self.backup_folders.insert(new.clone(), of_old);
+            let old_folder = folder(&old);
+            let new_folder = folder(&new);
+            self.backup_folders.insert(old.clone(), new_folder);
+            self.backup_folders.insert(new.clone(), old_folder);
             self.backup_folders.retain(|name, folder| name != folder);
+
             exchange(&mut self.backups, Subject::Service(old.clone()), Subject::Service(new.clone()));
             exchange(&mut self.kept_backups, old.clone(), new.clone());
             exchange(&mut self.unrestored, old, new);
@@ -76,7 +80,7 @@ impl State {
     }
 }
 
-/// Exchanges what a map has for two keys.
+/// Exchanges the values of two keys, either of which may be absent.
 fn exchange<K: Ord, V>(map: &mut BTreeMap<K, V>, one: K, other: K) {
     let of_one = map.remove(&one);
     let of_other = map.remove(&other);

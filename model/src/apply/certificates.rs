@@ -1,4 +1,5 @@
-//! The home's root and mail's certificates. Several radiators may make one at the same time, and only the first counts.
+//! The home's root certificate and mail's certificates. Several radiators may make one at the same time, and only the
+//! first counts.
 
 use super::{Applied, refuse};
 use crate::command::Outcome;
@@ -27,6 +28,7 @@ impl State {
         if self.mail_certificates.get(host).map(|recorded| recorded.issued_ms) != issued_was_ms {
             return refuse(MailRefusal::Outdated);
         }
+
         self.set_secret(&own_secret(host), Some(sealed))?;
         if self.mail_certificates.insert(host.to_owned(), certificate.clone()).is_some() {
             self.record(at, SiteEvent::OwnCertificateReplaced { host: host.to_owned() });
@@ -50,7 +52,7 @@ mod tests {
     fn assert_stale(state: &mut State, command: Command) {
         let before = state.clone();
         let outcome = state.apply(&Proposal { at_ms: 1_000_000, command });
-        assert!(matches!(&outcome, Outcome::Refused(why) if why.is_stale()), "{outcome:?}");
+        assert!(matches!(&outcome, Outcome::Refused(refusal) if refusal.is_stale()), "{outcome:?}");
         assert_eq!(*state, before);
     }
 

@@ -10,10 +10,11 @@ use crate::spec::{HomeSpec, RecipeSpec, ServiceSpec};
 use crate::state::{Declared, MailAccount, Phase, Sealed, Service, State, Volume, declared_service_of};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// TCP port of the first volume process; each volume takes the lowest free one from here on.
+/// The TCP port of the first volume process. Each volume takes the lowest free port from here on.
 pub const VOLUME_PORT_FIRST: u16 = 7500;
 
-/// Largest packed build context, bytes: every radiator has it in memory, and every backup of the home contains it.
+/// The size limit of a packed build context. Every radiator has the context in memory, and every backup of the home
+/// contains it.
 pub const CONTEXT_MAX_BYTES: usize = 4 << 20;
 
 impl State {
@@ -32,6 +33,7 @@ impl State {
         }
         self.check_declaration(spec, not_grown)?;
 
+        // These steps compare `spec` with the former declaration, which is still stored.
         self.home = Some(spec.home.clone());
         self.begin_applied_updates(at, spec);
         self.inherit_versions(spec);
@@ -45,29 +47,38 @@ impl State {
         self.rename_stopped(spec);
         self.declare_stopped_parts(spec);
         self.repeat_changed_jobs(spec);
+
         self.declare_services(at, spec);
         self.declare_volumes(spec);
         self.settle_declared_contents(spec);
         self.forget_unused_contexts(spec);
-        self.overrides.stopped.retain(|service| spec.services.contains_key(service));
-        self.overrides
-            .holds
-            .retain(|_, hold| spec.services.get(&hold.app).is_some_and(|it| it.app.is_some()));
-        if !keep_overrides {
-            for room in self.targets_ended_by(spec) {
-                self.overrides.targets_c.remove(&room);
-                self.overrides.target_ends_ms.remove(&room);
-            }
-        }
+
+        self.prune_overrides(spec, keep_overrides);
+
         let applied = applied_event(revision + 1, self.spec(), spec);
         self.declared = Some(Declared { revision: revision + 1, text: text.to_string(), spec: spec.clone() });
         self.fit_declaration_to_members();
         self.replace_made_mail_accounts(|_, settings, account| settings.features.reopened.contains(account));
         self.forget_removed_mail_accounts();
+
         self.memory.forget_replica_removals();
         self.applied_ms = Some(at);
         self.record(at, applied);
         Ok(Outcome::Done)
+    }
+
+    /// Drops the overrides of services that have left, and the targets that `spec` ends unless `keep_targets` is set.
+    fn prune_overrides(&mut self, spec: &HomeSpec, keep_targets: bool) {
+        self.overrides.stopped.retain(|service| spec.services.contains_key(service));
+        self.overrides
+            .holds
+            .retain(|_, hold| spec.services.get(&hold.app).is_some_and(|it| it.app.is_some()));
+        if !keep_targets {
+            for room in self.targets_ended_by(spec) {
+                self.overrides.targets_c.remove(&room);
+                self.overrides.target_ends_ms.remove(&room);
+            }
+        }
     }
 
     fn check_declaration(
@@ -78,9 +89,10 @@ impl State {
         refuse_first(self.name_refusal(spec))?;
         refuse_first(spec.places_refusal(self))?;
         for (name, wanted) in &spec.volumes {
-            let Some(have) = self.volumes.get(name) else { continue };
-            let has_bytes = not_grown.get(name).map_or(have.size_bytes, |bytes| have.size_bytes.min(*bytes));
-            refuse_first(wanted.change_refusal(name, &have.driver, has_bytes))?;
+            let Some(existing) = self.volumes.get(name) else { continue };
+            let size_bytes =
+                not_grown.get(name).map_or(existing.size_bytes, |bytes| existing.size_bytes.min(*bytes));
+            refuse_first(wanted.change_refusal(name, &existing.driver, size_bytes))?;
         }
 
         refuse_first(self.interrupted_restores(spec))?;
@@ -90,13 +102,13 @@ impl State {
         refuse_first(spec.tie_breaker_refusal(self))
     }
 
-    /// The rooms with a target that somebody has set, and whose `comfort:` a declaration changes. A room without a
-    /// `comfort:` has no other target, and keeps its own.
+    /// Returns the rooms with a target that somebody has set, and whose `comfort:` the declaration `new` changes. A
+    /// room without a `comfort:` has no other target, and keeps its own.
     pub fn targets_ended_by(&self, new: &HomeSpec) -> Vec<RadiatorName> {
         let is_edited = |room: &&RadiatorName| {
-            let [old, new] =
-                [self.spec(), Some(new)].map(|spec| spec?.radiators.get(*room)?.comfort.as_ref());
-            new.is_some() && old != new
+            let old_comfort = self.spec().and_then(|old| old.radiators.get(*room)?.comfort.as_ref());
+            let new_comfort = new.radiators.get(*room).and_then(|radiator| radiator.comfort.as_ref());
+            new_comfort.is_some() && old_comfort != new_comfort
         };
         self.overrides.targets_c.keys().filter(is_edited).cloned().collect()
     }
@@ -117,11 +129,15 @@ impl State {
                 image_version: versions.remove(name),
             });
         }
+
+        // A service that has left the file is stopped first.
         for (name, service) in &mut self.services {
             if !spec.services.contains_key(name) && service.active.is_some() {
                 service.phase = Phase::Stop { next: None };
             }
         }
+
+        // Once no radiator runs it, only its epoch and its image version are kept, in case it returns.
         let stays = |name: &ServiceName, s: &Service| spec.services.contains_key(name) || s.active.is_some();
         for (name, service) in self.services.iter().filter(|(n, s)| !stays(n, s)) {
             self.retired_epochs.insert(name.clone(), service.epoch);
@@ -131,23 +147,25 @@ impl State {
         self.keep_open_restores(|name| spec.services.contains_key(name));
     }
 
-    /// Services that were renamed, old name to new: all volumes of a service that left the file now belong to one
-    /// service that is new in it.
+    /// Maps the old name to the new name for each service that `spec` renames. A service is renamed if it has left the
+    /// file, and all its volumes now belong to one service that is new in it.
     pub fn renamed(&self, spec: &HomeSpec) -> BTreeMap<ServiceName, ServiceName> {
         let mut heirs: BTreeMap<&ServiceName, BTreeSet<&ServiceName>> = BTreeMap::new();
         for (name, volume) in &self.volumes {
             let before = self.service_of_volume(name).unwrap_or(&volume.service);
-            if let Some(now) = declared_service_of(spec, name).filter(|_| !spec.services.contains_key(before))
+            if let Some(now) = declared_service_of(spec, name)
+                && !spec.services.contains_key(before)
             {
                 heirs.entry(before).or_default().insert(now);
             }
         }
+
         let is_new = |name: &ServiceName| !self.spec().is_some_and(|s| s.services.contains_key(name));
-        let only = |(old, new): (&ServiceName, BTreeSet<&ServiceName>)| match new.first() {
+        let sole_heir = |(old, new): (&ServiceName, BTreeSet<&ServiceName>)| match new.first() {
             Some(&heir) if new.len() == 1 && is_new(heir) => Some((old.clone(), heir.clone())),
             _ => None,
         };
-        heirs.into_iter().filter_map(only).collect()
+        heirs.into_iter().filter_map(sole_heir).collect()
     }
 
     fn repeat_changed_jobs(&mut self, spec: &HomeSpec) {
@@ -158,7 +176,7 @@ impl State {
         });
     }
 
-    /// A service that a person has stopped does not start because it is renamed.
+    /// Keeps a service that a person has stopped from starting merely because it is renamed.
     fn rename_stopped(&mut self, spec: &HomeSpec) {
         for (old, new) in self.renamed(spec) {
             if self.overrides.stopped.contains(&old) && !self.services.contains_key(&new) {
@@ -167,13 +185,14 @@ impl State {
         }
     }
 
-    /// Accounts belong to the mailboxes: a mail service that was renamed keeps them.
+    /// Lets a renamed mail service keep its accounts, because they belong to the mailboxes.
     fn rename_accounts(&mut self, spec: &HomeSpec) {
         for (old, new) in self.renamed(spec) {
-            // Any other service has no use for accounts: they stay under the old name, in case that service returns.
+            // Any other service has no use for accounts. They stay under the old name, in case that service returns.
             if !matches!(spec.services[&new].recipe, Some(RecipeSpec::Mail(_))) {
                 continue;
             }
+
             if let Some(records) = self.mail.remove(&old) {
                 self.mail.entry(new.clone()).or_insert(records);
             }
@@ -185,16 +204,17 @@ impl State {
         }
     }
 
-    /// Why volumes can't change their service now: a restore goes by the service's name, at home and in the friends'
-    /// vaults, so a volume stays with its service until the restore is done.
+    /// Returns a refusal for each volume that `spec` gives to another service during a restore. A restore goes by the
+    /// service's name, at home and in the friends' vaults, so a volume stays with its service until it is done.
     pub fn interrupted_restores(&self, spec: &HomeSpec) -> Vec<DeclarationRefusal> {
-        let torn = |(name, volume): (&VolumeName, &Volume)| {
+        let refusal_for = |(name, volume): (&VolumeName, &Volume)| {
             let service = &volume.service;
             // A restore that has changed nothing yet is given up with its service.
             let restore = self.restores.get(service)?;
             if restore.stage == (RestoreStage::Filling { held: false }) && restore.undecided.is_none() {
                 return None;
             }
+
             let other = declared_service_of(spec, name).filter(|user| *user != service)?;
             let volume = name.clone();
             let from = service.clone();
@@ -204,48 +224,56 @@ impl State {
                 _ => DeclarationRefusal::BeingRestored { volume, from, to },
             })
         };
-        self.volumes.iter().filter_map(torn).collect()
+
+        self.volumes.iter().filter_map(refusal_for).collect()
     }
 
-    /// Services that would get volumes of several others while no radiator has all of them in sync. Further replicas
-    /// are made only of attached volumes, so such a service could never start.
+    /// Returns a refusal for each service that would get volumes of several others while no radiator has all of them in
+    /// sync. Further replicas are made only of attached volumes, so such a service could never start.
     pub fn services_without_complete_radiator(&self, spec: &HomeSpec) -> Vec<DeclarationRefusal> {
         let scattered = |(service, declared): (&ServiceName, &ServiceSpec)| {
             let known = declared.volumes.iter().filter_map(|m| self.volumes.get_key_value(&m.volume));
             let volumes: Vec<(&VolumeName, &Volume)> = known.filter(|(_, v)| v.epoch > 0).collect();
-            let before = volumes.iter().map(|(name, v)| self.service_of_volume(name).unwrap_or(&v.service));
-            if before.collect::<BTreeSet<_>>().len() < 2 {
+            let former_services =
+                volumes.iter().map(|(name, v)| self.service_of_volume(name).unwrap_or(&v.service));
+            if former_services.collect::<BTreeSet<_>>().len() < 2 {
                 return None;
             }
-            let common = volumes.iter().map(|(_, v)| v.in_sync.clone()).reduce(|all, set| &all & &set)?;
+
+            let in_sync_with_all =
+                volumes.iter().map(|(_, v)| v.in_sync.clone()).reduce(|all, set| &all & &set)?;
             let with_holders = |&(name, volume): &(&VolumeName, &Volume)| {
                 (name.clone(), volume.in_sync.iter().map(|node| self.name_of(*node)).collect())
             };
-            common.is_empty().then(|| DeclarationRefusal::Scattered {
+            in_sync_with_all.is_empty().then(|| DeclarationRefusal::Scattered {
                 service: service.clone(),
                 volumes: volumes.iter().map(with_holders).collect(),
             })
         };
+
         spec.services.iter().filter_map(scattered).collect()
     }
 
-    /// Gives each volume that nobody has attached to the service that home.yaml gives it to. Called after every
-    /// command, because many of them can detach a volume. Also ends restores of services that are gone and have no
-    /// data.
+    /// Gives each volume that nobody has attached to the service that home.yaml gives it to. Also ends the restores of
+    /// services that are gone and have no data.
+    ///
+    /// This runs after every command, because many commands can detach a volume.
     pub(crate) fn reassign_volumes(&mut self) {
         let Some(declared) = &self.declared else { return };
         let mut receivers = BTreeSet::new();
         for (user, service) in &declared.spec.services {
             for name in service.volumes.iter().map(|mount| &mount.volume) {
-                let free = self.volumes.get_mut(name).filter(|v| v.active.is_none());
-                let Some(volume) = free.filter(|v| v.service != *user) else { continue };
+                let detached = self.volumes.get_mut(name).filter(|v| v.active.is_none());
+                let Some(volume) = detached.filter(|v| v.service != *user) else { continue };
                 volume.service.clone_from(user);
                 receivers.insert(user.clone());
             }
         }
+
         // New replicas are made where the service has its other volumes.
         let images = self.drop_empty_replicas(|volume| receivers.contains(&volume.service));
         self.removed_images.extend(images);
+
         let services = &self.services;
         let volumes = &self.volumes;
         self.restores.retain(|name, _| {
@@ -273,6 +301,7 @@ impl State {
                 passed_over: BTreeMap::new(),
                 settled: BTreeMap::new(),
             });
+
             volume.size_bytes = wanted.size_bytes;
             volume.replicas_wanted = wanted.replicas;
             volume.durability = wanted.durability;
@@ -299,6 +328,7 @@ impl State {
         if !self.spec().is_some_and(|spec| spec.services.contains_key(service)) {
             return refuse(self.unknown_service(service));
         }
+
         if stopped {
             self.overrides.holds.retain(|_, hold| hold.app != *service);
         }
@@ -330,6 +360,7 @@ impl State {
         if sealed.is_none() && self.is_tie_password(name) {
             return refuse(DeclarationRefusal::TieBreakerSecret { name: name.to_owned() });
         }
+
         match sealed {
             Some(sealed) if sealed.key != self.keys.sealed_under => {
                 return refuse(DeclarationRefusal::HomeKeyChanged);
@@ -359,6 +390,7 @@ impl State {
         let Some(RecipeSpec::Mail(mail)) = &spec.recipe else {
             return refuse(DeclarationRefusal::NotMail { service: service.clone() });
         };
+
         let is_change = value.is_some() && self.is_made_mail_account(service, account);
         if mail.accounts.contains_key(account) && !is_change {
             return refuse(DeclarationRefusal::DeclaredAccount { account: account.to_owned() });
@@ -388,7 +420,10 @@ impl State {
 }
 
 fn refuse_first(refusals: impl IntoIterator<Item = impl Into<Refusal>>) -> Result<(), Refusal> {
-    refusals.into_iter().next().map_or(Ok(()), refuse)
+    match refusals.into_iter().next() {
+        Some(refusal) => refuse(refusal),
+        None => Ok(()),
+    }
 }
 
 fn applied_event(revision: u64, before: Option<&HomeSpec>, after: &HomeSpec) -> MemberEvent {

@@ -8,7 +8,7 @@ use crate::state::{Declared, Sealed, State};
 use std::collections::BTreeMap;
 
 impl State {
-    /// The names of all secrets but those of the declaration.
+    /// Returns the names of all secrets except those of the declaration.
     pub fn secret_names(&self) -> impl Iterator<Item = &String> {
         self.secrets.keys().filter(|name| !is_declarations_secret(name))
     }
@@ -25,13 +25,14 @@ impl State {
         if sealed.values().any(|sealed| sealed.key != self.keys.sealed_under) {
             return refuse(DeclarationRefusal::HomeKeyChanged);
         }
+
         let outcome = declare(self)?;
         self.secrets.retain(|name, _| !is_declarations_secret(name));
         self.secrets.extend(sealed.clone());
         Ok(outcome)
     }
 
-    /// The declaration means the same afterwards, so it keeps its revision.
+    /// Replaces the declaration by its sealed form. It means the same afterwards, so it keeps its revision.
     pub(super) fn seal_declaration(&mut self, sealed: &Declared, values: &Sealed) -> Applied {
         if self.declared.as_ref().is_none_or(|stored| stored.revision != sealed.revision || stored == sealed)
         {
@@ -87,9 +88,11 @@ mod tests {
     #[test]
     fn these_secrets_change_with_the_declaration_and_in_no_other_way() {
         let mut state = joined(1);
-        let [first, late] = [(); 2].map(|()| declaration(&state, &[VALUES_SECRET, SOURCES_SECRET], 0));
+        let first = declaration(&state, &[VALUES_SECRET, SOURCES_SECRET], 0);
+        let late = declaration(&state, &[VALUES_SECRET, SOURCES_SECRET], 0);
         assert!(is_done(&mut state, first));
         assert_eq!(Vec::from_iter(state.secrets.keys()), [SOURCES_SECRET, VALUES_SECRET]);
+
         let before = state.clone();
         let refused = [
             late,
@@ -100,6 +103,7 @@ mod tests {
         for command in refused {
             assert!(!is_done(&mut state, command) && state == before);
         }
+
         let without_sources = declaration(&state, &[VALUES_SECRET], 0);
         assert!(is_done(&mut state, without_sources));
         assert_eq!(Vec::from_iter(state.secrets.keys()), [VALUES_SECRET]);

@@ -10,13 +10,14 @@ use crate::state::{EVENTS_MAX, OUTBOX_MAX, State};
 /// The events of one kind in the list.
 struct Kind<'a> {
     example: &'a Fact,
-    /// The index of the first.
+    /// The index of the oldest event of this kind.
     oldest: usize,
     count: usize,
 }
 
 impl State {
-    /// Records an event. Routine events and the others are limited apart, so that no daily work pushes out a failure.
+    /// Records an event. Routine events and the others have separate limits, so that no daily work pushes out a
+    /// failure.
     pub(crate) fn record(&mut self, at_ms: UnixMs, fact: impl Into<Fact>) {
         let event = Event { number: self.next_event, at_ms, fact: fact.into() };
         let is_routine = event.is_routine();
@@ -30,8 +31,8 @@ impl State {
         }
     }
 
-    /// The index of the event to drop, if there are too many routine ones, or too many others. It is the oldest of the kind
-    /// that has the most, so an app that keeps crashing pushes out only crashes.
+    /// Returns the index of the event to drop if there are too many routine events, or too many others, as `is_routine`
+    /// selects. It is the oldest of the most frequent kind, so an app that keeps crashing pushes out only crashes.
     fn surplus_event(&self, is_routine: bool) -> Option<usize> {
         let mut kinds: Vec<Kind<'_>> = Vec::new();
         for (index, event) in
@@ -49,7 +50,7 @@ impl State {
         kinds.iter().max_by_key(|kind| kind.count).map(|kind| kind.oldest)
     }
 
-    /// A review that another one has overtaken changes nothing. Its proposer decides again in a few seconds anyway.
+    /// Applies a review, unless another one has overtaken it. Its proposer decides again in a few seconds anyway.
     pub(super) fn apply_review(&mut self, at_ms: UnixMs, review: &Review) -> Applied {
         if review.reviews_was != self.reviews {
             return Ok(Outcome::Done);
@@ -67,8 +68,11 @@ impl State {
         self.outbox.extend(self.events.iter().filter(|event| review.news.contains(&event.number)).cloned());
         for event in &review.events {
             self.record(at_ms, event.clone());
-            self.outbox
-                .extend(self.events.back().filter(|event| event.fact.weight() == Weight::Mail).cloned());
+            if let Some(recorded) = self.events.back()
+                && recorded.fact.weight() == Weight::Mail
+            {
+                self.outbox.push(recorded.clone());
+            }
         }
         self.outbox.drain(..self.outbox.len().saturating_sub(OUTBOX_MAX));
         Ok(Outcome::Done)

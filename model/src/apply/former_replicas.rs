@@ -4,33 +4,37 @@
 use crate::name::{NodeId, ReplicaId, VolumeName};
 use crate::state::State;
 
-/// How many are listed for one volume. The oldest goes first: its image is then kept like any other.
-const FORMER_MAX: usize = 8;
+/// How many former replicas are listed for one volume. The oldest goes first, and its image is then kept like any
+/// other.
+const FORMER_REPLICAS_MAX: usize = 8;
 
 impl State {
     /// Lists the replicas of a member that leaves, except those that may have later writes than the others.
     pub(super) fn list_former_replicas(&mut self, node: NodeId) {
         for (name, volume) in &self.volumes {
-            // With this member goes the record that the volume may have lost writes, which listed images may have.
+            // The record that the volume may have lost writes leaves with this member. Listed images may have them.
             if volume.passed_over.contains_key(&node) {
                 self.former_replicas.remove(name);
                 self.rescued_replicas.remove(name);
                 continue;
             }
-            let Some(id) = volume.replicas.get(&node).filter(|_| !volume.driver.is_folder()) else {
+
+            let Some(id) = volume.replicas.get(&node) else { continue };
+            if volume.driver.is_folder() {
                 continue;
-            };
-            // It may have gone on without the survivor of a rescue. Only its own disk can tell.
+            }
+            // The replica may have gone on without the survivor of a rescue. Only its own disk can tell.
             if self.rescued_replicas.get(name).is_some_and(|rescued| rescued.left_out.contains(id)) {
                 continue;
             }
+
             let listed = self.former_replicas.entry(name.clone()).or_default();
             listed.push(*id);
-            listed.drain(..listed.len().saturating_sub(FORMER_MAX));
+            listed.drain(..listed.len().saturating_sub(FORMER_REPLICAS_MAX));
         }
     }
 
-    /// For a volume that loses writes, which the images of former members may have.
+    /// Protects the images of former members when a volume loses writes, because those images may have them.
     pub(super) fn keep_former_images(&mut self, name: &VolumeName) {
         self.former_replicas.remove(name);
         self.rescued_replicas.remove(name);
@@ -130,6 +134,7 @@ mod tests {
         empty.volumes.clear();
         let without = declare(&state, empty);
         done(&mut state, without);
+
         done(&mut state, Command::RemoveVolume { volume: box_volume() });
         let again = declare(&state, home_spec(2));
         done(&mut state, again);

@@ -13,17 +13,17 @@ use crate::name::{HomeName, ServiceName, UnixMs};
 use crate::refusal::{BackupRefusal, FriendRefusal};
 use crate::state::{Sealed, State};
 
-/// For how long further places that see a shrinking are not notified, ms.
-const SAME_SHRINKING_MS: u64 = 3_600_000;
+/// For how long after a backup has shrunk the household is not notified of further places that see the same.
+const SHRINKING_QUIET_PERIOD_MS: u64 = 3_600_000;
 
 impl State {
-    /// Why no friend can be given this name with `--as`, whoever it is.
+    /// Returns why no friend at all can be given this name with `--as`.
     pub fn given_name_refusal(&self, name: &HomeName) -> Option<FriendRefusal> {
         (self.home.as_ref() == Some(name)).then(|| FriendRefusal::OwnName(name.clone()))
     }
 
-    /// Why a home can't become a friend under the name `home`. A pairing asks before it ends, so that both homes learn
-    /// of a refusal.
+    /// Returns why a home can't become a friend under the name `home`. A pairing checks this before it ends, so that
+    /// both homes learn of a refusal.
     pub fn friend_refusal(&self, home: &HomeName, identity: &FriendIdentity) -> Option<FriendRefusal> {
         if self.home.as_ref() == Some(home) {
             return Some(FriendRefusal::SameName(home.clone()));
@@ -37,13 +37,15 @@ impl State {
         if identity.addresses.len() > ADDRESSES_MAX {
             return Some(FriendRefusal::TooManyAddresses(home.clone()));
         }
-        let twin = self.friends.iter().find(|(name, friend)| {
+
+        let with_same_key = self.friends.iter().find(|(name, friend)| {
             *name != home
                 && (friend.identity.key == identity.key || friend.identity.transport == identity.transport)
         });
-        if let Some((name, _)) = twin {
+        if let Some((name, _)) = with_same_key {
             return Some(FriendRefusal::KnownKey { home: home.clone(), known: name.clone() });
         }
+
         let known = &self.friends.get(home).filter(|known| known.is_confirmed())?.identity;
         if known.key != identity.key || known.transport != identity.transport {
             return Some(FriendRefusal::OtherKey(home.clone()));
@@ -62,15 +64,16 @@ impl State {
         if invitation.sealed.key != self.keys.sealed_under {
             return refuse(FriendRefusal::HomeKeyChanged);
         }
-        if let Some(why) = invitation.name.as_ref().and_then(|name| self.given_name_refusal(name)) {
-            return refuse(why);
+        if let Some(refusal) = invitation.name.as_ref().and_then(|name| self.given_name_refusal(name)) {
+            return refuse(refusal);
         }
+
         // Only one code is valid at a time, so this one replaces the last.
         self.pairing = Some(invitation.clone());
         Ok(Outcome::Done)
     }
 
-    /// Uses the code up. Only the first guess is answered with `Done`, and only that one may be checked.
+    /// Uses the code up. Only the first guess gets `Done`, and only that guess may be checked.
     pub(super) fn use_up_pairing_code(&mut self, at: UnixMs, id: u64) -> Applied {
         match &mut self.pairing {
             Some(open) if open.id == id && !open.burnt && open.expires_ms > at => {
@@ -88,9 +91,10 @@ impl State {
         identity: &FriendIdentity,
         words: &[String; 4],
     ) -> Applied {
-        if let Some(why) = self.friend_refusal(home, identity) {
-            return refuse(why);
+        if let Some(refusal) = self.friend_refusal(home, identity) {
+            return refuse(refusal);
         }
+
         let friend = Friend {
             identity: identity.clone(),
             words: words.clone(),
@@ -111,6 +115,7 @@ impl State {
         if friend.is_confirmed() {
             return Ok(Outcome::Done);
         }
+
         friend.confirmed_ms = Some(at);
         // Backups from an earlier friendship that the vault has not deleted yet are kept.
         self.parted.remove(home);
@@ -118,14 +123,17 @@ impl State {
         Ok(Outcome::Done)
     }
 
-    /// `delete_data`: the vault also deletes the backups that the home kept here.
+    /// Removes a friend. With `delete_data`, the vault also deletes the backups that the friend has kept here.
     pub(super) fn remove_friend(&mut self, at: UnixMs, home: &HomeName, delete_data: bool) -> Applied {
-        if let Some(why) = self.removal_refusal(home).filter(|_| self.friends.contains_key(home)) {
-            return refuse(why);
+        if let Some(refusal) = self.removal_refusal(home)
+            && self.friends.contains_key(home)
+        {
+            return refuse(refusal);
         }
         if self.is_tie_friend(home) {
             return refuse(FriendRefusal::TieBreaker(home.clone()));
         }
+
         let was_friend = self.friends.remove(home).is_some();
         if delete_data && self.parted.insert(home.clone(), at).is_none() {
             self.record(at, FriendEvent::DataDeleted { friend: home.clone() });
@@ -133,6 +141,7 @@ impl State {
         if !was_friend {
             return if delete_data { Ok(Outcome::Done) } else { unknown_friend(home) };
         }
+
         self.forget_backups_at(home);
         self.gateway_offer.take_if(|offer| offer.via == *home);
         self.record(at, FriendEvent::Removed { friend: home.clone() });
@@ -167,7 +176,7 @@ impl State {
         Ok(Outcome::Done)
     }
 
-    /// The gateway alone decides about its offer, so a change is told to the household.
+    /// Records a gateway's offer. The gateway alone decides about it, so the household is notified of a change.
     pub(super) fn record_gateway_offer(&mut self, at: UnixMs, offer: &GatewayOffer) -> Applied {
         let GatewayOffer { via, passage, .. } = offer;
         if passage.ports.len() > PORTS_MAX {
@@ -176,6 +185,7 @@ impl State {
         if !self.friends.contains_key(via) {
             return unknown_friend(via);
         }
+
         let before = self.gateway_offer.replace(offer.clone());
         if before.as_ref().is_none_or(|it| (&it.via, &it.passage) != (via, passage)) {
             let is_change = before.is_some_and(|it| it.via == *via);
@@ -184,7 +194,7 @@ impl State {
         Ok(Outcome::Done)
     }
 
-    /// A friend reports a higher generation. That is recorded once, and accepted only when a person has asked.
+    /// Records, once, that a friend reports a higher generation. It is accepted only when a person confirms it.
     pub(super) fn record_friend_generation(
         &mut self,
         at: UnixMs,
@@ -196,6 +206,7 @@ impl State {
         {
             return Ok(Outcome::Done);
         }
+
         friend.claims = Some(generation);
         self.record(at, FriendEvent::RecoveryClaimed { friend: home.clone(), generation });
         Ok(Outcome::Done)
@@ -206,14 +217,15 @@ impl State {
         if friend.claims != Some(generation) {
             return refuse(FriendRefusal::RecoveryNotClaimed(home.clone()));
         }
+
         friend.identity.generation = generation;
         friend.claims = None;
         self.record(at, FriendEvent::RecoveryConfirmed { friend: home.clone() });
         Ok(Outcome::Done)
     }
 
-    /// `was` is the key of the kit that this one replaces: if another radiator has made a kit meanwhile, that one
-    /// stays.
+    /// Sets the recovery kit. `was` is the key of the kit that it replaces: if another radiator has made a kit
+    /// meanwhile, that kit stays.
     pub(super) fn set_kit(
         &mut self,
         at: UnixMs,
@@ -230,6 +242,7 @@ impl State {
         if sealed.key != self.keys.sealed_under {
             return refuse(FriendRefusal::HomeKeyChanged);
         }
+
         let is_new = was != Some(record.key);
         if is_new && was.is_some() {
             self.record(at, FriendEvent::KitChanged);
@@ -239,6 +252,7 @@ impl State {
         Ok(Outcome::Done)
     }
 
+    #[deprecated = "note_kit=>record_kit_use"]
     pub(super) fn note_kit(
         &mut self,
         printed_ms: Option<UnixMs>,
@@ -252,6 +266,7 @@ impl State {
         Ok(Outcome::Done)
     }
 
+    #[deprecated = "note_backup=>record_backup"]
     pub(super) fn note_backup(
         &mut self,
         at: UnixMs,
@@ -279,8 +294,12 @@ impl State {
         if record.made.is_some() && record.made != was.made {
             self.backup_days.note(subject, friend, at);
         }
+
         self.backups.entry(subject.clone()).or_default().insert(friend.clone(), record.clone());
-        if let (Subject::Service(service), Some(_), None) = (subject, was.made, record.made) {
+        if let Subject::Service(service) = subject
+            && was.made.is_some()
+            && record.made.is_none()
+        {
             self.forget_kept_backups_at(service, friend);
         }
         if is_spread {
@@ -308,10 +327,11 @@ impl State {
         let last = self.last_event(
             |fact| matches!(fact, Fact::Backup(BackupEvent::Shrunk { service: of, .. }) if of == service),
         );
-        let is_known = last.is_some_and(|event| at.abs_diff(event.at_ms) < SAME_SHRINKING_MS);
+        let is_reported = last.is_some_and(|event| at.abs_diff(event.at_ms) < SHRINKING_QUIET_PERIOD_MS);
+
         let service = service.clone();
         let place = friend.clone();
-        if is_known {
+        if is_reported {
             self.record(at, BackupEvent::ShrunkToo { service, place, before, now });
         } else {
             self.record(at, BackupEvent::Shrunk { service, place, before, now, fuller });

@@ -1,4 +1,4 @@
-//! Which homes are friends, and since when; which backup records are accepted.
+//! Tests which homes are friends and since when, and which backup records are accepted.
 
 use crate::backup::{BackupFailure, BackupRecord, FailureEnds, Subject};
 use crate::event::{BackupEvent, FriendEvent, Weight};
@@ -45,10 +45,10 @@ fn done(state: &mut State, command: Command) {
     assert_eq!(apply(state, 1000, command), Outcome::Done);
 }
 
-fn refused(state: &mut State, at_ms: u64, command: Command, because: &str) {
+fn refused(state: &mut State, at_ms: u64, command: Command, expected_text: &str) {
     match apply(state, at_ms, command) {
-        Outcome::Refused(why) => assert!(why.to_string().contains(because), "{why}"),
-        other => panic!("{other:?} instead of a refusal: {because}"),
+        Outcome::Refused(refusal) => assert!(refusal.to_string().contains(expected_text), "{refusal}"),
+        other => panic!("{other:?} instead of a refusal: {expected_text}"),
     }
 }
 
@@ -69,9 +69,11 @@ fn a_pairing_code_allows_one_guess_until_it_expires_or_is_replaced() {
     let invite = |id| Command::InviteFriend {
         invitation: PairingInvitation { id, sealed: sealed(), expires_ms: 2000, burnt: false, name: None },
     };
+
     refused(&mut state, 2000, invite(7), "expired already");
     done(&mut state, invite(7));
     refused(&mut state, 2000, Command::BurnPairing { id: 7 }, "too old");
+
     done(&mut state, invite(8));
     refused(&mut state, 1000, Command::BurnPairing { id: 7 }, "replaced");
     done(&mut state, Command::BurnPairing { id: 8 });
@@ -84,18 +86,21 @@ fn a_friend_is_confirmed_only_with_its_current_words() {
     refused(&mut state, 1, meet("maison", 1), "both homes are called `maison`");
     done(&mut state, meet("alice", 1));
     assert!(!state.friends[&home("alice")].is_confirmed());
+
     let others = ["a", "b", "c", "d"].map(String::from);
     refused(&mut state, 1, Command::ConfirmFriend { home: home("alice"), words: others }, "other words");
     done(&mut state, Command::ConfirmFriend { home: home("alice"), words: words() });
     assert!(state.friends[&home("alice")].is_confirmed());
+
     refused(&mut state, 1, meet("alice", 2), "with another key");
     refused(&mut state, 1, meet("carol", 1), "shows the key of alice");
-    // Pairing again with the same keys, for a new address: the words have to be compared again.
+
+    // After pairing again with the same keys, as for a new address, the words have to be compared again.
     done(&mut state, meet("alice", 1));
     assert!(!state.friends[&home("alice")].is_confirmed());
 }
 
-/// A pairing with a home that calls this one `calls_us`.
+/// Returns the command that pairs with a home that calls this one `calls_us`.
 fn meet_as(name: &str, n: u8, calls_us: &str) -> Command {
     let identity = FriendIdentity { calls_us: Some(home(calls_us)), ..identity(n) };
     Command::MeetFriend { home: home(name), identity, words: words() }
@@ -124,9 +129,11 @@ fn each_friend_keeps_the_name_that_it_has_for_this_home() {
     done(&mut state, Command::ConfirmFriend { home: home("annas"), words: words() });
     assert_eq!(state.name_at(&home("annas")), Some(&home("bobs")));
     assert_eq!(state.name_at(&home("alice")), Some(&home("maison")));
+
     refused(&mut state, 1, meet("annas", 2), "`--as bobs` in the other home");
     refused(&mut state, 1, meet_as("alice", 1, "bobs"), "`--as maison` in the other home");
     done(&mut state, meet_as("annas", 2, "bobs"));
+
     let json = serde_json::to_string(&state).unwrap();
     assert_eq!(serde_json::from_str::<State>(&json).unwrap(), state);
 }
@@ -135,7 +142,7 @@ fn each_friend_keeps_the_name_that_it_has_for_this_home() {
 fn removing_a_friend_deletes_its_records_and_allows_pairing_with_other_keys() {
     let mut state = with_alice();
     let record = BackupRecord { made: Some(5), ..BackupRecord::default() };
-    done(&mut state, note(&BackupRecord::default(), &record));
+    done(&mut state, record_command(&BackupRecord::default(), &record));
     done(&mut state, remove("alice", false));
     assert!(state.friends.is_empty() && state.backups.is_empty() && state.parted.is_empty());
     refused(&mut state, 1, remove("alice", false), "thermidor friend ls");
@@ -153,6 +160,7 @@ fn a_friend_stays_while_it_is_the_tie_breaker_or_has_an_open_round() {
         crate::testing::declare(state, crate::spec::HomeSpec { tie_breaker, ..crate::testing::home_spec(2) })
     };
     let with = declare(&state, Some(home("alice")));
+
     done(&mut state, meet("alice", 1));
     refused(&mut state, 1000, with.clone(), "not confirmed");
     done(&mut state, Command::ConfirmFriend { home: home("alice"), words: words() });
@@ -172,21 +180,23 @@ fn data_of_a_removed_friend_is_deleted_on_request_unless_it_is_paired_again() {
     let mut state = with_alice();
     done(&mut state, remove("alice", true));
     assert!(state.friends.is_empty() && state.parted.contains_key(&home("alice")));
-    let told = |state: &State| {
+    let deletion_events = |state: &State| {
         state
             .events
             .iter()
             .filter(|e| e.fact == FriendEvent::DataDeleted { friend: home("alice") }.into())
             .count()
     };
-    assert_eq!(told(&state), 1);
+    assert_eq!(deletion_events(&state), 1);
     done(&mut state, remove("alice", true));
-    assert_eq!(told(&state), 1, "said once");
-    // Paired but not confirmed: the deletion is still due.
+    assert_eq!(deletion_events(&state), 1, "said once");
+
+    // While the friend is paired but not confirmed, the deletion is still due.
     done(&mut state, meet("alice", 1));
     assert!(state.parted.contains_key(&home("alice")));
     done(&mut state, Command::ConfirmFriend { home: home("alice"), words: words() });
     assert!(state.parted.is_empty());
+
     // The data may be deleted after the friendship has ended.
     done(&mut state, remove("alice", false));
     done(&mut state, remove("alice", true));
@@ -203,18 +213,20 @@ fn a_friends_higher_generation_is_reported_once_and_accepted_only_by_a_person() 
     }
     assert_eq!(mails(&state), before + 1);
     assert_eq!(state.friends[&home("alice")].identity.generation, 1);
+
     refused(
         &mut state,
         1,
         Command::ConfirmGeneration { home: home("alice"), generation: 4 },
         "has not reported",
     );
+
     done(&mut state, Command::ConfirmGeneration { home: home("alice"), generation: 3 });
     let alice = &state.friends[&home("alice")];
     assert_eq!((alice.identity.generation, alice.claims), (3, None));
 }
 
-fn note(was: &BackupRecord, record: &BackupRecord) -> Command {
+fn record_command(was: &BackupRecord, record: &BackupRecord) -> Command {
     let was = Box::new(was.clone());
     let record = Box::new(record.clone());
     Command::NoteBackup { subject: Subject::Service(mail()), friend: home("alice"), was, record }
@@ -224,13 +236,13 @@ fn note(was: &BackupRecord, record: &BackupRecord) -> Command {
 fn a_backup_record_replaces_only_the_record_it_was_computed_from() {
     let mut state = with_alice();
     let first = BackupRecord { made: Some(5), ..BackupRecord::default() };
-    done(&mut state, note(&BackupRecord::default(), &first));
-    refused(&mut state, 1, note(&BackupRecord::default(), &first), "meanwhile");
+    done(&mut state, record_command(&BackupRecord::default(), &first));
+    refused(&mut state, 1, record_command(&BackupRecord::default(), &first), "meanwhile");
     let failure = BackupFailure::next(None, 9, FailureEnds::ByAPerson, "the vault is full".into());
     let failed = BackupRecord { failure: Some(failure), ..first.clone() };
-    done(&mut state, note(&first, &failed));
+    done(&mut state, record_command(&first, &failed));
 
-    done(&mut state, note(&failed, &first));
+    done(&mut state, record_command(&failed, &first));
 
     let json = serde_json::to_string(&state).unwrap();
     assert_eq!(serde_json::from_str::<State>(&json).unwrap(), state);
@@ -245,6 +257,7 @@ fn a_shrinking_is_notified_once_although_each_place_sees_it() {
         size: Some(crate::backup::BackupSize { files, bytes: files }),
         ..BackupRecord::default()
     };
+
     let weights = ["alice", "carol"].map(|friend| {
         for (was, record) in [(BackupRecord::default(), of_size(900)), (of_size(900), of_size(3))] {
             state.note_backup(1000, &Subject::Service(mail()), &home(friend), &was, &record).unwrap();
@@ -264,26 +277,30 @@ fn a_kit_is_set_once_and_no_person_sets_its_secret() {
         key: PublicKey([n; 32]),
         split: None,
     };
-    let note = |printed_ms, split| Command::NoteKit { printed_ms, rehearsed_ms: None, split };
+    let record_command = |printed_ms, split| Command::NoteKit { printed_ms, rehearsed_ms: None, split };
     let set = |was: Option<u8>, n| Command::SetKit {
         was: was.map(|n| PublicKey([n; 32])),
         record: record(n),
         sealed: sealed(),
     };
-    refused(&mut state, 1, note(Some(1), None), "no kit");
+
+    refused(&mut state, 1, record_command(Some(1), None), "no kit");
     done(&mut state, set(None, 1));
     refused(&mut state, 1, set(None, 2), "another kit");
-    let person = Command::SetSecret { name: KIT_SECRET.into(), sealed: None };
-    refused(&mut state, 1, person, "recovery kit");
+    let by_person = Command::SetSecret { name: KIT_SECRET.into(), sealed: None };
+    refused(&mut state, 1, by_person, "recovery kit");
+
     let split = |at_ms, of| KitSplit { at_ms, needed: 2, of };
-    done(&mut state, note(Some(50), Some(split(60, 3))));
-    done(&mut state, note(None, None));
-    done(&mut state, note(Some(40), Some(split(55, 4))));
+    done(&mut state, record_command(Some(50), Some(split(60, 3))));
+    done(&mut state, record_command(None, None));
+    done(&mut state, record_command(Some(40), Some(split(55, 4))));
     let kit = state.kit.as_ref().unwrap();
     assert_eq!((kit.printed_ms, kit.split), (Some(50), Some(split(60, 3))), "the last of each");
+
     done(&mut state, set(Some(1), 2));
     assert_eq!(*last_fact(&state), FriendEvent::KitChanged.into());
     assert_eq!(state.kit.as_ref().unwrap().split, None, "shares of the kit before are void with it");
+
     let earlier =
         serde_json::json!({ "made_ms": 1, "printed_ms": null, "rehearsed_ms": null, "key": vec![1; 32] });
     assert_eq!(
@@ -300,6 +317,7 @@ fn a_friend_is_not_removed_if_a_spread_backup_would_be_lost_with_it() {
     for (number, friend) in (1..).zip(&friends) {
         done(&mut state, meet(friend.as_str(), number));
     }
+
     let mut spread = crate::spread::SpreadRecord::for_friends(None, &friends);
     spread.head = Some(1);
     spread.holders.values_mut().take(3).for_each(|holder| holder.head = Some(1));
@@ -308,12 +326,14 @@ fn a_friend_is_not_removed_if_a_spread_backup_would_be_lost_with_it() {
     let subject = Subject::Service(mail());
     let friend = HomeName::spread();
     done(&mut state, Command::NoteBackup { subject, friend, was: Box::default(), record });
+
     let lost = BackupEvent::SharesLost {
         subject: Subject::Service(mail()),
         friend: home("b"),
         error: "shows an older state".into(),
     };
     assert_eq!((last_fact(&state), last_fact(&state).weight()), (&lost.into(), Weight::Mail));
+
     refused(&mut state, 1000, meet("spread", 9), "`--as NAME`");
     let remove = |name| Command::RemoveFriend { home: home(name), delete_data: false };
     done(&mut state, remove("a"));
@@ -321,17 +341,20 @@ fn a_friend_is_not_removed_if_a_spread_backup_would_be_lost_with_it() {
     done(&mut state, remove("d"));
 }
 
-/// Records a backup of mail that is spread over five friends, who have all of it until `change`.
+/// Returns a home with a backup of mail that is spread over five friends. Each has all its shares, unless `change`
+/// alters the record.
 fn spread_over_five(change: impl Fn(&mut crate::spread::SpreadRecord)) -> State {
     let mut state = joined(1);
     let friends = ["a", "b", "c", "d", "e"].map(home);
     for (number, friend) in (1..).zip(&friends) {
         done(&mut state, meet(friend.as_str(), number));
     }
+
     let mut spread = crate::spread::SpreadRecord::for_friends(None, &friends);
     spread.head = Some(u64::MAX / 2);
     spread.holders.values_mut().for_each(|holder| holder.head = Some(u64::MAX / 2));
     change(&mut spread);
+
     let record = Box::new(BackupRecord { spread: Some(Box::new(spread)), ..BackupRecord::default() });
     let subject = Subject::Service(mail());
     let friend = HomeName::spread();
@@ -352,6 +375,7 @@ fn friends_that_are_away_do_not_make_up_for_one_that_is_removed() {
         }
         done(&mut state, remove("d"));
     }
+
     let mut state =
         spread_over_five(|spread| spread.holders.values_mut().for_each(|holder| holder.is_away = true));
     done(&mut state, remove("a"));
@@ -364,7 +388,7 @@ fn the_heads_of_a_forgotten_spread_backup_stay_void() {
     let mut state = spread_over_five(|_| {});
     let subject = Subject::Service(mail());
     let friend = HomeName::spread();
-    let mut note = |record: BackupRecord| {
+    let mut record_command = |record: BackupRecord| {
         let was = Box::new(state.backups[&subject][&friend].clone());
         let record = Box::new(record);
         done(
@@ -372,7 +396,8 @@ fn the_heads_of_a_forgotten_spread_backup_stay_void() {
             Command::NoteBackup { subject: subject.clone(), friend: friend.clone(), was, record },
         );
     };
-    note(BackupRecord::default());
-    note(BackupRecord { spread: Some(Box::default()), ..BackupRecord::default() });
+
+    record_command(BackupRecord::default());
+    record_command(BackupRecord { spread: Some(Box::default()), ..BackupRecord::default() });
     assert_eq!(state.spread_of(&subject).unwrap().void_head, Some(u64::MAX / 2));
 }

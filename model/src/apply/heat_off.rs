@@ -1,4 +1,4 @@
-//! Radiators whose heat a person has switched off. No home.yaml names that, so `apply` leaves it as it is.
+//! Radiators whose heat a person has switched off. home.yaml has no such setting, so `apply` leaves it as it is.
 
 use super::{Applied, refuse};
 use crate::command::Outcome;
@@ -12,6 +12,7 @@ impl State {
         if !self.spec().is_some_and(|spec| spec.radiators.contains_key(radiator)) {
             return refuse(SettingRefusal::MakesNoHeat(radiator.clone()));
         }
+
         let off = &mut self.overrides.heat_off;
         let has_changed = if on { off.remove(radiator) } else { off.insert(radiator.clone()) };
         if has_changed {
@@ -40,6 +41,7 @@ mod tests {
             assert_eq!(state.overrides.heat_off.is_empty(), on);
             assert_eq!((&state.members, &state.services), (&before.members, &before.services));
         }
+
         let facts =
             Vec::from_iter(state.events.iter().skip(before.events.len()).map(|event| event.fact.clone()));
         let switched = |on| SettingEvent::HeatSwitched { radiator: "salon".parse().unwrap(), on }.into();

@@ -1,4 +1,4 @@
-//! Whether the home serves Home Assistant, and what it has told the household about that.
+//! Whether the home serves Home Assistant, and whether it has notified the household about that.
 
 use super::{Applied, refuse};
 use crate::command::Outcome;
@@ -10,18 +10,21 @@ use crate::spec::HomeSpec;
 use crate::state::State;
 
 impl State {
-    /// The prefix of Home Assistant's discovery; `None`: the home publishes no state by MQTT, and obeys no command.
+    /// Returns the prefix of Home Assistant's discovery, or `None` if the home publishes no state by MQTT and obeys no
+    /// command.
     pub fn assistant_prefix(&self) -> Option<&str> {
-        let written = self.spec()?.heating.mqtt.as_ref()?.home_assistant.as_deref();
-        written.or(self.inherited_heating.home_assistant.as_deref())
+        let declared = self.spec()?.heating.mqtt.as_ref()?.home_assistant.as_deref();
+        declared.or(self.inherited_heating.home_assistant.as_deref())
     }
 
-    /// Whether `mqtt:` says nothing about Home Assistant, and the household has not heard of that yet.
+    /// Whether `mqtt:` says nothing about Home Assistant, and the household has not been notified of that yet.
+    #[deprecated = "may_tell_of_assistant=>may_notify_of_assistant"]
     pub fn may_tell_of_assistant(&self) -> bool {
         let mqtt = self.spec().and_then(|spec| spec.heating.mqtt.as_ref());
         !self.has_told_of_assistant && mqtt.is_some_and(|mqtt| !mqtt.mentions_home_assistant())
     }
 
+    #[deprecated = "tell_of_assistant=>notify_of_assistant"]
     pub(super) fn tell_of_assistant(&mut self, at: UnixMs) -> Applied {
         if !self.may_tell_of_assistant() {
             return refuse(HeatRefusal::AssistantIsKnown);
@@ -36,11 +39,13 @@ impl State {
         Ok(Outcome::Done)
     }
 
-    /// An entry that changes gets the present defaults.
+    /// Ends the inherited settings of each entry that `spec` changes, so that it gets the present defaults.
     pub(super) fn end_inherited_heating(&mut self, spec: &HomeSpec) {
-        let Some(old) = self.spec().filter(|_| self.inherited_heating != InheritedHeating::default()) else {
+        let Some(old) = self.spec() else { return };
+        if self.inherited_heating == InheritedHeating::default() {
             return;
-        };
+        }
+
         let keeps_broker = old.heating.mqtt == spec.heating.mqtt;
         // Right after an upgrade the daemon seals URLs and commands, which is no change.
         let keeps_price = old.heating.energy.price == spec.heating.energy.price || old.has_clear_values();
@@ -75,7 +80,7 @@ mod tests {
         done(state, command);
     }
 
-    fn told(state: &mut State) -> Option<Fact> {
+    fn notify(state: &mut State) -> Option<Fact> {
         let outcome = state.apply(&Proposal { at_ms: 0, command: Command::TellOfHomeAssistant });
         (outcome == Outcome::Done).then(|| last_fact(state).clone())
     }
@@ -84,12 +89,12 @@ mod tests {
     fn a_broker_alone_serves_nobody_and_a_home_assistant_on_it_is_mentioned_once() {
         let mut state = home_of(1);
         declare_broker(&mut state, true);
-        assert_eq!(told(&mut state), None);
+        assert_eq!(notify(&mut state), None);
 
         declare_broker(&mut state, false);
         assert_eq!(state.assistant_prefix(), None);
-        assert_eq!(told(&mut state), Some(HeatEvent::AssistantFound.into()));
-        assert_eq!(told(&mut state), None);
+        assert_eq!(notify(&mut state), Some(HeatEvent::AssistantFound.into()));
+        assert_eq!(notify(&mut state), None);
     }
 
     #[test]
@@ -121,7 +126,7 @@ mod tests {
 
         declare_broker(&mut state, false);
         assert_eq!(state.assistant_prefix(), Some("homeassistant"));
-        assert_eq!(told(&mut state), Some(HeatEvent::AssistantInherited.into()));
+        assert_eq!(notify(&mut state), Some(HeatEvent::AssistantInherited.into()));
 
         declare_broker(&mut state, true);
         assert_eq!(state.assistant_prefix(), None);

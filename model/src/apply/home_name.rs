@@ -1,21 +1,23 @@
-//! Another name for a home. Friends keep its backups under the name that they know, so it is renamed only while it has
-//! none.
+//! Renaming a home. Friends keep a home's backups under the name that they know, so it is renamed only while it has no
+//! friends.
 //!
-//! Only the state's name changes. The one in a member's identity stays; it labels containers, certificates and tokens.
+//! Only the name in the state changes. The name in a member's identity stays, because it labels containers,
+//! certificates and tokens.
 
 use crate::refusal::DeclarationRefusal;
 use crate::spec::HomeSpec;
 use crate::state::State;
 
 impl State {
-    /// Why a declaration with this `home:` can't be applied here. A file of another home must not pass for a renaming,
-    /// so that has to name the present name too.
+    /// Returns why a declaration with this `home:` can't be applied here. A file of another home must not pass for a
+    /// renaming, so a renaming has to give the present name too.
     pub fn name_refusal(&self, spec: &HomeSpec) -> Option<DeclarationRefusal> {
         let new = spec.home.clone();
         let Some(old) = self.home.clone() else { return Some(DeclarationRefusal::NoHome { declared: new }) };
         if old == new {
             return None;
         }
+
         if spec.formerly.as_ref() != Some(&old) {
             return Some(DeclarationRefusal::OtherHome { home: old, declared: new });
         }

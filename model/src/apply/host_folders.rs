@@ -10,13 +10,14 @@ use crate::state::State;
 use std::collections::BTreeMap;
 
 impl State {
-    /// Each folder of an app under `host:`, with what is known of it.
+    /// Returns each folder that an app has under `host:`, with what is known of it.
     pub fn host_folders_of(&self, app: &ServiceName) -> BTreeMap<&str, Option<&KnownFolder>> {
         let paths = self.declared_app(app).into_iter().flat_map(|declared| declared.host_folders());
         paths.map(|path| (path, self.host_folders.get(app).and_then(|known| known.get(path)))).collect()
     }
 
-    /// The least that a radiator must find in each of them; `None`: that is not known yet, so the app must not start.
+    /// Returns the least that a radiator must find in each host folder of an app. A folder has `None` if that is not
+    /// known yet, and the app must then not start.
     pub fn least_in_host_folders(
         &self,
         app: &ServiceName,
@@ -26,6 +27,7 @@ impl State {
         folders.map(|(path, known)| (path.to_owned(), known.map(|known| known.least_on(node)))).collect()
     }
 
+    #[deprecated = "note_host_folder=>record_host_folder"]
     pub(super) fn note_host_folder(
         &mut self,
         at: UnixMs,
@@ -43,6 +45,7 @@ impl State {
             }
             Some(_) => {}
         }
+
         self.host_folders.entry(app.clone()).or_default().insert(path.to_owned(), now.clone());
         if let Some(node) = accepted_on {
             let radiator = self.name_of(node);
@@ -54,7 +57,8 @@ impl State {
         Ok(Outcome::Done)
     }
 
-    /// An app's database names the files in its folders, so they are remembered for as long as its volume is kept.
+    /// Forgets the folders of apps without a volume. An app's database names the files in its folders, so the folders
+    /// are remembered for as long as its volume is kept.
     pub(super) fn forget_unused_host_folders(&mut self) {
         let volumes = &self.volumes;
         self.host_folders.retain(|app, _| volumes.contains_key(app.as_str()));
@@ -86,8 +90,8 @@ mod tests {
         done(state, command);
     }
 
-    fn note(look: &FolderLook) -> Command {
-        let now = KnownFolder::first(look);
+    fn record_command(summary: &FolderLook) -> Command {
+        let now = KnownFolder::first(summary);
         Command::NoteHostFolder { app: photos(), path: USB.into(), was: None, now, accepted_on: None }
     }
 
@@ -96,9 +100,9 @@ mod tests {
         let mut state = joined(1);
         let disk = FolderLook::new(USB, true);
         apply(&mut state, home_with_app("photos", app()));
-        done(&mut state, note(&disk));
-        let late = state.apply(&Proposal { at_ms: 0, command: note(&FolderLook::default()) });
-        assert!(matches!(&late, Outcome::Refused(why) if why.is_stale()), "{late:?}");
+        done(&mut state, record_command(&disk));
+        let late = state.apply(&Proposal { at_ms: 0, command: record_command(&FolderLook::default()) });
+        assert!(matches!(&late, Outcome::Refused(refusal) if refusal.is_stale()), "{late:?}");
 
         apply(&mut state, home_spec(1));
         apply(&mut state, home_with_app("photos", app()));

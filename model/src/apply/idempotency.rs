@@ -7,8 +7,8 @@ use crate::refusal::MemberRefusal;
 use crate::state::{ONCE_MAX, State};
 
 impl State {
-    /// Only accepted commands are remembered: a refused one has changed nothing, and is decided again when it is sent
-    /// again.
+    /// Applies a command unless its number is known. Only accepted commands are remembered: a refused one has changed
+    /// nothing, and is decided again when it is sent again.
     pub(super) fn apply_once(&mut self, at: UnixMs, number: u64, command: &Command) -> Applied {
         if matches!(command, Command::Once { .. }) {
             return refuse(MemberRefusal::NestedOnce);
@@ -16,6 +16,7 @@ impl State {
         if let Some((_, outcome)) = self.once.iter().find(|(known, _)| *known == number) {
             return Ok(outcome.clone());
         }
+
         let outcome = self.decide(at, command)?;
         self.once.push_back((number, outcome.clone()));
         while self.once.len() > ONCE_MAX {
@@ -45,9 +46,11 @@ mod tests {
         assert_eq!(apply(&mut state, 1, marker("once")), Outcome::Done);
         assert_eq!(state, before);
         assert_eq!(markers(&state).len(), 1);
+
         assert_eq!(apply(&mut state, 2, marker("another")), Outcome::Done);
         assert_eq!(markers(&state).len(), 2, "another number is another order, whatever it says");
-        // A known number gets the first answer, whatever command comes with it.
+
+        // A known number gets the first outcome, whatever command comes with it.
         assert_eq!(apply(&mut state, 2, invite(1)), Outcome::Done);
         assert!(state.tokens.is_empty());
     }
@@ -81,6 +84,7 @@ mod tests {
             apply(&mut state, number, marker("more"));
         }
         assert_eq!(state.once.len(), ONCE_MAX);
+
         let before = markers(&state).len();
         apply(&mut state, ONCE_MAX as u64, marker("more"));
         assert_eq!(markers(&state).len(), before, "the last is known");

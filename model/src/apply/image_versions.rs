@@ -1,5 +1,5 @@
-//! The version of an image that every radiator runs. Without it each radiator would have the one that the tag meant when
-//! it was pulled there, and after a failover an older program could meet newer data.
+//! The version of an image that every radiator runs. Without a common version, each radiator would have the one that
+//! the tag meant when it was pulled there, and after a failover an older program could meet newer data.
 
 use super::{Applied, refuse};
 use crate::command::Outcome;
@@ -11,21 +11,23 @@ use crate::update::WHOLE_SERVICE;
 use std::collections::BTreeMap;
 
 impl State {
-    /// The first version stays: another one would meet data that this one has written.
+    /// Sets a service's common version unless it has one. The first version stays, because another would meet data
+    /// that the first has written.
     pub(super) fn agree_image_version(
         &mut self,
         name: &ServiceName,
         epoch: u64,
         image: &ImageVersion,
     ) -> Applied {
-        let is_late = self.has_returned_from(name, WHOLE_SERVICE, &image.image);
-        let running = self.services.get_mut(name).filter(|service| service.epoch == epoch && !is_late);
-        match running.filter(|service| service.version_of(&image.image).is_none()) {
-            Some(service) => {
+        let is_late = self.has_rolled_back_from(name, WHOLE_SERVICE, &image.image);
+        match self.services.get_mut(name) {
+            Some(service)
+                if service.epoch == epoch && !is_late && service.version_of(&image.image).is_none() =>
+            {
                 service.image_version = Some(image.clone());
                 Ok(Outcome::Done)
             }
-            None => refuse(UpdateRefusal::OtherVersion { service: name.clone() }),
+            _ => refuse(UpdateRefusal::OtherVersion { service: name.clone() }),
         }
     }
 
@@ -36,17 +38,19 @@ impl State {
         part: &str,
         image: &ImageVersion,
     ) -> Applied {
-        let is_present = self.services.get(name).is_some_and(|service| service.epoch == epoch);
-        let is_late = self.has_returned_from(name, part, &image.image);
-        if !is_present || is_late || self.part_version(name, part, &image.image).is_some() {
+        let is_current_epoch = self.services.get(name).is_some_and(|service| service.epoch == epoch);
+        let is_late = self.has_rolled_back_from(name, part, &image.image);
+        if !is_current_epoch || is_late || self.part_version(name, part, &image.image).is_some() {
             return refuse(UpdateRefusal::OtherVersion { service: name.clone() });
         }
+
         self.part_versions.entry(name.clone()).or_default().insert(part.to_owned(), image.clone());
         Ok(Outcome::Done)
     }
 
-    /// Whether an update has put back a declaration without this image. Its version must not replace the former one.
-    fn has_returned_from(&self, name: &ServiceName, part: &str, image: &str) -> bool {
+    /// Whether an update has put back a declaration without `image`. A version of that image must then not replace the
+    /// version of the former one.
+    fn has_rolled_back_from(&self, name: &ServiceName, part: &str, image: &str) -> bool {
         let declared = match self.declared_app(name) {
             Some(app) => app.pulled_image(part),
             None => self.spec().and_then(|spec| spec.services.get(name)?.image.as_deref()),
@@ -66,12 +70,14 @@ impl State {
         {
             return refuse(UpdateRefusal::PulledWhileUnderWay { service: name.clone() });
         }
+
         for (name, image) in images {
             let Some(service) = self.services.get_mut(name) else { continue };
             let before = service.image_version.replace(image.clone());
             if before.as_ref() == Some(image) {
                 continue;
             }
+
             self.completed_services.remove(name);
             let old = before.map(|before| before.version).filter(|version| version.starts_with("sha256:"));
             self.record(at, UpdateEvent::Pulled { service: name.clone(), image: image.image.clone(), old });
@@ -103,7 +109,7 @@ mod tests {
         done(&mut state, agree(1, "sha256:a"));
         assert_eq!(state.image_version(&mail(), IMAGE), Some("sha256:a"));
 
-        // A radiator that was active before, and one that has the service after a failover.
+        // These come from a radiator that was active before, and from one that has the service after a failover.
         for late in [agree(0, "sha256:b"), agree(1, "sha256:b")] {
             let outcome = state.apply(&Proposal { at_ms: 1_000_000, command: late });
             assert!(matches!(outcome, Outcome::Refused(_)), "{outcome:?}");
@@ -116,6 +122,7 @@ mod tests {
         let pulled =
             UpdateEvent::Pulled { service: mail(), image: IMAGE.into(), old: Some("sha256:a".into()) };
         assert_eq!(*last_fact(&state), pulled.into());
+
         let events = state.events.len();
         done(&mut state, newest());
         assert_eq!(state.events.len(), events, "nothing is new");
@@ -141,7 +148,8 @@ mod tests {
         let declared = declare(&state, spec);
         done(&mut state, declared);
         assert_eq!(state.image_version(&wiki, IMAGE), Some("sha256:a"));
-        // Once it has run, its data may be of a later version than the other service's.
+
+        // Once the new service has run, its data may be of a later version than the other service's.
         state.services.get_mut(&wiki).unwrap().epoch = 1;
         assert_eq!(state.image_version(&wiki, IMAGE), None);
     }

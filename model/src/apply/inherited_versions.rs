@@ -12,7 +12,8 @@ use std::collections::BTreeMap;
 
 type PartVersions = BTreeMap<PartName, ImageVersion>;
 
-/// Forgets the versions of former parts and tags where a present part has one of that repository: the data has moved on.
+/// Forgets the versions of former parts and tags if a present part has a version from the same repository, because the
+/// data has moved on.
 fn forget_outdated(versions: &mut PartVersions, app: &AppSpec) {
     let is_present =
         |part: &str, agreed: &ImageVersion| app.pulled_image(part) == Some(agreed.image.as_str());
@@ -23,6 +24,7 @@ fn forget_outdated(versions: &mut PartVersions, app: &AppSpec) {
     });
 }
 
+/// Gives each part the version that is known for its image, preferably the part's own.
 fn inherit(versions: &mut PartVersions, app: &AppSpec) {
     let known = versions.clone();
     for part in app.parts.keys() {
@@ -36,7 +38,8 @@ fn inherit(versions: &mut PartVersions, app: &AppSpec) {
 }
 
 impl AppSpec {
-    /// The image of a part, unless the radiators build it. With `build:`, `image:` names the result, also for other parts.
+    /// Returns the image of a part, unless the radiators build it. With `build:`, `image:` names the result, which
+    /// other parts may use too.
     pub fn pulled_image(&self, part: &str) -> Option<&str> {
         let image = self.parts.get(part)?.image.as_deref()?;
         let mut built =
@@ -46,28 +49,32 @@ impl AppSpec {
 }
 
 impl State {
-    /// Called while the former declaration is still in force.
+    /// Passes the agreed versions on to the services and parts of `spec`. The former declaration must still be in
+    /// force.
     pub(super) fn inherit_versions(&mut self, spec: &HomeSpec) {
         for (old, new) in self.renamed(spec) {
             let placed = self.services.get(&old).and_then(|service| service.image_version.as_ref());
             let Some(agreed) = placed.or(self.retired_versions.get(&old)).cloned() else { continue };
             match self.services.get_mut(&new) {
                 Some(heir) => heir.image_version = Some(agreed),
-                None => drop(self.retired_versions.insert(new, agreed)),
+                None => {
+                    self.retired_versions.insert(new, agreed);
+                }
             }
         }
+
         for (name, service) in &spec.services {
+            // The same image may be spelled differently now.
             let placed = self.services.get_mut(name).and_then(|service| service.image_version.as_mut());
-            if let (Some(agreed), Some(image)) =
-                (placed.or(self.retired_versions.get_mut(name)), &service.image)
+            if let Some(agreed) = placed.or(self.retired_versions.get_mut(name))
+                && let Some(image) = &service.image
                 && is_same_image(&agreed.image, image)
             {
                 agreed.image.clone_from(image);
             }
-            let (Some(app), Some(mut versions)) = (&service.app, self.part_versions.get(name).cloned())
-            else {
-                continue;
-            };
+
+            let Some(app) = &service.app else { continue };
+            let Some(mut versions) = self.part_versions.get(name).cloned() else { continue };
             if let Some(was) = self.declared_app(name) {
                 forget_outdated(&mut versions, was);
             }
@@ -79,12 +86,16 @@ impl State {
 
     /// Gives an app that has never run the versions of the project that it imports, instead of what the tags mean today.
     pub(super) fn adopt_versions(&mut self, name: &ServiceName, versions: &PartVersions) -> Applied {
-        let Some(app) = self.declared_app(name).filter(|_| self.awaits_first_data(name)) else {
+        let Some(app) = self.declared_app(name) else {
             return refuse(UpdateRefusal::HasItsData { service: name.clone() });
         };
+        if !self.awaits_first_data(name) {
+            return refuse(UpdateRefusal::HasItsData { service: name.clone() });
+        }
         if versions.iter().any(|(part, agreed)| app.pulled_image(part) != Some(agreed.image.as_str())) {
             return refuse(UpdateRefusal::OtherImages { service: name.clone() });
         }
+
         self.part_versions.insert(name.clone(), versions.clone());
         Ok(Outcome::Done)
     }
@@ -124,7 +135,7 @@ mod tests {
         ImageVersion { image: image.into(), version: version.into() }
     }
 
-    /// As the active or an update does.
+    /// Sets the version of a part, as the active or an update does.
     fn set(state: &mut State, part: &str, image: &str, digest: &str) {
         state.part_versions.entry(wiki()).or_default().insert(part.into(), version(image, digest));
     }
@@ -201,6 +212,7 @@ mod tests {
                 == Outcome::Done
         };
         assert!(!adopt(&mut state, "other", "1") && adopt(&mut state, "blog", "1"));
+
         done(
             &mut state,
             Command::DataArrived { app: wiki(), epoch: 0, contents: [UNNAMED.to_owned()].into() },

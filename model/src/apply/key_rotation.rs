@@ -10,14 +10,15 @@ use crate::state::{Keys, Role, Sealed, State};
 use std::collections::BTreeMap;
 
 impl Keys {
-    /// Whether a replacement is under way: secrets are still sealed under older keys.
+    /// Whether a replacement is under way, so that secrets are still sealed under older keys.
     pub fn is_rotating_keys(&self) -> bool {
         self.sealed_under < self.number
     }
 }
 
 impl State {
-    /// Radiators that do not have the current keys yet.
+    /// Returns the radiators that do not have the current keys yet.
+    #[deprecated = "without_keys=>radiators_without_keys"]
     pub fn without_keys(&self) -> Vec<NodeId> {
         let radiators = self.members.iter().filter(|(_, m)| m.role == Role::Radiator);
         radiators.map(|(id, _)| *id).filter(|id| !self.keys.holders.contains(id)).collect()
@@ -26,8 +27,8 @@ impl State {
     /// Whether enough radiators hold the current home key to seal secrets under it: two, or the only one.
     pub fn keys_are_safe(&self) -> bool {
         let radiators = self.members.values().filter(|m| m.role == Role::Radiator).count();
-        let holding = radiators - self.without_keys().len();
-        holding >= radiators.min(2)
+        let holders = radiators - self.without_keys().len();
+        holders >= radiators.min(2)
     }
 
     pub(super) fn pin_key(&mut self, node: NodeId, key: &str) -> Applied {
@@ -54,16 +55,19 @@ impl State {
         if number_was != self.keys.number {
             return refuse(MemberRefusal::KeysChanged { number: self.keys.number });
         }
+
         // A member whose own key is unknown could only prove itself by the authority, whose key the thief has.
         let unknown = self.members.iter().filter(|(id, _)| !self.keys.members.contains_key(id));
-        let unknown = Vec::from_iter(unknown.map(|(_, member)| member.name.clone()));
+        let unknown: Vec<_> = unknown.map(|(_, member)| member.name.clone()).collect();
         if let Some(first) = unknown.first().cloned() {
             return refuse(MemberRefusal::UnknownKeys { first, all: unknown });
         }
+
         self.authority_pem = authority_pem.to_string();
         self.keys.number += 1;
         self.keys.home_key_hash = home_key_hash.to_string();
         self.keys.holders.clear();
+        // Invitations, logins to the page and the pairing code end with the old keys.
         self.tokens.clear();
         self.page.end_all();
         self.pairing = None;
@@ -71,6 +75,7 @@ impl State {
         Ok(Outcome::Done)
     }
 
+    #[deprecated = "holds_keys=>record_key_holder"]
     pub(super) fn holds_keys(&mut self, node: NodeId, number: u64) -> Applied {
         if number != self.keys.number {
             return refuse(MemberRefusal::KeysChanged { number: self.keys.number });
@@ -78,6 +83,7 @@ impl State {
         if !self.members.contains_key(&node) {
             return no_member(node);
         }
+
         self.keys.holders.insert(node);
         Ok(Outcome::Done)
     }
@@ -101,6 +107,7 @@ impl State {
         if !secrets.keys().eq(secrets_was.keys()) || secrets.values().any(|s| s.key > number) {
             return refuse(MemberRefusal::OtherSecrets);
         }
+
         self.secrets = secrets.clone();
         self.keys.sealed_under = number;
         self.record(at, MemberEvent::Resealed);

@@ -1,5 +1,5 @@
 //! Replacing the recovery kit. Each friend accepts the old kit until its person has confirmed the new one. In the other
-//! direction a friend's new kit is only a claim until a person here has asked.
+//! direction, a friend's new kit is only a claim until a person here has confirmed it.
 
 use super::friends::unknown_friend;
 use super::{Applied, refuse};
@@ -20,7 +20,7 @@ impl State {
         self.kit_change.as_ref().is_some_and(|change| change.waiting.contains_key(friend))
     }
 
-    /// The spread backups that may open only with the old kit.
+    /// Returns the spread backups that may open only with the old kit.
     pub fn closed_to_new_kit(&self) -> impl Iterator<Item = &Subject> {
         self.backups.keys().filter(|subject| {
             let is_closed = |change: &KitChange| !change.opens.contains(self.backup_folder(subject));
@@ -28,8 +28,8 @@ impl State {
         })
     }
 
-    /// The state for a friend that still accepts only the old kit: it holds the old kit, sealed as [`KIT_SECRET`], and
-    /// nothing of the new one, because anyone with the old paper can read what is stored there.
+    /// Returns the state for a friend that still accepts only the old kit. It holds the old kit, sealed as
+    /// [`KIT_SECRET`], and nothing of the new one, because anyone with the old paper can read what is stored there.
     pub fn with_old_kit(&self, sealed: Sealed) -> Self {
         let mut state = self.clone();
         if let Some(change) = state.kit_change.take() {
@@ -63,6 +63,7 @@ impl State {
             }
             return refuse(FriendRefusal::KitUnconfirmed(change.waiting.keys().cloned().collect()));
         }
+
         if kit.key != was {
             return refuse(FriendRefusal::OtherKit);
         }
@@ -76,19 +77,21 @@ impl State {
             return refuse(FriendRefusal::FriendsChanged);
         }
 
-        let before_record = kit.clone();
+        let old_record = kit.clone();
         self.kit = Some(record.clone());
         self.secrets.insert(KIT_SECRET.into(), sealed.clone());
 
-        let places = Vec::from_iter(self.backup_places().map(|(name, _)| (name.clone(), Default::default())));
+        // The old kit is kept until every friend and every place has accepted the new one.
+        let places: Vec<_> =
+            self.backup_places().map(|(name, _)| (name.clone(), Default::default())).collect();
         let has_places = !places.is_empty();
         let unannounced = |(name, words)| (name, KitAcceptance { words, announced_ms: None });
-        let waiting = BTreeMap::from_iter(waiting.clone().into_iter().chain(places).map(unannounced));
+        let waiting: BTreeMap<_, _> = waiting.clone().into_iter().chain(places).map(unannounced).collect();
         self.record(at, FriendEvent::KitReplaced { waiting: waiting.keys().cloned().collect(), has_places });
         if !waiting.is_empty() {
             self.secrets.insert(OLD_KIT_SECRET.into(), before.clone());
             self.kit_change =
-                Some(KitChange { begun_ms: at, before: before_record, waiting, opens: BTreeSet::new() });
+                Some(KitChange { begun_ms: at, before: old_record, waiting, opens: BTreeSet::new() });
         }
         Ok(Outcome::Done)
     }
@@ -99,19 +102,21 @@ impl State {
         friend: &HomeName,
         key: PublicKey,
     ) -> Applied {
-        let now = self.kit.as_ref().map(|kit| kit.key);
-        let waits = self.kit_change.as_mut().and_then(|change| change.waiting.get_mut(friend));
-        let Some(waits) = waits.filter(|_| now == Some(key)) else {
-            return refuse(FriendRefusal::KitNotAnnounced(friend.clone()));
-        };
-        waits.announced_ms.get_or_insert(at);
-        Ok(Outcome::Done)
+        let is_current_kit = self.kit.as_ref().map(|kit| kit.key) == Some(key);
+        match self.kit_change.as_mut().and_then(|change| change.waiting.get_mut(friend)) {
+            Some(acceptance) if is_current_kit => {
+                acceptance.announced_ms.get_or_insert(at);
+                Ok(Outcome::Done)
+            }
+            _ => refuse(FriendRefusal::KitNotAnnounced(friend.clone())),
+        }
     }
 
     pub(super) fn friend_accepted_kit(&mut self, at: UnixMs, friend: &HomeName, key: PublicKey) -> Applied {
         if !self.accepts_only_old_kit(friend) || self.kit.as_ref().map(|kit| kit.key) != Some(key) {
             return refuse(FriendRefusal::KitNotAnnounced(friend.clone()));
         }
+
         if self.is_place(friend) {
             self.record(at, FriendEvent::PlaceAcceptedKit { place: friend.clone() });
         } else {
@@ -122,16 +127,17 @@ impl State {
     }
 
     pub(super) fn kit_opens_spread(&mut self, at: UnixMs, folder: &str, key: PublicKey) -> Applied {
-        let now = self.kit.as_ref().map(|kit| kit.key);
-        let Some(change) = self.kit_change.as_mut().filter(|_| now == Some(key)) else {
-            return refuse(FriendRefusal::KitNotReplacing);
+        let is_current_kit = self.kit.as_ref().map(|kit| kit.key) == Some(key);
+        let change = match &mut self.kit_change {
+            Some(change) if is_current_kit => change,
+            _ => return refuse(FriendRefusal::KitNotReplacing),
         };
         change.opens.insert(folder.into());
         self.drop_unused_old_kit(at);
         Ok(Outcome::Done)
     }
 
-    /// A friend has confirmed the new kit or was removed.
+    /// Stops waiting for a friend, because it has confirmed the new kit or was removed.
     pub(super) fn finish_kit_change_for(&mut self, at: UnixMs, friend: &HomeName) {
         let Some(change) = &mut self.kit_change else { return };
         let was_last = change.waiting.remove(friend).is_some() && change.waiting.is_empty();
@@ -153,7 +159,7 @@ impl State {
         }
     }
 
-    /// A friend reports a new kit. That is recorded, and accepted only when a person has asked. Different reports are
+    /// Records that a friend reports a new kit, which is accepted only when a person confirms it. Different reports are
     /// kept side by side.
     pub(super) fn record_friend_kit(&mut self, at: UnixMs, home: &HomeName, claim: &KitClaim) -> Applied {
         let Some(friend) = self.friends.get_mut(home) else { return unknown_friend(home) };
@@ -164,6 +170,7 @@ impl State {
         if friend.kit_claims.len() >= KIT_CLAIMS_MAX {
             return refuse(FriendRefusal::TooManyKitClaims(home.clone()));
         }
+
         let is_rival = !friend.kit_claims.is_empty();
         friend.kit_claims.push(KitClaim { heard_ms: at, ..claim.clone() });
         self.record(
@@ -175,19 +182,22 @@ impl State {
 
     pub(super) fn confirm_kit(&mut self, at: UnixMs, home: &HomeName, words: &[String; 4]) -> Applied {
         let Some(friend) = self.friends.get(home) else { return unknown_friend(home) };
-        let meant: Vec<&KitClaim> = friend.kit_claims.iter().filter(|claim| claim.words == *words).collect();
-        let claim = match meant[..] {
+        let matching: Vec<&KitClaim> =
+            friend.kit_claims.iter().filter(|claim| claim.words == *words).collect();
+        let claim = match matching[..] {
             [] => return refuse(FriendRefusal::KitNotClaimed(home.clone())),
             [claim] => claim.clone(),
             [..] => return refuse(FriendRefusal::KitClaimForged(home.clone())),
         };
-        let twin = self.friends.iter().find(|(name, friend)| {
+
+        let with_same_key = self.friends.iter().find(|(name, friend)| {
             *name != home
                 && (friend.identity.key == claim.key || friend.identity.transport == claim.transport)
         });
-        if let Some((name, _)) = twin {
+        if let Some((name, _)) = with_same_key {
             return refuse(FriendRefusal::KitClaimOfOther { friend: home.clone(), known: name.clone() });
         }
+
         let Some(friend) = self.friends.get_mut(home) else { return unknown_friend(home) };
         friend.identity.key = claim.key;
         friend.identity.transport = claim.transport;

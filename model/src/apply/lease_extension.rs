@@ -10,6 +10,7 @@ impl State {
         if number != self.lease_extension.number + 1 {
             return refuse(MemberRefusal::LeasesExtended);
         }
+
         let actives = self.services.values().filter_map(|service| service.active);
         self.lease_extension.holders.extend(actives.chain(self.address.holder));
         self.lease_extension.number = number;

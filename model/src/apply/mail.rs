@@ -16,6 +16,8 @@ impl State {
         let Some(settings) = self.mail_settings(service) else {
             return refuse(MailRefusal::NotMail(service.clone()));
         };
+
+        // The change is made on a copy, so that a refusal leaves the records as they were.
         let view = MailView { at, service, settings, state: self };
         let mut records = self.mail.get(service).cloned().unwrap_or_default();
         let events = match change {
@@ -36,6 +38,8 @@ impl State {
             MailChange::FormerHosts(change) => Ok(records.former_hosts.change(view, change)),
         }?;
         self.mail.insert(service.clone(), records);
+
+        // Passwords and private keys are kept among the secrets.
         match change {
             MailChange::Imports(ImportsChange::Start { id, password, .. }) => {
                 self.secrets.insert(import_secret(*id), password.clone());
@@ -46,22 +50,24 @@ impl State {
             _ => {}
         }
         self.forget_unused_mail_secrets();
+
         for kind in events {
             self.record(at, MailEvent::new(service, kind));
         }
         Ok(Outcome::Done)
     }
 
-    /// Before `new` is declared: remembers each host name that it replaces, if the MX record of a domain that stays may
-    /// have that name.
+    /// Remembers each host name that the declaration `new` replaces, if the MX record of a domain that stays may have
+    /// that name. The former declaration must still be in force.
     pub(super) fn keep_former_mail_hosts(&mut self, new: &HomeSpec) {
         let renamed = self.renamed(new);
         for (name, service) in &new.services {
             let Some(RecipeSpec::Mail(now)) = &service.recipe else { continue };
-            let called = renamed.iter().find(|(_, heir)| *heir == name).map_or(name, |(was, _)| was);
-            let keeps = |domain: &str| now.all_domains().any(|kept| kept == domain);
-            let was = self.mail_settings(called).filter(|was| was.hostname != now.hostname);
-            let former = was.filter(|was| was.all_domains().any(keeps)).map(|was| was.hostname.clone());
+            let former_name = renamed.iter().find(|(_, heir)| *heir == name).map_or(name, |(was, _)| was);
+            let is_kept = |domain: &str| now.all_domains().any(|kept| kept == domain);
+            let was = self.mail_settings(former_name).filter(|was| was.hostname != now.hostname);
+            let former = was.filter(|was| was.all_domains().any(is_kept)).map(|was| was.hostname.clone());
+
             if let Some(former) = former {
                 self.mail.entry(name.clone()).or_default().former_hosts.unused_since_ms.insert(former, None);
             }
@@ -71,13 +77,13 @@ impl State {
         }
     }
 
-    /// Deletes the passwords of imports that no longer run, and the DKIM keys that sign no more. Both are among the
-    /// secrets, to be sealed anew with them.
+    /// Deletes the passwords of imports that no longer run, and the DKIM keys that no longer sign. Both are kept among
+    /// the secrets, so that they are sealed again with them.
     pub(super) fn forget_unused_mail_secrets(&mut self) {
         let running = self.mail.values().flat_map(|records| records.imports.running());
         let needed: Vec<String> =
             running.map(|job| import_secret(job.id)).chain(self.dkim_secrets()).collect();
-        let is_mails = |name: &str| name.starts_with(IMPORT_SECRETS) || name.starts_with(DKIM_SECRETS);
-        self.secrets.retain(|name, _| !is_mails(name) || needed.contains(name));
+        let is_mail_secret = |name: &str| name.starts_with(IMPORT_SECRETS) || name.starts_with(DKIM_SECRETS);
+        self.secrets.retain(|name, _| !is_mail_secret(name) || needed.contains(name));
     }
 }

@@ -1,4 +1,4 @@
-//! A new password takes an account's app passwords with it: whoever knew the old one may have made them.
+//! A new password ends an account's app passwords, because whoever knew the old password may have made them.
 
 use super::Applied;
 use crate::event::{MailEvent, MailEventKind, PeopleEvent};
@@ -11,11 +11,16 @@ enum StoredPassword {
     Secret(Sealed),
 }
 
-/// The passwords of the accounts that have app passwords, as they were before a command.
-struct EarlierPasswords(Vec<(ServiceName, String, Option<StoredPassword>)>);
+/// The password of an account that has app passwords, as it was before a command.
+struct EarlierPassword {
+    service: ServiceName,
+    account: String,
+    password: Option<StoredPassword>,
+}
 
 impl State {
-    /// Carries out a command that may give an account another password.
+    /// Carries out a command that may give an account another password, and ends that account's app passwords if so.
+    #[deprecated = "minding_passwords=>with_password_check"]
     pub(super) fn minding_passwords(
         &mut self,
         at: UnixMs,
@@ -27,20 +32,21 @@ impl State {
         Ok(outcome)
     }
 
-    fn mail_passwords(&self) -> EarlierPasswords {
+    fn mail_passwords(&self) -> Vec<EarlierPassword> {
         let mut all = Vec::new();
         for (service, _) in self.mail_services() {
             let Some(records) = self.mail.get(service) else { continue };
             for account in records.people.app_passwords.keys() {
-                all.push((service.clone(), account.clone(), self.stored_password(service, account)));
+                let password = self.stored_password(service, account);
+                all.push(EarlierPassword { service: service.clone(), account: account.clone(), password });
             }
         }
-        EarlierPasswords(all)
+        all
     }
 
     /// Deletes the app passwords of the accounts that have another password now, or have lost theirs.
-    fn forget_older_app_passwords(&mut self, at: UnixMs, earlier: EarlierPasswords) {
-        for (service, account, was) in earlier.0 {
+    fn forget_older_app_passwords(&mut self, at: UnixMs, earlier: Vec<EarlierPassword>) {
+        for EarlierPassword { service, account, password: was } in earlier {
             let now = self.stored_password(&service, &account);
             // A service that leaves home.yaml may return with the same people.
             if now == was || self.mail_settings(&service).is_none() {

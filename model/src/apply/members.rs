@@ -22,9 +22,11 @@ impl State {
         if let Some(already) = &self.home {
             return refuse(MemberRefusal::HomeExists { home: already.clone() });
         }
+
         self.home = Some(home.clone());
         self.authority_pem = authority_pem.to_string();
         self.timing = timing;
+
         let node = self.next_node;
         self.next_node += 1;
         let member = Member { name: radiator.clone(), address, role: Role::Radiator, off: None };
@@ -38,6 +40,7 @@ impl State {
         if open >= TOKENS_MAX {
             return refuse(MemberRefusal::TooManyInvitations { open });
         }
+
         self.tokens.retain(|_, t| t.expires_ms > at);
         self.tokens.insert(token_hash.to_string(), Invitation { expires_ms });
         Ok(Outcome::Done)
@@ -60,9 +63,10 @@ impl State {
         if let Some((id, _)) = self.members.iter().find(|(_, m)| m.name == *name) {
             return refuse(MemberRefusal::NameTaken { node: *id, name: name.clone() });
         }
-        if let Some((_, twin)) = self.members.iter().find(|(_, m)| m.address == address) {
-            return refuse(MemberRefusal::AddressTaken { by: twin.name.clone(), address });
+        if let Some((_, other)) = self.members.iter().find(|(_, m)| m.address == address) {
+            return refuse(MemberRefusal::AddressTaken { by: other.name.clone(), address });
         }
+
         self.tokens.remove(token_hash);
         let node = self.next_node;
         self.next_node += 1;
@@ -72,12 +76,12 @@ impl State {
         Ok(Outcome::Joined(node))
     }
 
-    /// Volumes whose only in-sync replica a member holds: their data would be lost with it.
+    /// Returns the volumes whose only in-sync replica a member holds. Their data would be lost with that member.
     fn volumes_only_on(&self, node: NodeId) -> impl Iterator<Item = (&VolumeName, &Volume)> {
         self.volumes.iter().filter(move |(_, v)| v.is_only_on(node) && !self.is_empty_on(v, node))
     }
 
-    /// Describes volumes that only one member has. `None`: there are none.
+    /// Describes volumes that only one member has. Returns `None` if there are none.
     fn sole_copies(&self, alone: &[(&VolumeName, &Volume)]) -> Option<SoleCopies> {
         let (first, volume) = *alone.first()?;
         let is_declared = self.spec().is_some_and(|spec| spec.volumes.contains_key(first));
@@ -94,8 +98,8 @@ impl State {
         Some(SoleCopies { volumes, first: first.clone(), because })
     }
 
-    /// Whether a member is known to have no data of a volume. One that a rescue has left powered off may have used the
-    /// volume without this state knowing.
+    /// Whether a member is known to have no data of a volume. A member that a rescue has left powered off may have used
+    /// the volume without this state knowing.
     pub fn is_empty_on(&self, volume: &Volume, node: NodeId) -> bool {
         volume.is_empty() && !self.is_powered_off(node)
     }
@@ -106,24 +110,31 @@ impl State {
         self.list_spare_images(images);
     }
 
-    /// Volumes whose data may be lost with a member, because no other in-sync radiator answers. Each with these others.
-    /// Only the primary of a volume drops silent radiators from the in-sync set, so one without a primary keeps them.
+    /// Returns the volumes whose data may be lost with a member, because no other in-sync radiator answers. Each comes
+    /// with the names of these other radiators.
+    ///
+    /// Only the primary of a volume drops unreachable radiators from the in-sync set, so a volume without a primary
+    /// keeps them.
+    #[deprecated = "last_answering=>volumes_reachable_only_on"]
     pub fn last_answering(
         &self,
         node: NodeId,
-        answers: impl Fn(NodeId) -> bool,
+        is_reachable: impl Fn(NodeId) -> bool,
     ) -> Vec<(VolumeName, Vec<String>)> {
         let others = |v: &Volume| v.in_sync.iter().copied().filter(|n| *n != node).collect::<Vec<_>>();
         let held = self.volumes.iter().filter(|(_, v)| !v.driver.is_folder() && v.in_sync.contains(&node));
         held.map(|(name, v)| (name, others(v)))
-            .filter(|(_, others)| !others.is_empty() && !others.iter().any(|n| answers(*n)))
+            .filter(|(_, others)| !others.is_empty() && !others.iter().any(|n| is_reachable(*n)))
             .map(|(name, others)| (name.clone(), others.iter().map(|n| self.name_of(*n)).collect()))
             .collect()
     }
 
-    /// Why nobody can leave a home that has only one member.
+    /// Returns the refusal to leave if the home has only one member.
     pub fn last_member_refusal(&self) -> Option<Refusal> {
-        let name = &self.members.values().next().filter(|_| self.members.len() == 1)?.name;
+        if self.members.len() != 1 {
+            return None;
+        }
+        let name = &self.members.values().next()?.name;
         Some(MemberRefusal::LastMember { name: name.clone() }.into())
     }
 
@@ -141,6 +152,8 @@ impl State {
         if let Some((service, _)) = self.services.iter().find(|(_, s)| s.active == Some(node)) {
             return refuse(MemberRefusal::LeavesWithService { name, service: service.clone() });
         }
+
+        // Nothing may refer to the member once it is gone.
         self.release_empty_volumes(node);
         self.list_former_replicas(node);
         for volume in self.volumes.values_mut() {
@@ -155,6 +168,7 @@ impl State {
         if self.address.holder == Some(node) {
             self.address.holder = None;
         }
+
         self.members.remove(&node);
         self.follow_membership(None);
         self.forget_keys();
@@ -164,7 +178,8 @@ impl State {
         Ok(Outcome::Done)
     }
 
-    /// The address may be another member's: a router gives that of a radiator that is off to another one.
+    /// Changes a member's address. It may be another member's, because a router gives the address of a radiator that is
+    /// off to another one.
     pub(super) fn readdress(&mut self, at: UnixMs, node: NodeId, address: SocketAddr) -> Applied {
         let Some(member) = self.members.get_mut(&node) else {
             return no_member(node);
@@ -184,6 +199,7 @@ impl State {
         if remain.is_empty() || remain.iter().any(|n| !self.members.contains_key(n)) {
             return refuse(MemberRefusal::NobodyRemains);
         }
+
         self.generation += 1;
         self.generation_ms = at;
         self.keep_backups_before_rescue(at);
@@ -192,42 +208,22 @@ impl State {
         self.former_replicas.clear();
         self.rescued_replicas.clear();
         self.note_rescue(at);
+
         let gone: Vec<NodeId> = self.members.keys().filter(|n| !remain.contains(n)).copied().collect();
-        for later in gone.iter().filter_map(|node| self.may_have_later_writes(*node)).collect::<Vec<_>>() {
+        let later_writes: Vec<_> = gone.iter().filter_map(|node| self.may_have_later_writes(*node)).collect();
+        for later in later_writes {
             self.record(at, MemberEvent::LeftOut(later));
         }
         for node in gone {
-            // A member that alone has the latest data of a volume stays listed, as powered off: `status` can then name
-            // it. A volume that looks empty counts too, since this state may be behind.
-            if !self.volumes.values().any(|volume| volume.is_only_on(node)) {
-                for volume in self.volumes.values_mut() {
-                    if volume.lose_replica(node) {
-                        volume.set_version += 1;
-                    }
-                    if volume.active == Some(node) {
-                        volume.active = None;
-                    }
-                }
-                self.members.remove(&node);
-            } else if let Some(member) = self.members.get_mut(&node) {
-                member.off = Some(Off { until_ms: None, power_off: true });
-                for volume in self.volumes.values_mut().filter(|v| v.active == Some(node)) {
-                    volume.active = None;
-                }
-            }
-            for service in self.services.values_mut().filter(|s| s.active == Some(node)) {
-                service.active = None;
-                service.phase = Phase::Run;
-            }
-            if self.address.holder == Some(node) {
-                self.address.holder = None;
-            }
+            self.leave_out_of_rescue(node);
         }
+
         self.follow_membership(None);
         self.forget_keys();
         let members = &self.members;
         self.spare_images.retain(|image| members.contains_key(&image.node));
-        // A volume's active follows its service's, also if only one of the two was on a removed member.
+
+        // A volume's active follows its service's, even if only one of the two was on a removed member.
         for volume in self.volumes.values_mut() {
             if self.services.get(&volume.service).is_some_and(|s| s.active.is_none()) {
                 volume.active = None;
@@ -237,8 +233,39 @@ impl State {
         Ok(Outcome::Done)
     }
 
-    /// What a person must know about a member that a rescue leaves out: it was in sync too. The members that remain may
-    /// have been dropped from the in-sync sets without knowing it.
+    /// Takes from a member that a rescue leaves out all that it runs, and removes it unless it alone has some data.
+    fn leave_out_of_rescue(&mut self, node: NodeId) {
+        // A member that alone has the latest data of a volume stays listed, as powered off, so that `status` can name
+        // it. A volume that looks empty counts too, since this state may be behind.
+        if !self.volumes.values().any(|volume| volume.is_only_on(node)) {
+            for volume in self.volumes.values_mut() {
+                if volume.lose_replica(node) {
+                    volume.set_version += 1;
+                }
+                if volume.active == Some(node) {
+                    volume.active = None;
+                }
+            }
+            self.members.remove(&node);
+        } else if let Some(member) = self.members.get_mut(&node) {
+            member.off = Some(Off { until_ms: None, power_off: true });
+            for volume in self.volumes.values_mut().filter(|v| v.active == Some(node)) {
+                volume.active = None;
+            }
+        }
+
+        for service in self.services.values_mut().filter(|s| s.active == Some(node)) {
+            service.active = None;
+            service.phase = Phase::Run;
+        }
+        if self.address.holder == Some(node) {
+            self.address.holder = None;
+        }
+    }
+
+    /// Returns the volumes for which a member that a rescue leaves out was in sync too. A person must know of them,
+    /// because the members that remain may have been dropped from the in-sync sets without knowing it.
+    #[deprecated = "may_have_later_writes=>possible_later_writes"]
     pub fn may_have_later_writes(&self, node: NodeId) -> Option<LaterWrites> {
         let shared = |v: &Volume| !v.driver.is_folder() && v.in_sync.contains(&node) && v.in_sync.len() > 1;
         let volumes =
@@ -251,6 +278,7 @@ impl State {
             return no_member(node);
         };
         let name = member.name.clone();
+
         if off.until_ms.is_some_and(|until| until <= at) {
             return refuse(MemberRefusal::OffInThePast { name });
         }
@@ -259,11 +287,13 @@ impl State {
         if member.role == Role::Radiator && !others_on && !self.services.is_empty() {
             return refuse(MemberRefusal::LastRadiatorOn { name });
         }
-        // No second copy of a folder will come. It stays on its radiator, and its service waits for that.
+
+        // No second copy of a folder will come. It stays on its radiator, and its service waits for that radiator.
         let alone = Vec::from_iter(self.volumes_only_on(node).filter(|(_, it)| !it.driver.is_folder()));
         if let Some(copies) = self.sole_copies(&alone) {
             return refuse(MemberRefusal::OffWithData { name, copies });
         }
+
         self.release_empty_volumes(node);
         if let Some(member) = self.members.get_mut(&node) {
             member.off = Some(off);

@@ -49,6 +49,7 @@ use crate::command::{Command, Outcome, Proposal, Refusal};
 use crate::name::{NodeId, UnixMs};
 use crate::state::State;
 
+/// The result of a command's handler.
 type Applied = Result<Outcome, Refusal>;
 
 fn refuse<T>(refusal: impl Into<Refusal>) -> Result<T, Refusal> {
@@ -60,10 +61,11 @@ fn no_member<T>(node: NodeId) -> Result<T, Refusal> {
 }
 
 impl State {
-    /// Applies one proposal; a refused one leaves the state as it was.
+    /// Applies one proposal. A refused one leaves the state as it was.
     pub fn apply(&mut self, proposal: &Proposal) -> Outcome {
         let applied = self.decide(proposal.at_ms, &proposal.command);
         if applied.is_ok() {
+            // Many commands can make these steps due, so they follow every command.
             self.reassign_volumes();
             self.raise_awaited_durabilities();
             self.end_overtaken_updates();
@@ -74,13 +76,16 @@ impl State {
         applied.unwrap_or_else(Outcome::Refused)
     }
 
-    /// Every handler checks first and changes afterwards, so that a refusal leaves the state as it was.
+    /// Passes a command to its handler. Every handler checks first and changes afterwards, so that a refusal leaves the
+    /// state as it was.
+    #[deprecated = "decide=>dispatch_command"]
     fn decide(&mut self, at: UnixMs, command: &Command) -> Applied {
         if self.is_blocked(command)
             && let Some(refusal) = self.superseded_refusal()
         {
             return Err(refusal);
         }
+
         match command {
             Command::Found { home, radiator, address, authority_pem, timing } => {
                 self.create_home(at, home, radiator, *address, authority_pem, *timing)
@@ -104,6 +109,7 @@ impl State {
             }
             Command::Off { node, off } => self.turn_off(at, *node, *off),
             Command::On { node } => self.turn_on(at, *node),
+
             Command::Declare { revision_was, text, spec, keep_overrides, not_grown, sealed } => self
                 .minding_passwords(at, |state| {
                     state.with_declared_secrets(sealed, |state| {
@@ -115,17 +121,20 @@ impl State {
             Command::TargetUntil { radiator, celsius, until_ms } => {
                 self.target_until(at, radiator, *celsius, *until_ms)
             }
+
             Command::ExtendLeases { number } => self.extend_leases(*number),
             Command::EndLeaseExtension { number } => self.end_lease_extension(*number),
             Command::OpenTieRound { preferred, other, nonce } => {
                 self.open_tie_round(*preferred, *other, *nonce)
             }
             Command::CloseTieRound { number } => self.close_tie_round(*number),
+
             Command::EndTargets => self.end_targets(at),
             Command::SetMode { mode } => self.set_mode(at, *mode),
             Command::SetHeat { radiator, on } => self.set_heat(at, radiator, *on),
             Command::SetTimeZone { zone, moved } => self.set_time_zone(at, zone, moved),
             Command::TellOfHomeAssistant => self.tell_of_assistant(at),
+
             Command::SetStopped { service, stopped } => self.set_stopped(at, service, *stopped),
             Command::SetPartStopped { app, part, stopped } => self.set_part_stopped(at, app, part, *stopped),
             Command::RepeatJobs { app, jobs, due } => self.repeat_jobs(app, jobs, *due),
@@ -133,6 +142,7 @@ impl State {
             Command::NoteCompletion { service, run } => self.note_completion(service, run),
             Command::HoldApp { id, hold } => self.hold_app(*id, hold),
             Command::ReleaseApp { id } => self.release_app(*id),
+
             Command::AgreeImageVersion { service, epoch, image } => {
                 self.agree_image_version(service, *epoch, image)
             }
@@ -144,6 +154,7 @@ impl State {
             Command::NoteUpgrade { node, release, error } => {
                 self.note_upgrade(at, *node, release, error.as_deref())
             }
+
             Command::SetSecret { name, sealed } => self.minding_passwords(at, |state| {
                 let outcome = state.set_secret(name, sealed.as_ref())?;
                 state.replace_made_mail_accounts(|_, settings, account| {
@@ -157,9 +168,10 @@ impl State {
                 }),
             Command::Mail { service, change } => self.change_mail(at, service, change),
             Command::WebAutoUpdate { service, change } => self.change_web_auto_update(at, service, change),
+
             Command::Wish { service, to } => self.request_move(service, *to),
-            Command::ForgetWish { service, to, why } => {
-                self.drop_move_request(at, service, *to, why.as_ref())
+            Command::ForgetWish { service, to, why: hindrance } => {
+                self.drop_move_request(at, service, *to, hindrance.as_ref())
             }
             Command::Activate { service, epoch_was, to, sets, why, reason } => {
                 self.activate(at, service, *epoch_was, *to, sets, *why, reason)
@@ -172,6 +184,7 @@ impl State {
                 self.avoid(at, service, *epoch_was, *node, *until_ms)
             }
             Command::HoldAddress { epoch_was, to } => self.hold_address(*epoch_was, *to),
+
             Command::AddReplica { volume, set_was, node, id } => {
                 self.add_replica(volume, *set_was, *node, *id)
             }
@@ -193,6 +206,7 @@ impl State {
             Command::NoteHostFolder { app, path, was, now, accepted_on } => {
                 self.note_host_folder(at, app, path, (was.as_ref(), now), *accepted_on)
             }
+
             Command::Restore { service, order } => self.restore(at, service, order),
             Command::Record { fact } => {
                 self.record(at, (**fact).clone());
@@ -205,12 +219,14 @@ impl State {
             }
             Command::Page { change } => self.change_page(at, change),
             Command::Put { .. } => Ok(Outcome::Done),
+
             Command::InviteFriend { invitation } => self.invite_friend(at, invitation),
             Command::BurnPairing { id } => self.use_up_pairing_code(at, *id),
             Command::MeetFriend { home, identity, words } => self.meet_friend(at, home, identity, words),
             Command::ConfirmFriend { home, words } => self.confirm_friend(at, home, words),
             Command::RemoveFriend { home, delete_data } => self.remove_friend(at, home, *delete_data),
             Command::ReaddressFriend { home, addresses } => self.readdress_friend(home, addresses),
+
             Command::ReplaceSecret { name, was, sealed } => self.replace_secret(name, was.as_ref(), sealed),
             Command::SetMailCertificate { host, issued_was_ms, certificate, sealed } => {
                 self.set_mail_certificate(at, host, *issued_was_ms, certificate, sealed)
@@ -226,11 +242,13 @@ impl State {
                 };
                 Ok(Outcome::Done)
             }
+
             Command::HearGateway { offer } => self.record_gateway_offer(at, offer),
             Command::HearGeneration { home, generation } => {
                 self.record_friend_generation(at, home, *generation)
             }
             Command::ConfirmGeneration { home, generation } => self.confirm_generation(at, home, *generation),
+
             Command::SetKit { was, record, sealed } => self.set_kit(at, *was, record, sealed),
             Command::NoteKit { printed_ms, rehearsed_ms, split } => {
                 self.note_kit(*printed_ms, *rehearsed_ms, *split)
@@ -243,6 +261,7 @@ impl State {
             Command::KitOpensSpread { folder, key } => self.kit_opens_spread(at, folder, *key),
             Command::HearKit { home, claim } => self.record_friend_kit(at, home, claim),
             Command::ConfirmKit { home, words } => self.confirm_kit(at, home, words),
+
             Command::NoteBackup { subject, friend, was, record } => {
                 self.note_backup(at, subject, friend, was, record)
             }
@@ -250,6 +269,7 @@ impl State {
                 self.change_kept_backups(at, service, order);
                 Ok(Outcome::Done)
             }
+
             Command::NoteEnergy { node, ledger } => self.note_energy(*node, ledger),
             Command::StandDown { generation, since_ms, from } => {
                 self.stand_down(at, *generation, *since_ms, from)

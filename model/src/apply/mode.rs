@@ -1,4 +1,4 @@
-//! The mode of the whole home. No home.yaml names it, so `apply` leaves it as it is.
+//! The mode of the whole home. home.yaml has no such setting, so `apply` leaves it as it is.
 
 use super::{Applied, refuse};
 use crate::command::Outcome;
@@ -11,7 +11,8 @@ use crate::state::State;
 impl Mode {
     pub const ALL: [Self; 4] = [Self::Home, Self::Away, Self::Holiday, Self::Summer];
 
-    /// What people type and read.
+    /// Returns the name that people type and read.
+    #[deprecated = "word=>name"]
     pub fn word(self) -> &'static str {
         match self {
             Self::Home => "home",
@@ -21,13 +22,14 @@ impl Mode {
         }
     }
 
-    pub fn from_word(word: &str) -> Option<Self> {
-        Self::ALL.into_iter().find(|mode| mode.word() == word)
+    #[deprecated = "from_word=>from_name"]
+    pub fn from_word(name: &str) -> Option<Self> {
+        Self::ALL.into_iter().find(|mode| mode.word() == name)
     }
 }
 
 impl State {
-    /// The mode that was set, unless its end has come.
+    /// Returns the mode that was set, or the default if its end has come.
     pub fn mode_at(&self, now_ms: UnixMs) -> ModeOverride {
         let set = self.overrides.mode;
         if set.until_ms.is_some_and(|until| until <= now_ms) { ModeOverride::default() } else { set }
@@ -64,6 +66,7 @@ mod tests {
         let before = state.events.len();
         done(&mut state, Command::SetMode { mode: HOLIDAY });
         done(&mut state, Command::SetMode { mode: HOLIDAY });
+
         let facts = Vec::from_iter(state.events.iter().skip(before).map(|event| event.fact.clone()));
         let lasts_ms = HOLIDAY.until_ms.map(|until| until - state.events.back().unwrap().at_ms);
         assert_eq!(facts, [SettingEvent::ModeSet { mode: Mode::Holiday, lasts_ms }.into()]);
@@ -79,6 +82,7 @@ mod tests {
         spec.formerly = Some(std::mem::replace(&mut spec.home, "chalet".parse().unwrap()));
         let renamed = declare(&state, spec);
         done(&mut state, renamed);
+
         let radiator = "cave".parse().unwrap();
         let address = ([10, 0, 0, 9], 7470).into();
         let (_, recovered) = state.recovered(NOW, &Recoverer { radiator, address, key: "key".into() });
@@ -87,7 +91,7 @@ mod tests {
 
     #[test]
     fn an_end_that_makes_no_sense_is_refused() {
-        for (mode, until_ms, why) in [
+        for (mode, until_ms, refusal) in [
             (Mode::Away, Some(NOW), SettingRefusal::ModeEndsInPast(Mode::Away)),
             (Mode::Home, Some(NOW + 1), SettingRefusal::HomeModeHasNoEnd),
         ] {
@@ -95,7 +99,7 @@ mod tests {
             let mut state = before.clone();
             let command = Command::SetMode { mode: ModeOverride { mode, until_ms } };
             let outcome = state.apply(&Proposal { at_ms: NOW, command });
-            assert_eq!(outcome, Outcome::Refused(why.into()));
+            assert_eq!(outcome, Outcome::Refused(refusal.into()));
             assert_eq!(state, before);
         }
     }

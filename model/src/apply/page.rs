@@ -8,7 +8,8 @@ use crate::page::{PageChange, PageLogin};
 use crate::state::{Role, State};
 
 impl State {
-    /// The port on which the radiators serve the page; `None`: nobody has asked for it, or home.yaml closes it.
+    /// Returns the port on which the radiators serve the page, or `None` if nobody has asked for the page or home.yaml
+    /// closes it.
     pub fn page_port(&self) -> Option<u16> {
         match self.spec().and_then(|spec| spec.page.as_ref()) {
             Some(page) => (!page.is_closed).then_some(page.port),
@@ -16,25 +17,26 @@ impl State {
         }
     }
 
-    /// `HOME.local`
+    /// Returns the name `HOME.local`.
     pub fn local_name(&self) -> String {
         format!("{}.local", self.home.as_ref().map_or("thermidor", |home| home.as_str()))
     }
 
-    /// The names that are meant for the page: `HOME.local`, then those of `page.names`.
+    /// Returns the names that are meant for the page: `HOME.local`, then those of `page.names`.
     pub fn page_names(&self) -> impl Iterator<Item = String> {
         let declared =
             self.spec().and_then(|spec| spec.page.as_ref()).into_iter().flat_map(|page| &page.names);
         std::iter::once(self.local_name()).chain(declared.cloned())
     }
 
-    /// The page answers at these too, because a radiator usually has its machine's name.
+    /// Returns the radiators' host names. The page answers at these too, because a radiator usually has its machine's
+    /// name.
     pub fn machine_names(&self) -> impl Iterator<Item = String> {
         let radiators = self.members.values().filter(|member| member.role == Role::Radiator);
         radiators.flat_map(|it| [it.name.to_string(), format!("{}.local", it.name)])
     }
 
-    /// Such a name leads to the page or to one machine, so it is not free for an app.
+    /// Whether `host` leads to the page or to one machine, so that it is not free for an app.
     pub fn is_page_host(&self, host: &str) -> bool {
         self.page_names().chain(self.machine_names()).any(|name| name == host)
     }
@@ -68,17 +70,18 @@ mod tests {
 
     #[test]
     fn the_port_opens_with_the_first_login_or_with_home_yaml_which_has_the_last_word() {
-        let with = |mut state: State, page| {
+        let port_with = |mut state: State, page| {
             let command = declare(&state, crate::spec::HomeSpec { page: Some(page), ..home_spec(1) });
             done(&mut state, command);
             state.page_port()
         };
+
         let mut state = home_of(1);
         assert_eq!(state.page_port(), None);
-        assert_eq!(with(state.clone(), PageSpec::default()), Some(PAGE_PORT));
+        assert_eq!(port_with(state.clone(), PageSpec::default()), Some(PAGE_PORT));
         done(&mut state, token(PageRole::Read));
         assert_eq!(state.page_port(), Some(PAGE_PORT));
-        assert_eq!(with(state, PageSpec { is_closed: true, ..PageSpec::default() }), None);
+        assert_eq!(port_with(state, PageSpec { is_closed: true, ..PageSpec::default() }), None);
     }
 
     #[test]

@@ -11,9 +11,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 const DAY_MS: u64 = 24 * 3600 * 1000;
 
-const MOVES_KEPT: usize = 32;
+/// The most moves for heat whose times a service remembers.
+const MOVES_MAX: usize = 32;
 
 impl State {
+    /// Returns a service, or a refusal if it is unknown or no longer has the epoch from which a command was computed.
     fn service_at(&self, service: &ServiceName, epoch_was: u64) -> Result<&Service, Refusal> {
         match self.services.get(service) {
             None => refuse(self.unknown_service(service)),
@@ -26,7 +28,8 @@ impl State {
         }
     }
 
-    fn radiator(&self, node: NodeId) -> Result<(), Refusal> {
+    /// Refuses a node that is not a radiator of the home.
+    fn check_radiator(&self, node: NodeId) -> Result<(), Refusal> {
         match self.members.get(&node) {
             Some(m) if m.role == Role::Radiator => Ok(()),
             Some(m) => refuse(ServiceRefusal::Witness { name: m.name.clone() }),
@@ -35,12 +38,13 @@ impl State {
     }
 
     pub(super) fn request_move(&mut self, service: &ServiceName, to: NodeId) -> Applied {
-        self.radiator(to)?;
+        self.check_radiator(to)?;
         if self.members.get(&to).is_some_and(|m| m.off.is_some()) {
             return refuse(ServiceRefusal::RadiatorOff { radiator: self.name_of(to) });
         }
         let epoch = self.services.get(service).map_or(0, |s| s.epoch);
         self.service_at(service, epoch)?;
+
         let radiator = self.name_of(to);
         if let Some((volume, _)) = self.volumes_of(service).find(|(_, it)| !it.replicas.contains_key(&to)) {
             return refuse(ServiceRefusal::NoReplica { radiator, volume: volume.clone() });
@@ -48,6 +52,7 @@ impl State {
         if !self.members_with_data(service).contains(&to) {
             return refuse(ServiceRefusal::NotInSync { radiator, service: service.clone() });
         }
+
         if let Some(s) = self.services.get_mut(service) {
             s.wish = (s.active != Some(to)).then_some(to);
         }
@@ -59,12 +64,12 @@ impl State {
         at: UnixMs,
         service: &ServiceName,
         to: NodeId,
-        why: Option<&Hindrance>,
+        hindrance: Option<&Hindrance>,
     ) -> Applied {
         if let Some(s) = self.services.get_mut(service).filter(|s| s.wish == Some(to)) {
             s.wish = None;
             // The person who asked for the move should see why it was given up.
-            if let Some(hindrance) = why.cloned() {
+            if let Some(hindrance) = hindrance.cloned() {
                 self.record(
                     at,
                     ServiceEvent::MoveGivenUp { service: service.clone(), to: self.name_of(to), hindrance },
@@ -86,7 +91,7 @@ impl State {
         reason: &StartReason,
     ) -> Applied {
         let present = self.service_at(service, epoch_was)?;
-        self.radiator(to)?;
+        self.check_radiator(to)?;
         match (why, present.active) {
             (ActivationReason::Failover | ActivationReason::Unfit, _) | (_, None) => {}
             (ActivationReason::Again, Some(active)) if active == to => {}
@@ -100,20 +105,8 @@ impl State {
         if !self.spec().is_some_and(|s| s.services.contains_key(service)) {
             return refuse(ServiceRefusal::Undeclared { service: service.clone() });
         }
-        for (name, volume) in self.volumes_of(service) {
-            if volume.service != *service && volume.active.is_some() {
-                return refuse(VolumeRefusal::NotReleased {
-                    volume: name.clone(),
-                    by: volume.service.clone(),
-                });
-            }
-            if sets.get(name) != Some(&volume.set_version) {
-                return refuse(VolumeRefusal::OtherSet { volume: name.clone(), version: volume.set_version });
-            }
-            if !volume.in_sync.contains(&to) {
-                return refuse(VolumeRefusal::NotInSync { volume: name.clone(), radiator: self.name_of(to) });
-            }
-        }
+        self.check_volumes_for_activation(service, to, sets)?;
+
         let event = match (why, present.active) {
             (ActivationReason::Failover, Some(from)) => ServiceEvent::FailedOver {
                 service: service.clone(),
@@ -128,20 +121,11 @@ impl State {
         };
 
         let lost = present.active.filter(|lost| why == ActivationReason::Failover && *lost != to);
-        let given: BTreeSet<VolumeName> = self.volumes_of(service).map(|(name, _)| name.clone()).collect();
-        for (name, volume) in &mut self.volumes {
-            if given.contains(name) {
-                volume.service.clone_from(service);
-                volume.epoch += 1;
-                volume.active = Some(to);
-            } else if volume.service == *service {
-                // home.yaml gave the volume to no service or another one while this service still had it attached.
-                volume.active = None;
-            }
-        }
+        self.attach_volumes(service, to);
         if let Some(lost) = lost {
             self.leave_sets(at, service, lost)?;
         }
+
         let epoch = epoch_was + 1;
         if let Some(s) = self.services.get_mut(service) {
             s.epoch = epoch;
@@ -153,12 +137,52 @@ impl State {
             // Times from a clock that was far ahead are forgotten too. They would keep moves for heat from being counted.
             s.avoid.retain(|_, until| at < *until && *until <= at + DAY_MS);
             s.moved_ms.retain(|moved| at < moved + DAY_MS && *moved <= at + DAY_MS);
-            if why == ActivationReason::Heat && s.moved_ms.len() < MOVES_KEPT {
+            if why == ActivationReason::Heat && s.moved_ms.len() < MOVES_MAX {
                 s.moved_ms.push(at);
             }
         }
         self.record(at, event);
         Ok(Outcome::Epoch(epoch))
+    }
+
+    /// Refuses an activation on `to` unless each volume of the service is released, has the set version that `sets`
+    /// names, and is in sync there.
+    fn check_volumes_for_activation(
+        &self,
+        service: &ServiceName,
+        to: NodeId,
+        sets: &BTreeMap<VolumeName, u64>,
+    ) -> Result<(), Refusal> {
+        for (name, volume) in self.volumes_of(service) {
+            if volume.service != *service && volume.active.is_some() {
+                return refuse(VolumeRefusal::NotReleased {
+                    volume: name.clone(),
+                    by: volume.service.clone(),
+                });
+            }
+            if sets.get(name) != Some(&volume.set_version) {
+                return refuse(VolumeRefusal::OtherSet { volume: name.clone(), version: volume.set_version });
+            }
+            if !volume.in_sync.contains(&to) {
+                return refuse(VolumeRefusal::NotInSync { volume: name.clone(), radiator: self.name_of(to) });
+            }
+        }
+        Ok(())
+    }
+
+    /// Makes `to` the active of each volume of the service, in a new epoch.
+    fn attach_volumes(&mut self, service: &ServiceName, to: NodeId) {
+        let given: BTreeSet<VolumeName> = self.volumes_of(service).map(|(name, _)| name.clone()).collect();
+        for (name, volume) in &mut self.volumes {
+            if given.contains(name) {
+                volume.service.clone_from(service);
+                volume.epoch += 1;
+                volume.active = Some(to);
+            } else if volume.service == *service {
+                // home.yaml gave the volume to no service or another one while this service still had it attached.
+                volume.active = None;
+            }
+        }
     }
 
     pub(super) fn stop(
@@ -173,13 +197,16 @@ impl State {
         let Some(from) = present.active else {
             return refuse(ServiceRefusal::RunsNowhere { service: service.clone() });
         };
+
+        // A move counts as one for heat unless something else forces it.
         let group = self.spec().map(|spec| spec.group_of(service)).unwrap_or_default();
-        let compelled = present.wish.is_some()
+        let is_forced = present.wish.is_some()
             || group.iter().any(|other| self.services.get(*other).is_some_and(|it| it.wish.is_some()))
             || self.is_to_change_volumes(service)
             || present.avoid.contains_key(&from)
             || self.members.get(&from).is_some_and(|m| m.off.is_some());
-        let why = if compelled { ActivationReason::Planned } else { ActivationReason::Heat };
+        let why = if is_forced { ActivationReason::Planned } else { ActivationReason::Heat };
+
         if let Some(s) = self.services.get_mut(service) {
             s.phase = Phase::Stop { next };
             // A stop without a next radiator is no move, so it does not keep other services from moving.
@@ -212,6 +239,7 @@ impl State {
         if present.phase == Phase::Run {
             return refuse(ServiceRefusal::NotStopping { service: service.clone() });
         }
+
         for volume in self.volumes.values_mut().filter(|v| v.service == *service) {
             volume.active = None;
         }
@@ -221,6 +249,7 @@ impl State {
                 s.phase = Phase::Run;
             }
         } else {
+            // The service has left home.yaml. Its epoch and its image version are kept, in case it returns.
             let version = self.services.remove(service).and_then(|gone| gone.image_version);
             self.retired_versions.extend(version.map(|image| (service.clone(), image)));
             self.retired_epochs.insert(service.clone(), epoch_was);
@@ -255,8 +284,9 @@ impl State {
             return refuse(ServiceRefusal::AddressMoved { epoch: self.address.epoch });
         }
         if let Some(to) = to {
-            self.radiator(to)?;
+            self.check_radiator(to)?;
         }
+
         self.address.epoch += 1;
         self.address.holder = to;
         Ok(Outcome::Done)

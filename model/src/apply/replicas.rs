@@ -10,6 +10,7 @@ use crate::state::{PassedOver, RemovedImage, Role, State, Volume};
 use std::collections::BTreeMap;
 
 impl State {
+    /// Returns a volume, or a refusal if it is unknown or has changed since a command was computed.
     fn volume_at(&self, name: &VolumeName, epoch: Option<u64>, set_was: u64) -> Result<&Volume, Refusal> {
         match self.volumes.get(name) {
             None => refuse(self.unknown_volume(name)),
@@ -58,12 +59,13 @@ impl State {
         if !self.members.get(&node).is_some_and(|m| m.role == Role::Radiator) {
             return refuse(VolumeRefusal::NoRadiator { name: self.name_of(node) });
         }
+
         let Some(volume) = self.volumes.get_mut(name) else { return refuse(self.unknown_volume(name)) };
-        let first = volume.replicas.is_empty() && volume.epoch == 0;
+        let is_first = volume.replicas.is_empty() && volume.epoch == 0;
         volume.replicas.insert(node, id);
         volume.set_version += 1;
         // A shared folder shows every radiator what the others wrote.
-        if first || volume.driver.is_folder() {
+        if is_first || volume.driver.is_folder() {
             volume.in_sync.insert(node);
         }
         Ok(Outcome::Set(volume.set_version))
@@ -104,15 +106,17 @@ impl State {
         if volume.is_only_on(node) {
             return refuse(VolumeRefusal::LastInSync { volume: name.clone(), radiator: self.name_of(node) });
         }
-        // A replica that is not in sync has nothing that the others lack: its image is deleted, as a new one may need
+
+        // A replica that is not in sync has nothing that the others lack. Its image is deleted, as a new one may need
         // the space.
         let is_spare = volume.in_sync.contains(&node);
-        let image: Vec<_> = volume.images(name).filter(|image| image.node == node).collect();
+        let images: Vec<_> = volume.images(name).filter(|image| image.node == node).collect();
         if is_spare {
-            self.list_spare_images(image)
+            self.list_spare_images(images);
         } else {
-            self.removed_images.extend(image)
+            self.removed_images.extend(images);
         }
+
         self.memory.note_replica_removal(name, node, at);
         let radiator = self.name_of(node);
         self.change_set(at, name, |volume| {
@@ -138,6 +142,7 @@ impl State {
                 id,
             });
         }
+
         let radiator = self.name_of(node);
         self.change_set(at, name, |volume| {
             volume.in_sync.insert(node);
@@ -162,31 +167,32 @@ impl State {
     ) -> Applied {
         let volume = self.volume_at(name, Some(epoch), set_was)?;
         if !volume.in_sync.contains(&node) {
-            let Some(position) = passed_over_at.filter(|_| volume.replicas.contains_key(&node)) else {
-                return refuse(VolumeRefusal::NotInSync {
-                    volume: name.clone(),
-                    radiator: self.name_of(node),
-                });
+            return match passed_over_at {
+                Some(position) if volume.replicas.contains_key(&node) => {
+                    self.record_later_writes(at, name, node, position)
+                }
+                _ => refuse(VolumeRefusal::NotInSync { volume: name.clone(), radiator: self.name_of(node) }),
             };
-            return self.record_later_writes(at, name, node, position);
         }
+
         if volume.active == Some(node) {
             return refuse(VolumeRefusal::Active { volume: name.clone(), radiator: self.name_of(node) });
         }
         if volume.in_sync.len() == 1 {
             return refuse(VolumeRefusal::LastInSync { volume: name.clone(), radiator: self.name_of(node) });
         }
-        let left = self.leave_set(at, name, node);
+
+        let outcome = self.leave_set(at, name, node);
         if let Some(volume) = self.volumes.get_mut(name)
             && let Some(at) = passed_over_at
         {
             volume.passed_over.insert(node, PassedOver { at, epoch, is_later: false });
         }
-        left
+        outcome
     }
 
-    /// A replica that was passed over is back, with later writes than those that are served: a person has to decide.
-    /// The set does not change.
+    /// Records that a replica that was passed over is back, with later writes than those that are served. A person has
+    /// to decide. The set does not change.
     fn record_later_writes(&mut self, now: UnixMs, name: &VolumeName, node: NodeId, at: Position) -> Applied {
         let Some(volume) = self.volumes.get_mut(name) else { return refuse(self.unknown_volume(name)) };
         let epoch = volume.epoch;
@@ -195,6 +201,7 @@ impl State {
         if std::mem::replace(&mut known.is_later, true) {
             return Ok(Outcome::Set(version));
         }
+
         let service = volume.service.clone();
         let active = volume.active.map_or_else(String::new, |active| self.name_of(active));
         self.note_rewind(now, name);
@@ -203,24 +210,28 @@ impl State {
         Ok(Outcome::Set(version))
     }
 
-    /// After a failover the old active is unreachable. The new active's first flush would wait for it, so the command
-    /// that makes the new one active also drops the old one from the in-sync sets.
+    /// Drops the old active, `lost`, from the in-sync sets of a service's volumes after a failover. It is unreachable,
+    /// and the new active's first flush would wait for it.
     pub(super) fn leave_sets(
         &mut self,
         at: UnixMs,
         service: &ServiceName,
         lost: NodeId,
     ) -> Result<(), Refusal> {
-        let of_service = |v: &Volume| {
+        let must_leave = |v: &Volume| {
             v.service == *service
                 && v.active.is_some()
                 && !v.driver.is_folder()
                 && v.in_sync.contains(&lost)
                 && v.in_sync.len() > 1
         };
+
         let names: Vec<_> =
-            self.volumes.iter().filter(|(_, v)| of_service(v)).map(|(name, _)| name.clone()).collect();
-        names.iter().try_for_each(|name| self.leave_set(at, name, lost).map(drop))
+            self.volumes.iter().filter(|(_, v)| must_leave(v)).map(|(name, _)| name.clone()).collect();
+        for name in &names {
+            self.leave_set(at, name, lost)?;
+        }
+        Ok(())
     }
 
     fn leave_set(&mut self, at: UnixMs, name: &VolumeName, node: NodeId) -> Applied {
@@ -261,6 +272,7 @@ impl State {
         if volume.in_sync.contains(&node) && !volume.passed_over.is_empty() {
             return self.remove_passed_over(at, name, node);
         }
+
         if let Some(active) = volume.active {
             return refuse(VolumeRefusal::PromotedWhileActive {
                 volume: name.clone(),
@@ -273,6 +285,7 @@ impl State {
                 radiator: self.name_of(node),
             });
         }
+
         let later = self.images_with_missing_writes(name, node);
         let radiator = self.name_of(node);
         let others = volume.images(name).filter(|image| image.node != node).collect();
@@ -280,6 +293,7 @@ impl State {
         self.note_rewind(at, name);
         self.keep_former_images(name);
         self.check_backups_for_promotion(at, name, node, positions);
+
         // The other replicas may hold newer writes and no longer belong to this history, so they are removed. When they
         // are created again, each finds a foreign image on its disk and sets that aside.
         self.change_set(at, name, |volume| {
@@ -290,21 +304,22 @@ impl State {
         })
     }
 
-    /// A person chose the in-sync replicas: those that were passed over are removed. When they are created again, their
-    /// old images are set aside.
+    /// Removes the replicas that were passed over, because a person has chosen the in-sync ones. When they are created
+    /// again, their old images are set aside.
     fn remove_passed_over(&mut self, at: UnixMs, name: &VolumeName, node: NodeId) -> Applied {
         let later = self.images_with_missing_writes(name, node);
         let radiator = self.name_of(node);
         if let Some(volume) = self.volumes.get(name) {
             let is_given_up = |image: &RemovedImage| volume.passed_over.contains_key(&image.node);
             let given_up = volume.images(name).filter(is_given_up).collect();
-            // Writes that are known to be missing were noted when they became known.
-            let is_noted = volume.passed_over.values().any(|other| other.is_later);
+            // Writes that are known to be missing were recorded when they became known.
+            let is_recorded = volume.passed_over.values().any(|other| other.is_later);
             self.list_spare_images(given_up);
-            if !is_noted {
+            if !is_recorded {
                 self.note_rewind(at, name);
             }
         }
+
         self.keep_former_images(name);
         self.change_set(at, name, |volume| {
             let given_up = std::mem::take(&mut volume.passed_over);
@@ -313,8 +328,8 @@ impl State {
         })
     }
 
-    /// Where the writes stay that a replica lacks when it is promoted: the images of the replicas that are removed for
-    /// it. A radiator that gets a new replica of the volume renames its old image.
+    /// Returns the images that keep the writes which a promoted replica lacks. They belong to the replicas that the
+    /// promotion removes. A radiator that gets a new replica of the volume renames its old image.
     pub fn images_with_missing_writes(&self, name: &VolumeName, promoted: NodeId) -> Vec<LaterImage> {
         let Some(volume) = self.volumes.get(name) else { return Vec::new() };
         let is_later = |node: &NodeId| {

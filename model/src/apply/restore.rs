@@ -1,4 +1,4 @@
-//! The stages of a restore: each one follows only from the one before it.
+//! The stages of a restore. Each stage follows only from the one before it.
 
 use super::{Applied, refuse};
 use crate::backup_images::PartImage;
@@ -50,10 +50,10 @@ impl State {
                 _ => refuse(RestoreRefusal::Outdated(service.clone())),
             },
             RestoreOrder::ReplaceImages { number, images } => {
-                if self
+                let is_unplaced = self
                     .unplaced_recoveries()
-                    .all(|(name, restore)| (name, restore.number) != (service, *number))
-                {
+                    .any(|(name, restore)| name == service && restore.number == *number);
+                if !is_unplaced {
                     return refuse(RestoreRefusal::Outdated(service.clone()));
                 }
                 self.exchange_images(service, images.clone());
@@ -79,7 +79,7 @@ impl State {
         &mut self,
         at: UnixMs,
         service: &ServiceName,
-        wish: &RestoreOptions,
+        options: &RestoreOptions,
     ) -> Applied {
         if !self.spec().is_some_and(|s| s.services.contains_key(service)) {
             return refuse(self.unknown_service(service));
@@ -90,6 +90,7 @@ impl State {
         if self.is_update_in_the_way(service) {
             return refuse(RestoreRefusal::UpdateUnderWay(service.clone()));
         }
+
         let known = self.restores.get(service).cloned();
         let (held, undecided) = match known.as_ref().map(|restore| (restore, restore.stage)) {
             None => (false, None),
@@ -97,29 +98,37 @@ impl State {
             Some((restore, RestoreStage::Swapped)) => (false, Some(Box::new(restore.clone()))),
             Some(_) => return refuse(RestoreRefusal::UnderWay(service.clone())),
         };
-        // Only an exchange of all files takes those along that are set aside, and none in a `host:` folder.
-        if let Some(restore) = undecided.as_ref().filter(|it| wish.path.is_some() || it.wish.path.is_some()) {
+
+        // Only an exchange of all files takes the files along that are set aside, and none in a `host:` folder.
+        if let Some(restore) = &undecided
+            && (options.path.is_some() || restore.wish.path.is_some())
+        {
             return refuse(RestoreRefusal::Undecided {
                 service: service.clone(),
                 is_undone: restore.is_undone(),
             });
         }
-        if held && wish.path.is_some() {
+        if held && options.path.is_some() {
             return refuse(RestoreRefusal::NothingToMergeWith(service.clone()));
         }
+
         if let Some(index) = self.backup_check_index(service) {
-            if wish.path.is_some() {
+            if options.path.is_some() {
                 return refuse(RestoreRefusal::Held(service.clone()));
             }
             self.backup_checks[index].question = None;
         }
-        // For a service that waits for its data this is the time since when it has had nothing that could be backed up.
-        let begun_ms = known.filter(|_| held).map_or(at, |r| r.begun_ms);
+
+        // A service that waits for its data keeps the time since which it has had nothing that could be backed up.
+        let begun_ms = match known {
+            Some(known) if held => known.begun_ms,
+            _ => at,
+        };
         self.restores_begun += 1;
-        let replaces = self.fetching_restore_of(service, wish).map(Restore::first_number);
-        let restore = Restore::new(self.restores_begun, wish.clone(), held, begun_ms);
+        let replaces = self.fetching_restore_of(service, options).map(Restore::first_number);
+        let restore = Restore::new(self.restores_begun, options.clone(), held, begun_ms);
         self.restores.insert(service.clone(), Restore { replaces, undecided, ..restore });
-        self.record_restore_step(at, service, RestoreStep::Begun { from: wish.from.clone() });
+        self.record_restore_step(at, service, RestoreStep::Begun { from: options.from.clone() });
         Ok(Outcome::Done)
     }
 
@@ -127,8 +136,14 @@ impl State {
         if self.backup_check(service).is_some() {
             return self.waive_backup_check(at, service);
         }
-        match self.restores.get(service).map(|r| (r.stage, (r.begun_ms, r.never_kept))) {
-            Some((RestoreStage::Filling { held: true }, (lost_ms, never_kept))) => {
+
+        let Some(restore) = self.restores.get(service) else {
+            return refuse(RestoreRefusal::NotUnderWay(service.clone()));
+        };
+        match restore.stage {
+            RestoreStage::Filling { held: true } => {
+                let lost_ms = restore.begun_ms;
+                let never_kept = restore.never_kept;
                 self.restores.remove(service);
                 if !never_kept {
                     self.unrestored.insert(service.clone(), lost_ms);
@@ -136,22 +151,22 @@ impl State {
                 self.record_restore_step(at, service, RestoreStep::StartsEmpty { had_backups: !never_kept });
                 Ok(Outcome::Done)
             }
-            Some((stage, _)) if stage.is_before_the_swap() => {
+            stage if stage.is_before_the_swap() => {
                 self.drop_unswapped_restore(service);
                 self.record_restore_step(at, service, RestoreStep::Cancelled);
                 Ok(Outcome::Done)
             }
-            Some((RestoreStage::Merging, _)) => {
+            RestoreStage::Merging => {
                 self.restores.remove(service);
                 self.record_restore_step(at, service, RestoreStep::MergeCancelled);
                 Ok(Outcome::Done)
             }
-            Some(_) => refuse(RestoreRefusal::TooLateToCancel(service.clone())),
-            None => refuse(RestoreRefusal::NotUnderWay(service.clone())),
+            _ => refuse(RestoreRefusal::TooLateToCancel(service.clone())),
         }
     }
 
-    /// A service that waits for its data goes on waiting: only a person may start it without.
+    /// Ends a restore that is still fetching. A service that waits for its data goes on waiting, because only a person
+    /// may start it without.
     fn end_fetching_restore(&mut self, service: &ServiceName, number: u64) -> Applied {
         let stage = self.restores.get(service).filter(|restore| restore.number == number).map(|r| r.stage);
         if stage != Some(RestoreStage::Filling { held: false }) {
@@ -179,7 +194,7 @@ impl State {
         }
     }
 
-    /// Puts this declaration in force, or else these images, and lets the restore remember what they replace.
+    /// Puts `declaration` in force, or else `images`, and lets the restore remember what they replace.
     pub(super) fn exchange_restored_version(
         &mut self,
         service: &ServiceName,
@@ -193,7 +208,8 @@ impl State {
             self.forget_crashes(service);
         }
         if let Some(restore) = self.restores.get_mut(service) {
-            (restore.declaration, restore.images) = (declaration, images);
+            restore.declaration = declaration;
+            restore.images = images;
         }
     }
 
@@ -211,6 +227,7 @@ impl State {
         else {
             return refuse(RestoreRefusal::Outdated(service.clone()));
         };
+
         if stage == RestoreStage::Undoing {
             restore.stage = RestoreStage::Swapped;
             restore.trouble.clear();
@@ -218,6 +235,7 @@ impl State {
             self.record(at, RestoreEvent::Undone { service: service.clone(), number, turn });
             return Ok(Outcome::Done);
         }
+
         if stage == RestoreStage::Swapping && restore.wish.path.is_none() {
             self.completed_services.remove(service);
         }
@@ -226,16 +244,17 @@ impl State {
         let source = restore.source.clone();
         restore.trouble.clear();
         restore.obstacle = None;
-        // Those of the restore before may be in a volume that this one has left alone.
-        let has_followed = restore.undecided.take_if(|_| stage == RestoreStage::Swapping).is_some();
+        // The files that the restore before has set aside may be in a volume that this restore has left alone.
+        let follows_undecided = stage == RestoreStage::Swapping && restore.undecided.take().is_some();
         restore.is_since |= stage.is_before_the_swap() && earlier;
+
         let (next, step) = match stage {
             RestoreStage::Filling { .. } if merges => (Some(RestoreStage::Merging), None),
             RestoreStage::Filling { .. } => (Some(RestoreStage::Swapping), None),
             RestoreStage::Merging => {
                 (Some(RestoreStage::Cleaning), Some(RestoreStep::Merged { source, summary: merged.clone() }))
             }
-            RestoreStage::Swapping if earlier || has_followed => {
+            RestoreStage::Swapping if earlier || follows_undecided => {
                 (Some(RestoreStage::Swapped), Some(RestoreStep::Swapped { source, keeps_earlier: true }))
             }
             RestoreStage::Swapping => {
@@ -247,6 +266,7 @@ impl State {
             }
             RestoreStage::Cleaning => (None, None),
         };
+
         match next {
             Some(next) => restore.stage = next,
             None => {
@@ -256,6 +276,7 @@ impl State {
                 }
             }
         }
+
         // The swap holds the service from here on.
         if next == Some(RestoreStage::Swapping) {
             self.end_backup_check(at, service, true);

@@ -15,12 +15,12 @@ impl State {
         self.is_spread(name) && is_used
     }
 
-    /// Why a friend can't be removed: a spread backup would be lost with it.
+    /// Returns the refusal to remove a friend if a spread backup would be lost with it.
     pub(super) fn removal_refusal(&self, friend: &HomeName) -> Option<FriendRefusal> {
         let (subject, record) = self.backups.keys().find_map(|subject| {
             let record = self.recorded_spread(subject)?;
             let holder = record.holders.get(friend).filter(|holder| holder.head.is_some())?;
-            // One that is away may be gone for good. It stays only if too few were left even with all others back.
+            // A friend that is away may be gone for good. It stays only if too few were left even with all others back.
             let is_needed = if holder.is_away {
                 record.is_complete(holder)
                     && self.complete_besides(record, friend).count() < record.needed.into()
@@ -29,6 +29,7 @@ impl State {
             };
             is_needed.then_some((subject, record))
         })?;
+
         Some(FriendRefusal::LastHolder {
             friend: friend.clone(),
             subject: subject.clone(),
@@ -37,7 +38,8 @@ impl State {
         })
     }
 
-    /// When a spread backup is deleted, its heads become void, and it no longer needs an old kit.
+    /// Follows the deletion of a spread backup: its heads become void, and it no longer needs an old kit.
+    #[deprecated = "note_forgotten_spread=>record_forgotten_spread"]
     pub(super) fn note_forgotten_spread(
         &mut self,
         at: UnixMs,
@@ -46,7 +48,9 @@ impl State {
         record: &BackupRecord,
     ) {
         let head = |record: &BackupRecord| record.spread.as_ref()?.head;
-        if let (Some(last), None) = (head(was), head(record)) {
+        if let Some(last) = head(was)
+            && head(record).is_none()
+        {
             let folder = self.backup_folder(subject).to_owned();
             if let Some(change) = &mut self.kit_change {
                 change.opens.remove(&folder);

@@ -21,7 +21,7 @@ impl State {
             || self.declared_app(app).is_some_and(|it| !it.needed_by(part).is_disjoint(&stopped))
     }
 
-    /// A part starts with those that it depends on. Of a stopped app, the others stay stopped.
+    /// Stops or starts a part. A part starts with those that it depends on. In a stopped app, the others stay stopped.
     pub(super) fn set_part_stopped(
         &mut self,
         at: UnixMs,
@@ -37,6 +37,7 @@ impl State {
             let parts = Vec::from_iter(all);
             return refuse(ServiceRefusal::UnknownPart { app: app.clone(), part: part.to_owned(), parts });
         }
+
         let before = if self.overrides.stopped.contains(app) { all } else { self.stopped_parts(app) };
         let mut parts = before.clone();
         let needed = declared.needed_by(part);
@@ -45,6 +46,7 @@ impl State {
         } else {
             parts.retain(|other| other != part && !needed.contains(other));
         }
+
         if parts != before {
             if self.is_update_undecided(app) && !parts.is_subset(&self.stopped_parts(app)) {
                 return refuse(UpdateRefusal::NeedsAllParts { app: app.clone() });
@@ -60,7 +62,8 @@ impl State {
         Ok(Outcome::Done)
     }
 
-    /// Only an update ends the stops, because its new version would otherwise pass the trial without having run.
+    /// Carries the stopped parts over to a new declaration. Only an update ends the stops, because its new version
+    /// would otherwise pass the trial without having run.
     pub(super) fn declare_stopped_parts(&mut self, spec: &HomeSpec) {
         for (old, mut parts) in std::mem::take(&mut self.overrides.stopped_parts) {
             let name = self.renamed(spec).remove(&old).unwrap_or(old);
@@ -91,6 +94,7 @@ mod tests {
         };
         let db = |stopped| Command::SetPartStopped { app: wiki.clone(), part: "db".into(), stopped };
         let whole = |stopped| Command::SetStopped { service: wiki.clone(), stopped };
+
         apply(&mut state, &["db", "web"]);
         assert!(state.set_part_stopped(0, &wiki, "wbe", true).is_err());
         for (command, stopped) in
@@ -100,6 +104,7 @@ mod tests {
             apply(&mut state, &["db", "web"]);
             assert_eq!(String::from_iter(state.stopped_parts(&wiki)), stopped);
         }
+
         assert!(state.overrides.stopped.is_empty() && state.needs_stopped_part(&wiki, "web"));
         apply(&mut state, &["cache", "db", "web"]);
         assert!(state.needs_stopped_part(&wiki, "web"));
@@ -110,7 +115,8 @@ mod tests {
     #[test]
     fn a_stop_outlasts_a_rename_but_an_update_has_all_parts() {
         let mut state = joined(1);
-        let [wiki, notes] = ["wiki", "notes"].map(|name| ServiceName::new(name).unwrap());
+        let wiki = ServiceName::new("wiki").unwrap();
+        let notes = ServiceName::new("notes").unwrap();
         let apply = |state: &mut State, name: &ServiceName, image: &str| {
             let part = PartSpec { image: Some(image.into()), ..PartSpec::default() };
             let parts = ["db", "web"].map(|name| (name.to_owned(), part.clone())).into();
@@ -120,10 +126,12 @@ mod tests {
             let command = declare(state, spec);
             done(state, command);
         };
+
         apply(&mut state, &wiki, "wiki:1");
         assert!(state.set_part_stopped(0, &wiki, "web", true).is_ok());
         apply(&mut state, &notes, "wiki:1");
         assert!(state.needs_stopped_part(&notes, "web"));
+
         state.services.get_mut(&notes).unwrap().epoch = 1;
         apply(&mut state, &notes, "wiki:2");
         assert!(state.awaits_snapshot(&notes) && state.overrides.stopped_parts.is_empty());

@@ -1,4 +1,4 @@
-//! A newer generation of this home exists: all services stop, unless a person overrides that.
+//! If a newer generation of this home exists, all services stop, unless a person overrules that.
 
 use super::{Applied, refuse};
 use crate::command::Outcome;
@@ -9,7 +9,8 @@ use crate::state::{Phase, State};
 use crate::superseded::NewerGeneration;
 
 impl State {
-    /// The proposer has verified the signature. Repeating it changes nothing.
+    /// Stops all services because of a newer generation. The proposer has verified the notice's signature. Repeating
+    /// the notice changes nothing.
     pub(super) fn stand_down(
         &mut self,
         at: UnixMs,
@@ -23,6 +24,7 @@ impl State {
         if self.outlived.as_ref().is_some_and(|known| known.generation >= generation) {
             return Ok(Outcome::Done);
         }
+
         let outlived =
             NewerGeneration { generation, since_ms, from: from.clone(), heard_ms: at, overruled_ms: None };
         for service in self.services.values_mut() {
@@ -37,7 +39,7 @@ impl State {
         Ok(Outcome::Done)
     }
 
-    /// A person declares the newer generation a thief's: services may run again.
+    /// Lets services run again, because a person declares that the newer generation is a thief's.
     pub(super) fn overrule(&mut self, at: UnixMs, generation: u64) -> Applied {
         let Some(known) = &mut self.outlived else {
             return refuse(RestoreRefusal::NotSuperseded);
@@ -45,6 +47,7 @@ impl State {
         if known.generation != generation {
             return refuse(RestoreRefusal::RecoveredAgain);
         }
+
         if known.overruled_ms.is_none() {
             known.overruled_ms = Some(at);
             self.record(at, RestoreEvent::Resumed);
@@ -61,7 +64,7 @@ mod tests {
     use crate::testing::{box_volume, done, home_spec, mail, serving_home};
     use crate::{Proposal, testing};
 
-    fn word(generation: u64) -> Command {
+    fn notice(generation: u64) -> Command {
         Command::StandDown { generation, since_ms: 77, from: HomeName::new("alpes").unwrap() }
     }
 
@@ -94,7 +97,8 @@ mod tests {
         let mut state = serving_home(3, 2);
         let volumes = state.volumes.clone();
         done(&mut state, Command::Wish { service: mail(), to: 3 });
-        done(&mut state, word(2));
+        done(&mut state, notice(2));
+
         let service = &state.services[&mail()];
         assert_eq!((service.active, service.phase), (Some(2), Phase::Stop { next: None }));
         assert_eq!((service.wish, service.moving), (None, None));
@@ -102,10 +106,12 @@ mod tests {
         let superseded =
             super::RestoreEvent::Superseded { home: state.home.clone(), from: "alpes".parse().unwrap() };
         assert_eq!(*testing::last_fact(&state), superseded.into());
+
         // The same notice again, from this friend or another, changes nothing.
         let before = state.clone();
-        assert_eq!(apply(&mut state, word(2)), Outcome::Done);
+        assert_eq!(apply(&mut state, notice(2)), Outcome::Done);
         assert_eq!(state, before);
+
         let epoch_was = state.services[&mail()].epoch;
         done(&mut state, Command::Stopped { service: mail(), epoch_was, node: 2 });
         assert_eq!(state.services[&mail()].active, None);
@@ -115,12 +121,14 @@ mod tests {
     #[test]
     fn a_superseded_home_refuses_changes_also_after_loading_a_snapshot() {
         let mut state = serving_home(3, 2);
-        done(&mut state, word(2));
+        done(&mut state, notice(2));
         let epoch_was = state.services[&mail()].epoch;
         done(&mut state, Command::Stopped { service: mail(), epoch_was, node: 2 });
+
         let text = serde_json::to_string(&state).unwrap();
         let mut after: State = serde_json::from_str(&text).unwrap();
         assert_eq!(after, state);
+
         for command in [
             activate(&after),
             Command::Wish { service: mail(), to: 1 },
@@ -128,10 +136,13 @@ mod tests {
             Command::HoldAddress { epoch_was: after.address.epoch, to: Some(1) },
         ] {
             match apply(&mut after, command.clone()) {
-                Outcome::Refused(why) => assert!(why.to_string().contains("rescued elsewhere"), "{why}"),
+                Outcome::Refused(refusal) => {
+                    assert!(refusal.to_string().contains("rescued elsewhere"), "{refusal}")
+                }
                 other => panic!("{command:?}: {other:?}"),
             }
         }
+
         let nobody = Command::HoldAddress { epoch_was: after.address.epoch, to: None };
         assert_eq!(apply(&mut after, nobody), Outcome::Done);
     }
@@ -140,13 +151,14 @@ mod tests {
     fn only_a_later_generation_supersedes_a_home() {
         let mut state = serving_home(3, 2);
         for generation in [0, 1] {
-            assert!(matches!(apply(&mut state, word(generation)), Outcome::Refused(_)));
+            assert!(matches!(apply(&mut state, notice(generation)), Outcome::Refused(_)));
         }
-        // A notice for the home before the rescue, replayed to the home after it.
+
+        // A notice for the home before the rescue is replayed to the home after it.
         done(&mut state, Command::RaiseGeneration { generation_was: 1, remain: vec![1, 2, 3] });
-        assert!(matches!(apply(&mut state, word(2)), Outcome::Refused(_)));
+        assert!(matches!(apply(&mut state, notice(2)), Outcome::Refused(_)));
         assert_eq!(state.superseded_by(), None);
-        assert_eq!(apply(&mut state, word(3)), Outcome::Done);
+        assert_eq!(apply(&mut state, notice(3)), Outcome::Done);
     }
 
     #[test]
@@ -162,17 +174,19 @@ mod tests {
     fn a_person_can_resume_a_superseded_home_until_a_still_later_generation() {
         let mut state = serving_home(3, 2);
         assert!(matches!(apply(&mut state, Command::Overrule { generation: 2 }), Outcome::Refused(_)));
-        done(&mut state, word(2));
+        done(&mut state, notice(2));
         let epoch_was = state.services[&mail()].epoch;
         done(&mut state, Command::Stopped { service: mail(), epoch_was, node: 2 });
         assert!(matches!(apply(&mut state, Command::Overrule { generation: 3 }), Outcome::Refused(_)));
+
         done(&mut state, Command::Overrule { generation: 2 });
         let again = activate(&state);
         done(&mut state, again);
-        // The same notice again, from any friend.
-        assert_eq!(apply(&mut state, word(2)), Outcome::Done);
+
+        // The same notice again, from any friend, changes nothing.
+        assert_eq!(apply(&mut state, notice(2)), Outcome::Done);
         assert_eq!(state.services[&mail()].phase, Phase::Run);
-        done(&mut state, word(3));
+        done(&mut state, notice(3));
         assert_eq!(state.services[&mail()].phase, Phase::Stop { next: None });
     }
 }

@@ -8,6 +8,7 @@ use crate::refusal::{SettingRefusal, TARGET_RANGE_C};
 use crate::state::State;
 
 impl State {
+    #[deprecated = "target_until=>set_target_until"]
     pub(super) fn target_until(
         &mut self,
         at: UnixMs,
@@ -15,14 +16,15 @@ impl State {
         celsius: f64,
         until_ms: UnixMs,
     ) -> Applied {
-        let done = self.target(at, radiator, Some(celsius))?;
+        let outcome = self.target(at, radiator, Some(celsius))?;
         self.overrides.target_ends_ms.insert(radiator.clone(), until_ms);
-        Ok(done)
+        Ok(outcome)
     }
 
     pub(super) fn end_targets(&mut self, at: UnixMs) -> Applied {
         let ended = self.overrides.target_ends_ms.iter().filter(|(_, end)| **end <= at);
-        for radiator in ended.map(|(radiator, _)| radiator.clone()).collect::<Vec<_>>() {
+        let ended: Vec<_> = ended.map(|(radiator, _)| radiator.clone()).collect();
+        for radiator in ended {
             self.overrides.target_ends_ms.remove(&radiator);
             self.overrides.targets_c.remove(&radiator);
             self.record(at, SettingEvent::TargetEnded { radiator });
@@ -30,9 +32,10 @@ impl State {
         Ok(Outcome::Done)
     }
 
+    #[deprecated = "target=>set_target"]
     pub(super) fn target(&mut self, at: UnixMs, radiator: &RadiatorName, celsius: Option<f64>) -> Applied {
-        let declared = self.spec().is_some_and(|s| s.radiators.contains_key(radiator));
-        if !declared && self.node(radiator).is_none() {
+        let is_declared = self.spec().is_some_and(|s| s.radiators.contains_key(radiator));
+        if !is_declared && self.node(radiator).is_none() {
             return refuse(self.unknown_radiator(radiator));
         }
 

@@ -1,4 +1,5 @@
-//! A refused command changes nothing, and after an accepted one the invariants hold.
+//! Tests the commands on members, services, volumes and keys. After each command, the tests check that a refusal has
+//! changed nothing and that the invariants hold.
 
 use super::*;
 use crate::command::ActivationReason;
@@ -34,10 +35,12 @@ impl TestHome {
         outcome
     }
 
-    fn refuses(&mut self, command: Command, words: &str) {
+    fn refuses(&mut self, command: Command, expected_text: &str) {
         match self.apply(command) {
-            Outcome::Refused(why) => assert!(why.to_string().contains(words), "{why} lacks {words}"),
-            other => panic!("{other:?} instead of a refusal with {words}"),
+            Outcome::Refused(refusal) => {
+                assert!(refusal.to_string().contains(expected_text), "{refusal} lacks {expected_text}")
+            }
+            other => panic!("{other:?} instead of a refusal with {expected_text}"),
         }
     }
 
@@ -49,7 +52,7 @@ impl TestHome {
         let mut home = Self::of_three();
         home.declare(true, 10 << 20);
         for node in 1..=3 {
-            let set_was = home.set();
+            let set_was = home.set_version();
             home.apply(Command::AddReplica { volume: box_volume(), set_was, node, id: ReplicaId(node) });
         }
         home
@@ -61,12 +64,12 @@ impl TestHome {
         self.apply(declare(&self.0, HomeSpec { services, volumes, ..home_spec(3) }))
     }
 
-    fn set(&self) -> u64 {
+    fn set_version(&self) -> u64 {
         self.0.volumes[&box_volume()].set_version
     }
 
     fn activate(&mut self, epoch_was: u64, to: NodeId, why: ActivationReason) -> Outcome {
-        let sets = [(box_volume(), self.set())].into();
+        let sets = [(box_volume(), self.set_version())].into();
         self.apply(Command::Activate {
             service: mail(),
             epoch_was,
@@ -79,7 +82,7 @@ impl TestHome {
 
     fn join_set(&mut self, node: NodeId) -> Outcome {
         let epoch = self.0.volumes[&box_volume()].epoch;
-        let set_was = self.set();
+        let set_was = self.set_version();
         self.apply(Command::JoinSet { volume: box_volume(), epoch, set_was, node, id: ReplicaId(node) })
     }
 }
@@ -93,10 +96,12 @@ fn a_join_token_works_once_and_expires() {
         address: at(address),
         role: Role::Radiator,
     };
+
     home.refuses(join("bureau", "grenier", 9), "used");
     home.refuses(join("forged", "grenier", 9), "not known");
     home.apply(Command::Invite { token_hash: "late".into(), expires_ms: 1000 });
     home.refuses(join("late", "grenier", 9), "expired");
+
     home.apply(Command::Invite { token_hash: "good".into(), expires_ms: 2000 });
     home.refuses(join("good", "salon", 9), "named salon already");
     home.refuses(join("good", "grenier", 1), "already");
@@ -140,7 +145,7 @@ fn a_move_says_whether_the_replica_is_missing_or_behind() {
     let mut home = TestHome::of_three();
     home.declare(true, 10 << 20);
     for node in 1..=2 {
-        let set_was = home.set();
+        let set_was = home.set_version();
         home.apply(Command::AddReplica { volume: box_volume(), set_was, node, id: ReplicaId(node) });
     }
     home.refuses(Command::Wish { service: mail(), to: 2 }, "bureau is not in sync for mail");
@@ -152,20 +157,22 @@ fn a_stale_failover_or_set_change_is_refused() {
     let mut home = TestHome::with_mail();
     home.activate(0, 1, ActivationReason::Start);
     home.join_set(2);
+
     home.refuses(
         Command::Activate {
             service: mail(),
             epoch_was: 1,
             to: 2,
-            sets: [(box_volume(), home.set() - 1)].into(),
+            sets: [(box_volume(), home.set_version() - 1)].into(),
             why: ActivationReason::Failover,
             reason: StartReason::Requested,
         },
         "by now",
     );
+
     assert_eq!(home.activate(1, 2, ActivationReason::Failover), Outcome::Epoch(2));
     home.refuses(Command::Stopped { service: mail(), epoch_was: 1, node: 1 }, "moved or restarted");
-    let set_was = home.set();
+    let set_was = home.set_version();
     home.refuses(
         Command::DropFromSet { volume: box_volume(), epoch: 1, set_was, node: 1, passed_over_at: None },
         "moved or restarted",
@@ -180,6 +187,7 @@ fn a_stale_failover_or_set_change_is_refused() {
         },
         "by now",
     );
+
     home.refuses(
         Command::DropFromSet { volume: box_volume(), epoch: 2, set_was, node: 2, passed_over_at: None },
         "move its service first",
@@ -196,16 +204,18 @@ fn a_failover_removes_the_old_active_from_the_in_sync_set_unless_it_is_the_last(
     let mut home = TestHome::with_mail();
     home.activate(0, 1, ActivationReason::Start);
     home.join_set(2);
-    let set_was = home.set();
+    let set_was = home.set_version();
     assert_eq!(home.activate(1, 2, ActivationReason::Failover), Outcome::Epoch(2));
     assert_eq!(home.0.volumes[&box_volume()].in_sync, [2].into());
-    assert_eq!(home.set(), set_was + 1);
-    let left =
+    assert_eq!(home.set_version(), set_was + 1);
+
+    let out_of_date =
         VolumeEvent::OutOfDate { volume: box_volume(), radiator: "salon".into(), copies: 1, wanted: 3 };
     let failed_over = ServiceEvent::FailedOver { service: mail(), from: "salon".into(), to: "bureau".into() };
     let last =
         Vec::from_iter(home.0.events.iter().rev().take(2).map(|it| (it.fact.clone(), it.fact.weight())));
-    assert_eq!(last, [(failed_over.into(), Weight::Mail), (left.into(), Weight::Note)]);
+    assert_eq!(last, [(failed_over.into(), Weight::Mail), (out_of_date.into(), Weight::Note)]);
+
     assert_eq!(home.activate(2, 2, ActivationReason::Failover), Outcome::Epoch(3), "again where it was");
     assert_eq!(home.0.volumes[&box_volume()].in_sync, [2].into());
 }
@@ -237,6 +247,7 @@ fn a_planned_move_stops_before_it_starts() {
     home.join_set(2);
     assert!(matches!(home.activate(1, 2, ActivationReason::Heat), Outcome::Refused(_)));
     home.refuses(Command::Stopped { service: mail(), epoch_was: 1, node: 1 }, "was not asked to stop");
+
     home.apply(Command::Stop { service: mail(), epoch_was: 1, next: Some(2), reason: StopReason::Requested });
     assert_eq!(home.0.services[&mail()].phase, Phase::Stop { next: Some(2) });
     home.refuses(Command::Stopped { service: mail(), epoch_was: 1, node: 2 }, "not active on bureau");
@@ -254,12 +265,14 @@ fn a_member_with_the_only_copy_of_data_can_neither_leave_nor_be_switched_off() {
         "alone has the latest data of box",
     );
     home.refuses(Command::Leave { node: 1 }, "alone has the latest data of box");
+
     home.join_set(2);
     home.refuses(Command::Leave { node: 1 }, "thermidor off salon");
     assert_eq!(
         home.apply(Command::Off { node: 1, off: Off { until_ms: None, power_off: false } }),
         Outcome::Done
     );
+
     home.apply(Command::Off { node: 3, off: Off { until_ms: None, power_off: false } });
     home.refuses(
         Command::Off { node: 2, off: Off { until_ms: None, power_off: false } },
@@ -275,10 +288,11 @@ fn a_volume_that_was_never_attached_is_created_again_when_its_first_radiator_goe
         assert_eq!(home.apply(command), Outcome::Done);
         assert_eq!((home.0.volumes[&box_volume()].replicas.len(), home.0.spare_images.len()), (0, images));
         assert_eq!(home.0.removed_images, []);
-        let set_was = home.set();
+        let set_was = home.set_version();
         home.apply(Command::AddReplica { volume: box_volume(), set_was, node: 2, id: ReplicaId(9) });
         assert_eq!(home.activate(0, 2, ActivationReason::Start), Outcome::Epoch(1));
     }
+
     let mut rescued = TestHome::with_mail();
     rescued.apply(Command::RaiseGeneration { generation_was: 1, remain: vec![2] });
     rescued.refuses(Command::Leave { node: 1 }, "volume promote");
@@ -309,6 +323,7 @@ fn a_volume_size_can_be_reduced_until_a_device_has_grown() {
         }
         command
     };
+
     home.refuses(smaller(&home, 9 << 20), "can't shrink");
     home.apply(smaller(&home, 10 << 20));
     assert_eq!(home.0.volumes[&box_volume()].size_bytes, 10 << 20);
@@ -326,13 +341,15 @@ fn a_rescue_raises_the_generation_and_keeps_members_with_the_only_data() {
         vec![1, 2],
         "salon alone has the latest data of box"
     );
+
     home.refuses(Command::RaiseGeneration { generation_was: 1, remain: vec![2] }, "generation is 2");
     let epoch = home.0.volumes[&box_volume()].epoch;
-    let set_was = home.set();
+    let set_was = home.set_version();
     assert!(matches!(
         home.apply(Command::Promote { volume: box_volume(), epoch, set_was, node: 2, positions: [].into() }),
         Outcome::Set(_)
     ));
+
     let replicas = &home.0.volumes[&box_volume()].replicas;
     assert_eq!(replicas.keys().copied().collect::<Vec<_>>(), [2], "salon's is of another line");
     assert_eq!(home.activate(1, 2, ActivationReason::Start), Outcome::Epoch(2));
@@ -354,6 +371,7 @@ fn a_rescue_reports_disks_that_may_have_later_writes() {
     home.activate(0, 1, ActivationReason::Start);
     home.join_set(2);
     home.apply(Command::RaiseGeneration { generation_was: 1, remain: vec![2] });
+
     let left_out = home
         .0
         .events
@@ -388,6 +406,7 @@ fn an_unused_volume_is_removed_once_each_radiator_has_deleted_its_image() {
         Command::RemoveVolume { volume: crate::VolumeName::new("nope").unwrap() },
         "thermidor volume ls",
     );
+
     home.activate(0, 1, ActivationReason::Start);
     home.declare(false, 10 << 20);
     home.refuses(remove(), "still in use on salon");
@@ -398,10 +417,11 @@ fn an_unused_volume_is_removed_once_each_radiator_has_deleted_its_image() {
     assert_eq!(home.0.removed_images.len(), 3);
     assert_eq!(last_fact(&home.0).weight(), Weight::Mail, "nobody removes data in silence");
 
-    let gone = |node| Command::ImageRemoved { volume: box_volume(), node, id: ReplicaId(node) };
-    assert_eq!(home.apply(gone(1)), Outcome::Done);
-    home.refuses(gone(1), "no image");
+    let image_removed = |node| Command::ImageRemoved { volume: box_volume(), node, id: ReplicaId(node) };
+    assert_eq!(home.apply(image_removed(1)), Outcome::Done);
+    home.refuses(image_removed(1), "no image");
     home.refuses(Command::ImageRemoved { volume: box_volume(), node: 2, id: ReplicaId(9) }, "no image");
+
     // The name can be used again, while the old images are not deleted yet.
     home.declare(true, 10 << 20);
     assert_eq!(home.0.removed_images.len(), 2);
@@ -422,15 +442,18 @@ fn a_shared_folder_stays_in_sync_on_all_radiators_after_a_failover() {
         let services = [(mail(), service_on(box_volume()))].into();
         HomeSpec { services, volumes: [(box_volume(), volume)].into(), ..home_spec(3) }
     };
+
     home.apply(declare(&home.0, spec(driver.clone())));
     for node in 1..=3 {
-        let set_was = home.set();
+        let set_was = home.set_version();
         home.apply(Command::AddReplica { volume: box_volume(), set_was, node, id: ReplicaId(node) });
     }
     assert_eq!(home.0.volumes[&box_volume()].in_sync.len(), 3);
+
     home.activate(0, 1, ActivationReason::Start);
     home.activate(1, 2, ActivationReason::Failover);
     assert_eq!(home.0.volumes[&box_volume()].in_sync.len(), 3, "the lost one has it mounted when it returns");
+
     let other = declare(&home.0, spec(VolumeDriver::Local));
     home.refuses(other, "can't become on one radiator only");
     let volume = &home.0.volumes[&box_volume()];
@@ -450,10 +473,11 @@ fn a_replica_with_later_writes_is_kept_until_a_person_decides() {
     home.activate(0, 1, ActivationReason::Start);
     let epoch = home.0.volumes[&box_volume()].epoch;
     home.join_set(2);
+
     let passed_over = |home: &TestHome| Command::DropFromSet {
         volume: box_volume(),
         epoch,
-        set_was: home.set(),
+        set_was: home.set_version(),
         node: 2,
         passed_over_at: Some(Position { epoch, seq: 7 }),
     };
@@ -466,19 +490,22 @@ fn a_replica_with_later_writes_is_kept_until_a_person_decides() {
             .count()
     };
     assert_eq!(mails(&home), 0, "it was only not heard yet");
-    let set = home.set();
+
+    let set = home.set_version();
     home.apply(passed_over(&home));
     home.apply(passed_over(&home));
-    assert_eq!((mails(&home), home.set()), (1, set), "told once, and the set is as it was");
+    assert_eq!((mails(&home), home.set_version()), (1, set), "told once, and the set is as it was");
+
     let promote = |home: &TestHome, node| Command::Promote {
         volume: box_volume(),
         epoch,
-        set_was: home.set(),
+        set_was: home.set_version(),
         node,
         positions: [].into(),
     };
     home.refuses(promote(&home, 2), "is active");
     assert!(matches!(home.apply(promote(&home, 1)), Outcome::Set(_)), "a person goes on without it");
+
     let later = vec![LaterImage { radiator: "bureau".into(), id: ReplicaId(2) }];
     assert_eq!(
         *last_fact(&home.0),
@@ -498,7 +525,7 @@ fn a_promotion_reports_where_the_later_writes_are() {
     home.apply(Command::Promote {
         volume: box_volume(),
         epoch: 1,
-        set_was: home.set(),
+        set_was: home.set_version(),
         node: 2,
         positions: [].into(),
     });
@@ -513,17 +540,19 @@ fn a_promotion_reports_where_the_later_writes_are() {
 fn removing_a_replica_deletes_its_image_only_if_it_was_out_of_sync() {
     let mut home = TestHome::with_mail();
     let remove = |home: &mut TestHome, node| {
-        let set_was = home.set();
+        let set_was = home.set_version();
         home.apply(Command::RemoveReplica { volume: box_volume(), set_was, node })
     };
     assert!(matches!(remove(&mut home, 3), Outcome::Set(_)));
-    let gone = |home: &TestHome| home.0.removed_images.iter().map(|r| (r.node, r.id)).collect::<Vec<_>>();
-    assert_eq!(gone(&home), [(3, ReplicaId(3))]);
+    let removed_images =
+        |home: &TestHome| home.0.removed_images.iter().map(|r| (r.node, r.id)).collect::<Vec<_>>();
+    assert_eq!(removed_images(&home), [(3, ReplicaId(3))]);
+
     let epoch = home.0.volumes[&box_volume()].epoch;
-    let set_was = home.set();
+    let set_was = home.set_version();
     home.apply(Command::JoinSet { volume: box_volume(), epoch, set_was, node: 2, id: ReplicaId(2) });
     assert!(matches!(remove(&mut home, 2), Outcome::Set(_)));
-    assert_eq!(gone(&home), [(3, ReplicaId(3))]);
+    assert_eq!(removed_images(&home), [(3, ReplicaId(3))]);
 }
 
 #[test]
@@ -531,9 +560,10 @@ fn deleting_a_volume_also_deletes_images_of_earlier_replicas() {
     let mut home = TestHome::with_mail();
     home.activate(0, 1, ActivationReason::Start);
     home.join_set(2);
-    let set_was = home.set();
+    let set_was = home.set_version();
     home.apply(Command::RemoveReplica { volume: box_volume(), set_was, node: 2 });
     assert!(home.0.removed_images.is_empty(), "it is a spare copy");
+
     let delete = |home: &mut TestHome| {
         home.declare(false, 10 << 20);
         home.apply(Command::Stopped { service: mail(), epoch_was: 1, node: 1 });
@@ -541,6 +571,7 @@ fn deleting_a_volume_also_deletes_images_of_earlier_replicas() {
         assert_eq!(home.apply(Command::RemoveVolume { volume: box_volume() }), Outcome::Done);
     };
     delete(&mut home);
+
     let deleted: Vec<_> = home.0.removed_images.iter().map(|r| (r.node, r.id)).collect();
     assert!(deleted.contains(&(2, ReplicaId(2))), "{deleted:?}");
     assert!(home.0.spare_images.is_empty());
@@ -552,16 +583,18 @@ fn deleting_a_volume_also_deletes_images_of_earlier_replicas() {
     // A new volume of that name is another one: its spare image stays.
     home.declare(true, 10 << 20);
     for (node, id) in [(1, 11), (2, 12)] {
-        let set_was = home.set();
+        let set_was = home.set_version();
         home.apply(Command::AddReplica { volume: box_volume(), set_was, node, id: ReplicaId(id) });
     }
+
     let epoch = home.0.volumes[&box_volume()].epoch;
-    let set_was = home.set();
+    let set_was = home.set_version();
     home.apply(Command::JoinSet { volume: box_volume(), epoch, set_was, node: 2, id: ReplicaId(12) });
-    let set_was = home.set();
+    let set_was = home.set_version();
     home.apply(Command::RemoveReplica { volume: box_volume(), set_was, node: 2 });
     assert!(home.0.removed_images.iter().all(|r| r.id != ReplicaId(12)));
     assert_eq!(home.0.spare_images.iter().map(|r| r.id).collect::<Vec<_>>(), [ReplicaId(12)]);
+
     home.apply(Command::Leave { node: 2 });
     assert!(home.0.spare_images.is_empty(), "nobody can delete it there");
 }
@@ -575,7 +608,7 @@ fn deleting_a_volume_also_deletes_images_left_by_a_promotion() {
     home.apply(Command::Promote {
         volume: box_volume(),
         epoch: 1,
-        set_was: home.set(),
+        set_was: home.set_version(),
         node: 2,
         positions: [].into(),
     });
@@ -613,6 +646,7 @@ fn keys_can_be_rotated_once_every_members_key_is_known() {
     home.apply(pin(1));
     home.apply(Command::Leave { node: 3 });
     home.refuses(change_keys(0), "thermidor leave bureau");
+
     home.apply(pin(2));
     home.refuses(change_keys(4), "number 0");
     assert_eq!(home.apply(change_keys(0)), Outcome::Done);
@@ -630,10 +664,12 @@ fn secrets_are_encrypted_again_once_two_radiators_have_the_new_key() {
     home.apply(Command::SetSecret { name: "a".into(), sealed: Some(sealed(0, 1)) });
     home.apply(Command::Leave { node: 3 });
     home.apply(change_keys(0));
+
     assert!(home.0.keys.is_rotating_keys() && home.0.without_keys() == [1, 2]);
     home.refuses(Command::HoldsKeys { node: 1, number: 0 }, "number 1");
     home.refuses(Command::HoldsKeys { node: 3, number: 1 }, "no member");
     home.apply(Command::HoldsKeys { node: 1, number: 1 });
+
     let was = home.0.secrets.clone();
     let reseal = |secrets_was: &BTreeMap<String, Sealed>| Command::Reseal {
         number: 1,
@@ -642,6 +678,7 @@ fn secrets_are_encrypted_again_once_two_radiators_have_the_new_key() {
     };
     home.refuses(reseal(&was), "only one radiator");
     home.apply(Command::HoldsKeys { node: 2, number: 1 });
+
     // Meanwhile a secret was set, under the key that is still valid.
     home.apply(Command::SetSecret { name: "b".into(), sealed: Some(sealed(0, 2)) });
     home.refuses(reseal(&was), "a secret has changed");
@@ -649,11 +686,13 @@ fn secrets_are_encrypted_again_once_two_radiators_have_the_new_key() {
         Command::SetSecret { name: "b".into(), sealed: Some(sealed(1, 2)) },
         "home key has been changed",
     );
+
     let was = home.0.secrets.clone();
     let fewer = Command::Reseal { number: 1, secrets_was: was.clone(), secrets: BTreeMap::new() };
     home.refuses(fewer, "other secrets");
     assert_eq!(home.apply(reseal(&was)), Outcome::Done);
     assert!(!home.0.keys.is_rotating_keys() && home.0.secrets.values().all(|s| s.key == 1));
+
     home.refuses(reseal(&was), "by now");
     home.refuses(
         Command::SetSecret { name: "b".into(), sealed: Some(sealed(0, 2)) },

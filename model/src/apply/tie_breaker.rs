@@ -38,7 +38,7 @@ impl State {
         }
     }
 
-    /// Whether this friend is the declared tie-breaker, or that of the open round.
+    /// Whether this friend is the declared tie-breaker, or the tie-breaker of the open round.
     pub(super) fn is_tie_friend(&self, home: &HomeName) -> bool {
         let is_declared = self.spec().is_some_and(|spec| spec.tie_breaker.as_ref() == Some(home));
         let has_round = self.tie_round.as_ref().is_some_and(|round| round.place.name() == home);
@@ -65,10 +65,13 @@ mod tests {
         state
     }
 
-    fn assert_refused(state: &State, command: Command, words: &str) {
+    fn assert_refused(state: &State, command: Command, expected_text: &str) {
         let mut after = state.clone();
         let outcome = after.apply(&Proposal { at_ms: 0, command });
-        assert!(matches!(&outcome, Outcome::Refused(why) if why.to_string().contains(words)), "{outcome:?}");
+        assert!(
+            matches!(&outcome, Outcome::Refused(refusal) if refusal.to_string().contains(expected_text)),
+            "{outcome:?}"
+        );
         assert_eq!(&after, state);
     }
 

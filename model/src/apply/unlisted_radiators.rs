@@ -9,12 +9,13 @@ impl State {
         self.radiators().map(|(_, member)| member.name.clone()).collect()
     }
 
-    /// Makes every member that can be one a radiator of the declaration.
+    /// Makes every member that is not a witness a radiator of the declaration.
     pub(crate) fn fit_declaration_to_members(&mut self) {
         self.fit_declaration_to(self.radiator_names());
     }
 
-    /// Follows a join or a leave. A member that an earlier release has left idle stays so until a plan has shown it.
+    /// Fits the declaration to a join or a leave. A member that an earlier release has left idle stays idle until a
+    /// plan has shown it.
     pub(super) fn follow_membership(&mut self, joined: Option<&RadiatorName>) {
         let mut members = self.radiator_names();
         members.retain(|name| {
@@ -30,12 +31,13 @@ impl State {
                 && let Some(volume) = self.volumes.get_mut(name)
                 && volume.in_sync.len() >= durability as usize
             {
-                (wanted.durability, volume.durability) = (durability, durability);
+                wanted.durability = durability;
+                volume.durability = durability;
             }
         }
     }
 
-    /// The text is the same afterwards, so the declaration keeps its revision.
+    /// Fits the stored declaration to `members`. Its text is the same afterwards, so it keeps its revision.
     fn fit_declaration_to(&mut self, members: BTreeSet<RadiatorName>) {
         let Some(declared) = &mut self.declared else { return };
         let spec = &mut declared.spec;
@@ -87,7 +89,8 @@ mod tests {
         let mut state = joined(1);
         let mut spec = home_spec(1);
         let wanted = spec.volumes.get_mut(&box_volume()).unwrap();
-        (wanted.is_replicas_given, wanted.is_durability_given) = (false, false);
+        wanted.is_replicas_given = false;
+        wanted.is_durability_given = false;
         wanted.on_degraded = OnDegraded::Stop;
         let first = declare(&state, spec);
         done(&mut state, first);

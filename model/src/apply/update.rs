@@ -19,45 +19,63 @@ use crate::update_cause::{UpdateCause, UpdateCauses};
 
 impl State {
     pub(super) fn update(&mut self, at: UnixMs, service: &ServiceName, order: &UpdateOrder) -> Applied {
-        let next = match order {
-            UpdateOrder::Begin { wish } => return self.begin_update(at, service, wish),
-            UpdateOrder::Cancel => match self.updates.get(service).filter(|u| u.stage.end().is_none()) {
-                None => return refuse(UpdateRefusal::NoneUnderWay { service: service.clone() }),
-                Some(update) if update.stage == UpdateStage::Swapping => {
-                    return refuse(UpdateRefusal::CancelledTooLate { service: service.clone() });
-                }
-                Some(update) => given_up(update.clone(), UpdateCause::Cancelled),
-            },
+        match order {
+            UpdateOrder::Begin { wish } => self.begin_update(at, service, wish),
+            UpdateOrder::Cancel => self.cancel_update(at, service),
             UpdateOrder::Report { number, epoch, stage, result } => {
-                let is_of_active = self.services.get(service).is_some_and(|s| s.epoch == *epoch);
-                match self.open_update(service).filter(|u| u.number == *number && u.stage == *stage) {
-                    Some(update) if is_of_active => {
-                        // The backup is older than the snapshot, so only a person can choose it.
-                        let is_lost = matches!(result, StageResult::SnapshotLost(_));
-                        if is_lost
-                            && update.undo.is_asked
-                            && let Some(backup) = update.undo.backup.clone()
-                        {
-                            return self.undo_by_backup(at, service, update.clone(), &backup);
-                        }
-                        after(update.clone(), at, *epoch, result)
-                    }
-                    _ => return refuse(UpdateRefusal::GoneOn { service: service.clone() }),
-                }
+                self.finish_update_stage(at, service, *number, *epoch, *stage, result)
             }
-            UpdateOrder::Watch { wait_s, timeout_s } => {
-                return self.watch_update(service, *wait_s, *timeout_s);
-            }
-            UpdateOrder::Waive => return self.waive_update(service),
-            UpdateOrder::Adopt { versions } => return self.adopt_versions(service, versions),
-            UpdateOrder::Undo => return self.undo_update(at, service),
+            UpdateOrder::Watch { wait_s, timeout_s } => self.watch_update(service, *wait_s, *timeout_s),
+            UpdateOrder::Waive => self.waive_update(service),
+            UpdateOrder::Adopt { versions } => self.adopt_versions(service, versions),
+            UpdateOrder::Undo => self.undo_update(at, service),
             UpdateOrder::BackedUp { number, backup } => {
-                return self.end_wait_for_backup(service, Some((*number, backup)));
+                self.end_wait_for_backup(service, Some((*number, backup)))
             }
-            UpdateOrder::SkipBackup => return self.end_wait_for_backup(service, None),
-            UpdateOrder::Open { number, epoch } => return self.open_to_clients(service, *number, *epoch),
-            UpdateOrder::Expire => return self.expire_undo(at, service),
+            UpdateOrder::SkipBackup => self.end_wait_for_backup(service, None),
+            UpdateOrder::Open { number, epoch } => self.open_to_clients(service, *number, *epoch),
+            UpdateOrder::Expire => self.expire_undo(at, service),
+        }
+    }
+
+    fn cancel_update(&mut self, at: UnixMs, service: &ServiceName) -> Applied {
+        let Some(update) = self.updates.get(service).filter(|u| u.stage.end().is_none()) else {
+            return refuse(UpdateRefusal::NoneUnderWay { service: service.clone() });
         };
+        if update.stage == UpdateStage::Swapping {
+            return refuse(UpdateRefusal::CancelledTooLate { service: service.clone() });
+        }
+
+        let next = give_up(update.clone(), UpdateCause::Cancelled);
+        self.go_on_with_update(at, service, next)
+    }
+
+    /// Takes the result of a stage. It counts only from the present active, and for the present update and stage.
+    fn finish_update_stage(
+        &mut self,
+        at: UnixMs,
+        service: &ServiceName,
+        number: u64,
+        epoch: u64,
+        stage: UpdateStage,
+        result: &StageResult,
+    ) -> Applied {
+        let is_from_active = self.services.get(service).is_some_and(|s| s.epoch == epoch);
+        let update = match self.open_update(service) {
+            Some(update) if is_from_active && update.number == number && update.stage == stage => update,
+            _ => return refuse(UpdateRefusal::GoneOn { service: service.clone() }),
+        };
+
+        // The backup is older than the snapshot, so only a person can choose it.
+        let is_snapshot_lost = matches!(result, StageResult::SnapshotLost(_));
+        if is_snapshot_lost
+            && update.undo.is_asked
+            && let Some(backup) = update.undo.backup.clone()
+        {
+            return self.undo_by_backup(at, service, update.clone(), &backup);
+        }
+
+        let next = advance(update.clone(), at, epoch, result);
         self.go_on_with_update(at, service, next)
     }
 
@@ -72,6 +90,7 @@ impl State {
             self.completed_services.remove(service);
         }
         self.follow_applied_update(service);
+
         if let UpdateStage::Cleaning(end) = next.stage {
             if end == UpdateEnd::WentBack {
                 self.forget_crashes(service);
@@ -82,25 +101,27 @@ impl State {
     }
 
     fn begin_update(&mut self, at: UnixMs, service: &ServiceName, wish: &UpdateWish) -> Applied {
-        if let Some(why) = self.update_refusal(service) {
-            return Err(why);
+        if let Some(refusal) = self.update_refusal(service) {
+            return Err(refusal);
         }
         if wish.changes.is_empty() || wish.wait_s.max(wish.timeout_s) > UPDATE_LIMIT_MAX_S {
             return refuse(UpdateRefusal::BadWish);
         }
-        if wish
+        let is_outdated = wish
             .changes
             .iter()
-            .any(|(part, c)| self.agreed_version(service, part, &c.image) != c.old.as_deref())
-        {
+            .any(|(part, change)| self.agreed_version(service, part, &change.image) != change.old.as_deref());
+        if is_outdated {
             return refuse(UpdateRefusal::OtherVersion { service: service.clone() });
         }
+
         // An upgrade renames a recipe's image, and the version of the former name would keep the new one out.
         if let Some(change) = wish.changes.get(WHOLE_SERVICE).filter(|c| c.is_rebuild())
             && let Some(placed) = self.services.get_mut(service)
         {
             placed.image_version = placed.image_version.take().filter(|agreed| agreed.image == change.image);
         }
+
         self.restores_begun += 1;
         let update = Update {
             number: self.restores_begun,
@@ -119,22 +140,24 @@ impl State {
         Ok(Outcome::Done)
     }
 
-    /// After going back, no radiator is to blame for the crashes of the other version.
+    /// Forgets where a service has crashed. After going back, no radiator is to blame for the other version's crashes.
     pub(super) fn forget_crashes(&mut self, service: &ServiceName) {
         if let Some(placed) = self.services.get_mut(service) {
             placed.avoid.clear();
         }
     }
 
-    /// Gives the service the versions of this stage. A container that has another image by now keeps its version.
+    /// Gives the service the versions of the update's stage. A container that has another image by now keeps its
+    /// version.
     fn set_versions(&mut self, service: &ServiceName, update: &Update) {
         for (part, change) in &update.wish.changes {
-            let first = change.is_rebuild().then(|| FIRST_BUILD.to_owned());
+            let first_build = change.is_rebuild().then(|| FIRST_BUILD.to_owned());
             let version = if has_new_versions(update) {
                 Some(change.new.clone())
             } else {
-                change.old.clone().or(first)
+                change.old.clone().or(first_build)
             };
+
             let agreed = match part.as_str() {
                 WHOLE_SERVICE => self.services.get(service).and_then(|placed| placed.image_version.as_ref()),
                 part => self.part_versions.get(service).and_then(|parts| parts.get(part)),
@@ -146,20 +169,22 @@ impl State {
         }
     }
 
-    /// Why a declaration can't be applied now: an update needs its service as it is until it is decided. Going back
-    /// would delete files that have arrived since the snapshot, and it can't undo another tag.
+    /// Returns a refusal for each update that `spec` would interrupt. An update needs its service as it is until it is
+    /// decided: going back would delete files that have arrived since the snapshot, and it can't undo another tag.
     pub fn interrupted_updates(&self, spec: &HomeSpec) -> Vec<UpdateRefusal> {
         let differ = |was: &ServiceSpec, now: &ServiceSpec| {
             (&was.app, &was.image, &was.build) != (&now.app, &now.image, &now.build)
                 || !applied::has_same_volumes(was, now)
         };
-        let torn = self.updates.keys().filter(|name| self.is_update_in_the_way(name)).filter(|name| {
+
+        let interrupted = self.updates.keys().filter(|name| self.is_update_in_the_way(name)).filter(|name| {
             match (self.spec().and_then(|s| s.services.get(*name)), spec.services.get(*name)) {
                 (Some(was), Some(now)) => self.is_update_undecided(name) && differ(was, now),
                 (Some(_), None) => self.is_between_versions(name),
                 (None, _) => false,
             }
         });
+
         let refusal = |name: &ServiceName| {
             let service = name.clone();
             match self.updates[name].stage {
@@ -167,19 +192,19 @@ impl State {
                 _ => UpdateRefusal::DeclaredWhileUnderWay { service },
             }
         };
-        torn.map(refusal).collect()
+        interrupted.map(refusal).collect()
     }
 
     /// Forgets the versions and updates of services that are gone and have no data.
     pub(super) fn forget_unused_versions(&mut self) {
         let services = &self.services;
         let volumes = &self.volumes;
-        let is_there = |name: &ServiceName| {
+        let exists = |name: &ServiceName| {
             services.contains_key(name) || volumes.values().any(|volume| volume.service == *name)
         };
-        self.part_versions.retain(|name, _| is_there(name));
+        self.part_versions.retain(|name, _| exists(name));
         self.updates.retain(|name, update| {
-            is_there(name) && (services.contains_key(name) || update.stage != UpdateStage::Fetching)
+            exists(name) && (services.contains_key(name) || update.stage != UpdateStage::Fetching)
         });
     }
 }
@@ -188,12 +213,12 @@ fn has_new_versions(update: &Update) -> bool {
     matches!(update.stage, UpdateStage::Trying | UpdateStage::Copying) || update.has_stayed()
 }
 
-/// The update after its present stage has had this result.
-fn after(mut update: Update, at: UnixMs, epoch: u64, result: &StageResult) -> Update {
+/// Returns the update as it is after its present stage has had this result.
+fn advance(mut update: Update, at: UnixMs, epoch: u64, result: &StageResult) -> Update {
     let window_ms = (update.wish.timeout_s + update.wish.wait_s) * 1000 + GOING_BACK_GRACE_MS;
     update.stage = match (update.stage, result) {
         (UpdateStage::Cleaning(end) | UpdateStage::Over(end), _) => UpdateStage::Over(end),
-        // Nothing is lost by that, however late.
+        // An update that keeps its data loses nothing by going back, however late.
         (UpdateStage::Trying, StageResult::Failed(why) | StageResult::Unjudged(why)) if update.keeps_data => {
             update.why.clone_from(why);
             UpdateStage::Cleaning(UpdateEnd::WentBack)
@@ -201,21 +226,21 @@ fn after(mut update: Update, at: UnixMs, epoch: u64, result: &StageResult) -> Up
         (UpdateStage::Trying, StageResult::Failed(why)) => {
             update.why.clone_from(why);
             if update.snapshot.is_none() {
-                return given_up(update, UpdateCause::NoSnapshot);
+                return give_up(update, UpdateCause::NoSnapshot);
             }
             if !update.rolls_back() {
                 return Update { stage: UpdateStage::Cleaning(UpdateEnd::StaysNew), ..update };
             }
-            // No daemon has watched it, and people may have used it for long.
+            // No daemon has watched the new version, and people may have used it for long.
             if at.abs_diff(update.since_ms) > window_ms {
-                return given_up(update, UpdateCause::RanTooLong);
+                return give_up(update, UpdateCause::RanTooLong);
             }
             UpdateStage::Copying
         }
         (_, StageResult::SnapshotLost(why)) => {
-            return given_up(Update { snapshot: None, ..update }, why.clone());
+            return give_up(Update { snapshot: None, ..update }, why.clone());
         }
-        (_, StageResult::Failed(why) | StageResult::Unjudged(why)) => return given_up(update, why.clone()),
+        (_, StageResult::Failed(why) | StageResult::Unjudged(why)) => return give_up(update, why.clone()),
         (UpdateStage::Fetching, _) => UpdateStage::Stopping,
         (UpdateStage::Stopping, StageResult::Snapshots(holders)) => {
             update.snapshot = Some(UpdateSnapshot { epoch, holders: holders.clone() });
@@ -230,7 +255,7 @@ fn after(mut update: Update, at: UnixMs, epoch: u64, result: &StageResult) -> Up
 }
 
 /// Ends an update with the version that belongs to the present data.
-fn given_up(update: Update, why: impl Into<UpdateCauses>) -> Update {
+fn give_up(update: Update, why: impl Into<UpdateCauses>) -> Update {
     let end = if update.stage.is_before_the_switch() { UpdateEnd::Unchanged } else { UpdateEnd::StaysNew };
     let why = update.why.clone().and(why);
     Update { stage: UpdateStage::Cleaning(end), why, ..update }

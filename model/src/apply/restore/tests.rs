@@ -1,4 +1,4 @@
-//! Restores from their beginning to each of their ends.
+//! Tests restores from their beginning to each of their ends.
 
 use super::*;
 use crate::Proposal;
@@ -7,7 +7,7 @@ use crate::event::{Fact, Weight};
 use crate::restore_impossible::Impossible;
 use crate::testing::{box_volume, declare, done, home_spec, last_fact, mail, mail_on, serving_home};
 
-fn wish(path: Option<&str>) -> RestoreOptions {
+fn options(path: Option<&str>) -> RestoreOptions {
     RestoreOptions { path: path.map(str::to_owned), ..RestoreOptions::default() }
 }
 
@@ -26,7 +26,7 @@ fn stage(state: &State) -> Option<RestoreStage> {
     state.restores.get(&mail()).map(|r| r.stage)
 }
 
-fn ended(state: &mut State, number: u64, earlier: bool) {
+fn finish_stage(state: &mut State, number: u64, earlier: bool) {
     let at = stage(state).unwrap();
     done(
         state,
@@ -34,7 +34,7 @@ fn ended(state: &mut State, number: u64, earlier: bool) {
     );
 }
 
-fn gone() -> Impossible {
+fn missing_snapshot() -> Impossible {
     Impossible::NoSnapshot { id: "0123abcd".into(), places: Vec::new() }
 }
 
@@ -42,35 +42,35 @@ fn step(step: RestoreStep) -> Fact {
     RestoreEvent::Step { service: mail(), step }.into()
 }
 
-fn refused(outcome: Outcome, words: &str) {
+fn refused(outcome: Outcome, text: &str) {
     match outcome {
-        Outcome::Refused(why) => assert!(why.to_string().contains(words), "{why}"),
-        other => panic!("{other:?} instead of {words}"),
+        Outcome::Refused(refusal) => assert!(refusal.to_string().contains(text), "{refusal}"),
+        other => panic!("{other:?} instead of {text}"),
     }
 }
 
 #[test]
 fn a_whole_restore_follows_an_undecided_one_which_is_back_if_it_ends_early() {
     let mut state = serving_home(3, 1);
-    order(&mut state, RestoreOrder::Begin { wish: wish(None) });
-    ended(&mut state, 1, false);
-    ended(&mut state, 1, true);
+    order(&mut state, RestoreOrder::Begin { wish: options(None) });
+    finish_stage(&mut state, 1, false);
+    finish_stage(&mut state, 1, true);
     let before = state.clone();
 
-    for end in [RestoreOrder::Cancel, RestoreOrder::Impossible { number: 5, why: gone() }] {
+    for end in [RestoreOrder::Cancel, RestoreOrder::Impossible { number: 5, why: missing_snapshot() }] {
         for _ in 0..2 {
-            assert_eq!(order(&mut state, RestoreOrder::Begin { wish: wish(None) }), Outcome::Done);
+            assert_eq!(order(&mut state, RestoreOrder::Begin { wish: options(None) }), Outcome::Done);
         }
-        refused(order(&mut state, RestoreOrder::Begin { wish: wish(Some("box/a")) }), "--keep");
+        refused(order(&mut state, RestoreOrder::Begin { wish: options(Some("box/a")) }), "--keep");
         assert!(state.restore_since(&before, &mail()).is_some());
         assert_eq!(order(&mut state, end), Outcome::Done);
         assert_eq!(state.restores, before.restores);
         assert_eq!(state.restore_since(&before, &mail()), None);
     }
 
-    order(&mut state, RestoreOrder::Begin { wish: wish(None) });
-    ended(&mut state, 6, false);
-    ended(&mut state, 6, true);
+    order(&mut state, RestoreOrder::Begin { wish: options(None) });
+    finish_stage(&mut state, 6, false);
+    finish_stage(&mut state, 6, true);
     let second = state.restore_since(&before, &mail()).unwrap();
     assert_eq!((second.stage, &second.undecided), (RestoreStage::Swapped, &None));
 }
@@ -78,37 +78,42 @@ fn a_whole_restore_follows_an_undecided_one_which_is_back_if_it_ends_early() {
 #[test]
 fn a_restore_fetches_swaps_and_waits_for_a_persons_decision() {
     let mut state = serving_home(3, 1);
-    order(&mut state, RestoreOrder::Begin { wish: wish(None) });
+    order(&mut state, RestoreOrder::Begin { wish: options(None) });
     assert_eq!(state.blocked_by_restore(&mail()), None, "the service runs while the files are brought");
-    ended(&mut state, 1, false);
+
+    finish_stage(&mut state, 1, false);
     assert_eq!(stage(&state), Some(RestoreStage::Swapping));
     assert!(state.blocked_by_restore(&mail()).is_some());
     refused(order(&mut state, RestoreOrder::Cancel), "no longer be cancelled");
-    refused(order(&mut state, RestoreOrder::Begin { wish: wish(None) }), "under way");
+    refused(order(&mut state, RestoreOrder::Begin { wish: options(None) }), "under way");
     refused(order(&mut state, RestoreOrder::Keep), "under way");
-    ended(&mut state, 1, true);
+
+    finish_stage(&mut state, 1, true);
     assert_eq!((stage(&state), state.blocked_by_restore(&mail())), (Some(RestoreStage::Swapped), None));
-    refused(order(&mut state, RestoreOrder::Begin { wish: wish(Some("box/a")) }), "--keep");
+    refused(order(&mut state, RestoreOrder::Begin { wish: options(Some("box/a")) }), "--keep");
+
     order(&mut state, RestoreOrder::Undo);
     assert!(state.blocked_by_restore(&mail()).is_some());
     assert_eq!(state.restores[&mail()].turn, 1);
-    ended(&mut state, 1, true);
+    finish_stage(&mut state, 1, true);
     assert_eq!(stage(&state), Some(RestoreStage::Swapped), "what was undone lies beside now");
+
     order(&mut state, RestoreOrder::Keep);
     assert_eq!(stage(&state), Some(RestoreStage::Cleaning));
-    ended(&mut state, 1, false);
+    finish_stage(&mut state, 1, false);
     assert_eq!(stage(&state), None);
-    order(&mut state, RestoreOrder::Begin { wish: wish(None) });
+
+    order(&mut state, RestoreOrder::Begin { wish: options(None) });
     assert_eq!(state.restores[&mail()].number, 2);
 }
 
 #[test]
 fn each_undo_says_which_files_are_in_use_and_which_would_be_deleted() {
     let mut state = serving_home(3, 1);
-    order(&mut state, RestoreOrder::Begin { wish: wish(None) });
-    ended(&mut state, 1, false);
-    ended(&mut state, 1, true);
-    for (turn, waits, words) in [
+    order(&mut state, RestoreOrder::Begin { wish: options(None) });
+    finish_stage(&mut state, 1, false);
+    finish_stage(&mut state, 1, true);
+    for (turn, awaited, text) in [
         (1, "earlier files", "runs with the files from before the restore. Set aside are the restored files"),
         (
             2,
@@ -117,27 +122,28 @@ fn each_undo_says_which_files_are_in_use_and_which_would_be_deleted() {
         ),
     ] {
         order(&mut state, RestoreOrder::Undo);
-        assert!(state.blocked_by_restore(&mail()).unwrap().contains(waits));
-        ended(&mut state, 1, true);
+        assert!(state.blocked_by_restore(&mail()).unwrap().contains(awaited));
+        finish_stage(&mut state, 1, true);
         assert_eq!(*last_fact(&state), RestoreEvent::Undone { service: mail(), number: 1, turn }.into());
         assert_eq!(last_fact(&state).weight(), Weight::Mail);
-        refused(order(&mut state, RestoreOrder::Begin { wish: wish(Some("box/a")) }), words);
+        refused(order(&mut state, RestoreOrder::Begin { wish: options(Some("box/a")) }), text);
     }
 }
 
 #[test]
 fn the_end_of_a_restore_names_its_friend_and_date() {
     let mut state = serving_home(3, 1);
-    order(&mut state, RestoreOrder::Begin { wish: wish(Some("box/marie")) });
+    order(&mut state, RestoreOrder::Begin { wish: options(Some("box/marie")) });
     let friend = "alice".parse().unwrap();
     let snapshot = "0123abcd".into();
     let source =
         crate::restore::RestoreSource { friend, snapshot, made_ms: 1_795_629_600_000, remarks: vec![] };
+
     refused(order(&mut state, RestoreOrder::Chosen { number: 2, source: source.clone() }), "is over");
     order(&mut state, RestoreOrder::Chosen { number: 1, source: source.clone() });
-    ended(&mut state, 1, false);
+    finish_stage(&mut state, 1, false);
     refused(order(&mut state, RestoreOrder::Chosen { number: 1, source: source.clone() }), "another stage");
-    ended(&mut state, 1, false);
+    finish_stage(&mut state, 1, false);
     let merged = RestoreStep::Merged { source: Some(source), summary: MergeSummary::default() };
     assert_eq!(state.last_restore_event(&mail()), Some(&step(merged)));
 }
@@ -147,7 +153,8 @@ fn a_restore_that_has_changed_nothing_can_be_cancelled_or_replaced() {
     let mut state = serving_home(3, 1);
     refused(order(&mut state, RestoreOrder::Cancel), "no restore");
     refused(order(&mut state, RestoreOrder::Undo), "no files from before");
-    order(&mut state, RestoreOrder::Begin { wish: wish(None) });
+
+    order(&mut state, RestoreOrder::Begin { wish: options(None) });
     order(
         &mut state,
         RestoreOrder::Trouble {
@@ -158,7 +165,8 @@ fn a_restore_that_has_changed_nothing_can_be_cancelled_or_replaced() {
         },
     );
     assert_eq!(state.restores[&mail()].trouble, "alice does not answer");
-    order(&mut state, RestoreOrder::Begin { wish: wish(Some("box/marie")) });
+
+    order(&mut state, RestoreOrder::Begin { wish: options(Some("box/marie")) });
     assert_eq!(state.restores[&mail()].number, 2);
     // A radiator that still works on the first restore is refused.
     let late = RestoreOrder::Done { number: 1, stage: RestoreStage::Filling { held: false }, earlier: false };
@@ -170,6 +178,7 @@ fn a_restore_that_has_changed_nothing_can_be_cancelled_or_replaced() {
         ),
         "over",
     );
+
     order(&mut state, RestoreOrder::Cancel);
     assert_eq!(stage(&state), None);
 }
@@ -177,15 +186,15 @@ fn a_restore_that_has_changed_nothing_can_be_cancelled_or_replaced() {
 #[test]
 fn an_impossible_restore_ends_and_its_reason_stays_until_the_next_one() {
     let mut state = serving_home(3, 1);
-    let impossible = |number| RestoreOrder::Impossible { number, why: gone() };
-    order(&mut state, RestoreOrder::Begin { wish: wish(Some("box/x")) });
+    let impossible = |number| RestoreOrder::Impossible { number, why: missing_snapshot() };
+    order(&mut state, RestoreOrder::Begin { wish: options(Some("box/x")) });
     refused(order(&mut state, impossible(7)), "is over");
     order(&mut state, impossible(1));
 
-    assert_eq!((stage(&state), state.impossible_restore(&mail())), (None, Some(&gone())));
-    order(&mut state, RestoreOrder::Begin { wish: wish(None) });
+    assert_eq!((stage(&state), state.impossible_restore(&mail())), (None, Some(&missing_snapshot())));
+    order(&mut state, RestoreOrder::Begin { wish: options(None) });
     assert_eq!(state.impossible_restore(&mail()), None);
-    ended(&mut state, 2, false);
+    finish_stage(&mut state, 2, false);
     refused(order(&mut state, impossible(2)), "another stage");
     refused(order(&mut held(), impossible(1)), "another stage");
 }
@@ -195,19 +204,21 @@ fn backups_go_on_until_files_are_exchanged_and_are_marked_with_the_first_restore
     let mut state = serving_home(3, 2);
     let subject = crate::backup::Subject::Service(mail());
     let mark_after = |path| {
-        order(&mut state, RestoreOrder::Begin { wish: wish(path) });
+        order(&mut state, RestoreOrder::Begin { wish: options(path) });
         assert!(!state.pauses_backups(&mail()));
         state.next_backup_order(&subject).restore
     };
     assert_eq!([Some("box/marie"), Some("box/marie"), None].map(mark_after), [1, 1, 3]);
+
     let fetching = state.clone();
     let mut other = state.clone();
     other.volumes.get_mut(&box_volume()).unwrap().driver = crate::spec::VolumeDriver::Local;
     assert!(other.pauses_backups(&mail()), "a folder may be read while it is exchanged");
+
     assert!(!state.has_swapped_since(&fetching, &mail()));
-    ended(&mut state, 3, false);
+    finish_stage(&mut state, 3, false);
     assert!(state.pauses_backups(&mail()));
-    ended(&mut state, 3, true);
+    finish_stage(&mut state, 3, true);
     assert!(!state.pauses_backups(&mail()) && state.has_swapped_since(&fetching, &mail()));
     assert!(!state.has_swapped_since(&state, &mail()));
 }
@@ -215,44 +226,47 @@ fn backups_go_on_until_files_are_exchanged_and_are_marked_with_the_first_restore
 #[test]
 fn a_merge_never_stops_the_service() {
     let mut state = serving_home(3, 1);
-    order(&mut state, RestoreOrder::Begin { wish: wish(Some("box/marie")) });
+    order(&mut state, RestoreOrder::Begin { wish: options(Some("box/marie")) });
     for expected in [RestoreStage::Merging, RestoreStage::Cleaning] {
-        ended(&mut state, 1, false);
+        finish_stage(&mut state, 1, false);
         assert_eq!((stage(&state), state.blocked_by_restore(&mail())), (Some(expected), None));
     }
-    ended(&mut state, 1, false);
+    finish_stage(&mut state, 1, false);
     assert_eq!(stage(&state), None);
 }
 
 #[test]
 fn a_recovered_service_waits_for_its_restore_and_starts_empty_after_a_cancel() {
     let mut state = serving_home(3, 1);
-    order(&mut state, RestoreOrder::Begin { wish: wish(None) });
+    order(&mut state, RestoreOrder::Begin { wish: options(None) });
     state.restores.get_mut(&mail()).unwrap().stage = RestoreStage::Filling { held: true };
-    refused(order(&mut state, RestoreOrder::Begin { wish: wish(Some("box/x")) }), "no data yet");
-    let other = RestoreOptions { snapshot: Some("0123abcd".into()), ..wish(None) };
+    refused(order(&mut state, RestoreOrder::Begin { wish: options(Some("box/x")) }), "no data yet");
+    let other = RestoreOptions { snapshot: Some("0123abcd".into()), ..options(None) };
     order(&mut state, RestoreOrder::Begin { wish: other });
     assert!(state.blocked_by_restore(&mail()).is_some(), "another snapshot, and still held");
+
     let mut filled = state.clone();
-    ended(&mut filled, 2, false);
-    ended(&mut filled, 2, false);
+    finish_stage(&mut filled, 2, false);
+    finish_stage(&mut filled, 2, false);
     assert_eq!(stage(&filled), Some(RestoreStage::Cleaning), "nothing was there before that could be kept");
+
     order(&mut state, RestoreOrder::Cancel);
     assert_eq!(state.blocked_by_restore(&mail()), None);
     assert_eq!(*last_fact(&state), step(RestoreStep::StartsEmpty { had_backups: true }));
 }
 
-/// A service that waits for its data, in a home that was recovered at 900 000.
+/// Returns a home that was recovered at 900 000, with a service that waits for its data.
 fn held() -> State {
     let mut state = serving_home(3, 1);
-    order(&mut state, RestoreOrder::Begin { wish: wish(None) });
+    order(&mut state, RestoreOrder::Begin { wish: options(None) });
     let restore = state.restores.get_mut(&mail()).unwrap();
-    (restore.stage, restore.begun_ms) = (RestoreStage::Filling { held: true }, 900_000);
+    restore.stage = RestoreStage::Filling { held: true };
+    restore.begun_ms = 900_000;
     state
 }
 
 /// Removes the service from home.yaml, then adds it again.
-fn away_and_back(state: &mut State) {
+fn remove_and_declare_again(state: &mut State) {
     let spec = home_spec(3);
     let mut without = spec.clone();
     without.services.clear();
@@ -263,6 +277,7 @@ fn away_and_back(state: &mut State) {
         done(state, Command::Stopped { service: mail(), epoch_was, node });
     }
     assert!(!state.services.contains_key(&mail()));
+
     let command = declare(state, spec);
     done(state, command);
 }
@@ -270,56 +285,65 @@ fn away_and_back(state: &mut State) {
 #[test]
 fn restores_use_backups_from_before_the_loss_until_everything_is_restored() {
     let mut state = held();
-    order(&mut state, RestoreOrder::Begin { wish: wish(None) });
+    order(&mut state, RestoreOrder::Begin { wish: options(None) });
     assert_eq!(state.restores[&mail()].begun_ms, 900_000, "nothing was backed up since then");
     order(&mut state, RestoreOrder::Cancel);
     assert_eq!(state.unrestored_since(&mail()), Some(900_000));
-    away_and_back(&mut state);
+    remove_and_declare_again(&mut state);
     assert_eq!(state.unrestored_since(&mail()), Some(900_000));
+
     // Restoring one folder does not restore everything.
-    order(&mut state, RestoreOrder::Begin { wish: wish(Some("box/marie")) });
-    (0..3).for_each(|_| ended(&mut state, 3, false));
+    order(&mut state, RestoreOrder::Begin { wish: options(Some("box/marie")) });
+    for _ in 0..3 {
+        finish_stage(&mut state, 3, false);
+    }
     assert_eq!((stage(&state), state.unrestored_since(&mail())), (None, Some(900_000)));
 
-    order(&mut state, RestoreOrder::Begin { wish: wish(None) });
-    ended(&mut state, 4, false);
-    ended(&mut state, 4, true);
+    order(&mut state, RestoreOrder::Begin { wish: options(None) });
+    finish_stage(&mut state, 4, false);
+    finish_stage(&mut state, 4, true);
     assert_eq!((stage(&state), state.unrestored_since(&mail())), (Some(RestoreStage::Swapped), None));
+
     order(&mut state, RestoreOrder::Undo);
-    ended(&mut state, 4, true);
+    finish_stage(&mut state, 4, true);
     assert_eq!(state.unrestored_since(&mail()), Some(900_000), "what was put back has nothing of it");
+
     let mut undone = state.clone();
     order(&mut undone, RestoreOrder::Keep);
-    ended(&mut undone, 4, false);
+    finish_stage(&mut undone, 4, false);
     assert_eq!((stage(&undone), undone.unrestored_since(&mail())), (None, Some(900_000)));
+
     order(&mut state, RestoreOrder::Undo);
-    ended(&mut state, 4, true);
+    finish_stage(&mut state, 4, true);
     order(&mut state, RestoreOrder::Keep);
-    ended(&mut state, 4, false);
+    finish_stage(&mut state, 4, false);
     assert_eq!((stage(&state), state.unrestored_since(&mail())), (None, None));
 }
 
 #[test]
 fn a_service_that_returns_to_home_yaml_continues_its_restore() {
     let mut state = held();
-    away_and_back(&mut state);
+    remove_and_declare_again(&mut state);
     assert!(state.blocked_by_restore(&mail()).is_some(), "its data are not here yet");
 
     let mut state = serving_home(3, 1);
-    order(&mut state, RestoreOrder::Begin { wish: wish(None) });
+    order(&mut state, RestoreOrder::Begin { wish: options(None) });
     let mut begun = state.clone();
-    away_and_back(&mut begun);
+    remove_and_declare_again(&mut begun);
     assert_eq!(stage(&begun), None, "it had changed nothing");
-    ended(&mut state, 1, false);
-    away_and_back(&mut state);
+
+    finish_stage(&mut state, 1, false);
+    remove_and_declare_again(&mut state);
     assert!(state.blocked_by_restore(&mail()).is_some(), "its files are half moved");
-    ended(&mut state, 1, true);
-    refused(order(&mut state, RestoreOrder::Begin { wish: wish(Some("box/a")) }), "--keep");
+
+    finish_stage(&mut state, 1, true);
+    refused(order(&mut state, RestoreOrder::Begin { wish: options(Some("box/a")) }), "--keep");
     // The files that were replaced are still there, and nobody has decided what to do with them.
-    away_and_back(&mut state);
-    refused(order(&mut state, RestoreOrder::Begin { wish: wish(Some("box/marie")) }), "--keep");
-    order(&mut state, RestoreOrder::Begin { wish: wish(None) });
-    away_and_back(&mut state);
+    remove_and_declare_again(&mut state);
+    refused(order(&mut state, RestoreOrder::Begin { wish: options(Some("box/marie")) }), "--keep");
+
+    order(&mut state, RestoreOrder::Begin { wish: options(None) });
+    remove_and_declare_again(&mut state);
     assert_eq!(stage(&state), Some(RestoreStage::Swapped), "only the second restore is dropped");
     refused(order(&mut state, RestoreOrder::Cancel), "--undo");
     order(&mut state, RestoreOrder::Undo);
@@ -337,13 +361,16 @@ fn mail_is_fully_restored_once_all_earlier_mailboxes_were_merged() {
     done(&mut state, command);
     let all = state.mailboxes(&mail()).unwrap();
     assert_eq!(all, "box/boxes");
+
     for (path, is_since) in [("box/boxes/marie", false), (&all, true), (&all, false)] {
         assert_eq!(state.unrestored_since(&mail()), Some(900_000));
-        order(&mut state, RestoreOrder::Begin { wish: wish(Some(path)) });
+        order(&mut state, RestoreOrder::Begin { wish: options(Some(path)) });
         let number = state.restores[&mail()].number;
-        ended(&mut state, number, is_since);
+        finish_stage(&mut state, number, is_since);
         assert_eq!(state.unrestored_since(&mail()), Some(900_000), "it is not there yet");
-        (0..2).for_each(|_| ended(&mut state, number, false));
+        for _ in 0..2 {
+            finish_stage(&mut state, number, false);
+        }
     }
     assert!(state.unrestored.is_empty());
 }
@@ -352,11 +379,11 @@ fn mail_is_fully_restored_once_all_earlier_mailboxes_were_merged() {
 fn a_backup_made_after_the_loss_does_not_count_as_earlier_data() {
     let mut state = held();
     order(&mut state, RestoreOrder::Cancel);
-    order(&mut state, RestoreOrder::Begin { wish: wish(None) });
-    ended(&mut state, 2, true);
-    ended(&mut state, 2, true);
+    order(&mut state, RestoreOrder::Begin { wish: options(None) });
+    finish_stage(&mut state, 2, true);
+    finish_stage(&mut state, 2, true);
     order(&mut state, RestoreOrder::Keep);
-    ended(&mut state, 2, false);
+    finish_stage(&mut state, 2, false);
     assert_eq!((stage(&state), state.unrestored_since(&mail())), (None, Some(900_000)));
 }
 
@@ -373,7 +400,7 @@ fn a_service_that_was_never_backed_up_does_not_wait_for_a_restore() {
 #[test]
 fn a_restore_without_new_fields_is_stored_as_in_earlier_versions() {
     let mut state = serving_home(3, 1);
-    order(&mut state, RestoreOrder::Begin { wish: wish(None) });
+    order(&mut state, RestoreOrder::Begin { wish: options(None) });
     let text = serde_json::to_string(&state).unwrap();
     assert!(["never_kept", "is_since", "unrestored"].iter().all(|new| !text.contains(new)), "{text}");
     assert_eq!(serde_json::from_str::<State>(&text).unwrap(), state);
@@ -383,17 +410,17 @@ fn a_restore_without_new_fields_is_stored_as_in_earlier_versions() {
 fn a_restore_needs_a_declared_service_with_volumes() {
     let mut state = serving_home(3, 1);
     state.volumes.clear();
-    refused(order(&mut state, RestoreOrder::Begin { wish: wish(None) }), "no volume");
+    refused(order(&mut state, RestoreOrder::Begin { wish: options(None) }), "no volume");
     let service = ServiceName::new("lamp").unwrap();
-    let command = Command::Restore { service, order: RestoreOrder::Begin { wish: wish(None) } };
+    let command = Command::Restore { service, order: RestoreOrder::Begin { wish: options(None) } };
     refused(state.apply(&Proposal { at_ms: 1, command }), "no service lamp");
 }
 
 #[test]
 fn a_merge_can_be_cancelled() {
     let mut state = serving_home(3, 1);
-    order(&mut state, RestoreOrder::Begin { wish: wish(Some("box/a")) });
-    ended(&mut state, 1, false);
+    order(&mut state, RestoreOrder::Begin { wish: options(Some("box/a")) });
+    finish_stage(&mut state, 1, false);
     assert_eq!(stage(&state), Some(RestoreStage::Merging));
     assert_eq!((order(&mut state, RestoreOrder::Cancel), stage(&state)), (Outcome::Done, None));
 }

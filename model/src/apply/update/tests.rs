@@ -1,4 +1,4 @@
-//! Every way through an update, and what must wait for it.
+//! Tests every way through an update, and what must wait for an update.
 
 use super::*;
 use crate::command::{Command, Proposal};
@@ -12,7 +12,7 @@ const OLD: &str = "sha256:a";
 const NEW: &str = "sha256:b";
 const AT: UnixMs = 1_000_000;
 
-/// The end of an update that was recorded last. The household must have been notified of it.
+/// Returns the end of an update, which must be the last event. The household must have been notified of it.
 pub(super) fn notified_outcome(state: &State) -> &UpdateOutcome {
     let Fact::Update(UpdateEvent::Ended { outcome, .. }) = last_fact(state) else {
         panic!("{:?}", state.events)
@@ -55,7 +55,7 @@ fn report(state: &State, result: StageResult) -> Command {
     order(UpdateOrder::Report { number, epoch: 1, stage, result })
 }
 
-/// The state after an update has begun and its stages have had these results.
+/// Returns the state after an update has begun and its stages have had these results.
 fn after_stages(part: &str, results: &[StageResult]) -> State {
     let mut state = agreed(part);
     assert_eq!(apply(&mut state, AT, begin(part)), Outcome::Done);
@@ -66,7 +66,7 @@ fn after_stages(part: &str, results: &[StageResult]) -> State {
     state
 }
 
-fn taken() -> StageResult {
+fn snapshots_taken() -> StageResult {
     StageResult::Snapshots([1, 2].into())
 }
 
@@ -84,17 +84,18 @@ fn is_refused(state: &mut State, command: Command) -> bool {
 
 #[test]
 fn on_every_way_the_version_that_may_run_is_that_of_the_data() {
-    let results = [StageResult::Done, taken(), failed()];
+    let results = [StageResult::Done, snapshots_taken(), failed()];
     for part in [WHOLE_SERVICE, "db"] {
-        // Each state with whether the new version may have written to its data.
-        let mut open = vec![(after_stages(part, &[]), false)];
+        // Each state to explore comes with whether the new version may have written to its data.
+        let mut pending = vec![(after_stages(part, &[]), false)];
         let mut ends = Vec::new();
-        while let Some((state, is_migrated)) = open.pop() {
+        while let Some((state, is_migrated)) = pending.pop() {
             let now = stage(&state);
             let is_new = state.agreed_version(&mail(), part, IMAGE) == Some(NEW);
             assert!(is_new || state.agreed_version(&mail(), part, IMAGE) == Some(OLD));
             assert_eq!(state.blocked_by_update(&mail()).is_some(), now.holds());
             assert!(now.holds() || is_new || !is_migrated, "{now:?}");
+
             let is_migrated = is_migrated || (is_new && !now.holds());
             let reports = results.iter().map(|result| (report(&state, result.clone()), *result != failed()));
             for (command, has_succeeded) in reports.chain([(order(UpdateOrder::Cancel), false)]) {
@@ -103,10 +104,15 @@ fn on_every_way_the_version_that_may_run_is_that_of_the_data() {
                     continue;
                 }
                 assert!(now.end().is_none() || stage(&next).end() == now.end(), "the end is final");
-                open.push((next, is_migrated && !(now == UpdateStage::Swapping && has_succeeded)));
+                pending.push((next, is_migrated && !(now == UpdateStage::Swapping && has_succeeded)));
             }
-            ends.extend(now.end().filter(|_| now.is_over()));
+            if let Some(end) = now.end()
+                && now.is_over()
+            {
+                ends.push(end);
+            }
         }
+
         for end in [UpdateEnd::Good, UpdateEnd::Unchanged, UpdateEnd::WentBack, UpdateEnd::StaysNew] {
             assert!(ends.contains(&end), "{end:?}");
         }
@@ -115,8 +121,10 @@ fn on_every_way_the_version_that_may_run_is_that_of_the_data() {
 
 #[test]
 fn going_back_is_mailed_with_what_it_has_cost() {
-    let state =
-        after_stages("db", &[StageResult::Done, taken(), failed(), StageResult::Done, StageResult::Done]);
+    let state = after_stages(
+        "db",
+        &[StageResult::Done, snapshots_taken(), failed(), StageResult::Done, StageResult::Done],
+    );
     assert_eq!(state.part_version(&mail(), "db", IMAGE), Some(OLD));
     let outcome = notified_outcome(&state);
     assert_eq!((outcome.end, &outcome.why), (UpdateEnd::WentBack, &"it ends".into()));
@@ -126,7 +134,7 @@ fn going_back_is_mailed_with_what_it_has_cost() {
 #[test]
 fn without_the_snapshot_it_stays_on_the_new_version_and_names_the_way_back() {
     let lost = StageResult::SnapshotLost("its snapshot is lost".into());
-    let state = after_stages("db", &[StageResult::Done, taken(), failed(), lost]);
+    let state = after_stages("db", &[StageResult::Done, snapshots_taken(), failed(), lost]);
     let outcome = notified_outcome(&state);
     assert_eq!((outcome.end, outcome.undo), (UpdateEnd::StaysNew, None));
     assert_eq!(outcome.why, UpdateCauses::from("it ends").and("its snapshot is lost"));
@@ -139,7 +147,7 @@ fn it_does_not_go_back_long_after_the_switch() {
     let last = AT + 660_000 + GOING_BACK_GRACE_MS;
     for (at, wanted) in [(last, UpdateStage::Copying), (last + 1, UpdateStage::Cleaning(UpdateEnd::StaysNew))]
     {
-        let mut state = after_stages("db", &[StageResult::Done, taken()]);
+        let mut state = after_stages("db", &[StageResult::Done, snapshots_taken()]);
         let command = report(&state, failed());
         apply(&mut state, at, command);
         assert_eq!(stage(&state), wanted);
@@ -148,13 +156,13 @@ fn it_does_not_go_back_long_after_the_switch() {
 
 #[test]
 fn a_report_counts_once_and_only_from_the_present_epoch() {
-    let mut state = after_stages("db", &[StageResult::Done, taken()]);
+    let mut state = after_stages("db", &[StageResult::Done, snapshots_taken()]);
     let bad = report(&state, failed());
     let good = report(&state, StageResult::Done);
     let mut moved = state.clone();
     moved.services.get_mut(&mail()).unwrap().epoch = 2;
     let late = moved.apply(&Proposal { at_ms: AT, command: bad.clone() });
-    assert!(matches!(&late, Outcome::Refused(why) if why.is_stale()), "{late:?}");
+    assert!(matches!(&late, Outcome::Refused(refusal) if refusal.is_stale()), "{late:?}");
 
     assert!(!is_refused(&mut state, good.clone()));
     assert!(is_refused(&mut state, good) && is_refused(&mut state, bad));
@@ -167,11 +175,13 @@ fn what_would_change_the_same_data_or_versions_waits() {
         service: mail(),
         order: RestoreOrder::Begin { wish: RestoreOptions::default() },
     };
-    let mut state = after_stages(WHOLE_SERVICE, &[StageResult::Done, taken()]);
+
+    let mut state = after_stages(WHOLE_SERVICE, &[StageResult::Done, snapshots_taken()]);
     let mut without = state.spec().unwrap().clone();
     without.services.clear();
     let pulled = ImageVersion { image: IMAGE.into(), version: "sha256:c".into() };
     let pull = Command::SetImageVersions { images: [(mail(), pulled)].into() };
+
     for command in [begin(WHOLE_SERVICE), restore(), declare(&state, without), pull] {
         assert!(is_refused(&mut state, command));
     }
@@ -208,7 +218,8 @@ fn going_back_from_the_first_rebuild_names_the_build_before() {
     let wish =
         UpdateWish { changes: [(WHOLE_SERVICE.to_owned(), change)].into(), wait_s: 60, timeout_s: 600 };
     done(&mut state, order(UpdateOrder::Begin { wish }));
-    for result in [StageResult::Done, taken(), failed(), StageResult::Done] {
+
+    for result in [StageResult::Done, snapshots_taken(), failed(), StageResult::Done] {
         let command = report(&state, result);
         done(&mut state, command);
     }
@@ -222,7 +233,8 @@ fn a_rebuild_takes_effect_although_the_image_before_an_upgrade_had_a_version() {
     let wish =
         UpdateWish { changes: [(WHOLE_SERVICE.to_owned(), change)].into(), wait_s: 60, timeout_s: 600 };
     done(&mut state, order(UpdateOrder::Begin { wish }));
-    for result in [StageResult::Done, taken()] {
+
+    for result in [StageResult::Done, snapshots_taken()] {
         let command = report(&state, result);
         done(&mut state, command);
     }
@@ -231,11 +243,12 @@ fn a_rebuild_takes_effect_although_the_image_before_an_upgrade_had_a_version() {
 
 #[test]
 fn another_image_waits_until_the_update_is_decided() {
-    for results in [&[][..], &[StageResult::Done, taken()][..]] {
+    for results in [&[][..], &[StageResult::Done, snapshots_taken()][..]] {
         let mut state = after_stages(WHOLE_SERVICE, results);
         let mut spec = state.spec().unwrap().clone();
         spec.services.get_mut(&mail()).unwrap().image = Some("notes:2".into());
         assert_eq!(state.interrupted_updates(&spec).len(), 1);
+
         // The cleaning waits for a service that runs nowhere, and another version may be what it needs.
         done(&mut state, order(UpdateOrder::Cancel));
         assert!(state.interrupted_updates(&spec).is_empty());
@@ -246,17 +259,22 @@ fn another_image_waits_until_the_update_is_decided() {
 
 #[test]
 fn a_version_that_nobody_could_judge_keeps_what_was_written() {
-    let state = after_stages("db", &[StageResult::Done, taken(), StageResult::Unjudged("no engine".into())]);
+    let state = after_stages(
+        "db",
+        &[StageResult::Done, snapshots_taken(), StageResult::Unjudged("no engine".into())],
+    );
     assert_eq!(stage(&state), UpdateStage::Cleaning(UpdateEnd::StaysNew));
 }
 
 #[test]
 fn while_files_change_places_the_way_out_is_a_larger_volume() {
-    let mut state = after_stages(WHOLE_SERVICE, &[StageResult::Done, taken(), failed(), StageResult::Done]);
+    let mut state =
+        after_stages(WHOLE_SERVICE, &[StageResult::Done, snapshots_taken(), failed(), StageResult::Done]);
     let mut larger = state.spec().unwrap().clone();
     larger.volumes.values_mut().for_each(|volume| volume.size_bytes *= 2);
     let mut other = larger.clone();
     other.services.get_mut(&mail()).unwrap().image = Some("notes:2".into());
+
     assert_eq!(
         state.interrupted_updates(&other),
         [UpdateRefusal::DeclaredWhileGoingBack { service: mail() }]

@@ -24,29 +24,30 @@ impl State {
             return refuse(UpdateRefusal::NothingToUndo { service: service.clone(), backup });
         };
 
-        let mut asked = update.clone();
-        asked.undo.is_asked = true;
+        let mut undone = update.clone();
+        undone.undo.is_asked = true;
         let stage = match way {
             WayBack::Image => UpdateStage::Cleaning(UpdateEnd::WentBack),
             WayBack::Snapshot => UpdateStage::Copying,
-            // What it has staged shares files with the present data, and must be gone before a restore writes there.
+            // What the update has staged shares files with the present data, and must go before a restore writes there.
             WayBack::Backup(_) if matches!(update.stage, UpdateStage::Cleaning(_)) => {
                 return refuse(UpdateRefusal::JustEnding { service: service.clone() });
             }
             WayBack::Backup(backup) => {
                 let backup = backup.clone();
-                return self.undo_by_backup(at, service, asked, &backup);
+                return self.undo_by_backup(at, service, undone, &backup);
             }
         };
-        if let Some(applied) = &mut asked.applied {
+
+        if let Some(applied) = &mut undone.applied {
             applied.rolls_back = true;
         }
-        if asked.why.0.is_empty() {
-            asked.why = UpdateCause::Undone.into();
+        if undone.why.0.is_empty() {
+            undone.why = UpdateCause::Undone.into();
         }
-        // It may be the one before an update that has changed nothing.
-        self.updates.insert(service.clone(), asked.clone());
-        self.go_on_with_update(at, service, Update { stage, ..asked })
+        // The update to undo may be the one before an update that has changed nothing.
+        self.updates.insert(service.clone(), undone.clone());
+        self.go_on_with_update(at, service, Update { stage, ..undone })
     }
 
     /// Ends the update on the version that runs, and begins the restore that takes it back.
@@ -60,7 +61,7 @@ impl State {
         update.stage = UpdateStage::Over(update.stage.end().unwrap_or(UpdateEnd::StaysNew));
         update.undo.is_restoring = true;
         update.drop_snapshot();
-        let wish = RestoreOptions {
+        let options = RestoreOptions {
             from: Some(backup.named.place.clone()),
             snapshot: Some(backup.named.snapshot.clone()),
             ..RestoreOptions::default()
@@ -68,15 +69,17 @@ impl State {
 
         // No restore begins while an update is under way.
         let before = self.updates.insert(service.clone(), update);
-        let begun = self.begin_restore(at, service, &wish);
-        if begun.is_err() {
-            self.updates.extend(before.map(|before| (service.clone(), before)));
+        let result = self.begin_restore(at, service, &options);
+        if result.is_err()
+            && let Some(before) = before
+        {
+            self.updates.insert(service.clone(), before);
         }
-        begun
+        result
     }
 
     /// Gives a service the images of the files that a whole restore is about to swap in. With the backup from before a
-    /// changed tag it gets its whole former declaration, whose mounts may be others.
+    /// changed tag, the service gets its whole former declaration, whose mounts may differ.
     pub(in crate::apply) fn take_restored_images(&mut self, at: UnixMs, service: &ServiceName) {
         let Some(restore) = self.restores.get_mut(service) else { return };
         let mut images = std::mem::take(&mut restore.images);
@@ -92,6 +95,7 @@ impl State {
             if is_undo && !restore.wish.keep_images {
                 former = update.applied.as_mut().and_then(|applied| applied.former.take());
             }
+
             if is_undo || !images.is_empty() {
                 update.undo = UndoRecord::default();
                 update.drop_snapshot();
@@ -107,7 +111,7 @@ impl State {
         self.exchange_restored_version(service, former, images);
     }
 
-    /// Records the backup before an update; with `None` the update goes on without one.
+    /// Records the backup before an update. With `None`, the update goes on without one.
     pub(super) fn end_wait_for_backup(
         &mut self,
         service: &ServiceName,
@@ -121,17 +125,17 @@ impl State {
             }
             (_, Some(_)) => return refuse(UpdateRefusal::GoneOn { service: service.clone() }),
             (Some(update), None) => update.undo.awaits_backup = false,
-            // It needed no backup, or that was quicker than this order.
+            // The update needed no backup, or the backup was quicker than this order.
             (None, None) => {}
         }
         Ok(Outcome::Done)
     }
 
     pub(super) fn open_to_clients(&mut self, service: &ServiceName, number: u64, epoch: u64) -> Applied {
-        let is_of_active = self.services.get(service).is_some_and(|placed| placed.epoch == epoch);
+        let is_from_active = self.services.get(service).is_some_and(|placed| placed.epoch == epoch);
         match self.updates.get_mut(service) {
             Some(update)
-                if is_of_active && update.number == number && update.stage == UpdateStage::Trying =>
+                if is_from_active && update.number == number && update.stage == UpdateStage::Trying =>
             {
                 update.undo.opened_in.get_or_insert(epoch);
                 Ok(Outcome::Done)
@@ -152,14 +156,15 @@ impl State {
         Ok(Outcome::Done)
     }
 
-    /// Ends what a later command has made untrue. Going back to the snapshot would take away what that has brought.
+    /// Ends the ways back that a later command has overtaken. Going back to the snapshot would take away what that
+    /// command has brought.
     pub(in crate::apply) fn review_ways_back(&mut self) {
         let is_overtaken = |name: &ServiceName| {
             self.declared_service(name).is_none()
                 || self.restores.contains_key(name)
                 || self.awaits_data(name)
         };
-        let overtaken = Vec::from_iter(self.updates.keys().filter(|name| is_overtaken(name)).cloned());
+        let overtaken: Vec<_> = self.updates.keys().filter(|name| is_overtaken(name)).cloned().collect();
 
         for (name, update) in &mut self.updates {
             if overtaken.contains(name) {
@@ -172,7 +177,7 @@ impl State {
 }
 
 impl Update {
-    /// Leaves the snapshot of an update that is under way, which still needs it.
+    /// Drops the snapshots of ended updates. An update that is under way still needs its snapshot, and keeps it.
     pub(super) fn drop_ended_snapshots(&mut self) {
         if self.awaits_undo() {
             self.drop_snapshot();
@@ -183,7 +188,8 @@ impl Update {
     }
 }
 
-/// No backup records the images that the home builds, but the radiators keep the old ones for `--undo`.
+/// Returns the builds from before an update. No backup records the images that the home builds, but the radiators keep
+/// the old ones for `--undo`.
 fn old_builds(update: &Update) -> impl Iterator<Item = PartImage> {
     let built = update.wish.changes.iter().filter(|(_, change)| change.is_rebuild());
     built.map(|(part, change)| PartImage {

@@ -1,4 +1,4 @@
-//! A changed image in `apply`: the snapshot first, the way back, and what a script may do meanwhile.
+//! Tests a changed image in `apply`: the snapshot first, the way back, and what a script may do meanwhile.
 
 use super::super::tests::notified_outcome;
 use super::*;
@@ -57,7 +57,7 @@ fn failed() -> StageResult {
     StageResult::Failed("it ends".into())
 }
 
-/// The new tag is applied, and the active has proposed its version.
+/// Returns a home in which the new tag is applied, and the active has proposed its version.
 fn fetching() -> State {
     let mut state = serving_home(3, 1);
     done(&mut state, agree(OLD, "sha256:a"));
@@ -72,7 +72,7 @@ fn trying() -> State {
     state
 }
 
-/// The same for a service that was stopped when its tag changed, and has been started since.
+/// Like [`trying`], for a service that was stopped when its tag changed, and has been started since.
 fn trying_after_a_stop() -> State {
     let mut state = serving_home(3, 1);
     done(&mut state, agree(OLD, "sha256:a"));
@@ -88,7 +88,7 @@ fn stage(state: &State) -> UpdateStage {
     state.updates[&mail()].stage
 }
 
-fn runs(state: &State) -> (&str, Option<&str>) {
+fn running_image(state: &State) -> (&str, Option<&str>) {
     let image = state.spec().unwrap().services[&mail()].image.as_deref().unwrap();
     (image, state.image_version(&mail(), image))
 }
@@ -106,18 +106,21 @@ fn the_old_version_runs_until_the_image_is_there_and_the_new_one_starts_after_th
         };
         reconcile(state, 1, &actual).remove(&mail()).unwrap()
     };
+
     let mut state = fetching();
     assert_eq!(step(&state, true, true, false), Step::Rest("runs"), "it was listed before");
     assert_eq!(step(&state, true, false, true), Step::Prepare);
     assert_eq!(step(&state, true, false, false), Step::Stop { epoch: 1 });
+
     for result in [StageResult::Done, StageResult::Snapshots([1].into())] {
         assert!(matches!(step(&state, false, true, false), Step::Rest(_)), "{:?}", stage(&state));
         report(&mut state, &[result]);
     }
     assert_eq!(step(&state, false, true, false), Step::Start { epoch: 1 });
+
     report(&mut state, &[StageResult::Done]);
     assert_eq!(stage(&state), UpdateStage::Cleaning(UpdateEnd::Good));
-    assert_eq!(runs(&state), (NEW, Some("sha256:b")));
+    assert_eq!(running_image(&state), (NEW, Some("sha256:b")));
     assert!(state.updates[&mail()].awaits_undo());
 }
 
@@ -130,7 +133,7 @@ fn the_orders_of_apply_count_also_if_the_snapshot_was_quicker() {
 
     let mut state = trying();
     done(&mut state, order(UpdateOrder::Waive));
-    assert_eq!((stage(&state), runs(&state).0), (UpdateStage::Over(UpdateEnd::StaysNew), NEW));
+    assert_eq!((stage(&state), running_image(&state).0), (UpdateStage::Over(UpdateEnd::StaysNew), NEW));
 }
 
 #[test]
@@ -138,11 +141,13 @@ fn a_failing_tag_goes_back_to_the_former_declaration_and_version_without_a_furth
     let mut state = trying();
     let other = declare(&state, edit(&state, |service| service.image = Some("other".into())));
     assert!(is_refused(&mut state, 0, other));
+
     report(&mut state, &[failed()]);
-    assert_eq!(runs(&state).0, NEW, "the files have yet to change places");
+    assert_eq!(running_image(&state).0, NEW, "the files have yet to change places");
     report(&mut state, &[StageResult::Done]);
     assert!(is_refused(&mut state, 0, agree(NEW, "sha256:b")), "a proposal that comes late");
-    assert_eq!((stage(&state), runs(&state)), (UpdateStage::Swapping, (OLD, Some("sha256:a"))));
+    assert_eq!((stage(&state), running_image(&state)), (UpdateStage::Swapping, (OLD, Some("sha256:a"))));
+
     report(&mut state, &[StageResult::Done]);
     assert!(notified_outcome(&state).is_applied);
     apply_image(&mut state, NEW);
@@ -156,13 +161,13 @@ fn that_of_a_stopped_service_stays_and_goes_back_when_asked_to() {
     assert_eq!(notified_outcome(&state).undo, Some(UndoPeriod::Day));
     report(&mut state, &[StageResult::Done]);
     apply(&mut state, |service| service.user = Some("www".into()));
-    assert_eq!((stage(&state), runs(&state).0), (UpdateStage::Over(UpdateEnd::StaysNew), NEW));
+    assert_eq!((stage(&state), running_image(&state).0), (UpdateStage::Over(UpdateEnd::StaysNew), NEW));
 
     assert!(is_refused(&mut state, 1_000_001 + SNAPSHOT_MAX_MS, order(UpdateOrder::Undo)));
     done(&mut state, order(UpdateOrder::Undo));
     report(&mut state, &[StageResult::Done, StageResult::Done, StageResult::Done]);
     assert_eq!(
-        (stage(&state), runs(&state)),
+        (stage(&state), running_image(&state)),
         (UpdateStage::Over(UpdateEnd::WentBack), (OLD, Some("sha256:a")))
     );
     assert_eq!(state.spec().unwrap().services[&mail()].user, None);
@@ -173,11 +178,14 @@ fn that_of_a_stopped_service_stays_and_goes_back_when_asked_to() {
 fn without_its_snapshot_the_new_version_starts_only_if_a_person_says_so() {
     let mut state = fetching();
     report(&mut state, &[StageResult::Done, failed()]);
-    assert_eq!((runs(&state), notified_outcome(&state).end), ((OLD, Some("sha256:a")), UpdateEnd::Unchanged));
+    assert_eq!(
+        (running_image(&state), notified_outcome(&state).end),
+        ((OLD, Some("sha256:a")), UpdateEnd::Unchanged)
+    );
     assert!(is_refused(&mut state, 0, order(UpdateOrder::Waive)));
     apply_image(&mut state, NEW);
     done(&mut state, order(UpdateOrder::Waive));
-    assert!(state.open_update(&mail()).is_none() && runs(&state).0 == NEW);
+    assert!(state.open_update(&mail()).is_none() && running_image(&state).0 == NEW);
 }
 
 #[test]
@@ -189,7 +197,7 @@ fn a_correction_before_the_switch_keeps_the_version_that_ran_as_the_way_back() {
     assert_eq!(state.updates[&mail()].former().unwrap().spec.image.as_deref(), Some(OLD));
     apply_image(&mut state, OLD);
     assert_eq!(
-        (stage(&state), runs(&state)),
+        (stage(&state), running_image(&state)),
         (UpdateStage::Over(UpdateEnd::Unchanged), (OLD, Some("sha256:a")))
     );
 }
@@ -206,6 +214,7 @@ fn what_a_script_did_after_apply_is_still_accepted() {
             assert_eq!(stage(&next), UpdateStage::Over(UpdateEnd::StaysNew));
             assert!(is_refused(&mut next, 1_000_000, order(UpdateOrder::Undo)));
         }
+
         let mut next = state.clone();
         let pulled = ImageVersion { image: NEW.into(), version: "sha256:c".into() };
         done(&mut next, Command::SetImageVersions { images: [(mail(), pulled)].into() });
@@ -219,10 +228,14 @@ fn going_back_leaves_a_port_to_the_service_that_has_it_now() {
     let port = |published| PortSpec { published, target: 80, proxy_protocol: false };
     let mut state = serving_home(3, 1);
     apply(&mut state, |service| service.ports = vec![port(80), port(81)]);
-    let mut spec = edit(&state, |service| (service.image, service.ports) = (Some(NEW.into()), vec![]));
+    let mut spec = edit(&state, |service| {
+        service.image = Some(NEW.into());
+        service.ports = vec![];
+    });
     spec.services.insert("proxy".parse().unwrap(), ServiceSpec { ports: vec![port(80)], ..plain_service() });
     let command = declare(&state, spec);
     done(&mut state, command);
+
     done(&mut state, order(UpdateOrder::Cancel));
     assert_eq!(state.spec().unwrap().services[&mail()].ports, [port(81)]);
 }
@@ -235,10 +248,15 @@ fn the_files_of_the_former_declaration_are_kept_for_as_long_as_it_may_return() {
         let dockerfile = "Dockerfile".into();
         Some(BuildSpec { context, dockerfile, args: BTreeMap::new(), hash: Some(hash.into()) })
     };
+
     apply(&mut state, |service| service.build = build("old"));
-    let next = edit(&state, |service| (service.image, service.build) = (Some(NEW.into()), build("new")));
+    let next = edit(&state, |service| {
+        service.image = Some(NEW.into());
+        service.build = build("new");
+    });
     let was = state.spec().unwrap().services[&mail()].clone();
     assert_eq!(state.ways_back(&next), [&was]);
+
     state.overrides.stopped.insert(mail());
     let command = declare(&state, next.clone());
     done(&mut state, command);
@@ -267,9 +285,10 @@ fn a_tag_counts_as_changed_also_if_its_part_has_another_name() {
         home_with_app("wiki", app).services.remove("wiki").unwrap()
     };
     let changes = |now: &[(&str, &str)]| {
-        let found = image_changes(&service(&[("app", "wiki:1"), ("db", "mysql")]), &service(now));
-        found.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")
+        let changed = image_changes(&service(&[("app", "wiki:1"), ("db", "mysql")]), &service(now));
+        changed.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")
     };
+
     assert_eq!(changes(&[("app", "wiki:2"), ("db", "mysql")]), "app from wiki:1 to wiki:2");
     assert_eq!(changes(&[("web", "wiki:2"), ("db", "mysql")]), "web from wiki:1 to wiki:2");
     assert_eq!(changes(&[("app", "wiki:1"), ("maria", "mariadb")]), "maria from mysql to mariadb");
