@@ -1,5 +1,5 @@
-//! Security updates of the images of mail and the web server: when one was last built again, what waits to be taken, and
-//! what has failed.
+//! Security updates of the images of mail and the web server: when an image was last rebuilt, which new image waits to
+//! be used, and which packages have failed.
 
 use crate::command::{Command, Refusal};
 use crate::event::{NamedPackages, SecurityUpdateEvent};
@@ -14,14 +14,15 @@ use std::collections::BTreeMap;
 const DAY_MS: u64 = 24 * 3_600_000;
 
 /// The image is built again at most this often.
+#[deprecated = "REBUILD_EVERY_MS=>REBUILD_INTERVAL_MS"]
 pub const REBUILD_EVERY_MS: u64 = 7 * DAY_MS;
 
-/// The least and the most time for which a new image must stay healthy, s.
+/// The bounds of the time for which a new image must stay healthy.
 const WAIT_MIN_S: u64 = 60;
 const WAIT_MAX_S: u64 = 600;
 
-/// How many packages an event names.
-const NAMED_MAX: usize = 8;
+/// The most packages that an event names.
+const NAMED_PACKAGES_MAX: usize = 8;
 
 /// Versions by package.
 pub type Packages = BTreeMap<String, String>;
@@ -31,10 +32,10 @@ pub type Packages = BTreeMap<String, String>;
 pub struct AutoUpdateRecord {
     /// When a radiator last began to build.
     pub begun_ms: Option<UnixMs>,
-    /// Whether that radiator has yet to say what came of it.
+    /// Whether that radiator has yet to report the result of its build.
     pub is_building: bool,
     pub prepared: Option<PreparedImage>,
-    /// The packages that differed in the last image that was taken back.
+    /// The packages that differed in the last image that was rolled back.
     pub failed: Packages,
 }
 
@@ -42,31 +43,32 @@ pub struct AutoUpdateRecord {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PreparedImage {
     pub change: VersionChange,
-    /// Only those that differ.
+    /// The packages whose versions differ from those of the running image.
     pub packages: Packages,
 }
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub enum AutoUpdateChange {
-    /// Only one radiator gets this through, and then builds.
+    /// Claims the next build. The home accepts this from only one radiator, which then builds.
     Begin,
-    /// It is prepared unless no package differs, or the same ones have failed.
+    /// The build has succeeded. The image is prepared unless no package differs, or the same packages have failed.
     Built(PreparedImage),
     NotBuilt {
         radiator: String,
         error: String,
     },
-    /// The prepared image has been tried, or is no longer one for what runs.
+    /// The prepared image has been tried, or no longer fits the image that runs.
     Close,
 }
 
 impl State {
-    /// The services that get security updates by themselves, each with the time for which its new image must stay
-    /// healthy, s.
+    /// Returns the services that get security updates automatically, each with the number of seconds for which its new
+    /// image must stay healthy.
     pub fn auto_updated_services(&self) -> BTreeMap<ServiceName, u64> {
         let mail = self.mail_services().filter(|(_, settings)| !settings.features.auto_update_off);
-        let two_probes = |every_s: u64| (2 * every_s).clamp(WAIT_MIN_S, WAIT_MAX_S);
+        let two_probes = |interval_s: u64| (2 * interval_s).clamp(WAIT_MIN_S, WAIT_MAX_S);
         let mail = mail.map(|(name, settings)| (name.clone(), two_probes(settings.probe_every_s)));
+
         let web = self.spec().and_then(|spec| spec.web_server());
         let web = web.filter(|(.., web)| !web.auto_update_off);
         mail.chain(web.map(|(name, ..)| (name.clone(), WAIT_MIN_S))).collect()
@@ -89,8 +91,8 @@ impl State {
         }
     }
 
-    /// Whether only the image goes back if an update fails. Every build of these reads the data of the others, and
-    /// accepted mail or a new certificate must not be lost.
+    /// Whether a failed update rolls back only the image. Every build of mail or of the web server reads the data of
+    /// the other builds, and accepted mail or a new certificate must not be lost.
     pub fn keeps_data_in_update(&self, service: &ServiceName) -> bool {
         self.mail_settings(service).is_some() || self.is_web_server(service)
     }
@@ -103,11 +105,11 @@ impl State {
 impl AutoUpdateRecord {
     pub fn is_due(&self, now_ms: UnixMs) -> bool {
         // A build that a power cut has ended does not count for the week.
-        let pause_ms = if self.is_building { DAY_MS } else { REBUILD_EVERY_MS };
-        self.prepared.is_none() && self.begun_ms.is_none_or(|begun| now_ms.abs_diff(begun) >= pause_ms)
+        let delay_ms = if self.is_building { DAY_MS } else { REBUILD_EVERY_MS };
+        self.prepared.is_none() && self.begun_ms.is_none_or(|begun| now_ms.abs_diff(begun) >= delay_ms)
     }
 
-    /// Returns the event that the change causes. `state` is as it was before.
+    /// Applies a change, and returns the event that it causes. `state` is the home's state before the change.
     pub(crate) fn change(
         &mut self,
         state: &State,
@@ -115,14 +117,15 @@ impl AutoUpdateRecord {
         service: &ServiceName,
         change: &AutoUpdateChange,
     ) -> Result<Option<SecurityUpdateEvent>, Refusal> {
-        let is_in_turn = match change {
+        let is_expected = match change {
             AutoUpdateChange::Begin => state.auto_updated_services().contains_key(service) && self.is_due(at),
             AutoUpdateChange::Built(_) | AutoUpdateChange::NotBuilt { .. } => self.is_building,
             AutoUpdateChange::Close => self.prepared.is_some(),
         };
-        if !is_in_turn {
+        if !is_expected {
             return Err(MailRefusal::Outdated.into());
         }
+
         self.is_building = *change == AutoUpdateChange::Begin;
 
         Ok(match change {
@@ -140,9 +143,10 @@ impl AutoUpdateRecord {
 
     fn offer(&mut self, built: &PreparedImage) -> SecurityUpdateEvent {
         let named = NamedPackages {
-            first: built.packages.keys().take(NAMED_MAX).cloned().collect(),
-            has_more: built.packages.len() > NAMED_MAX,
+            first: built.packages.keys().take(NAMED_PACKAGES_MAX).cloned().collect(),
+            has_more: built.packages.len() > NAMED_PACKAGES_MAX,
         };
+
         if built.packages.is_empty() {
             SecurityUpdateEvent::UpToDate
         } else if built.packages == self.failed {
@@ -169,7 +173,8 @@ impl AutoUpdateRecord {
 }
 
 impl PreparedImage {
-    /// Whether an update is the one to this image.
+    /// Whether this is the image that `update` installs.
+    #[deprecated = "is_of=>is_installed_by"]
     pub fn is_of(&self, update: &Update) -> bool {
         update.wish.changes.get(WHOLE_SERVICE) == Some(&self.change)
     }
@@ -179,18 +184,25 @@ impl PreparedImage {
 pub fn installed_packages(status: &str) -> Packages {
     let package = |entry: &str| {
         let field = |name: &str| entry.lines().find_map(|line| line.strip_prefix(name));
-        field("Status: ").filter(|status| status.ends_with(" installed"))?;
+        if !field("Status: ")?.ends_with(" installed") {
+            return None;
+        }
+
         // Debian adds `+b1` where it has only compiled a package again, for one architecture.
         let version = field("Version: ")?;
-        let source = version.rsplit_once("+b").filter(|(_, count)| count.parse::<u32>().is_ok());
-        Some((field("Package: ")?.to_string(), source.map_or(version, |(source, _)| source).to_string()))
+        let source_version = match version.rsplit_once("+b") {
+            Some((source, count)) if count.parse::<u32>().is_ok() => source,
+            _ => version,
+        };
+        Some((field("Package: ")?.to_string(), source_version.to_string()))
     };
     status.split("\n\n").filter_map(package).collect()
 }
 
-/// The packages of `built` that run in another version. One that only one image has may belong to its architecture.
+/// Returns the packages of `built` that have another version in `running`. A package that only one of the images has
+/// is ignored, because it may belong to that image's architecture.
 pub fn changed_packages(running: &Packages, mut built: Packages) -> Packages {
-    built.retain(|name, version| running.get(name).is_some_and(|runs| runs != version));
+    built.retain(|name, version| running.get(name).is_some_and(|running_version| running_version != version));
     built
 }
 
@@ -212,13 +224,13 @@ mod tests {
         state
     }
 
-    fn takes(state: &mut State, day: u64, command: Command) -> bool {
+    fn is_accepted(state: &mut State, day: u64, command: Command) -> bool {
         state.apply(&Proposal { at_ms: day * DAY_MS, command }) == Outcome::Done
     }
 
     fn step(state: &mut State, day: u64, change: AutoUpdateChange) -> bool {
         let command = state.auto_update_command(&mail(), change);
-        takes(state, day, command)
+        is_accepted(state, day, command)
     }
 
     /// Builds an image in which these packages differ; returns it if it is to be tried.
@@ -228,6 +240,7 @@ mod tests {
         let change = VersionChange { image: image.into(), old, new: day.to_string() };
         let packages =
             packages.iter().map(|(name, version)| (name.to_string(), version.to_string())).collect();
+
         assert!(step(state, day, AutoUpdateChange::Begin));
         assert!(step(state, day, AutoUpdateChange::Built(PreparedImage { change, packages })));
         state.auto_update_record(&mail()).prepared
@@ -237,11 +250,12 @@ mod tests {
     fn try_image(state: &mut State, day: u64, prepared: PreparedImage, results: &[StageResult]) {
         let changes = [(WHOLE_SERVICE.to_owned(), prepared.change)].into();
         let begin = UpdateOrder::Begin { wish: UpdateWish { changes, wait_s: 60, timeout_s: 600 } };
-        assert!(takes(state, day, Command::Update { service: mail(), order: begin }));
+        assert!(is_accepted(state, day, Command::Update { service: mail(), order: begin }));
+
         for result in results {
             let Update { number, stage, .. } = state.updates[&mail()];
             let order = UpdateOrder::Report { number, epoch: 1, stage, result: result.clone() };
-            assert!(takes(state, day, Command::Update { service: mail(), order }));
+            assert!(is_accepted(state, day, Command::Update { service: mail(), order }));
         }
         assert!(step(state, day, AutoUpdateChange::Close));
     }
@@ -255,9 +269,11 @@ mod tests {
         let mut state = home();
         assert_eq!(build(&mut state, 10, &[]), None);
         assert!(!step(&mut state, 16, AutoUpdateChange::Begin));
+
         assert!(step(&mut state, 17, AutoUpdateChange::Begin));
         assert!(!step(&mut state, 17, AutoUpdateChange::Begin), "another radiator builds");
         assert!(step(&mut state, 18, AutoUpdateChange::Begin), "that one has lost its power");
+
         let failure = AutoUpdateChange::NotBuilt { radiator: "cave".into(), error: "no route".into() };
         assert!(step(&mut state, 18, failure));
         let expected =
@@ -272,6 +288,7 @@ mod tests {
         {
             let mut state = home();
             let prepared = build(&mut state, 10, &[("postfix", "2")]).unwrap();
+
             let before = state.clone();
             let done = StageResult::Done;
             try_image(&mut state, 11, prepared, &[done.clone(), done.clone(), verdict, done]);
@@ -280,6 +297,7 @@ mod tests {
             assert!(!state.has_swapped_since(&before, &mail()));
             assert!(state.updates[&mail()].keeps_data);
             assert_eq!(last_fact(&state).weight(), Weight::Mail);
+
             assert_eq!(build(&mut state, 17, &[("postfix", "2")]), None);
             assert!(build(&mut state, 24, &[("postfix", "3")]).is_some());
         }
@@ -295,6 +313,7 @@ mod tests {
             prepared,
             &[StageResult::Failed("bureau: disk full".into()), StageResult::Done],
         );
+
         let expected = fact(SecurityUpdateEvent::NotTried {
             causes: state.updates.values().next().unwrap().why.clone(),
         });
@@ -314,12 +333,14 @@ mod tests {
     fn the_web_server_is_updated_without_a_setting_and_keeps_its_certificates() {
         let mut state = web_home(false);
         let prepared = build(&mut state, 10, &[("caddy", "2")]).unwrap();
+
         let done = StageResult::Done;
         let failed = StageResult::Failed("no handshake".into());
         try_image(&mut state, 11, prepared, &[done.clone(), done.clone(), failed, done]);
         assert_eq!(state.updates[&mail()].stage, UpdateStage::Over(UpdateEnd::WentBack));
         assert!(state.updates[&mail()].keeps_data);
         assert_eq!(last_fact(&state).weight(), Weight::Mail);
+
         assert_eq!(build(&mut state, 17, &[("caddy", "2")]), None);
         assert!(state.mail.is_empty());
     }
@@ -344,6 +365,7 @@ mod tests {
             entry("old", "deinstall ok config-files", "2"),
             entry("only-on-arm", ok, "1"),
         ];
+
         let changed =
             changed_packages(&installed_packages(&running.concat()), installed_packages(&built.concat()));
         assert_eq!(changed, Packages::from([("postfix".into(), "3.7+deb12u1".into())]));

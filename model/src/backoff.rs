@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-/// The caller keeps the last delay, or the number of failures. If `max` is less than `first`, `max` wins.
+/// An exponential backoff. It has no state: the caller keeps the last delay, or the number of failures. If `max` is
+/// less than `first`, `max` wins.
 #[derive(Debug, Clone, Copy)]
 pub struct Backoff {
     pub first: Duration,
@@ -22,12 +23,12 @@ impl Backoff {
         Self { max, ..self }
     }
 
-    /// The delay that follows `last`. The first one follows zero.
+    /// Returns the delay that follows `last`. Pass zero to get the first delay.
     pub fn after(self, last: Duration) -> Duration {
         last.saturating_mul(2).max(self.first).min(self.max)
     }
 
-    /// The delay after so many failures in a row, counted from 1.
+    /// Returns the delay after this many failures in a row, counted from 1.
     pub fn delay(self, failures: u32) -> Duration {
         self.first.saturating_mul(2_u32.saturating_pow(failures.saturating_sub(1))).min(self.max)
     }
@@ -48,12 +49,14 @@ mod tests {
             [0, 1, 2, 3, 4, u32::MAX].map(|n| backoff.delay_ms(n)),
             [500, 500, 1000, 2000, 3000, 3000]
         );
+
         let mut delay = Duration::ZERO;
         for failures in 1..100 {
             delay = backoff.after(delay);
             assert_eq!(delay, backoff.delay(failures));
         }
         assert_eq!(backoff.after(Duration::MAX), backoff.max);
+
         let hasty = backoff.up_to(Duration::from_millis(100));
         assert_eq!((hasty.after(Duration::ZERO), hasty.delay(1)), (hasty.max, hasty.max));
     }

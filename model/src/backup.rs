@@ -11,21 +11,27 @@ use std::collections::{BTreeMap, BTreeSet};
 
 const DAY_MS: u64 = 86_400_000;
 
-/// Default interval of backups, ms.
+/// The default interval of backups.
+#[deprecated = "EVERY_DEFAULT_MS=>INTERVAL_DEFAULT_MS"]
 pub const EVERY_DEFAULT_MS: u64 = 3_600_000;
-/// Default interval of test restores, ms.
+/// The default interval of test restores.
+#[deprecated = "TEST_RESTORE_DEFAULT_MS=>TEST_RESTORE_INTERVAL_DEFAULT_MS"]
 pub const TEST_RESTORE_DEFAULT_MS: u64 = 7 * DAY_MS;
-/// The home itself is backed up after each change of its state, and at least this often, ms.
+/// The home itself is backed up after each change of its state, and at least this often.
+#[deprecated = "HOME_EVERY_MS=>HOME_INTERVAL_MS"]
 pub const HOME_EVERY_MS: u64 = 24 * 3_600_000;
-/// Default pause before a failure that passes automatically is tried again, ms.
+
+/// The default delay before a task is retried after a transient failure.
+#[deprecated = "RETRY_DEFAULT_MS=>RETRY_DELAY_DEFAULT_MS"]
 pub const RETRY_DEFAULT_MS: u64 = 120_000;
-/// The longest such pause, ms.
+/// The longest delay before such a retry.
+#[deprecated = "RETRY_MAX_MS=>RETRY_DELAY_MAX_MS"]
 pub const RETRY_MAX_MS: u64 = 2 * 3_600_000;
 
 /// What home.yaml says about backups apart from each service's settings.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HomeBackup {
-    /// The top-level `backup:`. The reader has given it to the services already.
+    /// The top-level `backup:`. The reader of home.yaml has already applied it to the services.
     pub inherited: Option<BackupSpec>,
     /// The services with `backup: none`.
     pub declined: BTreeSet<ServiceName>,
@@ -37,35 +43,37 @@ pub struct HomeBackup {
 /// How a service is backed up: its own `backup:`, with the home's for the keys that it lacks.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BackupSpec {
-    /// Interval, ms.
+    /// The interval between backups.
+    #[deprecated = "every_ms=>interval_ms"]
     pub every_ms: u64,
-    /// Friends and places, in the order written.
+    /// The friends and places that get full copies, in the order written.
     pub to: Vec<HomeName>,
-    /// Friends that hold a share each; empty: there are only the full copies of `to`.
+    /// The friends that hold a share each. If it is empty, there are only the full copies of `to`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub spread: Vec<HomeName>,
-    /// Times of day at which backups may begin; empty: at any time.
+    /// The times of day at which backups may begin. If it is empty, they may begin at any time.
     pub windows: Vec<Window>,
-    /// Interval of test restores, ms; 0: never.
+    /// The interval between test restores, or 0 if there are none.
+    #[deprecated = "drill_ms=>test_restore_interval_ms"]
     pub drill_ms: u64,
-    /// Pause before a failure that passes automatically is tried again, ms; doubles each time. Also the pause after a
-    /// start.
+    /// The delay before a task is retried after a transient failure. It doubles each time. It is also the delay after
+    /// a start.
     #[serde(default = "retry_default")]
     pub retry_ms: u64,
-    /// `while:`; `None`: see [`HomeSpec::backup_mode`](crate::spec::HomeSpec::backup_mode).
+    /// The value of `while:`. If it is `None`, [`HomeSpec::backup_mode`](crate::spec::HomeSpec::backup_mode) decides.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub mode: Option<BackupMode>,
-    /// `exclude:`, as written.
+    /// The entries of `exclude:`, as written.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub exclude: Vec<String>,
     #[serde(default, skip_serializing_if = "crate::spec::is_default")]
     pub keep: Retention,
-    /// The `host:` folders that are backed up with the volumes. What an earlier release has stored has none.
+    /// The `host:` folders that are backed up with the volumes. Settings that an earlier release has stored have none.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub folders: BTreeSet<String>,
 }
 
-/// `keep:`, for how many days backups stay.
+/// The value of `keep:`, which says for how many days backups stay.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Retention {
     pub all_days: u32,
@@ -75,14 +83,14 @@ pub struct Retention {
 }
 
 impl Default for Retention {
-    /// All for two days, then one per day for a month, one per week for a quarter, one per month for two years.
+    /// Keeps all for two days, then one per day for a month, one per week for a quarter, one per month for two years.
     fn default() -> Self {
         Self { all_days: 2, daily_days: 31, weekly_days: 92, monthly_days: 731 }
     }
 }
 
 impl Retention {
-    /// The usual steps, of which the last ends after so many days.
+    /// Returns the default steps, with the last one ending after this many days.
     pub fn lasting(days: u32) -> Self {
         let usual = Self::default();
         Self {
@@ -93,7 +101,7 @@ impl Retention {
         }
     }
 
-    /// Whether it may let a backup expire that the other one keeps.
+    /// Whether this retention may let a backup expire that `other` keeps.
     pub fn is_shorter_than(self, other: Self) -> bool {
         self.all_days < other.all_days
             || self.daily_days < other.daily_days
@@ -109,7 +117,7 @@ impl std::fmt::Display for Retention {
     }
 }
 
-/// The defaults of all keys. It names no place yet.
+/// The default settings, which name no place yet.
 impl Default for BackupSpec {
     fn default() -> Self {
         Self {
@@ -152,7 +160,7 @@ pub enum BackupMode {
 impl BackupMode {
     pub const ALL: [Self; 3] = [Self::Running, Self::Paused, Self::Stopped];
 
-    /// The word in home.yaml.
+    /// Returns the mode's name in home.yaml.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Running => "running",
@@ -176,6 +184,7 @@ pub struct Window {
 }
 
 impl Window {
+    #[deprecated = "holds=>contains"]
     pub fn holds(self, minute: u16) -> bool {
         if self.from <= self.to {
             (self.from..self.to).contains(&minute)
@@ -188,7 +197,7 @@ impl Window {
 /// A limit on what a radiator sends to all friends together, or on what a friend sends to the vault.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UploadLimit {
-    /// When it applies; `None`: all day.
+    /// The hours in which the limit applies, or `None` for all day.
     pub hours: Option<Window>,
     pub bytes_s: u64,
 }
@@ -213,11 +222,12 @@ pub enum Subject {
 /// The folder for the home itself in a friend's vault. No service may have this name.
 pub const HOME_ITSELF: &str = "home-itself";
 
-/// Names that no folder in a vault can have: they mean restic's own files there.
+/// The names that no folder in a vault can have, because restic uses them for its own files.
+#[deprecated = "NOT_FOLDERS=>RESERVED_FOLDER_NAMES"]
 pub const NOT_FOLDERS: [&str; 6] = ["config", "data", "index", "keys", "locks", "snapshots"];
 
 impl Subject {
-    /// Its name for people. Its folder in a vault may have another one: see [`State::backup_folder`].
+    /// Returns the name that people see. The folder in a vault may have another name: see [`State::backup_folder`].
     ///
     /// [`State::backup_folder`]: crate::State::backup_folder
     pub fn as_str(&self) -> &str {
@@ -234,17 +244,17 @@ impl std::fmt::Display for Subject {
     }
 }
 
-/// When a failure ends.
+/// What it takes to end a failure.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum FailureEnds {
-    /// Automatically: a friend is away, or a connection broke.
+    /// The failure is transient, as when a friend is away or a connection broke.
     ByItself,
-    /// When a person has done something about it.
+    /// A person has to do something about the failure.
     ByAPerson,
 }
 
-/// How much a task shows if it succeeds. Each includes those before it.
+/// How much a successful task proves. Each variant includes those before it.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Evidence {
@@ -258,26 +268,29 @@ pub enum Evidence {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BackupFailure {
     pub at: UnixMs,
-    /// The first failure in this row.
+    /// The time of the first failure in this row.
     pub since: UnixMs,
-    /// Failures in a row.
+    /// The number of failures in a row.
     pub count: u32,
+    #[deprecated = "passes=>ends"]
     pub passes: FailureEnds,
+    #[deprecated = "why=>error"]
     pub why: String,
     /// The error of an earlier attempt that still needs a person, although the last one has failed for another cause.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub earlier: Option<String>,
-    /// This home's quota there is used up.
+    /// Whether this home's quota at the friend is used up.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub quota_used: bool,
-    /// The error names the command that solves it.
+    /// Whether the error names the command that solves it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub names_command: bool,
-    /// What has to succeed to end it.
+    /// The kind of task that has to succeed to end the failure.
     #[serde(default, skip_serializing_if = "crate::spec::is_default")]
     pub ended_by: Evidence,
-    /// An earlier cause needs a person, but that of the last attempt passes by itself.
+    /// Whether the last attempt's cause is transient, although an earlier cause needs a person.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    #[deprecated = "last_passes=>last_is_transient"]
     pub last_passes: bool,
     /// Set if the place itself could not be used.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -285,16 +298,16 @@ pub struct BackupFailure {
 }
 
 impl BackupFailure {
-    /// The failure after `before`.
-    pub fn next(before: Option<&BackupFailure>, at: UnixMs, passes: FailureEnds, why: String) -> Self {
+    /// Returns the failure that follows `before`, or the first of a row.
+    pub fn next(before: Option<&BackupFailure>, at: UnixMs, ends: FailureEnds, error: String) -> Self {
         let since = before.map_or(at, |failure| failure.since.min(at));
         let count = before.map_or(0, |failure| failure.count).saturating_add(1);
         Self {
             at,
             since,
             count,
-            passes,
-            why,
+            passes: ends,
+            why: error,
             earlier: None,
             quota_used: false,
             names_command: false,
@@ -304,12 +317,15 @@ impl BackupFailure {
         }
     }
 
-    /// An earlier failure that needs a person outlasts one that passes by itself: a disk that is away says nothing about
-    /// the damage that was found on it.
+    /// An earlier failure that needs a person outlasts one that passes by itself: a disk that is away says nothing
+    /// about the damage that was found on it.
     pub fn keeping_graver(self, earlier: Option<&Self>) -> Self {
-        let graver =
-            earlier.filter(|it| (it.passes, self.passes) == (FailureEnds::ByAPerson, FailureEnds::ByItself));
-        let Some(graver) = graver else { return self };
+        let Some(graver) = earlier else { return self };
+        let is_graver = graver.passes == FailureEnds::ByAPerson && self.passes == FailureEnds::ByItself;
+        if !is_graver {
+            return self;
+        }
+
         let earlier = Some(graver.earlier.as_ref().unwrap_or(&graver.why).clone());
         Self { why: self.why, earlier, at: self.at, count: self.count, last_passes: true, ..graver.clone() }
     }
@@ -332,14 +348,14 @@ impl BackupFailure {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TestRestore {
     pub at: UnixMs,
-    /// Restored files, each compared with the repository.
+    /// The number of restored files, each of which was compared with the repository.
     pub files: u64,
     pub bytes: u64,
-    /// Message files in the restored mailboxes; `None`: the service is not mail, or they were not counted.
+    /// The message files in the restored mailboxes; `None` if the service is not mail, or they were not counted.
     pub message_files: Option<u64>,
-    /// Messages that the restored service shows over IMAP.
+    /// The number of messages that the restored service shows over IMAP.
     pub by_imap: Option<u64>,
-    /// How long the service took to start with the restored files, ms; `None`: it was not started, or did not start.
+    /// How long the service took to start with the restored files; `None` if it was not started, or did not start.
     pub started_ms: Option<u64>,
     /// The bytes of the whole backup, if only a random part was restored.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -358,19 +374,21 @@ impl TestRestore {
     }
 }
 
-/// What was restored, whether that is enough or not.
+/// Describes what was restored, whether the test has passed or not.
 impl std::fmt::Display for TestRestore {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "{} files, {} MiB", self.files, self.bytes >> 20)?;
         if let Some(whole) = self.part_of {
             write!(f, ", a random part of {} MiB, so the service was not started", whole >> 20)?;
         }
+
         match (self.by_imap, self.message_files) {
-            (Some(shown), Some(lie)) if shown == lie => write!(f, ", {shown} messages by IMAP")?,
-            (Some(shown), Some(lie)) => write!(f, ", {shown} messages by IMAP, {lie} message files")?,
-            (None, Some(lie)) => write!(f, ", {lie} message files")?,
+            (Some(shown), Some(files)) if shown == files => write!(f, ", {shown} messages by IMAP")?,
+            (Some(shown), Some(files)) => write!(f, ", {shown} messages by IMAP, {files} message files")?,
+            (None, Some(files)) => write!(f, ", {files} message files")?,
             (_, None) => {}
         }
+
         match self.started_ms {
             Some(ms) => write!(f, ", the service started in {}.{} s", ms / 1000, ms % 1000 / 100),
             None => Ok(()),
@@ -381,57 +399,60 @@ impl std::fmt::Display for TestRestore {
 /// What is known of a backup at one friend. Unknown fields of later versions are ignored.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BackupRecord {
-    /// Time of the last snapshot.
+    /// The time of the last snapshot.
     pub made: Option<UnixMs>,
-    /// Time of the last snapshot of which a part was read back without an error. It is later than `made` if backups
-    /// were skipped since, because that snapshot still had everything.
+    /// The time of the last snapshot of which a part was read back without an error. It is later than `made` if
+    /// backups were skipped since, because that snapshot still had everything.
     pub proven: Option<UnixMs>,
     /// The `host:` folders that the last snapshot has.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub folders: BTreeSet<String>,
-    /// Time of the last successful test restore.
+    /// The time of the last successful test restore.
+    #[deprecated = "drilled=>last_tested"]
     pub drilled: Option<UnixMs>,
     /// The last test restore. Its failure does not count as one of the backup.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[deprecated = "drill=>test_restore"]
     pub drill: Option<TestRestore>,
     /// When old snapshots were last looked for and deleted.
     #[serde(default)]
     pub tidied: Option<UnixMs>,
-    /// How far the friend's clock was ahead, ms, if old snapshots stayed because of that; negative if it was behind.
+    /// How far the friend's clock was ahead, if old snapshots stayed because of that; negative if it was behind.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub clock_ahead_ms: Option<i64>,
     /// The last failure, unless a task has disproved it since.
     pub failure: Option<BackupFailure>,
     /// The radiator whose replica was backed up last.
     pub by: Option<NodeId>,
-    /// The radiator that had the disk for the last snapshot; `None`: the place is no disk.
+    /// The radiator that had the disk for the last snapshot; `None` if the place is not a disk.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub disk_on: Option<NodeId>,
     /// restic's id of the last snapshot.
     pub snapshot: Option<String>,
-    /// BLAKE3 of what was backed up, hex, where that shows whether anything changed.
+    /// The BLAKE3 hash of what was backed up, in hex, for subjects where it shows whether anything has changed.
     pub content: Option<String>,
     /// The last signed head: if the vault shows an older one, it has lost something.
     pub head: Option<HeadMark>,
-    /// Results of asking the vault for random ranges of packs.
+    /// The results of challenging the vault for random ranges of packs.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[deprecated = "asked=>challenges"]
     pub asked: Option<ChallengeResults>,
-    /// Names of keys that belong to an old recovery kit. The vault has not been asked to delete them yet.
+    /// The names of keys that belong to an old recovery kit. The vault has not been asked to delete them yet.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub old_keys: BTreeSet<String>,
     /// What the last snapshot contains.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub size: Option<BackupSize>,
-    /// What the snapshots there contain, by the beginnings of their ids, where restic does not store that in them.
+    /// The sizes of the snapshots in which restic does not store them, by the beginnings of the snapshots' ids.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub sizes: BTreeMap<String, BackupSize>,
     /// The bytes of all files that the repository had after the last snapshot.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stored_bytes: Option<u64>,
-    /// The place of the last snapshot among those at all friends.
+    /// The position of the last snapshot among those at all friends.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub order: Option<BackupOrder>,
-    /// Where its replicated volumes were.
+    /// The positions of the replicated volumes in the last snapshot.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub positions: Vec<crate::volume_history::VolumePosition>,
     /// The friends of a spread backup.
@@ -448,35 +469,39 @@ pub struct BackupSize {
 }
 
 impl BackupSize {
-    /// With fewer files than this their number says nothing.
-    const FEW: u64 = 16;
+    /// With fewer files than this, a drop in their number means nothing.
+    const SIGNIFICANT_FILES_MIN: u64 = 16;
 
-    /// Under half of the files, or under a tenth of the bytes: a database is one file, however much it contains.
-    pub fn is_far_less_than(self, was: Self) -> bool {
-        (was.files >= Self::FEW && self.files.saturating_mul(2) < was.files)
-            || self.bytes.saturating_mul(10) < was.bytes
+    /// Whether this backup has under half of the files of `before`, or under a tenth of its bytes. The bytes count
+    /// too, because a database is one file, however much it contains.
+    pub fn is_far_less_than(self, before: Self) -> bool {
+        let has_far_fewer_files =
+            before.files >= Self::SIGNIFICANT_FILES_MIN && self.files.saturating_mul(2) < before.files;
+        has_far_fewer_files || self.bytes.saturating_mul(10) < before.bytes
     }
 }
 
-/// Most names of doubtful packs that are stored.
+/// The most names of doubtful packs that are stored.
+#[deprecated = "DOUBTS_MAX=>DOUBTFUL_PACKS_MAX"]
 pub const DOUBTS_MAX: usize = 16;
 
-/// Results of asking a vault for random ranges of packs.
+/// The results of challenging a vault for random ranges of packs.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ChallengeResults {
-    /// When it was last asked.
+    /// When the vault was last challenged.
     pub at: UnixMs,
-    /// Ranges that were requested so far.
+    /// The number of ranges that were requested so far.
     pub ranges: u64,
-    /// Ranges for which it had the right bytes.
+    /// The number of ranges for which the vault had the right bytes.
     pub kept: u64,
-    /// Packs without the right bytes that were not read completely since, by name; at most [`DOUBTS_MAX`].
+    /// The names of packs that lacked the right bytes, and were not read completely since. There are at most
+    /// [`DOUBTFUL_PACKS_MAX`].
     #[serde(default)]
     pub doubtful: BTreeSet<String>,
 }
 
 impl ChallengeResults {
-    /// For people: `64 spot checks passed`.
+    /// Returns a summary for people, such as `64 spot checks passed`.
     pub fn describe(&self) -> String {
         match (self.ranges, self.kept) {
             (1, 1) => "1 spot check passed".into(),
@@ -487,13 +512,13 @@ impl ChallengeResults {
 }
 
 impl BackupRecord {
-    /// The sizes before and now, if this record has a new backup that contains far less than the one in `was`.
+    /// Returns the sizes before and now, if this record has a new backup that contains far less than the one in `was`.
     pub fn shrinking_since(&self, was: &Self) -> Option<(BackupSize, BackupSize)> {
         let (before, now) = was.size.zip(self.size)?;
         (self.made != was.made && now.is_far_less_than(before)).then_some((before, now))
     }
 
-    /// The problem of old snapshots that stay at that friend because of a clock.
+    /// Returns a problem if old snapshots stay at the friend because the two homes' clocks differ.
     pub fn clock_problem(&self, friend: &HomeName) -> Option<Problem> {
         let ahead_ms = self.clock_ahead_ms?;
         let span = match ahead_ms.unsigned_abs().saturating_add(DAY_MS / 2) / DAY_MS {
@@ -505,6 +530,7 @@ impl BackupRecord {
             "old backups at {friend} are not deleted, and will fill the space there: its clock is {span} {side} the one here"
         );
         let hint = "check the clocks with `thermidor doctor`, ask its person to do the same, then run `thermidor backup run`";
+
         Some(
             Problem::new(ProblemCode::FriendClock, text)
                 .about(friend)
@@ -513,12 +539,13 @@ impl BackupRecord {
         )
     }
 
-    /// The record after a task that has failed and changed nothing else.
-    pub fn after_failure(&self, at: UnixMs, passes: FailureEnds, why: String) -> Self {
-        Self { failure: Some(BackupFailure::next(self.failure.as_ref(), at, passes, why)), ..self.clone() }
+    /// Returns the record after a task that has failed and changed nothing else.
+    pub fn after_failure(&self, at: UnixMs, ends: FailureEnds, error: String) -> Self {
+        Self { failure: Some(BackupFailure::next(self.failure.as_ref(), at, ends, error)), ..self.clone() }
     }
 
-    /// The record after a test restore. `failed`: why the restore counts as failed, and when that ends.
+    /// Returns the record after a test restore. If the test has failed, `failed` has what ends the failure, and the
+    /// error.
     pub fn after_test_restore(
         &self,
         mut test_restore: TestRestore,
@@ -528,7 +555,7 @@ impl BackupRecord {
         test_restore.at = now;
         let before = self.drill.as_ref().and_then(|test_restore| test_restore.failure.as_ref());
         test_restore.failure =
-            failed.map(|(passes, why)| BackupFailure::next(before, now, passes, why).keeping_graver(before));
+            failed.map(|(ends, error)| BackupFailure::next(before, now, ends, error).keeping_graver(before));
         let drilled = if test_restore.failure.is_none() { Some(now) } else { self.drilled };
         Self { drilled, drill: Some(test_restore), ..self.clone() }
     }
@@ -537,9 +564,9 @@ impl BackupRecord {
 /// Identifies a signed head.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HeadMark {
-    /// Number of the statement.
+    /// The number of the statement.
     pub number: u64,
-    /// BLAKE3 of the statement, hex.
+    /// The BLAKE3 hash of the statement, in hex.
     pub hash: String,
 }
 
@@ -558,12 +585,14 @@ mod tests {
     fn a_failed_test_restore_is_recorded_until_one_succeeds() {
         let whole =
             BackupRecord { made: Some(1), proven: Some(1), drilled: Some(5), ..BackupRecord::default() };
-        let said = || Some((FailureEnds::ByAPerson, "mail does not start".to_owned()));
-        let first = whole.after_test_restore(TestRestore { files: 3, ..TestRestore::default() }, said(), 10);
-        let second = first.after_test_restore(TestRestore::default(), said(), 20);
+        let failed = || Some((FailureEnds::ByAPerson, "mail does not start".to_owned()));
+        let first =
+            whole.after_test_restore(TestRestore { files: 3, ..TestRestore::default() }, failed(), 10);
+        let second = first.after_test_restore(TestRestore::default(), failed(), 20);
         assert_eq!((&second.failure, second.proven, second.drilled), (&None, Some(1), Some(5)));
         let failure = second.drill.as_ref().unwrap().failure.clone().unwrap();
         assert_eq!((failure.since, failure.at, failure.count), (10, 20, 2));
+
         let well = second.after_test_restore(TestRestore::default(), None, 30);
         assert_eq!((well.drilled, well.drill.unwrap().failure), (Some(30), None));
     }
@@ -576,8 +605,10 @@ mod tests {
             TestRestore { part_of: Some(80 << 30), ..test_restore.clone() }.to_string(),
             "214 files, 3 MiB, a random part of 81920 MiB, so the service was not started"
         );
-        (test_restore.message_files, test_restore.by_imap, test_restore.started_ms) =
-            (Some(57), Some(57), Some(2140));
+
+        test_restore.message_files = Some(57);
+        test_restore.by_imap = Some(57);
+        test_restore.started_ms = Some(2140);
         assert_eq!(
             test_restore.to_string(),
             "214 files, 3 MiB, 57 messages by IMAP, the service started in 2.1 s"

@@ -1,5 +1,5 @@
-//! After a rescue or a promotion a service goes on from a replica that may be older than its backups. It is held, and is not
-//! backed up, until the places have been asked. This file decides what their answers mean.
+//! After a rescue or a promotion a service goes on from a replica that may be older than its backups. It is held, and
+//! is not backed up, until the places have been queried. This file decides what their responses mean.
 
 use crate::backup::Subject;
 use crate::backup_order::BackupOrder;
@@ -16,7 +16,7 @@ use std::collections::BTreeMap;
 /// The replicas of a service that have yet to be compared with its backups.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BackupCheck {
-    /// Counted together with the restores. A verdict names it.
+    /// The number by which a verdict names this check. Checks and restores share one counter.
     pub number: u64,
     /// Where each replica was before it was attached again.
     pub replicas: BTreeMap<VolumeName, Position>,
@@ -32,7 +32,8 @@ pub struct BackupCheck {
 /// Why a person has to decide.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Question {
-    /// These places may have a newer backup, and can't be asked. Another place may have one that is newer than the replica.
+    /// These places may have a newer backup, and can't be queried. `available` is a backup at another place that may
+    /// be newer than the replica.
     Unasked {
         places: Vec<HomeName>,
         available: Option<RestoreSource>,
@@ -54,11 +55,12 @@ pub enum BackupVerdict {
     Ask(Question),
 }
 
-/// What a place or friend has answered.
+/// The response of a place or friend.
 #[derive(Debug, Clone, PartialEq, Eq)]
+#[deprecated = "PlaceAnswer=>PlaceResponse"]
 pub enum PlaceAnswer {
     Silent,
-    /// Its last complete backup and, if it is another one, its very last.
+    /// The place's last complete backup and, if that is another one, its very last backup.
     Has(Vec<ShownBackup>),
 }
 
@@ -80,7 +82,7 @@ enum Comparison {
 }
 
 impl State {
-    /// The check that holds a service. It goes by the volumes, so that it holds a renamed service too.
+    /// Returns the check that holds a service. It is found by the volumes, so that it holds a renamed service too.
     pub fn backup_check(&self, service: &ServiceName) -> Option<&BackupCheck> {
         self.backup_checks.get(self.backup_check_index(service)?)
     }
@@ -99,7 +101,7 @@ impl State {
             || records.is_some_and(|records| records.contains_key(place))
     }
 
-    /// Whether a place that can't be asked may have writes that the replicas lack, and that a backup with the order
+    /// Whether a place that can't be queried may have writes that the replicas lack, and that a backup with the order
     /// `available` lacks too.
     pub fn may_have_newer_backup(
         &self,
@@ -125,26 +127,27 @@ impl State {
             && self.compare(service, check, record.order, &record.positions) != Comparison::NothingNew
     }
 
-    /// What becomes of a held service, given the answers of all places and friends.
+    /// Decides what becomes of a held service, given the responses of all places and friends.
     pub fn backup_verdict(
         &self,
         service: &ServiceName,
         check: &BackupCheck,
-        answers: &BTreeMap<HomeName, PlaceAnswer>,
+        responses: &BTreeMap<HomeName, PlaceAnswer>,
     ) -> BackupVerdict {
-        let shown = answers.values().flat_map(|answer| match answer {
+        let shown = responses.values().flat_map(|response| match response {
             PlaceAnswer::Has(backups) => backups.as_slice(),
             PlaceAnswer::Silent => &[],
         });
         let rank = |backup: &&ShownBackup| (backup.order, backup.is_complete, backup.source.made_ms);
-        let compared = |backup: &ShownBackup| self.compare(service, check, backup.order, &backup.positions);
-        let has_news = |backup: &&ShownBackup| compared(backup) != Comparison::NothingNew;
+        let comparison_of =
+            |backup: &ShownBackup| self.compare(service, check, backup.order, &backup.positions);
+        let has_news = |backup: &&ShownBackup| comparison_of(backup) != Comparison::NothingNew;
         let complete = shown.clone().filter(|backup| backup.is_complete).max_by_key(rank).filter(has_news);
         let last = shown.max_by_key(rank).filter(has_news);
 
         // A place that shows less than the home has stored there may be a NAS that was rolled back.
         let subject = Subject::Service(service.clone());
-        let silent = answers.iter().filter(|(place, answer)| match answer {
+        let unreliable = responses.iter().filter(|(place, response)| match response {
             PlaceAnswer::Silent => true,
             PlaceAnswer::Has(backups) => {
                 let shown = backups.iter().filter_map(|backup| backup.order).max();
@@ -152,7 +155,7 @@ impl State {
             }
         });
         let available = complete.and_then(|backup| backup.order);
-        let places: Vec<HomeName> = silent
+        let places: Vec<HomeName> = unreliable
             .map(|(place, _)| place.clone())
             .filter(|place| self.may_have_newer_backup(service, check, place, available))
             .collect();
@@ -163,14 +166,18 @@ impl State {
 
         let Some(backup) = complete.or(last) else { return BackupVerdict::Serve };
         let source = backup.source.clone();
-        BackupVerdict::Ask(match compared(backup) {
-            _ if !backup.is_complete => Question::Incomplete(source),
-            Comparison::NothingNew => return BackupVerdict::Serve,
-            Comparison::Newer if self.restores.contains_key(service) => Question::FilesSetAside(source),
-            Comparison::Newer => return BackupVerdict::Restore(source),
-            Comparison::BothHaveWrites => Question::BothHaveWrites(source),
-            Comparison::Unknown => Question::NoPosition(source),
-        })
+        if !backup.is_complete {
+            return BackupVerdict::Ask(Question::Incomplete(source));
+        }
+        match comparison_of(backup) {
+            Comparison::NothingNew => BackupVerdict::Serve,
+            Comparison::Newer if self.restores.contains_key(service) => {
+                BackupVerdict::Ask(Question::FilesSetAside(source))
+            }
+            Comparison::Newer => BackupVerdict::Restore(source),
+            Comparison::BothHaveWrites => BackupVerdict::Ask(Question::BothHaveWrites(source)),
+            Comparison::Unknown => BackupVerdict::Ask(Question::NoPosition(source)),
+        }
     }
 
     fn compare(
@@ -207,7 +214,7 @@ impl State {
         Comparison::Newer
     }
 
-    /// The questions that hold services, with the commands that answer them.
+    /// Returns a problem for each question that holds a service, with the commands that answer it.
     pub fn backup_check_problems(&self) -> impl Iterator<Item = Problem> {
         self.services.keys().filter_map(|service| {
             let question = self.backup_check(service)?.question.as_ref()?;
@@ -229,7 +236,7 @@ impl Question {
     }
 
     pub fn problem(&self, service: &ServiceName) -> Problem {
-        let why = match self {
+        let reason = match self {
             Self::Unasked { places, .. } => {
                 let places = Vec::from_iter(places.iter().map(HomeName::as_str)).join(" and ");
                 format!("{places} may have a newer backup than its replica, and can't be asked")
@@ -250,7 +257,8 @@ impl Question {
                 "connect what is missing, and the home goes on by itself (`thermidor backup ls {service}` says what is wrong)"
             ));
         }
-        choices.extend(self.backup().map(|backup| match self {
+        if let Some(backup) = self.backup() {
+            choices.push(match self {
             Self::FilesSetAside(_) => {
                 format!("`thermidor restore {service} --keep` deletes those files, and the backup is then restored")
             }
@@ -258,11 +266,12 @@ impl Question {
                 "`thermidor restore {service} --snapshot {}` restores {backup}, and sets the replica's files aside",
                 backup.snapshot
             ),
-        }));
+});
+        }
         choices
             .push(format!("`thermidor restore {service} --cancel` starts {service} on the replica as it is"));
 
-        let problem = Problem::new(ProblemCode::BackupMayBeNewer, format!("{service} is held: {why}"));
+        let problem = Problem::new(ProblemCode::BackupMayBeNewer, format!("{service} is held: {reason}"));
         problem
             .about(service)
             .advise(". ", choices.join("; or "))

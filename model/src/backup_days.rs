@@ -9,27 +9,32 @@ pub const DAYS_SHOWN: usize = 14;
 
 const DAY_MS: u64 = 86_400_000;
 
-/// By `FRIEND/SUBJECT`, numbers of days since 1970, in UTC: the first that was noted, and the recent ones.
+/// The days with a backup, by `FRIEND/SUBJECT`: the first day that was recorded, and the recent ones. Days are counted
+/// since 1970, in UTC.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BackupDays(BTreeMap<String, BTreeSet<u64>>);
 
 impl BackupDays {
+    #[deprecated = "note=>record"]
     pub(crate) fn note(&mut self, subject: &Subject, friend: &HomeName, at: UnixMs) {
         let today = at / DAY_MS;
         let days = self.0.entry(format!("{friend}/{subject}")).or_default();
         days.insert(today);
+
         let first = days.first().copied();
         days.retain(|day| Some(*day) == first || day.abs_diff(today) < DAYS_SHOWN as u64);
     }
 
-    /// Today is the last. Of the days before the first that was noted nothing is known.
+    /// Returns whether a backup was made on each of the last days, ending with today. A day before the first recorded
+    /// one is `None`, because nothing is known of it.
     pub fn of(&self, subject: &Subject, friend: &HomeName, now: UnixMs) -> [Option<bool>; DAYS_SHOWN] {
         let days = self.0.get(&format!("{friend}/{subject}"));
         let oldest = (now / DAY_MS + 1).saturating_sub(DAYS_SHOWN as u64);
-        std::array::from_fn(|later| {
-            let day = oldest + later as u64;
-            days.filter(|days| days.first().is_some_and(|first| *first <= day))
-                .map(|days| days.contains(&day))
+        std::array::from_fn(|offset| {
+            let day = oldest + offset as u64;
+            let days = days?;
+            let first = *days.first()?;
+            (first <= day).then(|| days.contains(&day))
         })
     }
 }

@@ -1,5 +1,5 @@
-//! The images that a backup records, and that a whole restore brings back with its files. A newer program would migrate
-//! the restored data again, and so spoil it again.
+//! The images that a backup records, and that a whole restore brings back with its files. A newer program would
+//! migrate the restored data again, and so spoil it again.
 
 use crate::image_name::is_same_repository;
 use crate::name::ServiceName;
@@ -12,11 +12,11 @@ use std::fmt;
 /// The image of one container.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PartImage {
-    /// Or [`WHOLE_SERVICE`].
+    /// The name of the part, or [`WHOLE_SERVICE`].
     pub part: PartName,
-    /// As in [`ImageVersion`].
+    /// The name of the image, as in [`ImageVersion`].
     pub image: String,
-    /// `None`: whichever its tag means.
+    /// `None` if the version is whichever the tag stands for.
     pub version: Option<String>,
 }
 
@@ -29,7 +29,7 @@ impl fmt::Display for PartImage {
     }
 }
 
-/// The images that come from a registry, by part. A recipe's image belongs to the program, and so is left out.
+/// Returns the images that come from a registry, by part. A recipe's image belongs to Thermidor, and so is left out.
 fn pulled_images<'a>(
     service: &ServiceSpec,
     version_of: impl Fn(&str, &str) -> Option<&'a str>,
@@ -41,6 +41,7 @@ fn pulled_images<'a>(
         None if service.recipe.is_some() || service.build.is_some() => Vec::new(),
         None => service.image.iter().map(|image| (WHOLE_SERVICE, image.as_str())).collect(),
     };
+
     let with_version = |(part, image): (&str, &str)| PartImage {
         part: part.to_owned(),
         image: image.to_owned(),
@@ -58,7 +59,7 @@ impl FormerService {
 }
 
 impl Update {
-    /// The images from a registry that going back to its snapshot needs.
+    /// Returns the images from a registry that a rollback to the update's snapshot needs.
     pub fn old_images(&self) -> Vec<PartImage> {
         let pulled = self.wish.changes.iter().filter(|(_, change)| !change.is_rebuild());
         let old = pulled.map(|(part, change)| PartImage {
@@ -71,7 +72,8 @@ impl Update {
 }
 
 impl State {
-    /// The images that have written a service's present data. After `apply` those may not be the declared ones yet.
+    /// Returns the images that have written a service's present data. After `apply` they may not be the declared
+    /// images yet.
     pub fn images_of_data(&self, service: &ServiceName) -> Vec<PartImage> {
         if let Some(former) = self.not_yet_replaced(service) {
             return former.images();
@@ -80,16 +82,17 @@ impl State {
         pulled_images(spec, |part, image| self.agreed_version(service, part, image))
     }
 
-    /// Those of a backup's images that its service does not run now, under the present names of their parts. A part that
-    /// is gone or is built stays as it is.
+    /// Returns the images of a backup that its service does not run now, under the present names of their parts. A
+    /// part that is gone or is built stays as it is.
     pub fn images_to_bring_back(&self, service: &ServiceName, recorded: &[PartImage]) -> Vec<PartImage> {
-        let to_bring_back = |now: PartImage| {
-            let same_part = recorded.iter().find(|old| old.part == now.part);
+        let to_bring_back = |current: PartImage| {
+            let same_part = recorded.iter().find(|old| old.part == current.part);
             // A part that is new or renamed must not stay ahead of the data either.
             let old = same_part
-                .or_else(|| recorded.iter().find(|old| is_same_repository(&old.image, &now.image)))?;
-            let differs = now.image != old.image || (old.version.is_some() && now.version != old.version);
-            differs.then(|| PartImage { part: now.part, ..old.clone() })
+                .or_else(|| recorded.iter().find(|old| is_same_repository(&old.image, &current.image)))?;
+            let differs =
+                current.image != old.image || (old.version.is_some() && current.version != old.version);
+            differs.then(|| PartImage { part: current.part, ..old.clone() })
         };
         self.images_of_data(service).into_iter().filter_map(to_bring_back).collect()
     }
@@ -108,13 +111,13 @@ impl State {
         // Parts with the same image share their version, so all are read before one changes.
         let present = self.images_of_data(service);
         let replaced_by = |new: &PartImage| {
-            let pulled = present.iter().find(|now| now.part == new.part).cloned();
+            let pulled = present.iter().find(|current| current.part == new.part).cloned();
             pulled.unwrap_or_else(|| {
                 let version = self.agreed_version(service, &new.part, &new.image).map(str::to_owned);
                 PartImage { version, ..new.clone() }
             })
         };
-        let replaced = Vec::from_iter(images.iter().map(replaced_by));
+        let replaced: Vec<_> = images.iter().map(replaced_by).collect();
 
         let mut is_declared_anew = false;
         for (new, old) in images.into_iter().zip(&replaced) {
@@ -125,6 +128,7 @@ impl State {
             let agreed = new.version.map(|version| ImageVersion { image: new.image, version });
             self.set_agreed_version(service, &new.part, agreed);
         }
+
         if is_declared_anew && let Some(declared) = &mut self.declared {
             declared.revision += 1;
         }
@@ -154,7 +158,9 @@ impl State {
         if part != WHOLE_SERVICE {
             let parts = self.part_versions.entry(service.clone()).or_default();
             parts.remove(part);
-            parts.extend(agreed.map(|agreed| (part.to_owned(), agreed)));
+            if let Some(agreed) = agreed {
+                parts.insert(part.to_owned(), agreed);
+            }
         } else if let Some(placed) = self.services.get_mut(service) {
             placed.image_version = agreed;
         }

@@ -1,5 +1,5 @@
-//! Where backups can go. A *place* of `backup_places:` is a disk, a server or a bucket. It has records and a schedule like
-//! a friend, and commands name both alike.
+//! Where backups can go. A *place* of `backup_places:` is a disk, a server or a bucket. It has records and a schedule
+//! like a friend, and commands name both alike.
 
 use crate::ServiceName;
 use crate::friends::NotLending;
@@ -13,16 +13,14 @@ impl HomeSpec {
     /// again, and a job can run again.
     pub fn services_with_data(&self) -> impl Iterator<Item = &ServiceName> {
         let with_data = self.services.iter().filter(|(_, service)| {
-            !service.volumes.is_empty()
-                && !matches!(
-                    service.recipe,
-                    Some(RecipeSpec::Vault(_) | RecipeSpec::Web(_) | RecipeSpec::Jobs)
-                )
+            let is_replaceable =
+                matches!(service.recipe, Some(RecipeSpec::Vault(_) | RecipeSpec::Web(_) | RecipeSpec::Jobs));
+            !service.volumes.is_empty() && !is_replaceable
         });
         with_data.map(|(name, _)| name)
     }
 
-    /// Why the home can't have these places.
+    /// Returns a refusal if one of the declared places has a friend's name, or the name of spread backups.
     pub fn places_refusal(&self, state: &State) -> Option<Refusal> {
         let name = self
             .backup_places
@@ -55,9 +53,14 @@ impl State {
         self.is_place(name) || self.why_not_lending(name).is_none()
     }
 
-    /// Why no backup can go to a name, and what to do about it.
+    /// Returns why no backup can go to a name, and a hint; `None` if backups can go there.
+    #[deprecated = "why_no_backups=>no_backups_reason"]
     pub fn why_no_backups(&self, name: &HomeName) -> Option<(String, String)> {
-        self.why_not_lending(name).filter(|_| !self.is_place(name)).map(|reason| reason.explained(name))
+        let reason = self.why_not_lending(name)?;
+        if self.is_place(name) {
+            return None;
+        }
+        Some(reason.explained(name))
     }
 
     /// Whether the home knows of a backup at a place or friend.
@@ -86,7 +89,8 @@ impl State {
 }
 
 impl NotLending {
-    /// The reason in words, and what to do about it.
+    /// Returns the reason as text, and a hint at what to do about it.
+    #[deprecated = "explained=>explain"]
     pub fn explained(self, name: &HomeName) -> (String, String) {
         match self {
             NotLending::Unpaired => (

@@ -7,18 +7,18 @@ use crate::spec::{AppSpec, HomeSpec, MountSource, ServiceSpec};
 use crate::state::State;
 use std::collections::BTreeSet;
 
-/// The beginning of [`folder_name`]. No volume's name has an `@`.
+/// The prefix of every [`folder_name`]. It can't be confused with a volume, because no volume's name has an `@`.
 const FOLDER_PREFIX: &str = "host@";
 
-/// The name under which a backup has a `host:` folder, beside the volumes: `host@mnt@photos`.
+/// Returns the name under which a backup has a `host:` folder beside the volumes, such as `host@mnt@photos`.
 pub fn folder_name(path: &str) -> String {
     format!("host{}", path.replace('%', "%25").replace('@', "%40").replace('/', "@"))
 }
 
 /// The path on the radiator for which a `VOLUME/PATH` stands, if that begins with a [`folder_name`].
 pub fn path_on_radiator(in_backup: &str) -> Option<String> {
-    let (name, rest) =
-        in_backup.strip_prefix(FOLDER_PREFIX).map(|it| it.split_once('/').unwrap_or((it, "")))?;
+    let unprefixed = in_backup.strip_prefix(FOLDER_PREFIX)?;
+    let (name, rest) = unprefixed.split_once('/').unwrap_or((unprefixed, ""));
     let folder = name.replace('@', "/").replace("%40", "@").replace("%25", "%");
     Some(clean(&format!("/{folder}/{rest}")))
 }
@@ -26,7 +26,7 @@ pub fn path_on_radiator(in_backup: &str) -> Option<String> {
 /// Where a mount has its files.
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum Storage {
-    /// `VOLUME/PATH`
+    /// A path in a volume, as `VOLUME/PATH`.
     Volume(String),
     /// A path of the radiator.
     Host(String),
@@ -36,13 +36,14 @@ enum Storage {
 
 struct DataMount<'a> {
     part: Option<&'a str>,
-    /// In the container.
+    /// The path in the container.
     path: &'a str,
     storage: Storage,
     read_only: bool,
 }
 
-/// Whether an entry of `exclude:` is one path, `/PATH` or `PART:/PATH`, and not a name that may be anywhere.
+/// Returns the part and the path, if an entry of `exclude:` is `/PATH` or `PART:/PATH`. Returns `None` for a name that
+/// may match anywhere.
 fn as_excluded_path(entry: &str) -> Option<(Option<&str>, String)> {
     let (part, path) = match entry.split_once(':') {
         Some((part, path)) if !part.contains('/') => (Some(part), path),
@@ -52,7 +53,7 @@ fn as_excluded_path(entry: &str) -> Option<(Option<&str>, String)> {
 }
 
 impl AppSpec {
-    /// The `host:` folders with data to which a part may write. One that lies in another is not named.
+    /// Returns the `host:` folders with data to which a part may write. A folder that lies in another is left out.
     pub fn writable_host_folders(&self) -> BTreeSet<&str> {
         let with_data = self.host_folders();
         let writable = self.parts.values().flat_map(|part| &part.mounts).filter(|mount| !mount.read_only);
@@ -60,6 +61,7 @@ impl AppSpec {
             MountSource::Host { path, .. } => with_data.get(path.as_str()).copied(),
             _ => None,
         }));
+
         let is_inner = |path: &str| all.iter().any(|outer| *outer != path && below(outer, path).is_some());
         all.iter().copied().filter(|path| !is_inner(path)).collect()
     }
@@ -67,21 +69,29 @@ impl AppSpec {
 
 impl ServiceSpec {
     fn data_mounts(&self) -> Vec<DataMount<'_>> {
-        let Some(app) = self.app.as_deref().filter(|app| !app.is_folder) else {
-            // The paths of a shared folder begin at the folder itself.
-            let is_folder = self.app.is_some();
-            let mounts = self.volumes.iter().map(|mount| {
-                let (path, inner) = if is_folder {
-                    ("/", crate::spec::sharing::FOLDER_CONTENT)
-                } else {
-                    (mount.path.as_str(), mount.subpath.as_deref().unwrap_or_default())
-                };
-                let storage = Storage::Volume(clean(&format!("{}/{inner}", mount.volume)));
-                DataMount { part: None, path, storage, read_only: mount.read_only }
-            });
-            return mounts.collect();
-        };
+        match self.app.as_deref() {
+            Some(app) if !app.is_folder => self.data_mounts_of_parts(app),
+            _ => self.data_mounts_of_volumes(),
+        }
+    }
 
+    /// Returns the mounts of a plain service or of a shared folder.
+    fn data_mounts_of_volumes(&self) -> Vec<DataMount<'_>> {
+        // The paths of a shared folder begin at the folder itself.
+        let is_folder = self.app.is_some();
+        let mounts = self.volumes.iter().map(|mount| {
+            let (path, inner) = if is_folder {
+                ("/", crate::spec::sharing::FOLDER_CONTENT)
+            } else {
+                (mount.path.as_str(), mount.subpath.as_deref().unwrap_or_default())
+            };
+            let storage = Storage::Volume(clean(&format!("{}/{inner}", mount.volume)));
+            DataMount { part: None, path, storage, read_only: mount.read_only }
+        });
+        mounts.collect()
+    }
+
+    fn data_mounts_of_parts<'a>(&self, app: &'a AppSpec) -> Vec<DataMount<'a>> {
         let volume = self.volumes.first().map_or("", |mount| mount.volume.as_str());
         let mut all = Vec::new();
         for (name, part) in &app.parts {
@@ -103,24 +113,29 @@ impl ServiceSpec {
         all
     }
 
-    /// What a path of `exclude:` stands for: each place with the path in it, which is empty for all of it.
+    /// Resolves a path of `exclude:`. Returns each storage that it concerns, with the excluded path in that storage,
+    /// which is empty if the whole storage is excluded.
     fn excluded_by(&self, entry: &str) -> Vec<(Storage, String)> {
         let Some((part, path)) = as_excluded_path(entry) else { return Vec::new() };
-        let mut found = Vec::new();
+
+        let mut excluded = Vec::new();
         for mount in self.data_mounts().into_iter().filter(|mount| part.is_none() || mount.part == part) {
             let on_radiator = match &mount.storage {
                 Storage::Host(folder) if part.is_none() => Some(folder.clone()),
                 _ => None,
             };
             for root in [clean(mount.path)].into_iter().chain(on_radiator) {
-                let rest = below(&root, &path).or_else(|| below(&path, &root).map(|_| ""));
-                found.extend(rest.map(|rest| (mount.storage.clone(), rest.to_owned())));
+                if let Some(rest) = below(&root, &path) {
+                    excluded.push((mount.storage.clone(), rest.to_owned()));
+                } else if below(&path, &root).is_some() {
+                    excluded.push((mount.storage.clone(), String::new()));
+                }
             }
         }
-        found
+        excluded
     }
 
-    /// Whether an entry of `exclude:` can match any of its files.
+    /// Whether an entry of `exclude:` can match any of the service's files.
     pub fn can_exclude(&self, entry: &str) -> bool {
         as_excluded_path(entry).is_none() || !self.excluded_by(entry).is_empty()
     }
@@ -157,12 +172,12 @@ impl ServiceSpec {
         writable.filter(|path| !excluded.contains(&Storage::Host(path.clone()))).collect()
     }
 
-    /// The `host:` folders that its backups have.
+    /// Returns the `host:` folders that the service's backups have.
     pub fn backed_up_folders(&self) -> impl Iterator<Item = &String> {
         self.backup.iter().flat_map(|backup| &backup.folders)
     }
 
-    /// The `VOLUME/PATH` under which its backups have a path of the radiator.
+    /// Returns the `VOLUME/PATH` under which the service's backups have a path of the radiator.
     pub fn host_path_in_backup(&self, path: &str) -> Option<String> {
         self.backed_up_folders().find_map(|folder| match below(folder, path)? {
             "" => Some(format!("{}/.", folder_name(folder))),
@@ -174,17 +189,19 @@ impl ServiceSpec {
     pub fn host_path_behind(&self, part: Option<&str>, path: &str) -> Option<String> {
         let mounts = self.data_mounts();
         let of_part = mounts.iter().filter(|mount| part.is_none() || mount.part == part);
-        let around =
-            Vec::from_iter(of_part.filter_map(|it| Some((below(&clean(it.path), path)?, &it.storage))));
-        let (rest, storage) = *around.iter().min_by_key(|(rest, _)| rest.len())?;
-        let is_ambiguous = around.iter().any(|(other_rest, other)| *other_rest == rest && *other != storage);
+        let enclosing: Vec<_> =
+            of_part.filter_map(|mount| Some((below(&clean(mount.path), path)?, &mount.storage))).collect();
+
+        let (rest, storage) = *enclosing.iter().min_by_key(|(rest, _)| rest.len())?;
+        let is_ambiguous =
+            enclosing.iter().any(|(other_rest, other)| *other_rest == rest && *other != storage);
         match storage {
             Storage::Host(folder) if !is_ambiguous => Some(clean(&format!("{folder}/{rest}"))),
             _ => None,
         }
     }
 
-    /// `exclude:` as patterns for `VOLUME/PATH`. A mounted folder stays, empty, so that the service finds it.
+    /// Returns `exclude:` as patterns for `VOLUME/PATH`. A mounted folder stays, empty, so that the service finds it.
     pub fn backup_exclusions(&self) -> Vec<String> {
         let mut patterns = BTreeSet::new();
         for entry in self.backup.iter().flat_map(|backup| &backup.exclude) {
@@ -198,19 +215,22 @@ impl ServiceSpec {
                     Storage::Server(_) => None,
                 };
                 let rest = if rest.is_empty() { "*" } else { rest.as_str() };
-                patterns.extend(root.map(|root| clean(&format!("{root}/{rest}"))));
+                if let Some(root) = root {
+                    patterns.insert(clean(&format!("{root}/{rest}")));
+                }
             }
         }
         patterns.into_iter().collect()
     }
 
-    /// The `host:` folders that its backups lack, because they were declared before such folders were backed up.
+    /// Returns the `host:` folders that the service's backups lack, because they were declared before such folders
+    /// were backed up.
     pub fn unprotected_folders(&self) -> Vec<String> {
         let Some(backup) = &self.backup else { return Vec::new() };
         self.folders_to_back_up(backup).difference(&backup.folders).cloned().collect()
     }
 
-    /// The paths at which it writes to a volume of a file server. No backup can have these.
+    /// Returns the paths at which the service writes to a volume of a file server. No backup can have these.
     pub fn unprotected_server_mounts(&self) -> Vec<String> {
         let Some(backup) = &self.backup else { return Vec::new() };
         let excluded = self.wholly_excluded(backup);
@@ -222,7 +242,7 @@ impl ServiceSpec {
         BTreeSet::from_iter(mounts.map(|mount| mount.path.to_owned())).into_iter().collect()
     }
 
-    /// All that its backups lack although nobody has excluded it.
+    /// Returns all that the service's backups lack although nobody has excluded it.
     pub fn missing_from_backup(&self) -> Vec<String> {
         [self.unprotected_folders(), self.unprotected_server_mounts()].concat()
     }
@@ -243,9 +263,14 @@ impl HomeSpec {
     }
 
     /// A home that declares backups only for single services protects its new ones too. They follow the service that
-    /// goes to the most places. What the home has already without a backup stays so, since that could be a large upload.
+    /// goes to the most places. What the home has already without a backup stays so, since that could be a large
+    /// upload.
     pub fn back_up_new_services(&mut self, old: Option<&Self>) {
-        let Some(old) = old.filter(|_| self.backup.inherited.is_none()) else { return };
+        let Some(old) = old else { return };
+        if self.backup.inherited.is_some() {
+            return;
+        }
+
         let Some(model) = self.backup_to_follow(old) else { return };
         // These keys are about one service's own data.
         let settings = BackupSpec { exclude: Vec::new(), mode: None, keep: Retention::default(), ..model };
@@ -261,8 +286,8 @@ impl HomeSpec {
         }
     }
 
-    /// Of the backups that go to the most places, the one that is followed already. If no service has a backup of its own
-    /// any more, the followers keep theirs at the places that remain.
+    /// Returns the settings that go to the most places, and prefers among them those that are followed already. If no
+    /// service has a backup of its own any more, the followers keep their settings, with the places that remain.
     fn backup_to_follow(&self, old: &Self) -> Option<BackupSpec> {
         let backup_of = |name: &ServiceName| old.services.get(name)?.backup.as_ref();
         let followed = old.backup.followers.iter().find_map(backup_of);
@@ -282,7 +307,11 @@ impl HomeSpec {
     /// A home whose backups are older than those of `host:` folders starts no upload by applying its file again. Such
     /// folders stay out until it declares backups for the whole home.
     pub fn keep_folders_unprotected(&mut self, old: Option<&Self>) {
-        let Some(old) = old.filter(|_| self.backup.inherited.is_none()) else { return };
+        let Some(old) = old else { return };
+        if self.backup.inherited.is_some() {
+            return;
+        }
+
         for (name, service) in &mut self.services {
             let left_out = old.services.get(name).map(ServiceSpec::unprotected_folders).unwrap_or_default();
             if let Some(backup) = &mut service.backup {
@@ -291,7 +320,7 @@ impl HomeSpec {
         }
     }
 
-    /// What this declaration sends to a place that does not get it under the present one.
+    /// Returns the data that this declaration sends to a place that does not get it under the present declaration.
     pub fn new_backup_sources(&self, state: &State) -> Vec<(&ServiceName, NewSource)> {
         let renamed = state.renamed_with_backups(self);
         let mut sources = Vec::new();
@@ -303,6 +332,7 @@ impl HomeSpec {
                     .as_ref()
                     .is_some_and(|old| backup.places().all(|at| old.places().any(|it| it == at)))
             };
+
             let former = state.declared_service(former_name).filter(had_these_places);
 
             let volumes = BTreeSet::from_iter(service.volumes.iter().map(|mount| &mount.volume));

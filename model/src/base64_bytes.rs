@@ -1,5 +1,5 @@
-//! Bytes in JSON as base64. serde's own form, a list of numbers, takes three times the space and ten times the time; it
-//! can still be read.
+//! Serialises bytes as base64 in JSON. serde's own form, a list of numbers, takes three times the space and ten times
+//! the time, but can still be read.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -22,15 +22,15 @@ pub(crate) fn serialize<S: Serializer>(bytes: &[u8], serializer: S) -> Result<S:
 /// Reads what [`serialize`] wrote, or a list of numbers.
 pub(crate) fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<u8>, D::Error> {
     if deserializer.is_human_readable() {
-        deserializer.deserialize_any(Text)
+        deserializer.deserialize_any(BytesVisitor)
     } else {
         Vec::deserialize(deserializer)
     }
 }
 
-struct Text;
+struct BytesVisitor;
 
-impl<'de> Visitor<'de> for Text {
+impl<'de> Visitor<'de> for BytesVisitor {
     type Value = Vec<u8>;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -46,7 +46,7 @@ impl<'de> Visitor<'de> for Text {
     }
 }
 
-/// Shared bytes: cloning the state does not copy them.
+/// Bytes that are shared, so that cloning the state does not copy them.
 #[derive(Clone, Default, PartialEq, Eq, derive_more::From)]
 #[from(Vec<u8>)]
 pub struct SharedBytes(Arc<[u8]>);
@@ -89,6 +89,7 @@ mod tests {
         let json = serde_json::to_string(&put).unwrap();
         assert!(json.contains("\"AAECAwQF") && json.len() < 400, "{json}");
         assert_eq!(serde_json::from_str::<Command>(&json).unwrap(), put);
+
         let dense = postcard::to_vec(&put).unwrap();
         assert_eq!(postcard::from_bytes::<Command>(&dense).unwrap(), put);
     }

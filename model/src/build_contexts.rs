@@ -26,32 +26,34 @@ impl State {
         !self.contexts.contains_key(hash)
     }
 
-    /// The files that a declaration needs.
+    /// Returns the context files that a declaration needs.
     pub fn context_files_of(&self, spec: &HomeSpec) -> BTreeSet<(ServiceName, String)> {
         spec.context_hashes().into_iter().filter(|(_, hash)| self.is_context_file(hash)).collect()
     }
 
-    /// The same for the present declaration, and for those to which an update may go back.
+    /// Returns the context files of the present declaration, and of those to which an update may roll back.
     pub fn used_context_files(&self) -> BTreeSet<(ServiceName, String)> {
         let mut used = self.spec().map(|spec| self.context_files_of(spec)).unwrap_or_default();
         used.extend(self.former_context_hashes().into_iter().filter(|(_, hash)| self.is_context_file(hash)));
         used
     }
 
-    /// Whether these radiators have enough copies of a build context: more than the home can lose members. Witnesses get
-    /// none, so where they make up the number, a copy on every voting radiator that is on has to do.
+    /// Whether these radiators have enough copies of a build context: more than the home can lose members. Witnesses
+    /// get none, so where they make up the number, a copy on every voting radiator that is on has to do.
     pub fn are_enough_context_holders(&self, voters: &BTreeSet<NodeId>, holders: &BTreeSet<NodeId>) -> bool {
         let may_be_lost = voters.len().saturating_sub(1) / 2;
+
         // A tie-breaker's stand-in keeps no copy either.
         let mut witnesses = voters.iter().filter_map(|voter| crate::tie_breaker::round_of(*voter)).count();
-        let mut is_one_lacking = false;
+        let mut radiator_lacks_copy = false;
         for (id, member) in self.members.iter().filter(|(id, _)| voters.contains(*id)) {
             match member.role {
                 Role::Witness => witnesses += 1,
-                Role::Radiator => is_one_lacking |= member.off.is_none() && !holders.contains(id),
+                Role::Radiator => radiator_lacks_copy |= member.off.is_none() && !holders.contains(id),
             }
         }
-        let stand_ins: usize = if is_one_lacking || holders.is_empty() { 0 } else { witnesses };
+
+        let stand_ins: usize = if radiator_lacks_copy || holders.is_empty() { 0 } else { witnesses };
         holders.len() + stand_ins > may_be_lost
     }
 }
@@ -73,6 +75,7 @@ mod tests {
             args: Default::default(),
             hash: Some("context".into()),
         });
+
         let needed = joined(1).context_files_of(&home_with_app("wiki", app));
         let needed: Vec<_> = needed.iter().map(|(name, hash)| (name.as_str(), hash.as_str())).collect();
         assert_eq!(needed, [("wiki", "archive"), ("wiki", "context")]);

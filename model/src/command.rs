@@ -23,7 +23,7 @@ use std::net::SocketAddr;
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Proposal {
-    /// Wall clock of the proposer. It is for people and for waits of minutes; safety never depends on it.
+    /// The proposer's wall clock. It is for people and for waits of minutes; safety never depends on it.
     pub at_ms: UnixMs,
     pub command: Command,
 }
@@ -36,18 +36,18 @@ pub enum Command {
         home: HomeName,
         radiator: RadiatorName,
         address: SocketAddr,
-        /// The authority's certificate, PEM.
+        /// The authority's certificate, as PEM.
         authority_pem: String,
         timing: Timing,
     },
     Invite {
-        /// BLAKE3 of the token's secret, hex.
+        /// The BLAKE3 hash of the token's secret, in hex.
         token_hash: String,
         expires_ms: UnixMs,
     },
     /// Uses an invitation up and adds the member. Answered with [`Outcome::Joined`].
     Join {
-        /// BLAKE3 of the token's secret, hex.
+        /// The BLAKE3 hash of the token's secret, in hex.
         token_hash: String,
         name: RadiatorName,
         address: SocketAddr,
@@ -65,48 +65,48 @@ pub enum Command {
     /// Records a member's public key; refused if another one is recorded.
     PinKey {
         node: NodeId,
-        /// BLAKE3 of its public key, hex.
+        /// The BLAKE3 hash of the member's public key, in hex.
         key: String,
     },
     /// `thermidor leave --stolen`, once the stolen radiator is removed: a new authority and a new home key, which the
     /// proposer has on its disk. Open invitations become void.
     ChangeKeys {
-        /// The number of the keys it was computed from.
+        /// The number of the keys from which the command was computed.
         number_was: u64,
-        /// The new authority's certificate, PEM.
+        /// The new authority's certificate, as PEM.
         authority_pem: String,
-        /// BLAKE3 of the new home key, hex.
+        /// The BLAKE3 hash of the new home key, in hex.
         home_key_hash: String,
     },
-    /// From a member: it has stored its part of the keys with this number.
+    /// A member reports that it has stored its part of the keys with this number.
     HoldsKeys {
         node: NodeId,
         number: u64,
     },
-    /// The secrets, sealed again under the home key with this number.
+    /// Replaces the secrets with the same ones, sealed under the home key with this number.
     Reseal {
         number: u64,
-        /// The secrets it was computed from.
+        /// The secrets from which the command was computed.
         secrets_was: BTreeMap<String, Sealed>,
         /// The same secrets, sealed again.
         secrets: BTreeMap<String, Sealed>,
     },
     /// `thermidor rescue`: raises the generation; members that are not in `remain` are removed.
     RaiseGeneration {
-        /// The generation it was computed from.
+        /// The generation from which the command was computed.
         generation_was: u64,
         remain: Vec<NodeId>,
     },
     Declare {
-        /// Revision it was computed from; 0 for the first.
+        /// The revision from which the command was computed, or 0 for the first declaration.
         revision_was: u64,
         /// The YAML as given.
         text: String,
         spec: Box<HomeSpec>,
-        /// Keep overrides made by the CLI; otherwise those that the file names are cleared.
+        /// Whether to keep the overrides made by the CLI. Otherwise those that the file names are cleared.
         keep_overrides: bool,
-        /// Volumes whose devices can't grow to their declared size, and the size that they have, bytes. Only what was
-        /// never reached can be taken back.
+        /// The volumes whose devices can't grow to their declared size, each with the size that it has, in bytes. Only
+        /// a size that was never reached can be taken back.
         #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
         not_grown: BTreeMap<VolumeName, u64>,
         /// The values for the placeholders in `text` and `spec`, and the source files, by the names of their secrets.
@@ -127,31 +127,30 @@ pub enum Command {
     On {
         node: NodeId,
     },
-    /// `thermidor target`; `None` clears the override.
+    /// Sets a radiator's target, for `thermidor target`. A target of `None` clears the override.
     Target {
-        /// May be a radiator that has not joined yet.
+        /// This may be a radiator that has not joined yet.
         radiator: RadiatorName,
-        /// °C
         celsius: Option<f64>,
     },
-    /// `thermidor target --until`.
+    /// Sets a target that ends by itself, for `thermidor target --until`.
     TargetUntil {
         radiator: RadiatorName,
-        /// °C
         celsius: f64,
         until_ms: UnixMs,
     },
     /// Clears the targets that have ended.
     EndTargets,
+    /// Records a person's request to move a service to this radiator.
     Wish {
         service: ServiceName,
         to: NodeId,
     },
-    /// `thermidor mode`.
+    /// Sets the home's mode, for `thermidor mode`.
     SetMode {
         mode: crate::heat::ModeOverride,
     },
-    /// `thermidor service stop` and `service start`.
+    /// Stops or starts a service, for `thermidor service stop` and `service start`.
     SetStopped {
         service: ServiceName,
         stopped: bool,
@@ -161,8 +160,8 @@ pub enum Command {
         part: crate::spec::PartName,
         stopped: bool,
     },
-    /// `thermidor restart` has these jobs of an app run at their next start, although they have completed. Their radiator
-    /// takes that back once it has deleted their records. A service that is a job itself is named without any.
+    /// `thermidor restart` has these jobs of an app run at their next start, although they have completed. Their
+    /// radiator clears `due` once it has deleted their records. For a service that is a job itself, `jobs` is empty.
     RepeatJobs {
         app: ServiceName,
         jobs: std::collections::BTreeSet<crate::spec::PartName>,
@@ -174,7 +173,7 @@ pub enum Command {
         node: NodeId,
         epoch: u64,
     },
-    /// From the active: a service that is a job has exited with code 0, and its writes are on the replicas.
+    /// The active reports that a job service has exited with code 0, and that its writes are on the replicas.
     NoteCompletion {
         service: ServiceName,
         run: crate::completion::JobRun,
@@ -186,10 +185,10 @@ pub enum Command {
     ReleaseApp {
         id: u64,
     },
-    /// From the active: the version of its image, which all radiators run from then on.
+    /// The active reports the version of its image, which all radiators run from then on.
     AgreeImageVersion {
         service: ServiceName,
-        /// The epoch in which it runs.
+        /// The epoch in which the service runs.
         epoch: u64,
         image: ImageVersion,
     },
@@ -204,16 +203,16 @@ pub enum Command {
         part: PartName,
         image: ImageVersion,
     },
-    /// `thermidor update`.
+    /// A step of an update, as of `thermidor update`.
     Update {
         service: ServiceName,
         order: UpdateOrder,
     },
-    /// From a member: its switch to a release of Thermidor has ended.
+    /// A member reports that its switch to a release of Thermidor has ended.
     NoteUpgrade {
         node: NodeId,
         release: String,
-        /// `None`: it runs that release.
+        /// `None` if the member runs that release now.
         error: Option<String>,
     },
     /// A move that a person asked for is done, or given up.
@@ -221,20 +220,21 @@ pub enum Command {
         service: ServiceName,
         /// The radiator that was asked for.
         to: NodeId,
-        /// Why it was given up; `None` if it is done.
+        /// Why the move was given up, or `None` if it is done.
         #[serde(default)]
+        #[deprecated = "why=>hindrance"]
         why: Option<Hindrance>,
     },
     SetSecret {
         name: String,
-        /// Sealed value; `None` removes it.
+        /// The sealed value, or `None` to remove the secret.
         sealed: Option<Sealed>,
     },
-    /// `thermidor mail account add|password|rm`.
+    /// Sets or removes an account, for `thermidor mail account add|password|rm`.
     SetMailAccount {
         service: ServiceName,
         account: String,
-        /// The account; `None` removes it.
+        /// The account, or `None` to remove it.
         value: Option<MailAccount>,
         /// Whether a new account may have the mailbox of a removed one.
         reopen: bool,
@@ -248,31 +248,32 @@ pub enum Command {
     /// Refused unless the service's epoch is `epoch_was` and `to` is in sync for each of its volumes.
     Activate {
         service: ServiceName,
-        /// The epoch it was decided in.
+        /// The epoch in which the command was decided.
         epoch_was: u64,
         /// The new active; may be the old one, after a crash or a reboot.
         to: NodeId,
-        /// The set version of each volume from which it was decided.
+        /// The set version of each volume, from which the command was decided.
         sets: BTreeMap<VolumeName, u64>,
+        #[deprecated = "why=>cause"]
         why: ActivationReason,
         reason: StartReason,
     },
     /// Asks the active to stop, for a move or because the service was removed.
     Stop {
         service: ServiceName,
-        /// The epoch it was decided in.
+        /// The epoch in which the command was decided.
         epoch_was: u64,
         /// The next active, if that is known.
         next: Option<NodeId>,
         reason: StopReason,
     },
-    /// From the active: the container has ended, the volumes are flushed and detached, the lease is released. The
-    /// service then has no active.
+    /// The active reports that the container has ended, the volumes are flushed and detached, and the lease is
+    /// released. The service then has no active.
     Stopped {
         service: ServiceName,
         /// The epoch that ended.
         epoch_was: u64,
-        /// The sender; must be the active.
+        /// The sender, which must be the active.
         node: NodeId,
     },
     /// The service crashed too often on a radiator: avoid it for a while.
@@ -286,7 +287,7 @@ pub enum Command {
     /// Adds a replica of a volume. It is not in sync yet, unless it is the very first.
     AddReplica {
         volume: VolumeName,
-        /// The set version it was computed from.
+        /// The set version from which the command was computed.
         set_was: u64,
         node: NodeId,
         /// A new identity.
@@ -295,16 +296,16 @@ pub enum Command {
     /// Removes a replica for good. Refused for the last one in sync.
     RemoveReplica {
         volume: VolumeName,
-        /// The set version it was computed from.
+        /// The set version from which the command was computed.
         set_was: u64,
         node: NodeId,
     },
     /// A replica has finished its resync and joins the in-sync set. Answered with [`Outcome::Set`].
     JoinSet {
         volume: VolumeName,
-        /// The epoch it was computed in.
+        /// The epoch in which the command was computed.
         epoch: u64,
-        /// The set version it was computed from.
+        /// The set version from which the command was computed.
         set_was: u64,
         node: NodeId,
         id: ReplicaId,
@@ -313,31 +314,31 @@ pub enum Command {
     /// [`Outcome::Set`].
     DropFromSet {
         volume: VolumeName,
-        /// The epoch it was computed in.
+        /// The epoch in which the command was computed.
         epoch: u64,
-        /// The set version it was computed from.
+        /// The set version from which the command was computed.
         set_was: u64,
         node: NodeId,
-        /// Set if the replica may hold later writes than the image that is served: the position of that image. If the
-        /// replica has left the set already: it does hold them.
+        /// The position of the image that is served, if the replica may hold later writes than that image. For a
+        /// replica that has left the set already, it means that the replica does hold them.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         passed_over_at: Option<Position>,
     },
     /// `thermidor volume promote --accept-loss`: this replica alone becomes the in-sync set.
     Promote {
         volume: VolumeName,
-        /// The epoch it was computed in.
+        /// The epoch in which the command was computed.
         epoch: u64,
-        /// The set version it was computed from.
+        /// The set version from which the command was computed.
         set_was: u64,
         node: NodeId,
         /// Where that radiator's replicas of the service's volumes are, for the comparison with the backups.
         positions: BTreeMap<VolumeName, Position>,
     },
-    /// From the active: these contents of an app's volume are copied, and durable.
+    /// The active reports that these contents of an app's volume are copied, and durable.
     DataArrived {
         app: ServiceName,
-        /// The volume's epoch in which that was seen.
+        /// The volume's epoch in which the active has observed that.
         epoch: u64,
         contents: BTreeSet<String>,
     },
@@ -345,7 +346,7 @@ pub enum Command {
     RemoveVolume {
         volume: VolumeName,
     },
-    /// From a radiator: the image of a removed volume is gone from its disk.
+    /// A radiator reports that the image of a removed volume is gone from its disk.
     ImageRemoved {
         volume: VolumeName,
         node: NodeId,
@@ -357,9 +358,9 @@ pub enum Command {
     },
     /// Gives the floating address to another radiator.
     HoldAddress {
-        /// The epoch it was decided in.
+        /// The epoch in which the command was decided.
         epoch_was: u64,
-        /// `None`: no radiator.
+        /// The next holder, or `None` if no radiator is to have the address.
         to: Option<NodeId>,
     },
     /// Records something that a radiator has observed or done.
@@ -374,7 +375,7 @@ pub enum Command {
     Delivered {
         numbers: Vec<u64>,
     },
-    /// Changes nothing: measures a write, or proves that a majority answers.
+    /// Changes nothing. It is used to measure a write, or to prove that a majority responds.
     Put {
         /// Any bytes; they are not stored in the state.
         #[serde(with = "crate::base64_bytes")]
@@ -410,7 +411,7 @@ pub enum Command {
     /// A friend has new addresses.
     ReaddressFriend {
         home: HomeName,
-        /// Host and port, the best first.
+        /// The addresses as host and port, the best first.
         addresses: Vec<String>,
     },
     /// Sets a secret that the home makes itself, unless another radiator has done so since `was` was read.
@@ -419,7 +420,7 @@ pub enum Command {
         was: Option<Sealed>,
         sealed: Sealed,
     },
-    /// The home's own certificate for a mail host, in place of the one that was issued at `issued_was_ms`.
+    /// Sets the home's own certificate for a mail host, in place of the one that was issued at `issued_was_ms`.
     SetMailCertificate {
         host: String,
         issued_was_ms: Option<UnixMs>,
@@ -427,16 +428,16 @@ pub enum Command {
         /// The certificate with its key.
         sealed: Sealed,
     },
-    /// The URL of the web server's ACME account.
+    /// Records the URL of the web server's ACME account.
     NoteAcmeAccount {
         url: String,
     },
-    /// What is the home's own at a name in the DNS from now on; `None`: nothing.
+    /// Records which DNS records at a name are the home's own from now on. `own` is `None` if none is.
     NoteSiteRecords {
         name: String,
         own: Option<crate::site_dns::OwnRecords>,
     },
-    /// The home's gateway says what it does for it.
+    /// Records what the home's gateway offers to do for the home.
     HearGateway {
         offer: crate::gateway::GatewayOffer,
     },
@@ -455,7 +456,7 @@ pub enum Command {
         /// The signing key of the kit that it replaces.
         was: Option<PublicKey>,
         record: KitRecord,
-        /// Its entropy, sealed as [`crate::friends::KIT_SECRET`].
+        /// The kit's entropy, sealed as [`crate::friends::KIT_SECRET`].
         sealed: Sealed,
     },
     /// The kit was printed, tried or split.
@@ -473,7 +474,7 @@ pub enum Command {
         /// The signing key of the kit that it replaces.
         was: PublicKey,
         record: KitRecord,
-        /// Its entropy, sealed as [`crate::friends::KIT_SECRET`].
+        /// The new kit's entropy, sealed as [`crate::friends::KIT_SECRET`].
         sealed: Sealed,
         /// The old kit's entropy, sealed as [`crate::friends::OLD_KIT_SECRET`].
         before: Box<Sealed>,
@@ -494,7 +495,7 @@ pub enum Command {
     },
     /// The kit with this key opens a spread backup.
     KitOpensSpread {
-        /// [`State::backup_folder`](crate::state::State::backup_folder) of its subject, which outlasts a rename.
+        /// The [`State::backup_folder`](crate::state::State::backup_folder) of the subject, which outlasts a rename.
         folder: String,
         /// The new kit's signing key.
         key: PublicKey,
@@ -524,7 +525,7 @@ pub enum Command {
         service: ServiceName,
         order: crate::kept_backups::KeepOrder,
     },
-    /// From a radiator: what it has counted beyond its ledger in the state.
+    /// A radiator reports the energy that it has counted beyond its ledger in the state.
     NoteEnergy {
         node: NodeId,
         ledger: Ledger,
@@ -540,7 +541,7 @@ pub enum Command {
     },
     /// A command that its proposer may send again if the answer is lost: it is applied once.
     Once {
-        /// Random number for this command alone.
+        /// A random number that identifies this command.
         number: u64,
         /// Any command but another `Once`.
         command: Box<Command>,
@@ -559,7 +560,7 @@ pub enum Command {
         radiator: RadiatorName,
         on: bool,
     },
-    /// The zone that `time_zone:` names, or the first one of a home that names none.
+    /// Sets the zone that `time_zone:` names, or the first zone of a home that names none.
     SetTimeZone {
         zone: crate::time_zone::HomeTimeZone,
         /// The radiators whose schedules have so far followed another zone.
@@ -576,11 +577,11 @@ pub enum Command {
     Page {
         change: crate::page::PageChange,
     },
-    /// What a folder of an app under `host:` looks like.
+    /// Records what is known of an app's folder under `host:`.
     NoteHostFolder {
         app: ServiceName,
         path: String,
-        /// The record that it was computed from.
+        /// The record from which the command was computed.
         was: Option<KnownFolder>,
         now: KnownFolder,
         /// The radiator on which a person ran `thermidor service accept-folders`.
@@ -608,8 +609,8 @@ pub enum ActivationReason {
     Planned,
     /// The active's lease ended and its radiator is unreachable: it leaves the in-sync sets as well.
     Failover,
-    /// The active's lease ended, and its radiator is reachable but can't serve. Also if the new active first has to ask
-    /// the old one whether it holds later writes.
+    /// The active's lease ended, and its radiator is reachable but can't serve. This is also used if the new active
+    /// first has to ask the old one whether it holds later writes.
     Unfit,
     /// The active lost its lease and gets it again.
     Again,
@@ -626,7 +627,7 @@ pub enum Outcome {
 }
 
 impl Command {
-    /// The command itself, also if it is wrapped in [`Command::Once`].
+    /// Returns the command that a [`Command::Once`] wraps, or any other command as it is.
     pub fn inner(&self) -> &Self {
         match self {
             Self::Once { command, .. } => command,
@@ -635,6 +636,7 @@ impl Command {
     }
 }
 
+/// Shows only the name of the command's variant.
 impl std::fmt::Display for Proposal {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let text = format!("{:?}", self.command.inner());

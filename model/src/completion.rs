@@ -1,5 +1,5 @@
-//! Services that are jobs. One that has completed is in [`State::completed_services`], and no radiator starts it. That is not
-//! kept in a volume, as it is for the jobs of an app, because a service may have none or several.
+//! Services that are jobs. A completed job is in [`State::completed_services`], and no radiator starts it. The
+//! completion is not kept in a volume, as it is for the jobs of an app, because a service may have none or several.
 
 use crate::name::{NodeId, ServiceName};
 use crate::restore::RestoreStage;
@@ -37,7 +37,7 @@ impl ServiceSpec {
 }
 
 impl State {
-    /// The present run of a job, if its completion is yet to be recorded and may be now.
+    /// Returns the present run of a job, if its completion is not recorded yet and may be recorded now.
     pub fn open_job_run(&self, name: &ServiceName) -> Option<JobRun> {
         let is_held = self.overrides.stopped.contains(name)
             || self.blocked_by_restore(name).or(self.blocked_by_update(name)).is_some();
@@ -93,6 +93,7 @@ mod tests {
         let wish =
             UpdateWish { changes: [(WHOLE_SERVICE.to_owned(), change)].into(), wait_s: 1, timeout_s: 1 };
         done(state, Command::Update { service: mail(), order: UpdateOrder::Begin { wish } });
+
         let number = state.restores_begun;
         for stage in [UpdateStage::Fetching, UpdateStage::Stopping] {
             let order = UpdateOrder::Report { number, epoch: 1, stage, result: StageResult::Done };
@@ -112,6 +113,7 @@ mod tests {
         let wish =
             RestoreOptions { path: path.map(String::from), replace: path.is_some(), ..Default::default() };
         done(state, Command::Restore { service: mail(), order: RestoreOrder::Begin { wish } });
+
         let number = state.restores_begun;
         for stage in [RestoreStage::Filling { held: false }, RestoreStage::Swapping] {
             let order = RestoreOrder::Done { number, stage, earlier: false };

@@ -12,11 +12,14 @@ use crate::volume_history::Branch;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 
-/// The new member's number is this much higher than the highest one in the export. Members that joined after the export
-/// know a number only by its owner's key, so a number above all of theirs lets them learn that the home was recovered.
-const NUMBERS_APART: NodeId = 1000;
+/// The new member's number is this much higher than the highest one in the export. Members that joined after the
+/// export know a number only by its owner's key, so a number above all of theirs lets them learn that the home was
+/// recovered.
+const NODE_ID_GAP: NodeId = 1000;
 
-/// Numbers left out for restores that began after the state was exported, or left behind. Backups and the journals in shared folders name them.
+/// How many numbers are skipped for restores that began after the state was exported, or left behind. Backups and the
+/// journals in shared folders name those restores.
+#[deprecated = "RESTORES_APART=>RESTORE_NUMBER_GAP"]
 pub(crate) const RESTORES_APART: u64 = 1000;
 
 /// The first member of a recovered home.
@@ -24,24 +27,26 @@ pub(crate) const RESTORES_APART: u64 = 1000;
 pub struct Recoverer {
     pub radiator: RadiatorName,
     pub address: SocketAddr,
-    /// BLAKE3 of its public key, hex.
+    /// The BLAKE3 hash of the member's public key, in hex.
     pub key: String,
 }
 
 impl State {
-    /// The number of the home's only member, and the state with which it starts, one generation later.
+    /// Returns the number of the home's only member, and the state with which it starts, one generation later.
     ///
     /// Kept: name, timing, keys, declaration, overrides, secrets, mail accounts, build contexts, friends, kit, backup
-    /// records, events, versions of images, and the epochs of services, raised. Dropped: members, invitations, requested
-    /// moves, where services ran, and every replica. Services whose volumes were kept in the home wait until they are
-    /// restored.
+    /// records, events, versions of images, and the epochs of services, raised. Dropped: members, invitations,
+    /// requested moves, where services ran, and every replica. Services whose volumes were kept in the home wait until
+    /// they are restored.
     pub fn recovered(&self, at: UnixMs, recoverer: &Recoverer) -> (NodeId, State) {
         let mut state = self.clone();
-        let node = state.next_node + NUMBERS_APART;
+        let node = state.next_node + NODE_ID_GAP;
         state.generation += 1;
         state.generation_ms = at;
         state.outlived = None;
         state.next_node = node + 1;
+
+        // The recoverer becomes the only member.
         let Recoverer { radiator, address, key } = recoverer.clone();
         state.members =
             [(node, Member { name: radiator.clone(), address, role: Role::Radiator, off: None })].into();
@@ -52,19 +57,14 @@ impl State {
         state.page.end_all();
         state.pairing = None;
         state.tie_round = None;
-        for record in state.backups.values_mut().flat_map(|of| of.values_mut()) {
-            // The radiator that made the backup is gone, and the old failure says nothing about the new home.
-            record.by = None;
-            record.disk_on = None;
-            record.failure = None;
-            for holder in record.spread.iter_mut().flat_map(|spread| spread.holders.values_mut()) {
-                holder.trouble = None;
-            }
-        }
+
+        state.detach_backup_records();
         state.forget_last_backups();
         if let Some(kit) = &mut state.kit {
             kit.rehearsed_ms = Some(at);
         }
+
+        // These records are about the replicas and runs of the lost home.
         state.removed_images.clear();
         state.spare_images.clear();
         state.former_replicas.clear();
@@ -75,16 +75,52 @@ impl State {
         for volume in self.volumes.keys() {
             state.begin_branch(volume, Branch { id: at, from: Position::default(), is_restored: true });
         }
+
         // After such a loss nobody needs mails about older events.
         state.notified = state.next_event - 1;
         state.outbox.clear();
         state.problems.clear();
+
         state.address.epoch += 1;
         state.address.holder = None;
-        for epoch in state.retired_epochs.values_mut() {
+        state.reset_recovered_services(at);
+        state.reset_recovered_volumes();
+
+        // Services that had left home.yaml and were still stopping are gone.
+        let declared: BTreeSet<_> = self.spec().map(|s| s.services.keys().collect()).unwrap_or_default();
+        let gone: Vec<_> = self.services.keys().filter(|name| !declared.contains(name)).collect();
+        for name in gone {
+            if let Some(service) = state.services.remove(name) {
+                state.retired_epochs.insert(name.clone(), service.epoch);
+            }
+        }
+
+        state.reassign_volumes();
+        state.hold_until_restored(at);
+        state.record(at, RestoreEvent::HomeRecovered { home: self.home.clone(), radiator });
+        (node, state)
+    }
+
+    /// Clears radiators and failures from the backup records. The radiators that made the backups are gone, and the
+    /// old failures say nothing about the new home.
+    fn detach_backup_records(&mut self) {
+        for record in self.backups.values_mut().flat_map(|records| records.values_mut()) {
+            record.by = None;
+            record.disk_on = None;
+            record.failure = None;
+            for holder in record.spread.iter_mut().flat_map(|spread| spread.holders.values_mut()) {
+                holder.trouble = None;
+            }
+        }
+    }
+
+    /// Raises the epoch of every service, and forgets where it ran.
+    fn reset_recovered_services(&mut self, at: UnixMs) {
+        for epoch in self.retired_epochs.values_mut() {
             *epoch += 1;
         }
-        for service in state.services.values_mut() {
+
+        for service in self.services.values_mut() {
             service.epoch += 1;
             service.active = None;
             service.phase = Phase::Run;
@@ -94,33 +130,26 @@ impl State {
             service.moved_ms.clear();
             service.avoid.clear();
         }
-        for volume in state.volumes.values_mut() {
+    }
+
+    /// Forgets the replicas of every volume.
+    fn reset_recovered_volumes(&mut self) {
+        for volume in self.volumes.values_mut() {
             volume.active = None;
             volume.replicas.clear();
             volume.passed_over.clear();
             volume.in_sync.clear();
             volume.set_version += 1;
+
             // Only epoch 0 allows a new image; a shared folder still has its data.
-            volume.epoch =
-                if matches!(volume.driver, VolumeDriver::Shared { .. }) { volume.epoch + 1 } else { 0 };
+            let is_shared = matches!(volume.driver, VolumeDriver::Shared { .. });
+            volume.epoch = if is_shared { volume.epoch + 1 } else { 0 };
         }
-        // Services that had left home.yaml and were still stopping are gone.
-        let declared: BTreeSet<_> = self.spec().map(|s| s.services.keys().collect()).unwrap_or_default();
-        let gone: Vec<_> = self.services.keys().filter(|name| !declared.contains(name)).collect();
-        for name in gone {
-            if let Some(service) = state.services.remove(name) {
-                state.retired_epochs.insert(name.clone(), service.epoch);
-            }
-        }
-        state.reassign_volumes();
-        state.hold_until_restored(at);
-        state.record(at, RestoreEvent::HomeRecovered { home: self.home.clone(), radiator });
-        (node, state)
     }
 
     /// The places may have newer backups than this state knows of, so what they show next is taken as it is.
     pub(crate) fn forget_last_backups(&mut self) {
-        for record in self.backups.values_mut().flat_map(|of| of.values_mut()) {
+        for record in self.backups.values_mut().flat_map(|records| records.values_mut()) {
             record.head = None;
             record.snapshot = None;
             record.content = None;
@@ -128,9 +157,9 @@ impl State {
         }
     }
 
-    /// Until when the lost home made backups, given when it was recovered by the clock of the new machine. That clock
-    /// is wrong if it is behind the last backup in the export. The export itself may be [`HOME_EVERY_MS`] old, and
-    /// services were backed up until then.
+    /// Returns until when the lost home made backups, given when it was recovered by the clock of the new machine.
+    /// That clock is wrong if it is behind the last backup in the export. The export itself may be
+    /// [`HOME_INTERVAL_MS`] old, and services were backed up until then.
     pub fn backed_up_until(&self, recovered_ms: UnixMs) -> UnixMs {
         match self.last_backup_of_the_lost_home() {
             Some(last) if last >= recovered_ms => last.saturating_add(HOME_EVERY_MS),
@@ -140,7 +169,8 @@ impl State {
 
     fn last_backup_of_the_lost_home(&self) -> Option<UnixMs> {
         // Backups of the recovered home name the radiator that made them.
-        let before = self.backups.values().flat_map(|of| of.values()).filter(|record| record.by.is_none());
+        let before =
+            self.backups.values().flat_map(|records| records.values()).filter(|record| record.by.is_none());
         before.filter_map(|record| record.made).max()
     }
 
@@ -156,29 +186,32 @@ impl State {
         }
     }
 
-    /// Makes every service that had volumes kept in the home wait for its restore. One without a backup waits too, until
-    /// a person starts it empty, unless home.yaml says that it needs none.
+    /// Makes every service that had volumes kept in the home wait for its restore. One without a backup waits too,
+    /// until a person starts it empty, unless home.yaml says that it needs none.
     fn hold_until_restored(&mut self, at: UnixMs) {
         self.restores.clear();
         self.updates.clear();
         self.restores_begun += RESTORES_APART;
         let begun_ms = self.backed_up_until(at);
-        let own = |driver: &VolumeDriver| !matches!(driver, VolumeDriver::Shared { .. });
+
+        let is_in_home = |driver: &VolumeDriver| !matches!(driver, VolumeDriver::Shared { .. });
         let names: BTreeSet<_> =
-            self.volumes.values().filter(|v| own(&v.driver)).map(|v| v.service.clone()).collect();
+            self.volumes.values().filter(|v| is_in_home(&v.driver)).map(|v| v.service.clone()).collect();
         for name in names {
             // A service that is out of home.yaml for now waits when it comes back.
             let is_declared = self.services.contains_key(&name);
-            let is_kept = self.is_backed_up(&name);
-            if !is_declared && !is_kept {
+            let is_backed_up = self.is_backed_up(&name);
+            if !is_declared && !is_backed_up {
                 continue;
             }
+
             let is_unprotected =
                 self.spec().is_some_and(|spec| spec.services_without_backup().any(|it| *it == name));
-            if !is_kept && !is_unprotected {
+            if !is_backed_up && !is_unprotected {
                 self.record(at, RestoreEvent::NeverBackedUp { service: name });
                 continue;
             }
+
             self.restores_begun += 1;
             let restore = Restore::new(self.restores_begun, RestoreOptions::default(), true, begun_ms);
             self.restores.insert(name, restore);
@@ -213,7 +246,7 @@ mod tests {
         assert!(recovered.restores_begun >= lost.restores[&mail()].number);
     }
 
-    fn busy() -> State {
+    fn busy_home() -> State {
         let mut state = serving_home(3, 2);
         done(&mut state, Command::Invite { token_hash: "t".into(), expires_ms: 9_000_000 });
         done(&mut state, Command::Wish { service: mail(), to: 1 });
@@ -225,6 +258,7 @@ mod tests {
         for node in 1..=3 {
             done(&mut state, Command::PinKey { node, key: format!("k{node}") });
         }
+
         let spec = &mut state.declared.as_mut().unwrap().spec;
         spec.services.get_mut(&mail()).unwrap().backup = Some(BackupSpec {
             spread: Vec::new(),
@@ -235,6 +269,7 @@ mod tests {
             retry_ms: 120_000,
             ..BackupSpec::default()
         });
+
         let account = MailAccount { password_hash: "$6$".into(), aliases: ["post".to_owned()].into() };
         state.mail_accounts.entry(mail()).or_default().insert("luc".into(), account);
         state.removed_images.push(RemovedImage {
@@ -248,7 +283,7 @@ mod tests {
 
     #[test]
     fn recovery_keeps_declarations_and_settings_but_no_placement() {
-        let before = busy();
+        let before = busy_home();
         let (node, after) = before.recovered(5_000_000, &recoverer());
         assert_eq!(after.check(), Vec::<String>::new());
         assert_eq!(after.generation, before.generation + 1);
@@ -286,11 +321,12 @@ mod tests {
 
     #[test]
     fn the_first_replica_after_a_recovery_is_new_and_in_sync() {
-        let (node, mut state) = busy().recovered(5_000_000, &recoverer());
+        let (node, mut state) = busy_home().recovered(5_000_000, &recoverer());
         let set_was = state.volumes[&box_volume()].set_version;
         done(&mut state, Command::AddReplica { volume: box_volume(), set_was, node, id: ReplicaId(500) });
         let volume = &state.volumes[&box_volume()];
         assert_eq!((volume.in_sync.len(), volume.epoch), (1, 0));
+
         let sets = [(box_volume(), volume.set_version)].into();
         let epoch_was = state.services[&mail()].epoch;
         let reason = crate::placement::StartReason::Requested;
@@ -310,7 +346,7 @@ mod tests {
 
     #[test]
     fn a_recovered_service_with_a_shared_folder_needs_no_restore() {
-        let mut before = busy();
+        let mut before = busy_home();
         let volume = before.volumes.get_mut(&box_volume()).unwrap();
         volume.driver = VolumeDriver::Shared { path: "/mnt/ceph".into() };
         let (_, after) = before.recovered(5_000_000, &recoverer());
@@ -321,12 +357,13 @@ mod tests {
 
     #[test]
     fn recovery_drops_removed_services_and_keeps_their_epochs() {
-        let mut before = busy();
+        let mut before = busy_home();
         let mut spec = home_spec(3);
         spec.services.clear();
         let removed = declare(&before, spec);
         done(&mut before, removed);
         assert!(before.services.contains_key(&mail()), "it is still stopping");
+
         let (_, after) = before.recovered(5_000_000, &recoverer());
         assert!(!after.services.contains_key(&mail()) && after.restores.is_empty());
         assert_eq!(after.retired_epochs[&mail()], before.services[&mail()].epoch + 1);
@@ -335,7 +372,7 @@ mod tests {
 
     #[test]
     fn a_commented_out_service_waits_for_its_restore_when_it_returns() {
-        let mut before = busy();
+        let mut before = busy_home();
         let kept =
             [(HomeName::new("alpes").unwrap(), BackupRecord { made: Some(7), ..BackupRecord::default() })]
                 .into();
@@ -344,6 +381,7 @@ mod tests {
         spec.services.clear();
         let removed = declare(&before, spec);
         done(&mut before, removed);
+
         let (_, mut after) = before.recovered(5_000_000, &recoverer());
         assert_eq!(after.check(), Vec::<String>::new());
         let back = declare(&after, home_spec(3));
@@ -353,7 +391,7 @@ mod tests {
 
     #[test]
     fn services_without_a_backup_do_not_wait_for_a_restore() {
-        let mut before = busy();
+        let mut before = busy_home();
         let record = BackupRecord {
             made: Some(7),
             proven: Some(7),
@@ -362,6 +400,7 @@ mod tests {
         };
         let records = [(HomeName::new("alpes").unwrap(), record)].into();
         before.backups.insert(Subject::Service(mail()), records);
+
         let (_, after) = before.recovered(5_000_000, &recoverer());
         let record = &after.backups[&Subject::Service(mail())][&HomeName::new("alpes").unwrap()];
         assert_eq!((record.made, record.head.clone()), (Some(7), None));
@@ -380,17 +419,20 @@ mod tests {
 
     #[test]
     fn recovery_with_a_slow_clock_still_finds_the_last_backup() {
-        let mut before = busy();
+        let mut before = busy_home();
         let alpes = HomeName::new("alpes").unwrap();
         let made = |at| BackupRecord { made: Some(at), by: Some(2), ..BackupRecord::default() };
         before.backups.insert(Subject::Service(mail()), [(alpes.clone(), made(5_000_000))].into());
         let begun = |state: &State| state.restores[&mail()].begun_ms;
         assert_eq!(begun(&before.recovered(5_000_001, &recoverer()).1), 5_000_001);
+
         let (_, mut after) = before.recovered(4_000_000, &recoverer());
         let export_is_older = 5_000_000 + HOME_EVERY_MS;
         assert_eq!(begun(&after), export_is_older);
-        // The same for a restore that begins later by the same clock.
+
+        // The same holds for a restore that begins later by the same clock.
         assert_eq!(after.backed_up_until(4_100_000), export_is_older);
+
         // Backups of the recovered home say nothing about the lost one.
         after.backups.insert(Subject::Service(mail()), [(alpes, made(9_000_000))].into());
         assert_eq!(after.backed_up_until(4_100_000), 4_100_000);
@@ -398,7 +440,7 @@ mod tests {
 
     #[test]
     fn a_home_can_be_recovered_again() {
-        let (first, once) = busy().recovered(5_000_000, &recoverer());
+        let (first, once) = busy_home().recovered(5_000_000, &recoverer());
         let (second, twice) = once.recovered(6_000_000, &recoverer());
         assert!(second > first);
         assert_eq!(twice.generation, 3);
@@ -409,7 +451,7 @@ mod tests {
     fn the_first_backup_corrects_a_loss_that_was_dated_by_a_clock_ahead() {
         const DAY: UnixMs = HOME_EVERY_MS;
         let after_backup = |made| {
-            let mut state = busy();
+            let mut state = busy_home();
             let record = BackupRecord { made: Some(100 * DAY), ..BackupRecord::default() };
             state
                 .backups

@@ -1,5 +1,5 @@
-//! Disks that take turns, so that one of them is always outside of the house. They count as one place: whatever is backed
-//! up to one goes to all, and one that is away is no failure.
+//! Disks that take turns, so that one of them is always outside of the house. They count as one place: whatever is
+//! backed up to one goes to all, and a disk that is away is no failure.
 
 use crate::backup::Subject;
 use crate::name::{HomeName, UnixMs};
@@ -12,7 +12,7 @@ use std::collections::BTreeSet;
 pub const AWAY_DAYS_MAX: u64 = 30;
 
 impl HomeSpec {
-    /// The disks that take turns with this one, and itself. Empty for any other place or friend.
+    /// Returns this disk and those that take turns with it. The set is empty for any other place or friend.
     pub fn disks_in_turn(&self, name: &HomeName) -> BTreeSet<&HomeName> {
         let pairs = self.backup_places.iter();
         let pairs = pairs.filter_map(|(disk, place)| Some([disk, place.takes_turns_with.as_ref()?]));
@@ -43,8 +43,8 @@ impl State {
         !self.disks_in_turn(name).is_empty()
     }
 
-    /// Whether the last attempt for a subject has not found a disk that takes turns. One that has never had a backup
-    /// is not away, but still has to be set up.
+    /// Whether this disk takes turns, and the last attempt to back up the subject has not found it. A disk that has
+    /// never had a backup is not away, but still has to be set up.
     pub fn is_away_in_turn(&self, subject: &Subject, disk: &HomeName) -> bool {
         let fault = self.backup_record(subject, disk).failure.and_then(|failure| failure.place_fault);
         matches!(fault, Some(PlaceFault::NotMounted | PlaceFault::RadiatorSilent))

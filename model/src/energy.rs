@@ -1,8 +1,8 @@
 //! What heat was good for and what it cost. `thermidor energy` and the simulation count with these words:
 //!
 //! - *given*: all power that a radiator takes, for all of it becomes heat.
-//! - *wanted*: the computer's heat up to the demand, that of services first and that of plain load last; and all heat of
-//!   an element while there is a demand, because it meets a small one in pulses.
+//! - *wanted*: the computer's heat up to the demand, that of services first and that of plain load last; and all heat
+//!   of an element while there is a demand, because it meets a small one in pulses.
 //! - *wasted*: the rest. Heat without a known demand is neither wanted nor wasted.
 //! - *cost*: bought power at the price of the moment, one's own at what it would have earned.
 //! - *would have cost*: the wanted heat from an electric heater with the same power, and the same computing elsewhere
@@ -14,22 +14,22 @@ use std::ops::AddAssign;
 
 const WATT_SECONDS_PER_KWH: f64 = 3_600_000.0;
 
-/// A span of time in which nothing changes on a radiator. `None` is unknown.
+/// A span of time in which nothing changes on a radiator. A value of `None` is unknown.
 #[derive(Debug, Clone, Copy, Default, PartialEq)]
 pub struct EnergySample {
     pub seconds: f64,
-    /// W
+    /// The power that the radiator takes, in watts.
     pub given: ByClass,
-    /// All the heat that is wanted, W; negative if it is too warm.
+    /// All the heat that is wanted; negative if it is too warm.
     pub demand_w: Option<f64>,
-    /// Of a bought kWh.
+    /// The price of a bought kWh.
     pub price: Option<f64>,
-    /// The radiator's share of the power that the house would send to the grid without filler and elements, W. While
+    /// The radiator's share of the power that the house would send to the grid without filler and elements. While
     /// there is any, the services run on one's own power too.
     pub surplus_w: f64,
     /// What a kWh of one's own would earn.
     pub feed_in: f64,
-    /// Of bought power, g/kWh.
+    /// The emissions of bought power.
     pub co2_g_per_kwh: Option<f64>,
 }
 
@@ -40,12 +40,12 @@ pub struct EnergyTally {
     pub given_kwh: f64,
     pub wanted_kwh: f64,
     pub wasted_kwh: f64,
-    /// Given while no price was known. It is in none of the costs.
+    /// The energy that was given while no price was known. It is in none of the costs.
     pub unpriced_kwh: f64,
     pub cost: f64,
-    /// Of the wanted heat from an electric heater.
+    /// What the wanted heat would have cost from an electric heater.
     pub heater_cost: f64,
-    /// Of the same computing elsewhere.
+    /// What the same computing would have cost elsewhere.
     pub elsewhere_cost: f64,
     pub co2_kg: f64,
 }
@@ -55,14 +55,14 @@ impl EnergyTally {
         self.heater_cost + self.elsewhere_cost
     }
 
-    /// A part of it, from 0 to 1.
+    /// Returns a part of this tally. `part` is between 0 and 1.
     pub fn share(&self, part: f64) -> Self {
         let mut share = Self::default();
-        share.add_times(self, part);
+        share.add_scaled(self, part);
         share
     }
 
-    fn add_times(&mut self, other: &Self, factor: f64) {
+    fn add_scaled(&mut self, other: &Self, factor: f64) {
         self.given_kwh += factor * other.given_kwh;
         self.wanted_kwh += factor * other.wanted_kwh;
         self.wasted_kwh += factor * other.wasted_kwh;
@@ -76,7 +76,7 @@ impl EnergyTally {
 
 impl AddAssign for EnergyTally {
     fn add_assign(&mut self, other: Self) {
-        self.add_times(&other, 1.0);
+        self.add_scaled(&other, 1.0);
     }
 }
 
@@ -113,7 +113,7 @@ impl ClassTallies {
         total
     }
 
-    /// The work that has a result.
+    /// Returns the sum of the work that has a result.
     pub fn computing(&self) -> EnergyTally {
         let mut computing = self.services;
         computing += self.useful_work;
@@ -130,31 +130,38 @@ impl AddAssign for ClassTallies {
     }
 }
 
-/// A measured amount; 0 for what can't be one.
+/// Returns a measured amount, or 0 if it is negative or not finite.
+#[deprecated = "amount=>valid_amount"]
 pub(crate) fn amount(measured: f64) -> f64 {
     if measured.is_finite() && measured > 0.0 { measured } else { 0.0 }
 }
 
-/// Takes up to `most` from `left`.
-fn take(left: &mut f64, most: f64) -> f64 {
-    let taken = left.min(most);
-    *left -= taken;
+/// Takes up to `most` from `remaining`, and returns how much it has taken.
+fn take(remaining: &mut f64, most: f64) -> f64 {
+    let taken = remaining.min(most);
+    *remaining -= taken;
     taken
 }
 
 impl EnergySample {
-    /// What is no number counts as unknown, so that one wrong reading spoils no sum.
+    /// Splits the sample by class. A value that is not a finite number counts as unknown, so that one wrong reading
+    /// spoils no sum.
     pub fn tallies(&self) -> ClassTallies {
-        let ByClass { services, useful_work, plain_load, element } = self.given;
-        let [services, useful_work, plain_load, element] =
-            [services, useful_work, plain_load, element].map(amount);
+        let services = amount(self.given.services);
+        let useful_work = amount(self.given.useful_work);
+        let plain_load = amount(self.given.plain_load);
+        let element = amount(self.given.element);
+
+        // The computer's classes meet the demand in the order in which they are tallied below.
         let demand_w = self.demand_w.filter(|w| w.is_finite()).map(amount);
         let mut unmet_w = demand_w;
-        let mut wanted = |given_w: f64| unmet_w.as_mut().map(|left| take(left, given_w));
+        let mut wanted = |given_w: f64| unmet_w.as_mut().map(|remaining| take(remaining, given_w));
+        let wanted_element_w = demand_w.map(|w| if w > 0.0 { element } else { 0.0 });
+
         let mut surplus_w = amount(self.surplus_w);
         let own_services_w = if surplus_w > 0.0 { services } else { 0.0 };
         let mut own = |given_w: f64| take(&mut surplus_w, given_w);
-        let wanted_element_w = demand_w.map(|w| if w > 0.0 { element } else { 0.0 });
+
         ClassTallies {
             services: self.tally(services, wanted(services), own_services_w, services),
             useful_work: self.tally(useful_work, wanted(useful_work), own(useful_work), useful_work),
@@ -167,6 +174,7 @@ impl EnergySample {
         if given_w == 0.0 {
             return EnergyTally::default();
         }
+
         let kwh = |w: f64| w * amount(self.seconds) / WATT_SECONDS_PER_KWH;
         let bought_kwh = kwh(given_w - own_w);
         let mut tally = EnergyTally {
@@ -176,6 +184,7 @@ impl EnergySample {
             co2_kg: bought_kwh * self.co2_g_per_kwh.map_or(0.0, amount) / 1000.0,
             ..EnergyTally::default()
         };
+
         match self.price.filter(|price| price.is_finite()) {
             Some(price) => {
                 tally.cost = bought_kwh * price + kwh(own_w) * self.feed_in;
@@ -192,7 +201,7 @@ impl EnergySample {
 mod tests {
     use super::*;
 
-    /// Lasts 1000 hours, so that each watt is a kWh.
+    /// Returns a sample that lasts 1000 hours, so that each watt is a kWh.
     fn sample(watts: [f64; 4], demand_w: Option<f64>) -> EnergySample {
         let [services, useful_work, plain_load, element] = watts;
         EnergySample {
@@ -217,6 +226,7 @@ mod tests {
         assert_eq!(judged([40.0, 0.0, 0.0, 1000.0], Some(300.0)), [1040.0, 1040.0, 0.0]);
         assert_eq!(judged([40.0, 0.0, 0.0, 1000.0], Some(-30.0)), [1040.0, 0.0, 1040.0]);
         assert_eq!(judged([40.0, 60.0, 0.0, 1000.0], None), [1100.0, 0.0, 0.0]);
+
         let classes = sample([40.0, 60.0, 20.0, 0.0], Some(70.0)).tallies();
         let wanted = [classes.services, classes.useful_work, classes.plain_load].map(|t| t.wanted_kwh);
         assert_eq!(wanted, [40.0, 30.0, 0.0]);

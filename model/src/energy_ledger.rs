@@ -1,5 +1,5 @@
-//! A radiator's energy by month. Only that radiator counts into its ledger, so of two copies of a month the one that has
-//! counted for longer is the later one, and copies can be merged in any order and any number of times.
+//! A radiator's energy by month. Only that radiator counts into its ledger, so of two copies of a month the one that
+//! has counted for longer is the later one, and copies can be merged in any order and any number of times.
 
 use crate::energy::{ClassTallies, Computing, EnergySample, EnergyTally, amount};
 use crate::name::{HomeName, RadiatorName, ServiceName};
@@ -7,13 +7,13 @@ use derive_more::Display;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// A month is kept until the radiator has counted for this long after it, s. No clock has a say in that.
-const KEPT_S: f64 = 731.0 * 86_400.0;
+/// A month is kept until the radiator has counted for this long after it. This does not depend on the wall clock.
+const RETENTION_S: f64 = 731.0 * 86_400.0;
 
-/// Two years, and room for months that a wrong clock has named.
+/// The most months in a ledger: two years, and room for months that a wrong clock has named.
 const MONTHS_MAX: usize = 32;
 
-/// Further services of a month are only in the sums of their classes.
+/// The most services in a month's record. Further services are only in the sums of their classes.
 const SERVICES_MAX: usize = 16;
 const FRIENDS_MAX: usize = 64;
 
@@ -50,13 +50,14 @@ pub struct NotAMonth;
 impl std::str::FromStr for CalendarMonth {
     type Err = NotAMonth;
     fn from_str(text: &str) -> Result<Self, NotAMonth> {
-        let parsed = text
-            .split_once('-')
-            .and_then(|(year, month)| Some(Self { year: year.parse().ok()?, month: month.parse().ok()? }));
-        parsed
-            .filter(|parsed| parsed.year <= 9999 && (1..=12).contains(&parsed.month))
-            .filter(|parsed| parsed.to_string() == text)
-            .ok_or(NotAMonth)
+        let (year, month) = text.split_once('-').ok_or(NotAMonth)?;
+        let year = year.parse().map_err(|_| NotAMonth)?;
+        let month = month.parse().map_err(|_| NotAMonth)?;
+        let parsed = Self { year, month };
+
+        // A month is written in one way only.
+        let is_in_range = year <= 9999 && (1..=12).contains(&month);
+        if is_in_range && parsed.to_string() == text { Ok(parsed) } else { Err(NotAMonth) }
     }
 }
 
@@ -76,12 +77,12 @@ impl From<CalendarMonth> for String {
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct MonthRecord {
-    /// How long the radiator has counted in this month, s.
+    /// How long the radiator has counted in this month.
     pub counted_s: f64,
-    /// [`Ledger::counted_s`] after its last sample.
+    /// The value of [`Ledger::counted_s`] after the month's last sample.
     pub last_s: f64,
     pub classes: ClassTallies,
-    /// Each one's share of [`ClassTallies::computing`].
+    /// Each service's share of [`ClassTallies::computing`].
     pub services: BTreeMap<ServiceName, EnergyTally>,
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub friends: BTreeMap<HomeName, SharedComputing>,
@@ -98,9 +99,9 @@ pub struct SharedComputing {
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Ledger {
-    /// How long the radiator has counted in all, s.
+    /// How long the radiator has counted in all.
     pub counted_s: f64,
-    /// Also of months that are not kept any more.
+    /// All energy that was given, including the months that are no longer kept.
     pub total_kwh: f64,
     pub months: BTreeMap<CalendarMonth, MonthRecord>,
 }
@@ -113,8 +114,8 @@ pub struct RadiatorLedger {
 }
 
 impl Ledger {
-    /// Counts a sample, in which the services took `service_w`. If the clock is not set, it goes to the month of the
-    /// sample before.
+    /// Counts a sample, in which the services took `service_w`. If the clock is not set, the sample goes to the month
+    /// of the sample before.
     pub fn record(
         &mut self,
         month: CalendarMonth,
@@ -127,12 +128,15 @@ impl Ledger {
         if seconds == 0.0 {
             return;
         }
+
         self.counted_s += seconds;
         self.total_kwh += tallies.total().given_kwh;
+
         let record = self.months.entry(month).or_default();
         record.counted_s += seconds;
         record.last_s = self.counted_s;
         record.classes += tallies;
+
         // Services and classes are not measured at the same instant.
         let all_services_w: f64 = service_w.values().copied().map(amount).sum();
         let computing_w =
@@ -143,6 +147,7 @@ impl Ledger {
                     tallies.computing().share(watts / computing_w);
             }
         }
+
         self.prune();
     }
 
@@ -150,8 +155,10 @@ impl Ledger {
     pub fn with_friend(&mut self, friend: &HomeName) -> Option<&mut SharedComputing> {
         let month = self.last_counted()?;
         let friends = &mut self.months.get_mut(&month)?.friends;
-        (friends.len() < FRIENDS_MAX || friends.contains_key(friend))
-            .then(|| friends.entry(friend.clone()).or_default())
+        if friends.len() >= FRIENDS_MAX && !friends.contains_key(friend) {
+            return None;
+        }
+        Some(friends.entry(friend.clone()).or_default())
     }
 
     /// Adopts what another copy has counted beyond this one.
@@ -171,23 +178,24 @@ impl Ledger {
         Self { counted_s: self.counted_s, total_kwh: self.total_kwh, months }
     }
 
-    /// Whether it is no larger than [`Ledger::record`] makes one.
+    /// Whether the ledger is within the limits that [`Ledger::record`] keeps to.
     pub(crate) fn is_bounded(&self) -> bool {
-        self.months.len() <= MONTHS_MAX
-            && self
-                .months
-                .values()
-                .all(|record| record.services.len() <= SERVICES_MAX && record.friends.len() <= FRIENDS_MAX)
+        let is_bounded = |record: &MonthRecord| {
+            record.services.len() <= SERVICES_MAX && record.friends.len() <= FRIENDS_MAX
+        };
+        self.months.len() <= MONTHS_MAX && self.months.values().all(is_bounded)
     }
 
     fn last_counted(&self) -> Option<CalendarMonth> {
         self.months.iter().max_by(|a, b| a.1.last_s.total_cmp(&b.1.last_s)).map(|(month, _)| *month)
     }
 
-    /// Of too many months the shortest go, because those are a wrong clock's.
+    /// Drops the old months. If there are still too many, it drops the shortest, because a wrong clock has named
+    /// those.
     fn prune(&mut self) {
-        let oldest_s = self.counted_s - KEPT_S;
+        let oldest_s = self.counted_s - RETENTION_S;
         self.months.retain(|_, record| record.last_s > oldest_s);
+
         while self.months.len() > MONTHS_MAX {
             let last = self.last_counted();
             let others = self.months.iter().filter(|(month, _)| Some(**month) != last);
@@ -250,6 +258,7 @@ mod tests {
         let mut ledger = real.clone();
         count(&mut ledger, 1970, 1, 2.0);
         assert_eq!((kwh(&ledger, "1970-01"), kwh(&ledger, "2028-12")), (None, Some(732.0)));
+
         (2040..2100).for_each(|year| count(&mut ledger, year, 1, 0.25));
         count(&mut ledger, 2029, 1, 0.125);
         assert!(real.months.keys().all(|month| ledger.months.contains_key(month)));
@@ -262,6 +271,7 @@ mod tests {
         let mut late = early.clone();
         count(&mut late, 2028, 12, 5.0);
         count(&mut late, 2029, 1, 100.0);
+
         let news = late.beyond(&early);
         assert_eq!(news.months.len(), 2);
         for copies in [[&early, &news, &news], [&news, &early, &early], [&late, &early, &news]] {

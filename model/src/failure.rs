@@ -15,7 +15,7 @@ pub struct Failure {
     pub output: Option<String>,
 }
 
-/// If the radiators fail in different ways, the first of these is the nearest to a remedy.
+/// The kinds of failure. If the radiators fail in different ways, the kind that comes first is nearest to a remedy.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum FailureKind {
     /// Something that the container needs is on its way, so nobody has to act.
@@ -29,7 +29,7 @@ pub enum FailureKind {
     RegistryUnreachable,
     /// The image can't be pulled or built for another reason.
     Image,
-    /// A command of `post_start:` or `pre_stop:`.
+    /// A command of `post_start:` or `pre_stop:` has failed.
     Hook,
     Other,
     Firewall,
@@ -39,7 +39,8 @@ pub enum FailureKind {
 }
 
 impl FailureKind {
-    /// What a person can do, beginning in lower case. It names no service, so that several can share one problem.
+    /// Returns what a person can do, beginning in lower case. It names no service, so that several services can share
+    /// one problem.
     pub fn hint(&self) -> Option<String> {
         let hint = match self {
             Self::Awaited | Self::Other => return None,
@@ -71,7 +72,7 @@ impl Failure {
         Self { kind, text: text.into(), output: None }
     }
 
-    /// The radiator does not have these devices or paths.
+    /// Returns the failure of a radiator that does not have these devices or paths.
     pub fn lack(missing: &[String]) -> Self {
         Self::new(FailureKind::Lack, lack_words(missing))
     }
@@ -88,7 +89,7 @@ impl Failure {
         }
     }
 
-    /// What a radiator reports of it.
+    /// Returns the problem that a radiator reports for this failure.
     pub fn problem(&self, service: &ServiceName) -> Problem {
         let mut problem =
             Problem::new(ProblemCode::StepFailed, format!("{service}: {}", self.text)).about(service);
@@ -97,6 +98,7 @@ impl Failure {
         if let FailureKind::Secret(name) = &self.kind {
             problem.affects.push(ProblemSubject::Secret { name: name.clone() });
         }
+
         match self.kind.hint() {
             Some(hint) => problem.advise(". ", hint).without_command(),
             None => problem,

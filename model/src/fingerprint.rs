@@ -19,7 +19,8 @@ impl FromStr for Fingerprint {
     type Err = NotAFingerprint;
 
     fn from_str(text: &str) -> Result<Self, NotAFingerprint> {
-        hex::FromHex::from_hex(text.replace([':', ' '], "")).map(Self).map_err(|_| NotAFingerprint)
+        let digits = text.replace([':', ' '], "");
+        hex::FromHex::from_hex(digits).map(Self).map_err(|_| NotAFingerprint)
     }
 }
 

@@ -1,4 +1,4 @@
-//! What tells an app's folder under `host:` from an empty mount point: the mount that it is on, and whether it has files.
+//! Tells an app's folder under `host:` from an empty mount point, by the mount that it is on and whether it has files.
 
 use crate::name::NodeId;
 use serde::{Deserialize, Serialize};
@@ -9,38 +9,43 @@ const SYSTEM_MOUNTS: [&str; 9] = ["/", "/home", "/opt", "/root", "/run", "/tmp",
 
 /// What a radiator finds at a path, or the least that it must find there.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[deprecated = "FolderLook=>FolderObservation"]
 pub struct FolderLook {
-    /// The mount point at or above the path; `None`: the path is on the system's own file systems.
+    /// The mount point at or above the path; `None` if the path is on the system's own file systems.
     pub mount: Option<String>,
-    /// Whether there is anything but empty folders.
+    /// Whether the folder has anything but empty folders.
     pub has_files: bool,
 }
 
 impl FolderLook {
-    /// `mount_point` is the deepest one at or above the path.
+    /// `mount_point` is the deepest mount point at or above the path.
     pub fn new(mount_point: &str, has_files: bool) -> Self {
-        Self { mount: (!SYSTEM_MOUNTS.contains(&mount_point)).then(|| mount_point.to_owned()), has_files }
+        let is_on_system = SYSTEM_MOUNTS.contains(&mount_point);
+        let mount = if is_on_system { None } else { Some(mount_point.to_owned()) };
+        Self { mount, has_files }
     }
 
     pub fn is_bare(&self) -> bool {
         self.mount.is_none() && !self.has_files
     }
 
-    /// Of several radiators' folders, the one with the highest value is most likely the real one. A mount counts for more
-    /// than files, which may have been written into a mount point by mistake.
+    /// Ranks the folders of several radiators: the one with the highest value is most likely the real one. A mount
+    /// counts for more than files, which may have been written into a mount point by mistake.
     pub fn evidence(&self) -> (usize, bool) {
-        (self.mount.as_ref().map_or(0, |point| Path::new(point).components().count()), self.has_files)
+        let mount_depth = self.mount.as_ref().map_or(0, |point| Path::new(point).components().count());
+        (mount_depth, self.has_files)
     }
 
     fn is_on(&self, point: &str) -> bool {
         self.mount.as_ref().is_some_and(|own| Path::new(own).starts_with(point))
     }
 
-    /// What the folder at `path` lacks, in words that follow "this radiator has no".
-    pub fn lack(&self, least: &Self, path: &str) -> Option<String> {
-        match &least.mount {
+    /// Returns what the folder at `path` lacks of `required`, as text that follows "this radiator has no".
+    pub fn lack(&self, required: &Self, path: &str) -> Option<String> {
+        match &required.mount {
             Some(point) if !self.is_on(point) => Some(format!("file system mounted at {point}")),
-            _ => (least.has_files && !self.has_files).then(|| format!("files in {path}")),
+            _ if required.has_files && !self.has_files => Some(format!("files in {path}")),
+            _ => None,
         }
     }
 }
@@ -48,7 +53,7 @@ impl FolderLook {
 /// What the home remembers of a folder.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KnownFolder {
-    /// As in [`FolderLook`].
+    /// The mount point, as in [`FolderObservation`].
     pub mount: Option<String>,
     pub files: KnownFiles,
 }
@@ -56,27 +61,28 @@ pub struct KnownFolder {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum KnownFiles {
     None,
-    /// It had files when the app first ran, so it must have some on every radiator.
+    /// The folder had files when the app first ran, so it must have some on every radiator.
     FromTheStart,
-    /// It began empty, and the app last used it on this radiator. There it may be empty again, as an inbox is; on another
-    /// one an empty folder is not the same folder.
+    /// The folder began empty, and the app last used it on this radiator. There it may be empty again, as an inbox is;
+    /// on another radiator an empty folder is not the same folder.
     LastOn(NodeId),
 }
 
 impl KnownFolder {
     /// A folder with which an app begins.
-    pub fn first(look: &FolderLook) -> Self {
-        let files = if look.has_files { KnownFiles::FromTheStart } else { KnownFiles::None };
-        Self { mount: look.mount.clone(), files }
+    pub fn first(observation: &FolderLook) -> Self {
+        let files = if observation.has_files { KnownFiles::FromTheStart } else { KnownFiles::None };
+        Self { mount: observation.mount.clone(), files }
     }
 
     /// A folder that a person has declared to be the right one. Even if it is bare, the app starts on that radiator.
-    pub fn accepted(look: &FolderLook, node: NodeId) -> Self {
-        let files = if look.has_files { KnownFiles::FromTheStart } else { KnownFiles::LastOn(node) };
-        Self { mount: look.mount.clone(), files }
+    pub fn accepted(observation: &FolderLook, node: NodeId) -> Self {
+        let files = if observation.has_files { KnownFiles::FromTheStart } else { KnownFiles::LastOn(node) };
+        Self { mount: observation.mount.clone(), files }
     }
 
-    /// The least that a radiator must find.
+    /// Returns the least that this radiator must find at the path.
+    #[deprecated = "least_on=>required_on"]
     pub fn least_on(&self, node: NodeId) -> FolderLook {
         let has_files = match self.files {
             KnownFiles::None => false,
@@ -86,18 +92,20 @@ impl KnownFolder {
         FolderLook { mount: self.mount.clone(), has_files }
     }
 
-    /// What is known once the running app was seen with this folder. A mount is learnt, but never forgotten. Files that come
-    /// later are not learnt of a shared folder: it is the same one everywhere, and may be emptied just before a failover.
-    pub fn after_use(&self, look: &FolderLook, node: NodeId, is_shared: bool) -> Self {
-        if self.mount.as_ref().is_some_and(|point| !look.is_on(point)) {
+    /// Returns what is known once the running app was seen with this folder. A mount is learnt, but never forgotten.
+    /// A shared folder's later files are not learnt: it is the same folder everywhere, and may be emptied just before
+    /// a failover.
+    pub fn after_use(&self, observation: &FolderLook, node: NodeId, is_shared: bool) -> Self {
+        if self.mount.as_ref().is_some_and(|point| !observation.is_on(point)) {
             return self.clone();
         }
+
         let files = match self.files {
             KnownFiles::FromTheStart => KnownFiles::FromTheStart,
-            _ if look.has_files && !is_shared => KnownFiles::LastOn(node),
+            _ if observation.has_files && !is_shared => KnownFiles::LastOn(node),
             _ => KnownFiles::None,
         };
-        Self { mount: look.mount.clone(), files }
+        Self { mount: observation.mount.clone(), files }
     }
 }
 
@@ -138,8 +146,8 @@ mod tests {
     #[test]
     fn the_running_app_does_not_make_the_home_forget_a_mount_or_the_first_files() {
         let known = KnownFolder::first(&FolderLook::new("/mnt/usb", true));
-        for look in [FolderLook::new("/", true), FolderLook::new("/mnt/usb", false)] {
-            assert_eq!(known.after_use(&look, 1, false), known);
+        for observation in [FolderLook::new("/", true), FolderLook::new("/mnt/usb", false)] {
+            assert_eq!(known.after_use(&observation, 1, false), known);
         }
     }
 

@@ -5,35 +5,35 @@ use crate::state::{Sealed, State};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Most addresses that are stored of one friend.
+/// The most addresses that are stored of one friend.
 pub const ADDRESSES_MAX: usize = 16;
 
-/// Name of the secret that holds the kit's entropy. People can't set or remove it.
+/// The name of the secret that holds the kit's entropy. People can't set or remove it.
 pub const KIT_SECRET: &str = "thermidor/kit";
 
-/// Name of the secret that holds the old kit's entropy, as long as a friend accepts only that kit.
+/// The name of the secret that holds the old kit's entropy, as long as a friend accepts only that kit.
 pub const OLD_KIT_SECRET: &str = "thermidor/kit-before";
 
-/// Most unconfirmed new kits that are stored of one friend. The first ones are kept; a further one is refused and
+/// The most unconfirmed new kits that are stored of one friend. The first ones are kept; a further one is refused and
 /// replaces none.
 pub const KIT_CLAIMS_MAX: usize = 4;
 
-/// A public key, Ed25519.
+/// An Ed25519 public key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct PublicKey(pub [u8; 32]);
 
 /// What a friend's home sent about itself when the two were paired.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FriendIdentity {
-    /// Signs its statements to vaults.
+    /// The key that signs the friend's statements to vaults.
     pub key: PublicKey,
-    /// Identifies it on a connection.
+    /// The key that identifies the friend on a connection.
     pub transport: PublicKey,
-    /// Raised by `rescue` and `recover`.
+    /// The friend's generation, which `rescue` and `recover` raise.
     pub generation: u64,
-    /// Host and port, the best first. Empty: it lends no space.
+    /// The addresses as host and port, the best first. There are none if the friend lends no space.
     pub addresses: Vec<String>,
-    /// What it calls this home, if not by its own name: see [`State::name_at`].
+    /// What the friend calls this home, if that is not the home's own name: see [`State::name_at`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub calls_us: Option<HomeName>,
 }
@@ -45,9 +45,10 @@ pub struct Friend {
     pub words: [String; 4],
     /// When a person here confirmed that the words are the same.
     pub confirmed_ms: Option<UnixMs>,
-    /// A higher generation that it reported; not accepted until a person has asked.
+    /// A higher generation that the friend has reported. It is not accepted until a person has confirmed it.
+    #[deprecated = "claims=>claimed_generation"]
     pub claims: Option<u64>,
-    /// New recovery kits that it reported; its known keys stay valid until a person has asked.
+    /// The new recovery kits that the friend has reported. Its known keys stay valid until a person has confirmed one.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub kit_claims: Vec<KitClaim>,
 }
@@ -62,6 +63,7 @@ pub struct KitClaim {
     /// Four words that the friend's person sees if the report is theirs.
     pub words: [String; 4],
     /// When the report first arrived.
+    #[deprecated = "heard_ms=>received_ms"]
     pub heard_ms: UnixMs,
 }
 
@@ -70,7 +72,7 @@ impl Friend {
         self.confirmed_ms.is_some()
     }
 
-    /// Whether it stores backups for this home: it is confirmed and has an address.
+    /// Whether the friend stores backups for this home: it is confirmed and has an address.
     pub fn lends(&self) -> bool {
         self.is_confirmed() && !self.identity.addresses.is_empty()
     }
@@ -85,7 +87,8 @@ pub enum NotLending {
 }
 
 impl State {
-    /// `None`: that friend can take backups and shares.
+    /// Returns `None` if that friend can take backups and shares.
+    #[deprecated = "why_not_lending=>not_lending_reason"]
     pub fn why_not_lending(&self, name: &HomeName) -> Option<NotLending> {
         match self.friends.get(name) {
             Some(friend) if friend.lends() => None,
@@ -96,8 +99,8 @@ impl State {
     }
 
     /// The name by which a friend knows this home; `None` before the home is created. Between two friends each goes by
-    /// the name that the other has for it: in a vault's greeting and paths, in signed statements, and in the password of
-    /// a repository.
+    /// the name that the other has for it: in a vault's greeting and paths, in signed statements, and in the password
+    /// of a repository.
     pub fn name_at(&self, friend: &HomeName) -> Option<&HomeName> {
         let given = self.friends.get(friend).and_then(|known| known.identity.calls_us.as_ref());
         given.or(self.home.as_ref())
@@ -107,13 +110,13 @@ impl State {
 /// A pairing code that a person here created.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PairingInvitation {
-    /// Random number; a guess names it.
+    /// A random number, by which a guess names the invitation.
     pub id: u64,
     pub sealed: Sealed,
     pub expires_ms: UnixMs,
     /// Whether somebody has tried a code: only the first guess counts.
     pub burnt: bool,
-    /// What this home will call the one that uses the code, if not by its own name.
+    /// What this home will call the home that uses the code, if not by that home's own name.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub name: Option<HomeName>,
 }
@@ -121,13 +124,13 @@ pub struct PairingInvitation {
 /// The home's recovery kit; its entropy is the secret [`KIT_SECRET`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KitRecord {
-    /// When it was created.
+    /// When the kit was created.
     pub made_ms: UnixMs,
-    /// When it was last printed.
+    /// When the kit was last printed.
     pub printed_ms: Option<UnixMs>,
-    /// When a recovery was last tried with it, or done.
+    /// When a recovery was last rehearsed or done with the kit.
     pub rehearsed_ms: Option<UnixMs>,
-    /// The signing key derived from it.
+    /// The signing key that is derived from the kit.
     pub key: PublicKey,
     /// The last split into shares.
     #[serde(default)]
@@ -151,7 +154,7 @@ pub struct KitChange {
     pub begun_ms: UnixMs,
     /// The old kit; its entropy is the secret [`OLD_KIT_SECRET`].
     pub before: KitRecord,
-    /// Friends that accept only the old kit.
+    /// The friends that accept only the old kit.
     pub waiting: BTreeMap<HomeName, KitAcceptance>,
     /// The spread backups that the new kit opens, by their folders. The old kit stays until that is all of them.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
@@ -161,8 +164,8 @@ pub struct KitChange {
 /// How far a friend is with accepting the new kit.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KitAcceptance {
-    /// Four words that its person sees for the new kit.
+    /// The four words that the friend's person sees for the new kit.
     pub words: [String; 4],
-    /// When its vault first received the announcement.
+    /// When the friend's vault first received the announcement.
     pub announced_ms: Option<UnixMs>,
 }

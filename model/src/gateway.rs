@@ -11,9 +11,10 @@ pub const PASSED_PORT: u16 = 7748;
 pub const OUTGOING_PORT: u16 = 7469;
 /// The only port to which a gateway connects for a home.
 pub const SMTP_PORT: u16 = 25;
-/// `sends: true`, in connections a day.
+
+/// The number of connections a day that `sends: true` stands for.
 pub const SENDS_DEFAULT: u32 = 500;
-/// Ports that a gateway passes on to one home, and that a home accepts.
+/// The most ports that a gateway passes on to one home, and that a home accepts.
 pub const PORTS_MAX: usize = 64;
 
 /// What a gateway does for one home, besides passing on the connections to its vault.
@@ -21,26 +22,27 @@ pub const PORTS_MAX: usize = 64;
 #[serde(default)]
 pub struct Passage {
     pub ports: BTreeSet<u16>,
-    /// Connections to other mail servers; 0: it sends nothing.
+    /// How many connections to other mail servers the gateway makes in a day; 0 if it sends nothing.
     pub sends_a_day: u32,
 }
 
-/// `gateway:`
+/// The `gateway:` section of home.yaml.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GatewaySpec {
     pub via: HomeName,
-    /// The published ports that the gateway may reach; `None`: those of mail, web and vault.
+    /// The published ports that the gateway may reach. `None` stands for those of mail, web and vault.
     pub ports: Option<BTreeSet<u16>>,
-    /// `None`: mail leaves through the gateway if that offers it.
+    /// Whether mail leaves through the gateway. If it is `None`, mail does so if the gateway offers it.
     pub sends: Option<bool>,
 }
 
-/// What a gateway last said that it does for this home.
+/// What a gateway last offered to do for this home.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GatewayOffer {
     pub via: HomeName,
     pub passage: Passage,
-    /// The generation of this home that has heard it. A gateway refuses a new one until its person has confirmed it.
+    /// The generation of this home that has received the offer. A gateway refuses a new generation until its person
+    /// has confirmed it.
     pub generation: u64,
 }
 
@@ -48,21 +50,23 @@ pub struct GatewayOffer {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MailGateway {
     pub name: HomeName,
-    /// As a friend's addresses are written.
+    /// The gateway's addresses, in the same form as a friend's.
     pub addresses: Vec<String>,
-    /// Whether it passes port 25 on; `None`: it has not said yet, or is not a friend.
+    /// Whether the gateway passes port 25 on; `None` if it has made no offer yet, or is not a friend.
     pub receives: Option<bool>,
     pub sends: bool,
 }
 
-/// `the vault and ports 25, 443; outgoing mail, 500 connections a day`
+/// Writes, for example, `the vault and ports 25, 443; outgoing mail, 500 connections a day`.
 impl std::fmt::Display for Passage {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        match Vec::from_iter(self.ports.iter().map(u16::to_string)).as_slice() {
+        let ports: Vec<_> = self.ports.iter().map(u16::to_string).collect();
+        match ports.as_slice() {
             [] => write!(f, "the vault")?,
             [port] => write!(f, "the vault and port {port}")?,
             ports => write!(f, "the vault and ports {}", ports.join(", "))?,
         }
+
         match self.sends_a_day {
             0 => Ok(()),
             count => write!(f, "; outgoing mail, {count} connections a day"),
@@ -70,7 +74,8 @@ impl std::fmt::Display for Passage {
     }
 }
 
-/// Who a client counts as. An IPv6 network of 64 bits is one source: a single machine may use all of its addresses.
+/// Returns the source that a client counts as. An IPv6 network of 64 bits is one source, because a single machine may
+/// use all of its addresses.
 pub fn source_of(client: IpAddr) -> IpAddr {
     match client.to_canonical() {
         IpAddr::V6(ip) => std::net::Ipv6Addr::from_bits(ip.to_bits() & (u128::MAX << 64)).into(),

@@ -13,9 +13,9 @@ use std::collections::{BTreeMap, BTreeSet};
 pub struct UsedGateway<'s> {
     pub name: &'s HomeName,
     pub friend: &'s Friend,
-    /// The ports that it passes on and this home accepts. Empty until it has answered once.
+    /// The ports that the gateway passes on and this home accepts. There are none until the gateway has made an offer.
     pub ports: BTreeSet<u16>,
-    /// Whether outgoing mail leaves through it.
+    /// Whether outgoing mail leaves through the gateway.
     pub sends: bool,
 }
 
@@ -37,8 +37,10 @@ impl HomeSpec {
                 is_vault || matches!(service.recipe, Some(RecipeSpec::Mail(_) | RecipeSpec::Web(_)));
             let is_accepted =
                 gateway.ports.as_ref().map_or(is_usual, |named| named.contains(&port.published));
-            is_accepted.then_some((if is_vault { VAULT_PORT } else { port.published }, port.published))
+            let at_gateway = if is_vault { VAULT_PORT } else { port.published };
+            is_accepted.then_some((at_gateway, port.published))
         };
+
         let all =
             self.services.values().flat_map(|service| service.ports.iter().map(move |port| (service, port)));
         all.filter_map(|(service, port)| accepted(service, port)).collect()
@@ -46,11 +48,13 @@ impl HomeSpec {
 }
 
 impl State {
-    /// `None` without `gateway:`, and while that names no confirmed friend with an address.
+    /// Returns the gateway in use; `None` without `gateway:`, and while that names no confirmed friend with an
+    /// address.
     pub fn gateway(&self) -> Option<UsedGateway<'_>> {
         let spec = self.spec()?;
         let declared = spec.gateway.as_ref()?;
         let friend = self.friends.get(&declared.via).filter(|friend| friend.lends())?;
+
         let offered = self.gateway_offer.as_ref().filter(|offer| offer.via == declared.via);
         let offered = offered.map(|offer| offer.passage.clone()).unwrap_or_default();
         let accepted = spec.ports_for_gateway();
@@ -62,12 +66,14 @@ impl State {
         })
     }
 
-    /// Also before mail is declared, when the home accepts no port 25 yet. `None` without `gateway:`.
+    /// Returns what mail gets from the gateway, or `None` without `gateway:`. This also works before mail is declared,
+    /// when the home accepts no port 25 yet.
     pub fn mail_gateway(&self) -> Option<MailGateway> {
         let declared = self.spec()?.gateway.as_ref()?;
         let used = self.gateway();
         let offer = self.gateway_offer.as_ref().filter(|offer| offer.via == declared.via && used.is_some());
         let is_accepted = declared.ports.as_ref().is_none_or(|ports| ports.contains(&SMTP_PORT));
+
         Some(MailGateway {
             name: declared.via.clone(),
             addresses: used.iter().flat_map(|used| used.friend.identity.addresses.clone()).collect(),
@@ -76,16 +82,22 @@ impl State {
         })
     }
 
-    /// Whether the gateway passes on a port of the web server; `None`: it passes on none but the vault's.
+    /// Whether the gateway passes on a port of the web server; `None` if it passes on no port but the vault's.
     pub fn gateway_passes_web(&self) -> Option<bool> {
-        let passed = Some(self.gateway()?.ports).filter(|ports| !ports.is_empty())?;
-        Some(self.spec()?.web_server()?.1.ports.iter().any(|port| passed.contains(&port.published)))
+        let passed = self.gateway()?.ports;
+        if passed.is_empty() {
+            return None;
+        }
+
+        let (_, web_server, _) = self.spec()?.web_server()?;
+        Some(web_server.ports.iter().any(|port| passed.contains(&port.published)))
     }
 
-    /// `None` until the web server has an account, and while no name needs to lead to a gateway. One that a name leads to
-    /// can answer an authority itself, whichever ports it passes on.
+    /// Returns `None` until the web server has an account, and while no name needs to lead to a gateway. A gateway to
+    /// which a name leads can answer a certificate authority itself, whichever ports it passes on.
     pub fn caa_binding(&self) -> Option<CaaBinding> {
-        let (.., settings) = self.gateway_passes_web().and(self.spec()?.web_server())?;
+        self.gateway_passes_web()?;
+        let (.., settings) = self.spec()?.web_server()?;
         let names = self.spec()?.web_names().into_iter().map(|(_, name)| name);
         Some(CaaBinding {
             account: self.acme_account.clone()?,
@@ -96,8 +108,8 @@ impl State {
         })
     }
 
-    /// Mail's hosts that lead to the gateway, and that no [`Self::caa_binding`] will cover: their certificates don't come
-    /// from the home's ACME account.
+    /// Mail's hosts that lead to the gateway, and that no [`Self::caa_binding`] will cover: their certificates don't
+    /// come from the home's ACME account.
     pub fn hosts_without_acme(&self) -> Vec<(&ServiceName, &String)> {
         let receives = self.mail_gateway().is_some_and(|gateway| gateway.receives == Some(true));
         let bound = self.caa_binding().map(|binding| binding.names).unwrap_or_default();
@@ -110,7 +122,10 @@ impl State {
     /// The mail services whose outgoing connections go through the gateway.
     pub fn senders_through_gateway(&self) -> Vec<&ServiceName> {
         let sends = self.mail_gateway().is_some_and(|gateway| gateway.sends);
-        self.mail_services().filter(|_| sends).map(|(name, _)| name).collect()
+        if !sends {
+            return Vec::new();
+        }
+        self.mail_services().map(|(name, _)| name).collect()
     }
 }
 
@@ -127,13 +142,14 @@ mod tests {
         "porte".parse().unwrap()
     }
 
-    /// An app on 8080, a web server on 443, and a vault that is published on 17746.
+    /// Returns a home with an app on 8080, a web server on 443, and a vault that is published on 17746.
     fn closed_home(ports: Option<&[u16]>, sends: Option<bool>) -> State {
         let service = |recipe, published, target| ServiceSpec {
             recipe,
             ports: vec![PortSpec { published, target, proxy_protocol: false }],
             ..plain_service()
         };
+
         let mut state = serving_home(3, 1);
         let spec = &mut state.declared.as_mut().unwrap().spec;
         spec.gateway =
@@ -147,6 +163,7 @@ mod tests {
             ),
         ]
         .into();
+
         let key = PublicKey([1; 32]);
         let addresses = vec!["porte.example.org".into()];
         let identity = FriendIdentity { key, transport: key, generation: 1, addresses, calls_us: None };

@@ -4,8 +4,9 @@ use crate::name::ServiceName;
 use crate::spec::{AppSpec, MountSource};
 use std::collections::BTreeSet;
 
-/// Devices that are plugged into one radiator. Another one may have a different device of that name.
-const PLUGGED: [&str; 3] = ["/dev/tty", "/dev/serial", "/dev/bus/usb"];
+/// The prefixes of devices that are plugged into one radiator. Another radiator may have a different device of the
+/// same name.
+const PLUGGED_DEVICE_PREFIXES: [&str; 3] = ["/dev/tty", "/dev/serial", "/dev/bus/usb"];
 
 /// Images of in-memory databases.
 const MEMORY_STORES: [&str; 5] = ["dragonfly", "keydb", "memcached", "redis", "valkey"];
@@ -29,34 +30,39 @@ pub fn has_needs(app: &AppSpec) -> bool {
         || options.any(|options| options.runtime.is_some() || !options.device_requests.is_empty())
 }
 
-/// Why a radiator without these is not ready for an app.
+/// Returns the text that says why a radiator without these devices or paths is not ready for an app.
+#[deprecated = "lack_words=>lack_message"]
 pub fn lack_words(missing: &[String]) -> String {
     format!("this radiator has no {}", missing.join(" and no "))
 }
 
-/// The way out for a person whose app waits for a folder under `host:` that is as it should be.
+/// Returns the hint for a person whose app waits for a folder under `host:`, although that folder is as it should be.
 pub fn accept_hint(app: &ServiceName) -> String {
     format!(
         "If a folder is meant to be empty or unmounted, run `thermidor service accept-folders {app}` on its radiator"
     )
 }
 
-/// Why an app does not move for heat: "uses /dev/ttyUSB0".
+/// Returns why an app does not move for heat, such as "uses /dev/ttyUSB0".
+#[deprecated = "tie=>tie_reason"]
 pub fn tie(app: &AppSpec) -> Option<String> {
     if app.uses_host_network() {
         return Some("is on its radiator's network".into());
     }
-    let plugged = host_paths(app).into_iter().find(|path| PLUGGED.iter().any(|kind| path.starts_with(kind)));
-    let is_privileged = app.parts.values().any(|part| part.options.privileged);
-    let written = |path| format!("writes to {path}, which `host:` does not declare as shared");
-    plugged
-        .map(|path| format!("uses {path}"))
-        .or_else(|| is_privileged.then(|| "is privileged".into()))
-        .or_else(|| app.written_host_folder().map(written))
-        .or_else(|| memory_store(app).map(|part| format!("may keep its data in the memory of {part}")))
+    let is_plugged = |path: &&str| PLUGGED_DEVICE_PREFIXES.iter().any(|prefix| path.starts_with(prefix));
+    if let Some(path) = host_paths(app).into_iter().find(is_plugged) {
+        return Some(format!("uses {path}"));
+    }
+    if app.parts.values().any(|part| part.options.privileged) {
+        return Some("is privileged".into());
+    }
+    if let Some(path) = app.written_host_folder() {
+        return Some(format!("writes to {path}, which `host:` does not declare as shared"));
+    }
+    memory_store(app).map(|part| format!("may keep its data in the memory of {part}"))
 }
 
-/// Whether it has parts, and none of them mounts anything to write to.
+/// Whether the app has parts, and none of them mounts anything to write to.
 pub fn mounts_no_storage(app: &AppSpec) -> bool {
     let mut mounts = app.parts.values().flat_map(|part| &part.mounts);
     !app.parts.is_empty()
@@ -67,11 +73,11 @@ pub fn mounts_no_storage(app: &AppSpec) -> bool {
 
 /// The in-memory database of an app that has no other storage. Beside other storage it is usually just a cache.
 pub fn memory_store(app: &AppSpec) -> Option<&str> {
-    let found = app.parts.iter().find(|(_, part)| {
-        let mut words = part.image.as_deref().unwrap_or_default().split(['/', ':', '@']);
-        words.any(|word| MEMORY_STORES.contains(&word))
-    });
-    found.filter(|_| mounts_no_storage(app)).map(|(name, _)| name.as_str())
+    let (name, _) = app.parts.iter().find(|(_, part)| {
+        let mut segments = part.image.as_deref().unwrap_or_default().split(['/', ':', '@']);
+        segments.any(|segment| MEMORY_STORES.contains(&segment))
+    })?;
+    mounts_no_storage(app).then_some(name.as_str())
 }
 
 /// Whether an app could reach more than its own volume and networks, so that a second copy must not run beside it.

@@ -1,7 +1,7 @@
 //! Backups that neither expire nor count as old: the last ones before something that may have cost data.
 //!
-//! The home records a cutoff and not a backup's name, because each place has a history of its own, and may have backups
-//! that the home does not know. At each place the last complete backup before the cutoff is kept.
+//! The home records a cutoff and not a backup's name, because each place has a history of its own, and may have
+//! backups that the home does not know. At each place the last complete backup before the cutoff is kept.
 
 use crate::backup::{BackupRecord, Subject};
 use crate::backup_order::BackupOrder;
@@ -37,10 +37,10 @@ pub enum KeepReason {
     Promotion { volume: VolumeName },
     #[display("its data shrank")]
     Shrinking,
-    /// The service started empty in a recovered home. This ends with its restore, and can't be released.
+    /// The service started empty in a recovered home. The backup is kept until it is restored, and can't be released.
     #[display("the home was lost")]
     HomeLost,
-    /// This ends after a week, and can't be released.
+    /// The service was updated. The backup is kept for a week, and can't be released.
     #[display("its update")]
     Update,
 }
@@ -60,12 +60,12 @@ pub enum Cutoff {
 }
 
 impl Cutoff {
-    /// After all backups of the generations before this one.
+    /// Returns the cutoff that comes after all backups of the generations before this one.
     pub fn generation(generation: u64) -> Self {
         Self::Order(BackupOrder { generation, number: 0, restore: 0 })
     }
 
-    /// Whether a backup is an earlier one. One without an order is older than all that have one.
+    /// Whether the cutoff comes after this backup. A backup without an order is older than all that have one.
     pub fn is_after(self, order: Option<BackupOrder>, made_ms: UnixMs) -> bool {
         match self {
             Self::Order(first_later) => order < Some(BackupOrder { restore: 0, ..first_later }),
@@ -73,7 +73,7 @@ impl Cutoff {
         }
     }
 
-    /// The same for the last backup at a place; `false` if there is none.
+    /// Whether the cutoff comes after the last backup at a place. Returns `false` if there is no backup.
     pub fn is_after_last(self, record: &BackupRecord) -> bool {
         record.made.is_some_and(|made| self.is_after(record.order, made))
     }
@@ -113,7 +113,7 @@ pub enum KeepOrder {
 }
 
 impl KeptBackup {
-    /// The command that ends the keeping.
+    /// Returns the command with which a person releases the backup.
     pub fn release_command(&self, service: &ServiceName) -> String {
         match &self.newest {
             Some(newest) => format!("thermidor backup release {service} {}", newest.snapshot),
@@ -121,7 +121,7 @@ impl KeptBackup {
         }
     }
 
-    /// A sentence for people, without its full stop.
+    /// Returns a sentence for people, without its full stop.
     pub fn describe(&self, service: &ServiceName) -> String {
         let until = match self.reason {
             KeepReason::HomeLost => format!("{service} is restored"),
@@ -131,20 +131,20 @@ impl KeptBackup {
         format!("{} is kept until {until}", self.name(service))
     }
 
-    /// What people call it, as the beginning of a sentence.
+    /// Returns what people call the backup, as the beginning of a sentence.
     pub fn name(&self, service: &ServiceName) -> String {
         let newest = self.newest.as_ref().map(|newest| format!(", {newest},")).unwrap_or_default();
         format!("the last backup of {service} from before {}{newest}", self.reason)
     }
 
-    /// Whether it is from before a repair of this volume.
+    /// Whether the backup is from before a repair of this volume.
     pub fn is_for_repair_of(&self, name: &VolumeName) -> bool {
         matches!(&self.reason, KeepReason::Repair { volume, .. } if volume == name)
     }
 }
 
 impl State {
-    /// Everything that is kept of a subject, the oldest first.
+    /// Returns all kept backups of a subject, the oldest first.
     pub fn kept_backups_of(&self, subject: &Subject) -> Vec<KeptBackup> {
         let Subject::Service(service) = subject else { return Vec::new() };
         let mut all = Vec::new();
@@ -155,19 +155,22 @@ impl State {
                 all.push(KeptBackup { reason: KeepReason::HomeLost, since_ms, before, newest: None });
             }
         }
+
         all.extend_from_slice(self.releasable_backups(service));
         all.extend(self.backup_kept_for_undo(service));
         all
     }
 
-    /// Those that are kept until a person releases them.
+    /// Returns the backups that are kept until a person releases them.
     pub fn releasable_backups(&self, service: &ServiceName) -> &[KeptBackup] {
         self.kept_backups.get(service).map_or(&[], Vec::as_slice)
     }
 
-    /// Whether [`KeepOrder::Keep`] would change anything. A repair may take several attempts, and each restarts the service.
+    /// Whether [`KeepOrder::Keep`] would change anything. A repair may take several attempts, each of which restarts
+    /// the service.
     pub fn needs_keeping(&self, service: &ServiceName, reason: &KeepReason) -> bool {
         let has_backups = self.backup_records(service).any(|(_, record)| record.made.is_some());
+
         let is_kept = |kept: &KeptBackup| {
             let mut made = self.backup_records(service).filter(|(_, record)| record.made.is_some());
             let has_none_since = made.all(|(_, record)| kept.before.is_after_last(record));
@@ -178,21 +181,25 @@ impl State {
                 _ => kept.reason == *reason && has_none_since,
             }
         };
+
         has_backups && !self.releasable_backups(service).iter().any(is_kept)
     }
 
-    /// The command to apply before a promotion, if that will take a volume back in time.
+    /// Returns the command to apply before a promotion, if the promotion will take a volume back in time.
     pub fn keeping_before(&self, promotion: &Command) -> Option<Command> {
         let Command::Promote { volume, .. } = promotion else { return None };
+
         let mut promoted = self.clone();
         promoted.apply(&Proposal { at_ms: 0, command: promotion.clone() });
         let record = self.volumes.get(volume)?;
         let goes_back = promoted.volumes.get(volume)?.in_sync != record.in_sync;
+
         let order = KeepOrder::Keep(KeepReason::Promotion { volume: volume.clone() });
         goes_back.then(|| Command::KeepBackups { service: record.service.clone(), order })
     }
 
-    /// What keeps the backup that `record` names, given that the next one there has this order.
+    /// Returns the entry that keeps the backup in `record`, given that the next backup at its place has the order
+    /// `next`.
     pub(crate) fn kept_between(
         &self,
         service: &ServiceName,
@@ -243,12 +250,9 @@ impl State {
     /// it can't name any.
     pub(crate) fn keep_backups_before_rescue(&mut self, at: UnixMs) {
         let before = Cutoff::generation(self.generation);
-        let services = Vec::from_iter(
-            self.services
-                .keys()
-                .filter(|name| self.is_backed_up(name) || self.may_have_backups(name))
-                .cloned(),
-        );
+        let has_backups = |name: &&ServiceName| self.is_backed_up(name) || self.may_have_backups(name);
+        let services: Vec<_> = self.services.keys().filter(has_backups).cloned().collect();
+
         for service in services {
             let kept = KeptBackup { reason: KeepReason::Rescue, since_ms: at, before, newest: None };
             self.kept_backups.entry(service).or_default().push(kept);
@@ -261,6 +265,7 @@ impl State {
         if !is_declared && self.backup_records(service).all(|(_, record)| record.made.is_none()) {
             self.kept_backups.remove(service);
         }
+
         for kept in self.kept_backups.get_mut(service).into_iter().flatten() {
             kept.newest.take_if(|newest| newest.place == *place);
         }
@@ -326,6 +331,7 @@ mod tests {
 
         let at_disk = back_up(&mut state, "disk", "aaaaaaaa11");
         let in_bucket = back_up(&mut state, "bucket", "bbbbbbbb22");
+
         change(&mut state, repair(2));
         change(&mut state, repair(3));
         let later = back_up(&mut state, "disk", "cccccccc33");
@@ -342,8 +348,8 @@ mod tests {
 
         change(&mut state, repair(4));
         change(&mut state, KeepOrder::Release(vec![kept.clone()]));
-        let [left] = state.releasable_backups(&mail()) else { panic!("{:?}", state.kept_backups) };
-        assert_eq!(left.newest.as_ref().unwrap().snapshot, "cccccccc");
+        let [remaining] = state.releasable_backups(&mail()) else { panic!("{:?}", state.kept_backups) };
+        assert_eq!(remaining.newest.as_ref().unwrap().snapshot, "cccccccc");
     }
 
     #[test]
@@ -351,6 +357,7 @@ mod tests {
         let mut state = home();
         let known = back_up(&mut state, "disk", "aaaaaaaa");
         let unknown = known.order.map(|order| BackupOrder { number: order.number + 4000, ..order });
+
         done(&mut state, Command::RaiseGeneration { generation_was: 1, remain: vec![1] });
 
         let [kept] = &state.kept_backups_of(&subject())[..] else { panic!("{:?}", state.kept_backups) };
@@ -364,20 +371,22 @@ mod tests {
         back_up(&mut state, "disk", "aaaaaaaa");
         back_up(&mut state, "bucket", "bbbbbbbb");
         change(&mut state, repair(2));
-        let mut left_without = |place: &str| {
+
+        let mut remaining_without = |place: &str| {
             let place = place.parse().unwrap();
             state.backups.entry(subject()).or_default().remove(&place);
             state.forget_kept_backups_at(&mail(), &place);
             Vec::from_iter(state.releasable_backups(&mail()).iter().map(|kept| kept.newest.clone()))
         };
-        assert_eq!(left_without("bucket"), [None]);
-        assert_eq!(left_without("disk"), []);
+        assert_eq!(remaining_without("bucket"), [None]);
+        assert_eq!(remaining_without("disk"), []);
     }
 
     #[test]
     fn only_a_promotion_that_goes_back_in_time_keeps_a_backup() {
         let mut state = home();
         back_up(&mut state, "disk", "aaaaaaaa");
+
         let volume = state.volumes.get_mut(&box_volume()).unwrap();
         volume.in_sync = [1].into();
         let epoch = volume.epoch;
@@ -405,6 +414,7 @@ mod tests {
             change(&mut state, KeepOrder::Shrunk { place: place.parse().unwrap(), order });
             back_up(&mut state, place, "bbbbbbbb");
         }
+
         let [kept] = state.releasable_backups(&mail()) else { panic!("{:?}", state.kept_backups) };
         assert!(full.iter().all(|record| kept.before.is_after_last(record)));
     }

@@ -9,10 +9,17 @@ use std::collections::BTreeMap;
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct KnownSince {
     now_ms: u64,
-    /// The revision of home.yaml, and since when.
-    declared: (u64, u64),
-    /// The set version of each volume, and since when.
-    sets: BTreeMap<VolumeName, (u64, u64)>,
+    /// The revision of home.yaml.
+    declared: KnownVersion,
+    /// The set version of each volume.
+    sets: BTreeMap<VolumeName, KnownVersion>,
+}
+
+/// A version number, and when the leader first saw it.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+struct KnownVersion {
+    version: u64,
+    since_ms: u64,
 }
 
 fn revision(state: &State) -> u64 {
@@ -20,31 +27,32 @@ fn revision(state: &State) -> u64 {
 }
 
 impl KnownSince {
-    /// Takes note of the present state. The clock may be any that never goes back.
+    /// Records the present state. `now_ms` may come from any clock that never goes back.
     pub fn observe(&mut self, state: &State, now_ms: u64) {
         self.now_ms = now_ms;
-        if self.declared.0 != revision(state) {
-            self.declared = (revision(state), now_ms);
+        if self.declared.version != revision(state) {
+            self.declared = KnownVersion { version: revision(state), since_ms: now_ms };
         }
+
         self.sets.retain(|name, _| state.volumes.contains_key(name));
         for (name, volume) in &state.volumes {
-            let known = self.sets.entry(name.clone()).or_insert((volume.set_version, now_ms));
-            if known.0 != volume.set_version {
-                *known = (volume.set_version, now_ms);
+            let present = KnownVersion { version: volume.set_version, since_ms: now_ms };
+            let known = self.sets.entry(name.clone()).or_insert(present);
+            if known.version != present.version {
+                *known = present;
             }
         }
     }
 
-    /// How long the present home.yaml has been known, ms.
+    /// Returns how long the present home.yaml has been known.
     pub fn declared_ms(&self, state: &State) -> u64 {
-        let (known, since_ms) = self.declared;
-        if known == revision(state) { self.now_ms - since_ms } else { 0 }
+        if self.declared.version == revision(state) { self.now_ms - self.declared.since_ms } else { 0 }
     }
 
-    /// How long the volume's present set has been known, ms.
+    /// Returns how long the volume's present set has been known.
     pub fn set_ms(&self, name: &VolumeName, volume: &Volume) -> u64 {
         match self.sets.get(name) {
-            Some((known, since_ms)) if *known == volume.set_version => self.now_ms - since_ms,
+            Some(known) if known.version == volume.set_version => self.now_ms - known.since_ms,
             _ => 0,
         }
     }

@@ -2,8 +2,8 @@
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
-/// The networks that the internet does not route, with their prefix lengths. They include the addresses that VPNs such as
-/// Tailscale and WireGuard give to a household's devices.
+/// The networks that the internet does not route, with their prefix lengths. They include the addresses that VPNs such
+/// as Tailscale and WireGuard give to a household's devices.
 pub const PRIVATE_NETWORKS: [(IpAddr, u32); 7] = [
     (IpAddr::V4(Ipv4Addr::new(10, 0, 0, 0)), 8),
     (IpAddr::V4(Ipv4Addr::new(100, 64, 0, 0)), 10),
@@ -14,15 +14,16 @@ pub const PRIVATE_NETWORKS: [(IpAddr, u32); 7] = [
     (IpAddr::V6(Ipv6Addr::new(0xfe80, 0, 0, 0, 0, 0, 0, 0)), 10),
 ];
 
-/// `prefixes` are the first four groups of the radiator's own public IPv6 addresses.
+/// Whether a client is inside the house. `prefixes` are the first four groups of the radiator's own public IPv6
+/// addresses.
 pub fn is_in_lan<'a>(client: IpAddr, prefixes: impl IntoIterator<Item = &'a [u16; 4]>) -> bool {
     let client = client.to_canonical();
-    let is_in = |&(network, length): &(IpAddr, u32)| match (network, client) {
+    let contains_client = |&(network, length): &(IpAddr, u32)| match (network, client) {
         (IpAddr::V4(a), IpAddr::V4(b)) => (a.to_bits() ^ b.to_bits()).leading_zeros() >= length,
         (IpAddr::V6(a), IpAddr::V6(b)) => (a.to_bits() ^ b.to_bits()).leading_zeros() >= length,
         _ => false,
     };
-    if client.is_loopback() || PRIVATE_NETWORKS.iter().any(is_in) {
+    if client.is_loopback() || PRIVATE_NETWORKS.iter().any(contains_client) {
         return true;
     }
 

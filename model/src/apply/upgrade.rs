@@ -6,10 +6,11 @@ use crate::event::{Fact, UpdateEvent};
 use crate::name::{NodeId, UnixMs};
 use crate::state::State;
 
-/// A release that fails on several members within this time is notified once, ms.
+/// A release that fails on several members within this time is notified only once.
 const SAME_ATTEMPT_MS: u64 = 3_600_000;
 
 impl State {
+    #[deprecated = "note_upgrade=>record_upgrade"]
     pub(super) fn note_upgrade(
         &mut self,
         at: UnixMs,

@@ -10,11 +10,12 @@ use crate::state::{RemovedImage, State};
 use std::collections::BTreeSet;
 
 impl State {
-    /// Why a volume can't be deleted: a service uses it.
+    /// Returns the refusal to delete a volume, if a service uses it.
     pub fn use_of_volume(&self, name: &VolumeName) -> Option<VolumeRefusal> {
         if let Some(service) = self.service_of_volume(name) {
             return Some(VolumeRefusal::Declared { volume: name.clone(), service: service.clone() });
         }
+
         let volume = self.volumes.get(name)?;
         let radiator = self.name_of(volume.active?);
         let service = self.declared_service(&volume.service).map(|_| volume.service.clone());
@@ -25,19 +26,22 @@ impl State {
         if !self.volumes.contains_key(name) {
             return refuse(self.unknown_volume(name));
         }
-        if let Some(why) = self.use_of_volume(name) {
-            return refuse(why);
+        if let Some(refusal) = self.use_of_volume(name) {
+            return refuse(refusal);
         }
+
         let Some(volume) = self.volumes.remove(name) else { return refuse(self.unknown_volume(name)) };
         self.forget_left_accounts(&volume.service);
         self.keep_former_images(name);
         self.rewound.remove(name);
         self.end_history(at, name);
+
         let spares = self.spare_images.extract_if(.., |image| image.volume == *name).collect::<Vec<_>>();
         let images: Vec<_> = volume.images(name).chain(spares).collect();
         let nodes: BTreeSet<NodeId> = images.iter().map(|image| image.node).collect();
         let holders: Vec<String> = nodes.into_iter().map(|node| self.name_of(node)).collect();
         self.removed_images.extend(images);
+
         self.record(at, VolumeEvent::Deleted { volume: name.clone(), holders });
         Ok(Outcome::Done)
     }
@@ -53,7 +57,8 @@ impl State {
         }
     }
 
-    /// A radiator has deleted an image.
+    /// Records that a radiator has deleted an image.
+    #[deprecated = "image_removed=>record_image_removal"]
     pub(super) fn image_removed(
         &mut self,
         at: UnixMs,
@@ -61,16 +66,17 @@ impl State {
         node: NodeId,
         id: ReplicaId,
     ) -> Applied {
-        let is_it = |r: &RemovedImage| r.node == node && r.id == id;
-        if !self.removed_images.iter().any(is_it) {
+        let is_this_image = |r: &RemovedImage| r.node == node && r.id == id;
+        if !self.removed_images.iter().any(is_this_image) {
             return refuse(VolumeRefusal::NothingToRemove { radiator: self.name_of(node), id });
         }
-        self.removed_images.retain(|r| !is_it(r));
+
+        self.removed_images.retain(|r| !is_this_image(r));
         self.record(at, VolumeEvent::ImageRemoved { volume: name.clone(), radiator: self.name_of(node) });
         Ok(Outcome::Done)
     }
 
-    /// Drops the images of former members: nobody can delete them.
+    /// Forgets the images of former members, because nobody can delete them.
     pub(super) fn forget_removals(&mut self) {
         let members = &self.members;
         self.removed_images.retain(|r| members.contains_key(&r.node));

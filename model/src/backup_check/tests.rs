@@ -1,4 +1,4 @@
-//! What becomes of a service after a rescue or a promotion, for each answer of its places.
+//! Tests of what becomes of a service after a rescue or a promotion, for each response of its places.
 
 use super::*;
 use crate::Proposal;
@@ -28,7 +28,7 @@ fn positions(position: Position) -> Vec<VolumePosition> {
     vec![VolumePosition { volume: box_volume(), branches: Vec::new(), position }]
 }
 
-/// The clock is wrong: a later backup has an earlier time.
+/// Returns a backup whose clock is wrong: a later backup has an earlier time.
 fn backup(place: &str, number: u64, position: Position) -> ShownBackup {
     let snapshot = format!("{number:08}");
     let source = RestoreSource { friend: name(place), snapshot, made_ms: 1000 - number, remarks: Vec::new() };
@@ -47,7 +47,8 @@ fn record(state: &mut State, place: &str, number: u64, position: Position) {
     state.backups.entry(Subject::Service(mail())).or_default().insert(name(place), record);
 }
 
-/// Mail runs on radiator 1 of 3, and has its backup number 3 at disk and far. The place `unused` has none.
+/// Returns a home in which mail runs on radiator 1 of 3, and has its backup number 3 at the places `disk` and `far`.
+/// The place `unused` has no backup.
 fn home() -> State {
     let mut state = serving_home(3, 1);
     for place in ["disk", "far", "unused"] {
@@ -71,12 +72,13 @@ fn rescued(mut state: State, survivor: Survivor) -> State {
     state
 }
 
-/// The replica of radiator 2 has fallen behind, and the others are lost.
+/// Promotes the replica of radiator 2, which has fallen behind. The other replicas are lost.
 fn promoted(mut state: State, position: Position) -> State {
     state.services.get_mut(&mail()).unwrap().active = None;
     let volume = state.volumes.get_mut(&box_volume()).unwrap();
     volume.active = None;
     volume.in_sync.remove(&2);
+
     let epoch = volume.epoch;
     let set_was = volume.set_version;
     let positions = [(box_volume(), position)].into();
@@ -84,14 +86,14 @@ fn promoted(mut state: State, position: Position) -> State {
     state
 }
 
-/// Places that show nothing here are silent.
+/// Returns the verdict on these backups. A place that has none of them counts as silent.
 fn verdict(state: &State, shown: &[ShownBackup]) -> BackupVerdict {
-    let answer = |place| {
+    let response = |place| {
         let there = Vec::from_iter(shown.iter().filter(|it| it.source.friend == name(place)).cloned());
         (name(place), if there.is_empty() { PlaceAnswer::Silent } else { PlaceAnswer::Has(there) })
     };
-    let answers = ["disk", "far", "unused"].map(answer).into();
-    state.backup_verdict(&mail(), state.backup_check(&mail()).unwrap(), &answers)
+    let responses = ["disk", "far", "unused"].map(response).into();
+    state.backup_verdict(&mail(), state.backup_check(&mail()).unwrap(), &responses)
 }
 
 fn unasked(places: &[&str], available: Option<&ShownBackup>) -> BackupVerdict {
@@ -117,7 +119,7 @@ fn a_rescued_service_gets_the_latest_position_or_a_person_is_asked() {
     let old_far = backup("far", 3, WINTER);
     let summer = backup("disk", 8, SUMMER);
     let autumn = backup("far", 9, AUTUMN);
-    let of_0_2 = |backup: &ShownBackup| ShownBackup { positions: Vec::new(), ..backup.clone() };
+    let without_positions = |backup: &ShownBackup| ShownBackup { positions: Vec::new(), ..backup.clone() };
     let incomplete = ShownBackup { is_complete: false, ..summer.clone() };
     let restore = |backup: &ShownBackup| BackupVerdict::Restore(backup.source.clone());
     let ask = |question: fn(RestoreSource) -> Question| BackupVerdict::Ask(question(summer.source.clone()));
@@ -139,8 +141,18 @@ fn a_rescued_service_gets_the_latest_position_or_a_person_is_asked() {
         ("one away", long_off, vec![summer.clone()], unasked(&["far"], Some(&summer))),
         ("in sync moments ago", just_on, vec![], BackupVerdict::Serve),
         ("cut off moments ago", just_on, vec![summer.clone()], restore(&summer)),
-        ("0.2.0, recorded", long_off, vec![of_0_2(&old_disk), of_0_2(&old_far)], BackupVerdict::Serve),
-        ("0.2.0, unknown", long_off, vec![of_0_2(&summer), old_far.clone()], ask(Question::NoPosition)),
+        (
+            "0.2.0, recorded",
+            long_off,
+            vec![without_positions(&old_disk), without_positions(&old_far)],
+            BackupVerdict::Serve,
+        ),
+        (
+            "0.2.0, unknown",
+            long_off,
+            vec![without_positions(&summer), old_far.clone()],
+            ask(Question::NoPosition),
+        ),
         (
             "incomplete",
             long_off,
@@ -169,6 +181,7 @@ fn the_backup_of_a_volume_that_was_created_again_is_not_taken_for_an_older_one()
     spec.volumes.clear();
     in_summer.volumes.get_mut(&box_volume()).unwrap().active = None;
     done(&mut in_summer, Command::RemoveVolume { volume: box_volume() });
+
     let positions = vec![in_summer.volume_position(&box_volume(), WINTER)];
     let of_new_volume = ShownBackup { positions, ..backup("disk", 8, WINTER) };
 
@@ -233,6 +246,7 @@ fn a_service_is_held_and_not_backed_up_until_the_newer_backup_is_in_place() {
     send(&mut state, RestoreOrder::Checked { number, verdict });
     let late = send(&mut state, RestoreOrder::Checked { number, verdict: BackupVerdict::Serve });
     assert!(matches!(late, Outcome::Refused(_)));
+
     let number = state.restores[&mail()].number;
     for stage in [RestoreStage::Filling { held: false }, RestoreStage::Swapping] {
         assert!(is_held(&state));
@@ -248,10 +262,11 @@ fn a_person_may_keep_the_replica_and_is_asked_again_about_the_backup_that_it_has
     send(&mut state, RestoreOrder::Checked { number, verdict: unasked(&["disk"], None) });
     let problem = state.backup_check_problems().next().unwrap();
     assert!(problem.hint.unwrap().contains("`thermidor restore mail --cancel`"));
+
     send(&mut state, RestoreOrder::Cancel);
     assert!(!is_held(&state) && state.unrestored.is_empty() && state.backup_check_problems().count() == 0);
 
-    // Its epoch has passed that of the backup meanwhile.
+    // The replica's epoch has passed that of the backup meanwhile.
     let positions = [(box_volume(), Position { epoch: 6, seq: 1 })].into();
     let state = rescued(state, Survivor { positions, ..survivor() });
     let summer = backup("disk", 8, SUMMER);

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub enum BackupEvent {
-    /// The new backup contains far less than the one before it. `fuller` is that one's snapshot, if it is kept.
+    /// The new backup contains far less than the one before it. `fuller` is the earlier snapshot, if it is kept.
     Shrunk {
         service: ServiceName,
         place: HomeName,
@@ -54,7 +54,7 @@ pub enum BackupEvent {
         place: HomeName,
         which: DeletedBackups,
     },
-    /// The lists have the time of each backup, if it is known, the oldest first.
+    /// A repository was repaired. The lists have the time of each backup, if it is known, the oldest first.
     Repaired {
         subject: Subject,
         place: HomeName,
@@ -67,7 +67,7 @@ pub enum BackupEvent {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum DeletedBackups {
     All,
-    /// The friend still keeps shares.
+    /// Only the full copies were deleted. The friend still keeps shares.
     FullCopies,
     Before(UnixMs),
 }

@@ -16,6 +16,7 @@ pub enum FriendEvent {
     /// The one guest who could use that code did not become a friend.
     PairingFailed {
         code_id: u64,
+        #[deprecated = "why=>reason"]
         why: PairingFailure,
     },
     Confirmed {
@@ -28,7 +29,7 @@ pub enum FriendEvent {
     DataDeleted {
         friend: HomeName,
     },
-    /// `is_change`: the same gateway has made another offer before.
+    /// A gateway has made an offer. `is_change` is set if the same gateway has made another offer before.
     GatewayOffered {
         offer: Box<GatewayOffer>,
         is_change: bool,
@@ -40,7 +41,8 @@ pub enum FriendEvent {
     RecoveryConfirmed {
         friend: HomeName,
     },
-    /// `is_rival`: it has reported another new kit before, so one of them is a thief's.
+    /// A friend reports a new kit. `is_rival` is set if it has reported another new kit before, so that one of the two
+    /// is a thief's.
     KitClaimed {
         friend: HomeName,
         words: [String; 4],
@@ -51,7 +53,7 @@ pub enum FriendEvent {
     },
     /// This home has another kit, which no friend knows.
     KitChanged,
-    /// The old kit still opens the backups at those in `waiting`.
+    /// The kit was replaced. The old kit still opens the backups at the friends and places in `waiting`.
     KitReplaced {
         waiting: Vec<HomeName>,
         has_places: bool,

@@ -8,15 +8,16 @@ use serde::{Deserialize, Serialize};
 pub enum HeatEvent {
     RadiatorIsSilent {
         silent: SilentRadiator,
-        /// When it was last heard, by a clock of the radiator that has missed it. It only tells one silence from the next.
+        /// When the radiator was last heard, by a clock of the radiator that has missed it. This time only tells one
+        /// silence from the next.
         heard_ms: Option<i64>,
-        /// `false`: the silence was announced, or the household has been warned of it already.
+        /// `false` if the silence was announced, or the household has been warned of it already.
         is_sent: bool,
     },
     RadiatorIsBack {
         radiator: String,
         is_tank: bool,
-        /// `false`: the household gets another all-clear, or was not warned.
+        /// `false` if the household gets another all-clear, or was not warned.
         is_sent: bool,
     },
     /// Home Assistant seems to use the broker, and home.yaml does not say whether to serve it.
@@ -51,19 +52,19 @@ pub struct SilentRadiator {
 /// What has become of the heater of a silent radiator.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum SilentHeater {
-    /// Only its computer heats.
+    /// The radiator has no heater: only its computer heats.
     Absent,
     SwitchedOff,
     /// No `off` has reached the plug.
     PlugUnreachable,
-    /// Only the silent radiator can switch it.
+    /// Only the silent radiator can switch the heater.
     SwitchIsLocal,
 }
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub enum CommandFailure {
     Refused(Box<Refusal>),
-    /// It has failed before it reached the home's state.
+    /// The command has failed before it reached the home's state.
     Failed {
         error: String,
     },
@@ -84,7 +85,7 @@ impl HeatEvent {
         }
     }
 
-    /// The radiator of whose silence it warns.
+    /// Returns the radiator of whose silence the event warns.
     pub fn silent_radiator(&self) -> Option<&str> {
         match self {
             Self::RadiatorIsSilent { silent, .. } => Some(&silent.name),

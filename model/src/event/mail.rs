@@ -49,7 +49,7 @@ pub enum MailEventKind {
     CertificateObtained {
         host: String,
     },
-    /// `host`: the friend's mail server; `None`: the friend is no longer asked.
+    /// `host` is the mail server of a friend that holds mail, or `None` if the friend is no longer asked to.
     HeldBy {
         friend: HomeName,
         host: Option<String>,
@@ -62,7 +62,7 @@ pub enum MailEventKind {
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub enum PeopleEvent {
-    /// Without `accounts` the alias is deleted.
+    /// If `accounts` is empty, the alias is deleted.
     AliasChanged {
         alias: String,
         accounts: BTreeSet<String>,
@@ -78,7 +78,7 @@ pub enum PeopleEvent {
         account: String,
         label: String,
     },
-    /// The account's password has changed. `has_password`: it has a new one.
+    /// The account's password has changed. `has_password` is set if the account has a new password.
     AppPasswordsDropped {
         account: String,
         has_password: bool,
@@ -88,7 +88,8 @@ pub enum PeopleEvent {
     },
 }
 
-/// `key` is the name of a DKIM key. `by_hand`: a person writes the DNS records. `is_signing`: no older key signs.
+/// A step in the life of the DKIM key named `key`. `by_hand` is set if a person writes the DNS records, and
+/// `is_signing` if no older key signs.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub enum DkimEvent {
     Made { key: String, by_hand: bool, is_signing: bool },
@@ -101,7 +102,7 @@ pub enum DkimEvent {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub enum ImportEvent {
     Begun,
-    /// It has been through all folders for the first time.
+    /// The import has been through all folders for the first time.
     CaughtUp(ImportTotals),
     LeftMessageBehind,
     Paused {

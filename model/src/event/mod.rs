@@ -54,7 +54,7 @@ impl Event {
 pub enum Weight {
     /// The home has done its daily work, or what somebody asked for. Such events push out only one another.
     Routine,
-    /// Somebody may look for it weeks later, as for a crash or a repair.
+    /// Somebody may look for the event weeks later, as for a crash or a repair.
     Note,
     /// The household is notified.
     Mail,

@@ -12,7 +12,7 @@ pub enum OutageEvent {
     Ended {
         lasted_ms: u64,
         cause: OutageCause,
-        /// The services went on where they were, without a restart.
+        /// Whether the services went on where they were, without a restart.
         were_only_paused: bool,
     },
 }

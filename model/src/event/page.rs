@@ -36,7 +36,7 @@ impl PageEvent {
                 Weight::Mail
             }
             Self::Ran { needs_admin: false, .. } => Weight::Routine,
-            // These are looked for when a phone was lost.
+            // People look for these events when a phone was lost.
             Self::LoggedIn { .. } | Self::TokenMade { .. } | Self::Invited { .. } | Self::Ran { .. } => {
                 Weight::Note
             }

@@ -6,20 +6,20 @@ use serde::{Deserialize, Serialize};
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub enum ProblemEvent {
-    /// It has lasted for long enough to count.
+    /// The problem has lasted for long enough to count.
     Began {
         id: ProblemId,
         cause: Option<ProblemId>,
-        /// What was observed, as its radiator has reported it. It is quoted, and never interpreted.
+        /// What was observed, as the radiator has reported it. This text is quoted, and never interpreted.
         details: String,
-        /// `false`: the earlier message about its cause says enough.
+        /// `false` if the earlier message about the problem's cause says enough.
         is_sent: bool,
     },
     Ended {
         id: ProblemId,
         lasted_ms: u64,
         how: Ending,
-        /// `false`: the all-clear of its cause says enough.
+        /// `false` if the all-clear of the problem's cause says enough.
         is_sent: bool,
     },
 }

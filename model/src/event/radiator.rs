@@ -83,7 +83,7 @@ pub enum RadiatorEvent {
     FilesLost {
         volume: VolumeName,
         radiator: String,
-        /// `None`: there is no list.
+        /// `None` if there is no list of the lost files.
         lost: Option<LostFiles>,
         restore: Option<Box<RestoreAdvice>>,
     },

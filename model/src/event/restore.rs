@@ -28,7 +28,7 @@ pub enum RestoreEvent {
         turn: u32,
         paths: Names,
     },
-    /// A waiting restore has ended, because its service has left home.yaml. `part`: `None` for all files.
+    /// A waiting restore has ended, because its service has left home.yaml. `part` is `None` if it was for all files.
     Dropped {
         service: ServiceName,
         part: Option<String>,
@@ -68,7 +68,7 @@ pub enum RestoreStep {
     Begun {
         from: Option<HomeName>,
     },
-    /// The files were exchanged. `keeps_earlier`: the earlier ones wait for a person's decision.
+    /// The files were exchanged. `keeps_earlier` is set if the earlier files wait for a person's decision.
     Swapped {
         source: Option<RestoreSource>,
         keeps_earlier: bool,

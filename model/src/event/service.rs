@@ -13,14 +13,14 @@ pub enum ServiceEvent {
         radiator: String,
         reason: StartReason,
     },
-    /// Its radiator is unreachable, and has left the in-sync sets.
+    /// The service's radiator is unreachable, and has left the in-sync sets.
     FailedOver {
         service: ServiceName,
         from: String,
         to: String,
     },
 
-    /// `next` is where it starts again, if that is known.
+    /// The service is being stopped. `next` is where it starts again, if that is known.
     Stopping {
         service: ServiceName,
         radiator: String,

@@ -29,7 +29,7 @@ impl SettingEvent {
     pub(super) fn weight(&self) -> Weight {
         match self {
             Self::ModeSet { .. } | Self::TargetSet { .. } | Self::TargetEnded { .. } => Weight::Routine,
-            // It has no end, so it may explain a cold room months later.
+            // The switch has no end, so it may explain a cold room months later.
             Self::HeatSwitched { .. } => Weight::Note,
         }
     }

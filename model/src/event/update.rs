@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub enum UpdateEvent {
-    /// By `apply --pull`. `old` is the digest with which home.yaml can name the version before.
+    /// `apply --pull` has changed an image. `old` is the digest with which home.yaml can name the version before.
     Pulled {
         service: ServiceName,
         image: String,
@@ -32,17 +32,18 @@ pub enum UpdateEvent {
         service: ServiceName,
         error: String,
     },
-    /// `nights` counts the nights in a row.
+    /// An app was not updated at night. `nights` counts such nights in a row.
     NightMissed {
         app: ServiceName,
         nights: u32,
+        #[deprecated = "because=>obstacle"]
         because: NightlyObstacle,
     },
     Upgraded {
         member: String,
         release: String,
     },
-    /// `is_known`: the household has just heard that this release has failed on another member.
+    /// `is_known` is set if the household has just been notified that this release has failed on another member.
     UpgradeFailed {
         member: String,
         release: String,
@@ -56,7 +57,7 @@ impl UpdateEvent {
         match self {
             Self::Ended { outcome, .. } => match outcome.end {
                 UpdateEnd::WentBack | UpdateEnd::StaysNew => Weight::Mail,
-                // The script that has applied it may have ended long ago.
+                // The script that has applied the change may have ended long ago.
                 UpdateEnd::Unchanged
                     if outcome.is_applied && !outcome.why.contains(&UpdateCause::Cancelled) =>
                 {
@@ -66,7 +67,7 @@ impl UpdateEvent {
             },
             Self::NightMissed { nights, .. } if nights % NOTIFY_INTERVAL_NIGHTS == 1 => Weight::Mail,
             Self::Stuck { .. } | Self::UpgradeFailed { is_known: false, .. } => Weight::Mail,
-            // Whoever wants the version before finds it in these.
+            // Whoever wants the version before finds it in these events.
             Self::Pulled { .. } | Self::Begun { .. } | Self::BegunByApply { .. } => Weight::Note,
             Self::NightMissed { .. } | Self::Upgraded { .. } | Self::UpgradeFailed { .. } => Weight::Note,
         }

@@ -29,7 +29,7 @@ pub enum VolumeEvent {
         radiator: String,
         active: String,
     },
-    /// A person has chosen an older replica. `later` are those that have the writes which it lacks.
+    /// A person has chosen an older replica. `later` lists the images that have the writes which that replica lacks.
     Promoted {
         volume: VolumeName,
         radiator: String,

@@ -1,4 +1,4 @@
-//! What a radiator's regulator is told, and what it answers.
+//! The inputs of a radiator's regulator, and its decision.
 
 use super::fault::HeatFault;
 use super::prices::Prices;
@@ -31,72 +31,72 @@ pub struct ModeOverride {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ElementFault {
     StaysOff,
-    /// It keeps its place on the socket, but its heat is not counted on.
+    /// The element keeps its place on the socket, but its heat is not counted on.
     MayBeOn,
 }
 
-/// One moment of a radiator. `None` is unknown.
+/// What the regulator knows of a radiator at one moment. A value of `None` is unknown.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct Inputs<'a> {
     /// The wall clock, which may jump.
     pub unix_ms: UnixMs,
-    /// Minute of the local day, 0..1440.
+    /// The minute of the local day, in `0..1440`.
     pub minute_of_day: u16,
-    /// Monday is 0.
+    /// The day of the week, with Monday as 0.
     pub weekday: u16,
-    /// Time since the last inputs by a clock that never jumps, s.
+    /// The time since the last inputs, by a clock that never jumps.
     pub seconds: f64,
-    /// Room or water, °C, not yet checked for plausibility.
+    /// The temperature of the room or the water, not yet checked for plausibility.
     pub temperature_c: Option<f64>,
-    /// That temperature comes from a plug, and may be the plug's own.
+    /// Whether that temperature comes from a plug, and may be the plug's own.
     pub may_measure_plug: bool,
     pub outdoor_c: Option<f64>,
-    /// Air in the computer's case, °C.
+    /// The temperature of the air in the computer's case.
     pub case_c: Option<f64>,
-    /// A chip is near its critical temperature.
+    /// Whether a chip is near its critical temperature.
     pub chip_hot: bool,
     pub on_battery: bool,
     pub window_open: Option<bool>,
     /// Whether anybody is at home.
     pub anybody_home: Option<bool>,
     pub mode: ModeOverride,
-    /// A target that replaces the declared ones, °C.
+    /// A target that replaces the declared ones.
     pub override_c: Option<f64>,
-    /// When that ends by itself.
+    /// When that override ends by itself.
     pub override_ends_ms: Option<UnixMs>,
     /// The radiator or its heat is switched off: only frost protection remains.
     pub off: bool,
-    /// The computer's power since the last inputs, W.
+    /// The computer's power since the last inputs.
     pub computer_w: f64,
-    /// The part of it that can't be throttled: idle power, steady services, other programs.
+    /// The part of `computer_w` that can't be throttled: idle power, steady services, other programs.
     pub steady_w: f64,
     /// The most that the computer could take with the filler that it has; `steady_w` without any.
     pub reachable_w: f64,
-    /// The element's power since the last inputs, as far as it is certain, W.
+    /// The element's power since the last inputs, as far as it is certain.
     pub element_w: f64,
-    /// `None` while its plug follows.
+    /// `None` while the element's plug follows its commands.
     pub element_fault: Option<ElementFault>,
-    /// `energy.limit` leaves no room for the element.
+    /// Whether `energy.limit` leaves no room for the element.
     pub house_is_full: bool,
     pub prices: &'a Prices,
-    /// This radiator's share of the power that the house would send to the grid without filler and elements, W.
+    /// This radiator's share of the power that the house would send to the grid without filler and elements.
     pub surplus_w: f64,
 }
 
 /// What a radiator should do now.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Decision {
-    /// The temperature, if it is believed, °C.
+    /// The temperature, if the reading is believed.
     pub temperature_c: Option<f64>,
-    /// The target in force, °C.
+    /// The target in force.
     pub target_c: Option<f64>,
-    /// All the heat that is wanted, W; negative if it is too warm; `None` without a temperature or a target.
+    /// All the heat that is wanted; negative if it is too warm; `None` without a temperature or a target.
     pub demand_w: Option<f64>,
-    /// The mean demand of the next hours, W.
+    /// The mean demand of the next hours.
     pub outlook_w: Option<f64>,
-    /// What the computer should take in all, W. Filler makes what `steady_w` lacks to this.
+    /// The power that the computer should take in all. Filler makes up the difference from `steady_w`.
     pub computer_w: f64,
-    /// The most that the computer may take for heat now, W.
+    /// The most power that the computer may take for heat now.
     pub limit_w: f64,
     pub element_on: bool,
     /// The element is wanted, but off between two cycles.

@@ -1,9 +1,9 @@
-//! What is wrong with a sensor, a broker or a meter, with the remedy apart.
+//! What is wrong with a sensor, a broker or a meter, and how to remedy it.
 
 use crate::problem::{Problem, ProblemCode};
 use std::fmt;
 
-/// It is displayed as `text: hint`.
+/// An error with an optional remedy. It is displayed as `text: hint`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Diagnosis {
     pub text: String,

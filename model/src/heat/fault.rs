@@ -1,6 +1,6 @@
 //! What a regulator finds wrong with its room, its tank or its sensor.
 
-/// It stays the same for as long as it lasts.
+/// A fault that a regulator has found. Its value stays the same for as long as the fault lasts.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub enum HeatFault {
     Disbelieved(Disbelief),
@@ -12,7 +12,7 @@ pub enum HeatFault {
     /// The room is colder than frost protection allows.
     MayFreeze,
     DisinfectionOverdue,
-    /// The case has reached this temperature, °C, and holds heat back.
+    /// The case has reached the temperature `stop_c`, so heat is held back.
     CaseTooHot {
         stop_c: f64,
         stops_element: bool,
@@ -24,7 +24,7 @@ pub enum HeatFault {
 pub enum Disbelief {
     Impossible,
     Jumped,
-    /// It no longer changes.
+    /// The reading no longer changes.
     Stuck,
     /// A tank's temperature does not rise with heat.
     Loose,

@@ -1,4 +1,4 @@
-//! What the regulator gets and decides, as reports and the state have it.
+//! The regulator's inputs and decisions, in the form in which reports and the state have them.
 
 mod decision;
 mod diagnosis;

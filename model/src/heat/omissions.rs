@@ -1,5 +1,5 @@
-//! Entries for heat that leave out something on which safety or the figures depend. A new or changed one is refused. One
-//! that an earlier version has accepted goes on working, and is a to-do.
+//! Entries for heat that leave out something on which safety or the figures depend. A new or changed entry of that
+//! kind is refused. An entry that an earlier version has accepted goes on working, and is a to-do.
 
 use crate::State;
 use crate::name::RadiatorName;
@@ -38,12 +38,12 @@ pub enum Omission {
     PlugTimer(RadiatorName),
     MeterSign,
     Surcharge,
-    /// Whether an inherited Home Assistant is wanted.
+    /// `mqtt:` does not say whether an inherited Home Assistant is wanted.
     HomeAssistant,
 }
 
 impl Omission {
-    /// Those of `spec`, if it were applied to this home.
+    /// Returns the omissions that `spec` would have if it were applied to this home.
     pub fn all_in(spec: &HomeSpec, state: &State) -> Vec<Self> {
         let mut all = Vec::new();
         for (name, radiator) in &spec.radiators {
@@ -66,19 +66,19 @@ impl Omission {
         all
     }
 
-    /// Whether its entry is the same in both.
+    /// Whether the entry with this omission is the same in both declarations.
     pub fn is_unchanged(&self, old: &HomeSpec, new: &HomeSpec) -> bool {
-        let was = &old.heating;
-        let now = &new.heating;
+        let old_heating = &old.heating;
+        let new_heating = &new.heating;
         match self {
             Self::PlugTimer(name) => {
-                let [was, now] =
-                    [old, new].map(|spec| spec.radiators.get(name).map(|it| &it.heating.element));
-                was == now
+                let old_element = old.radiators.get(name).map(|radiator| &radiator.heating.element);
+                let new_element = new.radiators.get(name).map(|radiator| &radiator.heating.element);
+                old_element == new_element
             }
-            Self::MeterSign => was.energy.surplus == now.energy.surplus,
-            Self::Surcharge => was.energy.price == now.energy.price,
-            Self::HomeAssistant => was.mqtt == now.mqtt,
+            Self::MeterSign => old_heating.energy.surplus == new_heating.energy.surplus,
+            Self::Surcharge => old_heating.energy.price == new_heating.energy.price,
+            Self::HomeAssistant => old_heating.mqtt == new_heating.mqtt,
         }
     }
 
@@ -112,10 +112,11 @@ fn is_wholesale(sensor: &SensorSpec) -> bool {
         let host = text.split('/').nth(2).unwrap_or(text).to_ascii_lowercase();
         WHOLESALE_HOSTS.iter().any(|known| host.contains(known))
     };
+
     match sensor.source() {
         SensorSpec::Http { url, .. } => names_exchange(url),
         SensorSpec::Command { argv, .. } => {
-            argv.iter().filter(|word| word.contains("://")).any(names_exchange)
+            argv.iter().filter(|argument| argument.contains("://")).any(names_exchange)
         }
         _ => false,
     }

@@ -3,14 +3,14 @@
 use crate::backup::Window;
 use crate::name::UnixMs;
 
-/// Euros for a kWh.
+/// The prices of power, in euros for a kWh.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub enum Prices {
     #[default]
     Unknown,
-    /// `usual`, except in these spans of the local day.
+    /// The price is `usual`, except in these spans of the local day.
     Daily { usual: f64, hours: Vec<(Window, f64)> },
-    /// In the order of time.
+    /// A published list, in the order of time.
     Published(Vec<PriceSlot>),
 }
 
@@ -30,13 +30,14 @@ impl Prices {
         }
     }
 
-    /// The price at a time, which is at this minute of the local day.
+    /// Returns the price at `unix_ms`. `minute_of_day` is the same moment in local time.
     pub fn at(&self, unix_ms: UnixMs, minute_of_day: u16) -> Option<f64> {
         match self {
             Self::Unknown => None,
-            Self::Daily { usual, hours } => Some(
-                hours.iter().find(|(span, _)| span.holds(minute_of_day)).map_or(*usual, |(_, price)| *price),
-            ),
+            Self::Daily { usual, hours } => {
+                let special = hours.iter().find(|(span, _)| span.holds(minute_of_day));
+                Some(special.map_or(*usual, |(_, price)| *price))
+            }
             Self::Published(slots) => {
                 let slot = slots.get(slots.partition_point(|slot| slot.until_ms <= unix_ms))?;
                 (slot.from_ms <= unix_ms).then_some(slot.price)

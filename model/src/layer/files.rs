@@ -1,5 +1,5 @@
-//! Tells data in a layer from what images write there in any case. Nearly every image changes its layer when it starts, but
-//! the next start writes that again. So only a file that has changed at another time is data.
+//! Tells the data in a layer from what images write there in any case. Nearly every image changes its layer when it
+//! starts, but the next start writes that again. So only a file that has changed at another time is data.
 
 use crate::name::UnixMs;
 use serde::{Deserialize, Serialize};
@@ -24,7 +24,7 @@ const SCRATCH_FOLDERS: [&str; 14] = [
     "/var/tmp",
 ];
 
-/// Names of such folders and files, wherever they are.
+/// The names of folders and files that are scratch wherever they are.
 const SCRATCH_NAMES: [&str; 9] = [
     ".ash_history",
     ".bash_history",
@@ -37,7 +37,7 @@ const SCRATCH_NAMES: [&str; 9] = [
     "__pycache__",
 ];
 
-/// Such files are no sign of data, but may belong to it.
+/// Files with these extensions are no sign of data, but may belong to it.
 const INCIDENTAL_EXTENSIONS: [&str; 4] = ["lock", "log", "pid", "pyc"];
 
 /// A volume at one of these folders would hide what later images have there.
@@ -57,7 +57,7 @@ const SYSTEM_FOLDERS: [&str; 13] = [
     "/var/lib",
 ];
 
-/// The files below a folder of this depth have one example.
+/// All files below a folder of this depth share one example.
 const EXAMPLE_DEPTH: usize = 6;
 
 /// How many separate starts of a container are remembered.
@@ -69,12 +69,13 @@ pub fn is_scratch(path: &Path) -> bool {
         || path.iter().any(|name| SCRATCH_NAMES.iter().any(|known| name == *known))
 }
 
-/// Whether a file's name shows that its changes are no sign of data. LevelDB and RocksDB have their newest data in a file
-/// such as `000003.log`.
+/// Whether a file's name shows that its changes are no sign of data. LevelDB and RocksDB have their newest data in a
+/// file such as `000003.log`.
 pub fn is_incidental(file: &Path) -> bool {
-    let (Some(stem), Some(ending)) = (file.file_stem(), file.extension()) else { return false };
-    let is_database_log = ending == "log" && stem.as_encoded_bytes().iter().all(u8::is_ascii_digit);
-    !is_database_log && INCIDENTAL_EXTENSIONS.iter().any(|known| ending == *known)
+    let Some(stem) = file.file_stem() else { return false };
+    let Some(extension) = file.extension() else { return false };
+    let is_database_log = extension == "log" && stem.as_encoded_bytes().iter().all(u8::is_ascii_digit);
+    !is_database_log && INCIDENTAL_EXTENSIONS.iter().any(|known| extension == *known)
 }
 
 fn is_system_folder(path: &Path) -> bool {
@@ -90,14 +91,15 @@ impl StartWindows {
         self.0.retain(|&(other_from, other_to)| {
             let is_apart = other_to < from || to < other_from;
             if !is_apart {
-                (from, to) = (from.min(other_from), to.max(other_to));
+                from = from.min(other_from);
+                to = to.max(other_to);
             }
             is_apart
         });
         self.0.push((from, to));
         self.0.sort_unstable();
 
-        // The earliest two are its creation and its first start, whose files no later start rewrites.
+        // The earliest two windows are the container's creation and first start, whose files no later start rewrites.
         if self.0.len() > WINDOWS_MAX {
             self.0.remove(2);
         }
@@ -108,7 +110,8 @@ impl StartWindows {
     }
 }
 
-/// The first of these files in each folder. Those in a folder of the system have nothing in common, so all are kept.
+/// Returns the first of these files in each folder. The files in a system folder have nothing in common, so all of
+/// them are returned.
 pub fn examples_of<'a>(files: impl IntoIterator<Item = &'a Path>) -> BTreeSet<String> {
     let mut examples: BTreeMap<PathBuf, &Path> = BTreeMap::new();
     for file in files {
@@ -119,8 +122,9 @@ pub fn examples_of<'a>(files: impl IntoIterator<Item = &'a Path>) -> BTreeSet<St
     examples.into_values().map(|file| file.to_string_lossy().into_owned()).collect()
 }
 
-/// Where a volume would keep a file and its like: the largest folder around it without files of the image, which an update
-/// could no longer replace. `None`: the file lies among such files.
+/// Returns where to mount a volume that would keep this file and its like. That is the largest folder around the file
+/// without files of the image, which an update could no longer replace. Returns `None` if the file lies among such
+/// files.
 pub fn folder_to_mount(file: &Path, has_image_files: impl Fn(&Path) -> bool) -> Option<&Path> {
     file.ancestors().skip(1).take_while(|folder| !is_system_folder(folder) && !has_image_files(folder)).last()
 }

@@ -1,5 +1,5 @@
-//! A container's *layer* has the files that it writes outside its volumes. It stays on one radiator. These rules say when a
-//! layer is outdated, which of its files are data, and how long they are kept once their container has gone.
+//! A container's *layer* has the files that it writes outside its volumes. It stays on one radiator. These rules say
+//! when a layer is outdated, which of its files are data, and how long they are kept once their container has gone.
 
 mod files;
 #[cfg(test)]
@@ -15,19 +15,20 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::path::Path;
 
-/// How long the files of a replaced container are kept if none of them is data, ms.
+/// How long the files of a replaced container are kept if none of them is data.
 pub const SET_ASIDE_MS: u64 = 7 * 24 * 3600 * 1000;
 
 /// Besides the oldest, this many such copies are kept of each container.
 const NEWEST_KEPT: usize = 2;
 
-/// Where a service has last run. An activation that starts no container does not count, so a move that fails outdates nothing.
+/// Where a service has last run. An activation that starts no container does not count, so a move that fails outdates
+/// nothing.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LastRun {
     pub radiator: NodeId,
-    /// The epoch since which it has run only there.
+    /// The epoch since which the service has run only on that radiator.
     pub since_epoch: u64,
-    /// An epoch of its run on the radiator before; 0: none is known.
+    /// An epoch of the service's run on the radiator before, or 0 if none is known.
     pub former_epoch: u64,
 }
 
@@ -56,11 +57,11 @@ impl LayerRules {
 /// Why a service's containers keep it from moving for heat.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum LayerTie {
-    /// They have data at this path, where no volume is mounted.
+    /// The containers have data at this path, where no volume is mounted.
     Data(String),
-    /// The first start of one took long, and installed files that a new container would have to install again.
+    /// A container's first start took long, and installed files that a new container would have to install again.
     SlowStart,
-    /// Their radiator does not know yet what they have.
+    /// The radiator does not know yet which files the containers have.
     Unchecked,
 }
 
@@ -101,17 +102,19 @@ impl State {
     pub fn is_new_run(&self, service: &ServiceName, node: NodeId, epoch: u64) -> bool {
         // A machine that has joined after a recovery may have containers from later epochs of the lost home.
         let has_begun = self.services.get(service).is_some_and(|placed| (1..=placed.epoch).contains(&epoch));
-        has_begun
-            && self.declared_service(service).is_some_and(|spec| spec.recipe.is_none())
-            && self
-                .last_runs
-                .get(service)
-                .is_none_or(|last| last.radiator != node && last.since_epoch < epoch)
+        if !has_begun {
+            return false;
+        }
+
+        let has_no_recipe = self.declared_service(service).is_some_and(|spec| spec.recipe.is_none());
+        let is_after_last_run = |last: &LastRun| last.radiator != node && last.since_epoch < epoch;
+        has_no_recipe && self.last_runs.get(service).is_none_or(is_after_last_run)
     }
 }
 
-/// Of the times at which one container's files without data were set aside, those that are no longer kept. The oldest
-/// stays for the whole time, because only it has what the very first start generated, such as keys.
+/// Takes the times at which one container's files without data were set aside, and returns those whose copies are no
+/// longer kept. The oldest copy stays for the whole time, because only it has what the very first start generated,
+/// such as keys.
 pub fn expired_copies(times: &BTreeSet<UnixMs>, now: UnixMs) -> BTreeSet<UnixMs> {
     let recent = || times.iter().filter(|at| now.saturating_sub(**at) < SET_ASIDE_MS);
     let kept: BTreeSet<UnixMs> = recent().take(1).chain(recent().rev().take(NEWEST_KEPT)).copied().collect();

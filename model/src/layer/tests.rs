@@ -4,7 +4,7 @@ use super::*;
 use crate::Command;
 use crate::testing::{box_volume, done, mail, mail_on, serving_home};
 
-/// `mail` is a service without a recipe, in epoch 9.
+/// Returns a home in which `mail` is a service without a recipe, in epoch 9.
 fn home() -> State {
     let mut state = serving_home(3, 1);
     state.services.get_mut(&mail()).unwrap().epoch = 9;
@@ -13,7 +13,7 @@ fn home() -> State {
 
 #[test]
 fn a_layer_is_outdated_once_its_service_has_run_elsewhere() {
-    // The runs as they are noted, and for each radiator the first epoch whose layer may still start.
+    // A case has the runs as they are recorded, and for each radiator the first epoch whose layer may still start.
     type Case = (&'static str, &'static [(NodeId, u64)], [u64; 3]);
     let cases: [Case; 8] = [
         ("nothing is known, as after an upgrade", &[], [0, 0, 0]),
@@ -25,6 +25,7 @@ fn a_layer_is_outdated_once_its_service_has_run_elsewhere() {
         ("a standby notes an old run first", &[(2, 3), (1, 5)], [3, 5, 5]),
         ("epochs that the home has not had", &[(1, 1), (2, 0), (3, 10)], [0, 1, 1]),
     ];
+
     for (what, runs, expected) in cases {
         let mut state = home();
         for &(node, epoch) in runs {

@@ -1,24 +1,25 @@
 //! Blackouts: times in which the home had no working leader, as when its switch restarts.
 //!
-//! Links return one by one, so a radiator that is silent just afterwards has probably not failed. It gets a *grace*, in
-//! which it loses nothing. This only decides how long the leader waits: no safety depends on it.
+//! Links return one by one, so a radiator that is silent just afterwards has probably not failed. It gets a *grace*,
+//! in which it loses nothing. This only decides how long the leader waits: no safety depends on it.
 
 use super::MS;
 use crate::timing::Timing;
 use serde::{Deserialize, Serialize};
 
-/// The shortest grace, ms.
+/// The shortest grace.
 const GRACE_MIN_MS: u64 = 5_000;
 
-/// The longest grace, ms.
+/// The longest grace.
 pub const GRACE_MAX_MS: u64 = 30_000;
 
-/// How long silent members are waited for after a blackout of that length, ms.
+/// Returns how long silent members are waited for after a blackout of this length.
 pub fn grace_after_blackout_ms(blackout_ms: u64) -> u64 {
     blackout_ms.clamp(GRACE_MIN_MS, GRACE_MAX_MS)
 }
 
-/// The same for a time without a leader that may have been an ordinary election, after which nobody is waited for.
+/// Returns the grace after a time without a leader that may have been an ordinary election, after which nobody is
+/// waited for.
 pub fn grace_ms(outage_ms: u64, timing: &Timing) -> u64 {
     if outage_ms > timing.blackout_min_ms() { grace_after_blackout_ms(outage_ms) } else { 0 }
 }
@@ -45,12 +46,12 @@ impl Connectivity {
 pub struct Outage {
     from_ns: u64,
     until_ns: u64,
-    /// The member was the leader when it began, so the leader's death was not its cause.
+    /// Whether the member was the leader when the outage began, so that the leader's death was not its cause.
     was_leading: bool,
 }
 
 impl Outage {
-    /// The same by the reader's clock, from a member that has just read `their_now_ns` on its own.
+    /// Converts the outage to the reader's clock, from that of a member that has just read `their_now_ns` on its own.
     pub fn by_own_clock(self, their_now_ns: u64, now_ns: u64) -> Self {
         let convert = |at_ns: u64| now_ns.saturating_sub(their_now_ns.saturating_sub(at_ns));
         Self { from_ns: convert(self.from_ns), until_ns: convert(self.until_ns), ..self }
@@ -76,24 +77,31 @@ impl Outage {
     }
 }
 
-/// What one member knows of blackouts. It is told of each sign of a working leader, and remembers the gaps.
+/// What one member knows of blackouts. It records each sign of a working leader, and remembers the gaps.
 #[derive(Debug, Clone)]
 pub struct Blackouts {
     timing: Timing,
-    /// The last sign of a working leader, and whether that was this member.
-    contact: Option<(u64, bool)>,
+    contact: Option<LastLeaderContact>,
     /// The outages whose grace may not be over.
     outages: Vec<Outage>,
     term: Option<OwnTerm>,
+}
+
+/// The last sign of a working leader.
+#[derive(Debug, Clone, Copy)]
+struct LastLeaderContact {
+    at_ns: u64,
+    /// Whether that leader was this member.
+    was_leading: bool,
 }
 
 /// The member's latest leadership.
 #[derive(Debug, Clone, Copy)]
 struct OwnTerm {
     since_ns: u64,
-    /// Whether it knows if a blackout came before it.
+    /// Whether the leader knows if a blackout came before this term.
     is_informed: bool,
-    /// The end of its last blackout, or else its beginning.
+    /// The end of the term's last blackout, or else the beginning of the term.
     resumed_ns: u64,
     grace_until_ns: u64,
 }
@@ -111,29 +119,34 @@ impl Blackouts {
         Self { timing, contact: None, outages: Vec::new(), term: None }
     }
 
-    /// This member has accepted a message from a leader.
+    /// Records that this member has accepted a message from a leader.
+    #[deprecated = "followed=>record_following"]
     pub fn followed(&mut self, now_ns: u64) {
-        self.note_contact(now_ns, false);
+        self.record_contact(now_ns, false);
     }
 
-    /// The leadership that began at `since_ns` worked at `at_ns`: a majority acknowledged it, or the only voter ran and
-    /// had its link.
+    /// Records that the leadership that began at `since_ns` worked at `at_ns`: a majority acknowledged it, or the only
+    /// voter ran and had its link.
+    #[deprecated = "led=>record_leading"]
     pub fn led(&mut self, since_ns: u64, at_ns: u64, is_only_voter: bool) {
-        self.note_leading(since_ns, at_ns, is_only_voter, 0);
+        self.record_own_term(since_ns, at_ns, is_only_voter, 0);
     }
 
-    /// The same for a leader that plays the tie-breaker's stand-in. A short gap was the time that its claim took.
+    /// Records the same for a leader that plays the tie-breaker's stand-in. A short gap begins no grace, because it
+    /// was the time that the claim took.
+    #[deprecated = "led_with_stand_in=>record_leading_with_stand_in"]
     pub fn led_with_stand_in(&mut self, since_ns: u64, at_ns: u64) {
-        self.note_leading(since_ns, at_ns, false, self.timing.blackout_min_ms());
+        self.record_own_term(since_ns, at_ns, false, self.timing.blackout_min_ms());
     }
 
     /// A gap of up to `excused_ms` within the leadership begins no grace.
-    fn note_leading(&mut self, since_ns: u64, at_ns: u64, is_only_voter: bool, excused_ms: u64) {
+    fn record_own_term(&mut self, since_ns: u64, at_ns: u64, is_only_voter: bool, excused_ms: u64) {
         if self.term.is_some_and(|term| term.since_ns > since_ns) {
             return;
         }
+
         let has_just_started = self.contact.is_none();
-        let outage = self.note_contact(at_ns.max(since_ns), true);
+        let outage = self.record_contact(at_ns.max(since_ns), true);
 
         if let Some(term) = self.term.as_mut().filter(|term| term.since_ns == since_ns) {
             if let Some(outage) = outage.filter(|it| it.length_ms() > excused_ms) {
@@ -144,7 +157,7 @@ impl Blackouts {
 
         let mut term = OwnTerm { since_ns, is_informed: false, resumed_ns: since_ns, grace_until_ns: 0 };
         if is_only_voter && has_just_started {
-            // Nobody has led while it was down, and it does not know how long that was.
+            // Nobody has led while the only voter was down, and it does not know how long that was.
             term.grace_until_ns = since_ns + GRACE_MIN_MS * MS;
         }
         self.term = Some(term);
@@ -154,10 +167,10 @@ impl Blackouts {
     }
 
     /// Returns the outage that the contact has ended.
-    fn note_contact(&mut self, at_ns: u64, is_leading: bool) -> Option<Outage> {
+    fn record_contact(&mut self, at_ns: u64, is_leading: bool) -> Option<Outage> {
         let ended = self.outage_until(at_ns);
-        let latest_ns = self.contact.map_or(at_ns, |(before_ns, _)| before_ns.max(at_ns));
-        self.contact = Some((latest_ns, is_leading));
+        let latest_ns = self.contact.map_or(at_ns, |before| before.at_ns.max(at_ns));
+        self.contact = Some(LastLeaderContact { at_ns: latest_ns, was_leading: is_leading });
 
         self.outages.retain(|outage| latest_ns < outage.until_ns + GRACE_MAX_MS * MS);
         self.outages.extend(ended);
@@ -165,12 +178,12 @@ impl Blackouts {
     }
 
     fn outage_until(&self, until_ns: u64) -> Option<Outage> {
-        let (from_ns, was_leading) = self.contact?;
+        let LastLeaderContact { at_ns: from_ns, was_leading } = self.contact?;
         let outage = Outage { from_ns, until_ns, was_leading };
         outage.has_paused_services(&self.timing).then_some(outage)
     }
 
-    /// What this member tells a new leader. An outage that still lasts ends now.
+    /// Returns the outages that this member reports to a new leader. An outage that still lasts ends now.
     pub fn recent_outages(&self, now_ns: u64) -> Vec<Outage> {
         self.outages.iter().copied().chain(self.outage_until(now_ns)).collect()
     }
@@ -197,11 +210,13 @@ impl Blackouts {
 
     /// The state of the leadership that began at `since_ns`.
     pub fn connectivity(&self, since_ns: u64, is_only_voter: bool, now_ns: u64) -> Connectivity {
-        let term = self.term.filter(|term| term.since_ns == since_ns);
-        let Some((term, (contact_ns, _))) = term.zip(self.contact) else { return Connectivity::CutOff };
+        let Some(term) = self.term.filter(|term| term.since_ns == since_ns) else {
+            return Connectivity::CutOff;
+        };
+        let Some(contact) = self.contact else { return Connectivity::CutOff };
 
-        // A cut is thus noticed before the first lease has ended by it.
-        let has_contact = now_ns.saturating_sub(contact_ns) <= self.timing.lease_ms / 2 * MS;
+        // With a limit of half a lease, a cut is noticed before it has ended the first lease.
+        let has_contact = now_ns.saturating_sub(contact.at_ns) <= self.timing.lease_ms / 2 * MS;
         let awaits_voters = !term.is_informed && now_ns < since_ns + GRACE_MIN_MS * MS;
         if !is_only_voter && (!has_contact || awaits_voters) {
             Connectivity::CutOff
@@ -212,7 +227,7 @@ impl Blackouts {
         }
     }
 
-    /// Since when that leadership has worked without a blackout, ns.
+    /// Returns since when the leadership that began at `since_ns` has worked without a blackout.
     pub fn resumed_ns(&self, since_ns: u64) -> u64 {
         self.term.filter(|term| term.since_ns == since_ns).map_or(since_ns, |term| term.resumed_ns)
     }
@@ -223,7 +238,7 @@ mod tests {
     use super::Connectivity::{CutOff, Grace, Steady};
     use super::*;
 
-    /// A member that has followed a leader until 100 s, except between these times, ms.
+    /// Returns a member that has followed a leader until 100 s, except in these gaps, which are in milliseconds.
     fn follower(gaps: &[(u64, u64)]) -> Blackouts {
         let mut member = Blackouts::new(Timing::default());
         let is_apart = |ms: &u64| gaps.iter().any(|(from, until)| from < ms && ms < until);

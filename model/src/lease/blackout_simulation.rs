@@ -17,17 +17,17 @@ const CUT_AT_MS: u64 = 3_000;
 const FIRST_LEADER: NodeId = 1;
 const ORDERS: [[NodeId; 3]; 6] = [[1, 2, 3], [1, 3, 2], [2, 1, 3], [2, 3, 1], [3, 1, 2], [3, 2, 1]];
 
-/// A guard's request gets through so much later than its daemon's answers to the leader, ms.
+/// A guard's request gets through so much later than its daemon's responses to the leader.
 const GUARD_LAG_MS: u64 = 1_500;
 
 #[derive(Debug, Clone, Copy)]
 struct Cut {
     active: NodeId,
-    /// In which the links return.
+    /// The order in which the links return.
     order: [NodeId; 3],
-    /// Until the second link returns, and with it a majority.
+    /// The time until the second link returns, and with it a majority.
     length_ms: u64,
-    /// From then until the last link returns.
+    /// The time from then until the last link returns.
     last_link_ms: u64,
     /// Whether that majority elects a new leader although the old one is in it.
     has_election: bool,
@@ -52,19 +52,20 @@ impl Cut {
 struct Machine {
     holder: Holder,
     blackouts: Blackouts,
-    /// The deadline on its lease page.
+    /// The deadline on the machine's lease page.
     serves_until_ns: u64,
     was_fenced: bool,
 }
 
 impl Machine {
-    fn obey(&mut self, actions: Vec<HolderAction>) {
+    fn execute(&mut self, actions: Vec<HolderAction>) {
         for action in actions {
             match action {
                 HolderAction::Serve { until_ns, .. } => self.serves_until_ns = until_ns,
                 HolderAction::Pause { .. } => {}
                 HolderAction::Fence { right, epoch, .. } => {
-                    (self.serves_until_ns, self.was_fenced) = (0, true);
+                    self.serves_until_ns = 0;
+                    self.was_fenced = true;
                     self.holder.fenced(&right, epoch);
                 }
             }
@@ -94,6 +95,7 @@ impl BlackoutWorld {
             serves_until_ns: 0,
             was_fenced: false,
         };
+
         let mut world = Self {
             cut,
             now_ms: 0,
@@ -109,7 +111,7 @@ impl BlackoutWorld {
         world
     }
 
-    fn at(&mut self, node: NodeId) -> &mut Machine {
+    fn machine_mut(&mut self, node: NodeId) -> &mut Machine {
         self.machines.get_mut(&node).unwrap()
     }
 
@@ -118,6 +120,7 @@ impl BlackoutWorld {
         if voter != self.leader {
             self.proposed = None;
         }
+
         self.leader = leader;
         self.since_ns = now_ns;
         self.heard_ms.clear();
@@ -125,7 +128,7 @@ impl BlackoutWorld {
         self.ledger.earlier_leaders_silent_since(CUT_AT_MS * MS);
 
         let outages = self.machines[&voter].blackouts.recent_outages(now_ns);
-        let blackouts = &mut self.at(leader).blackouts;
+        let blackouts = &mut self.machine_mut(leader).blackouts;
         blackouts.led(now_ns, now_ns, false);
         blackouts.inherit(now_ns, [outages]);
     }
@@ -145,21 +148,22 @@ impl BlackoutWorld {
         for &node in &reached {
             self.heard_ms.insert(node, now_ms);
             if node != leader {
-                self.at(node).blackouts.followed(now_ns);
+                self.machine_mut(node).blackouts.followed(now_ns);
             }
         }
         if reached.len() < 2 {
             return;
         }
 
-        self.at(leader).blackouts.led(since_ns, now_ns, false);
+        self.machine_mut(leader).blackouts.led(since_ns, now_ns, false);
         if let Some(to) = self.proposed.take() {
             self.state = home(self.epoch() + 1, Some(to));
         }
+
         for (_, machine) in self.machines.iter_mut().filter(|(node, _)| is_reached(**node, GUARD_LAG_MS)) {
             let grant = self.ledger.grant(&self.state, &machine.holder.request(now_ns), now_ns, 0);
             let actions = machine.holder.granted(now_ns, now_ns, &grant);
-            machine.obey(actions);
+            machine.execute(actions);
         }
     }
 
@@ -192,18 +196,20 @@ impl BlackoutWorld {
 
     fn step(&mut self) {
         // Nothing new happens in the middle of a long cut.
-        let is_dull = (CUT_AT_MS + 5_000..self.cut.majority_ms() - 3_000).contains(&self.now_ms);
-        self.now_ms += if is_dull { 1_000 } else { STEP_MS };
+        let is_uneventful = (CUT_AT_MS + 5_000..self.cut.majority_ms() - 3_000).contains(&self.now_ms);
+        self.now_ms += if is_uneventful { 1_000 } else { STEP_MS };
 
         let [first, second, last] = self.cut.order;
         if self.now_ms == self.cut.majority_ms() && (self.cut.has_election || last == FIRST_LEADER) {
             if first == FIRST_LEADER { self.elect(second, first) } else { self.elect(first, second) }
         }
+
         for machine in self.machines.values_mut() {
             machine.holder.daemon_answered(self.now_ms * MS);
             let actions = machine.holder.tick(self.now_ms * MS, 0);
-            machine.obey(actions);
+            machine.execute(actions);
         }
+
         self.replicate();
         self.plan();
 
@@ -213,8 +219,8 @@ impl BlackoutWorld {
     }
 }
 
-/// The home a few seconds after the last link has returned.
-fn after(cut: Cut) -> BlackoutWorld {
+/// Simulates the cut, and returns the home a few seconds after the last link has returned.
+fn run_through(cut: Cut) -> BlackoutWorld {
     let mut world = BlackoutWorld::new(cut);
     while world.now_ms < cut.majority_ms() + cut.last_link_ms + 4_000 {
         world.step();
@@ -240,7 +246,7 @@ fn cuts(last_link_ms: fn(u64) -> u64) -> Vec<Cut> {
 #[test]
 fn the_epoch_stays_if_the_active_returns_within_the_grace() {
     for cut in cuts(|_| 0).into_iter().chain(cuts(|grace_ms| grace_ms - 500)) {
-        let world = after(cut);
+        let world = run_through(cut);
         assert_eq!((world.epoch(), world.serving()), (1, vec![cut.active]), "{cut:?}");
         assert!(!world.machines[&cut.active].was_fenced, "{cut:?}");
     }
@@ -249,7 +255,7 @@ fn the_epoch_stays_if_the_active_returns_within_the_grace() {
 #[test]
 fn an_active_that_returns_after_the_grace_is_replaced_and_fenced() {
     for cut in cuts(|grace_ms| grace_ms + 500).into_iter().filter(|cut| cut.order[2] == cut.active) {
-        let world = after(cut);
+        let world = run_through(cut);
         assert_eq!((world.epoch(), world.serving()), (2, vec![world.leader]), "{cut:?}");
         assert!(world.machines[&cut.active].was_fenced, "{cut:?}");
     }

@@ -6,18 +6,18 @@ use crate::telemetry::{ExtensionNotice, LeaseGrant, LeaseRequest};
 use crate::timing::Timing;
 use std::collections::BTreeMap;
 
-/// If BOOTTIME gains more than this on MONOTONIC, the machine has slept, ns. It is more than the time between reading
-/// the two clocks, and less than any real sleep.
-const WAKE_NS: u64 = 10 * MS;
+/// If BOOTTIME gains more than this on MONOTONIC, the machine has slept. It is more than the time between reading the
+/// two clocks, and less than any real sleep.
+const SLEEP_THRESHOLD_NS: u64 = 10 * MS;
 
 #[derive(Debug, Clone)]
 pub struct Holder {
     node: NodeId,
     timing: Timing,
     leases: BTreeMap<LeaseScope, HeldLease>,
-    /// The last epoch of each right that ended here: never served again, and released with every request.
+    /// The last epoch of each right that ended here. It is never served again, and is released with every request.
     ended: BTreeMap<LeaseScope, u64>,
-    daemon_heard_ns: u64,
+    daemon_responded_ns: u64,
     asleep_ns: Option<u64>,
     extension: Option<ExtensionNotice>,
 }
@@ -41,19 +41,19 @@ impl HeldLease {
         Self { epoch, serve_until_ns: until_ns, stage: Stage::Serving }
     }
 
-    /// When the guard has to pause it, ns.
+    /// Returns when the guard has to pause the lease.
     fn pause_ns(&self, timing: &Timing) -> u64 {
         self.serve_until_ns.saturating_sub(timing.fence_ms * MS / 2)
     }
 
-    /// When it can no longer be renewed, ns. That is a little before the readers of the lease page give it up.
+    /// Returns when the lease can no longer be renewed. That is a little before the readers of the lease page give up.
     fn pause_end_ns(&self, timing: &Timing) -> u64 {
         self.pause_ns(timing).saturating_add(PAUSE_MAX.as_secs() * 1000 * MS)
     }
 
-    fn fence(&mut self, right: &LeaseScope, why: &'static str) -> HolderAction {
+    fn fence(&mut self, right: &LeaseScope, reason: &'static str) -> HolderAction {
         self.stage = Stage::Fencing;
-        HolderAction::Fence { right: right.clone(), epoch: self.epoch, why }
+        HolderAction::Fence { right: right.clone(), epoch: self.epoch, why: reason }
     }
 }
 
@@ -62,11 +62,16 @@ impl HeldLease {
 pub enum HolderAction {
     /// The radiator may serve until then: publish it in the lease file, and continue what is paused.
     Serve { right: LeaseScope, epoch: u64, until_ns: u64 },
-    /// The lease was not renewed in time, but may still be: freeze the service, or remove the floating address. The lease
-    /// file keeps its deadline.
+    /// The lease was not renewed in time, but may still be: freeze the service, or remove the floating address. The
+    /// lease file keeps its deadline.
     Pause { right: LeaseScope, epoch: u64 },
-    /// The epoch is over here: end it in the lease file, kill the service, then call [`Holder::fenced`].
-    Fence { right: LeaseScope, epoch: u64, why: &'static str },
+    /// The epoch is over here: end it in the lease file, kill the service, then call [`Holder::record_fenced`].
+    Fence {
+        right: LeaseScope,
+        epoch: u64,
+        #[deprecated = "why=>reason"]
+        why: &'static str,
+    },
 }
 
 /// The state of a right.
@@ -76,26 +81,26 @@ pub enum LeaseStatus {
         epoch: u64,
         until_ns: u64,
     },
-    /// It has run out, and goes on if the leader grants the same epoch again.
+    /// The lease has run out, and goes on if the leader grants the same epoch again.
     Paused {
         epoch: u64,
     },
     Fencing {
         epoch: u64,
     },
-    /// Ended, or never held.
+    /// The lease has ended, or was never held.
     None,
 }
 
 impl Holder {
-    /// A radiator without leases. Its daemon counts as having answered now.
+    /// Returns the holder of a radiator without leases. Its daemon counts as having responded now.
     pub fn new(node: NodeId, timing: Timing, now_ns: u64) -> Self {
         Self {
             node,
             timing,
             leases: BTreeMap::new(),
             ended: BTreeMap::new(),
-            daemon_heard_ns: now_ns,
+            daemon_responded_ns: now_ns,
             asleep_ns: None,
             extension: None,
         }
@@ -111,13 +116,14 @@ impl Holder {
         }
     }
 
+    #[deprecated = "daemon_answered=>record_daemon_response"]
     pub fn daemon_answered(&mut self, now_ns: u64) {
-        self.daemon_heard_ns = self.daemon_heard_ns.max(now_ns);
+        self.daemon_responded_ns = self.daemon_responded_ns.max(now_ns);
     }
 
-    /// Whether the daemon was heard within `daemon_absent_max_ms`.
+    /// Whether the daemon has responded within `daemon_absent_max_ms`.
     pub fn daemon_alive(&self, now_ns: u64) -> bool {
-        now_ns.saturating_sub(self.daemon_heard_ns) <= self.timing.daemon_absent_max_ms * MS
+        now_ns.saturating_sub(self.daemon_responded_ns) <= self.timing.daemon_absent_max_ms * MS
     }
 
     /// The request to send to the leader now. Every request contains the rights that ended here, because no answer
@@ -132,7 +138,9 @@ impl Holder {
 
         for (right, epoch) in &self.ended {
             match right {
-                LeaseScope::Service(name) => request.returned.extend([(name.clone(), *epoch)]),
+                LeaseScope::Service(name) => {
+                    request.returned.insert(name.clone(), *epoch);
+                }
                 LeaseScope::Address => request.returned_address = Some(*epoch),
             }
         }
@@ -150,10 +158,13 @@ impl Holder {
         request
     }
 
-    /// Takes the leader's answer to the request sent at `sent_ns`. Late answers do no harm: the lease counts from the
-    /// request, and an epoch that ended here stays ended.
+    /// Handles the leader's response to the request sent at `sent_ns`. Late responses do no harm: the lease counts
+    /// from the request, and an epoch that ended here stays ended.
+    #[deprecated = "granted=>handle_grant"]
     pub fn granted(&mut self, sent_ns: u64, now_ns: u64, grant: &LeaseGrant) -> Vec<HolderAction> {
         let fence_ns = self.timing.fence_ms * MS;
+
+        // Only the latest notice of an extension counts, because responses may overtake one another.
         self.extension = self.extension.max(grant.extension);
         let usual_ms = grant.lease_ms.min(self.timing.lease_ms);
         let (lease_ms, mut changes) = match grant.extension.filter(|notice| Some(*notice) == self.extension) {
@@ -162,13 +173,13 @@ impl Holder {
             None => (usual_ms, Vec::new()),
         };
 
-        // An epoch that is over stays so, however late the answer is.
+        // An epoch that is over stays so, however late the response is.
         for (right, epoch) in rights(&grant.lost, grant.lost_address) {
             changes.extend(self.fence_up_to(&right, epoch, "the home has gone on without it"));
         }
 
-        // The pause begins fence_ms before the lease ends, and the right to serve ends half-way between the two, so that
-        // an operation that was checked at the last moment still ends in time.
+        // The pause begins fence_ms before the lease ends, and the right to serve ends half-way between the two, so
+        // that an operation that was checked at the last moment still ends in time.
         let end_ns = sent_ns.saturating_add(lease_ms * MS);
         let until_ns = end_ns.saturating_sub(fence_ns / 2);
         if !self.daemon_alive(now_ns) || now_ns.saturating_add(fence_ns) >= end_ns {
@@ -197,6 +208,7 @@ impl Holder {
         changes
     }
 
+    /// Cuts every lease that is being served down to `until_ns`.
     fn shorten(&mut self, until_ns: u64) -> Vec<HolderAction> {
         let serving = self.leases.iter_mut().filter(|(_, lease)| lease.stage == Stage::Serving);
         let long = serving.filter(|(_, lease)| lease.serve_until_ns > until_ns);
@@ -210,12 +222,12 @@ impl Holder {
     /// Returns what has to be paused or fenced now. `asleep_ns` is BOOTTIME - MONOTONIC: if it has grown, the machine
     /// slept, and all leases from before are dropped.
     pub fn tick(&mut self, now_ns: u64, asleep_ns: u64) -> Vec<HolderAction> {
-        let woke = self.asleep_ns.is_some_and(|before| asleep_ns > before + WAKE_NS);
+        let has_slept = self.asleep_ns.is_some_and(|before| asleep_ns > before + SLEEP_THRESHOLD_NS);
         self.asleep_ns = Some(self.asleep_ns.map_or(asleep_ns, |before| before.max(asleep_ns)));
 
         let mut changes = Vec::new();
         for (right, lease) in self.leases.iter_mut().filter(|(_, lease)| lease.stage != Stage::Fencing) {
-            if woke {
+            if has_slept {
                 changes.push(lease.fence(right, "the machine slept"));
             } else if now_ns >= lease.pause_end_ns(&self.timing) {
                 changes.push(lease.fence(right, "it was paused for too long"));
@@ -227,7 +239,7 @@ impl Holder {
         changes
     }
 
-    /// The next time at which [`Holder::tick`] has to pause or fence something if nothing is renewed, ns.
+    /// Returns the next time at which [`Holder::tick`] has to pause or fence something if nothing is renewed.
     pub fn due_ns(&self) -> Option<u64> {
         let due_ns = |lease: &HeldLease| match lease.stage {
             Stage::Serving => Some(lease.pause_ns(&self.timing)),
@@ -237,7 +249,8 @@ impl Holder {
         self.leases.values().filter_map(due_ns).min()
     }
 
-    /// Nothing of that epoch runs here: the next request releases it.
+    /// Records that nothing of that epoch runs here any more. The next request releases the epoch.
+    #[deprecated = "fenced=>record_fenced"]
     pub fn fenced(&mut self, right: &LeaseScope, epoch: u64) {
         if self.leases.get(right).is_some_and(|lease| lease.epoch <= epoch) {
             self.leases.remove(right);
@@ -246,15 +259,18 @@ impl Holder {
         *ended = (*ended).max(epoch);
     }
 
-    /// The daemon has stopped the service cleanly. The same as [`Holder::fenced`], but without effect while the epoch
-    /// is being fenced: then the guard itself must see the service end.
+    /// Records that the daemon has stopped the service cleanly. This does the same as [`Holder::record_fenced`], but
+    /// has no effect and returns `false` while the epoch is being fenced: then the guard itself must see the service
+    /// end.
     pub fn release(&mut self, right: &LeaseScope, epoch: u64) -> bool {
-        let fencing =
+        let is_fencing =
             self.leases.get(right).is_some_and(|lease| lease.stage == Stage::Fencing && lease.epoch <= epoch);
-        if !fencing {
-            self.fenced(right, epoch);
+        if is_fencing {
+            return false;
         }
-        !fencing
+
+        self.fenced(right, epoch);
+        true
     }
 
     /// Begins to fence that epoch, or an older one, whether it is held or paused.
@@ -262,9 +278,12 @@ impl Holder {
         self.fence_up_to(right, epoch, "it was given up").into_iter().collect()
     }
 
-    fn fence_up_to(&mut self, right: &LeaseScope, epoch: u64, why: &'static str) -> Option<HolderAction> {
+    fn fence_up_to(&mut self, right: &LeaseScope, epoch: u64, reason: &'static str) -> Option<HolderAction> {
         let lease = self.leases.get_mut(right)?;
-        (lease.stage != Stage::Fencing && lease.epoch <= epoch).then(|| lease.fence(right, why))
+        if lease.stage == Stage::Fencing || lease.epoch > epoch {
+            return None;
+        }
+        Some(lease.fence(right, reason))
     }
 
     /// The present state of a right.

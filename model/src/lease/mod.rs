@@ -1,11 +1,11 @@
-//! Leases: the right to serve, as two state machines without a clock. [`Holder`] runs on each radiator, [`GrantedLeases`] on
-//! the leader. Times are CLOCK_BOOTTIME in ns, each on its own machine.
+//! Leases: the right to serve, as two state machines without a clock. [`Holder`] runs on each radiator, and
+//! [`GrantedLeases`] on the leader. Times are CLOCK_BOOTTIME in nanoseconds, each on its own machine.
 //!
-//! Two radiators never hold the same right, as long as no clock runs more than 5 % faster than another. On the radiator
-//! a lease begins when the request was *sent*; the leader counts it from when the request was *received*, plus a margin
-//! of 5 %. The leader answers only after a quorum round that began after that. So a later leader is elected at least
-//! `election_max_ms` after it, because a voter that just heard from a leader refuses others; and the new leader waits
-//! for the rest of the lease.
+//! Two radiators never hold the same right, as long as no clock runs more than 5 % faster than another. On the
+//! radiator a lease begins when the request was *sent*; the leader counts it from when the request was *received*,
+//! plus a margin of 5 %. The leader answers only after a quorum round that began after that. So a later leader is
+//! elected at least `election_max_ms` after it, because a voter that just heard from a leader refuses others; and the
+//! new leader waits for the rest of the lease.
 //!
 //! A lease that runs out is only paused. The leader grants the same epoch again unless it has begun to raise it.
 
@@ -28,14 +28,15 @@ use crate::name::ServiceName;
 use std::fmt;
 use std::time::Duration;
 
+/// One millisecond, in nanoseconds.
 pub(crate) const MS: u64 = 1_000_000;
 
-/// How long a service stays frozen after its lease has run out, before it is killed. It is limited because a mount that
-/// holds its I/O blocks every `sync` on the machine.
+/// How long a service stays frozen after its lease has run out, before it is killed. It is limited because a mount
+/// that holds its I/O blocks every `sync` on the machine.
 pub const PAUSE_MAX: Duration = Duration::from_secs(11 * 60);
 
-/// The latest time, by the reader's clock, that another machine describes as `ago_ns` ago: the other clock may run 5 %
-/// faster.
+/// Returns the latest time, by the reader's clock, that another machine may mean by `ago_ns` ago. The other clock may
+/// run 5 % faster.
 pub fn moment_ago(now_ns: u64, ago_ns: u64) -> u64 {
     now_ns.saturating_sub(ago_ns - ago_ns.div_ceil(20))
 }
@@ -43,9 +44,9 @@ pub fn moment_ago(now_ns: u64, ago_ns: u64) -> u64 {
 /// What a lease is for.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum LeaseScope {
-    /// Run a service.
+    /// The right to run a service.
     Service(ServiceName),
-    /// Hold the home's floating address.
+    /// The right to hold the home's floating address.
     Address,
 }
 

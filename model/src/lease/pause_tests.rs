@@ -1,13 +1,13 @@
 //! Tables for a lease that has run out, on both sides.
 
-use super::tests::{ask, fences, grant, home, right};
+use super::tests::{fences, grant, home, request_from, right};
 use super::{GrantedLeases, Holder, HolderAction, LeaseScope, LeaseStatus, MS, PAUSE_MAX, TermStart};
 use crate::state::{Address, State};
 use crate::telemetry::{LeaseGrant, LeaseRequest, LeaseState, MissingGuard, Observed, Report};
 use crate::testing::mail;
 use crate::timing::Timing;
 
-/// It has had epoch 3 of mail and epoch 7 of the address, and paused both at 800 ms.
+/// Returns a holder that has had epoch 3 of mail and epoch 7 of the address, and has paused both at 800 ms.
 fn paused() -> Holder {
     let mut holder = Holder::new(1, Timing::default(), 0);
     holder.granted(0, MS, &LeaseGrant { address: Some(7), ..grant(3) });
@@ -15,11 +15,11 @@ fn paused() -> Holder {
     holder
 }
 
-/// It has granted them at 1 s, so they run out at 1950 ms.
+/// Returns a leader that has granted both leases at 1 s, so that they run out at 1950 ms.
 fn ledger() -> (GrantedLeases, State) {
     let state = State { address: Address { epoch: 7, holder: Some(1) }, ..home(3, Some(1)) };
     let mut ledger = GrantedLeases::begin(Timing::default(), 0, TermStart::Elected);
-    ledger.grant(&state, &ask(1), 1000 * MS, 0);
+    ledger.grant(&state, &request_from(1), 1000 * MS, 0);
     (ledger, state)
 }
 
@@ -58,6 +58,7 @@ fn a_pause_ends_at_its_limit_by_a_sleep_by_a_newer_epoch_and_when_it_is_given_up
     let mut holder = paused();
     assert_eq!(holder.due_ns(), Some(limit_ns));
     assert_eq!(holder.tick(limit_ns - 1, 0), []);
+
     holder.daemon_answered(limit_ns);
     assert_eq!(holder.granted(limit_ns, limit_ns, &grant(3)), [], "the page's readers are giving it up");
     assert_eq!(fences(&holder.tick(limit_ns, 0)), [3, 7]);
@@ -88,20 +89,20 @@ fn a_loser_learns_it_from_the_answer_also_without_its_daemon() {
 
 #[test]
 fn a_dead_radiator_is_not_waited_for() {
-    let mut led = ledger();
-    assert_eq!(leases_at(&mut led, &silent_for(0), 1000), LeaseState::MayBeHeld);
-    assert_eq!(leases_at(&mut led, &silent_for(949), 1949), LeaseState::MayBeHeld);
-    assert_eq!(leases_at(&mut led, &silent_for(950), 1950), LeaseState::Ended);
+    let mut leader = ledger();
+    assert_eq!(leases_at(&mut leader, &silent_for(0), 1000), LeaseState::MayBeHeld);
+    assert_eq!(leases_at(&mut leader, &silent_for(949), 1949), LeaseState::MayBeHeld);
+    assert_eq!(leases_at(&mut leader, &silent_for(950), 1950), LeaseState::Ended);
 }
 
 #[test]
 fn a_radiator_that_answers_has_two_seconds_to_ask() {
-    let mut led = ledger();
-    let steady = [1000, 1950, 3949, 3950].map(|ms| leases_at(&mut led, &silent_for(0), ms));
+    let mut leader = ledger();
+    let steady = [1000, 1950, 3949, 3950].map(|ms| leases_at(&mut leader, &silent_for(0), ms));
     assert_eq!(steady, [LeaseState::MayBeHeld, LeaseState::Paused, LeaseState::Paused, LeaseState::Ended]);
 
-    assert_eq!(leases_at(&mut led, &silent_for(1000), 9000), LeaseState::Ended);
-    let returned = [10_000, 11_999, 12_000].map(|ms| leases_at(&mut led, &silent_for(0), ms));
+    assert_eq!(leases_at(&mut leader, &silent_for(1000), 9000), LeaseState::Ended);
+    let returned = [10_000, 11_999, 12_000].map(|ms| leases_at(&mut leader, &silent_for(0), ms));
     assert_eq!(returned, [LeaseState::Paused, LeaseState::Paused, LeaseState::Ended]);
 
     let report = Report { missing_guard: Some(MissingGuard::default()), ..Report::default() };
@@ -112,16 +113,19 @@ fn a_radiator_that_answers_has_two_seconds_to_ask() {
 #[test]
 fn the_grace_does_not_keep_what_was_returned_or_barred() {
     let grace = Observed { is_in_grace: true, ..silent_for(60_000) };
-    let mut led = ledger();
-    assert_eq!(leases_at(&mut led, &grace, 61_000), LeaseState::Paused);
-    let back = LeaseRequest { returned: [(mail(), 3)].into(), returned_address: Some(7), ..ask(1) };
-    led.0.record_releases(&led.1, &back);
-    assert_eq!(leases_at(&mut led, &grace, 61_000), LeaseState::Ended);
+    let mut leader = ledger();
+    assert_eq!(leases_at(&mut leader, &grace, 61_000), LeaseState::Paused);
 
-    let mut led = ledger();
+    let release =
+        LeaseRequest { returned: [(mail(), 3)].into(), returned_address: Some(7), ..request_from(1) };
+    leader.0.record_releases(&leader.1, &release);
+    assert_eq!(leases_at(&mut leader, &grace, 61_000), LeaseState::Ended);
+
+    let mut leader = ledger();
     assert!(
-        led.0.stop_granting(right(), 3, 2000 * MS) && led.0.stop_granting(LeaseScope::Address, 7, 2000 * MS)
+        leader.0.stop_granting(right(), 3, 2000 * MS)
+            && leader.0.stop_granting(LeaseScope::Address, 7, 2000 * MS)
     );
-    assert_eq!(leases_at(&mut led, &grace, 61_000), LeaseState::Ended);
-    assert!(led.0.address_given_back(&led.1), "so that its holder can get it in a new epoch");
+    assert_eq!(leases_at(&mut leader, &grace, 61_000), LeaseState::Ended);
+    assert!(leader.0.address_given_back(&leader.1), "so that its holder can get it in a new epoch");
 }

@@ -36,7 +36,7 @@ pub(super) fn home(epoch: u64, active: Option<NodeId>) -> State {
     state
 }
 
-pub(super) fn ask(node: NodeId) -> LeaseRequest {
+pub(super) fn request_from(node: NodeId) -> LeaseRequest {
     LeaseRequest { node, daemon_alive: true, ..LeaseRequest::default() }
 }
 
@@ -45,8 +45,10 @@ pub(super) fn grant(epoch: u64) -> LeaseGrant {
 }
 
 pub(super) fn fences(changes: &[HolderAction]) -> Vec<u64> {
-    let epoch =
-        |c: &HolderAction| if let HolderAction::Fence { epoch, .. } = c { Some(*epoch) } else { None };
+    let epoch = |change: &HolderAction| match change {
+        HolderAction::Fence { epoch, .. } => Some(*epoch),
+        _ => None,
+    };
     changes.iter().filter_map(epoch).collect()
 }
 
@@ -59,9 +61,11 @@ fn a_lease_starts_when_its_request_was_sent_and_its_pause_begins_before_its_end(
     assert!(holder.tick(1799 * MS, 0).is_empty());
     assert_eq!(holder.tick(1800 * MS, 0), [HolderAction::Pause { right: right(), epoch: 3 }]);
     assert!(holder.tick(1801 * MS, 0).is_empty(), "told once");
+
     assert_eq!(fences(&holder.give_up(&right(), 3)), [3]);
     assert_eq!(holder.status(&right(), 1801 * MS), LeaseStatus::Fencing { epoch: 3 });
     assert!(holder.request(1802 * MS).returned.is_empty(), "not given back while something may run");
+
     holder.fenced(&right(), 3);
     assert_eq!(holder.request(1803 * MS).returned, BTreeMap::from([(mail(), 3)]));
     assert!(holder.granted(1810 * MS, 1811 * MS, &grant(3)).is_empty(), "an ended epoch stays ended");
@@ -72,9 +76,11 @@ fn a_lease_starts_when_its_request_was_sent_and_its_pause_begins_before_its_end(
 fn late_outdated_and_foreign_answers_change_nothing() {
     let mut holder = Holder::new(1, Timing::default(), 0);
     assert!(holder.granted(0, 800 * MS, &grant(3)).is_empty(), "too late to be of use");
+
     holder.granted(1000 * MS, 1001 * MS, &grant(4));
     assert!(holder.granted(900 * MS, 1002 * MS, &grant(4)).is_empty(), "an answer overtaken by a later one");
     assert!(holder.granted(1100 * MS, 1101 * MS, &grant(3)).is_empty(), "an older epoch");
+
     let endless = LeaseGrant { lease_ms: u64::MAX, ..grant(4) };
     let changes = holder.granted(1100 * MS, 1101 * MS, &endless);
     assert_eq!(
@@ -105,6 +111,7 @@ fn a_released_lease_is_fenced_at_once_and_returned_when_everything_has_ended() {
     assert!(
         holder.give_up(&LeaseScope::Address, 7).is_empty() && !holder.holds(&LeaseScope::Address, 7, 2 * MS)
     );
+
     assert_eq!(holder.request(2 * MS).returned_address, None);
     holder.fenced(&LeaseScope::Address, 7);
     assert_eq!(holder.request(3 * MS).returned_address, Some(7));
@@ -136,10 +143,12 @@ fn a_stored_lease_is_resumed_and_an_ended_one_is_returned() {
     holder.resume(right(), 3, 500 * MS);
     assert!(holder.holds(&right(), 3, MS));
     assert_eq!(holder.granted(100 * MS, 101 * MS, &grant(3)).len(), 1);
+
     let mut late = Holder::new(1, Timing::default(), 0);
     late.resume(right(), 3, 500 * MS);
     assert_eq!(late.tick(600 * MS, 0), [HolderAction::Pause { right: right(), epoch: 3 }]);
     assert_eq!(late.granted(600 * MS, 601 * MS, &grant(3)).len(), 1);
+
     let mut fenced = Holder::new(1, Timing::default(), 0);
     fenced.resume(right(), 3, 0);
     assert!(fenced.has_ended(&right(), 3) && fenced.request(0).returned.contains_key(&mail()));
@@ -148,26 +157,30 @@ fn a_stored_lease_is_resumed_and_an_ended_one_is_returned() {
 #[test]
 fn leases_are_granted_only_to_the_active_radiator() {
     let timing = Timing::default();
-    let led = || GrantedLeases::begin(timing, 0, TermStart::Elected);
-    let granted = |state: &State, request: &LeaseRequest| led().grant(state, request, 0, 0).services;
+    let new_leader = || GrantedLeases::begin(timing, 0, TermStart::Elected);
+    let granted = |state: &State, request: &LeaseRequest| new_leader().grant(state, request, 0, 0).services;
+
     let state = home(3, Some(1));
-    assert_eq!(granted(&state, &ask(1)), BTreeMap::from([(mail(), 3)]));
-    assert!(granted(&state, &ask(2)).is_empty(), "not the active");
-    assert!(granted(&state, &ask(9)).is_empty(), "no member");
-    assert!(granted(&home(3, None), &ask(1)).is_empty(), "nobody is active");
-    assert!(granted(&state, &LeaseRequest { daemon_alive: false, ..ask(1) }).is_empty());
-    let returned = LeaseRequest { returned: BTreeMap::from([(mail(), 3)]), ..ask(1) };
+    assert_eq!(granted(&state, &request_from(1)), BTreeMap::from([(mail(), 3)]));
+    assert!(granted(&state, &request_from(2)).is_empty(), "not the active");
+    assert!(granted(&state, &request_from(9)).is_empty(), "no member");
+    assert!(granted(&home(3, None), &request_from(1)).is_empty(), "nobody is active");
+    assert!(granted(&state, &LeaseRequest { daemon_alive: false, ..request_from(1) }).is_empty());
+    let returned = LeaseRequest { returned: BTreeMap::from([(mail(), 3)]), ..request_from(1) };
     assert!(granted(&state, &returned).is_empty(), "given back");
+
     let mut stopping = state.clone();
     stopping.services.get_mut("mail").unwrap().phase = Phase::Stop { next: Some(2) };
-    assert_eq!(granted(&stopping, &ask(1)).len(), 1, "what stops needs its lease till the end");
+    assert_eq!(granted(&stopping, &request_from(1)).len(), 1, "what stops needs its lease till the end");
+
     let mut holder = state.clone();
     holder.address = crate::state::Address { epoch: 7, holder: Some(1) };
-    assert_eq!(led().grant(&holder, &ask(1), 0, 0).address, Some(7));
-    assert_eq!(led().grant(&holder, &ask(2), 0, 0).address, None);
+    assert_eq!(new_leader().grant(&holder, &request_from(1), 0, 0).address, Some(7));
+    assert_eq!(new_leader().grant(&holder, &request_from(2), 0, 0).address, None);
+
     let mut witness = state.clone();
     witness.members.get_mut(&1).unwrap().role = Role::Witness;
-    assert!(granted(&witness, &ask(1)).is_empty());
+    assert!(granted(&witness, &request_from(1)).is_empty());
 }
 
 #[test]
@@ -176,7 +189,7 @@ fn only_a_lease_that_this_leader_granted_in_the_same_epoch_can_be_renewed() {
     let mut ledger = GrantedLeases::begin(Timing::default(), 0, TermStart::Elected);
     assert!(!ledger.only_renews(&state, 1), "granted by an earlier leader, if at all");
     assert!(ledger.only_renews(&state, 2), "there is nothing to grant");
-    ledger.grant(&state, &ask(1), 1000 * MS, 0);
+    ledger.grant(&state, &request_from(1), 1000 * MS, 0);
     assert!(ledger.only_renews(&state, 1));
     assert!(!ledger.only_renews(&home(4, Some(1)), 1), "a newer epoch begins with its first answer");
 }
@@ -191,25 +204,31 @@ fn a_lease_ends_after_its_duration_and_margin_or_when_returned() {
         "a fresh leader knows nothing"
     );
     assert_eq!(ledger.lease_of(&state, &mail(), 650 * MS), LeaseState::Ended);
+
     let handed = GrantedLeases::begin(Timing::default(), 0, TermStart::Handed);
     assert_eq!(handed.lease_of(&state, &mail(), 949 * MS), LeaseState::MayBeHeld);
     assert_eq!(handed.lease_of(&state, &mail(), 950 * MS), LeaseState::Ended);
-    ledger.grant(&state, &ask(1), 1000 * MS, 0);
+
+    ledger.grant(&state, &request_from(1), 1000 * MS, 0);
     assert_eq!(ledger.lease_of(&state, &mail(), 1949 * MS), LeaseState::MayBeHeld);
     assert_eq!(ledger.lease_of(&state, &mail(), 1950 * MS), LeaseState::Ended);
-    ledger.grant(&state, &ask(1), 2000 * MS, 0);
-    let back = |node, epoch| LeaseRequest { returned: BTreeMap::from([(mail(), epoch)]), ..ask(node) };
-    assert!(!ledger.record_releases(&state, &back(2, 3)));
-    assert!(!ledger.record_releases(&state, &back(1, 2)));
+
+    ledger.grant(&state, &request_from(1), 2000 * MS, 0);
+    let release =
+        |node, epoch| LeaseRequest { returned: BTreeMap::from([(mail(), epoch)]), ..request_from(node) };
+    assert!(!ledger.record_releases(&state, &release(2, 3)));
+    assert!(!ledger.record_releases(&state, &release(1, 2)));
     assert_eq!(
         ledger.lease_of(&state, &mail(), 2001 * MS),
         LeaseState::MayBeHeld,
         "not its holder, not its epoch"
     );
-    assert!(ledger.record_releases(&state, &back(1, 3)));
-    assert!(!ledger.record_releases(&state, &back(1, 3)), "said again with every request: no news");
+
+    assert!(ledger.record_releases(&state, &release(1, 3)));
+    assert!(!ledger.record_releases(&state, &release(1, 3)), "said again with every request: no news");
     assert_eq!(ledger.lease_of(&state, &mail(), 2001 * MS), LeaseState::Ended);
-    assert!(ledger.grant(&state, &ask(1), 2002 * MS, 0).services.is_empty(), "and it stays ended");
+    assert!(ledger.grant(&state, &request_from(1), 2002 * MS, 0).services.is_empty(), "and it stays ended");
+
     assert_eq!(
         ledger.lease_of(&home(4, Some(2)), &mail(), 2003 * MS),
         LeaseState::MayBeHeld,
@@ -224,12 +243,15 @@ fn a_new_leader_waits_only_for_leases_that_earlier_leaders_may_have_granted() {
     let mut ledger = GrantedLeases::begin(Timing::default(), 1000 * MS, TermStart::Elected);
     ledger.earlier_leaders_silent_since(900 * MS);
     assert_eq!(ledger.earlier_leases_end_ns(), 1650 * MS, "what it knew already is not forgotten");
+
     ledger.earlier_leaders_silent_since(500 * MS);
     assert_eq!(ledger.lease_of(&state, &mail(), 1449 * MS), LeaseState::MayBeHeld);
     assert_eq!(ledger.lease_of(&state, &mail(), 1450 * MS), LeaseState::Ended);
-    ledger.grant(&state, &ask(1), 1440 * MS, 0);
+
+    ledger.grant(&state, &request_from(1), 1440 * MS, 0);
     ledger.earlier_leaders_silent_since(0);
     assert_eq!(ledger.lease_of(&state, &mail(), 2389 * MS), LeaseState::MayBeHeld, "it granted one itself");
+
     assert_eq!(moment_ago(1000 * MS, 400 * MS), 620 * MS, "another's clock may run 5 % faster");
     assert_eq!(moment_ago(5, 400), 0);
 }
@@ -239,16 +261,18 @@ fn a_revoked_address_is_free_as_soon_as_it_is_returned() {
     let mut state = home(3, Some(1));
     state.address = crate::state::Address { epoch: 7, holder: Some(1) };
     let mut ledger = GrantedLeases::begin(Timing::default(), 0, TermStart::Elected);
-    assert_eq!(ledger.grant(&state, &ask(1), 2000 * MS, 0).address, Some(7));
+    assert_eq!(ledger.grant(&state, &request_from(1), 2000 * MS, 0).address, Some(7));
+
     state.address = crate::state::Address { epoch: 8, holder: None };
     assert_eq!(ledger.lease_of_address(&state, 2001 * MS), LeaseState::MayBeHeld, "not given back yet");
-    let back = |epoch| LeaseRequest { returned_address: Some(epoch), ..ask(1) };
-    ledger.record_releases(&state, &back(6));
+    let release = |epoch| LeaseRequest { returned_address: Some(epoch), ..request_from(1) };
+    ledger.record_releases(&state, &release(6));
     assert_eq!(ledger.lease_of_address(&state, 2002 * MS), LeaseState::MayBeHeld, "an older one came back");
-    ledger.record_releases(&state, &back(7));
+    ledger.record_releases(&state, &release(7));
     assert_eq!(ledger.lease_of_address(&state, 2003 * MS), LeaseState::Ended);
+
     state.address = crate::state::Address { epoch: 9, holder: Some(2) };
-    assert_eq!(ledger.grant(&state, &ask(2), 2004 * MS, 0).address, Some(9));
+    assert_eq!(ledger.grant(&state, &request_from(2), 2004 * MS, 0).address, Some(9));
     assert_eq!(ledger.lease_of_address(&state, 2005 * MS), LeaseState::MayBeHeld);
 }
 
@@ -259,29 +283,33 @@ fn a_revoked_address_is_renewed_while_it_is_drained_and_no_longer() {
     let declared = declare(&state, HomeSpec { address, ..home_spec(3) });
     done(&mut state, declared);
     state.address = crate::state::Address { epoch: 8, holder: None };
+
     let mut holder = Holder::new(1, Timing::default(), 0);
     holder.resume(LeaseScope::Address, 7, 2500 * MS);
     let draining = holder.request(2000 * MS);
-    // It need not be the leader that has granted the lease.
-    let led = || GrantedLeases::begin(Timing::default(), 0, TermStart::Elected);
+    // The leader that renews the lease need not be the one that has granted it.
+    let new_leader = || GrantedLeases::begin(Timing::default(), 0, TermStart::Elected);
 
-    let mut ledger = led();
-    assert_eq!(ledger.grant(&state, &ask(2), 2000 * MS, 0).address, None, "it does not hold it");
+    let mut ledger = new_leader();
+    assert_eq!(ledger.grant(&state, &request_from(2), 2000 * MS, 0).address, None, "it does not hold it");
     assert_eq!(ledger.grant(&state, &draining, 2000 * MS, 0).address, Some(7));
     assert!(!ledger.stop_granting(LeaseScope::Address, 8, 2900 * MS), "nobody else gets it meanwhile");
+
     let late = (2000 + ADDRESS_DRAIN_MAX_MS) * MS;
     assert_eq!(ledger.grant(&state, &draining, late - MS, 0).address, Some(7));
     assert_eq!(ledger.grant(&state, &draining, late, 0).address, None);
+
     holder.fenced(&LeaseScope::Address, 7);
     ledger.record_releases(&state, &holder.request(late));
     assert_eq!(ledger.lease_of_address(&state, late), LeaseState::Ended);
 
-    let mut ledger = led();
+    let mut ledger = new_leader();
     assert!(ledger.stop_granting(LeaseScope::Address, 8, 2000 * MS));
     assert_eq!(ledger.grant(&state, &draining, 2000 * MS, 0).address, None, "the next holder is proposed");
+
     for (epoch, holder) in [(8, Some(2)), (9, None), (7, None)] {
         state.address = crate::state::Address { epoch, holder };
-        assert_eq!(led().grant(&state, &draining, 2000 * MS, 0).address, None, "{epoch}, {holder:?}");
+        assert_eq!(new_leader().grant(&state, &draining, 2000 * MS, 0).address, None, "{epoch}, {holder:?}");
     }
 }
 
@@ -291,10 +319,10 @@ fn no_lease_is_granted_while_the_epoch_is_being_raised() {
     let mut ledger = GrantedLeases::begin(Timing::default(), 0, TermStart::Elected);
     assert!(!ledger.stop_granting(right(), 3, 600 * MS), "it may be held");
     assert!(ledger.stop_granting(right(), 3, 700 * MS));
-    assert!(ledger.grant(&state, &ask(1), 701 * MS, 0).services.is_empty());
-    assert_eq!(ledger.grant(&home(4, Some(1)), &ask(1), 702 * MS, 0).services.len(), 1);
+    assert!(ledger.grant(&state, &request_from(1), 701 * MS, 0).services.is_empty());
+    assert_eq!(ledger.grant(&home(4, Some(1)), &request_from(1), 702 * MS, 0).services.len(), 1);
     ledger.resume_granting(&right());
-    assert_eq!(ledger.grant(&home(4, Some(1)), &ask(1), 703 * MS, 0).services.len(), 1);
+    assert_eq!(ledger.grant(&home(4, Some(1)), &request_from(1), 703 * MS, 0).services.len(), 1);
 }
 
 /// A machine's clock, with a fixed rate and offset from true time.
@@ -342,7 +370,7 @@ struct World {
     frozen_until_ns: BTreeMap<NodeId, u64>,
     cut_until_ns: u64,
     cut: NodeId,
-    wire: Vec<Message>,
+    in_flight: Vec<Message>,
     state: State,
     leader: NodeId,
     term: u64,
@@ -353,7 +381,7 @@ struct World {
     confirmed_ns: u64,
     served: u64,
     activations: u64,
-    /// A leader that counts leases as shorter than it grants them: the check must notice.
+    /// Whether the leader counts leases as shorter than it grants them. The check must notice that.
     hasty: bool,
 }
 
@@ -368,7 +396,9 @@ impl World {
             })
             .collect();
         let holders = clocks.iter().map(|(n, c)| (*n, Holder::new(*n, timing, c.at(0)))).collect();
-        let ledger = GrantedLeases::begin(Self::counted(timing, hasty), clocks[&1].at(0), TermStart::Handed);
+        let ledger =
+            GrantedLeases::begin(Self::counted_timing(timing, hasty), clocks[&1].at(0), TermStart::Handed);
+
         Self {
             rng,
             timing,
@@ -379,7 +409,7 @@ impl World {
             frozen_until_ns: BTreeMap::new(),
             cut_until_ns: 0,
             cut: 1,
-            wire: Vec::new(),
+            in_flight: Vec::new(),
             state: home(0, None),
             leader: 1,
             term: 1,
@@ -392,28 +422,30 @@ impl World {
         }
     }
 
-    fn counted(timing: Timing, hasty: bool) -> Timing {
+    fn counted_timing(timing: Timing, hasty: bool) -> Timing {
         if hasty { Timing { lease_ms: timing.lease_ms - 150, ..timing } } else { timing }
     }
 
-    fn frozen(&self, node: NodeId) -> bool {
+    fn is_frozen(&self, node: NodeId) -> bool {
         self.frozen_until_ns.get(&node).is_some_and(|until| *until > self.true_ns)
     }
 
-    fn apart(&self, a: NodeId, b: NodeId) -> bool {
+    fn are_apart(&self, a: NodeId, b: NodeId) -> bool {
         self.cut_until_ns > self.true_ns && a != b && (a == self.cut || b == self.cut)
     }
 
-    fn faults(&mut self) {
+    fn inject_faults(&mut self) {
         if self.rng.random_bool(0.001) {
             let node = self.rng.random_range(1..=3);
             let ms = self.rng.random_range(1..3000);
             self.frozen_until_ns.insert(node, self.true_ns + ms * MS);
         }
+
         if self.rng.random_bool(0.0008) {
             self.cut = self.rng.random_range(1..=3);
             self.cut_until_ns = self.true_ns + self.rng.random_range(1..4000) * MS;
         }
+
         if self.rng.random_bool(0.0005) {
             // The guard is killed, and restarts with what the lease file contains.
             let node = self.rng.random_range(1..=3);
@@ -430,26 +462,31 @@ impl World {
         }
     }
 
-    /// A leader that is cut off or frozen is followed by another, but not before the voters allow it: the fastest clock
-    /// among them must have counted election_max_ms since it confirmed the old one.
+    /// A leader that is cut off or frozen is followed by another, but not before the voters allow it: the fastest
+    /// clock among them must have counted election_max_ms since it confirmed the old one.
     fn elect(&mut self) {
         let reachable =
-            |w: &Self, n: NodeId| (1..=3).filter(|o| !w.apart(n, *o) && !w.frozen(*o)).count() >= 2;
-        if reachable(self, self.leader) && !self.frozen(self.leader) {
+            |w: &Self, n: NodeId| (1..=3).filter(|o| !w.are_apart(n, *o) && !w.is_frozen(*o)).count() >= 2;
+        if reachable(self, self.leader) && !self.is_frozen(self.leader) {
             return;
         }
+
         let refuse_ns = self.timing.election_max_ms * MS * 1000 / 1050;
-        let next = (1..=3).find(|n| *n != self.leader && !self.frozen(*n) && reachable(self, *n));
-        if let Some(next) = next.filter(|_| self.true_ns >= self.confirmed_ns + refuse_ns) {
-            // The new leader commits that command before it grants anything, or has never seen it.
+        let next = (1..=3).find(|n| *n != self.leader && !self.is_frozen(*n) && reachable(self, *n));
+        if let Some(next) = next
+            && self.true_ns >= self.confirmed_ns + refuse_ns
+        {
+            // The new leader commits a pending activation before it grants anything, or has never seen it.
             if self.commit_ns.take().is_some() && self.rng.random_bool(0.5) {
                 self.activate();
             }
+
             self.leader = next;
             self.term += 1;
             let now = self.clocks[&next].at(self.true_ns);
             self.ledger =
-                GrantedLeases::begin(Self::counted(self.timing, self.hasty), now, TermStart::Elected);
+                GrantedLeases::begin(Self::counted_timing(self.timing, self.hasty), now, TermStart::Elected);
+
             if self.rng.random_bool(0.7) {
                 // A voter of the last round reports how long ago that was, by its own clock.
                 let voter = self.clocks[&self.rng.random_range(1..=3)];
@@ -461,18 +498,20 @@ impl World {
 
     fn send(&mut self) {
         for node in 1..=3 {
-            if self.frozen(node) || !self.rng.random_bool(0.01) {
+            if self.is_frozen(node) || !self.rng.random_bool(0.01) {
                 continue;
             }
+
             let now = self.clocks[&node].at(self.true_ns);
             let request = {
                 let holder = self.holders.get_mut(&node).unwrap();
                 holder.daemon_answered(now);
                 holder.request(now)
             };
+
             let delay_ms = if self.rng.random_bool(0.1) { 600 } else { 5 };
             let arrives_ns = self.true_ns + self.rng.random_range(0..=delay_ms) * MS;
-            self.wire.push(Message {
+            self.in_flight.push(Message {
                 arrives_ns,
                 node,
                 sent_ns: now,
@@ -484,29 +523,32 @@ impl World {
 
     fn deliver(&mut self) {
         let due = |m: &Message| m.arrives_ns <= self.true_ns;
-        let (due, later): (Vec<_>, Vec<_>) = std::mem::take(&mut self.wire).into_iter().partition(due);
-        self.wire = later;
+        let (due, later): (Vec<_>, Vec<_>) = std::mem::take(&mut self.in_flight).into_iter().partition(due);
+        self.in_flight = later;
+
         for mut message in due {
             let node = message.node;
             let receiver = if matches!(message.stage, RequestStage::ToGuard(_)) { node } else { self.leader };
-            if self.apart(node, self.leader) || self.rng.random_bool(0.05) {
+            if self.are_apart(node, self.leader) || self.rng.random_bool(0.05) {
                 continue;
             }
-            if self.frozen(receiver) {
+
+            if self.is_frozen(receiver) {
                 message.arrives_ns = self.frozen_until_ns[&receiver];
-                self.wire.push(message);
+                self.in_flight.push(message);
                 continue;
             }
+
             let now = self.clocks[&receiver].at(self.true_ns);
             match message.stage {
                 RequestStage::ToLeader => {
                     self.ledger.record_releases(&self.state, &message.request);
-                    if self.quorum() {
+                    if self.has_quorum() {
                         // Voters receive the round at this time at the earliest.
                         self.confirmed_ns = self.true_ns;
                         message.arrives_ns = self.true_ns + self.rng.random_range(0..60) * MS;
                         message.stage = RequestStage::Confirming { term: self.term, received_ns: now };
-                        self.wire.push(message);
+                        self.in_flight.push(message);
                     }
                 }
                 RequestStage::Confirming { term, received_ns } if term == self.term => {
@@ -514,22 +556,22 @@ impl World {
                     grant.lease_ms = self.timing.lease_ms;
                     message.arrives_ns = self.true_ns + self.rng.random_range(0..60) * MS;
                     message.stage = RequestStage::ToGuard(grant);
-                    self.wire.push(message);
+                    self.in_flight.push(message);
                 }
                 RequestStage::Confirming { .. } => {}
                 RequestStage::ToGuard(grant) => {
                     let changes = self.holders.get_mut(&node).unwrap().granted(message.sent_ns, now, &grant);
-                    self.obey(node, &changes);
+                    self.execute(node, &changes);
                 }
             }
         }
     }
 
-    fn quorum(&self) -> bool {
-        (1..=3).filter(|o| !self.apart(self.leader, *o) && !self.frozen(*o)).count() >= 2
+    fn has_quorum(&self) -> bool {
+        (1..=3).filter(|o| !self.are_apart(self.leader, *o) && !self.is_frozen(*o)).count() >= 2
     }
 
-    fn obey(&mut self, node: NodeId, changes: &[HolderAction]) {
+    fn execute(&mut self, node: NodeId, changes: &[HolderAction]) {
         for change in changes {
             match change {
                 HolderAction::Serve { epoch, until_ns, .. } => {
@@ -546,9 +588,10 @@ impl World {
     }
 
     fn plan(&mut self) {
-        if self.frozen(self.leader) || !self.quorum() {
+        if self.is_frozen(self.leader) || !self.has_quorum() {
             return;
         }
+
         let now = self.clocks[&self.leader].at(self.true_ns);
         let epoch = self.state.services["mail"].epoch;
         if self.commit_ns.take_if(|at_ns| *at_ns <= self.true_ns).is_some() {
@@ -568,21 +611,24 @@ impl World {
         self.activations += 1;
     }
 
-    /// `Err`: two radiators serve, or one that is not the active.
+    /// Simulates one millisecond. Returns an error if two radiators serve, or one that is not the active.
     fn step(&mut self) -> Result<(), String> {
         self.true_ns += MS;
-        self.faults();
+        self.inject_faults();
         self.elect();
+
         for node in 1..=3 {
-            if !self.frozen(node) {
+            if !self.is_frozen(node) {
                 let now = self.clocks[&node].at(self.true_ns);
                 let changes = self.holders.get_mut(&node).unwrap().tick(now, 0);
-                self.obey(node, &changes);
+                self.execute(node, &changes);
             }
         }
+
         self.send();
         self.deliver();
         self.plan();
+
         // Other processes read the lease file, so the lease of a frozen guard counts until its end.
         let serving: Vec<NodeId> = (1..=3)
             .filter(|node| {
@@ -590,6 +636,7 @@ impl World {
                 self.pages.get(node).is_some_and(|(_, until_ns)| *until_ns > now)
             })
             .collect();
+
         let active = self.state.services["mail"].active;
         if serving.len() > 1 || serving.first().is_some_and(|one| Some(*one) != active) {
             return Err(format!("at {} ms {serving:?} serve, active is {active:?}", self.true_ns / MS));
@@ -611,6 +658,7 @@ fn two_radiators_never_hold_the_same_lease_at_once() {
         served += world.served;
         activations += world.activations;
     }
+
     assert!(activations > 300, "only {activations} failovers were tried");
     assert!(served > 60 * 10_000, "served only {served} ms of {}", 60 * 20_000);
 }
