@@ -8,6 +8,6 @@ use std::collections::BTreeSet;
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LeaseExtension {
     pub number: u64,
-    /// The radiators that may have long leases; empty once it has ended.
+    /// The radiators that may have long leases. Empty once the extension has ended.
     pub holders: BTreeSet<NodeId>,
 }

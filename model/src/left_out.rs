@@ -22,7 +22,7 @@ pub struct InSyncSet {
 pub struct RescuedReplica {
     id: ReplicaId,
     position: Position,
-    /// The last one that it knew, and was in.
+    /// The last in-sync set that the survivor knew. This replica was in it.
     set: InSyncSet,
     pub(crate) left_out: BTreeSet<ReplicaId>,
 }
@@ -33,12 +33,12 @@ pub struct ReturnedImage<'a> {
     pub id: ReplicaId,
     /// The last flush that the image may have acknowledged.
     pub position: Position,
-    /// At the end of that machine's log.
+    /// The in-sync set at the end of that machine's log.
     pub set: &'a InSyncSet,
 }
 
 impl State {
-    /// Of the volumes that have images.
+    /// Returns the in-sync set of each volume that has images.
     pub fn in_sync_sets(&self) -> BTreeMap<VolumeName, InSyncSet> {
         let mut sets = BTreeMap::new();
         for (name, volume) in self.volumes.iter().filter(|(_, volume)| !volume.driver.is_folder()) {
@@ -52,7 +52,9 @@ impl State {
         sets
     }
 
-    /// Records the replicas of a home that was just rescued. One that is known to lack writes, or may, proves nothing.
+    /// Records the replicas of a home that was just rescued. A replica that lacks writes, or may lack some, proves
+    /// nothing and is skipped.
+    #[deprecated = "note_rescued_replicas=>record_rescued_replicas"]
     pub fn note_rescued_replicas(&mut self, before: &Self, survivor: &Survivor) {
         for (name, set) in before.in_sync_sets() {
             let volume = &before.volumes[&name];
@@ -181,6 +183,7 @@ mod tests {
 
         let mut home = without(&home, node, Some(AT));
         assert!(!has_all(&home, 1, AT, &before), "a replica is passed over");
+
         let volume = box_volume();
         let record = &home.volumes[&box_volume()];
         let epoch = record.epoch;

@@ -1,5 +1,26 @@
-//! Thermidor's decisions, as pure functions. Nothing here reads a clock, a file or a socket: time, randomness and
-//! reports come in as arguments, so every decision can be tested as a table and replayed from a seed.
+//! The home's replicated state and Thermidor's decisions, as pure functions. Nothing here reads a clock, a file or a
+//! socket: time, randomness and reports come in as arguments, so every decision can be tested as a table and replayed
+//! from a seed.
+//!
+//! - [`spec`] has what people declare in home.yaml.
+//! - [`State`] is everything that the members agree on, and [`invariants`] lists what must hold in it.
+//! - A [`Command`] changes the state through [`State::apply`], or is refused with a [`Refusal`].
+//! - [`lease`] has the rules by which a radiator may run a service, and [`reconcile`] decides its next steps.
+//! - [`event`] and [`problem`] describe what has happened and what is wrong. [`notification`] decides which of these
+//!   the household is notified of.
+//!
+//! Every member applies the same proposals in the same order, and so arrives at the same state:
+//!
+//! ```no_run
+//! use thermidor_model::{Command, Outcome, Proposal, State};
+//!
+//! # let now_ms = 0;
+//! let mut state = State::default();
+//! let proposal = Proposal { at_ms: now_ms, command: Command::Leave { node: 3 } };
+//! if let Outcome::Refused(refusal) = state.apply(&proposal) {
+//!     eprintln!("nothing was changed: {refusal}");
+//! }
+//! ```
 
 #![forbid(unsafe_code)]
 

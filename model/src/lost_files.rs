@@ -7,7 +7,7 @@ use std::path::PathBuf;
 
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct LostFile {
-    /// From the root of the volume.
+    /// The path from the root of the volume.
     pub path: String,
     pub loss: LossKind,
 }
@@ -16,7 +16,7 @@ pub struct LostFile {
 #[serde(rename_all = "snake_case")]
 pub enum LossKind {
     Deleted,
-    /// It is there, but could not be read before, or has another size now.
+    /// The file is there, but could not be read before the repair, or has another size now.
     Changed,
     /// A folder that could not be listed before, so nobody knows what it lacks.
     UnknownContent,
@@ -24,7 +24,7 @@ pub enum LossKind {
 
 impl std::fmt::Display for LostFile {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        // A name may contain what would steer a terminal.
+        // A name may contain control characters, which would steer a terminal.
         let path = self.path.replace(char::is_control, "?");
         match self.loss {
             LossKind::Deleted => write!(f, "{path}"),
@@ -39,7 +39,7 @@ impl std::fmt::Display for LostFile {
 pub struct LostFiles {
     pub count: usize,
     pub first: Vec<LostFile>,
-    /// The file with all of them, on the radiator that has made the repair.
+    /// The file with the whole list, on the radiator that has made the repair.
     pub list: PathBuf,
 }
 
@@ -47,9 +47,9 @@ pub struct LostFiles {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RestoreAdvice {
     pub service: ServiceName,
-    /// The last one from before the repair.
+    /// The last backup from before the repair.
     pub backup: KeptBackup,
-    /// Whether those from before earlier repairs are kept too.
+    /// Whether the backups from before earlier repairs are kept too.
     pub has_earlier_backups: bool,
     /// What to restore; empty if nothing was lost.
     pub paths: Vec<String>,

@@ -5,7 +5,7 @@ use crate::name::{NodeId, RadiatorName, UnixMs, VolumeName};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Most removals that are remembered of one replica. The pause before the next one has stopped growing by then.
+/// The most removals that are remembered of one replica. The delay before the next has stopped growing by then.
 const REMOVALS_MAX: usize = 8;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -19,6 +19,7 @@ pub struct Memory {
 }
 
 impl Memory {
+    #[deprecated = "note_replica_removal=>record_replica_removal"]
     pub(crate) fn note_replica_removal(&mut self, volume: &VolumeName, node: NodeId, at: UnixMs) {
         let times = self.replica_removals.entry(volume.clone()).or_default().entry(node).or_default();
         times.push(at);
@@ -33,6 +34,7 @@ impl Memory {
         self.replica_removals.get(volume).and_then(|all| all.get(&node)).map_or(&[], Vec::as_slice)
     }
 
+    #[deprecated = "note_departure=>record_departure"]
     pub(crate) fn note_departure(&mut self, name: RadiatorName) {
         self.former_members.insert(name);
     }

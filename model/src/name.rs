@@ -41,7 +41,7 @@ macro_rules! name {
         pub struct $type(String);
 
         impl $type {
-            /// Takes a text as a name; errors with what a name looks like.
+            /// Validates a text as a name. The error says what a name looks like.
             pub fn new(text: impl Into<String>) -> Result<Self, BadName> {
                 let text = text.into();
                 if is_name(&text) { Ok(Self(text)) } else { Err(BadName { what: $what, given: text }) }
@@ -123,9 +123,10 @@ impl HomeName {
     }
 }
 
-/// Names with commas between them.
+/// Joins names with commas.
 pub fn joined(names: impl IntoIterator<Item = impl ToString>) -> String {
-    Vec::from_iter(names.into_iter().map(|name| name.to_string())).join(", ")
+    let names: Vec<_> = names.into_iter().map(|name| name.to_string()).collect();
+    names.join(", ")
 }
 
 #[cfg(test)]

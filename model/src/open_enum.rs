@@ -1,6 +1,6 @@
-//! Enums that travel as words, between versions of which one may know more of them.
+//! Enums that are serialised as strings, and exchanged between versions of which one may know more variants.
 
-/// Defines an enum that is written as the given words. `Other` keeps a word that this version does not know.
+/// Defines an enum that is written as the given strings. `Other` keeps a string that this version does not know.
 #[macro_export]
 macro_rules! open_enum {
     ($(#[$about:meta])* $name:ident { $($(#[$about_variant:meta])* $variant:ident = $word:literal,)* }) => {

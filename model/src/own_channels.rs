@@ -59,7 +59,7 @@ impl HomeSpec {
         })
     }
 
-    /// The key of each channel that carries messages, with its host unless that is a secret.
+    /// Returns the key of each channel that carries messages, with its host unless the URL is a secret.
     fn channel_hosts(&self) -> Vec<(&'static str, Option<String>)> {
         let Some(notify) = &self.notify else { return Vec::new() };
         let urls =
@@ -73,6 +73,7 @@ impl HomeSpec {
                 || self.address.as_ref().is_some_and(|address| address.ip == ip)
                 || state.members.values().any(|it| it.role == Role::Radiator && it.address.ip() == ip);
         }
+
         let host = host.trim_end_matches('.').to_ascii_lowercase();
         let mut recipes = self.services.values().filter_map(|service| service.recipe.as_ref());
         recipes.any(|recipe| matches!(recipe, RecipeSpec::Mail(mail) if mail.hostname == host))
@@ -89,7 +90,8 @@ fn plain_host(channel: &NotifyUrl) -> Option<String> {
     host_of(with_same_server(url))
 }
 
-/// The host as the client that sends the message finds it.
+/// Returns the host of a URL, parsed in the same way as by the client that sends the message.
 fn host_of(url: &str) -> Option<String> {
-    Some(Url::parse(url.trim()).ok()?.host_str()?.trim_matches(['[', ']']).to_owned())
+    let url = Url::parse(url.trim()).ok()?;
+    Some(url.host_str()?.trim_matches(['[', ']']).to_owned())
 }

@@ -8,13 +8,14 @@ use std::fmt;
 
 const DAY_MS: u64 = 86_400_000;
 
-/// A device that has not come for so long must log in again, ms. No browser keeps a cookie longer.
+/// A device that has not visited for this long must log in again. No browser keeps a cookie longer.
+#[deprecated = "LOGIN_MS=>LOGIN_IDLE_TIMEOUT_MS"]
 pub const LOGIN_MS: u64 = 400 * DAY_MS;
 
-/// Most logins and tokens of a home, and most links that wait to be used.
+/// The most logins and tokens of a home, and the most links that wait to be used.
 pub const LOGINS_MAX: usize = 200;
 
-/// Most characters in the name of a person, a token or a device.
+/// The most characters in the name of a person, a token or a device.
 pub const LABEL_MAX: usize = 64;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
@@ -63,11 +64,11 @@ pub struct PageLogin {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct PageRecords {
-    /// A link or a token was made at some time.
+    /// Whether a link or a token was ever made.
     pub was_opened: bool,
-    /// By [`secret_hash`].
+    /// The unused links, by [`secret_hash`].
     pub links: BTreeMap<String, PageLink>,
-    /// By [`secret_hash`].
+    /// The logins and tokens, by [`secret_hash`].
     pub logins: BTreeMap<String, PageLogin>,
     pub logins_made: u64,
 }
@@ -104,7 +105,8 @@ pub enum PageChange {
     },
 }
 
-/// A device's token begins with this. One that does not was handed out as a cookie for all ports, so apps may know it.
+/// The prefix of a device's token. A token without it was handed out as a cookie for all ports, so apps may know it.
+#[deprecated = "DEVICE_TOKEN_START=>DEVICE_TOKEN_PREFIX"]
 pub const DEVICE_TOKEN_START: &str = "device.";
 
 pub fn is_device_token(token: &str) -> bool {
@@ -115,17 +117,17 @@ pub fn secret_hash(secret: &str) -> String {
     blake3::hash(secret.as_bytes()).to_hex().to_string()
 }
 
-/// `thermidor page rm` takes a number for that of a login.
-fn checked(label: &str) -> Result<String, PageRefusal> {
-    let is_fit = (1..=LABEL_MAX).contains(&label.chars().count())
+/// Validates a label. It must not be a number, which `thermidor page rm` would take for the number of a login.
+fn checked_label(label: &str) -> Result<String, PageRefusal> {
+    let is_valid = (1..=LABEL_MAX).contains(&label.chars().count())
         && label.trim() == label
         && !label.contains(char::is_control)
         && label.parse::<u64>().is_err();
-    is_fit.then(|| label.to_owned()).ok_or(PageRefusal::BadName)
+    if is_valid { Ok(label.to_owned()) } else { Err(PageRefusal::BadName) }
 }
 
 impl PageLink {
-    /// What `thermidor page rm` takes for this link alone, which has no number yet.
+    /// Returns the id by which `thermidor page rm` names this link, which has no number yet.
     pub fn id(&self) -> String {
         let hash = secret_hash(&format!("{} {} {}", self.person, self.role, self.expires_ms));
         format!("link-{}", &hash[..6])
@@ -137,7 +139,7 @@ impl PageLogin {
         self.device.is_none() || now < self.seen_ms.unwrap_or(self.made_ms).saturating_add(LOGIN_MS)
     }
 
-    /// Whether apps may know this token of it. Such a token opens nothing, and can only be exchanged.
+    /// Whether apps may know this token of the login. Such a token opens nothing, and can only be exchanged.
     pub fn is_exposed(&self, token: &str) -> bool {
         self.device.is_some() && !is_device_token(token)
     }
@@ -156,16 +158,18 @@ impl PageRecords {
         self.logins.get(hash).filter(|login| login.is_valid(now))
     }
 
-    /// For a home that goes on from an older state, which may have logins that were revoked since, and after a theft.
+    /// Ends all links and logins. That is needed after a theft, and when a home goes on from an older state, which may
+    /// have logins that were revoked since.
     pub fn end_all(&mut self) {
         self.links.clear();
         self.logins.clear();
     }
 
-    /// Returns the login that it has made, if any. A refused change changes nothing.
+    /// Applies a change, and returns the login that it has made, if any. A refused change changes nothing.
     pub fn change(&mut self, at: UnixMs, change: &PageChange) -> Result<Option<PageLogin>, PageRefusal> {
         let mut new = self.clone();
         new.links.retain(|_, link| at < link.expires_ms);
+
         let login = |person, role, device: Option<String>, over_tls| PageLogin {
             number: self.logins_made + 1,
             person,
@@ -177,16 +181,16 @@ impl PageRecords {
         };
         let made = match change {
             PageChange::AddLink { hash, link } => {
-                checked(&link.person)?;
+                checked_label(&link.person)?;
                 new.links.insert(hash.clone(), link.clone());
                 None
             }
             PageChange::UseLink { link_hash, hash, device, over_tls } => {
                 let link = new.links.remove(link_hash).ok_or(PageRefusal::NoLink)?;
-                Some((hash, login(link.person, link.role, Some(checked(device)?), *over_tls)))
+                Some((hash, login(link.person, link.role, Some(checked_label(device)?), *over_tls)))
             }
             PageChange::AddToken { hash, name, role } => {
-                Some((hash, login(checked(name)?, *role, None, true)))
+                Some((hash, login(checked_label(name)?, *role, None, true)))
             }
             PageChange::Revoke { hashes } => {
                 new.links.retain(|hash, _| !hashes.contains(hash));
@@ -207,13 +211,16 @@ impl PageRecords {
             new.logins.insert((*hash).clone(), login.clone());
             new.logins_made = login.number;
         }
-        // Only when there is no room, so that a clock which is far ahead for a moment logs nobody out.
+
+        // Expired logins are dropped only when there is no room, so that a clock which is far ahead for a moment logs
+        // nobody out.
         if new.logins.len() > LOGINS_MAX {
             new.logins.retain(|_, login| login.is_valid(at));
         }
         if new.links.len().max(new.logins.len()) > LOGINS_MAX {
             return Err(PageRefusal::TooMany);
         }
+
         *self = Self { was_opened: true, ..new };
         Ok(made.map(|(_, login)| login))
     }
@@ -277,6 +284,7 @@ mod tests {
             assert_eq!(records.change(0, &link("a", name)), Err(PageRefusal::BadName));
         }
         assert_eq!(records, PageRecords::default());
+
         for number in 0..LOGINS_MAX {
             records.change(0, &link(&number.to_string(), "Zoé Müller")).unwrap();
         }

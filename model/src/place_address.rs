@@ -5,7 +5,7 @@ use std::str::FromStr;
 
 const LENGTH_MAX: usize = 1000;
 
-/// It is stored and shown as it was written.
+/// The address of a place. It is stored and shown as it was written.
 #[derive(Debug, Clone, PartialEq, Eq, derive_more::Display, Serialize, Deserialize)]
 #[display("{text}")]
 #[serde(try_from = "String", into = "String")]
@@ -37,7 +37,7 @@ pub enum PlaceKind {
     },
 }
 
-/// None of these repeats the address, which may contain a password.
+/// Why an address is invalid. No message repeats the address, which may contain a password.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum AddressError {
     #[error("an address begins with `/`, `sftp:`, `s3:` or `rest:`")]
@@ -64,7 +64,7 @@ impl PlaceAddress {
         let (PlaceKind::S3 { endpoint: url, .. } | PlaceKind::Rest { url, .. }) = &self.kind else {
             return None;
         };
-        let server = Server::of(url.strip_prefix("https://")?)?;
+        let server = Server::parse(url.strip_prefix("https://")?)?;
         Some((server.host.trim_matches(['[', ']']), server.port.unwrap_or(443)))
     }
 
@@ -81,12 +81,13 @@ impl FromStr for PlaceAddress {
         {
             return Err(AddressError::Shape);
         }
+
         let kind = match text.split_once(':') {
             _ if text.starts_with('/') => PlaceKind::Folder(format!("/{}", text.trim_matches('/'))),
             Some((_, rest)) if has_password(rest) => return Err(AddressError::Password),
-            Some(("sftp", rest)) => sftp(rest).ok_or(AddressError::Sftp)?,
-            Some(("s3", rest)) => s3(rest).ok_or(AddressError::S3)?,
-            Some(("rest", rest)) => rest_server(rest).ok_or(AddressError::Rest)?,
+            Some(("sftp", rest)) => parse_sftp(rest).ok_or(AddressError::Sftp)?,
+            Some(("s3", rest)) => parse_s3(rest).ok_or(AddressError::S3)?,
+            Some(("rest", rest)) => parse_rest(rest).ok_or(AddressError::Rest)?,
             _ => return Err(AddressError::Kind),
         };
         Ok(Self { text: text.to_owned(), kind })
@@ -105,8 +106,8 @@ fn has_password(text: &str) -> bool {
     server.and_then(|server| server.rsplit_once('@')).is_some_and(|(login, _)| login.contains(':'))
 }
 
-/// Splits at the colon after a host, which may be an IPv6 address in brackets.
-fn after_host(text: &str) -> Option<(&str, &str)> {
+/// Splits a text at the colon after its host, which may be an IPv6 address in brackets.
+fn split_host(text: &str) -> Option<(&str, &str)> {
     let end = if text.starts_with('[') { text.find(']')? + 1 } else { text.find(':').unwrap_or(text.len()) };
     let (host, rest) = text.split_at(end);
     let is_plain = host.chars().all(|c| c.is_ascii_alphanumeric() || "-._:[]".contains(c));
@@ -114,7 +115,7 @@ fn after_host(text: &str) -> Option<(&str, &str)> {
     (is_plain && !host.is_empty() && !host.starts_with('-')).then_some((host, rest))
 }
 
-/// `[USER@]HOST[:PORT][/PATH]`
+/// The parts of `[USER@]HOST[:PORT][/PATH]`.
 struct Server<'a> {
     user: Option<String>,
     host: &'a str,
@@ -123,44 +124,52 @@ struct Server<'a> {
 }
 
 impl<'a> Server<'a> {
-    fn of(text: &'a str) -> Option<Self> {
+    fn parse(text: &'a str) -> Option<Self> {
         let (server, path) = text.split_once('/').unwrap_or((text, ""));
         let (user, server) = server.rsplit_once('@').unwrap_or(("", server));
-        let (host, port) = after_host(server)?;
+        let (host, port) = split_host(server)?;
         let port = if port.is_empty() { None } else { Some(port.parse().ok()?) };
         Some(Self { user: (!user.is_empty()).then(|| user.to_owned()), host, port, path })
     }
 
-    /// Also returns the URL without user and path.
-    fn of_url(text: &'a str) -> Option<(Self, String)> {
+    /// Parses an HTTP or HTTPS URL, and also returns that URL without its user and path.
+    fn parse_url(text: &'a str) -> Option<(Self, String)> {
         let (scheme, rest) = text.split_once("://").unwrap_or(("https", text));
-        let server = Self::of(rest.trim_end_matches('/'))?;
+        let server = Self::parse(rest.trim_end_matches('/'))?;
         let port = server.port.map(|port| format!(":{port}")).unwrap_or_default();
         let origin = format!("{scheme}://{}{port}", server.host);
-        (matches!(scheme, "http" | "https") && !server.path.contains(['?', '#'])).then_some((server, origin))
+        let is_valid = matches!(scheme, "http" | "https") && !server.path.contains(['?', '#']);
+        is_valid.then_some((server, origin))
     }
 }
 
-fn sftp(text: &str) -> Option<PlaceKind> {
+fn parse_sftp(text: &str) -> Option<PlaceKind> {
     let Server { user, host, port, path } = match text.strip_prefix("//") {
-        Some(url) => Server::of(url)?,
+        Some(url) => Server::parse(url)?,
         None => {
             // Both the user and the path may contain an `@`.
             let before_path = text.split(':').next()?;
             let (user, _) = before_path.rsplit_once('@').filter(|(user, _)| !user.is_empty())?;
-            let (host, path) = after_host(&text[user.len() + 1..])?;
+            let (host, path) = split_host(&text[user.len() + 1..])?;
             Server { user: Some(user.to_owned()), host, port: None, path }
         }
     };
+
     // An SFTP server would take the tilde for a folder's name.
     let path = if path == "~" { "" } else { path.trim_start_matches("~/") };
     Some(PlaceKind::Sftp { user: user?, host: host.into(), port: port.unwrap_or(22), path: path.into() })
 }
 
-fn s3(text: &str) -> Option<PlaceKind> {
-    let (url, region) = text.split_once("?region=").map_or((text, None), |(url, region)| (url, Some(region)));
-    let (server, endpoint) = Server::of_url(url).filter(|(server, _)| !server.path.is_empty())?;
-    let region = match Vec::from_iter(server.host.split('.'))[..] {
+fn parse_s3(text: &str) -> Option<PlaceKind> {
+    let (url, region) = match text.split_once("?region=") {
+        Some((url, region)) => (url, Some(region)),
+        None => (text, None),
+    };
+    let (server, endpoint) = Server::parse_url(url).filter(|(server, _)| !server.path.is_empty())?;
+
+    // Unless the region is given, it is taken from a host such as `s3.REGION.example.org`.
+    let labels: Vec<_> = server.host.split('.').collect();
+    let region = match labels[..] {
         ["s3", of_host, _, _, ..] => region.or(Some(of_host)),
         _ => region,
     };
@@ -172,9 +181,9 @@ fn s3(text: &str) -> Option<PlaceKind> {
     })
 }
 
-/// rest-server has repositories two folders deep at most.
-fn rest_server(text: &str) -> Option<PlaceKind> {
-    let (server, origin) = Server::of_url(text).filter(|(server, _)| !server.path.contains('/'))?;
+/// Parses the address of a rest-server, whose repositories are two folders deep at most.
+fn parse_rest(text: &str) -> Option<PlaceKind> {
+    let (server, origin) = Server::parse_url(text).filter(|(server, _)| !server.path.contains('/'))?;
     let url = format!("{origin}/{}", server.path).trim_end_matches('/').to_owned();
     Some(PlaceKind::Rest { user: server.user, url })
 }
@@ -215,6 +224,7 @@ mod tests {
             path: "b/x".into(),
             region: region.map(Into::into),
         };
+
         for (text, meant) in [
             ("/media/My Disk: a@b/", PlaceKind::Folder("/media/My Disk: a@b".into())),
             ("sftp:m@nas.lan:/volume1/@backup", sftp("nas.lan", 22, "/volume1/@backup")),

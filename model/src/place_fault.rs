@@ -5,7 +5,7 @@ use crate::place_address::PlaceKind;
 use crate::spec::BackupPlaceSpec;
 use serde::{Deserialize, Serialize};
 
-/// It is recorded with a failed backup, whose text has the details.
+/// Why a place could not be used. It is recorded with a failed backup, whose text has the details.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum PlaceFault {
@@ -29,7 +29,7 @@ pub enum PlaceFault {
 }
 
 impl PlaceFault {
-    /// What a person can do about it.
+    /// Returns what a person can do about the fault.
     pub fn remedy(self, name: &HomeName, place: &BackupPlaceSpec) -> String {
         let run = format!("`thermidor backup run --to {name}`");
         let step = match (self, place.address.kind()) {

@@ -5,26 +5,27 @@ use crate::spec::{HomeSpec, RecipeSpec, ServiceSpec};
 use crate::state::State;
 
 impl HomeSpec {
-    /// The service that decides where the floating address is, and which of two radiators votes. Of the services with
-    /// ports: mail, else the first by name.
+    /// Returns the service that decides where the floating address is, and which of two radiators votes. Among the
+    /// services with ports, that is mail, or else the first by name.
     pub fn principal(&self) -> Option<&ServiceName> {
-        let is_mail = |s: &ServiceSpec| matches!(s.recipe, Some(RecipeSpec::Mail(_)));
-        let answers = |s: &ServiceSpec| s.recipe.is_some() || !s.ports.is_empty();
+        let is_mail = |service: &ServiceSpec| matches!(service.recipe, Some(RecipeSpec::Mail(_)));
+        let has_ports = |service: &ServiceSpec| service.recipe.is_some() || !service.ports.is_empty();
         self.services
             .iter()
-            .filter(|(_, s)| answers(s))
-            .min_by_key(|(name, s)| (!is_mail(s), *name))
+            .filter(|(_, service)| has_ports(service))
+            .min_by_key(|(name, service)| (!is_mail(service), *name))
             .map(|(name, _)| name)
     }
 }
 
 impl State {
-    /// Whether this radiator may get the only vote: it has the principal service's data. Any may if none has that, or if
-    /// a person has powered off all radiators with replicas, because there is nothing to wait for then.
+    /// Whether this radiator may get the only vote, for which it needs the principal service's data. Any radiator may
+    /// if none has that data, or if a person has powered off all with replicas, because there is nothing to wait for.
     pub fn can_use_vote(&self, node: NodeId) -> bool {
         let Some(name) = self.spec().and_then(HomeSpec::principal) else { return true };
         let holders = self.members_with_data(name);
-        let has_replicas = |id: &NodeId| self.volumes_of(name).all(|(_, it)| it.replicas.contains_key(id));
+        let has_replicas =
+            |id: &NodeId| self.volumes_of(name).all(|(_, volume)| volume.replicas.contains_key(id));
         let is_awaited = self.radiators().any(|(id, member)| !member.is_powered_off() && has_replicas(id));
         holders.contains(&node) || holders.is_empty() || !is_awaited
     }

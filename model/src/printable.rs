@@ -7,7 +7,7 @@ pub fn printable(text: &str) -> String {
         '\n' | '\t' => letter,
         '\r' if text[at..].starts_with("\r\n") => letter,
         _ if letter.is_ascii_control() => '?',
-        // Both take two bytes.
+        // These control characters take two bytes, and so does their replacement.
         _ if letter.is_control() => '¿',
         _ => letter,
     };

@@ -1,4 +1,4 @@
-//! Questions about the home's past.
+//! Queries about the home's past.
 
 use crate::event::{Event, Fact};
 use crate::name::{NodeId, RadiatorName, UnixMs, VolumeName};
@@ -16,7 +16,8 @@ impl State {
         self.memory.has_left(name)
     }
 
-    /// The last event whose fact matches. The list is limited, but no kind of event pushes out the last ones of another.
+    /// Returns the last event whose fact matches. The list of events is limited, but no kind of event pushes out the
+    /// last events of another kind.
     pub fn last_event(&self, matches: impl Fn(&Fact) -> bool) -> Option<&Event> {
         self.events.iter().rfind(|event| matches(&event.fact))
     }

@@ -21,9 +21,10 @@ pub struct Actual {
     pub paused: BTreeMap<ServiceName, u64>,
     /// Epochs that the guard has fenced: they can't be served again.
     pub fenced: BTreeMap<ServiceName, u64>,
-    /// The guard does not answer.
+    /// Whether the guard does not answer.
     pub lacks_guard: bool,
     /// Services that crashed and must wait before their next start.
+    #[deprecated = "resting=>backing_off"]
     pub resting: BTreeSet<ServiceName>,
     /// Services whose container ran and ended, and was not stopped from here or with the engine.
     pub ended_by_itself: BTreeSet<ServiceName>,
@@ -54,9 +55,9 @@ pub enum PartsDue {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Container {
     pub running: bool,
-    /// The epoch in which it was last started; 0: never.
+    /// The epoch in which the container was last started, or 0 if it never was.
     pub epoch: u64,
-    /// Whether it matches the present declaration.
+    /// Whether the container matches the present declaration.
     pub current: bool,
 }
 
@@ -65,21 +66,21 @@ pub struct Container {
 pub enum Device {
     /// Mounted, in this epoch.
     Attached(u64),
-    /// Not mounted; the last epoch in which it was, or 0.
+    /// Not mounted. This is the last epoch in which it was, or 0.
     Detached(u64),
     /// Unusable for the rest of its epoch: an I/O error, or the lease ended.
     Broken(u64),
-    /// Its process is not running or does not answer.
+    /// The volume's process is not running or does not answer.
     Absent,
 }
 
-/// Text of [`Step::Rest`] while a service waits for its lease. The caller compares it, as the lease arrives within
-/// moments.
+/// The text of [`Step::Rest`] while a service waits for its lease. The caller looks for it, because the lease arrives
+/// within moments.
 pub const WAITS_FOR_LEASE: &str = "waits for its lease";
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Step {
-    /// Nothing, for this reason.
+    /// Do nothing, for this reason.
     Rest(&'static str),
     /// Get the image and create the container, so that a failover only has to start it.
     Prepare,
@@ -88,16 +89,16 @@ pub enum Step {
         /// The volumes, each with its own epoch.
         volumes: BTreeMap<VolumeName, u64>,
     },
-    /// Start its container, or those parts of an app that are due.
+    /// Start the service's container, or those parts of an app that are due.
     Start { epoch: u64 },
-    /// Stop the parts of an app that start again with one that they depend on.
+    /// Stop the parts of an app that must restart together with a part that they depend on.
     StopParts { epoch: u64 },
-    /// Stop it within its time limit, for a planned move or because of `on_degraded: stop`.
+    /// Stop the service within its time limit, for a planned move or because of `on_degraded: stop`.
     Stop {
         /// The epoch in which it runs.
         epoch: u64,
     },
-    /// Kill it at once.
+    /// Kill the service at once.
     Kill,
     /// Detach the volumes: cleanly, or by force if nothing may be flushed.
     Detach { volumes: BTreeSet<VolumeName>, force: bool },
@@ -130,17 +131,18 @@ impl Step {
 /// The next step for every service that is declared or found on this radiator.
 pub fn reconcile(state: &State, node: NodeId, actual: &Actual) -> BTreeMap<ServiceName, Step> {
     // A service that is gone may have left a volume mounted.
-    let left = state.volumes.iter().filter(|(name, volume)| is_left(node, actual, name, volume));
-    let left = left.map(|(_, volume)| &volume.service);
+    let left_over = state.volumes.iter().filter(|(name, volume)| is_left_mounted(node, actual, name, volume));
+    let left_over = left_over.map(|(_, volume)| &volume.service);
     let names: BTreeSet<&ServiceName> =
-        state.services.keys().chain(actual.containers.keys()).chain(left).collect();
+        state.services.keys().chain(actual.containers.keys()).chain(left_over).collect();
     names.into_iter().map(|name| (name.clone(), step(state, node, actual, name))).collect()
 }
 
 fn step(state: &State, node: NodeId, actual: &Actual, name: &ServiceName) -> Step {
-    if running(actual, name).is_some() && folders::has_lost_one(state, node, actual, name) {
+    if running(actual, name).is_some() && folders::has_lost_any(state, node, actual, name) {
         return Step::Kill;
     }
+
     let step = match state.services.get(name) {
         Some(service) if service.active == Some(node) => match service.phase {
             Phase::Run => run(state, node, actual, name, service),
@@ -148,11 +150,12 @@ fn step(state: &State, node: NodeId, actual: &Actual, name: &ServiceName) -> Ste
         },
         _ => stand_by(state, node, actual, name),
     };
-    folders::after_its_users(actual, name, after_its_pause(actual, name, step))
+
+    folders::hold_while_used(actual, name, hold_while_paused(actual, name, step))
 }
 
 /// Holds back a step that would wait for a frozen container or its volumes, or replace that container.
-fn after_its_pause(actual: &Actual, name: &ServiceName, step: Step) -> Step {
+fn hold_while_paused(actual: &Actual, name: &ServiceName, step: Step) -> Step {
     let may_go_ahead = match step {
         Step::Kill | Step::Detach { force: true, .. } | Step::GiveBack { .. } | Step::TellStopped { .. } => {
             true
@@ -163,9 +166,9 @@ fn after_its_pause(actual: &Actual, name: &ServiceName, step: Step) -> Step {
     if may_go_ahead || !actual.paused.contains_key(name) { step } else { Step::Rest("is paused") }
 }
 
-/// A shared folder needs no container.
+/// Whether a service has a current container. A shared folder needs none.
 fn is_prepared(state: &State, actual: &Actual, name: &ServiceName) -> bool {
-    state.is_shared_folder(name) || actual.containers.get(name).is_some_and(|c| c.current)
+    state.is_shared_folder(name) || actual.containers.get(name).is_some_and(|container| container.current)
 }
 
 /// The state of a service's attached volumes on this radiator.
@@ -173,75 +176,87 @@ fn is_prepared(state: &State, actual: &Actual, name: &ServiceName) -> bool {
 struct Devices {
     attached: BTreeSet<VolumeName>,
     to_attach: BTreeMap<VolumeName, u64>,
+    /// The volumes whose device is broken, is mounted in another epoch, or was already detached in this one or later.
     spent: BTreeSet<VolumeName>,
     absent: bool,
     degraded: bool,
 }
 
-fn devices(state: &State, actual: &Actual, name: &ServiceName) -> Devices {
-    let mut found = Devices::default();
+impl Devices {
+    /// Returns the spent volumes that still have to be detached.
+    fn spent_and_mounted(&self, actual: &Actual) -> BTreeSet<VolumeName> {
+        let is_mounted =
+            |volume: &&VolumeName| !matches!(actual.devices.get(*volume), Some(Device::Detached(_)));
+        self.spent.iter().filter(is_mounted).cloned().collect()
+    }
+}
+
+fn devices_of(state: &State, actual: &Actual, name: &ServiceName) -> Devices {
+    let mut devices = Devices::default();
     for (volume_name, volume) in state.attached_volumes(name) {
-        found.degraded |= volume.stops_its_service() && state.service_of_volume(volume_name) == Some(name);
+        devices.degraded |= volume.stops_its_service() && state.service_of_volume(volume_name) == Some(name);
         match actual.devices.get(volume_name).copied().unwrap_or(Device::Absent) {
             Device::Attached(epoch) if epoch == volume.epoch => {
-                found.attached.insert(volume_name.clone());
+                devices.attached.insert(volume_name.clone());
             }
             Device::Attached(_) | Device::Broken(_) => {
-                found.spent.insert(volume_name.clone());
+                devices.spent.insert(volume_name.clone());
             }
             Device::Detached(epoch) if epoch >= volume.epoch => {
-                found.spent.insert(volume_name.clone());
+                devices.spent.insert(volume_name.clone());
             }
             Device::Detached(_) => {
-                found.to_attach.insert(volume_name.clone(), volume.epoch);
+                devices.to_attach.insert(volume_name.clone(), volume.epoch);
             }
-            Device::Absent => found.absent = true,
+            Device::Absent => devices.absent = true,
         }
     }
-    found
+    devices
 }
 
 fn running(actual: &Actual, name: &ServiceName) -> Option<Container> {
-    actual.containers.get(name).copied().filter(|c| c.running)
+    actual.containers.get(name).copied().filter(|container| container.running)
 }
 
 fn is_fenced(actual: &Actual, name: &ServiceName, epoch: u64) -> bool {
-    actual.fenced.get(name).is_some_and(|e| *e >= epoch)
+    actual.fenced.get(name).is_some_and(|fenced_epoch| *fenced_epoch >= epoch)
 }
 
 /// Whether a container runs that gets no time to stop: it writes to a lost device, belongs to an ended epoch, or has
 /// lost its lease while no guard is there to kill it. A program may confirm what it could not store.
-fn must_be_killed(actual: &Actual, name: &ServiceName, epoch: u64, found: &Devices) -> bool {
-    let lost = is_fenced(actual, name, epoch) || !found.spent.is_empty() || found.absent;
+fn must_be_killed(actual: &Actual, name: &ServiceName, epoch: u64, devices: &Devices) -> bool {
+    let lost = is_fenced(actual, name, epoch) || !devices.spent.is_empty() || devices.absent;
     // The daemon ends a pause if the guard stays away.
     let has_epoch = actual.leases.get(name).or(actual.paused.get(name)) == Some(&epoch);
     let is_unguarded = actual.lacks_guard && !has_epoch;
-    running(actual, name).is_some_and(|c| lost || c.epoch != epoch || is_unguarded)
+    running(actual, name).is_some_and(|container| lost || container.epoch != epoch || is_unguarded)
 }
 
 /// Whether `restart: no` keeps a service from starting: it has ended in this epoch, or completed in any.
 fn stays_ended(state: &State, actual: &Actual, name: &ServiceName, epoch: u64) -> bool {
     let has_ended = actual.ended_by_itself.contains(name)
-        && actual.containers.get(name).is_some_and(|c| c.epoch == epoch)
+        && actual.containers.get(name).is_some_and(|container| container.epoch == epoch)
         && state.declared_service(name).is_some_and(|spec| !spec.restart);
     has_ended || state.completed_services.contains(name)
 }
 
+/// Returns the step for a service that is to run here. Its volumes and its lease come before its container.
 fn run(state: &State, node: NodeId, actual: &Actual, name: &ServiceName, service: &Service) -> Step {
     let epoch = service.epoch;
-    let found = devices(state, actual, name);
-    let runs = running(actual, name);
+    let devices = devices_of(state, actual, name);
     let fenced = is_fenced(actual, name, epoch);
-    if must_be_killed(actual, name, epoch, &found) {
+    if must_be_killed(actual, name, epoch, &devices) {
         return Step::Kill;
     }
-    let left = left_mounted(state, node, actual, name);
-    if !left.is_empty() {
-        return Step::Detach { volumes: left, force: true };
+
+    let left_over = left_mounted(state, node, actual, name);
+    if !left_over.is_empty() {
+        return Step::Detach { volumes: left_over, force: true };
     }
-    if fenced && !found.attached.is_empty() {
-        return Step::Detach { volumes: found.attached, force: true };
+    if fenced && !devices.attached.is_empty() {
+        return Step::Detach { volumes: devices.attached, force: true };
     }
+
     let is_current = is_prepared(state, actual, name);
     let has_lease = actual.leases.get(name) == Some(&epoch);
     // The home starts a service here again only if it is ready, and its container may have been removed meanwhile.
@@ -250,14 +265,14 @@ fn run(state: &State, node: NodeId, actual: &Actual, name: &ServiceName, service
     } else {
         Step::Prepare
     };
-    if !found.spent.is_empty() {
-        let mounted = |v: &VolumeName| !matches!(actual.devices.get(v), Some(Device::Detached(_)));
-        let volumes: BTreeSet<_> = found.spent.into_iter().filter(mounted).collect();
+    if !devices.spent.is_empty() {
+        let volumes = devices.spent_and_mounted(actual);
         return if volumes.is_empty() { end_epoch } else { Step::Detach { volumes, force: true } };
     }
     if fenced {
         return end_epoch;
     }
+
     if !has_lease {
         // A service gets its lease only once it could start, and the engine may have lost its image while all was off.
         return if is_current || !actual.engine_answers {
@@ -266,49 +281,79 @@ fn run(state: &State, node: NodeId, actual: &Actual, name: &ServiceName, service
             Step::Prepare
         };
     }
-    if found.absent {
+    if devices.absent {
         return Step::Rest("waits for its volume's process");
     }
-    if !found.to_attach.is_empty() {
-        return Step::Attach { epoch, volumes: found.to_attach };
+    if !devices.to_attach.is_empty() {
+        return Step::Attach { epoch, volumes: devices.to_attach };
     }
+
+    container_step(state, node, actual, name, epoch, devices.degraded)
+}
+
+/// Returns why a service must not run now, although it has its lease and its volumes.
+fn hold_reason(state: &State, node: NodeId, actual: &Actual, name: &ServiceName) -> Option<&'static str> {
     let for_backup = actual.stopped_for_backup.contains(name).then_some("is stopped for its backup");
     let for_data = state.awaits_data(name).then_some("waits for its data");
-    let for_restart = runs.filter(|_| actual.to_restart.contains(name)).map(|_| "is being restarted");
-    let held = state.blocked_by_restore(name).or(state.blocked_by_update(name));
-    let for_folder = folders::awaits_one(state, node, actual, name).then_some("waits for a shared folder");
-    let held = held.or(for_backup).or(for_data).or(for_folder).or(for_restart);
+    let must_restart = running(actual, name).is_some() && actual.to_restart.contains(name);
+    let for_restart = must_restart.then_some("is being restarted");
+    let blocked = state.blocked_by_restore(name).or(state.blocked_by_update(name));
+    let for_folder = folders::awaits_any(state, node, actual, name).then_some("waits for a shared folder");
+    blocked.or(for_backup).or(for_data).or(for_folder).or(for_restart)
+}
+
+/// Returns the step for a service that has its lease, and whose volumes are attached.
+fn container_step(
+    state: &State,
+    node: NodeId,
+    actual: &Actual,
+    name: &ServiceName,
+    epoch: u64,
+    is_degraded: bool,
+) -> Step {
+    let is_current = is_prepared(state, actual, name);
+    let held = hold_reason(state, node, actual, name);
     // While its new volumes are not ready on any radiator, the service runs as it was declared before.
-    let changes = state.is_to_change_volumes(name);
-    let lacks = state.volumes_of(name).any(|(_, v)| v.service != *name || v.active.is_none());
+    let changes_volumes = state.is_to_change_volumes(name);
+    let lacks_volumes =
+        state.volumes_of(name).any(|(_, volume)| volume.service != *name || volume.active.is_none());
+
     let due = actual.apps.get(name).copied();
     let is_app = state.declared_app(name).is_some();
-    let for_parts = match due.filter(|_| actual.engine_answers && held.is_none()) {
-        Some(PartsDue::Start | PartsDue::Retry) => Some(Step::Start { epoch }),
-        Some(PartsDue::StopSome) => Some(Step::StopParts { epoch }),
+    let may_change_parts = actual.engine_answers && held.is_none();
+    let for_parts = match due {
+        Some(PartsDue::Start | PartsDue::Retry) if may_change_parts => Some(Step::Start { epoch }),
+        Some(PartsDue::StopSome) if may_change_parts => Some(Step::StopParts { epoch }),
         _ => None,
     };
-    match runs {
+
+    match running(actual, name) {
         Some(_) if due == Some(PartsDue::StopAll) => Step::Stop { epoch },
-        Some(_) if folders::must_leave_one(state, node, actual, name) => Step::Stop { epoch },
+        Some(_) if folders::must_leave_any(state, node, actual, name) => Step::Stop { epoch },
         // Building an image takes minutes and may fail, so the running container stays until then.
-        Some(c) if !c.current && !found.degraded && actual.awaiting_image.contains(name) => {
+        Some(container) if !container.current && !is_degraded && actual.awaiting_image.contains(name) => {
             // Each start interrupts the download of an image that may be the cure.
-            for_parts.filter(|_| due != Some(PartsDue::Retry)).unwrap_or(Step::Prepare)
+            if due == Some(PartsDue::Retry) { Step::Prepare } else { for_parts.unwrap_or(Step::Prepare) }
         }
-        Some(c) if !c.current && !found.degraded && held.is_none() && state.awaits_backup(name) => {
+        Some(container)
+            if !container.current && !is_degraded && held.is_none() && state.awaits_backup(name) =>
+        {
             Step::Rest("runs until the backup before its update is made")
         }
-        Some(c) if found.degraded || held.is_some() || (!c.current && !changes) => Step::Stop { epoch },
-        Some(c) if !c.current => Step::Rest("runs with its old volumes until the new ones are ready"),
+        Some(container) if is_degraded || held.is_some() || (!container.current && !changes_volumes) => {
+            Step::Stop { epoch }
+        }
+        Some(container) if !container.current => {
+            Step::Rest("runs with its old volumes until the new ones are ready")
+        }
         Some(_) => for_parts.unwrap_or(Step::Rest("runs")),
         // The container is ready, so the service starts as soon as its files are restored.
         None if held.is_some() && is_current => Step::Rest(held.unwrap_or_default()),
-        None if found.degraded => Step::Rest("waits until enough replicas are in sync (on_degraded: stop)"),
+        None if is_degraded => Step::Rest("waits until enough replicas are in sync (on_degraded: stop)"),
         None if !actual.engine_answers => Step::Rest("waits for the container engine"),
         None if !is_current => Step::Prepare,
         None if state.awaits_snapshot(name) => Step::Rest("waits for the snapshot before its update"),
-        None if lacks => Step::Rest("waits for its new volumes"),
+        None if lacks_volumes => Step::Rest("waits for its new volumes"),
         None if is_app => for_parts.unwrap_or(Step::Rest("has no part to start now")),
         None if stays_ended(state, actual, name, epoch) => Step::Rest("has ended (restart: no)"),
         None if actual.resting.contains(name) => Step::Rest("waits before its next start"),
@@ -317,20 +362,20 @@ fn run(state: &State, node: NodeId, actual: &Actual, name: &ServiceName, service
 }
 
 fn stop(state: &State, actual: &Actual, name: &ServiceName, service: &Service) -> Step {
-    let found = devices(state, actual, name);
-    if must_be_killed(actual, name, service.epoch, &found) {
+    let devices = devices_of(state, actual, name);
+    if must_be_killed(actual, name, service.epoch, &devices) {
         return Step::Kill;
     }
     if running(actual, name).is_some() {
         return Step::Stop { epoch: service.epoch };
     }
-    let broken = |v: &VolumeName| !matches!(actual.devices.get(v), Some(Device::Detached(_)));
-    let spent: BTreeSet<_> = found.spent.into_iter().filter(broken).collect();
+
+    let spent = devices.spent_and_mounted(actual);
     if !spent.is_empty() {
         return Step::Detach { volumes: spent, force: true };
     }
-    if !found.attached.is_empty() {
-        return Step::Detach { volumes: found.attached, force: false };
+    if !devices.attached.is_empty() {
+        return Step::Detach { volumes: devices.attached, force: false };
     }
     Step::TellStopped { epoch: service.epoch }
 }
@@ -343,30 +388,38 @@ fn stand_by(state: &State, node: NodeId, actual: &Actual, name: &ServiceName) ->
     if !volumes.is_empty() {
         return Step::Detach { volumes, force: true };
     }
-    let declared = state.declared_service(name);
-    let Some(spec) = declared.filter(|_| state.services.contains_key(name)) else {
-        return Step::Rest("is not declared");
+
+    let spec = match state.declared_service(name) {
+        Some(spec) if state.services.contains_key(name) => spec,
+        _ => return Step::Rest("is not declared"),
     };
-    let me = state.members.get(&node).map(|m| &m.name);
+
+    let me = state.members.get(&node).map(|member| &member.name);
     let allowed = me.is_some_and(|me| spec.place.allows(me));
     let current = is_prepared(state, actual, name) && !actual.awaiting_image.contains(name);
-    match (allowed, current, actual.engine_answers) {
-        (false, ..) => Step::Rest("is not allowed here"),
-        (_, true, _) => Step::Rest("is on standby"),
-        (_, false, true) => Step::Prepare,
-        (_, false, false) => Step::Rest("waits for the container engine"),
+    if !allowed {
+        Step::Rest("is not allowed here")
+    } else if current {
+        Step::Rest("is on standby")
+    } else if actual.engine_answers {
+        Step::Prepare
+    } else {
+        Step::Rest("waits for the container engine")
     }
 }
 
 /// Whether a volume is still mounted here although it is active elsewhere or nowhere.
-fn is_left(node: NodeId, actual: &Actual, name: &VolumeName, volume: &Volume) -> bool {
+fn is_left_mounted(node: NodeId, actual: &Actual, name: &VolumeName, volume: &Volume) -> bool {
     let is_mounted = matches!(actual.devices.get(name), Some(Device::Attached(_) | Device::Broken(_)));
     is_mounted && volume.active != Some(node)
 }
 
 fn left_mounted(state: &State, node: NodeId, actual: &Actual, name: &ServiceName) -> BTreeSet<VolumeName> {
     let of_service = state.volumes.iter().filter(|(_, volume)| volume.service == *name);
-    of_service.filter(|(v, volume)| is_left(node, actual, v, volume)).map(|(v, _)| v.clone()).collect()
+    of_service
+        .filter(|(v, volume)| is_left_mounted(node, actual, v, volume))
+        .map(|(v, _)| v.clone())
+        .collect()
 }
 
 #[cfg(test)]

@@ -5,27 +5,25 @@ use crate::refusal::{MailRefusal, Refusal};
 use crate::state::State;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// RFC 2142 requires these names. Unless they are somebody's, the first account gets their mail. Those of home.yaml come
-/// first, so that no new member of the family takes it by the alphabet.
-const DUTIES: [&str; 2] = ["abuse", "postmaster"];
+/// RFC 2142 requires these names. Unless they belong to somebody, the first account gets their mail. The accounts of
+/// home.yaml come first, so that no new member of the family gets that mail by coming earlier in the alphabet.
+const REQUIRED_NAMES: [&str; 2] = ["abuse", "postmaster"];
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MailAlias {
     /// A name in all domains, a whole address, or `@domain` for a catch-all.
     pub name: String,
     pub accounts: BTreeSet<String>,
-    /// Whether it is in home.yaml.
+    /// Whether the alias is in home.yaml.
     pub is_declared: bool,
 }
 
 impl State {
-    /// Those of home.yaml and those made by command, without the probe's.
+    /// Returns the accounts of home.yaml and those made by command, without the probe's account.
     pub fn mail_account_names(&self, service: &ServiceName) -> BTreeSet<String> {
         let declared = self.mail_settings(service).into_iter().flat_map(|settings| settings.accounts.keys());
-        declared
-            .chain(self.mail_accounts.get(service).into_iter().flat_map(BTreeMap::keys))
-            .cloned()
-            .collect()
+        let made = self.mail_accounts.get(service).into_iter().flat_map(BTreeMap::keys);
+        declared.chain(made).cloned().collect()
     }
 
     pub fn ensure_mail_account(&self, service: &ServiceName, account: &str) -> Result<(), Refusal> {
@@ -45,6 +43,7 @@ impl State {
         if name != account && self.mail_account_names(service).contains(name) {
             return Err(MailRefusal::NameIsAccount(name.to_owned()).into());
         }
+
         let aliases = self.mail_aliases(service);
         let mut owners = aliases.iter().filter(|alias| alias.name == name).flat_map(|alias| &alias.accounts);
         match owners.find(|owner| *owner != account) {
@@ -55,71 +54,81 @@ impl State {
         }
     }
 
-    /// Sorted by name. A name that is both in home.yaml and made by command comes twice.
+    /// Returns the aliases, sorted by name. A name that is both in home.yaml and made by command comes twice.
     pub fn mail_aliases(&self, service: &ServiceName) -> Vec<MailAlias> {
         let Some(settings) = self.mail_settings(service) else { return Vec::new() };
         let mut all: BTreeMap<(String, bool), BTreeSet<String>> = BTreeMap::new();
-        let mut lead = |name: &str, account: &str, is_declared: bool| {
+        let mut add = |name: &str, account: &str, is_declared: bool| {
             all.entry((name.to_owned(), is_declared)).or_default().insert(account.to_owned());
         };
+
+        // These aliases are declared in home.yaml.
         for (account, declared) in &settings.accounts {
-            declared.aliases.iter().for_each(|alias| lead(alias, account, true));
+            declared.aliases.iter().for_each(|alias| add(alias, account, true));
         }
         for (alias, accounts) in &settings.features.aliases {
-            accounts.iter().for_each(|account| lead(alias, account, true));
+            accounts.iter().for_each(|account| add(alias, account, true));
         }
         for (domain, account) in &settings.features.catch_all {
-            lead(&format!("@{domain}"), account, true);
+            add(&format!("@{domain}"), account, true);
         }
+
+        // These aliases were made by command.
         for (account, made) in self.mail_accounts.get(service).into_iter().flatten() {
-            made.aliases.iter().for_each(|alias| lead(alias, account, false));
+            made.aliases.iter().for_each(|alias| add(alias, account, false));
         }
         for (alias, accounts) in
             self.mail.get(service).into_iter().flat_map(|records| &records.people.aliases)
         {
-            accounts.iter().for_each(|account| lead(alias, account, false));
+            accounts.iter().for_each(|account| add(alias, account, false));
         }
+
         all.into_iter()
             .map(|((name, is_declared), accounts)| MailAlias { name, accounts, is_declared })
             .collect()
     }
 
-    /// The accounts that get the mail of each address; `@domain` is a catch-all. A whole address counts before a name,
-    /// and nothing takes an account's address in the first domain from it.
+    /// Returns the accounts that get the mail of each address; `@domain` is a catch-all. A whole address takes
+    /// precedence over a name, and no alias can take an account's own address in the first domain.
     pub fn mail_recipients(&self, service: &ServiceName) -> BTreeMap<String, BTreeSet<String>> {
         let Some(settings) = self.mail_settings(service) else { return BTreeMap::new() };
         let accounts = self.mail_account_names(service);
-        let mut given: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
+
+        let mut by_name: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
         for alias in self.mail_aliases(service) {
             for account in alias.accounts.intersection(&accounts) {
-                given.entry(alias.name.clone()).or_default().insert(account.clone());
+                by_name.entry(alias.name.clone()).or_default().insert(account.clone());
             }
         }
+
+        // An account's own name overrides any alias.
         for account in &accounts {
-            given.insert(account.clone(), [account.clone()].into());
-            given.remove(&format!("{account}@{}", settings.domain));
+            by_name.insert(account.clone(), [account.clone()].into());
+            by_name.remove(&format!("{account}@{}", settings.domain));
         }
         if let Some(first) = settings.accounts.keys().next().or(accounts.first()) {
-            for duty in DUTIES {
-                given.entry(duty.to_owned()).or_insert_with(|| [first.clone()].into());
+            for required in REQUIRED_NAMES {
+                by_name.entry(required.to_owned()).or_insert_with(|| [first.clone()].into());
             }
         }
-        let mut all = BTreeMap::new();
-        for (name, to) in given {
+
+        // A name without a domain holds in all domains.
+        let mut recipients = BTreeMap::new();
+        for (name, to) in by_name {
             match name.split_once('@') {
                 None => {
                     for domain in settings.all_domains() {
-                        all.entry(format!("{name}@{domain}")).or_insert_with(|| to.clone());
+                        recipients.entry(format!("{name}@{domain}")).or_insert_with(|| to.clone());
                     }
                 }
                 Some((_, domain)) if settings.all_domains().any(|own| own == domain) => {
-                    all.insert(name, to);
+                    recipients.insert(name, to);
                 }
-                // Its domain has left home.yaml.
+                // The domain of this address has left home.yaml.
                 Some(_) => {}
             }
         }
-        all
+        recipients
     }
 
     /// Every address that gets mail; `@domain` is a catch-all.
@@ -138,7 +147,8 @@ impl State {
         own.copied().or(settings.features.quota_bytes)
     }
 
-    /// A service that has left home.yaml keeps its records until it returns.
+    /// Drops the aliases, quotas and app passwords of accounts that no longer exist. A service that has left home.yaml
+    /// keeps its records until it returns.
     pub(crate) fn forget_removed_mail_accounts(&mut self) {
         let services = self.mail_services().map(|(name, _)| (name.clone(), self.mail_account_names(name)));
         for (service, accounts) in services.collect::<Vec<_>>() {

@@ -11,7 +11,7 @@ pub(crate) const LETS_ENCRYPT: &str = "letsencrypt.org";
 pub struct CaaBinding {
     /// The account's URL.
     pub account: String,
-    /// The authority's name in CAA records; `None`: home.yaml names an authority of its own, whose name is not known.
+    /// The authority's name in CAA records. `None` if home.yaml names an authority of its own, whose name is not known.
     pub authority: Option<&'static str>,
     /// The public names of the web server.
     pub names: Vec<String>,
@@ -23,11 +23,11 @@ pub enum CaaStanding {
     OnlyOurs,
     /// Any account may get a certificate.
     Open,
-    /// They name this other account. `true`: they don't allow ours.
+    /// The records name this other account. The flag is `true` if they don't allow the home's account.
     Other(String, bool),
 }
 
-/// Whether a URL can stand in a record, and in a message.
+/// Whether a URL is safe to put into a record and into a message.
 pub fn is_account_url(url: &str) -> bool {
     let is_plain = |c: char| c.is_ascii_alphanumeric() || "-._~:/%".contains(c);
     url.len() <= 200 && url.starts_with("https://") && url.chars().all(is_plain)
@@ -37,7 +37,11 @@ pub fn is_account_url(url: &str) -> bool {
 pub(super) fn issuer(value: &str) -> Option<(&str, Option<&str>)> {
     let (tag, text) = value.split_once(' ')?.1.split_once(' ')?;
     let mut parts = text.trim_matches('"').split(';').map(str::trim);
-    let authority = parts.next().filter(|_| tag.eq_ignore_ascii_case("issue"))?;
+    let authority = parts.next()?;
+    if !tag.eq_ignore_ascii_case("issue") {
+        return None;
+    }
+
     let account = parts.filter_map(|part| part.split_once('=')).find(|(key, _)| key.trim() == "accounturi");
     Some((authority, account.map(|(_, url)| url.trim())))
 }
@@ -55,13 +59,14 @@ impl CaaBinding {
         format!("0 issue \"{};accounturi={}\"", self.authority.unwrap_or("AUTHORITY"), self.account)
     }
 
-    /// `values` are the records of the name, or else of the nearest name above it that has any.
+    /// Returns what `values` allow. They are the records of a name, or else of the nearest name above it that has any.
     pub fn standing(&self, values: &[String]) -> CaaStanding {
         let issuers = Vec::from_iter(values.iter().filter_map(|value| issuer(value)));
         // A record without an authority allows nothing.
         let accounts =
             || issuers.iter().filter(|(authority, _)| !authority.is_empty()).map(|(_, account)| *account);
         let allows_ours = accounts().any(|account| account.is_none_or(|url| url == self.account));
+
         match accounts().flatten().find(|url| *url != self.account) {
             Some(other) => CaaStanding::Other(other.to_owned(), !allows_ours),
             None if is_open(values) => CaaStanding::Open,
@@ -82,6 +87,7 @@ mod tests {
         let ours = binding.value();
         let other = "0 issue \"ca; accounturi=https://ca/12\"";
         let by_hand = "128 ISSUE \"ca; validationmethods=http-01; accounturi=https://ca/1\"";
+
         for closed in [&[ours.as_str(), "0 iodef \"mailto:a@b\"", "0 issue \";\""][..], &[by_hand]] {
             assert_eq!(standing(closed), CaaStanding::OnlyOurs, "{closed:?}");
         }

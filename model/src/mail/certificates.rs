@@ -7,7 +7,7 @@ use crate::state::State;
 use serde::{Deserialize, Serialize};
 
 impl State {
-    /// The chain that a mail service uses, if that is one from the web server.
+    /// Returns the chain that a mail service uses, if the web server has obtained it.
     pub fn acme_chain(&self, service: &ServiceName) -> Option<&str> {
         let settings = self.mail_settings(service)?;
         let record = &self.mail.get(service)?.acme;
@@ -25,7 +25,7 @@ impl State {
         names
     }
 
-    /// Each chain from the web server that a mail server may show, also in the seconds of a change. PEM.
+    /// Returns, as PEM, each chain from the web server that a mail server may show, also during a change.
     pub fn acme_chains(&self, settings: &MailSpec) -> String {
         let records = self.mail.values().map(|records| &records.acme);
         let own = records.filter(|record| record.hostname == settings.hostname);
@@ -33,46 +33,46 @@ impl State {
             .collect()
     }
 
-    /// For `status`: the mail services that use the home's own certificate and should not.
+    /// Returns a warning for `status` about each mail service that uses the home's own certificate and should not.
     pub fn own_certificate_warnings(&self) -> Vec<Problem> {
         let warning = |(service, settings): (&ServiceName, &MailSpec)| {
-            let own = |more: &str, hint: &str| {
+            let problem = |more: &str, hint: &str| {
                 let text = format!("{service} uses the home's own certificate{more}");
                 Problem::new(ProblemCode::OwnCertificate, text).about(service).advise(": ", hint)
             };
+
             if settings.certificate.is_some() || self.acme_chain(service).is_some() {
                 None
             } else if settings.features.acme {
                 let until = format!(" until the web server has one for {}", settings.hostname);
-                Some(own(&until, "`thermidor web` shows what that needs"))
-            } else {
+                Some(problem(&until, "`thermidor web` shows what that needs"))
+            } else if settings.features.dns.is_some() {
                 let hint = "`certificate: acme` in its settings gets a public one";
-                settings
-                    .features
-                    .dns
-                    .is_some()
-                    .then(|| own(", so mail programs ask whether to trust it", hint))
+                Some(problem(", so mail programs ask whether to trust it", hint))
+            } else {
+                None
             }
         };
         self.mail_services().filter_map(warning).collect()
     }
 }
 
-/// How the names of the secrets with obtained certificates begin. The host name follows.
+/// The prefix of the names of the secrets with obtained certificates. The host name follows it.
+#[deprecated = "ACME_SECRETS=>ACME_SECRET_PREFIX"]
 pub const ACME_SECRETS: &str = "certificate/acme-of-";
 
 pub fn acme_secret(hostname: &str) -> String {
     format!("{ACME_SECRETS}{hostname}")
 }
 
-/// The public part of the certificate that the web server obtains for mail. With its key it is in a sealed secret. It
-/// is written before the secret, so whoever checks the mail server knows a chain before the server shows it.
+/// The public part of the certificate that the web server obtains for mail. A sealed secret has it with its key. This
+/// record is written before the secret, so whoever checks the mail server knows a chain before the server shows it.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct AcmeRecord {
     pub hostname: String,
     pub chain_pem: String,
-    /// The server shows it until it has taken the new one.
+    /// The previous chain, which the server shows until it has loaded the new one.
     pub former_chain_pem: String,
 }
 

@@ -10,10 +10,11 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
+/// The most addresses and hosts that [`ChecksRecord::own`] keeps.
 const OWN_MAX: usize = 64;
 
-/// How long after a change of the address the checks run: its record has been written by then, by whomever.
-const SETTLED_MS: u64 = 15 * 60_000;
+/// How long after a change of the address the checks run. By then its DNS record has been written, by whomever.
+const SETTLING_TIME_MS: u64 = 15 * 60_000;
 
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
@@ -25,9 +26,10 @@ pub struct ChecksRecord {
     pub shown: BTreeSet<String>,
     pub addresses: Vec<IpAddr>,
     pub address_changed_ms: Option<UnixMs>,
-    /// The addresses and friends' hosts that the home has or had, the newest last. It may replace these in a record.
+    /// The addresses and friends' hosts that the home has or had, the newest last. The home may replace these values
+    /// in a DNS record.
     pub own: Vec<String>,
-    /// Why records can't be written, once that has lasted.
+    /// Why DNS records can't be written, once the failure has lasted.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub unwritten: Option<WriteFailure>,
     /// The gateway whose address the host's record was last seen to have.
@@ -58,12 +60,12 @@ pub enum CheckResult {
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub enum ChecksChange {
-    /// Comes before these are written into a record.
+    /// Records the home's addresses and its friends' hosts, before they are written into a DNS record.
     Own {
         addresses: Vec<IpAddr>,
         backup_hosts: Vec<String>,
     },
-    /// `is_shown`: a person reads the findings now, and gets no mail.
+    /// If `is_shown` is set, a person is reading the findings now, and gets no mail about them.
     Checked {
         results: BTreeMap<String, CheckResult>,
         is_shown: bool,
@@ -93,7 +95,8 @@ impl ChecksChange {
             None if finding.verdict == CheckVerdict::Good => CheckResult::Good,
             None => CheckResult::Unchecked,
         };
-        // Some records share a name and a type, and so a key. A fault comes last, so that it is the one that stays.
+
+        // Some records share a name and a type, and so a key. Faults are sorted last, so that they win in the map.
         let mut findings = Vec::from_iter(findings);
         findings.sort_by_key(|finding| finding.fault.is_some());
         let results = findings.into_iter().map(|finding| (finding.key.clone(), result(finding))).collect();
@@ -102,11 +105,12 @@ impl ChecksChange {
 }
 
 impl ChecksRecord {
-    /// `night_ms`: when the checks of each night were last due.
+    /// Whether the checks should run now. `night_ms` is when the nightly checks were last due.
     pub fn is_due(&self, now_ms: UnixMs, night_ms: UnixMs) -> bool {
-        let settled = self.address_changed_ms.map(|at| at + SETTLED_MS).filter(|at| *at <= now_ms);
-        // A time in the future is that of a clock that was wrong.
-        self.checked_ms.is_none_or(|at| at < night_ms.max(settled.unwrap_or(0)) || at > now_ms + SETTLED_MS)
+        let settled_ms = self.address_changed_ms.map(|at| at + SETTLING_TIME_MS).filter(|at| *at <= now_ms);
+        let due_ms = night_ms.max(settled_ms.unwrap_or(0));
+        // A time in the future comes from a clock that was wrong.
+        self.checked_ms.is_none_or(|at| at < due_ms || at > now_ms + SETTLING_TIME_MS)
     }
 
     pub fn change(&mut self, at: UnixMs, change: &ChecksChange) -> Option<MailEventKind> {
@@ -117,16 +121,17 @@ impl ChecksRecord {
                 self.own.retain(|value| !present.contains(value));
                 self.own.extend(present);
                 self.own.drain(..self.own.len().saturating_sub(OWN_MAX));
-                self.take_addresses(at, addresses)
+                self.record_addresses(at, addresses)
             }
             ChecksChange::Checked { results, is_shown } => {
                 self.checked_ms = Some(at);
-                self.take_results(results, *is_shown);
+                self.record_results(results, *is_shown);
                 None
             }
             ChecksChange::Routed { gateway } => {
-                // Another way is no sign of a dynamic address.
-                (self.gateway, self.address_changed_ms) = (gateway.clone(), None);
+                self.gateway = gateway.clone();
+                // A change of the route is no sign of a dynamic address.
+                self.address_changed_ms = None;
                 None
             }
             ChecksChange::Written { failure } => {
@@ -136,7 +141,7 @@ impl ChecksRecord {
         }
     }
 
-    fn take_addresses(&mut self, at: UnixMs, addresses: &[IpAddr]) -> Option<MailEventKind> {
+    fn record_addresses(&mut self, at: UnixMs, addresses: &[IpAddr]) -> Option<MailEventKind> {
         let now = addresses.iter().find(|address| address.is_ipv4()).or(addresses.first())?;
         let before = std::mem::replace(&mut self.addresses, addresses.to_vec());
         let gone = before.iter().find(|address| address.is_ipv4() && !addresses.contains(address))?;
@@ -144,8 +149,8 @@ impl ChecksRecord {
         Some(MailEventKind::AddressChanged { was: *gone, now: *now })
     }
 
-    /// What could not be checked stays as it was.
-    fn take_results(&mut self, results: &BTreeMap<String, CheckResult>, is_shown: bool) {
+    /// Updates the faults. A fault whose check could not be made stays as it was.
+    fn record_results(&mut self, results: &BTreeMap<String, CheckResult>, is_shown: bool) {
         for (key, result) in results {
             match result {
                 CheckResult::Fault(fault) => {
@@ -191,6 +196,7 @@ mod tests {
         checked.mail.entry(mail()).or_default().checks.checked_ms = Some(1);
         let sealed = Sealed { nonce: [0; 12], bytes: vec![1], key: 0 };
         certified.secrets.insert(acme_secret("mail.example.org"), sealed);
+
         let homes = [new, checked, certified, home_with_dns(None)];
         assert_eq!(
             homes.map(|state| certificate_awaits_records(&state, &mail())),
@@ -203,6 +209,7 @@ mod tests {
         use CheckResult::{Good, Unchecked};
         let fault = || CheckResult::Fault(MailFault::NewDomain { domain: "example.org".into() });
         let mut record = ChecksRecord::default();
+
         // The last two columns are the numbers of faults, and of those that were shown.
         let nights = [
             ("age", Good, false, 0, 0),
@@ -215,6 +222,7 @@ mod tests {
             ("age", fault(), false, 1, 1),
             (ADDRESS_FINDING, Good, false, 0, 0),
         ];
+
         for (night, (key, result, is_shown, faults, shown)) in nights.into_iter().enumerate() {
             record.change(0, &ChecksChange::Checked { results: [(key.to_owned(), result)].into(), is_shown });
             assert_eq!((record.faults.len(), record.shown.len()), (faults, shown), "night {night}");
@@ -229,11 +237,12 @@ mod tests {
             backup_hosts: vec!["friend".into()],
         };
         assert!(record.change(60, &own(0)).is_none());
-        assert!(!record.is_due(SETTLED_MS * 2, 50) && record.is_due(60, 51));
+        assert!(!record.is_due(SETTLING_TIME_MS * 2, 50) && record.is_due(60, 51));
+
         for last in 1..=100 {
             assert!(record.change(100, &own(last)).is_some());
         }
-        assert!(!record.is_due(SETTLED_MS, 0) && record.is_due(SETTLED_MS + 100, 0));
+        assert!(!record.is_due(SETTLING_TIME_MS, 0) && record.is_due(SETTLING_TIME_MS + 100, 0));
         assert_eq!(record.own[OWN_MAX - 3..], ["192.0.2.99", "192.0.2.100", "friend"]);
     }
 }

@@ -12,31 +12,35 @@ const HOUR_MS: u64 = 3_600_000;
 const DAY_MS: u64 = 24 * HOUR_MS;
 
 /// The age at which a key gets a successor.
-const KEY_AGE_MS: u64 = 90 * DAY_MS;
-/// A new record is seen twice, this far apart, before its key signs: a domain has several name servers.
-const SETTLE_MS: u64 = HOUR_MS;
+const KEY_AGE_MAX_MS: u64 = 90 * DAY_MS;
+/// A new record must be seen twice, this far apart, before its key signs, because a domain has several name servers.
+const SETTLING_TIME_MS: u64 = HOUR_MS;
 /// How long a record outlives its key. Mail waits in queues for up to five days.
-const FORMER_MS: u64 = 7 * DAY_MS;
-/// The same after a theft: the thief can sign for as long.
-const EXPOSED_MS: u64 = HOUR_MS;
-/// How long a record that the home writes itself may be missing before a person is told.
-const PATIENCE_MS: u64 = DAY_MS;
-const REMIND_MS: u64 = 30 * DAY_MS;
-/// The first pause between two looks for a record, which is still being written at the first. It doubles.
-const LOOK_FIRST_MS: u64 = 5_000;
+const FORMER_RETENTION_MS: u64 = 7 * DAY_MS;
+/// How long a record outlives a stolen key. The thief can sign for just as long.
+const EXPOSED_RETENTION_MS: u64 = HOUR_MS;
+
+/// How long a record that the home writes itself may be missing before a person is notified.
+const PUBLISH_TIMEOUT_MS: u64 = DAY_MS;
+/// How often a person is reminded of a record that is still missing.
+const REMINDER_INTERVAL_MS: u64 = 30 * DAY_MS;
+/// The first delay between two checks for a record, which is still being written at the first check. It doubles.
+const FIRST_CHECK_DELAY_MS: u64 = 5_000;
+
 /// How many retired keys are remembered, so that their records can be deleted.
 const RETIRED_MAX: usize = 8;
 
 /// The names of the secrets with private keys start with this.
+#[deprecated = "DKIM_SECRETS=>DKIM_SECRET_PREFIX"]
 pub const DKIM_SECRETS: &str = "thermidor/dkim/";
 
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct DkimRecord {
     pub signing: Option<DkimKey>,
-    /// Published, and waiting to be seen.
+    /// The successor, which is published and waits until its records are seen.
     pub next: Option<DkimKey>,
-    /// Still published, each with the time from which its week counts.
+    /// The former keys that are still published, each with the time from which its week counts.
     pub former: Vec<(DkimPublic, UnixMs)>,
     /// Names of keys that are no longer published, oldest first.
     pub retired: Vec<String>,
@@ -45,11 +49,11 @@ pub struct DkimRecord {
 /// The public half of a key.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DkimPublic {
-    /// Its selectors start with it.
+    /// The name with which the key's selectors start.
     pub name: String,
-    /// Base64, as in the record.
+    /// The RSA key in Base64, as in the record.
     pub rsa: String,
-    /// It is neither published nor used to sign.
+    /// The Ed25519 key, which is neither published nor used to sign.
     pub ed25519: String,
 }
 
@@ -57,11 +61,12 @@ pub struct DkimPublic {
 pub struct DkimKey {
     pub public: DkimPublic,
     pub made_ms: UnixMs,
-    /// The number of the home key when it was made. The home key is replaced after a theft, and then so is this one.
+    /// The number of the home key when this key was made. A theft replaces the home key, and then this key too.
     pub home_key: u64,
     /// When its records were first seen in all domains.
     pub seen_ms: Option<UnixMs>,
-    /// When a person was last asked to write them.
+    /// When a person was last asked to write its records.
+    #[deprecated = "told_ms=>notified_ms"]
     pub told_ms: Option<UnixMs>,
 }
 
@@ -78,7 +83,7 @@ pub enum DkimChange {
     Made { public: DkimPublic, private: Sealed },
     /// All domains have the records of this key.
     Seen { name: String },
-    /// These domains lack them.
+    /// These domains lack the records of this key.
     Missing { name: String, domains: Vec<String> },
     /// Ends the publication of former keys whose week is over.
     Retire,
@@ -89,10 +94,14 @@ pub enum DkimChange {
 pub enum DkimStep {
     Make,
     Retire,
-    /// Looks for the records. If they are missing: says so if `tell`, and looks again after `again_ms`.
+    /// Checks for the records. If they are missing, reports that if `should_report` is set, and checks again after
+    /// `retry_delay_ms`.
+    #[deprecated = "Look=>Check"]
     Look {
         public: DkimPublic,
+        #[deprecated = "tell=>should_report"]
         tell: bool,
+        #[deprecated = "again_ms=>retry_delay_ms"]
         again_ms: u64,
     },
     Wait {
@@ -132,18 +141,18 @@ impl DkimPublic {
 
 impl DkimTxt {
     /// Whether a verifier would get this key from the TXT records at its name. Providers add spaces and other tags.
-    pub fn is_in(&self, found: &[String]) -> bool {
+    pub fn is_in(&self, records: &[String]) -> bool {
         let key_of = |text: &str| {
             let text: String = text.split_whitespace().collect();
             let tag = |name: &str| text.split(';').find_map(|tag| tag.strip_prefix(name)).map(str::to_owned);
             (tag("k=").unwrap_or_else(|| "rsa".to_owned()), tag("p="))
         };
-        matches!(found, [only] if key_of(only) == key_of(&self.text))
+        matches!(records, [only] if key_of(only) == key_of(&self.text))
     }
 }
 
-/// What is left of a span that began at `since`. A clock that was far ahead then makes nothing wait for years.
-fn left_ms(since: UnixMs, span_ms: u64, now: UnixMs) -> u64 {
+/// Returns what remains of a span that began at `since`. If the clock was far ahead then, nothing waits for years.
+fn remaining_ms(since: UnixMs, span_ms: u64, now: UnixMs) -> u64 {
     span_ms.saturating_sub(now.abs_diff(since))
 }
 
@@ -151,7 +160,7 @@ fn is_written_by_hand(view: MailView<'_>) -> bool {
     view.settings.features.dns.as_ref().is_none_or(|dns| dns.provider.is_none())
 }
 
-fn has_private(key: &DkimKey, state: &State) -> bool {
+fn has_private_key(key: &DkimKey, state: &State) -> bool {
     state.secrets.contains_key(&key.public.secret())
 }
 
@@ -171,7 +180,7 @@ impl DkimRecord {
         self.retired.iter().flat_map(|name| dkim_selectors(name)).collect()
     }
 
-    /// The names of the secrets that it needs.
+    /// The names of the secrets with the private keys that are still needed.
     pub fn secrets(&self) -> Vec<String> {
         self.keys().map(|key| key.public.secret()).collect()
     }
@@ -180,50 +189,57 @@ impl DkimRecord {
         self.signing.iter().chain(&self.next)
     }
 
-    /// What is due at `view.at`.
+    /// Returns the step that is due at `view.at`.
     pub fn step(&self, view: MailView<'_>) -> DkimStep {
         let now = view.at;
-        let Some(signing) = self.signing.as_ref().filter(|key| has_private(key, view.state)) else {
+        let Some(signing) = self.signing.as_ref().filter(|key| has_private_key(key, view.state)) else {
             return DkimStep::Make;
         };
-        let signs_for_ms = left_ms(signing.made_ms, KEY_AGE_MS, now);
+
+        let signs_for_ms = remaining_ms(signing.made_ms, KEY_AGE_MAX_MS, now);
         let needs_successor = match &self.next {
-            Some(next) => is_exposed(next, view.state) || !has_private(next, view.state),
+            Some(next) => is_exposed(next, view.state) || !has_private_key(next, view.state),
             // A person who has not written the first records yet may be copying them just now.
             None => is_exposed(signing, view.state) || (signs_for_ms == 0 && signing.seen_ms.is_some()),
         };
         if needs_successor {
             return DkimStep::Make;
         }
-        let retire_in_ms = self.former.iter().map(|(_, since)| left_ms(*since, FORMER_MS, now)).min();
+
+        let retire_in_ms =
+            self.former.iter().map(|(_, since)| remaining_ms(*since, FORMER_RETENTION_MS, now)).min();
         if retire_in_ms == Some(0) {
             return DkimStep::Retire;
         }
+
         let wait = |for_ms: u64| DkimStep::Wait { for_ms: for_ms.min(retire_in_ms.unwrap_or(u64::MAX)) };
         let newest = self.next.as_ref().unwrap_or(signing);
         match newest.seen_ms {
             Some(_) if self.next.is_none() => wait(signs_for_ms),
-            Some(seen) if left_ms(seen, SETTLE_MS, now) > 0 => wait(left_ms(seen, SETTLE_MS, now)),
+            Some(seen) if remaining_ms(seen, SETTLING_TIME_MS, now) > 0 => {
+                wait(remaining_ms(seen, SETTLING_TIME_MS, now))
+            }
             _ => {
-                let tell_in_ms = match newest.told_ms {
-                    Some(told) => left_ms(told, REMIND_MS, now),
-                    None => left_ms(newest.made_ms, PATIENCE_MS, now),
+                let report_in_ms = match newest.told_ms {
+                    Some(notified_ms) => remaining_ms(notified_ms, REMINDER_INTERVAL_MS, now),
+                    None => remaining_ms(newest.made_ms, PUBLISH_TIMEOUT_MS, now),
                 };
-                let again_ms = now.abs_diff(newest.made_ms).clamp(LOOK_FIRST_MS, HOUR_MS);
-                DkimStep::Look { public: newest.public.clone(), tell: tell_in_ms == 0, again_ms }
+                let delay_ms = now.abs_diff(newest.made_ms).clamp(FIRST_CHECK_DELAY_MS, HOUR_MS);
+                DkimStep::Look { public: newest.public.clone(), tell: report_in_ms == 0, again_ms: delay_ms }
             }
         }
     }
 
     pub fn change(&mut self, view: MailView<'_>, change: &DkimChange) -> Result<Vec<MailEventKind>, Refusal> {
-        let looks_for = |name: &str| {
-            self.keys().last().is_some_and(|key| key.public.name == name && has_private(key, view.state))
+        let is_awaited = |name: &str| {
+            self.keys().last().is_some_and(|key| key.public.name == name && has_private_key(key, view.state))
         };
+
         let events = match change {
             DkimChange::Made { public, private } => vec![self.add(view, public, private)?],
-            DkimChange::Seen { name } if looks_for(name) => Vec::from_iter(self.seen(view)),
-            DkimChange::Missing { name, domains } if looks_for(name) => {
-                Vec::from_iter(self.missing(view, domains))
+            DkimChange::Seen { name } if is_awaited(name) => Vec::from_iter(self.record_seen(view)),
+            DkimChange::Missing { name, domains } if is_awaited(name) => {
+                Vec::from_iter(self.record_missing(view, domains))
             }
             DkimChange::Seen { .. } | DkimChange::Missing { .. } => return Err(MailRefusal::Outdated.into()),
             DkimChange::Retire => self.retire(view),
@@ -244,14 +260,16 @@ impl DkimRecord {
         if private.key != home_key || self.step(view) != DkimStep::Make {
             return Err(MailRefusal::Outdated);
         }
+
         let by_hand = is_written_by_hand(view);
         let told_ms = by_hand.then_some(view.at);
         let key = DkimKey { public: public.clone(), made_ms: view.at, home_key, seen_ms: None, told_ms };
         if let Some(unused) = self.next.take() {
             self.remember_retired(unused.public.name);
         }
+
         // A signature without a record counts as none, so a key without a predecessor has nothing to wait for.
-        let has_predecessor = self.signing.as_ref().is_some_and(|key| has_private(key, view.state));
+        let has_predecessor = self.signing.as_ref().is_some_and(|key| has_private_key(key, view.state));
         if has_predecessor {
             self.next = Some(key);
         } else {
@@ -267,14 +285,15 @@ impl DkimRecord {
         if was_stolen {
             // Deleted keys may be on the stolen disk too.
             for (_, since) in &mut self.former {
-                *since = (*since).min(view.at.saturating_sub(FORMER_MS - EXPOSED_MS));
+                *since = (*since).min(view.at.saturating_sub(FORMER_RETENTION_MS - EXPOSED_RETENTION_MS));
             }
         }
     }
 
-    fn seen(&mut self, view: MailView<'_>) -> Option<DkimEvent> {
-        let is_settled =
-            |next: &mut DkimKey| next.seen_ms.is_some_and(|seen| left_ms(seen, SETTLE_MS, view.at) == 0);
+    fn record_seen(&mut self, view: MailView<'_>) -> Option<DkimEvent> {
+        let is_settled = |next: &mut DkimKey| {
+            next.seen_ms.is_some_and(|seen| remaining_ms(seen, SETTLING_TIME_MS, view.at) == 0)
+        };
         if let Some(next) = self.next.take_if(is_settled) {
             let key = next.public.name.clone();
             self.sign_with(next, view);
@@ -287,7 +306,7 @@ impl DkimRecord {
         Some(DkimEvent::Published { key: key.public.name.clone() })
     }
 
-    fn missing(&mut self, view: MailView<'_>, domains: &[String]) -> Option<DkimEvent> {
+    fn record_missing(&mut self, view: MailView<'_>, domains: &[String]) -> Option<DkimEvent> {
         let is_signing = self.next.is_none();
         let key = self.next.as_mut().or(self.signing.as_mut())?;
         key.seen_ms = None;
@@ -296,12 +315,14 @@ impl DkimRecord {
     }
 
     fn retire(&mut self, view: MailView<'_>) -> Vec<DkimEvent> {
-        let (over, kept): (Vec<_>, Vec<_>) =
-            self.former.drain(..).partition(|(_, since)| left_ms(*since, FORMER_MS, view.at) == 0);
+        let (expired, kept): (Vec<_>, Vec<_>) = self
+            .former
+            .drain(..)
+            .partition(|(_, since)| remaining_ms(*since, FORMER_RETENTION_MS, view.at) == 0);
         self.former = kept;
 
         let mut events = Vec::new();
-        for (public, _) in over {
+        for (public, _) in expired {
             events.push(DkimEvent::Retired { key: public.name.clone(), by_hand: is_written_by_hand(view) });
             self.remember_retired(public.name);
         }

@@ -20,6 +20,7 @@ impl SigningHome {
         settings.features.dkim = true;
         settings.features.dns =
             Some(DnsSpec { provider: with_provider.then_some(provider), ..Default::default() });
+
         let mut state = joined(1);
         let mut spec = home_spec(1);
         spec.services.insert(mail(), service);
@@ -28,7 +29,7 @@ impl SigningHome {
         Self(state)
     }
 
-    /// With the key `a`, whose records are seen.
+    /// A home that signs with the key `a`, whose records have been seen.
     fn signing() -> Self {
         let mut home = Self::new(true);
         home.change(0, made("a")).unwrap();
@@ -50,8 +51,8 @@ impl SigningHome {
     /// Returns the facts of which the household is notified.
     fn apply(&mut self, after_ms: u64, command: Command) -> Result<Vec<Fact>, Refusal> {
         let first = self.0.next_event;
-        if let Outcome::Refused(why) = self.0.apply(&Proposal { at_ms: START + after_ms, command }) {
-            return Err(why);
+        if let Outcome::Refused(refusal) = self.0.apply(&Proposal { at_ms: START + after_ms, command }) {
+            return Err(refusal);
         }
         let mailed = self.0.events.iter().filter(|e| e.number >= first && e.fact.weight() == Weight::Mail);
         Ok(mailed.map(|e| e.fact.clone()).collect())
@@ -61,7 +62,7 @@ impl SigningHome {
         self.apply(after_ms, Command::Mail { service: mail(), change: Box::new(MailChange::Dkim(change)) })
     }
 
-    /// The signing key, and those that are published, have a secret, and are retired.
+    /// Lists the signing key, the published keys, the keys that have a secret, and the retired keys.
     fn summary(&self) -> String {
         let record = self.record();
         let published = record.published();
@@ -96,8 +97,8 @@ fn missing(name: &str) -> DkimChange {
     DkimChange::Missing { name: name.into(), domains: vec!["example.net".into()] }
 }
 
-fn look(name: &str, tell: bool, again_ms: u64) -> DkimStep {
-    DkimStep::Look { public: public(name), tell, again_ms }
+fn check(name: &str, reports: bool, delay_ms: u64) -> DkimStep {
+    DkimStep::Look { public: public(name), tell: reports, again_ms: delay_ms }
 }
 
 fn fact(event: DkimEvent) -> Fact {
@@ -115,25 +116,31 @@ fn a_key_is_replaced_after_a_quarter_once_its_successor_is_seen_and_stays_publis
     let mut home = SigningHome::new(true);
     for (at, due, change, mails, then) in [
         (0, DkimStep::Make, Some(made("a")), 0, "signs a, published a, secret a, retired "),
-        (1, look("a", false, LOOK_FIRST_MS), Some(seen("a")), 0, "signs a, published a, secret a, retired "),
+        (
+            1,
+            check("a", false, FIRST_CHECK_DELAY_MS),
+            Some(seen("a")),
+            0,
+            "signs a, published a, secret a, retired ",
+        ),
         (DAY_MS, wait(89 * DAY_MS), None, 0, "signs a, published a, secret a, retired "),
         (quarter, DkimStep::Make, Some(made("b")), 0, "signs a, published ab, secret ab, retired "),
         (
             91 * DAY_MS,
-            look("b", true, HOUR_MS),
+            check("b", true, HOUR_MS),
             Some(missing("b")),
             1,
             "signs a, published ab, secret ab, retired ",
         ),
         (
             92 * DAY_MS,
-            look("b", false, HOUR_MS),
+            check("b", false, HOUR_MS),
             Some(seen("b")),
             0,
             "signs a, published ab, secret ab, retired ",
         ),
         (switch - 1, wait(1), Some(seen("b")), 0, "signs a, published ab, secret ab, retired "),
-        (switch, look("b", false, HOUR_MS), Some(seen("b")), 0, "signs b, published ba, secret b, retired "),
+        (switch, check("b", false, HOUR_MS), Some(seen("b")), 0, "signs b, published ba, secret b, retired "),
         (
             switch + DAY_MS,
             wait(6 * DAY_MS),
@@ -164,19 +171,21 @@ fn without_a_provider_a_person_is_told_at_once_and_monthly_and_the_first_key_sta
         home.change(0, made("a")).unwrap(),
         [fact(DkimEvent::Made { key: "a".into(), by_hand: true, is_signing: true })]
     );
-    assert_eq!(home.step(29 * DAY_MS), look("a", false, HOUR_MS));
-    assert_eq!(home.step(400 * DAY_MS), look("a", true, HOUR_MS));
+    assert_eq!(home.step(29 * DAY_MS), check("a", false, HOUR_MS));
+    assert_eq!(home.step(400 * DAY_MS), check("a", true, HOUR_MS));
+
     let unpublished =
         DkimEvent::Unpublished { key: "a".into(), domains: vec!["example.net".into()], is_signing: true };
     assert_eq!(home.change(400 * DAY_MS, missing("a")).unwrap(), [fact(unpublished)]);
-    assert_eq!(home.step(401 * DAY_MS), look("a", false, HOUR_MS));
+    assert_eq!(home.step(401 * DAY_MS), check("a", false, HOUR_MS));
 }
 
 #[test]
 fn a_deleted_key_is_replaced_at_once_and_none_can_be_set_by_hand() {
     let mut home = SigningHome::signing();
     let set = |sealed| Command::SetSecret { name: public("a").secret(), sealed };
-    assert!(home.apply(1, set(Some(sealed()))).is_err_and(|why| !why.is_stale()));
+    assert!(home.apply(1, set(Some(sealed()))).is_err_and(|refusal| !refusal.is_stale()));
+
     home.apply(1, set(None)).unwrap();
     assert_eq!(home.step(1), DkimStep::Make);
     home.change(1, made("b")).unwrap();
@@ -188,13 +197,22 @@ fn a_new_home_key_and_a_clock_that_was_years_ahead_both_bring_a_successor() {
     let mut home = SigningHome::signing();
     home.0.keys.sealed_under += 1;
     assert_eq!(home.step(1), DkimStep::Make);
-    assert!(home.change(1, made("b")).is_err_and(|why| why.is_stale()), "sealed under the old home key");
+    assert!(
+        home.change(1, made("b")).is_err_and(|refusal| refusal.is_stale()),
+        "sealed under the old home key"
+    );
+
     home.change(1, DkimChange::Made { public: public("b"), private: Sealed { key: 1, ..sealed() } }).unwrap();
     home.change(1, seen("b")).unwrap();
-    home.change(1 + SETTLE_MS, seen("b")).unwrap();
-    assert_eq!(home.step(1 + SETTLE_MS), wait(HOUR_MS), "the stolen key's records do not stay for a week");
-    home.change(1 + SETTLE_MS + HOUR_MS, DkimChange::Retire).unwrap();
+    home.change(1 + SETTLING_TIME_MS, seen("b")).unwrap();
+    assert_eq!(
+        home.step(1 + SETTLING_TIME_MS),
+        wait(HOUR_MS),
+        "the stolen key's records do not stay for a week"
+    );
+    home.change(1 + SETTLING_TIME_MS + HOUR_MS, DkimChange::Retire).unwrap();
     assert_eq!(home.summary(), "signs b, published b, secret b, retired a");
+
     let mut home = SigningHome::new(true);
     home.change(900 * DAY_MS, made("a")).unwrap();
     home.change(900 * DAY_MS, seen("a")).unwrap();
@@ -205,7 +223,9 @@ fn a_new_home_key_and_a_clock_that_was_years_ahead_both_bring_a_successor() {
 fn changes_that_come_late_or_are_malformed_change_nothing() {
     let mut home = SigningHome::signing();
     let before = home.summary();
-    for (at, change) in [(1, made("b")), (1, seen("z")), (1, missing("z")), (KEY_AGE_MS, made("b\nkey=c"))] {
+    for (at, change) in
+        [(1, made("b")), (1, seen("z")), (1, missing("z")), (KEY_AGE_MAX_MS, made("b\nkey=c"))]
+    {
         assert!(home.change(at, change).is_err());
         assert_eq!(home.summary(), before);
     }
@@ -222,8 +242,8 @@ fn a_record_counts_if_a_verifier_would_get_the_key_from_it() {
         (&[], false),
         (&["v=DKIM1; k=ed25519; p=UlNB"], false),
     ];
-    for (found, counts) in cases {
-        let found: Vec<String> = found.iter().map(|text| (*text).to_owned()).collect();
-        assert_eq!(txt.is_in(&found), counts, "{found:?}");
+    for (records, counts) in cases {
+        let records: Vec<String> = records.iter().map(|text| (*text).to_owned()).collect();
+        assert_eq!(txt.is_in(&records), counts, "{records:?}");
     }
 }

@@ -9,7 +9,7 @@ use super::unseen::Unseen;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// By name and type: the values, or why they could not be read. An alias has the values of the name that it leads to.
+/// The values of each name and type, or why they could not be read. An alias has the values of its target.
 pub type FoundRecords = BTreeMap<(String, RecordKind), Result<Vec<String>, Unseen>>;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -18,11 +18,11 @@ pub enum RecordStanding {
     Right,
     Missing,
     Differs,
-    /// Writing it would take something from the old provider: it needs `--turn-mx`.
+    /// Writing the record would take something from the old provider, so it needs `--turn-mx`.
     Waits,
-    /// A person has to do it.
+    /// A person has to write the record.
     ByHand,
-    /// It could not be read.
+    /// The record could not be read.
     Unknown,
 }
 
@@ -36,44 +36,48 @@ pub struct RecordEdit {
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PlannedRecord {
-    /// Its values are those that it should have, given what is there.
+    /// The record with the values that it should have, given what the zone has now.
     #[serde(flatten)]
     pub record: WantedRecord,
     pub standing: RecordStanding,
+    #[deprecated = "why=>reason"]
     pub why: Option<String>,
-    /// What makes it right, in this order. Only a record that is missing or differs is written.
+    /// The edits that make the record right, in order. Only a record that is missing or differs is written.
     pub edits: Vec<RecordEdit>,
 }
 
 impl PlannedRecord {
+    #[deprecated = "is_to_write=>needs_writing"]
     pub fn is_to_write(&self) -> bool {
         matches!(self.standing, RecordStanding::Missing | RecordStanding::Differs)
     }
 
-    /// Whether the home writes it without being asked: what it changes itself, and has been given before.
+    /// Whether the home writes the record without being asked. It does so for values that it changes itself, and for
+    /// records that it has been given before.
     pub fn is_automatic(&self) -> bool {
         match self.record.purpose {
             RecordPurpose::Address | RecordPurpose::Dkim => self.is_to_write(),
             RecordPurpose::Mx | RecordPurpose::MtaSts => self.standing == RecordStanding::Differs,
-            // It narrows what the home itself has written. A person decides about another account or authority.
+            // The home only narrows what it has written itself. A person decides about another account or authority.
             RecordPurpose::Caa => {
-                let mut removed =
-                    self.edits.iter().flat_map(|edit| &edit.remove).filter_map(|it| caa::issuer(it));
+                let mut added = self.edits.iter().flat_map(|edit| &edit.add);
+                let removed = self.edits.iter().flat_map(|edit| &edit.remove);
+                let mut removed_issuers = removed.filter_map(|value| caa::issuer(value));
                 self.is_to_write()
-                    && self.edits.iter().flat_map(|edit| &edit.add).any(|value| account_in(value).is_some())
-                    && removed
+                    && added.any(|value| account_in(value).is_some())
+                    && removed_issuers
                         .all(|(authority, account)| account.is_none() && AUTHORITIES.contains(&authority))
             }
             _ => false,
         }
     }
 
-    fn held_back(self, standing: RecordStanding, why: impl Into<String>) -> Self {
-        if self.is_to_write() { Self { standing, why: Some(why.into()), ..self } } else { self }
+    fn held_back(self, standing: RecordStanding, message: impl Into<String>) -> Self {
+        if self.is_to_write() { Self { standing, why: Some(message.into()), ..self } } else { self }
     }
 
-    fn waits_if(self, is_so: bool, why: impl Into<String>) -> Self {
-        if is_so { self.held_back(RecordStanding::Waits, why) } else { self }
+    fn waits_if(self, must_wait: bool, reason: impl Into<String>) -> Self {
+        if must_wait { self.held_back(RecordStanding::Waits, reason) } else { self }
     }
 }
 
@@ -81,16 +85,18 @@ fn account_in(caa: &str) -> Option<&str> {
     caa::issuer(caa)?.1
 }
 
+/// What is known of the DNS zones when their records are planned.
 pub struct ZoneSurvey {
     pub hostname: String,
     /// The addresses, host names and friends' hosts that the home has or had.
     pub own: BTreeSet<String>,
     pub found: FoundRecords,
-    /// The SPF records that others bring in, by name.
+    /// The SPF records that other SPF records include, by name.
     pub included: BTreeMap<String, String>,
 }
 
-/// What has to be read to plan these records.
+/// Returns the names and types that have to be looked up to plan these records.
+#[deprecated = "questions=>needed_queries"]
 pub fn questions(hostname: &str, wanted: &[WantedRecord]) -> BTreeSet<(String, RecordKind)> {
     let addresses = [RecordKind::A, RecordKind::Aaaa, RecordKind::Cname];
     let mut all = BTreeSet::from(addresses.map(|kind| (hostname.to_owned(), kind)));
@@ -116,24 +122,25 @@ pub fn is_first_mx(values: &[String], hostname: &str) -> bool {
     first.is_some() && all().all(|(priority, host)| Some(priority) != first || host == hostname)
 }
 
-fn edit(kind: RecordKind, there: &[String], goal: &[String]) -> RecordEdit {
+fn edit(kind: RecordKind, existing: &[String], goal: &[String]) -> RecordEdit {
     let only_in = |a: &[String], b: &[String]| a.iter().filter(|value| !b.contains(value)).cloned().collect();
-    RecordEdit { kind, add: only_in(goal, there), remove: only_in(there, goal) }
+    RecordEdit { kind, add: only_in(goal, existing), remove: only_in(existing, goal) }
 }
 
-/// `there` is replaced by `goal`, after `first` is done.
+/// Plans to replace the values `existing` by `goal`, after the edits in `first`.
 fn replacing(
     record: &WantedRecord,
     first: Vec<RecordEdit>,
-    there: &[String],
+    existing: &[String],
     goal: &[String],
 ) -> PlannedRecord {
     let mut edits = first;
-    edits.push(edit(record.kind, there, goal));
+    edits.push(edit(record.kind, existing, goal));
     edits.retain(|edit| !edit.add.is_empty() || !edit.remove.is_empty());
+
     let standing = match edits.as_slice() {
         [] => RecordStanding::Right,
-        [_] if there.is_empty() && !goal.is_empty() => RecordStanding::Missing,
+        [_] if existing.is_empty() && !goal.is_empty() => RecordStanding::Missing,
         _ => RecordStanding::Differs,
     };
     PlannedRecord {
@@ -144,16 +151,34 @@ fn replacing(
     }
 }
 
-/// One planned record for each wanted one. `turn`: the person has said that mail is to leave the old provider.
+/// Returns one planned record for each wanted one. `turn` is set if a person has decided that mail is to leave the
+/// old provider.
 pub fn plan(wanted: &[WantedRecord], survey: &ZoneSurvey, turn: bool) -> Vec<PlannedRecord> {
     let planner = ZonePlanner { wanted, survey, turn };
-    let unknown = |record: &WantedRecord, why: Unseen| PlannedRecord {
+    let unknown = |record: &WantedRecord, error: Unseen| PlannedRecord {
         record: record.clone(),
         standing: RecordStanding::Unknown,
-        why: Some(why.to_string()),
+        why: Some(error.to_string()),
         edits: Vec::new(),
     };
-    wanted.iter().map(|record| planner.one(record).unwrap_or_else(|why| unknown(record, why))).collect()
+    wanted
+        .iter()
+        .map(|record| planner.plan_record(record).unwrap_or_else(|error| unknown(record, error)))
+        .collect()
+}
+
+/// Where the addresses of a name lead.
+#[derive(Clone, Copy)]
+struct NameTarget {
+    has_address: bool,
+    /// Whether the name leads to somebody else, or is an alias without an address.
+    is_foreign: bool,
+}
+
+impl NameTarget {
+    fn is_home(self) -> bool {
+        self.has_address && !self.is_foreign
+    }
 }
 
 struct ZonePlanner<'a> {
@@ -163,7 +188,7 @@ struct ZonePlanner<'a> {
 }
 
 impl ZonePlanner<'_> {
-    fn one(&self, record: &WantedRecord) -> Result<PlannedRecord, Unseen> {
+    fn plan_record(&self, record: &WantedRecord) -> Result<PlannedRecord, Unseen> {
         let planned = match record.purpose {
             RecordPurpose::Address => return self.address(record),
             RecordPurpose::Mx => self.mx(record)?,
@@ -172,12 +197,18 @@ impl ZonePlanner<'_> {
             RecordPurpose::Dmarc => self.dmarc(record)?,
             RecordPurpose::Programs | RecordPurpose::MtaStsHost => self.pointer(record)?,
             RecordPurpose::MtaSts => self.mta_sts(record)?,
-            RecordPurpose::TlsReports => self.unless_there(record, "v=TLSRPTv1", &record.values)?,
+            RecordPurpose::TlsReports => self.unless_present(record, "v=TLSRPTv1", &record.values)?,
             RecordPurpose::Caa => self.caa(record)?,
         };
+
+        let alias = self.alias(&record.name)?;
+        if record.kind == RecordKind::Cname {
+            return Ok(planned);
+        }
+
         let is_for_host = record.name == self.survey.hostname;
-        Ok(match self.alias(&record.name)?.filter(|_| record.kind != RecordKind::Cname) {
-            // An alias can have no other record. Mail does without these.
+        Ok(match alias {
+            // An alias can have no other record. Mail works without the host's SPF and CAA records.
             Some(_)
                 if is_for_host
                     && matches!(record.purpose, RecordPurpose::Spf | RecordPurpose::Caa)
@@ -211,47 +242,47 @@ impl ZonePlanner<'_> {
         Ok(self.values(name, RecordKind::Cname)?.first())
     }
 
-    fn texts(&self, name: &str, is_meant: impl Fn(&str) -> bool) -> Result<Vec<String>, Unseen> {
-        Ok(self.values(name, RecordKind::Txt)?.iter().filter(|text| is_meant(text)).cloned().collect())
+    fn texts(&self, name: &str, is_relevant: impl Fn(&str) -> bool) -> Result<Vec<String>, Unseen> {
+        Ok(self.values(name, RecordKind::Txt)?.iter().filter(|text| is_relevant(text)).cloned().collect())
     }
 
     fn is_domain(&self, name: &str) -> bool {
         self.wanted.iter().any(|record| record.purpose == RecordPurpose::Mx && record.name == name)
     }
 
-    /// Whether a name has an address, and whether it leads to somebody else. IPv4 decides, if it has that.
-    fn leads(&self, name: &str) -> Result<(bool, bool), Unseen> {
+    /// Returns where a name leads. If it has IPv4 addresses, only they count.
+    fn target_of(&self, name: &str) -> Result<NameTarget, Unseen> {
         let v4 = self.values(name, RecordKind::A)?;
         let v6 = self.values(name, RecordKind::Aaaa)?;
         let addresses = if v4.is_empty() { v6 } else { v4 };
         let is_dangling = addresses.is_empty() && self.alias(name)?.is_some();
-        Ok((
-            !addresses.is_empty(),
-            is_dangling || addresses.iter().any(|value| !self.survey.own.contains(value)),
-        ))
+        let is_foreign = is_dangling || addresses.iter().any(|value| !self.survey.own.contains(value));
+        Ok(NameTarget { has_address: !addresses.is_empty(), is_foreign })
     }
 
     /// Holds a record back unless the host's name leads home, or will once its address is written.
     fn needing_host(&self, planned: PlannedRecord) -> Result<PlannedRecord, Unseen> {
         let host = &self.survey.hostname;
-        let (has_address, is_foreign) = self.leads(host)?;
-        if has_address && !is_foreign {
+        if self.target_of(host)?.is_home() {
             return Ok(planned);
         }
+
         let address = self.wanted.iter().find(|record| record.purpose == RecordPurpose::Address);
-        let why = format!("{host} does not lead to this home yet");
-        Ok(match address.map(|record| self.address(record)).transpose()?.map(|planned| planned.standing) {
-            Some(RecordStanding::Waits) => planned.waits_if(true, why),
-            Some(RecordStanding::ByHand) | None => planned.held_back(RecordStanding::ByHand, why),
+        let reason = format!("{host} does not lead to this home yet");
+        let planned_address = address.map(|record| self.address(record)).transpose()?;
+        Ok(match planned_address.map(|address| address.standing) {
+            Some(RecordStanding::Waits) => planned.waits_if(true, reason),
+            Some(RecordStanding::ByHand) | None => planned.held_back(RecordStanding::ByHand, reason),
             Some(_) => planned,
         })
     }
 
     fn address(&self, record: &WantedRecord) -> Result<PlannedRecord, Unseen> {
-        let there = self.values(&record.name, record.kind)?;
+        let existing = self.values(&record.name, record.kind)?;
         let alias = self.alias(&record.name)?;
-        let (_, is_foreign) = self.leads(&record.name)?;
-        let mut planned = replacing(record, Vec::new(), there, &record.values);
+        let is_foreign = self.target_of(&record.name)?.is_foreign;
+        let mut planned = replacing(record, Vec::new(), existing, &record.values);
+
         match alias {
             Some(target) if is_foreign => {
                 let first = (record.kind == RecordKind::A)
@@ -261,17 +292,18 @@ impl ZonePlanner<'_> {
             // Somebody else keeps that name current, such as the router.
             Some(_) if record.values.is_empty() => return Ok(replacing(record, Vec::new(), &[], &[])),
             Some(target) => {
-                let why = format!("the name is an alias of {target}, which has another address");
-                return Ok(planned.held_back(RecordStanding::ByHand, why));
+                let reason = format!("the name is an alias of {target}, which has another address");
+                return Ok(planned.held_back(RecordStanding::ByHand, reason));
             }
             None => {}
         }
-        let takes_away = is_foreign || there.iter().any(|value| !self.survey.own.contains(value));
+
+        let takes_away = is_foreign || existing.iter().any(|value| !self.survey.own.contains(value));
         Ok(if record.domain.is_none() {
             planned.held_back(RecordStanding::ByHand, "the name is in none of the mail domains")
         } else if takes_away && self.is_domain(&record.name) {
-            let why = "the domain's own address may be that of its web site: choose another `hostname`";
-            planned.held_back(RecordStanding::ByHand, why)
+            let reason = "the domain's own address may be that of its web site: choose another `hostname`";
+            planned.held_back(RecordStanding::ByHand, reason)
         } else {
             planned.waits_if(
                 takes_away && !self.turn,
@@ -280,9 +312,9 @@ impl ZonePlanner<'_> {
         })
     }
 
-    /// Whether a domain's MX records name somebody else, now.
+    /// Whether a domain's present MX records name somebody else.
     fn has_other_mx(&self, domain: &str) -> Result<bool, Unseen> {
-        let (_, is_host_foreign) = self.leads(&self.survey.hostname)?;
+        let is_host_foreign = self.target_of(&self.survey.hostname)?.is_foreign;
         let is_other = |value: &String| match mx_parts(value).1 {
             host if host == self.survey.hostname => is_host_foreign,
             host => !self.survey.own.contains(host),
@@ -291,18 +323,19 @@ impl ZonePlanner<'_> {
     }
 
     /// Holds a record back for as long as the old provider gets the domain's mail.
-    fn after_turn(&self, planned: PlannedRecord, why: &str) -> Result<PlannedRecord, Unseen> {
+    fn after_turn(&self, planned: PlannedRecord, reason: &str) -> Result<PlannedRecord, Unseen> {
         let domain = planned.record.domain.as_deref().unwrap_or_default();
         if !self.has_other_mx(domain)? {
             return Ok(planned);
         }
-        Ok(self.needing_host(planned)?.waits_if(!self.turn, why))
+        Ok(self.needing_host(planned)?.waits_if(!self.turn, reason))
     }
 
     fn mx(&self, record: &WantedRecord) -> Result<PlannedRecord, Unseen> {
-        let there = self.values(&record.name, RecordKind::Mx)?;
+        let existing = self.values(&record.name, RecordKind::Mx)?;
         let priority_of =
-            |host: &str| there.iter().map(|value| mx_parts(value)).find(|mx| mx.1 == host).map(|mx| mx.0);
+            |host: &str| existing.iter().map(|value| mx_parts(value)).find(|mx| mx.1 == host).map(|mx| mx.0);
+
         // Priorities that a person chose stay, if the order is right.
         let own = priority_of(&self.survey.hostname)
             .filter(|own| *own <= u16::MAX - FRIENDS_LATER)
@@ -313,34 +346,37 @@ impl ZonePlanner<'_> {
                 format!("{} {host}", priority_of(host).filter(|p| *p > own).unwrap_or(own + FRIENDS_LATER))
             }
         };
+
         let goal: Vec<String> = record.values.iter().map(ranked).collect();
-        let planned = self.needing_host(replacing(record, Vec::new(), there, &goal))?;
+        let planned = self.needing_host(replacing(record, Vec::new(), existing, &goal))?;
         self.after_turn(planned, "it names another mail server")
     }
 
     fn spf(&self, record: &WantedRecord) -> Result<PlannedRecord, Unseen> {
-        let there = self.texts(&record.name, spf::is_record)?;
+        let existing = self.texts(&record.name, spf::is_record)?;
         let ours = record.values.concat();
-        let goal = match there.as_slice() {
+        let goal = match existing.as_slice() {
             [only] if spf::covers(only, &ours) => only.clone(),
-            _ => spf::merged(&there, &ours),
+            _ => spf::merged(&existing, &ours),
         };
         let is_too_long = self.spf_lookups(&goal, 0) > spf::LOOKUPS_MAX;
-        let planned = replacing(record, Vec::new(), &there, &[goal]);
+        let planned = replacing(record, Vec::new(), &existing, &[goal]);
+
         if is_too_long {
-            let why = format!(
+            let reason = format!(
                 "it would need more than {} look-ups: take out a sender that you no longer use",
                 spf::LOOKUPS_MAX
             );
-            return Ok(planned.held_back(RecordStanding::ByHand, why));
+            return Ok(planned.held_back(RecordStanding::ByHand, reason));
         }
-        if !there.is_empty() {
+
+        if !existing.is_empty() {
             return Ok(planned);
         }
         self.after_turn(self.needing_host(planned)?, "it would make what the old provider sends suspect")
     }
 
-    /// Counts on from `before`, until there are too many.
+    /// Adds the look-ups that `record` causes to `before`, and stops counting once there are too many.
     fn spf_lookups(&self, record: &str, before: usize) -> usize {
         let (own, names) = spf::lookups(record);
         names.iter().filter_map(|name| self.survey.included.get(name)).fold(before + own, |count, inner| {
@@ -349,24 +385,24 @@ impl ZonePlanner<'_> {
     }
 
     fn dkim(&self, record: &WantedRecord) -> Result<PlannedRecord, Unseen> {
-        let there = self.texts(&record.name, |text| text.starts_with("v=DKIM1"))?;
+        let existing = self.texts(&record.name, |text| text.starts_with("v=DKIM1"))?;
         let bare = |texts: &[String]| texts.concat().replace(' ', "");
-        let goal = if bare(&there) == bare(&record.values) { &there } else { &record.values };
-        Ok(replacing(record, Vec::new(), &there, goal))
+        let goal = if bare(&existing) == bare(&record.values) { &existing } else { &record.values };
+        Ok(replacing(record, Vec::new(), &existing, goal))
     }
 
-    /// A record that a person may have set as he wants it.
-    fn unless_there(
+    /// Plans `goal` only if there is no such record yet, because a person may have chosen its value.
+    fn unless_present(
         &self,
         record: &WantedRecord,
         version: &str,
         goal: &[String],
     ) -> Result<PlannedRecord, Unseen> {
-        let there = self.texts(&record.name, |text| text.starts_with(version))?;
-        Ok(match there.len() {
+        let existing = self.texts(&record.name, |text| text.starts_with(version))?;
+        Ok(match existing.len() {
             0 => replacing(record, Vec::new(), &[], goal),
-            1 => replacing(record, Vec::new(), &there, &there),
-            _ => replacing(record, Vec::new(), &there, &there[..1])
+            1 => replacing(record, Vec::new(), &existing, &existing),
+            _ => replacing(record, Vec::new(), &existing, &existing[..1])
                 .held_back(RecordStanding::ByHand, "there are several, so none counts: keep one"),
         })
     }
@@ -376,38 +412,46 @@ impl ZonePlanner<'_> {
         let ours =
             self.wanted.iter().find(|other| other.purpose == RecordPurpose::Spf && other.name == domain);
         let ours = ours.map(|record| record.values.concat()).unwrap_or_default();
+
         // What others send for the domain may not be signed.
         let has_others =
             self.texts(domain, spf::is_record)?.iter().any(|text| spf::allows_others(text, &ours));
         if has_others {
-            return self.unless_there(record, "v=DMARC1", &[DMARC_LENIENT.into()]);
+            return self.unless_present(record, "v=DMARC1", &[DMARC_LENIENT.into()]);
         }
-        let planned = self.unless_there(record, "v=DMARC1", &record.values)?;
+
+        let planned = self.unless_present(record, "v=DMARC1", &record.values)?;
         self.after_turn(planned, "it would make what the old provider sends suspect")
     }
 
-    /// An alias or an SRV record that leads to the host.
+    /// Plans an alias or an SRV record that leads to the host.
     fn pointer(&self, record: &WantedRecord) -> Result<PlannedRecord, Unseen> {
-        let there = self.values(&record.name, record.kind)?;
-        // It leads to a former host name, whose address the home no longer keeps current.
+        let existing = self.values(&record.name, record.kind)?;
+        // Such a record leads to a former host name, whose address the home no longer keeps current.
         let is_own =
             |value: &String| value.rsplit(' ').next().is_some_and(|host| self.survey.own.contains(host));
-        let was_own = !there.is_empty() && there.iter().all(is_own);
+        let was_own = !existing.is_empty() && existing.iter().all(is_own);
+
         let mut first = Vec::new();
         let is_right = if record.kind == RecordKind::Srv {
-            let place = |value: &String| value.splitn(3, ' ').nth(2).map(String::from);
-            there.iter().map(place).eq(record.values.iter().map(place))
+            let port_and_host = |value: &String| value.splitn(3, ' ').nth(2).map(String::from);
+            existing.iter().map(port_and_host).eq(record.values.iter().map(port_and_host))
         } else {
-            for kind in [RecordKind::A, RecordKind::Aaaa].into_iter().filter(|_| there.is_empty()) {
-                first.push(edit(kind, self.values(&record.name, kind)?, &[]));
+            if existing.is_empty() {
+                // An alias can't stand beside addresses, so they are removed first.
+                for kind in [RecordKind::A, RecordKind::Aaaa] {
+                    first.push(edit(kind, self.values(&record.name, kind)?, &[]));
+                }
             }
             let home = self.values(&self.survey.hostname, RecordKind::A)?;
-            self.leads(&record.name)? == (true, false) && self.values(&record.name, RecordKind::A)? == home
+            self.target_of(&record.name)?.is_home() && self.values(&record.name, RecordKind::A)? == home
         };
+
         if is_right && !was_own {
             return Ok(replacing(record, Vec::new(), &record.values, &record.values));
         }
-        let planned = self.needing_host(replacing(record, first, there, &record.values))?;
+
+        let planned = self.needing_host(replacing(record, first, existing, &record.values))?;
         let takes_away = planned.standing == RecordStanding::Differs && !was_own;
         let planned = planned.waits_if(takes_away && !self.turn, "it leads to another server");
         match record.purpose {
@@ -417,13 +461,14 @@ impl ZonePlanner<'_> {
     }
 
     fn mta_sts(&self, record: &WantedRecord) -> Result<PlannedRecord, Unseen> {
-        let there = self.texts(&record.name, |text| text.starts_with("v=STSv1"))?;
-        let planned = replacing(record, Vec::new(), &there, &record.values);
+        let existing = self.texts(&record.name, |text| text.starts_with("v=STSv1"))?;
+        let planned = replacing(record, Vec::new(), &existing, &record.values);
         let planned = self.after_turn(planned, "the policy would forbid the old provider")?;
+
         let is_its_host = |other: &&WantedRecord| {
             other.purpose == RecordPurpose::MtaStsHost && other.domain == record.domain
         };
-        let host = self.wanted.iter().find(is_its_host).map(|host| self.one(host)).transpose()?;
+        let host = self.wanted.iter().find(is_its_host).map(|host| self.plan_record(host)).transpose()?;
         Ok(match host.map(|host| host.standing) {
             Some(held @ (RecordStanding::Waits | RecordStanding::ByHand)) => {
                 planned.held_back(held, "the policy is not this home's yet")
@@ -432,44 +477,49 @@ impl ZonePlanner<'_> {
         })
     }
 
-    /// A record that names the home's account replaces all that allow others.
+    /// Plans a CAA record that names the home's account. It replaces all records that allow others.
     fn bound_caa(&self, record: &WantedRecord, bound: &str) -> Result<PlannedRecord, Unseen> {
-        let there = self.values(&record.name, RecordKind::Caa)?;
+        let existing = self.values(&record.name, RecordKind::Caa)?;
         let is_ours = |value: &String| caa::issuer(value) == caa::issuer(bound);
-        let mut goal =
-            Vec::from_iter(there.iter().filter(|it| is_ours(it) || caa::issuer(it).is_none()).cloned());
-        goal.extend((!there.iter().any(is_ours)).then(|| bound.to_owned()));
-        let planned = replacing(record, Vec::new(), there, &goal);
+        let mut goal: Vec<_> =
+            existing.iter().filter(|value| is_ours(value) || caa::issuer(value).is_none()).cloned().collect();
+        if !existing.iter().any(is_ours) {
+            goal.push(bound.to_owned());
+        }
+        let planned = replacing(record, Vec::new(), existing, &goal);
+
         if self.is_domain(&record.name) {
-            let why =
+            let reason =
                 "it would apply to all names of the domain that have none, also to those of other servers";
-            return Ok(planned.held_back(RecordStanding::ByHand, why));
+            return Ok(planned.held_back(RecordStanding::ByHand, reason));
         }
         if record.name == self.survey.hostname {
             return self.needing_host(planned);
         }
-        // Besides, a name that only a wildcard answers for would lose its address by getting a record.
-        Ok(match self.leads(&record.name)? {
-            (true, false) => planned,
-            _ => planned
-                .held_back(RecordStanding::ByHand, "the name needs an address of its own that leads here"),
-        })
+
+        // A name that only a wildcard answers for would also lose its address by getting a record.
+        if self.target_of(&record.name)?.is_home() {
+            return Ok(planned);
+        }
+        Ok(planned.held_back(RecordStanding::ByHand, "the name needs an address of its own that leads here"))
     }
 
-    /// Otherwise it only adds, and so forbids nothing that a record at this name allows.
+    /// Plans a CAA record. Unless it names an account, it is only added, and so forbids nothing that a record at this
+    /// name allows.
     fn caa(&self, record: &WantedRecord) -> Result<PlannedRecord, Unseen> {
         if let Some(bound) = record.values.first().filter(|value| account_in(value).is_some()) {
             return self.bound_caa(record, bound);
         }
-        let there = self.values(&record.name, RecordKind::Caa)?;
+
+        let existing = self.values(&record.name, RecordKind::Caa)?;
         let is_allowed =
-            |value: &String| there.iter().any(|known| known.starts_with(value.trim_end_matches('"')));
+            |value: &String| existing.iter().any(|known| known.starts_with(value.trim_end_matches('"')));
         let goal = if record.values.first().is_some_and(is_allowed) {
-            there.to_vec()
+            existing.to_vec()
         } else {
-            there.iter().chain(record.values.iter().filter(|value| !is_allowed(value))).cloned().collect()
+            existing.iter().chain(record.values.iter().filter(|value| !is_allowed(value))).cloned().collect()
         };
-        self.needing_host(replacing(record, Vec::new(), there, &goal))
+        self.needing_host(replacing(record, Vec::new(), existing, &goal))
     }
 }
 

@@ -30,7 +30,10 @@ impl TestZone {
             probe_every_s: 1,
             features: Box::default(),
         };
-        (settings.features.dkim, settings.features.pages, settings.features.acme) = (true, true, true);
+        settings.features.dkim = true;
+        settings.features.pages = true;
+        settings.features.acme = true;
+
         let inputs = RecordInputs {
             addresses: vec![[192, 0, 2, 1].into()],
             dkim: vec![("new".into(), Some("v=DKIM1; p=AB".into())), ("old".into(), None)],
@@ -46,10 +49,12 @@ impl TestZone {
 
     fn at(&self, name: &str, kind: RecordKind) -> Vec<String> {
         let own = |kind| self.records.iter().filter(move |r| r.0 == name && r.1 == kind).map(|r| r.2.clone());
-        match own(Cname).next().filter(|_| kind != Cname) {
-            Some(target) => self.at(&target, kind),
-            None => own(kind).collect(),
+        if kind != Cname
+            && let Some(target) = own(Cname).next()
+        {
+            return self.at(&target, kind);
         }
+        own(kind).collect()
     }
 
     fn plan(&self, turn: bool) -> Vec<PlannedRecord> {
@@ -63,6 +68,7 @@ impl TestZone {
             };
             ((name, kind), values)
         };
+
         let found = questions(&hostname, &wanted).into_iter().map(read).collect();
         let own = ["192.0.2.1", "192.0.2.2", "mail.friend.net", "mail.former-friend.net", FORMER_HOST];
         let own = own.map(String::from).into();
@@ -73,8 +79,8 @@ impl TestZone {
         self.plan(turn).iter().find(|p| p.record.name == name && p.record.kind == kind).unwrap().standing
     }
 
-    fn write(&mut self, turn: bool, is_meant: fn(&PlannedRecord) -> bool) {
-        for planned in self.plan(turn).into_iter().filter(is_meant) {
+    fn write(&mut self, turn: bool, is_selected: fn(&PlannedRecord) -> bool) {
+        for planned in self.plan(turn).into_iter().filter(is_selected) {
             let name = planned.record.name;
             for RecordEdit { kind, add, remove } in planned.edits {
                 self.records.retain(|r| r.0 != name || r.1 != kind || !remove.contains(&r.2));
@@ -108,6 +114,7 @@ fn a_new_domain_gets_all_records_at_once() {
         root_pem: None,
     };
     zone.settings.features.relays = vec![relay.clone(), relay];
+
     zone.write(false, PlannedRecord::is_to_write);
     let expected = r#"mail.example.org A 192.0.2.1
 example.org MX 10 mail.example.org.
@@ -154,12 +161,14 @@ fn the_old_provider_keeps_everything_until_the_mx_is_turned() {
     ];
     let mut zone = TestZone::with(&old);
     zone.records.push((DOMAIN.into(), Txt, "v=spf1 include:old.net -all".into()));
+
     zone.write(false, PlannedRecord::is_to_write);
     assert!(old.iter().all(|(name, kind, value)| zone.at(name, *kind)[0] == *value));
     assert_eq!(zone.at(DOMAIN, Mx).len(), 1);
     assert_eq!(zone.at(DOMAIN, Txt)[1..], ["v=spf1 a:mail.example.org include:old.net -all"]);
     assert_eq!(zone.at("_dmarc.example.org", Txt), [DMARC_LENIENT]);
     assert!(!zone.text().contains("mta-sts"));
+
     zone.write(true, PlannedRecord::is_to_write);
     assert!(zone.is_right());
     assert_eq!(zone.at(DOMAIN, Mx), ["10 mail.example.org", "20 mail.friend.net"]);
@@ -183,7 +192,8 @@ fn an_old_provider_behind_our_host_name_keeps_the_mail() {
         zone.write(false, PlannedRecord::is_to_write);
         assert_eq!(zone.at(HOST, A), ["198.51.100.1"]);
         assert!(!zone.text().contains("mta-sts") && !zone.text().contains("CAA"));
-        // What the alias was in the way of follows in a second round.
+
+        // The records that the alias was in the way of follow in a second round.
         zone.write(true, PlannedRecord::is_to_write);
         zone.write(false, PlannedRecord::is_to_write);
         assert!(zone.is_right() && zone.at(HOST, Cname).is_empty());
@@ -219,6 +229,7 @@ fn by_itself_the_home_writes_its_address_its_keys_and_what_it_has_written_before
         zone.text(),
         "mail.example.org A 192.0.2.1\nnew._domainkey.example.org TXT \"v=DKIM1; p=AB\"\n"
     );
+
     zone.records
         .extend(["5 mail.example.org", "20 mail.former-friend.net"].map(|mx| (DOMAIN.into(), Mx, mx.into())));
     zone.write(false, PlannedRecord::is_automatic);
@@ -232,6 +243,7 @@ fn nothing_is_written_that_relies_on_what_is_not_known() {
     for (name, kind) in [(DOMAIN, Mx), (DOMAIN, Txt), ("_mta-sts.example.org", Txt)] {
         assert_eq!(zone.standing(name, kind, true), Unknown);
     }
+
     zone.unreadable = None;
     zone.inputs.addresses.clear();
     assert_eq!(zone.standing(DOMAIN, Mx, true), ByHand);
@@ -249,11 +261,12 @@ fn spf_records_are_merged_into_one_that_is_valid() {
         ),
         (&["v=spf1 mx"], "v=spf1 a:mail.example.org mx"),
     ];
-    for (there, merged) in merges {
-        let mut zone = TestZone::with(&Vec::from_iter(there.iter().map(|text| (DOMAIN, Txt, *text))));
+    for (existing, merged) in merges {
+        let mut zone = TestZone::with(&Vec::from_iter(existing.iter().map(|text| (DOMAIN, Txt, *text))));
         zone.write(false, PlannedRecord::is_to_write);
         assert_eq!(zone.at(DOMAIN, Txt), [merged]);
     }
+
     let mut zone = TestZone::with(&[(DOMAIN, Txt, "v=spf1 include:old.net ~all")]);
     for (inner, standing) in
         [("a ".repeat(8), Differs), ("a ".repeat(9), ByHand), ("include:old.net".into(), ByHand)]
@@ -283,10 +296,12 @@ fn records_that_have_a_former_host_name_do_not_wait_for_the_turn() {
     let mut zone = TestZone::with(&[]);
     zone.settings.hostname = FORMER_HOST.into();
     zone.write(false, PlannedRecord::is_to_write);
+
     zone.settings.hostname = HOST.into();
     zone.write(false, PlannedRecord::is_automatic);
     assert_eq!(zone.at(HOST, A), ["192.0.2.1"]);
     assert!(is_first_mx(&zone.at(DOMAIN, Mx), HOST), "{}", zone.text());
+
     zone.write(false, PlannedRecord::is_to_write);
     assert_eq!(zone.at("mta-sts.example.org", Cname), [HOST]);
     assert!(zone.is_right(), "{}", zone.text());
@@ -297,8 +312,10 @@ fn with_a_gateway_each_name_that_leads_here_is_bound_to_the_homes_account() {
     const OURS: &str = "0 issue \"letsencrypt.org;accounturi=https://ca/1\"";
     let report = "0 iodef \"mailto:a@b\"";
     let other = "0 issue \"letsencrypt.org; accounturi=https://ca/2\"";
-    let [photos, wiki, shop, nowhere] =
-        ["photos", "wiki", "shop", "nowhere"].map(|it| format!("{it}.{DOMAIN}"));
+    let photos = format!("photos.{DOMAIN}");
+    let wiki = format!("wiki.{DOMAIN}");
+    let shop = format!("shop.{DOMAIN}");
+    let nowhere = format!("nowhere.{DOMAIN}");
     let mut zone = TestZone::with(&[
         (HOST, Caa, report),
         (HOST, Caa, "0 issue \"sectigo.com\""),
@@ -308,8 +325,10 @@ fn with_a_gateway_each_name_that_leads_here_is_bound_to_the_homes_account() {
         (&shop, A, "192.0.2.1"),
         (&shop, Caa, other),
     ]);
+
     zone.write(false, PlannedRecord::is_to_write);
     assert_eq!(zone.at(HOST, Caa).len(), 3);
+
     let names = [HOST, DOMAIN, &photos, &wiki, &shop, &nowhere, "mta-sts.example.org", "example.net"];
     zone.inputs.binding = Some(crate::mail::caa::CaaBinding {
         account: "https://ca/1".into(),
@@ -321,6 +340,7 @@ fn with_a_gateway_each_name_that_leads_here_is_bound_to_the_homes_account() {
         assert_eq!(zone.at(name, Caa), [report, OURS], "{name}");
     }
     assert_eq!((zone.at(&photos, Caa), zone.at(&shop, Caa)), (vec![OURS.to_owned()], vec![other.to_owned()]));
+
     zone.write(false, PlannedRecord::is_to_write);
     assert_eq!(zone.at(&shop, Caa), [OURS]);
     let standings = [HOST, &wiki, DOMAIN, &nowhere].map(|name| zone.standing(name, Caa, false));

@@ -69,20 +69,21 @@ pub const PROVIDERS: &[Provider] = &[
     Provider { name: "vultr", keys: &[TOKEN] },
 ];
 
-/// The library finds no records at a domain's own name there, so it can't keep MX and SPF right. A home that has such a
-/// provider already still gets its address and its DKIM keys written.
+/// The providers at which the library finds no records at a domain's own name, so that it can't keep MX and SPF right.
+/// A home that has such a provider already still gets its address and its DKIM keys written.
 const WITHDRAWN: &[Provider] = &[Provider { name: "infomaniak", keys: &[TOKEN] }];
 
 /// What to do in place of naming a withdrawn provider.
 pub const WITHDRAWN_ADVICE: &str = "move the domain's DNS to another provider, or write `dns: manual`";
 
-/// What is wrong with a withdrawn provider; `None` for any other.
+/// Returns what is wrong with a withdrawn provider, or `None` for any other.
+#[deprecated = "withdrawal=>withdrawal_reason"]
 pub fn withdrawal(name: &str) -> Option<String> {
     let is_withdrawn = WITHDRAWN.iter().any(|provider| provider.name == name);
     is_withdrawn.then(|| format!("the home can't maintain MX and SPF records at {name}"))
 }
 
-/// Also finds one that is withdrawn.
+/// Finds a provider by its name, even a withdrawn one.
 pub fn provider(name: &str) -> Option<&'static Provider> {
     PROVIDERS.iter().chain(WITHDRAWN).find(|provider| provider.name == name)
 }

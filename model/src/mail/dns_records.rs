@@ -8,15 +8,18 @@ use serde::{Deserialize, Serialize};
 use std::net::IpAddr;
 
 pub(super) const MX_PRIORITY: u16 = 10;
-/// How much later than the home its friends are tried.
+/// What is added to the home's MX priority for its friends, so that senders try them later.
+#[deprecated = "FRIENDS_LATER=>FRIEND_PRIORITY_OFFSET"]
 pub(super) const FRIENDS_LATER: u16 = 10;
+
 pub(super) const DMARC_LENIENT: &str = "v=DMARC1; p=none";
 
-/// Those that the home's own CAA records may name. Earlier releases also allowed ZeroSSL, which is never asked.
+/// The authorities that the home's own CAA records may name. Earlier releases also allowed ZeroSSL, which is never
+/// asked.
 pub(super) const AUTHORITIES: [&str; 2] = [LETS_ENCRYPT, "sectigo.com"];
 
-/// The longest piece of a text.
-const PIECE_MAX_BYTES: usize = 255;
+/// The longest quoted string in a TXT record.
+const CHUNK_MAX_BYTES: usize = 255;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "UPPERCASE")]
@@ -53,20 +56,21 @@ impl RecordKind {
         if matches!(self, Self::A | Self::Aaaa) { 3600 } else { 86_400 }
     }
 
-    /// A value as a zone file has it. No control character is left in it.
+    /// Formats a value for a zone file, with all control characters escaped.
     pub fn in_zone_file(self, value: &str) -> String {
         let escaped = |bytes: &[u8], special: &[u8]| -> String {
-            let one = |&byte: &u8| match byte {
+            let escape = |&byte: &u8| match byte {
                 _ if special.contains(&byte) => format!("\\{}", char::from(byte)),
                 b' '..=b'~' => char::from(byte).to_string(),
                 _ => format!("\\{byte:03}"),
             };
-            bytes.iter().map(one).collect()
+            bytes.iter().map(escape).collect()
         };
+
         match self {
             Self::Txt => {
-                let pieces = value.as_bytes().chunks(PIECE_MAX_BYTES).map(|piece| escaped(piece, b"\"\\"));
-                format!("\"{}\"", pieces.collect::<Vec<_>>().join("\" \""))
+                let chunks = value.as_bytes().chunks(CHUNK_MAX_BYTES).map(|chunk| escaped(chunk, b"\"\\"));
+                format!("\"{}\"", chunks.collect::<Vec<_>>().join("\" \""))
             }
             Self::Cname | Self::Mx | Self::Srv => escaped(value.trim_end_matches('.').as_bytes(), b"") + ".",
             Self::A | Self::Aaaa | Self::Caa => escaped(value.as_bytes(), b""),
@@ -110,134 +114,168 @@ impl RecordPurpose {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WantedRecord {
     pub purpose: RecordPurpose,
-    /// The mail domain that has the name; `None`: it is in none of them, and is never written.
+    /// The mail domain that contains the name. `None` if no mail domain does, and then the record is never written.
     pub domain: Option<String>,
     pub name: String,
     #[serde(rename = "type")]
     pub kind: RecordKind,
-    /// None: there should be no such record.
+    /// Empty if there should be no such record.
     pub values: Vec<String>,
 }
 
 /// What the records depend on besides the settings.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct RecordInputs {
-    /// None: they are not known, and their records are left alone.
+    /// The home's addresses. Empty if they are not known, and then their records are left alone.
     pub addresses: Vec<IpAddr>,
-    /// Selectors and their texts; a retired one has none.
+    /// The DKIM selectors and their texts. A retired selector has no text.
     pub dkim: Vec<(String, Option<String>)>,
     pub backup_hosts: Vec<String>,
     pub policy_id: String,
     /// Whether the web server asks the usual authorities.
     pub has_usual_authorities: bool,
     pub gateway: Option<MailGateway>,
-    /// Those of a gateway that sends mail, which arrives elsewhere.
+    /// The addresses of a gateway that sends the home's mail while mail arrives elsewhere.
     pub sending_addresses: Vec<IpAddr>,
     pub binding: Option<CaaBinding>,
 }
 
-/// The mail domain that has a name.
+/// Returns the longest mail domain that contains a name.
 pub fn domain_of<'a>(settings: &'a MailSpec, name: &str) -> Option<&'a str> {
     let has_name =
         |domain: &&str| name.strip_suffix(*domain).is_some_and(|rest| rest.is_empty() || rest.ends_with('.'));
     settings.all_domains().filter(has_name).max_by_key(|domain| domain.len())
 }
 
-/// In the order in which they are written: what a record relies on comes before it.
+/// Returns the records in the order in which they are written: what a record relies on comes before it.
+#[deprecated = "wanted=>wanted_records"]
 pub fn wanted(settings: &MailSpec, inputs: &RecordInputs) -> Vec<WantedRecord> {
-    use {RecordKind as Kind, RecordPurpose as For};
     let host = settings.hostname.as_str();
     let features = &settings.features;
-    let mut all = Vec::new();
-    let mut add = |purpose, name: &str, kind, values: Vec<String>| {
-        let domain = domain_of(settings, name);
-        all.push(WantedRecord { purpose, domain: domain.map(String::from), name: name.into(), kind, values });
-    };
-    for kind in [Kind::A, Kind::Aaaa].into_iter().filter(|_| !inputs.addresses.is_empty()) {
-        let of_kind = inputs.addresses.iter().filter(|address| address.is_ipv4() == (kind == Kind::A));
-        add(For::Address, host, kind, of_kind.map(IpAddr::to_string).collect());
+    let mut list = WantedList { settings, records: Vec::new() };
+
+    if !inputs.addresses.is_empty() {
+        for kind in [RecordKind::A, RecordKind::Aaaa] {
+            let of_kind =
+                inputs.addresses.iter().filter(|address| address.is_ipv4() == (kind == RecordKind::A));
+            list.add(RecordPurpose::Address, host, kind, of_kind.map(IpAddr::to_string).collect());
+        }
     }
-    let of_gateway = Vec::from_iter(inputs.sending_addresses.iter().map(|address| format!("ip4:{address}")));
+
+    let of_gateway: Vec<_> =
+        inputs.sending_addresses.iter().map(|address| format!("ip4:{address}")).collect();
     let of_relays = features.relays.iter().filter_map(|relay| relay.spf.as_deref());
     let senders = spf::record(host, of_relays.chain(of_gateway.iter().map(String::as_str)));
-    let binding = inputs.binding.as_ref().filter(|binding| binding.authority.is_some());
-    let services = [
-        ("imaps", 993, true),
-        ("submissions", 465, true),
-        ("submission", 587, true),
-        ("sieve", 4190, features.sieve),
-        ("autodiscover", 443, features.pages),
-        ("caldavs", 443, features.calendars),
-        ("carddavs", 443, features.calendars),
-    ];
     for domain in settings.all_domains() {
-        let below = |label: &str| format!("{label}.{domain}");
-        let friends =
-            inputs.backup_hosts.iter().map(|friend| format!("{} {friend}", MX_PRIORITY + FRIENDS_LATER));
-        add(
-            For::Mx,
-            domain,
-            Kind::Mx,
-            [format!("{MX_PRIORITY} {host}")].into_iter().chain(friends).collect(),
-        );
-        add(For::Spf, domain, Kind::Txt, vec![senders.clone()]);
-        for (selector, text) in inputs.dkim.iter().filter(|_| features.dkim) {
-            add(
-                For::Dkim,
-                &below(&format!("{selector}._domainkey")),
-                Kind::Txt,
-                Vec::from_iter(text.clone()),
-            );
-        }
-        let dmarc = if features.dkim { "v=DMARC1; p=quarantine" } else { DMARC_LENIENT };
-        add(For::Dmarc, &below("_dmarc"), Kind::Txt, vec![dmarc.into()]);
+        list.add_delivery(domain, inputs, &senders);
         if features.pages {
-            add(For::MtaStsHost, &below("mta-sts"), Kind::Cname, vec![host.into()]);
-            add(
-                For::MtaSts,
-                &below("_mta-sts"),
-                Kind::Txt,
-                vec![format!("v=STSv1; id={}", inputs.policy_id)],
-            );
-            let reports = format!("v=TLSRPTv1; rua=mailto:postmaster@{domain}");
-            add(For::TlsReports, &below("_smtp._tls"), Kind::Txt, vec![reports]);
-            add(For::Programs, &below("autoconfig"), Kind::Cname, vec![host.into()]);
-            add(For::Programs, &below("autodiscover"), Kind::Cname, vec![host.into()]);
+            list.add_pages(domain, &inputs.policy_id);
         }
-        for (service, port, _) in services.iter().filter(|(_, _, is_on)| *is_on) {
-            add(
-                For::Programs,
-                &below(&format!("_{service}._tcp")),
-                Kind::Srv,
-                vec![format!("0 1 {port} {host}")],
-            );
-        }
+        list.add_services(domain);
     }
+
     // A CAA record applies to all names below its own, so a domain gets none.
+    let binding = inputs.binding.as_ref().filter(|binding| binding.authority.is_some());
     let is_below = |domain: &str| host.ends_with(&format!(".{domain}"));
     let is_above = |domain: &str| format!(".{domain}").ends_with(&format!(".{host}"));
     if settings.all_domains().any(is_below) && !settings.all_domains().any(is_above) {
         // Bounces are checked by the server's name.
-        add(For::Spf, host, Kind::Txt, vec![senders]);
+        list.add(RecordPurpose::Spf, host, RecordKind::Txt, vec![senders]);
         if features.acme && inputs.has_usual_authorities && binding.is_none() {
-            add(For::Caa, host, Kind::Caa, vec![format!("0 issue \"{LETS_ENCRYPT}\"")]);
+            list.add(RecordPurpose::Caa, host, RecordKind::Caa, vec![format!("0 issue \"{LETS_ENCRYPT}\"")]);
         }
     }
+
     if let Some(binding) = binding {
-        // An alias of the host has the host's record. Names outside the mail domains are not the home's to write.
-        let aliases =
-            Vec::from_iter(all.iter().filter(|it| it.kind == Kind::Cname).map(|it| it.name.clone()));
-        for name in binding.names.iter().filter(|name| !aliases.contains(name)) {
-            let domain = domain_of(settings, name).map(String::from);
-            let record = WantedRecord {
-                purpose: For::Caa,
-                domain,
-                name: name.clone(),
-                kind: Kind::Caa,
-                values: vec![binding.value()],
-            };
-            all.extend(record.domain.is_some().then_some(record));
+        list.add_binding(binding);
+    }
+    list.records
+}
+
+/// Collects the records that a mail service wants.
+struct WantedList<'a> {
+    settings: &'a MailSpec,
+    records: Vec<WantedRecord>,
+}
+
+impl WantedList<'_> {
+    fn add(&mut self, purpose: RecordPurpose, name: &str, kind: RecordKind, values: Vec<String>) {
+        let domain = domain_of(self.settings, name).map(String::from);
+        self.records.push(WantedRecord { purpose, domain, name: name.into(), kind, values });
+    }
+
+    /// Adds the MX, SPF, DKIM and DMARC records of a domain. `senders` is the text of the SPF record.
+    fn add_delivery(&mut self, domain: &str, inputs: &RecordInputs, senders: &str) {
+        let host = &self.settings.hostname;
+        let has_dkim = self.settings.features.dkim;
+
+        let friends =
+            inputs.backup_hosts.iter().map(|friend| format!("{} {friend}", MX_PRIORITY + FRIENDS_LATER));
+        let servers = [format!("{MX_PRIORITY} {host}")].into_iter().chain(friends).collect();
+        self.add(RecordPurpose::Mx, domain, RecordKind::Mx, servers);
+        self.add(RecordPurpose::Spf, domain, RecordKind::Txt, vec![senders.to_owned()]);
+
+        if has_dkim {
+            for (selector, text) in &inputs.dkim {
+                let name = subdomain(&format!("{selector}._domainkey"), domain);
+                self.add(RecordPurpose::Dkim, &name, RecordKind::Txt, Vec::from_iter(text.clone()));
+            }
+        }
+
+        let dmarc = if has_dkim { "v=DMARC1; p=quarantine" } else { DMARC_LENIENT };
+        self.add(RecordPurpose::Dmarc, &subdomain("_dmarc", domain), RecordKind::Txt, vec![dmarc.into()]);
+    }
+
+    /// Adds the records for MTA-STS, for TLS reports, and for the pages with the settings for mail programs.
+    fn add_pages(&mut self, domain: &str, policy_id: &str) {
+        let host = self.settings.hostname.as_str();
+        let below = |label: &str| subdomain(label, domain);
+
+        self.add(RecordPurpose::MtaStsHost, &below("mta-sts"), RecordKind::Cname, vec![host.into()]);
+        let policy = format!("v=STSv1; id={policy_id}");
+        self.add(RecordPurpose::MtaSts, &below("_mta-sts"), RecordKind::Txt, vec![policy]);
+        let reports = format!("v=TLSRPTv1; rua=mailto:postmaster@{domain}");
+        self.add(RecordPurpose::TlsReports, &below("_smtp._tls"), RecordKind::Txt, vec![reports]);
+
+        self.add(RecordPurpose::Programs, &below("autoconfig"), RecordKind::Cname, vec![host.into()]);
+        self.add(RecordPurpose::Programs, &below("autodiscover"), RecordKind::Cname, vec![host.into()]);
+    }
+
+    /// Adds an SRV record for each protocol that is on.
+    fn add_services(&mut self, domain: &str) {
+        let host = &self.settings.hostname;
+        let features = &self.settings.features;
+        let services = [
+            ("imaps", 993, true),
+            ("submissions", 465, true),
+            ("submission", 587, true),
+            ("sieve", 4190, features.sieve),
+            ("autodiscover", 443, features.pages),
+            ("caldavs", 443, features.calendars),
+            ("carddavs", 443, features.calendars),
+        ];
+
+        for (service, port, is_on) in services {
+            if is_on {
+                let name = subdomain(&format!("_{service}._tcp"), domain);
+                self.add(RecordPurpose::Programs, &name, RecordKind::Srv, vec![format!("0 1 {port} {host}")]);
+            }
         }
     }
-    all
+
+    /// Adds the CAA records that allow certificates only to the home's account.
+    fn add_binding(&mut self, binding: &CaaBinding) {
+        let aliases = self.records.iter().filter(|record| record.kind == RecordKind::Cname);
+        let aliases: Vec<_> = aliases.map(|record| record.name.clone()).collect();
+        for name in &binding.names {
+            // An alias of the host has the host's record. Names outside the mail domains are not the home's to write.
+            if !aliases.contains(name) && domain_of(self.settings, name).is_some() {
+                self.add(RecordPurpose::Caa, name, RecordKind::Caa, vec![binding.value()]);
+            }
+        }
+    }
+}
+
+fn subdomain(label: &str, domain: &str) -> String {
+    format!("{label}.{domain}")
 }

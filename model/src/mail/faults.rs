@@ -31,7 +31,7 @@ pub enum MailFault {
         outer: IpAddr,
         address: IpAddr,
     },
-    /// `gateway` is the one that receives mail.
+    /// Port 25 does not lead to the mail server. `gateway` is the gateway that receives the home's mail, if any.
     Unreachable {
         address: IpAddr,
         gateway: Option<HomeName>,
@@ -42,12 +42,12 @@ pub enum MailFault {
         gateway: Option<HomeName>,
         greeting: String,
     },
-    /// Port 25 does not lead out of the gateway, or else out of the home's line.
+    /// Outgoing port 25 is blocked at the gateway or, without a gateway, on the home's line.
     CannotSend {
         gateway: Option<HomeName>,
         error: Unseen,
     },
-    /// `found`: the reverse name, and whether it leads back to the address.
+    /// The reverse name is missing or wrong. `found` is that name, and whether it leads back to the address.
     ReverseName {
         address: IpAddr,
         hostname: String,
@@ -69,7 +69,7 @@ pub enum MailFault {
     DomainExpires {
         domain: String,
     },
-    /// Senders may keep the MTA-STS policy for `kept_s`.
+    /// An MTA-STS policy forbids the host. Senders may keep that policy for `kept_s` seconds.
     OldPolicy {
         domain: String,
         hostname: String,
@@ -105,7 +105,7 @@ pub struct RecordFault {
     pub can_write: bool,
 }
 
-fn advised(text: String, hint: impl Into<String>) -> Problem {
+fn advised_problem(text: String, hint: impl Into<String>) -> Problem {
     Problem::new(ProblemCode::MailRecords, text).advise(". ", hint)
 }
 
@@ -117,14 +117,14 @@ impl MailFault {
 
     pub fn problem(&self) -> Problem {
         match self {
-            Self::SenderUnnamed { gateway } => advised(
+            Self::SenderUnnamed { gateway } => advised_problem(
                 format!(
                     "mail arrives through {gateway} but leaves from the home's own line, which the DNS records don't \
                      name, so it lands in junk"
                 ),
                 format!("ask {gateway} for `sends: true`, or {USE_RELAY}"),
             ),
-            Self::CarrierNat { outer, address } => advised(
+            Self::CarrierNat { outer, address } => advised_problem(
                 format!(
                     "the router's outer address is {outer}, not {address}: there is another router before it"
                 ),
@@ -133,35 +133,35 @@ impl MailFault {
                      arrive: ask the provider for a public IPv4 address, or {USE_GATEWAY}"
                 ),
             ),
-            Self::Tunnel { outer, address } => advised(
+            Self::Tunnel { outer, address } => advised_problem(
                 format!(
                     "the router's outer address is {outer}, but connections leave from {address}, perhaps through a \
                      VPN. The records get the router's"
                 ),
                 format!("if mail is to arrive at another, {GIVE_ADDRESS}"),
             ),
-            Self::Unreachable { address, gateway, error } => advised(
+            Self::Unreachable { address, gateway, error } => advised_problem(
                 format!("port 25 of {address} does not lead to this mail server ({error})"),
                 open_port_advice(gateway.as_ref()),
             ),
-            Self::OtherServer { address, gateway, greeting } => advised(
+            Self::OtherServer { address, gateway, greeting } => advised_problem(
                 format!("another server answers on port 25 of {address}: \"{greeting}\""),
                 open_port_advice(gateway.as_ref()),
             ),
-            Self::CannotSend { gateway: Some(gateway), error } => advised(
+            Self::CannotSend { gateway: Some(gateway), error } => advised_problem(
                 format!("no mail can be sent through {gateway} ({error})"),
                 format!(
                     "many hosters block port 25 until their customer asks them to open it; otherwise {USE_RELAY}"
                 ),
             ),
-            Self::CannotSend { gateway: None, error } => advised(
+            Self::CannotSend { gateway: None, error } => advised_problem(
                 format!("port 25 to the internet is blocked ({error}), so no mail can be sent"),
                 format!(
                     "some routers and providers have a switch for it; otherwise {USE_RELAY}, or {USE_GATEWAY}"
                 ),
             ),
             Self::ReverseName { address, hostname, found, is_gateways } => {
-                reverse_name(*address, hostname, found.as_ref(), *is_gateways)
+                reverse_name_problem(*address, hostname, found.as_ref(), *is_gateways)
             }
             Self::DynamicAddress(sign) => {
                 let sign = match sign {
@@ -169,35 +169,35 @@ impl MailFault {
                     DynamicSign::ListedAsHomeLine => "Spamhaus knows it as that of a home line",
                     DynamicSign::ReverseName => "its reverse name says so",
                 };
-                advised(
+                advised_problem(
                     format!(
                         "the address seems to be dynamic: {sign}. Many servers refuse mail from such an address"
                     ),
                     format!("ask for a fixed one, or {USE_RELAY}"),
                 )
             }
-            Self::AddressListed { address, list } => advised(
+            Self::AddressListed { address, list } => advised_problem(
                 format!("{address} is on the block list {list}, so many servers refuse mail from here"),
                 format!(
                     "see whether a device or an account of the home sends spam (`thermidor mail queue`), then ask for \
                      removal on the list's web site. Until then {USE_RELAY}"
                 ),
             ),
-            Self::DomainListed { domain, list } => advised(
+            Self::DomainListed { domain, list } => advised_problem(
                 format!(
                     "{domain} is on the block list {list}, so many servers refuse its mail, also through a relay"
                 ),
                 "ask for removal on the list's web site",
             ),
-            Self::NewDomain { domain } => advised(
+            Self::NewDomain { domain } => advised_problem(
                 format!("{domain} is less than 30 days old, and mail from new domains often lands in junk"),
                 "that passes; until then send little, and to people who expect it",
             ),
-            Self::DomainExpires { domain } => advised(
+            Self::DomainExpires { domain } => advised_problem(
                 format!("{domain} expires within 30 days, and all of its mail stops then"),
                 "see at your registrar that it is renewed",
             ),
-            Self::OldPolicy { domain, hostname, kept_s } => advised(
+            Self::OldPolicy { domain, hostname, kept_s } => advised_problem(
                 format!(
                     "the MTA-STS policy of {domain} does not name {hostname}, so large providers deliver nothing here"
                 ),
@@ -217,7 +217,7 @@ impl MailFault {
                     .advise(": ", format!("delete it before {hostname} leads to this home"))
             }
             Self::Record(record) => record.problem(None),
-            Self::LongTtl { hostname, kind, ttl_s } => advised(
+            Self::LongTtl { hostname, kind, ttl_s } => advised_problem(
                 format!(
                     "{} is {ttl_s} s, so mail would go to an old address for that long",
                     ttl_label(hostname, *kind)
@@ -236,28 +236,32 @@ impl RecordFault {
         format!("the {} record of {} ({})", self.kind.as_str(), self.name, self.purpose.describe())
     }
 
-    /// `why` is what the plan says of a record that waits or needs a person. The home does not store that.
-    pub(super) fn problem(&self, why: Option<&str>) -> Problem {
+    /// `reason` is the plan's explanation for a record that waits or needs a person. The home does not store it.
+    pub(super) fn problem(&self, reason: Option<&str>) -> Problem {
         const BY_HAND: &str = "`thermidor mail dns` shows what to enter at your DNS provider";
 
         let label = self.label();
-        let why = why.map(|why| format!(": {why}")).unwrap_or_default();
+        let reason = reason.map(|reason| format!(": {reason}")).unwrap_or_default();
         let write = if self.can_write { "run `thermidor mail dns --write`" } else { BY_HAND };
+
         match self.standing {
-            RecordStanding::Missing => advised(format!("{label} is missing"), write),
+            RecordStanding::Missing => advised_problem(format!("{label} is missing"), write),
             RecordStanding::Waits => {
                 let turn =
                     if self.can_write { "run `thermidor mail dns --write --turn-mx`" } else { BY_HAND };
-                advised(format!("{label} waits{why}"), format!("when mail is to come here, {turn}"))
-                    .without_command()
+                advised_problem(
+                    format!("{label} waits{reason}"),
+                    format!("when mail is to come here, {turn}"),
+                )
+                .without_command()
             }
-            RecordStanding::ByHand => advised(format!("{label} needs you{why}"), BY_HAND),
-            _ => advised(format!("{label} is not what it should be"), write),
+            RecordStanding::ByHand => advised_problem(format!("{label} needs you{reason}"), BY_HAND),
+            _ => advised_problem(format!("{label} is not what it should be"), write),
         }
     }
 }
 
-fn reverse_name(
+fn reverse_name_problem(
     address: IpAddr,
     hostname: &str,
     found: Option<&(String, bool)>,
@@ -266,7 +270,7 @@ fn reverse_name(
     let text = match found {
         Some((name, _)) if name == hostname => {
             let text = format!("{address} has the reverse name {name}, but that does not lead back to it");
-            return advised(text, "`thermidor mail dns` shows its record");
+            return advised_problem(text, "`thermidor mail dns` shows its record");
         }
         Some((name, true)) => {
             format!("the reverse name of {address} is {name}, so mail from here often lands in junk")
@@ -276,12 +280,13 @@ fn reverse_name(
         ),
         None => format!("{address} has no reverse name, so large providers refuse mail from here"),
     };
+
     let owner =
         if is_gateways { "the gateway's hoster or internet provider" } else { "your internet provider" };
-    advised(text, format!("ask {owner} to set it to {hostname}, or {USE_RELAY}"))
+    advised_problem(text, format!("ask {owner} to set it to {hostname}, or {USE_RELAY}"))
 }
 
-/// `gateway` is the one that receives mail.
+/// Returns how to open a port. `gateway` is the gateway that receives the home's mail, if any.
 pub(super) fn open_port_advice(gateway: Option<&HomeName>) -> String {
     match gateway {
         Some(name) => format!(

@@ -12,10 +12,10 @@ use serde::{Deserialize, Serialize};
 use std::net::IpAddr;
 
 const DAY_MS: u64 = 86_400_000;
-/// For how long a domain counts as new, an address as one that changes, and how early an expiry is told.
+/// For how long a domain counts as new and a changed address as dynamic, and how early an expiry is reported.
 const RECENT_MS: u64 = 30 * DAY_MS;
 
-/// The key of the finding without which those about the address can't be made.
+/// The key of the finding of the home's address. The other checks of the address depend on it.
 pub const ADDRESS_FINDING: &str = "address";
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -23,13 +23,13 @@ pub const ADDRESS_FINDING: &str = "address";
 pub enum CheckVerdict {
     Good,
     Problem,
-    /// It says nothing for or against.
+    /// The check could not be made, or was inconclusive.
     Unchecked,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CheckFinding {
-    /// Names the check; the same each night, whatever the address is.
+    /// The name of the check. It is the same each night, whatever the address is.
     pub key: String,
     pub verdict: CheckVerdict,
     pub text: String,
@@ -64,13 +64,13 @@ fn problem(key: &str, fault: MailFault) -> CheckFinding {
     CheckFinding { needs_gateway: fault.needs_gateway(), fault: Some(fault), ..finding }
 }
 
-/// A check that has been made, and says nothing.
-fn inconclusive(key: &str, what: &str, why: &str) -> CheckFinding {
-    CheckFinding::new(key, CheckVerdict::Unchecked, format!("{what} could not be checked: {why}"))
+/// The finding of a check that was made, but decides nothing.
+fn inconclusive(key: &str, what: &str, reason: &str) -> CheckFinding {
+    CheckFinding::new(key, CheckVerdict::Unchecked, format!("{what} could not be checked: {reason}"))
 }
 
-fn unchecked(key: &str, what: &str, why: &Unseen) -> CheckFinding {
-    CheckFinding { unseen: Some(why.clone()), ..inconclusive(key, what, &why.to_string()) }
+fn unchecked(key: &str, what: &str, error: &Unseen) -> CheckFinding {
+    CheckFinding { unseen: Some(error.clone()), ..inconclusive(key, what, &error.to_string()) }
 }
 
 /// Which mail goes through a relay.
@@ -99,7 +99,7 @@ pub struct LineFacts {
     pub outgoing: Result<Result<String, Unseen>, Unseen>,
     pub ipv4: Result<AddressFacts, Unseen>,
     pub ipv6: Option<(IpAddr, ReverseName)>,
-    /// With it, `outgoing` and `ipv4` are about the way that mail takes.
+    /// If there is a gateway, `outgoing` and `ipv4` describe the route that mail takes.
     pub gateway: Option<GatewayFacts>,
 }
 
@@ -107,9 +107,9 @@ pub struct GatewayFacts {
     pub name: HomeName,
     pub receives: bool,
     pub sends: bool,
-    /// Its address, if it sends mail that arrives elsewhere.
+    /// The gateway's address, if it sends the home's mail while mail arrives elsewhere.
     pub sender: Option<Result<AddressFacts, Unseen>>,
-    /// Where the greeting on port 25 was asked for.
+    /// From where the greeting on port 25 was requested.
     pub seen_from: Vantage,
 }
 
@@ -119,7 +119,7 @@ pub enum Vantage {
     Outside,
     /// The gateway has connected to its own public address.
     GatewayItself,
-    /// From a line that blocks port 25, or from behind the router itself: a failure says nothing.
+    /// From a line that blocks port 25, or from behind the router itself, so that a failure proves nothing.
     Home,
 }
 
@@ -127,53 +127,71 @@ pub struct AddressFacts {
     pub address: IpAddr,
     pub reverse: ReverseName,
     pub lists: Vec<(String, Result<ListEntry, Unseen>)>,
-    /// The greeting on its port 25; `None`: mail does not run yet.
+    /// The greeting on port 25 of the address. `None` if mail does not run yet.
     pub incoming: Option<Result<String, Unseen>>,
-    /// The router's outer address, and whether it is a private one; `None`: a person has given the address.
+    /// The router's outer address, and whether it is a private one. `None` if a person has given the address.
     pub router: Option<Result<(IpAddr, bool), Unseen>>,
     pub changed_ago_ms: Option<u64>,
 }
 
+/// Returns the findings about the home's addresses and about port 25.
 pub fn of_line(line: &LineFacts) -> Vec<CheckFinding> {
-    let mut all = Vec::new();
-    match &line.ipv4 {
-        Ok(facts) => {
-            let gateway = line.gateway.as_ref();
-            let whose =
-                gateway.filter(|it| it.receives).map(|it| format!(", that of its gateway {}", it.name));
-            let text = format!("the home's address in the internet is {}", facts.address);
-            all.push(good(ADDRESS_FINDING, text + &whose.unwrap_or_default()));
-            all.extend(facts.router.iter().map(|router| carrier_nat(facts.address, router)));
-            all.extend(facts.incoming.iter().map(|greeting| incoming(line, facts.address, greeting)));
-            let mut sending = match gateway {
-                Some(GatewayFacts { sender: Some(Ok(sender)), .. }) => {
-                    of_sender(&line.hostname, sender, true)
-                }
-                Some(GatewayFacts { sender: Some(Err(why)), .. }) => {
-                    vec![unchecked("reverse-name", "the gateway's reverse name", why)]
-                }
-                Some(GatewayFacts { name, receives: true, sends: false, .. }) => {
-                    vec![problem("port-25-sender", MailFault::SenderUnnamed { gateway: name.clone() })]
-                }
-                Some(GatewayFacts { receives: true, .. }) => of_sender(&line.hostname, facts, true),
-                _ => of_sender(&line.hostname, facts, false),
-            };
-            if line.relayed == Relayed::All {
-                sending = vec![good(
-                    "relay",
-                    "all mail leaves through a relay, so the reverse name and block lists do not matter",
-                )];
-            }
-            all.extend(sending);
-        }
-        Err(why) => {
+    let mut findings = match &line.ipv4 {
+        Ok(facts) => of_ipv4(line, facts),
+        Err(error) => {
             let finding =
-                unchecked(ADDRESS_FINDING, "the home's address, its reverse name and the block lists", why);
-            all.push(finding.advise(&format!("If the home has a fixed IPv4 address, {GIVE_ADDRESS}")));
+                unchecked(ADDRESS_FINDING, "the home's address, its reverse name and the block lists", error);
+            vec![finding.advise(&format!("If the home has a fixed IPv4 address, {GIVE_ADDRESS}"))]
         }
+    };
+
+    findings.push(outgoing(line));
+    if let Some((address, reverse)) = &line.ipv6 {
+        findings.push(of_ipv6(*address, reverse));
     }
-    all.push(outgoing(line));
-    all.extend(line.ipv6.iter().map(|(address, reverse)| match reverse {
+    findings
+}
+
+fn of_ipv4(line: &LineFacts, facts: &AddressFacts) -> Vec<CheckFinding> {
+    let receiver = line.gateway.as_ref().filter(|gateway| gateway.receives);
+    let whose = receiver.map(|gateway| format!(", that of its gateway {}", gateway.name));
+    let text = format!("the home's address in the internet is {}", facts.address);
+    let mut findings = vec![good(ADDRESS_FINDING, text + &whose.unwrap_or_default())];
+
+    if let Some(router) = &facts.router {
+        findings.push(carrier_nat(facts.address, router));
+    }
+    if let Some(greeting) = &facts.incoming {
+        findings.push(incoming(line, facts.address, greeting));
+    }
+    findings.extend(of_sending(line, facts));
+    findings
+}
+
+/// Returns the findings about the address from which mail leaves.
+fn of_sending(line: &LineFacts, facts: &AddressFacts) -> Vec<CheckFinding> {
+    if line.relayed == Relayed::All {
+        return vec![good(
+            "relay",
+            "all mail leaves through a relay, so the reverse name and block lists do not matter",
+        )];
+    }
+
+    match &line.gateway {
+        Some(GatewayFacts { sender: Some(Ok(sender)), .. }) => of_sender(&line.hostname, sender, true),
+        Some(GatewayFacts { sender: Some(Err(error)), .. }) => {
+            vec![unchecked("reverse-name", "the gateway's reverse name", error)]
+        }
+        Some(GatewayFacts { name, receives: true, sends: false, .. }) => {
+            vec![problem("port-25-sender", MailFault::SenderUnnamed { gateway: name.clone() })]
+        }
+        Some(GatewayFacts { receives: true, .. }) => of_sender(&line.hostname, facts, true),
+        _ => of_sender(&line.hostname, facts, false),
+    }
+}
+
+fn of_ipv6(address: IpAddr, reverse: &ReverseName) -> CheckFinding {
+    match reverse {
         Ok(Some((name, true))) => good("ipv6", format!("{address} has the reverse name {name}")),
         Ok(_) => good(
             "ipv6",
@@ -181,12 +199,11 @@ pub fn of_line(line: &LineFacts) -> Vec<CheckFinding> {
                 "{address} has no reverse name that agrees, which does no harm: mail leaves by IPv4 only"
             ),
         ),
-        Err(why) => unchecked("ipv6", &format!("the reverse name of {address}"), why),
-    }));
-    all
+        Err(error) => unchecked("ipv6", &format!("the reverse name of {address}"), error),
+    }
 }
 
-/// `is_gateways`: the address is that of the gateway.
+/// Checks the reputation of a sending address. `is_gateways` says whether the address belongs to the gateway.
 fn of_sender(hostname: &str, facts: &AddressFacts, is_gateways: bool) -> Vec<CheckFinding> {
     let lists = facts.lists.iter().map(|(list, entry)| listed(list, facts.address, entry));
     [reverse_name(hostname, facts, is_gateways), fixed_address(facts)].into_iter().chain(lists).collect()
@@ -200,7 +217,7 @@ fn carrier_nat(address: IpAddr, router: &Result<(IpAddr, bool), Unseen>) -> Chec
         Ok((outer, _)) if *outer == address => good(key, "the router has this address itself"),
         Ok((outer, true)) => problem(key, MailFault::CarrierNat { outer: *outer, address }),
         Ok((outer, false)) => problem(key, MailFault::Tunnel { outer: *outer, address }),
-        Err(why) => unchecked(key, what, why).advise(&compare),
+        Err(error) => unchecked(key, what, error).advise(&compare),
     }
 }
 
@@ -209,6 +226,7 @@ fn incoming(line: &LineFacts, address: IpAddr, greeting: &Result<String, Unseen>
     let hostname = &line.hostname;
     let seen_from = line.gateway.as_ref().map_or(Vantage::Home, |gateway| gateway.seen_from);
     let receiver = line.gateway.as_ref().filter(|gateway| gateway.receives).map(|gateway| &gateway.name);
+
     match greeting {
         Ok(line) if line.split([' ', '\t']).any(|word| word.trim_start_matches("220-") == hostname) => {
             let from = match seen_from {
@@ -220,13 +238,13 @@ fn incoming(line: &LineFacts, address: IpAddr, greeting: &Result<String, Unseen>
             };
             good(key, format!("port 25 of {address} leads to this mail server, seen from {from}"))
         }
-        Err(why) if seen_from == Vantage::Outside => {
-problem(key, MailFault::Unreachable { address, gateway: receiver.cloned(), error: why.clone() })
+        Err(error) if seen_from == Vantage::Outside => {
+problem(key, MailFault::Unreachable { address, gateway: receiver.cloned(), error: error.clone() })
 }
-Err(why) if receiver.is_some() => unchecked(key, "port 25 from the internet", why)
+Err(error) if receiver.is_some() => unchecked(key, "port 25 from the internet", error)
 .advise("Send yourself a message from elsewhere").advise(&open_port_advice(receiver)),
 Ok(line) => problem(key, MailFault::OtherServer { address, gateway: receiver.cloned(), greeting: line.clone() }),
-        Err(why) => unchecked(key, "port 25 from the internet", why).advise(
+        Err(error) => unchecked(key, "port 25 from the internet", error).advise(
             "Many routers do not let the home reach its own outer address. Send yourself a message from elsewhere; if it \
              does not arrive, let the router forward port 25 to the home's floating address, and ask the provider whether \
              it blocks that port",
@@ -243,8 +261,10 @@ fn outgoing(line: &LineFacts) -> CheckFinding {
         Ok(Err(_)) if line.relayed != Relayed::Nothing => {
             good(key, "port 25 to the internet is blocked, and the relay takes the mail")
         }
-        Ok(Err(why)) => problem(key, MailFault::CannotSend { gateway: sender.cloned(), error: why.clone() }),
-        Err(why) => unchecked(key, "port 25 to the internet", why),
+        Ok(Err(error)) => {
+            problem(key, MailFault::CannotSend { gateway: sender.cloned(), error: error.clone() })
+        }
+        Err(error) => unchecked(key, "port 25 to the internet", error),
     }
 }
 
@@ -269,7 +289,7 @@ fn reverse_name(hostname: &str, facts: &AddressFacts, is_gateways: bool) -> Chec
             let hostname = hostname.to_owned();
             problem(key, MailFault::ReverseName { address, hostname, found: found.clone(), is_gateways })
         }
-        Err(why) => unchecked(key, "the reverse name", why),
+        Err(error) => unchecked(key, "the reverse name", error),
     }
 }
 
@@ -279,6 +299,7 @@ fn fixed_address(facts: &AddressFacts) -> CheckFinding {
         let mut words = name.split(|c: char| !c.is_ascii_alphabetic());
         words.any(|word| ["dyn", "dynamic", "dynip", "dhcp", "pool", "dialup"].contains(&word))
     };
+
     let sign = if facts.changed_ago_ms.is_some_and(|ago| ago < RECENT_MS) {
         DynamicSign::Changed
     } else if facts.lists.iter().any(|(_, entry)| *entry == Ok(ListEntry::HomeLine)) {
@@ -305,12 +326,12 @@ fn listed(list: &str, address: IpAddr, entry: &Result<ListEntry, Unseen>) -> Che
             good(key, format!("{address} is on {list} only as a home line, not for spam"))
         }
         Ok(ListEntry::Listed) => problem(key, MailFault::AddressListed { address, list: list.to_owned() }),
-        Err(why) => list_unchecked(key, list, why),
+        Err(error) => list_unchecked(key, list, error),
     }
 }
 
-fn list_unchecked(key: &str, list: &str, why: &Unseen) -> CheckFinding {
-    unchecked(key, &format!("the block list {list}"), why).advise(
+fn list_unchecked(key: &str, list: &str, error: &Unseen) -> CheckFinding {
+    unchecked(key, &format!("the block list {list}"), error).advise(
         "Lists refuse large public resolvers; name another with `resolver` under `dns:`, or use the list's web site",
     )
 }
@@ -320,11 +341,11 @@ pub fn of_domain_list(domain: &str, list: &str, entry: &Result<ListEntry, Unseen
     match entry {
         Ok(ListEntry::Clean) => good(key, format!("{domain} is not on {list}")),
         Ok(_) => problem(key, MailFault::DomainListed { domain: domain.to_owned(), list: list.to_owned() }),
-        Err(why) => list_unchecked(key, &format!("{list} for {domain}"), why),
+        Err(error) => list_unchecked(key, &format!("{list} for {domain}"), error),
     }
 }
 
-/// `dates`: when the domain was registered, and when it expires.
+/// Checks the age and the expiry of a domain. `dates` are when it was registered, and when it expires.
 pub fn of_registration(
     domain: &str,
     dates: &Result<(Option<u64>, Option<u64>), Unseen>,
@@ -338,22 +359,23 @@ pub fn of_registration(
         }
         Ok((Some(_), _)) => good(key, format!("{domain} is more than 30 days old")),
         Ok((None, _)) => inconclusive(key, &what, "its registry does not publish it"),
-        Err(why) => unchecked(key, &what, why),
+        Err(error) => unchecked(key, &what, error),
     };
+
     let key = &format!("expiry/{domain}");
     let expiry = dates.iter().filter_map(|(_, end)| *end).map(|end| match end.saturating_sub(now_ms) {
         ..RECENT_MS => problem(key, MailFault::DomainExpires { domain: domain.to_owned() }),
         _ => good(key, format!("{domain} does not expire within 30 days")),
     });
-    // Without a finding, a problem that was told would be forgotten, and be mailed again.
-    let unread = dates.as_ref().err().map(|why| unchecked(key, &format!("the expiry of {domain}"), why));
+    // Without a finding, a problem that was reported would be forgotten, and then be mailed again.
+    let unread = dates.as_ref().err().map(|error| unchecked(key, &format!("the expiry of {domain}"), error));
     [age].into_iter().chain(expiry).chain(unread).collect()
 }
 
 /// What a domain tells senders by MTA-STS, unless that is the home's own policy.
 pub enum OtherPolicy {
     Absent,
-    /// A record announces it: its text, or why that can't be read.
+    /// A record announces a policy. This is its text, or why the text can't be read.
     Announced(Result<String, Unseen>),
 }
 
@@ -363,19 +385,21 @@ pub fn of_other_policy(domain: &str, hostname: &str, found: &Result<OtherPolicy,
     let policy = match found {
         Ok(OtherPolicy::Absent) => return good(key, format!("{domain} has no old MTA-STS policy")),
         Ok(OtherPolicy::Announced(Ok(policy))) => policy,
-        Ok(OtherPolicy::Announced(Err(why))) => {
+        Ok(OtherPolicy::Announced(Err(error))) => {
             let advice = format!("If it is the old provider's, {}", delete_policy_advice(domain));
-            return inconclusive(key, &what, &format!("a record announces one, but {why}")).advise(&advice);
+            return inconclusive(key, &what, &format!("a record announces one, but {error}")).advise(&advice);
         }
-        Err(why) => return unchecked(key, &what, why),
+        Err(error) => return unchecked(key, &what, error),
     };
+
     let Some(kept_s) = sts::forbids_for_s(policy, hostname) else {
         return good(key, format!("the MTA-STS policy of {domain} does not forbid {hostname}"));
     };
     problem(key, MailFault::OldPolicy { domain: domain.to_owned(), hostname: hostname.to_owned(), kept_s })
 }
 
-/// `found`: the TLSA records for port 25 of the host. Who brings his own certificate may have made them for it.
+/// Checks `found`, the TLSA records for port 25 of the host. A person who brings a certificate may have made them
+/// for it.
 pub fn of_tlsa(
     hostname: &str,
     has_own_certificate: bool,
@@ -392,14 +416,16 @@ pub fn of_tlsa(
             "it is not compared with your certificate. If it is the old provider's, delete it",
         ),
         Ok(_) => problem(key, MailFault::OldTlsa { hostname: hostname.to_owned() }),
-        Err(why) => unchecked(key, &what, why),
+        Err(error) => unchecked(key, &what, error),
     }
 }
 
-/// `can_write`: whether `dns:` names a provider. What should not be there, and is not, gives no finding.
+/// Returns a finding for each record, except for those that are rightly absent. `can_write` says whether `dns:` names
+/// a provider.
 pub fn of_records(records: &[PlannedRecord], can_write: bool) -> Vec<CheckFinding> {
-    let one = |planned: &PlannedRecord| {
-        let PlannedRecord { record, standing, why, .. } = planned;
+    let finding = |planned: &PlannedRecord| {
+        let PlannedRecord { record, standing, .. } = planned;
+        let reason = planned.why.as_deref();
         let key = &format!("record/{}/{}", record.name, record.kind.as_str());
         let fault = RecordFault {
             name: record.name.clone(),
@@ -408,22 +434,23 @@ pub fn of_records(records: &[PlannedRecord], can_write: bool) -> Vec<CheckFindin
             standing: *standing,
             can_write,
         };
+
         Some(match standing {
             RecordStanding::Right if record.values.is_empty() => return None,
             RecordStanding::Right => good(key, format!("{} is right", fault.label())),
             RecordStanding::Unknown => {
-                unchecked(key, &fault.label(), &Unseen::failed(why.as_deref().unwrap_or_default()))
+                unchecked(key, &fault.label(), &Unseen::failed(reason.unwrap_or_default()))
             }
             RecordStanding::Missing
             | RecordStanding::Differs
             | RecordStanding::Waits
             | RecordStanding::ByHand => {
-                let text = fault.problem(why.as_deref()).to_string();
+                let text = fault.problem(reason).to_string();
                 CheckFinding { text, ..problem(key, MailFault::Record(fault)) }
             }
         })
     };
-    records.iter().filter_map(one).collect()
+    records.iter().filter_map(finding).collect()
 }
 
 /// `published_s` is the TTL of the host's address record, if it has one.
@@ -437,7 +464,7 @@ pub fn of_ttl(
     Some(match published_s.transpose()? {
         Ok(ttl_s) if ttl_s <= kind.ttl_max_s() => good(key, format!("{what} is {ttl_s} s")),
         Ok(ttl_s) => problem(key, MailFault::LongTtl { hostname: hostname.to_owned(), kind, ttl_s }),
-        Err(why) => unchecked(key, &what, &why),
+        Err(error) => unchecked(key, &what, &error),
     })
 }
 

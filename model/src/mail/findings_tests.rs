@@ -1,4 +1,4 @@
-//! What is found on the lines that homes have.
+//! Tests of the findings for the kinds of lines that homes have.
 
 use super::Unseen;
 use super::*;
@@ -22,7 +22,7 @@ fn business_line() -> LineFacts {
     }
 }
 
-/// The keys of what is not good: `!` for a problem, `?` for what could not be checked.
+/// Lists the keys of the findings that are not good: `!` marks a problem, `?` what could not be checked.
 fn marks(findings: &[CheckFinding]) -> String {
     let mark = |finding: &CheckFinding| match finding.verdict {
         CheckVerdict::Good => None,
@@ -39,6 +39,7 @@ fn each_trait_of_an_address_has_its_finding() {
         change(line.ipv4.as_mut().unwrap());
         marks(&of_line(&line))
     };
+
     assert_eq!(with(|_| ()), "");
     assert_eq!(with(|a| a.reverse = Ok(None)), "!reverse-name");
     let before_setup = with(|a| {
@@ -53,10 +54,12 @@ fn each_trait_of_an_address_has_its_finding() {
         "!reverse-name !dynamic-address"
     );
     assert_eq!(with(|a| a.reverse = Err(Unseen::failed("no answer"))), "?reverse-name");
+
     assert_eq!(with(|a| a.lists[0].1 = Ok(ListEntry::HomeLine)), "!dynamic-address");
     assert_eq!(with(|a| a.lists[0].1 = Ok(ListEntry::Listed)), "!block-list/zen");
     assert_eq!(with(|a| a.lists[0].1 = Err(Unseen::failed("refused"))), "?block-list/zen");
     assert_eq!(with(|a| a.changed_ago_ms = Some(DAY_MS)), "!dynamic-address");
+
     assert_eq!(with(|a| a.incoming = Some(Err(Unseen::failed("no answer")))), "?port-25-in");
     assert_eq!(with(|a| a.incoming = Some(Ok("220 nas.lan ESMTP".into()))), "!port-25-in");
     assert_eq!(with(|a| a.router = Some(Ok(([100, 64, 0, 1].into(), true)))), "!carrier-nat");
@@ -116,6 +119,7 @@ fn an_old_policy_is_a_problem_if_senders_enforce_it_and_it_lacks_the_host() {
             format!("version: STSv1\r\nmode: {mode}\r\nmx: old.net\r\nmx:{mx}\r\nmax_age: 604800\r\n");
         of(OtherPolicy::Announced(Ok(policy)))
     };
+
     for (mode, mx, verdict) in [
         ("enforce", "*.old.net", CheckVerdict::Problem),
         ("enforce", "*.org", CheckVerdict::Problem),
@@ -125,6 +129,7 @@ fn an_old_policy_is_a_problem_if_senders_enforce_it_and_it_lacks_the_host() {
     ] {
         assert_eq!(with(mode, mx).verdict, verdict, "{mode} {mx}");
     }
+
     assert!(with("enforce", "b.net").text.contains("168 hours"));
     let others = [OtherPolicy::Absent, OtherPolicy::Announced(Err(Unseen::failed("no answer")))];
     assert_eq!(marks(&others.map(of)), "?old-mta-sts/a.org");
@@ -132,8 +137,8 @@ fn an_old_policy_is_a_problem_if_senders_enforce_it_and_it_lacks_the_host() {
 
 #[test]
 fn a_tlsa_record_is_a_problem_unless_it_may_be_for_a_persons_own_certificate() {
-    let there = Ok(vec!["3 1 1 00ff".to_owned()]);
-    let cases = [(false, &Ok(Vec::new())), (false, &there), (true, &there)];
+    let records = Ok(vec!["3 1 1 00ff".to_owned()]);
+    let cases = [(false, &Ok(Vec::new())), (false, &records), (true, &records)];
     let found = cases.map(|(is_own, found)| marks(&[of_tlsa("mail.a.org", is_own, found)]));
     assert_eq!(found, ["", "!old-tlsa", "?old-tlsa"]);
 }

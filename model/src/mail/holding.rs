@@ -10,18 +10,19 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 
-/// The sizes in which a home may want sealed messages handed over, bytes.
+/// The sizes of the chunks in which a home may want sealed messages handed over, in bytes.
+#[deprecated = "PIECE_BYTES=>CHUNK_BYTES"]
 pub const PIECE_BYTES: RangeInclusive<u64> = 1024..=4 << 20;
 
 const DOMAINS_MAX: usize = 50;
 const RECIPIENTS_MAX: usize = 2000;
 
-/// The secret with the key that opens what a friend has sealed for this home.
+/// The name of the secret with the key that opens what a friend has sealed for this home.
 pub fn opening_key(friend: &HomeName) -> String {
     format!("thermidor/held-by/{friend}")
 }
 
-/// The secret with the key to which this home seals a friend's mail.
+/// The name of the secret with the key to which this home seals a friend's mail.
 pub fn sealing_key(friend: &HomeName) -> String {
     format!("thermidor/holds-for/{friend}")
 }
@@ -29,29 +30,30 @@ pub fn sealing_key(friend: &HomeName) -> String {
 /// What a home asks its friend to hold.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HoldOrder {
-    /// Its own mail server.
+    /// The mail server of the home that asks.
     pub hostname: String,
-    /// The local part of the address there that takes sealed messages.
+    /// The local part of the address at that server that takes sealed messages.
     pub mailbox: String,
     pub piece_bytes: u64,
     pub domains: BTreeSet<String>,
-    /// SHA-256 of the mailbox, a blank and an address; of `@domain` for a catch-all.
+    /// For each address, the SHA-256 of the mailbox, a blank and the address. A catch-all has the address `@domain`.
     pub recipients: BTreeSet<String>,
 }
 
 impl HoldOrder {
     pub fn fingerprint(&self) -> String {
         let Self { hostname, mailbox, piece_bytes, domains, recipients } = self;
-        let words: Vec<&str> = domains.iter().chain(recipients).map(String::as_str).collect();
-        let text = format!("{hostname} {mailbox} {piece_bytes} {}", words.join(" "));
+        let entries: Vec<&str> = domains.iter().chain(recipients).map(String::as_str).collect();
+        let text = format!("{hostname} {mailbox} {piece_bytes} {}", entries.join(" "));
         blake3::hash(text.as_bytes()).to_hex().to_string()
     }
 
-    /// Its words go into configuration files and commands.
+    /// Validates the order, whose values go into configuration files and commands.
     pub fn check(&self) -> Result<(), HoldRequestError> {
         if self.domains.len() > DOMAINS_MAX || self.recipients.len() > RECIPIENTS_MAX {
             return Err(HoldRequestError::TooLarge);
         }
+
         let is_sound = self.domains.iter().chain([&self.hostname]).all(|name| is_plain_name(name))
             && is_hex(&self.mailbox, 32)
             && self.recipients.iter().all(|hash| is_hex(hash, 64))
@@ -69,7 +71,7 @@ pub enum HoldRequestError {
 }
 
 impl HoldRequestError {
-    /// A vault answers with these words.
+    /// The message with which a vault responds.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::TooLarge => "a friend holds mail for at most 50 domains and 2000 addresses",
@@ -112,31 +114,32 @@ impl HoldRequest {
     }
 }
 
-/// The answer of a friend that has agreed.
+/// The response of a friend that has agreed.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct HoldOffer {
-    /// The name of its mail server, for an MX record.
+    /// The name of the friend's mail server, for an MX record.
     pub host: String,
-    /// The fingerprint of the order that is in force there.
+    /// The fingerprint of the order that is in force at the friend's home.
     pub order: Option<String>,
-    /// The domains whose mail it takes.
+    /// The domains whose mail the friend takes.
     pub domains: BTreeSet<String>,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct HoldingRecord {
-    /// An entry outlasts the setting, since the friend may still have mail.
+    /// The friends that hold this home's mail. An entry outlasts the setting, since the friend may still have mail.
     pub held_by: BTreeMap<HomeName, MailHolder>,
-    /// So does one of these, since MX records may still name this home.
+    /// The friends whose mail this home holds. An entry outlasts the setting, since MX records may still name this
+    /// home.
     pub holds_for: BTreeMap<HomeName, HeldHome>,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct MailHolder {
-    /// Its mail server, while MX records are to name it.
+    /// The friend's mail server, for as long as MX records are to name it.
     pub host: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub obstacle: Option<HoldObstacle>,
@@ -145,19 +148,19 @@ pub struct MailHolder {
 /// Why a friend holds nothing, or not everything.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum HoldObstacle {
-    /// It is no confirmed friend, or has no vault.
+    /// The other home is no confirmed friend, or has no vault.
     NoVault,
     /// Another mail service names the same friend.
     OtherService,
     InvalidRequest(HoldRequestError),
-    /// It has not acted on the request for a long time.
+    /// The friend has not acted on the request for a long time.
     Silent,
-    /// Its `holds_for` lacks this name, by which it knows the home.
+    /// The friend's `holds_for` lacks this name, by which it knows the home.
     NotAgreed {
         home: String,
     },
     InvalidHost,
-    /// The MX records of these domains do not name its server yet.
+    /// The MX records of these domains do not name the friend's server yet.
     AwaitsRecords {
         domains: Vec<String>,
     },
@@ -166,7 +169,7 @@ pub enum HoldObstacle {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HeldHome {
     pub order: HoldOrder,
-    /// Those of its domains whose MX records name its server, and after it this home's.
+    /// The friend's domains whose MX records name its own server, and after that this home's.
     pub proved: BTreeSet<String>,
 }
 
@@ -183,8 +186,8 @@ impl HoldingRecord {
         hosts.into_iter().cloned().collect()
     }
 
-    /// The domains whose mail is taken for a friend. One that two friends claim goes to neither: the DNS can't tell
-    /// which of them lies.
+    /// Returns the domains whose mail is taken for a friend. A domain that two friends claim goes to neither, because
+    /// the DNS can't tell which of them lies.
     pub fn held_domains(&self, settings: &MailSpec, friend: &HomeName) -> BTreeSet<String> {
         let agreed = || self.holds_for.iter().filter(|(home, _)| settings.features.holds_for.contains(*home));
         let is_free = |domain: &&String| {
@@ -195,7 +198,7 @@ impl HoldingRecord {
         proved.filter(is_free).cloned().collect()
     }
 
-    /// `None`: this home has not agreed to hold that friend's mail.
+    /// Returns `None` if this home has not agreed to hold that friend's mail.
     pub fn offer(&self, settings: &MailSpec, friend: &HomeName) -> Option<HoldOffer> {
         settings.features.holds_for.contains(friend).then(|| HoldOffer {
             host: settings.hostname.clone(),
@@ -214,6 +217,7 @@ impl HoldingRecord {
                 if holder.host.as_deref().is_some_and(|host| !is_plain_name(host)) {
                     return Err(MailRefusal::InvalidHolder(friend.clone()).into());
                 }
+
                 let before = self.held_by.insert(friend.clone(), holder.clone());
                 // An obstacle is a problem of the home, and no event.
                 if before.as_ref() == Some(holder) || holder.obstacle.is_some() {
@@ -226,6 +230,7 @@ impl HoldingRecord {
                 if !held.proved.is_subset(&held.order.domains) {
                     return Err(MailRefusal::DomainNotRequested(friend.clone()).into());
                 }
+
                 let before = self.held_domains(view.settings, friend);
                 self.holds_for.insert(friend.clone(), held.clone());
                 let domains = self.held_domains(view.settings, friend);
@@ -267,15 +272,21 @@ mod tests {
         let service = mail();
         let view = MailView { at: 1, service: &service, settings: &settings, state: &state };
         let mut record = HoldingRecord::default();
-        let mut hear = |friend: &str, asked: &[&str], proved: &[&str]| {
-            let held = HeldHome { order: order(asked), proved: order(proved).domains };
+
+        let mut request_hold = |friend: &str, requested: &[&str], proved: &[&str]| {
+            let held = HeldHome { order: order(requested), proved: order(proved).domains };
             record.change(view, &HoldingChange::HoldsFor { friend: home(friend), held }).unwrap();
             Vec::from_iter(record.held_domains(&settings, &home(friend)))
         };
-        let held = hear("alpes", &["a.example", "b.example", "example.org"], &["a.example", "example.org"]);
+
+        let held =
+            request_hold("alpes", &["a.example", "b.example", "example.org"], &["a.example", "example.org"]);
         assert_eq!(held, ["a.example"]);
-        assert_eq!(hear("jura", &["a.example", "j.example"], &["a.example", "j.example"]), ["j.example"]);
-        assert!(hear("stranger", &["s.example"], &["s.example"]).is_empty());
+        assert_eq!(
+            request_hold("jura", &["a.example", "j.example"], &["a.example", "j.example"]),
+            ["j.example"]
+        );
+        assert!(request_hold("stranger", &["s.example"], &["s.example"]).is_empty());
         assert_eq!(record.offer(&settings, &home("stranger")), None);
     }
 

@@ -6,10 +6,10 @@ use crate::spec::{HomeSpec, RecipeSpec};
 use std::net::Ipv4Addr;
 
 /// How many addresses are tried.
-const CANDIDATES: usize = 16;
+const CANDIDATES_MAX: usize = 16;
 
 /// Routers and access points often have the last addresses of a network.
-const LEFT_AT_TOP: usize = 4;
+const RESERVED_AT_TOP: usize = 4;
 
 pub fn no_floating_address() -> Problem {
     let text = "the home has no floating address, so mail can't be reached while the radiator that the router forwards \
@@ -31,25 +31,27 @@ pub struct LanNetwork {
 }
 
 impl LanNetwork {
-    /// The network's own address and that for broadcasts.
+    /// Returns the network address and the broadcast address.
     fn ends(self) -> (u32, u32) {
         let hosts = u32::MAX.checked_shr(self.prefix.into()).unwrap_or(0);
         (self.own.to_bits() & !hosts, self.own.to_bits() | hosts)
     }
 
-    /// Whether a machine in it can have this address.
+    /// Whether a machine in this network can have the address.
+    #[deprecated = "has=>contains"]
     pub fn has(self, address: Ipv4Addr) -> bool {
         let (first, last) = self.ends();
         first < address.to_bits() && address.to_bits() < last
     }
 
-    /// The best first: high ones, because most routers hand out low ones. In a large network they are near the own.
+    /// Returns addresses to propose, the best first. High ones are best, because most routers hand out low ones. In a
+    /// large network they are near `own`.
     pub fn candidates(self, taken: &[Ipv4Addr]) -> Vec<Ipv4Addr> {
         let (first, last) = Self { prefix: self.prefix.max(24), ..self }.ends();
         let all = (first.saturating_add(1)..last).rev().map(Ipv4Addr::from_bits);
-        all.skip(LEFT_AT_TOP)
-            .filter(|one| *one != self.own && !taken.contains(one))
-            .take(CANDIDATES)
+        all.skip(RESERVED_AT_TOP)
+            .filter(|address| *address != self.own && !taken.contains(address))
+            .take(CANDIDATES_MAX)
             .collect()
     }
 }
@@ -76,16 +78,18 @@ mod tests {
         let network = |prefix| LanNetwork { own: [10, 0, 3, 9].into(), prefix };
         let ends = |prefix| {
             let all = network(prefix).candidates(&[[10, 0, 3, 249].into()]);
-            assert!(all.iter().all(|one| network(prefix).has(*one) && one.octets()[2] == 3));
-            Vec::from_iter(all.iter().take(3).map(|one| one.octets()[3]))
+            assert!(all.iter().all(|address| network(prefix).has(*address) && address.octets()[2] == 3));
+            Vec::from_iter(all.iter().take(3).map(|address| address.octets()[3]))
         };
+
         assert_eq!(
             [ends(24), ends(16), ends(0), ends(28)],
             [[250, 248, 247], [250, 248, 247], [250, 248, 247], [10, 8, 7]]
         );
         assert!(ends(30).is_empty() && ends(32).is_empty());
+
         let has = [[10, 0, 3, 0], [10, 0, 3, 1], [10, 0, 3, 255], [10, 0, 4, 1]]
-            .map(|one| network(24).has(one.into()));
+            .map(|address| network(24).has(address.into()));
         assert_eq!(has, [false, true, false, false]);
     }
 }

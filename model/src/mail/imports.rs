@@ -1,4 +1,4 @@
-//! Old mailboxes that are being copied into accounts. Which messages have come is noted on the volume, not here.
+//! Old mailboxes that are being copied into accounts. Which messages have arrived is recorded on the volume, not here.
 
 use super::MailView;
 use crate::command::Refusal;
@@ -10,26 +10,30 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
 /// The start of the names of the secrets that hold the passwords of old mailboxes.
+#[deprecated = "IMPORT_SECRETS=>IMPORT_SECRET_PREFIX"]
 pub const IMPORT_SECRETS: &str = "mail-import/";
+
 /// How many messages that were left behind are named.
 pub const NAMED_MAX: usize = 100;
 pub const IMPORTS_MAX: usize = 64;
+
 const DAY_MS: u64 = 86_400_000;
-/// Other servers remember the old MX record for a while, and try again for days.
+/// For how many days an import goes on after the MX record names this home. Other servers remember the old record
+/// for a while, and try again for days.
 pub const DAYS_AFTER_MX: u64 = 4;
-/// No password is kept for longer.
+/// After how many days an import ends in any case, so that no password is kept for longer.
 pub const DAYS_MAX: u64 = 90;
 
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ImportsRecord {
-    /// Oldest first.
+    /// The imports, oldest first.
     pub jobs: Vec<ImportJob>,
 }
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct ImportJob {
-    /// Drawn at random.
+    /// A random number.
     pub id: u32,
     pub account: String,
     pub source: ImportSource,
@@ -41,7 +45,7 @@ pub struct ImportJob {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ImportEnd {
     pub reason: ImportEndReason,
-    /// It had not caught up, so mail may be missing.
+    /// Whether the import had not caught up, so that mail may be missing.
     pub was_behind: bool,
 }
 
@@ -51,7 +55,7 @@ pub enum ImportEndReason {
     AccountGone,
     /// The MX record has named this home for [`DAYS_AFTER_MX`] days.
     MxTurned,
-    /// It began [`DAYS_MAX`] days ago.
+    /// The import began [`DAYS_MAX`] days ago.
     TooOld,
 }
 
@@ -68,9 +72,9 @@ pub struct ImportSource {
     pub host: String,
     pub port: u16,
     pub user: String,
-    /// The root of its certificate, if the radiators don't know it.
+    /// The root of the server's certificate, if the radiators don't know it.
     pub root_pem: Option<String>,
-    /// The only certificate that it may show, if no authority vouches for it.
+    /// The only certificate that the server may show, if no authority vouches for it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub certificate: Option<crate::fingerprint::Fingerprint>,
 }
@@ -78,18 +82,19 @@ pub struct ImportSource {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ImportProgress {
-    /// By their names at the source.
+    /// The position in each folder, by its name at the source.
     pub folders: BTreeMap<String, FolderPosition>,
-    /// How often all that was new has been copied.
+    /// The number of completed rounds, each of which has copied all that was new.
     pub rounds: u32,
     /// The number of the last round that was begun.
     pub round: u32,
     /// The messages at the source when the first round began.
     pub total: u64,
     pub counts: ImportCounts,
-    /// Drawn at each step, and noted on the volume too. If it is missing there, so is mail that counts as copied.
+    /// A random number that is drawn at each step, and recorded on the volume too. If the volume lacks it, the volume
+    /// also lacks mail that counts as copied.
     pub last_step: Option<u64>,
-    /// The error of the last attempt, while it does not go on.
+    /// The error of the last attempt, while the import makes no progress.
     pub paused: Option<String>,
     /// Since when the MX record names this home.
     pub mx_turned_ms: Option<UnixMs>,
@@ -105,7 +110,7 @@ pub struct FolderPosition {
     pub until: u32,
     /// How often the source has hung up when asked for the next message.
     pub failures: u32,
-    /// How many messages the source had in it at the last look.
+    /// How many messages the folder had at the source when it was last checked.
     pub messages: u32,
 }
 
@@ -117,7 +122,7 @@ pub struct ImportCounts {
     /// Messages that are here already, or have been.
     pub known: u64,
     pub left_behind: u64,
-    /// The first [`NAMED_MAX`] of those, each with the reason.
+    /// The first [`NAMED_MAX`] messages that were left behind, each with the reason.
     pub named: Vec<String>,
 }
 
@@ -157,10 +162,10 @@ impl ImportCounts {
         self.copied + self.known + self.left_behind
     }
 
-    pub fn leave_behind(&mut self, what: String) {
+    pub fn leave_behind(&mut self, description: String) {
         self.left_behind += 1;
         if self.named.len() < NAMED_MAX {
-            self.named.push(what);
+            self.named.push(description);
         }
     }
 
@@ -176,7 +181,7 @@ impl std::fmt::Display for ImportTotals {
 }
 
 impl ImportJob {
-    /// Why it ends after a round that began at this time, if it does.
+    /// Returns why the import ends after a round that began at this time, or `None` if it goes on.
     pub fn reason_to_end(&self, began_ms: UnixMs) -> Option<ImportEndReason> {
         let has_passed = |since: UnixMs, days: u64| began_ms.saturating_sub(since) >= days * DAY_MS;
         let progress = &self.progress;
@@ -221,33 +226,7 @@ impl ImportsRecord {
     ) -> Result<Vec<MailEventKind>, Refusal> {
         match change {
             ImportsChange::Start { id, account, source, password } => {
-                if password.key != view.state.keys.sealed_under
-                    || view.state.secrets.contains_key(&import_secret(*id))
-                    || self.jobs.iter().any(|job| job.id == *id)
-                {
-                    return Err(MailRefusal::Outdated.into());
-                }
-                self.jobs.retain(|job| {
-                    (&job.account, &job.source.host, &job.source.user)
-                        != (account, &source.host, &source.user)
-                });
-                if self.jobs.len() >= IMPORTS_MAX {
-                    let Some(oldest) = self.jobs.iter().position(|job| job.ended.is_some()) else {
-                        return Err(MailRefusal::TooManyImports.into());
-                    };
-                    self.jobs.remove(oldest);
-                }
-                let job = ImportJob {
-                    id: *id,
-                    account: account.clone(),
-                    source: source.clone(),
-                    started_ms: view.at,
-                    progress: ImportProgress::default(),
-                    ended: None,
-                };
-                let event = job.event(ImportEvent::Begun);
-                self.jobs.push(job);
-                Ok(vec![event])
+                self.start(view, *id, account, source, password)
             }
             ImportsChange::Advance { id, progress } => Ok(self.running_job(*id)?.advance(progress)),
             ImportsChange::End { id, reason } => {
@@ -256,11 +235,52 @@ impl ImportsRecord {
                 let was_behind = progress.rounds == 0 || progress.has_work() || progress.paused.is_some();
                 let end = ImportEnd { reason: *reason, was_behind };
                 job.ended = Some(end);
+
                 job.progress.folders.clear();
                 job.source.root_pem = None;
                 Ok(vec![job.event(ImportEvent::Ended { end, totals: job.progress.counts.totals() })])
             }
         }
+    }
+
+    fn start(
+        &mut self,
+        view: MailView<'_>,
+        id: u32,
+        account: &str,
+        source: &ImportSource,
+        password: &Sealed,
+    ) -> Result<Vec<MailEventKind>, Refusal> {
+        if password.key != view.state.keys.sealed_under
+            || view.state.secrets.contains_key(&import_secret(id))
+            || self.jobs.iter().any(|job| job.id == id)
+        {
+            return Err(MailRefusal::Outdated.into());
+        }
+
+        // The new import replaces an earlier one of the same mailbox, and the oldest ended one if there is no room.
+        let is_replaced = |job: &ImportJob| {
+            job.account == account && job.source.host == source.host && job.source.user == source.user
+        };
+        self.jobs.retain(|job| !is_replaced(job));
+        if self.jobs.len() >= IMPORTS_MAX {
+            let Some(oldest) = self.jobs.iter().position(|job| job.ended.is_some()) else {
+                return Err(MailRefusal::TooManyImports.into());
+            };
+            self.jobs.remove(oldest);
+        }
+
+        let job = ImportJob {
+            id,
+            account: account.to_owned(),
+            source: source.clone(),
+            started_ms: view.at,
+            progress: ImportProgress::default(),
+            ended: None,
+        };
+        let event = job.event(ImportEvent::Begun);
+        self.jobs.push(job);
+        Ok(vec![event])
     }
 
     fn running_job(&mut self, id: u32) -> Result<&mut ImportJob, Refusal> {

@@ -44,9 +44,11 @@ fn importing() -> State {
 fn the_password_is_kept_for_as_long_as_its_import_runs() {
     let mut state = importing();
     assert_eq!(Vec::from_iter(state.secrets.keys()), ["mail-import/1"]);
+
     start(&mut state, 2);
     assert_eq!(Vec::from_iter(state.secrets.keys()), ["mail-import/2"]);
     assert_eq!(state.mail[&mail()].imports.jobs.len(), 1);
+
     change(&mut state, ImportsChange::End { id: 2, reason: ImportEndReason::Stopped });
     assert!(state.secrets.is_empty());
     assert_eq!(state.mail[&mail()].imports.running().count(), 0);
@@ -65,6 +67,7 @@ fn an_end_before_all_is_copied_says_so() {
         let mut state = importing();
         change(&mut state, ImportsChange::Advance { id: 1, progress });
         change(&mut state, ImportsChange::End { id: 1, reason: ImportEndReason::Stopped });
+
         let end = ImportEnd { reason: ImportEndReason::Stopped, was_behind };
         let totals = ImportCounts::default().totals();
         assert_eq!(steps(&state).pop(), Some(&ImportEvent::Ended { end, totals }));
@@ -74,8 +77,8 @@ fn an_end_before_all_is_copied_says_so() {
 #[test]
 fn a_pause_is_told_once() {
     let mut state = importing();
-    for why in ["the mailbox is full", "no answer"] {
-        let progress = ImportProgress { paused: Some(why.into()), ..ImportProgress::default() };
+    for error in ["the mailbox is full", "no answer"] {
+        let progress = ImportProgress { paused: Some(error.into()), ..ImportProgress::default() };
         change(&mut state, ImportsChange::Advance { id: 1, progress });
     }
     assert_eq!(
@@ -90,9 +93,11 @@ fn it_ends_days_after_the_mx_has_turned_unless_mail_is_still_to_come() {
     let began = job.started_ms;
     let day = |days: u64| began + days * DAY_MS;
     assert_eq!(job.reason_to_end(day(30)), None);
+
     job.progress.mx_turned_ms = Some(day(30));
     assert_eq!(job.reason_to_end(day(33)), None);
     assert_eq!(job.reason_to_end(day(34)), Some(ImportEndReason::MxTurned));
+
     job.progress.paused = Some("the mailbox is full".into());
     assert_eq!(job.reason_to_end(day(34)), None);
     assert_eq!(job.reason_to_end(day(90)), Some(ImportEndReason::TooOld));

@@ -4,12 +4,13 @@ use crate::name::{ServiceName, UnixMs};
 use crate::spec::{MailSpec, RecipeSpec};
 use crate::state::State;
 
+/// What a change of one of a mail service's records may read.
 #[derive(Clone, Copy)]
 pub struct MailView<'a> {
     pub at: UnixMs,
     pub service: &'a ServiceName,
     pub settings: &'a MailSpec,
-    /// As it was before the change.
+    /// The state as it was before the change.
     pub state: &'a State,
 }
 

@@ -13,7 +13,8 @@ const DAY_S: u64 = 86_400;
 /// A certificate is valid for this long before it was issued, for the sake of clocks that are behind.
 pub const VALID_BEFORE: Duration = Duration::from_secs(30 * DAY_S);
 
-/// And for this long afterwards. Apple's devices refuse a certificate that is valid for more than 825 days in all.
+/// A certificate is valid for this long after it was issued. Apple's devices refuse one that is valid for more than
+/// 825 days in all.
 pub const VALID_AFTER: Duration = Duration::from_secs(790 * DAY_S);
 
 const RENEWAL_AGE: Duration = Duration::from_secs(730 * DAY_S);
@@ -21,7 +22,8 @@ const RENEWAL_AGE: Duration = Duration::from_secs(730 * DAY_S);
 /// A machine without a battery starts with a wrong clock, which must not replace a good certificate.
 const CLOCK_SETTLING_TIME: Duration = Duration::from_secs(3600);
 
-/// How the names of the secrets with a certificate and its key begin. The host name follows.
+/// The prefix of the names of the secrets with a certificate and its key. The host name follows it.
+#[deprecated = "OWN_SECRETS=>OWN_SECRET_PREFIX"]
 pub const OWN_SECRETS: &str = "certificate/home-of-";
 
 /// Why the container of a new mail host can't be configured for a moment.
@@ -38,12 +40,13 @@ pub fn own_secret(host: &str) -> String {
 pub struct OwnCertificate {
     /// Host names and addresses.
     pub names: BTreeSet<String>,
-    /// Identifies the key of the home's root that has signed it. `None`: an earlier release has made it with the members'
-    /// authority. Mail programs know it, so it stays until a person removes its secret.
+    /// Identifies the key of the home's root that has signed the certificate. `None` if an earlier release has made it
+    /// with the members' authority. Mail programs know such a certificate, so it stays until a person removes its
+    /// secret.
     pub root_id: Option<String>,
-    /// The certificate of whoever has signed it.
+    /// The certificate of the signer.
     pub signer_pem: String,
-    /// The signer of the one before, which the server shows until it has taken this one.
+    /// The signer of the previous certificate, which the server shows until it has loaded this one.
     pub former_signer_pem: String,
     pub issued_ms: UnixMs,
     /// How many thefts the home had had. After another one the key is no longer secret.
@@ -58,12 +61,12 @@ pub struct CertificateFacts<'a> {
     pub has_secret: bool,
     /// Whether an earlier release has left a certificate on this radiator.
     pub has_inherited: bool,
-    /// Otherwise the service is active nowhere.
+    /// Whether the service is active on this radiator. If not, it is active nowhere.
     pub is_active_here: bool,
     /// Whether a person has stopped the service.
     pub is_stopped: bool,
     pub names: &'a BTreeSet<String>,
-    /// That of the home's present root.
+    /// Identifies the key of the home's present root.
     pub root_id: Option<&'a str>,
     pub thefts: u64,
     pub now_ms: UnixMs,
@@ -77,7 +80,7 @@ pub enum CertificateStep {
     Adopt,
     /// Issues a certificate for a new key.
     Create,
-    /// Issues another one for the same key.
+    /// Issues another certificate for the same key.
     Renew,
 }
 
@@ -86,12 +89,13 @@ impl CertificateFacts<'_> {
     pub fn next_step(&self) -> Option<CertificateStep> {
         let Some(recorded) = self.recorded else {
             if self.has_inherited {
-                // Each radiator had its own, and mail programs know that of the active one.
+                // Each radiator had its own certificate, and mail programs know the active radiator's.
                 return (self.is_active_here || self.is_stopped).then_some(CertificateStep::Adopt);
             }
-            // A stopped service needs none yet, and another radiator may have one to adopt.
+            // A stopped service needs no certificate yet, and another radiator may have one to adopt.
             return (!self.is_stopped).then_some(CertificateStep::Create);
         };
+
         if !self.has_secret || recorded.thefts != self.thefts {
             return Some(CertificateStep::Create);
         }
@@ -102,7 +106,8 @@ impl CertificateFacts<'_> {
             return Some(CertificateStep::Create);
         }
 
-        let [issued, now] = [recorded.issued_ms, self.now_ms].map(Duration::from_millis);
+        let issued = Duration::from_millis(recorded.issued_ms);
+        let now = Duration::from_millis(self.now_ms);
         let is_current = issued <= now + VALID_BEFORE && now < issued + RENEWAL_AGE;
         let is_due = !is_current && self.uptime >= CLOCK_SETTLING_TIME;
         (is_due || recorded.names != *self.names).then_some(CertificateStep::Renew)
@@ -124,13 +129,14 @@ impl State {
         hosts
     }
 
-    /// What a host's certificate is for. A name may not be in the DNS yet, so mail programs also use the floating address.
+    /// Returns the names in a host's certificate. The host may not be in the DNS yet, so mail programs also use the
+    /// floating address.
     pub fn own_certificate_names(&self, host: &str) -> BTreeSet<String> {
         let floating = self.spec().and_then(|spec| spec.address).map(|address| address.ip.to_string());
         floating.into_iter().chain([host.to_owned()]).collect()
     }
 
-    /// Whoever may have signed the home's own certificate for a host, also in the seconds of a change. PEM.
+    /// Returns, as PEM, each possible signer of the home's own certificate for a host, also during a change.
     pub fn own_certificate_signers(&self, host: &str) -> String {
         match self.mail_certificates.get(host) {
             Some(recorded) => format!("{}{}", recorded.signer_pem, recorded.former_signer_pem),

@@ -10,9 +10,9 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
-/// App passwords of one account. A wrong password is compared with each of them.
+/// The most app passwords of one account. A wrong password is compared with each of them.
 pub const APP_PASSWORDS_MAX: usize = 20;
-/// The shortest password that a person may choose for an account, characters.
+/// The shortest password that a person may choose for an account, in characters.
 pub const PASSWORD_MIN: usize = 10;
 
 /// Why a password that [`is_guessable`] is refused.
@@ -36,14 +36,15 @@ pub fn is_guessable(password: &str) -> bool {
     let stem = lower.trim_matches(|c: char| !c.is_alphabetic());
     WORDS.split_ascii_whitespace().any(|word| stem == word || stem == word.repeat(2))
         || RUNS.iter().any(|run| run.contains(&lower))
-        || std::collections::BTreeSet::from_iter(lower.chars()).len() < DISTINCT_MIN
+        || BTreeSet::from_iter(lower.chars()).len() < DISTINCT_MIN
 }
-/// Length of an app password's label, characters.
+
+/// The longest label of an app password, in characters.
 pub const LABEL_MAX: usize = 40;
-/// A smaller quota is a number without its unit.
+/// The smallest quota. A smaller one is a number whose unit was forgotten.
 const QUOTA_MIN_BYTES: u64 = 1 << 20;
 /// How long an import from files may log in after it has asked. Its sessions last longer.
-const IMPORTER_MS: u64 = 120_000;
+const IMPORTER_LOGIN_TIMEOUT_MS: u64 = 120_000;
 
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
@@ -51,10 +52,10 @@ pub struct PeopleRecord {
     /// The accounts that get the mail of a name, or of a whole address.
     #[serde(skip_serializing_if = "is_default")]
     pub aliases: BTreeMap<String, BTreeSet<String>>,
-    /// By account, bytes.
+    /// The quota of each account, in bytes.
     #[serde(skip_serializing_if = "is_default")]
     pub quotas: BTreeMap<String, u64>,
-    /// By account and label.
+    /// The app passwords, by account and label.
     #[serde(skip_serializing_if = "is_default")]
     pub app_passwords: BTreeMap<String, BTreeMap<String, AppPassword>>,
     /// The names that have a mailbox, but no account any more.
@@ -67,7 +68,7 @@ pub struct PeopleRecord {
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AppPassword {
-    /// SHA512-crypt.
+    /// The password's hash, as SHA512-crypt.
     pub hash: String,
     pub made_ms: UnixMs,
 }
@@ -79,7 +80,7 @@ pub enum PeopleChange {
         alias: String,
         accounts: BTreeSet<String>,
     },
-    /// Takes these accounts out of an alias; without any, all.
+    /// Takes these accounts out of an alias, or all accounts if none is given.
     RemoveAlias {
         alias: String,
         accounts: BTreeSet<String>,
@@ -101,7 +102,7 @@ pub enum PeopleChange {
     AdmitImporter {
         address: IpAddr,
     },
-    /// Those whose time has run out.
+    /// Removes the importers whose time has run out.
     DismissImporters,
     /// The volume has these mailboxes. Those without an account count as removed.
     FoundMailboxes {
@@ -126,7 +127,7 @@ impl PeopleRecord {
                 self.remove_app_password(view, account, label)
             }
             PeopleChange::AdmitImporter { address } => {
-                self.importers.insert(*address, view.at.saturating_add(IMPORTER_MS));
+                self.importers.insert(*address, view.at.saturating_add(IMPORTER_LOGIN_TIMEOUT_MS));
                 Ok(PeopleEvent::ImporterAdmitted { address: *address })
             }
             PeopleChange::DismissImporters => {
@@ -172,14 +173,16 @@ impl PeopleRecord {
         if domain == view.settings.domain && view.state.mail_account_names(view.service).contains(name) {
             return Err(MailRefusal::NameIsAccount(name.to_owned()).into());
         }
+
         ensure_undeclared(view, alias)?;
         if to.is_empty() {
             return Err(MailRefusal::AliasWithoutAccount(alias.to_owned()).into());
         }
         to.iter().try_for_each(|account| view.state.ensure_mail_account(view.service, account))?;
-        let all = self.aliases.entry(alias.to_owned()).or_default();
-        all.extend(to.iter().cloned());
-        Ok(PeopleEvent::AliasChanged { alias: alias.to_owned(), accounts: all.clone() })
+
+        let members = self.aliases.entry(alias.to_owned()).or_default();
+        members.extend(to.iter().cloned());
+        Ok(PeopleEvent::AliasChanged { alias: alias.to_owned(), accounts: members.clone() })
     }
 
     fn remove_alias(
@@ -188,14 +191,15 @@ impl PeopleRecord {
         alias: &str,
         leaving: &BTreeSet<String>,
     ) -> Result<PeopleEvent, Refusal> {
-        let Some(all) = self.aliases.get_mut(alias) else {
+        let Some(members) = self.aliases.get_mut(alias) else {
             ensure_undeclared(view, alias)?;
             return Err(
                 MailRefusal::NoAlias { service: view.service.clone(), alias: alias.to_owned() }.into()
             );
         };
-        all.retain(|account| !leaving.is_empty() && !leaving.contains(account));
-        let accounts = all.clone();
+
+        members.retain(|account| !leaving.is_empty() && !leaving.contains(account));
+        let accounts = members.clone();
         if accounts.is_empty() {
             self.aliases.remove(alias);
         }
@@ -212,6 +216,7 @@ impl PeopleRecord {
         if view.settings.accounts.contains_key(account) {
             return Err(MailRefusal::Declared(account.to_owned()).into());
         }
+
         match bytes {
             Some(..QUOTA_MIN_BYTES) => return Err(MailRefusal::QuotaTooSmall.into()),
             Some(bytes) => self.quotas.insert(account.to_owned(), bytes),
@@ -234,16 +239,17 @@ impl PeopleRecord {
         {
             return Err(MailRefusal::InvalidLabel.into());
         }
-        let own = self.app_passwords.entry(account.to_owned()).or_default();
-        if own.contains_key(label) {
+
+        let passwords = self.app_passwords.entry(account.to_owned()).or_default();
+        if passwords.contains_key(label) {
             return Err(
                 MailRefusal::LabelTaken { account: account.to_owned(), label: label.to_owned() }.into()
             );
         }
-        if own.len() >= APP_PASSWORDS_MAX {
+        if passwords.len() >= APP_PASSWORDS_MAX {
             return Err(MailRefusal::TooManyAppPasswords { account: account.to_owned() }.into());
         }
-        own.insert(label.to_owned(), AppPassword { hash: hash.to_owned(), made_ms: view.at });
+        passwords.insert(label.to_owned(), AppPassword { hash: hash.to_owned(), made_ms: view.at });
         Ok(PeopleEvent::AppPasswordAdded { account: account.to_owned(), label: label.to_owned() })
     }
 
@@ -254,10 +260,11 @@ impl PeopleRecord {
         label: &str,
     ) -> Result<PeopleEvent, Refusal> {
         view.state.ensure_mail_account(view.service, account)?;
-        if self.app_passwords.get_mut(account).and_then(|own| own.remove(label)).is_none() {
+        let removed = self.app_passwords.get_mut(account).and_then(|passwords| passwords.remove(label));
+        if removed.is_none() {
             return Err(MailRefusal::NoAppPassword { account: account.to_owned() }.into());
         }
-        self.app_passwords.retain(|_, own| !own.is_empty());
+        self.app_passwords.retain(|_, passwords| !passwords.is_empty());
         Ok(PeopleEvent::AppPasswordRemoved { account: account.to_owned(), label: label.to_owned() })
     }
 }

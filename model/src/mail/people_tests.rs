@@ -23,13 +23,14 @@ fn declare_mail(state: &mut State, edit: fn(&mut MailSpec)) {
         settings.features.domains.insert("example.net".into());
         edit(settings);
     }
+
     let mut spec = home_spec(1);
     spec.services.insert(mail(), service);
     let command = declare(state, spec);
     done(state, command);
 }
 
-/// The same with Paul, who is made by command.
+/// A home with Marie's declared account, and with Paul's, which is made by command.
 fn home(edit: fn(&mut MailSpec)) -> State {
     let mut state = joined(1);
     declare_mail(&mut state, edit);
@@ -44,7 +45,7 @@ fn home(edit: fn(&mut MailSpec)) -> State {
 fn change(state: &mut State, change: PeopleChange) -> Result<(), Refusal> {
     let command = Command::Mail { service: mail(), change: Box::new(MailChange::People(change)) };
     match state.apply(&Proposal { at_ms: 1_000_000, command }) {
-        Outcome::Refused(why) => Err(why),
+        Outcome::Refused(refusal) => Err(refusal),
         _ => Ok(()),
     }
 }
@@ -69,6 +70,7 @@ fn names_hold_in_all_domains_and_a_whole_address_counts_before_them() {
     });
     change(&mut state, alias("family", &["marie", "paul"])).unwrap();
     change(&mut state, alias("contact@example.net", &["paul"])).unwrap();
+
     let line = |(address, to): (String, _)| format!("{address} {}", Vec::<String>::from_iter(to).join(","));
     let lines: Vec<String> = state.mail_recipients(&mail()).into_iter().map(line).collect();
     let expected = [
@@ -95,6 +97,7 @@ fn bad_changes_are_refused_with_their_reason() {
     for number in 0..APP_PASSWORDS_MAX {
         change(&mut state, app_password("paul", &format!("phone {number}"))).unwrap();
     }
+
     let quota = |account: &str, bytes| PeopleChange::SetQuota { account: account.into(), bytes: Some(bytes) };
     let before = state.mail.clone();
     for (bad, expected) in [
@@ -122,6 +125,7 @@ fn bad_changes_are_refused_with_their_reason() {
         assert_eq!(change(&mut state, bad), Err(expected.into()));
     }
     assert_eq!(state.mail, before);
+
     let is_free = |name: &str| state.ensure_mail_name_is_free(&mail(), name, "paul").is_ok();
     assert_eq!(["marie", "contact", "paul", "office"].map(is_free), [false, false, true, true]);
 }
@@ -152,6 +156,7 @@ fn a_removed_account_leaves_no_password_alias_or_quota() {
     );
     let people = &state.mail[&mail()].people;
     assert_eq!((people.aliases["family"].len(), people.app_passwords.len(), people.quotas.len()), (1, 1, 0));
+
     declare_mail(&mut state, |settings| settings.accounts.clear());
     let removed = ["marie", "paul"].map(String::from).into();
     assert_eq!(state.mail[&mail()].people, PeopleRecord { removed, ..PeopleRecord::default() });
@@ -173,10 +178,10 @@ fn the_name_of_a_removed_account_is_given_again_only_to_reopen_its_mailbox() {
     change(&mut state, PeopleChange::FoundMailboxes { names }).unwrap();
 
     for account in ["paul", "marie", "lea"] {
-        let Outcome::Refused(why) = set_account(&mut state, account, true, false) else {
+        let Outcome::Refused(refusal) = set_account(&mut state, account, true, false) else {
             panic!("{account}")
         };
-        assert!(why.to_string().contains(&format!("account add {account} --reopen")), "{why}");
+        assert!(refusal.to_string().contains(&format!("account add {account} --reopen")), "{refusal}");
         assert!(!state.mail_account_names(&mail()).contains(account));
 
         assert_eq!(set_account(&mut state, account, true, true), Outcome::Done);
@@ -200,7 +205,7 @@ fn home_yaml_reopens_a_mailbox_only_if_it_says_so_also_under_a_new_name_of_the_s
         let command = declare(&state, spec);
         let outcome = state.apply(&Proposal { at_ms: 1_000_000, command });
         assert!(
-            matches!(&outcome, Outcome::Refused(why) if why.to_string().contains("`reopen: true`")),
+            matches!(&outcome, Outcome::Refused(refusal) if refusal.to_string().contains("`reopen: true`")),
             "{outcome:?}"
         );
     }
@@ -226,10 +231,11 @@ fn an_account_made_by_command_is_declared_only_with_reopen_and_then_loses_its_pa
     let mut state = home(|_| {});
     state.mail_accounts.get_mut(&mail()).unwrap().get_mut("paul").unwrap().aliases.insert("shop".into());
     change(&mut state, app_password("paul", "phone")).unwrap();
+
     let command = declare(&state, spec_with_paul());
     let outcome = state.apply(&Proposal { at_ms: 1_000_000, command });
     assert!(
-        matches!(&outcome, Outcome::Refused(why) if why.to_string().contains("made by command")),
+        matches!(&outcome, Outcome::Refused(refusal) if refusal.to_string().contains("made by command")),
         "{outcome:?}"
     );
 
@@ -355,15 +361,17 @@ fn a_new_password_deletes_the_app_passwords_of_its_account_only() {
         let value = Some(MailAccount { password_hash: hash.into(), aliases: ["office".to_owned()].into() });
         Command::SetMailAccount { service: mail(), account: "paul".into(), value, reopen: false }
     };
+
     let mut before = home(|_| {});
     done(&mut before, secret("mail/marie", 1));
     done(&mut before, secret("other", 2));
     for account in ["marie", "paul"] {
         change(&mut before, app_password(account, "phone")).unwrap();
     }
+
     let owners =
         |state: &State| Vec::from_iter(state.mail[&mail()].people.app_passwords.keys().cloned()).join(" ");
-    for (command, left) in [
+    for (command, expected) in [
         (secret("mail/marie", 3), "paul"),
         (paul("$6$new"), "marie"),
         (secret("mail/marie", 1), "marie paul"),
@@ -372,8 +380,9 @@ fn a_new_password_deletes_the_app_passwords_of_its_account_only() {
     ] {
         let mut state = before.clone();
         done(&mut state, command);
-        assert_eq!(owners(&state), left);
+        assert_eq!(owners(&state), expected);
     }
+
     declare_mail(&mut before, |settings| settings.features.sieve = true);
     assert_eq!(owners(&before), "marie paul");
     declare_mail(&mut before, |settings| {
@@ -386,10 +395,10 @@ fn a_new_password_deletes_the_app_passwords_of_its_account_only() {
 fn an_importer_is_dismissed_only_when_its_time_has_run_out() {
     let mut state = home(|_| {});
     change(&mut state, PeopleChange::AdmitImporter { address: [192, 0, 2, 1].into() }).unwrap();
-    let mut left_at = |at_ms| {
+    let mut remaining_at = |at_ms| {
         let change = Box::new(MailChange::People(PeopleChange::DismissImporters));
         state.apply(&Proposal { at_ms, command: Command::Mail { service: mail(), change } });
         state.mail[&mail()].people.importers.len()
     };
-    assert_eq!([left_at(1_119_999), left_at(1_120_000)], [1, 0]);
+    assert_eq!([remaining_at(1_119_999), remaining_at(1_120_000)], [1, 0]);
 }

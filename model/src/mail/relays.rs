@@ -10,15 +10,16 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
 /// How long a domain's mail goes to the relay before it is tried directly again.
-const RELAYED_MS: u64 = 30 * 24 * 3600 * 1000;
+const RELAY_PERIOD_MS: u64 = 30 * 24 * 3600 * 1000;
 
-/// Beyond it the domain that refused longest ago is forgotten.
+/// The most refusing domains that are remembered. Beyond that, the one that refused longest ago is forgotten.
 const REFUSING_MAX: usize = 1000;
 
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct RelaysRecord {
-    /// Since when each domain's mail goes to the relay. `None`: it is tried directly again, and a person was told once.
+    /// Since when each domain's mail goes to the relay. `None` if it is tried directly again; the entry stays, so that
+    /// a person is notified only once.
     pub refusing: BTreeMap<String, Option<UnixMs>>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub failure: Option<RelayFailure>,
@@ -28,7 +29,7 @@ pub struct RelaysRecord {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct RelayFailure {
     pub since_ms: UnixMs,
-    /// That of the last attempt.
+    /// The error of the last attempt.
     pub error: String,
 }
 
@@ -56,25 +57,7 @@ impl RelaysRecord {
         change: &RelaysChange,
     ) -> Result<Vec<MailEventKind>, Refusal> {
         match change {
-            RelaysChange::Refused { domain, error } => {
-                let relay = view.settings.features.relays.iter().find(|r| r.used_for == RelayUse::Refused);
-                let Some(relay) = relay.filter(|_| mail_domain(domain).as_ref() == Some(domain)) else {
-                    return Err(MailRefusal::NoRelay { domain: domain.clone() }.into());
-                };
-                if self.refusing.len() >= REFUSING_MAX && !self.refusing.contains_key(domain) {
-                    let oldest =
-                        self.refusing.iter().min_by_key(|(_, since)| **since).map(|(name, _)| name.clone());
-                    self.refusing.retain(|name, _| Some(name) != oldest.as_ref());
-                }
-                if self.refusing.insert(domain.clone(), Some(view.at)).is_some() {
-                    return Ok(Vec::new());
-                }
-                Ok(vec![MailEventKind::Relayed {
-                    domain: domain.clone(),
-                    relay: relay.host.clone(),
-                    error: error.clone(),
-                }])
-            }
+            RelaysChange::Refused { domain, error } => self.record_refusal(view, domain, error),
             RelaysChange::TryDirectly => {
                 for since in self.refusing.values_mut().filter(|since| is_expired(**since, view.at)) {
                     *since = None;
@@ -92,10 +75,38 @@ impl RelaysRecord {
             }
         }
     }
+
+    fn record_refusal(
+        &mut self,
+        view: MailView<'_>,
+        domain: &str,
+        error: &str,
+    ) -> Result<Vec<MailEventKind>, Refusal> {
+        let relay = view.settings.features.relays.iter().find(|relay| relay.used_for == RelayUse::Refused);
+        let relay = match relay {
+            Some(relay) if mail_domain(domain).as_deref() == Some(domain) => relay,
+            _ => return Err(MailRefusal::NoRelay { domain: domain.to_owned() }.into()),
+        };
+
+        if self.refusing.len() >= REFUSING_MAX && !self.refusing.contains_key(domain) {
+            let oldest = self.refusing.iter().min_by_key(|(_, since)| **since).map(|(name, _)| name.clone());
+            self.refusing.retain(|name, _| Some(name) != oldest.as_ref());
+        }
+
+        let was_known = self.refusing.insert(domain.to_owned(), Some(view.at)).is_some();
+        if was_known {
+            return Ok(Vec::new());
+        }
+        Ok(vec![MailEventKind::Relayed {
+            domain: domain.to_owned(),
+            relay: relay.host.clone(),
+            error: error.to_owned(),
+        }])
+    }
 }
 
 fn is_expired(since: Option<UnixMs>, now: UnixMs) -> bool {
-    since.is_some_and(|since| now.saturating_sub(since) > RELAYED_MS)
+    since.is_some_and(|since| now.saturating_sub(since) > RELAY_PERIOD_MS)
 }
 
 #[cfg(test)]
@@ -121,12 +132,14 @@ mod tests {
         let view = |at| MailView { at, service: &service, settings: &settings, state: &state };
         let refused = |domain: &str| RelaysChange::Refused { domain: domain.into(), error: "550".into() };
         let mut record = RelaysRecord::default();
+
         assert_eq!(record.change(view(1), &refused("big.example")).unwrap().len(), 1);
         assert!(record.change(view(1), &refused("a b.example")).is_err());
-        assert!(!record.has_expired(RELAYED_MS) && record.has_expired(RELAYED_MS + 2));
-        record.change(view(RELAYED_MS + 2), &RelaysChange::TryDirectly).unwrap();
+        assert!(!record.has_expired(RELAY_PERIOD_MS) && record.has_expired(RELAY_PERIOD_MS + 2));
+
+        record.change(view(RELAY_PERIOD_MS + 2), &RelaysChange::TryDirectly).unwrap();
         assert_eq!(record.relayed().count(), 0);
-        assert!(record.change(view(RELAYED_MS + 3), &refused("big.example")).unwrap().is_empty());
+        assert!(record.change(view(RELAY_PERIOD_MS + 3), &refused("big.example")).unwrap().is_empty());
         assert_eq!(Vec::from_iter(record.relayed()), ["big.example"]);
     }
 }

@@ -31,7 +31,7 @@ impl State {
         self.mail.get(service).is_some_and(|records| records.people.removed.contains(account))
     }
 
-    /// The accounts of `new` that are not declared with that secret now.
+    /// Returns the accounts of `new` that are not declared with the same secret now.
     pub fn changed_mail_logins<'a>(&self, new: &'a HomeSpec) -> Vec<ChangedLogin<'a>> {
         let renamed = self.renamed(new);
         let mut changed = Vec::new();
@@ -42,6 +42,7 @@ impl State {
                 if present.is_some_and(|present| present.password == declared.password) {
                     continue;
                 }
+
                 changed.push(ChangedLogin {
                     declared_in: service,
                     service: former.clone(),
@@ -55,7 +56,7 @@ impl State {
         changed
     }
 
-    /// One refusal for each account of `new` that would get the mailbox of another without `reopen: true`.
+    /// Returns a refusal for each account of `new` that would get another account's mailbox without `reopen: true`.
     pub fn reused_mail_accounts(&self, new: &HomeSpec) -> Vec<Refusal> {
         let mut refusals = Vec::new();
         for ChangedLogin { declared_in, service, account, is_new, reopens, .. } in
@@ -64,6 +65,7 @@ impl State {
             if !is_new || reopens {
                 continue;
             }
+
             if self.is_removed_mail_account(&service, account) {
                 refusals.push(
                     MailRefusal::MailboxLeft { service: declared_in.clone(), account: account.to_owned() }
@@ -87,8 +89,8 @@ impl State {
         self.mail_accounts.get(service).is_some_and(|made| made.contains_key(account))
     }
 
-    /// Lets the declared accounts that `takes_over` selects replace those of their names that were made by command.
-    /// The aliases stay, and the former passwords end.
+    /// Lets each declared account that `takes_over` selects replace the account of the same name that was made by
+    /// command. The aliases stay, and the former passwords end.
     pub(crate) fn replace_made_mail_accounts(
         &mut self,
         takes_over: impl Fn(&ServiceName, &MailSpec, &str) -> bool,
@@ -110,8 +112,8 @@ impl State {
         }
     }
 
-    /// Before `new` is declared. An account that is both declared and made by command must not keep the command's password
-    /// when `new` removes it or gives it another secret.
+    /// Must be called before `new` is declared. An account that is both declared and made by command must not keep the
+    /// command's password when `new` removes it or gives it another secret.
     pub(crate) fn end_superseded_mail_passwords(&mut self, new: &HomeSpec) {
         let renamed = self.renamed(new);
         self.replace_made_mail_accounts(|service, settings, account| {
@@ -138,7 +140,9 @@ impl State {
         settings.accounts.values().next().map(|first| &first.password)
     }
 
-    /// Before `new` is declared, and after the records of renamed services have their new names.
+    /// Records the accounts that `new` removes. Must be called before `new` is declared, and after the records of
+    /// renamed services have got their new names.
+    #[deprecated = "note_undeclared_mail_accounts=>record_undeclared_mail_accounts"]
     pub(crate) fn note_undeclared_mail_accounts(&mut self, new: &HomeSpec) {
         let renamed = self.renamed(new);
         let mut leaving = Vec::new();
@@ -146,6 +150,7 @@ impl State {
             let heir = renamed.get(service).filter(|heir| mail_services(new).any(|(name, _)| name == *heir));
             let service = heir.unwrap_or(service);
             let stays = mail_services(new).find(|(name, _)| *name == service).map(|(_, now)| &now.accounts);
+
             // A service that leaves home.yaml may return with the same people. If it returns with fewer, the daemon
             // finds their mailboxes.
             if let Some(now) = stays {

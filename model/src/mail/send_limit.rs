@@ -1,16 +1,16 @@
 //! How many recipients in other domains an account may write to in an hour, and the refusals beyond that.
-//! The mail container counts; see `services/mail/features/people/send-limit.sh`.
+//! The mail container does the counting; see `services/mail/features/people/send-limit.sh`.
 
 use crate::event::{MailEvent, MailEventKind};
 use crate::name::{ServiceName, UnixMs};
 use serde::{Deserialize, Serialize};
 use std::net::IpAddr;
 
-/// Enough for an invitation to a club, and too few to be worth a spammer's while.
+/// The default limit is enough for an invitation to a club, and too low to be worth a spammer's while.
 pub const SEND_LIMIT_DEFAULT: u32 = 200;
 
 /// An older refusal is not reported: its event may have left the home's list, or a restore has brought it back.
-const REPORTED_FOR_MS: u64 = 24 * 3_600_000;
+const REPORT_AGE_MAX_MS: u64 = 24 * 3_600_000;
 
 /// The first message in an hour that the limit has refused to an account.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -18,7 +18,7 @@ pub struct LimitRefusal {
     pub account: String,
     pub at_ms: UnixMs,
     pub limit: u32,
-    /// `None`: the account's Sieve script has sent the message.
+    /// The address of the client. `None` if the account's Sieve script has sent the message.
     pub client: Option<IpAddr>,
 }
 
@@ -34,9 +34,10 @@ impl LimitRefusal {
         })
     }
 
-    /// The event, unless it is too late for one. It is the same on every radiator, and no other refusal has it.
+    /// Returns the event for this refusal, unless it is too late for one. The event is the same on every radiator, and
+    /// differs from that of any other refusal.
     pub fn event(&self, service: &ServiceName, now_ms: UnixMs) -> Option<MailEvent> {
-        let is_recent = now_ms.abs_diff(self.at_ms) < REPORTED_FOR_MS;
+        let is_recent = now_ms.abs_diff(self.at_ms) < REPORT_AGE_MAX_MS;
         is_recent.then(|| MailEvent::new(service, MailEventKind::SendLimitReached(self.clone())))
     }
 }
@@ -55,7 +56,8 @@ mod tests {
         assert_eq!(first.kind, MailEventKind::SendLimitReached(refusal));
         assert_eq!(event("7 200 2001:db8::1\n", 0).as_ref(), Some(&first), "by a clock that is behind");
         assert_ne!(event("3607 200 2001:db8::1", 9000).unwrap(), first);
-        assert_eq!(event("7 200 192.0.2.1", 7000 + REPORTED_FOR_MS), None);
+        assert_eq!(event("7 200 192.0.2.1", 7000 + REPORT_AGE_MAX_MS), None);
+
         assert_eq!(LimitRefusal::read("lea", "7 200 sieve").unwrap().client, None);
         for damaged in ["", "7 200", "7 200 call-us.example", "99999999999999999 200 192.0.2.1"] {
             assert_eq!(LimitRefusal::read("lea", damaged), None, "{damaged}");

@@ -1,4 +1,4 @@
-//! SPF records (RFC 7208): ours, and how it joins one that is there.
+//! SPF records (RFC 7208): the home's own, and how it is merged with existing ones.
 
 /// A record that causes more look-ups than this fails for every sender.
 pub const LOOKUPS_MAX: usize = 10;
@@ -9,7 +9,7 @@ pub fn is_record(text: &str) -> bool {
     text.split_whitespace().next().is_some_and(|word| word.eq_ignore_ascii_case(VERSION))
 }
 
-/// `a:` follows an address that changes.
+/// Returns the home's record. It names the host with `a:`, which follows an address that changes.
 pub(super) fn record<'a>(host: &str, of_relays: impl Iterator<Item = &'a str>) -> String {
     let terms = of_relays.collect::<Vec<_>>().join(" ");
     merged(&[format!("{VERSION} a:{host} {terms} ~all")], VERSION)
@@ -23,7 +23,7 @@ fn is_same(a: &str, b: &str) -> bool {
     a.trim_start_matches('+').eq_ignore_ascii_case(b.trim_start_matches('+'))
 }
 
-/// A term's name in lower case, and what follows it.
+/// Splits a term into its name, in lower case, and the rest.
 fn parts(term: &str) -> (String, &str) {
     let term = term.trim_start_matches(['+', '-', '~', '?']);
     let (name, rest) = term.split_once([':', '=', '/']).unwrap_or((term, ""));
@@ -35,7 +35,7 @@ fn is_ending(term: &str) -> bool {
     matches!(parts(term).0.as_str(), "all" | "redirect")
 }
 
-/// The terms that count: none after `all` does.
+/// Returns the terms that name senders. No term after `all` counts.
 fn senders(record: &str) -> impl Iterator<Item = &str> {
     terms(record).take_while(|term| parts(term).0 != "all").filter(|term| !is_ending(term))
 }
@@ -45,32 +45,36 @@ pub(super) fn covers(record: &str, other: &str) -> bool {
     senders(other).all(|term| senders(record).any(|known| is_same(known, term)))
 }
 
-/// Whether a record lets somebody send who is not in ours.
+/// Whether a record allows a sender that `ours` does not name.
 pub(super) fn allows_others(record: &str, ours: &str) -> bool {
     !covers(ours, record) || terms(record).any(|term| parts(term).0 == "redirect")
 }
 
-/// One record with our senders and all that are there. It ends as the first that is there does.
-pub(super) fn merged(there: &[String], ours: &str) -> String {
+/// Returns one record with the senders of `ours` and of all existing records. It ends as the first existing one does.
+pub(super) fn merged(existing: &[String], ours: &str) -> String {
     let mut all = vec![VERSION];
-    for term in senders(ours).chain(there.iter().flat_map(|record| senders(record))) {
+    for term in senders(ours).chain(existing.iter().flat_map(|record| senders(record))) {
         if !all.iter().any(|known| is_same(known, term)) {
             all.push(term);
         }
     }
-    all.extend(terms(there.first().map_or(ours, String::as_str)).filter(|term| is_ending(term)));
+
+    let ending_from = existing.first().map_or(ours, String::as_str);
+    all.extend(terms(ending_from).filter(|term| is_ending(term)));
     all.join(" ")
 }
 
-/// How many look-ups a record causes itself, and the names of the records that it brings in.
+/// Returns how many look-ups a record causes itself, and the names of the records that it includes.
 pub fn lookups(record: &str) -> (usize, Vec<String>) {
     let mut count = 0;
     let mut names = Vec::new();
     for (name, rest) in terms(record).map(parts) {
-        let brings_in = matches!(name.as_str(), "include" | "redirect");
-        count += usize::from(brings_in || matches!(name.as_str(), "a" | "mx" | "ptr" | "exists"));
+        let includes = matches!(name.as_str(), "include" | "redirect");
+        if includes || matches!(name.as_str(), "a" | "mx" | "ptr" | "exists") {
+            count += 1;
+        }
         // A name with a macro depends on the message.
-        if brings_in && !rest.contains('%') {
+        if includes && !rest.contains('%') {
             names.push(rest.trim_end_matches('.').to_ascii_lowercase());
         }
     }

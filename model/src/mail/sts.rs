@@ -3,7 +3,7 @@
 use crate::name::ServiceName;
 use crate::state::State;
 
-/// How long senders keep the policy. A friend whose certificate is not a public one gets mail once they have forgotten it.
+/// How long senders keep the policy. A friend without a public certificate gets mail once they have forgotten it.
 const KEPT_S: u32 = 86_400;
 
 /// The text of `/.well-known/mta-sts.txt`.
@@ -21,23 +21,26 @@ pub fn policy_id(state: &State, service: &ServiceName) -> String {
     blake3::hash(policy(state, service).as_bytes()).to_hex()[..20].to_owned()
 }
 
-/// If senders that have this policy do not deliver to the host: for how long they keep it.
+/// Returns for how many seconds senders keep this policy, if it forbids them to deliver to the host.
 pub(super) fn forbids_for_s(policy: &str, hostname: &str) -> Option<u64> {
     let policy = policy.to_ascii_lowercase();
     let values = |wanted: &str| -> Vec<&str> {
         let fields = policy.lines().filter_map(|line| line.split_once(':'));
         fields.filter(|(name, _)| name.trim() == wanted).map(|(_, value)| value.trim()).collect()
     };
+
     let parent = hostname.split_once('.').map(|(_, parent)| parent);
     let is_named = values("mx").into_iter().any(|mx| match mx.strip_prefix("*.") {
         Some(domain) => Some(domain) == parent,
         None => mx == hostname,
     });
+
     let kept_s = values("max_age").first()?.parse().ok()?;
     (values("mode").first() == Some(&"enforce") && !is_named).then_some(kept_s)
 }
 
-/// Who has signed a certificate from files is not known, and another ACME directory may be a private or a staging one.
+/// Whether the certificates are known to be public ones. The signer of a certificate from files is not known, and
+/// another ACME directory may be a private or a staging one.
 fn has_public_certificate(state: &State, service: &ServiceName) -> bool {
     let web = state.spec().and_then(|home| home.web_server());
     let certified = state.former_acme_hosts(service);

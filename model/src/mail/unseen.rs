@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 #[serde(rename_all = "kebab-case")]
 pub enum Unseen {
-    /// A name server, a router or another server was asked, and this is how that failed.
+    /// A query to a name server, a router or another server has failed with this error.
     #[error("{0}")]
     Failed(String),
     #[error("{0} was not looked up")]

@@ -23,20 +23,21 @@ use std::iter::once;
 
 const HOUR_MS: u64 = 3_600_000;
 
-/// How long a problem must stay away if it has come back within an hour, ms. So one that comes and goes is sent twice.
+/// How long a problem must stay away if it has come back within an hour. So a problem that comes and goes is sent
+/// only twice.
 const RELAPSE_END_DELAY_MS: u64 = 30 * 60_000;
 
-/// How much longer than its own delay a consequence waits for a cause that comes and goes, ms.
+/// How much longer than its own delay a consequence waits for a cause that comes and goes.
 const CAUSE_TIMEOUT_MS: u64 = 3 * 60_000;
 
 /// What [`review`] has decided.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct Review {
-    /// The [`State::reviews`] from which it was computed.
+    /// The [`State::reviews`] from which this review was computed.
     pub reviews_was: u64,
     /// The entries of [`State::problems`] that change; `None` removes one.
     pub problems: Vec<(ProblemId, Option<OpenProblem>)>,
-    /// The beginnings and ends to record. Those that say so go into the outbox.
+    /// The beginnings and ends to record. Those with `is_sent` go into the outbox.
     pub events: Vec<ProblemEvent>,
     /// The numbers of the other events that go into the outbox.
     pub news: Vec<u64>,
@@ -44,8 +45,10 @@ pub struct Review {
     pub up_to: u64,
 }
 
-/// `seen` is what is wrong now. `is_unknown` says whether a problem that is not among these can't be observed at the moment,
-/// as when its radiator is away. Returns `None` if nothing changes.
+/// Decides which problems begin or end, and what is sent. Returns `None` if nothing changes.
+///
+/// `seen` is what is wrong now. `is_unknown` says whether a problem that is not in `seen` can't be observed at the
+/// moment, as when its radiator is away.
 pub fn review(
     state: &State,
     seen: &[Problem],
@@ -59,7 +62,7 @@ pub fn review(
         open: state.problems.clone(),
         events: Vec::new(),
     };
-    reviewer.follow_present();
+    reviewer.update_present();
     reviewer.end_absent(is_unknown);
 
     let news = News::due(state, &reviewer.open, now_ms);
@@ -84,7 +87,7 @@ pub fn review(
     })
 }
 
-/// The problems of which the household may be notified. Of several with one id, one without a cause counts.
+/// Returns the problems of which the household may be notified. If several have the same id, one without a cause wins.
 fn notifiable(seen: &[Problem]) -> BTreeMap<ProblemId, (&Problem, Delays)> {
     let mut all = BTreeMap::new();
     let (causes, consequences): (Vec<_>, Vec<_>) = seen.iter().partition(|problem| problem.cause.is_none());
@@ -98,7 +101,8 @@ fn notifiable(seen: &[Problem]) -> BTreeMap<ProblemId, (&Problem, Delays)> {
     all
 }
 
-/// The verdict merges the same failure of several radiators or services into one problem. Each begins and ends by itself.
+/// Returns an id for each failure in a problem. The verdict merges the same failure of several radiators or services
+/// into one problem, but each of them begins and ends by itself.
 fn own_ids(problem: &Problem) -> impl Iterator<Item = ProblemId> {
     let is_merged = |other: &&ProblemSubject| match (&problem.subject, other) {
         (ProblemSubject::Radiator { .. }, ProblemSubject::Radiator { .. }) => true,
@@ -122,7 +126,7 @@ struct Reviewer<'a> {
 
 impl Reviewer<'_> {
     /// Opens the new problems, and brings the causes and times of the others up to date.
-    fn follow_present(&mut self) {
+    fn update_present(&mut self) {
         let now_ms = self.now_ms;
         for (id, (problem, delays)) in &self.present {
             let entry = self.open.entry(id.clone()).or_insert_with(|| OpenProblem::new(problem, now_ms));
@@ -139,10 +143,10 @@ impl Reviewer<'_> {
             }
 
             // A consequence needs some time to follow its cause's end.
-            let anew_ms = now_ms.saturating_add(delays.begin_ms.max(USUAL_DELAY_MS));
+            let recounted_due_ms = now_ms.saturating_add(delays.begin_ms.max(USUAL_DELAY_MS));
             let cause = problem.cause.clone().filter(|cause| cause != id && self.present.contains_key(cause));
             if entry.cause.is_some() && entry.cause != cause {
-                entry.due_ms = anew_ms;
+                entry.due_ms = recounted_due_ms;
                 if entry.notified == Notified::WithCause {
                     entry.notified = Notified::OutlastsCause;
                 }
@@ -150,7 +154,7 @@ impl Reviewer<'_> {
             entry.cause = cause;
 
             // An earlier leader's clock may have been years ahead.
-            if entry.is_waiting() && entry.due_ms > anew_ms.saturating_add(HOUR_MS) {
+            if entry.is_waiting() && entry.due_ms > recounted_due_ms.saturating_add(HOUR_MS) {
                 entry.since_ms = entry.since_ms.min(now_ms);
                 entry.due_ms = now_ms.saturating_add(delays.begin_ms);
             }
@@ -166,9 +170,10 @@ impl Reviewer<'_> {
                 self.open.insert(id.clone(), OpenProblem { absent_since_ms: None, ..entry.clone() });
                 continue;
             }
+
             // An app that keeps crashing is well for a moment after each start, which must not start its count anew.
-            let may_flicker = matches!(id.code, ProblemCode::ServiceSick | ProblemCode::PartUnwell);
-            if !entry.is_reported() && !may_flicker {
+            let may_flap = matches!(id.code, ProblemCode::ServiceSick | ProblemCode::PartUnwell);
+            if !entry.is_reported() && !may_flap {
                 self.open.remove(id);
                 continue;
             }
@@ -201,7 +206,7 @@ impl Reviewer<'_> {
         }
     }
 
-    /// The present problems with this cause, or without any.
+    /// Returns the present problems with this cause, or those without a cause for `None`.
     fn caused_by(&self, cause: Option<&ProblemId>) -> Vec<ProblemId> {
         self.present.keys().filter(|id| self.open[id].cause.as_ref() == cause).cloned().collect()
     }
@@ -250,10 +255,10 @@ impl Reviewer<'_> {
             for id in due {
                 let severity = &self.present[&id].0.severity;
                 let is_worse = known.iter().all(|other| *severity < self.present[other].0.severity);
-                // No data loses its copies silently.
-                let is_first_lack_of_copies =
+                // The household always learns that data has lost its copies.
+                let is_first_degraded_volume =
                     id.code == ProblemCode::VolumeDegraded && known.iter().all(|other| other.code != id.code);
-                if is_worse || is_first_lack_of_copies {
+                if is_worse || is_first_degraded_volume {
                     self.begin(&id, Notified::Sent, true);
                 } else {
                     self.begin(&id, Notified::WithCause, false);
@@ -298,7 +303,7 @@ pub fn services_that_show<'a>(state: &'a State, id: &'a ProblemId) -> Vec<&'a st
     }
 }
 
-/// How a problem has ended that is no longer seen.
+/// Returns how a problem that is no longer seen has ended.
 fn ending(state: &State, id: &ProblemId) -> Ending {
     if let ProblemSubject::Radiator { name } = &id.subject
         && name.parse().is_ok_and(|name| state.has_left(&name) && state.node(&name).is_none())

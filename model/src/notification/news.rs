@@ -7,15 +7,15 @@ use crate::problem::{Notified, OpenProblem, ProblemCode, ProblemId, ProblemSubje
 use crate::state::State;
 use std::collections::BTreeMap;
 
-/// How long an event waits, so that others can go into the same message, ms.
+/// How long an event waits, so that others can go into the same message.
 const GATHER_DELAY_MS: u64 = 3_000;
 
 pub(super) struct News {
     /// The events to send now.
     pub numbers: Vec<u64>,
-    /// The problems that have caused them, which must not come later.
+    /// The problems that have caused these events, and so must not be sent after them.
     pub causes: Vec<ProblemId>,
-    /// The last event about which this decides.
+    /// The number of the last event about which a decision was made.
     pub up_to: u64,
 }
 
@@ -32,7 +32,8 @@ impl News {
                 && is_recent(event.at_ms, now_ms, SHORT_DELAY_MS)
                 && open_cause.is_none_or(|cause| is_recent(cause.since_ms, now_ms, SHORT_DELAY_MS));
             let is_first = news.numbers.is_empty();
-            if awaits_cause || is_first && is_recent(event.at_ms, now_ms, GATHER_DELAY_MS) {
+            let awaits_others = is_first && is_recent(event.at_ms, now_ms, GATHER_DELAY_MS);
+            if awaits_cause || awaits_others {
                 break;
             }
 
@@ -74,7 +75,7 @@ fn is_recent(at_ms: UnixMs, now_ms: UnixMs, span_ms: u64) -> bool {
     now_ms.checked_sub(at_ms).is_some_and(|passed_ms| passed_ms < span_ms)
 }
 
-/// Whether the same was sent within the hour before. What was held back holds nothing back itself.
+/// Whether the same fact was sent within the hour before. An event that was suppressed suppresses no later one.
 fn is_repetition(state: &State, event: &Event) -> bool {
     let mut sent_ms = None;
     for same in state.events.iter().filter(|other| other.number <= event.number && other.fact == event.fact) {

@@ -16,7 +16,7 @@ pub enum Hindrance {
     PoweredOff,
     #[display("it is shutting down")]
     ShuttingDown,
-    /// It could run there, but would have to leave again.
+    /// The service could run there, but would have to leave again.
     #[display("{radiator} {why}")]
     Unwelcome {
         radiator: String,

@@ -17,9 +17,9 @@ pub enum StartReason {
         wanted_w: Option<u32>,
     },
     Requested,
-    /// It had lost its lease, and starts on the same radiator.
+    /// The service had lost its lease, and starts on the same radiator.
     Interrupted,
-    /// It has lost its lease on another radiator.
+    /// The service has lost its lease on another radiator.
     Lost(Fault),
 }
 
@@ -50,13 +50,14 @@ pub enum Fault {
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum StopReason {
-    /// `thermidor service stop`
+    /// A person has run `thermidor service stop`.
     Commanded,
-    /// `thermidor move`
+    /// A person has run `thermidor move`.
     Requested,
     Gain(Gain),
     VolumesChanged,
-    /// It follows the apps with which it shares networks or folders. Without a cause, these just stay where they are.
+    /// The app follows the apps with which it shares networks or folders. Without a cause, those apps just stay where
+    /// they are.
     Together {
         companions: Vec<ServiceName>,
         cause: Option<GroupCause>,
@@ -82,7 +83,7 @@ pub enum StopReason {
 }
 
 impl StopReason {
-    /// Whether it belongs to the daily work of a home in which nothing fails.
+    /// Whether such a stop belongs to the daily work of a home in which nothing fails.
     pub fn is_routine(&self) -> bool {
         match self {
             Self::Together { cause, .. } => !matches!(cause, Some(GroupCause::Unable { .. })),
@@ -90,10 +91,11 @@ impl StopReason {
         }
     }
 
-    /// `next` is where it starts again, if that is known.
+    /// Describes the stop. `next` is where the service starts again, if that is known.
     pub fn sentence(&self, service: &ServiceName, here: &str, next: Option<&str>) -> String {
         let there = next.unwrap_or("another radiator");
         let moves = format!("{service} moves from {here} to {there}");
+
         match self {
             Self::Commanded => format!("{service} is stopping on {here}: it was stopped by command"),
             Self::Requested => format!("{moves}, as requested"),
@@ -109,7 +111,7 @@ impl StopReason {
             Self::Forced(compulsion) => {
                 format!("{service} leaves {here} for {there}: {}", compulsion.clause(here))
             }
-            Self::PoweredOff(why) => format!("{service} stops: {here} is being powered off, and {why}"),
+            Self::PoweredOff(reason) => format!("{service} stops: {here} is being powered off, and {reason}"),
             Self::ShuttingDown => {
                 format!("{service} stops: {here} is shutting down, and no other radiator can run it")
             }
@@ -189,13 +191,13 @@ impl Compulsion {
                 "the container engine on {here} has not answered for {}",
                 rounded_duration(ENGINE_AWAY_MAX_MS)
             ),
-            Self::Unwelcome(why) => format!("{here} {why}"),
+            Self::Unwelcome(reason) => format!("{here} {reason}"),
             Self::Hindered(hindrance) => hindrance.to_string(),
         }
     }
 }
 
-/// "jellyfin, media, sonarr and 2 more"
+/// Lists apps, as in "jellyfin, media, sonarr and 2 more".
 pub fn companions_text(companions: &[ServiceName]) -> String {
     let named = joined(companions.iter().take(NAMED_MAX));
     match companions.len().saturating_sub(NAMED_MAX) {

@@ -30,7 +30,7 @@ crate::open_enum! {
         NoFloatingAddress = "no-floating-address",
         FloatingAddressMissing = "floating-address-missing",
         ServiceDown = "service-down",
-        /// It is down, and starts by itself as soon as it can.
+        /// The service is down, and starts by itself as soon as it can.
         ServiceWaiting = "service-waiting",
         ServiceSick = "service-sick",
         ServiceEnded = "service-ended",
@@ -50,7 +50,7 @@ crate::open_enum! {
         VolumeDegraded = "volume-degraded",
         VolumeBehind = "volume-behind",
         VolumeFull = "volume-full",
-        /// Its file system has errors, or is being repaired.
+        /// The volume's file system has errors, or is being repaired.
         VolumeDamaged = "volume-damaged",
         /// The snapshot from before a repair is still there.
         VolumeRepaired = "volume-repaired",
@@ -61,7 +61,7 @@ crate::open_enum! {
         ReplicasDiffer = "replicas-differ",
         ReplicaShort = "replica-short",
         DiskTooSmall = "disk-too-small",
-        /// It is late or fails, or its restore was not tested.
+        /// A backup is late or fails, or its restore was not tested.
         BackupAtRisk = "backup-at-risk",
         /// Test restores are inconclusive.
         BackupUntested = "backup-untested",
@@ -89,7 +89,7 @@ crate::open_enum! {
         Guard = "guard",
         /// No ingress runs, or it hangs.
         Ingress = "ingress",
-        /// It runs, but can't do all that home.yaml asks for.
+        /// The ingress runs, but can't do all that home.yaml asks for.
         IngressLimited = "ingress-limited",
         Network = "network",
         Heat = "heat",
@@ -110,11 +110,11 @@ crate::open_enum! {
         FilesKept = "files-kept",
         DataMissing = "data-missing",
         RadiatorUnreachable = "radiator-unreachable",
-        /// It answers after `off --power-off`.
+        /// A radiator still answers after `off --power-off`.
         RadiatorStillOff = "radiator-still-off",
-        /// It has not answered since its start, which was long ago.
+        /// The service has not answered since its start, which was long ago.
         ServiceSlow = "service-slow",
-        /// Its container runs, but clients are not accepted.
+        /// The service's container runs, but clients are not accepted.
         ServiceSilent = "service-silent",
         /// A published port leads nowhere, while the rest of its service answers.
         PortClosed = "port-closed",
@@ -154,9 +154,9 @@ crate::open_enum! {
         Page = "page",
         /// A request to the web page has no valid token.
         NoLogin = "no-login",
-        /// Its token's role does not allow it.
+        /// The role of the request's token does not allow the request.
         NotAllowed = "not-allowed",
-        /// It would be allowed over HTTPS.
+        /// The request would be allowed over HTTPS.
         NeedsTls = "needs-tls",
         NoBackup = "no-backup",
         NoKit = "no-kit",
@@ -175,9 +175,9 @@ crate::open_enum! {
     Severity {
         /// Something does not work.
         Error = "error",
-        /// It works, but is at risk.
+        /// Something works, but is at risk.
         Warning = "warning",
-        /// It passes by itself, or is a matter of choice.
+        /// The problem passes by itself, or is a matter of choice.
         Notice = "notice",
     }
 }

@@ -1,4 +1,4 @@
-//! What stays the same while a problem lasts.
+//! The identity of a problem, which stays the same while the problem lasts.
 
 use super::{ProblemCode, ProblemSubject};
 use serde::{Deserialize, Serialize};

@@ -14,7 +14,7 @@ use std::fmt;
 
 /// The aspects of problems with a heater that readers tell apart.
 pub mod heater_aspect {
-    /// A person should unplug it.
+    /// The heater may be on, and a person should unplug it.
     pub const MAY_BE_ON: &str = "may-be-on";
     /// The silent radiator heats only with its computer.
     pub const ABSENT: &str = "no-heater";
@@ -157,14 +157,16 @@ impl Problem {
         Self { hint: Some(hint), command, separator: None, ..self }
     }
 
-    /// The same for a hint that also ends the sentence, after `": "`, `"; "` or `". "`.
+    /// Like [`Self::with_hint`], but the hint also ends the sentence, after `": "`, `"; "` or `". "`.
     pub fn advise(self, separator: &str, hint: impl Into<String>) -> Self {
         let mut hint = hint.into();
-        hint.get_mut(..1).into_iter().for_each(str::make_ascii_lowercase);
+        if let Some(first) = hint.get_mut(..1) {
+            first.make_ascii_lowercase();
+        }
         Self { separator: Some(separator.to_owned()), ..self.with_hint(hint) }
     }
 
-    /// For a hint whose command must not be run without reading it.
+    /// Drops the suggested command, for a hint whose command must not be run without reading the hint.
     pub fn without_command(self) -> Self {
         Self { command: None, ..self }
     }
@@ -185,7 +187,7 @@ impl Problem {
         self.severity != Severity::Notice
     }
 
-    /// Whether it is listed only for scripts.
+    /// Whether the problem does not matter until its service runs, so that it is listed only for scripts.
     pub fn is_moot(&self) -> bool {
         self.cause.as_ref().is_some_and(|cause| cause.code == ProblemCode::NotRunning)
     }
@@ -201,7 +203,9 @@ impl Problem {
     /// The hint as a sentence.
     pub fn remedy(&self) -> Option<String> {
         let mut hint = with_full_stop(self.hint.as_ref()?);
-        hint.get_mut(..1).into_iter().for_each(str::make_ascii_uppercase);
+        if let Some(first) = hint.get_mut(..1) {
+            first.make_ascii_uppercase();
+        }
         Some(hint)
     }
 
@@ -214,7 +218,7 @@ impl Problem {
         self.title.as_ref().unwrap_or(&self.text)
     }
 
-    /// The name of the service that it is about.
+    /// The name of the service that the problem is about.
     pub fn service(&self) -> Option<&str> {
         match &self.subject {
             ProblemSubject::Service { name } => Some(name),
@@ -251,7 +255,7 @@ pub fn marked_command(text: &str) -> Option<&str> {
     text.split('`').skip(1).step_by(2).find(|code| code.split(' ').next() == Some("thermidor"))
 }
 
-/// The sentence of each, for `warnings` and `troubles`.
+/// Returns the sentence of each problem, for `warnings` and `troubles`.
 pub fn sentences_of(problems: &[Problem]) -> Vec<String> {
     problems.iter().map(Problem::to_string).collect()
 }
@@ -260,10 +264,11 @@ impl fmt::Display for Problem {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.text)?;
         let (Some(separator), Some(mut hint)) = (&self.separator, self.hint.clone()) else { return Ok(()) };
-        hint.get_mut(..1)
-            .filter(|_| separator.starts_with('.'))
-            .into_iter()
-            .for_each(str::make_ascii_uppercase);
+        if separator.starts_with('.')
+            && let Some(first) = hint.get_mut(..1)
+        {
+            first.make_ascii_uppercase();
+        }
         write!(f, "{separator}{hint}")
     }
 }
@@ -303,12 +308,14 @@ mod tests {
         let down = Problem::new(ProblemCode::ServiceDown, "mail is down").about(&mail());
         let advised = down.clone().advise(". ", "Plug `/dev/x` in, and run `thermidor on salon`");
         assert_eq!(advised.to_string(), "mail is down. Plug `/dev/x` in, and run `thermidor on salon`");
+
         let written = json!({
             "code": "service-down", "subject": { "kind": "service", "name": "mail" }, "severity": "error",
             "text": "mail is down", "hint": "plug `/dev/x` in, and run `thermidor on salon`",
             "command": "thermidor on salon", "separator": ". ",
         });
         assert_eq!(serde_json::to_value(advised).unwrap(), written);
+
         assert_eq!(down.clone().advise(": ", "wait").to_string(), "mail is down: wait");
         assert_eq!(down.with_hint("wait").to_string(), "mail is down");
     }

@@ -4,10 +4,10 @@ use super::{Problem, ProblemCode, ProblemId};
 use crate::name::UnixMs;
 use serde::{Deserialize, Serialize};
 
-/// How long most problems must last before the household is notified, ms: a machine that restarts is back by then.
+/// How long most problems must last before the household is notified. A machine that restarts is back by then.
 pub const USUAL_DELAY_MS: u64 = 120_000;
 
-/// The same for what must not wait, ms. It is long enough for a problem's cause to show.
+/// How long an urgent problem must last before the household is notified. It is long enough for its cause to show.
 pub const SHORT_DELAY_MS: u64 = 20_000;
 
 /// The most bytes of a problem's details that are stored.
@@ -26,7 +26,7 @@ impl Delays {
     pub const USUAL: Self = Self { begin_ms: USUAL_DELAY_MS, end_ms: 60_000 };
     pub const SHORT: Self = Self { begin_ms: SHORT_DELAY_MS, end_ms: 5_000 };
 
-    /// `None`: the household is not notified of this problem.
+    /// Returns the delays for a problem, or `None` if the household is not notified of it.
     pub fn of(problem: &Problem) -> Option<Self> {
         if problem.is_moot() {
             return None;
@@ -38,7 +38,7 @@ impl Delays {
         match problem.code {
             // The radiators that watch the heater send events, because they must do so without a majority too.
             ProblemCode::HeaterUnwatched => None,
-            // It is a notice until the household has been notified.
+            // This problem is a notice until the household has been notified.
             ProblemCode::TieBreakerUnarmed => Some(Self::USUAL),
             // The copies are catching up, which should not take an hour.
             ProblemCode::VolumeDegraded if !problem.needs_a_person() => {
@@ -65,20 +65,20 @@ pub struct OpenProblem {
     pub delays: Delays,
     /// When the household is to be notified, if it has not been.
     pub due_ms: UnixMs,
-    /// Since when it has stayed away.
+    /// Since when the problem has not been seen.
     pub absent_since_ms: Option<UnixMs>,
 }
 
 /// What the household has heard of a problem.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Notified {
-    /// Nothing, because it has not lasted for long enough.
+    /// Nothing was sent, because the problem has not lasted for long enough.
     NotYet,
-    /// It had a message of its own, and will get an all-clear.
+    /// The problem had a message of its own, and will get an all-clear.
     Sent,
-    /// The message about its cause stands for it.
+    /// The message about the problem's cause stands for it.
     WithCause,
-    /// That cause has ended and the problem has not, so it may need a message after all.
+    /// The cause has ended and the problem has not, so it may need a message after all.
     OutlastsCause,
 }
 
@@ -105,7 +105,7 @@ impl OpenProblem {
         self.notified != Notified::NotYet
     }
 
-    /// Whether it will get a message if it lasts.
+    /// Whether the problem will get a message if it lasts.
     pub(crate) fn is_waiting(&self) -> bool {
         matches!(self.notified, Notified::NotYet | Notified::OutlastsCause)
     }

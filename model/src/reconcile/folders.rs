@@ -12,21 +12,26 @@ fn is_attached(state: &State, node: NodeId, actual: &Actual, folder: &ServiceNam
         && state.services.get(folder).is_some_and(|placed| !is_fenced(actual, folder, placed.epoch))
 }
 
-fn used<'a>(actual: &'a Actual, app: &ServiceName) -> impl Iterator<Item = &'a ServiceName> + use<'a> {
+fn used_folders<'a>(
+    actual: &'a Actual,
+    app: &ServiceName,
+) -> impl Iterator<Item = &'a ServiceName> + use<'a> {
     actual.used_folders.get(app).into_iter().flatten()
 }
 
-/// Such an app gets no time to stop, as if it had lost its own volume.
-pub(super) fn has_lost_one(state: &State, node: NodeId, actual: &Actual, app: &ServiceName) -> bool {
-    used(actual, app).any(|folder| !is_attached(state, node, actual, folder))
+/// Whether an app has lost a folder that it uses. Such an app gets no time to stop, as if it had lost its own volume.
+pub(super) fn has_lost_any(state: &State, node: NodeId, actual: &Actual, app: &ServiceName) -> bool {
+    used_folders(actual, app).any(|folder| !is_attached(state, node, actual, folder))
 }
 
-/// It goes by the containers, which may be of an earlier declaration.
-pub(super) fn must_leave_one(state: &State, node: NodeId, actual: &Actual, app: &ServiceName) -> bool {
-    used(actual, app).any(|folder| state.why_folder_is_closed(folder, node).is_some())
+/// Whether an app uses a folder that is closed to it. This goes by what its containers mount, which may be from an
+/// earlier declaration.
+pub(super) fn must_leave_any(state: &State, node: NodeId, actual: &Actual, app: &ServiceName) -> bool {
+    used_folders(actual, app).any(|folder| state.why_folder_is_closed(folder, node).is_some())
 }
 
-pub(super) fn awaits_one(state: &State, node: NodeId, actual: &Actual, app: &ServiceName) -> bool {
+/// Whether a folder that an app declares is closed or not attached.
+pub(super) fn awaits_any(state: &State, node: NodeId, actual: &Actual, app: &ServiceName) -> bool {
     let mut declared = state.declared_app(app).into_iter().flat_map(|app| app.shared_folders());
     declared.any(|folder| {
         state.why_folder_is_closed(folder, node).is_some() || !is_attached(state, node, actual, folder)
@@ -35,7 +40,7 @@ pub(super) fn awaits_one(state: &State, node: NodeId, actual: &Actual, app: &Ser
 
 /// Holds a folder's step back while an app uses it. After an attach, an app that still has the mount of an earlier epoch
 /// would look well. A forced detach waits for nobody.
-pub(super) fn after_its_users(actual: &Actual, folder: &ServiceName, step: Step) -> Step {
+pub(super) fn hold_while_used(actual: &Actual, folder: &ServiceName, step: Step) -> Step {
     match step {
         Step::Attach { .. } | Step::Detach { force: false, .. }
             if actual.used_folders.values().any(|folders| folders.contains(folder)) =>
@@ -56,7 +61,8 @@ mod tests {
 
     /// `films` runs on the folder `media`, both in epoch 1 on member 1.
     fn running() -> (State, Actual) {
-        let [films, media] = ["films", "media"].map(|name| ServiceName::new(name).unwrap());
+        let films = ServiceName::new("films").unwrap();
+        let media = ServiceName::new("media").unwrap();
         let mut app = app_with_contents(&[("folder/data", Arrival::Empty)]);
         app.parts.get_mut("web").unwrap().mounts[0].source =
             MountSource::Shared { folder: media.clone(), at: "folder".into() };
@@ -64,11 +70,19 @@ mod tests {
         let folder = home_with_app("media", AppSpec { is_folder: true, ..AppSpec::default() });
         spec.services.extend(folder.services);
         spec.volumes.extend(folder.volumes);
+
         let mut state = joined(1);
         let command = declare(&state, spec);
         done(&mut state, command);
-        state.services.values_mut().for_each(|it| (it.active, it.epoch) = (Some(1), 1));
-        state.volumes.values_mut().for_each(|it| (it.active, it.epoch) = (Some(1), 1));
+        for service in state.services.values_mut() {
+            service.active = Some(1);
+            service.epoch = 1;
+        }
+        for volume in state.volumes.values_mut() {
+            volume.active = Some(1);
+            volume.epoch = 1;
+        }
+
         let actual = Actual {
             containers: [(films.clone(), Container { running: true, epoch: 1, current: true })].into(),
             engine_answers: true,
@@ -85,10 +99,12 @@ mod tests {
         let (mut state, mut actual) = running();
         change(&mut state, &mut actual);
         let before = reconcile(&state, 1, &actual);
+
         actual.containers.get_mut("films").unwrap().running = false;
         actual.used_folders.clear();
         actual.apps.insert("films".parse().unwrap(), PartsDue::Start);
         let after = reconcile(&state, 1, &actual);
+
         let kind = |step: &Step| {
             format!("{step:?}").chars().take_while(char::is_ascii_alphabetic).collect::<String>()
         };

@@ -47,14 +47,17 @@ fn a_service_is_prepared_attached_and_started_in_order() {
     let state = serving_home(3, ME);
     let mut actual = Actual { devices: [(box_volume(), Device::Absent)].into(), ..Actual::default() };
     assert_eq!(next(&state, &actual), Step::Rest("waits for its lease"));
+
     actual.leases = [(mail(), 1)].into();
     assert_eq!(next(&state, &actual), Step::Rest("waits for its volume's process"));
     actual.devices = [(box_volume(), Device::Detached(0))].into();
     assert_eq!(next(&state, &actual), Step::Attach { epoch: 1, volumes: [(box_volume(), 1)].into() });
+
     actual.devices = [(box_volume(), Device::Attached(1))].into();
     assert_eq!(next(&state, &actual), Step::Rest("waits for the container engine"));
     actual.engine_answers = true;
     assert_eq!(next(&state, &actual), Step::Prepare);
+
     actual.containers = container(false, 0);
     assert_eq!(next(&state, &actual), Step::Start { epoch: 1 });
     actual.containers = container(true, 1);
@@ -72,6 +75,7 @@ fn the_parts_of_an_app_start_only_under_the_conditions_of_a_service() {
     };
     let start = Step::Start { epoch: 1 };
     let stop = Step::Stop { epoch: 1 };
+
     for running in [false, true] {
         let due = || with(PartsDue::Start, running);
         assert_eq!(next(&state, &due()), start);
@@ -86,6 +90,7 @@ fn the_parts_of_an_app_start_only_under_the_conditions_of_a_service() {
             assert_ne!(next(&state, &hindered), start, "{hindered:?}");
         }
     }
+
     assert_eq!(next(&state, &with(PartsDue::StopAll, true)), stop);
     let some = next(&state, &with(PartsDue::StopSome, true));
     assert_eq!(some, Step::StopParts { epoch: 1 });
@@ -117,6 +122,7 @@ fn a_planned_stop_ends_the_container_detaches_the_volume_and_reports() {
         &mut state,
         Command::Stop { service: mail(), epoch_was: 1, next: Some(2), reason: StopReason::Requested },
     );
+
     let mut actual = serving();
     assert_eq!(next(&state, &actual), Step::Stop { epoch: 1 });
     actual.containers = container(false, 1);
@@ -132,6 +138,7 @@ fn a_stopping_service_is_killed_when_its_volume_fails_or_its_lease_is_fenced() {
         &mut state,
         Command::Stop { service: mail(), epoch_was: 1, next: Some(2), reason: StopReason::Requested },
     );
+
     let stopping = next(&state, &serving());
     let with = |device| Actual { devices: [(box_volume(), device)].into(), ..serving() };
     let fenced = Actual { fenced: [(mail(), 1)].into(), ..serving() };
@@ -139,6 +146,7 @@ fn a_stopping_service_is_killed_when_its_volume_fails_or_its_lease_is_fenced() {
         assert_eq!(next(&state, &actual), Step::Kill, "{actual:?}");
     }
     assert!(stopping.gives_way_to(&Step::Kill), "the stop may be under way");
+
     let ended = Actual { containers: container(false, 1), ..with(Device::Broken(1)) };
     let detach = next(&state, &ended);
     assert_eq!(detach, Step::Detach { volumes: only_box(), force: true });
@@ -153,6 +161,7 @@ fn a_dead_volume_process_ends_the_container_and_returns_the_lease() {
     assert_eq!(next(&state, &actual), Step::Kill, "it writes to a device that is gone");
     actual.devices = [(box_volume(), Device::Broken(1))].into();
     assert_eq!(next(&state, &actual), Step::Kill);
+
     actual.containers = container(false, 1);
     assert_eq!(next(&state, &actual), Step::Detach { volumes: only_box(), force: true });
     actual.devices = [(box_volume(), Device::Detached(1))].into();
@@ -179,7 +188,9 @@ fn a_container_that_was_removed_after_its_epoch_is_prepared_for_the_next_one() {
     assert_eq!(next(&state, &actual), Step::GiveBack { epoch: 1 }, "another radiator may be ready");
     actual.leases.clear();
     assert_eq!(next(&state, &actual), Step::Prepare);
-    (actual.devices, actual.fenced) = ([(box_volume(), Device::Absent)].into(), [(mail(), 1)].into());
+
+    actual.devices = [(box_volume(), Device::Absent)].into();
+    actual.fenced = [(mail(), 1)].into();
     assert_eq!(next(&state, &actual), Step::Prepare);
     actual.containers = container(false, 0);
     assert_eq!(next(&state, &actual), Step::GiveBack { epoch: 1 });
@@ -192,6 +203,7 @@ fn without_a_guard_the_daemon_kills_services_that_have_no_lease() {
     assert_eq!(next(&state, &actual), Step::Rest("runs"), "the next guard takes over the lease");
     actual.leases.clear();
     assert_eq!(next(&state, &actual), Step::Kill);
+
     done(
         &mut state,
         Command::Stop { service: mail(), epoch_was: 1, next: Some(2), reason: StopReason::Requested },
@@ -206,10 +218,12 @@ fn a_standby_prepares_the_container_but_runs_and_mounts_nothing() {
     let state = serving_home(3, 2);
     let mut actual = serving();
     assert_eq!(next(&state, &actual), Step::Kill, "another is active");
+
     actual.containers = container(false, 0);
     assert_eq!(next(&state, &actual), Step::Detach { volumes: only_box(), force: true });
     actual.devices = [(box_volume(), Device::Detached(0))].into();
     assert_eq!(next(&state, &actual), Step::Rest("is on standby"));
+
     actual.containers.clear();
     assert_eq!(next(&state, &actual), Step::Prepare);
     actual.engine_answers = false;
@@ -250,10 +264,11 @@ fn a_silent_service_is_stopped_and_starts_again_in_the_same_epoch() {
 #[test]
 fn below_durability_with_on_degraded_stop_only_the_container_stops() {
     let mut state = serving_home(3, ME);
-    for v in state.volumes.values_mut() {
-        v.on_degraded = OnDegraded::Stop;
-        v.in_sync = [ME].into();
+    for volume in state.volumes.values_mut() {
+        volume.on_degraded = OnDegraded::Stop;
+        volume.in_sync = [ME].into();
     }
+
     let mut actual = serving();
     assert_eq!(next(&state, &actual), Step::Stop { epoch: 1 });
     actual.containers = container(false, 1);
@@ -261,8 +276,9 @@ fn below_durability_with_on_degraded_stop_only_the_container_stops() {
         next(&state, &actual),
         Step::Rest("waits until enough replicas are in sync (on_degraded: stop)")
     );
-    for v in state.volumes.values_mut() {
-        v.in_sync = [ME, 2].into();
+
+    for volume in state.volumes.values_mut() {
+        volume.in_sync = [ME, 2].into();
     }
     assert_eq!(next(&state, &actual), Step::Start { epoch: 1 });
 }
@@ -289,11 +305,13 @@ fn a_service_blocked_by_a_restore_stops_but_its_volume_stays_attached() {
     done(&mut state, order(RestoreOrder::Begin { wish }));
     let mut actual = serving();
     assert_eq!(next(&state, &actual), Step::Rest("runs"), "while its files are brought");
+
     let stage = RestoreStage::Filling { held: false };
     done(&mut state, order(RestoreOrder::Done { number: 1, stage, earlier: false }));
     assert_eq!(next(&state, &actual), Step::Stop { epoch: 1 });
     actual.containers = container(false, 1);
     assert_eq!(next(&state, &actual), Step::Rest("waits while restored files are swapped in"));
+
     let stage = RestoreStage::Swapping;
     done(&mut state, order(RestoreOrder::Done { number: 1, stage, earlier: true }));
     assert_eq!(next(&state, &actual), Step::Start { epoch: 1 });
@@ -318,11 +336,13 @@ fn with_restart_no_a_container_that_ended_by_itself_stays_ended_in_its_epoch() {
     let mut state = serving_home(3, ME);
     let ended = Actual { containers: container(false, 1), ended_by_itself: [mail()].into(), ..serving() };
     assert_eq!(next(&state, &ended), Step::Start { epoch: 1 }, "restart: always");
+
     let mut spec = state.spec().unwrap().clone();
     spec.services.get_mut(&mail()).unwrap().restart = false;
     let declared = crate::testing::declare(&state, spec);
     done(&mut state, declared);
     assert_eq!(next(&state, &ended), Step::Rest("has ended (restart: no)"));
+
     let stopped = Actual { containers: container(false, 1), ..serving() };
     assert_eq!(next(&state, &stopped), Step::Start { epoch: 1 }, "it was stopped for a backup");
     let earlier = Actual { containers: container(false, 0), ..ended };

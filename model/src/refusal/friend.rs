@@ -112,11 +112,13 @@ impl FriendRefusal {
                 refused(&format!("{friend} knew this home as {before}, and the backups depend on that name"))
                     .advise(": ", format!("pair again, with `--as {before}` in the other home"))
             }
+
             Self::InvitationExpired => refused("the invitation has expired already"),
             Self::CodeSpent => refused("the code was used or replaced, or is too old"),
             Self::PairedAgain(home) => {
                 refused(&format!("{home} was paired again meanwhile, with other words"))
             }
+
             Self::TieBreaker(home) => refused(&format!("{home} is the tie-breaker")).advise(
                 ": ",
                 "remove `tie_breaker:` from home.yaml, apply that, and try again a few seconds later",
@@ -134,6 +136,7 @@ impl FriendRefusal {
             }
             Self::TooManyPorts(via) => refused(&format!("the home can't record the offer of {via}")),
             Self::RecoveryNotClaimed(home) => refused(&format!("{home} has not reported this recovery")),
+
             Self::HomeKeyChanged => {
                 refused("the home key has been changed meanwhile").advise(": ", "run the command again")
             }
@@ -160,6 +163,7 @@ impl FriendRefusal {
             ))
             .advise(": ", "`thermidor backup ls` shows which of its friends don't answer"),
             Self::KitOfSupersededHome => refused("this home was recovered elsewhere: replace the kit there"),
+
             Self::TooManyKitClaims(home) => refused(&format!(
                 "{home} has reported more than {KIT_CLAIMS_MAX} new recovery kits"
             ))

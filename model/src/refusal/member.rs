@@ -72,6 +72,7 @@ impl MemberRefusal {
                 Problem::new(ProblemCode::NameTaken, text).about(name).advise(": ", hint).without_command()
             }
             Self::AddressTaken { by, address } => refused(format!("{by} already uses the address {address}")),
+
             Self::LastMember { name } => {
                 let text = format!("{name} is the last member: a home can't be left empty");
                 Problem::new(ProblemCode::LastMember, text).about(name)
@@ -91,6 +92,7 @@ impl MemberRefusal {
                 refused(format!("{name} is the last radiator that is on, and the services need one"))
                     .advise(". ", "run `thermidor on` for another first")
             }
+
             Self::OtherGeneration { generation } => {
                 refused(format!("the home's generation is {generation} by now"))
             }
@@ -105,6 +107,7 @@ impl MemberRefusal {
             Self::SecretChanged => refused("a secret has changed"),
             Self::KeyOnOneRadiator => refused("only one radiator holds the new home key yet"),
             Self::OtherSecrets => refused("these are other secrets than the home has"),
+
             Self::WitnessOnlyVotes => refused("a witness only votes").advise(": ", "run this on a radiator"),
             Self::NestedOnce => refused("a `Once` command can't contain another one"),
             Self::LeasesExtended => refused("the leases were extended meanwhile"),

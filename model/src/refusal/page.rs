@@ -22,7 +22,7 @@ pub enum PageRefusal {
     },
     /// The schedule is no longer the one that the form has shown.
     ScheduleHasChanged(RadiatorName),
-    /// The page runs as many commands as it may.
+    /// The page is already running as many commands as it may.
     Busy {
         running: usize,
     },

@@ -1,4 +1,4 @@
-//! What the wordings of several topics share.
+//! The plain refusal, which the messages of several topics share.
 
 use crate::problem::{Problem, ProblemCode};
 

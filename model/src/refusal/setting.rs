@@ -5,7 +5,7 @@ use crate::name::RadiatorName;
 use crate::problem::{Problem, ProblemCode};
 use serde::{Deserialize, Serialize};
 
-/// The lowest and the highest target that a person may set, °C.
+/// The lowest and the highest target that a person may set, in °C.
 pub const TARGET_RANGE_C: (f64, f64) = (0.0, 90.0);
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]

@@ -1,4 +1,4 @@
-//! The refusals of a radiator, service or volume that the home does not have. They suggest a near name.
+//! The refusals of a radiator, service or volume that the home does not have. They suggest a similar name.
 
 use super::Refusal;
 use crate::name::{NodeId, RadiatorName, ServiceName, VolumeName};
@@ -7,7 +7,7 @@ use crate::spec::{near_name, unknown_name};
 use crate::state::State;
 use serde::{Deserialize, Serialize};
 
-/// `near` is the name that was probably meant.
+/// A name that the home does not know. `near` is the name that was probably meant.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub enum UnknownName {
     Member(NodeId),

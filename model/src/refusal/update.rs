@@ -55,7 +55,7 @@ pub enum UpdateRefusal {
     DeclaredWhileUnderWay {
         service: ServiceName,
     },
-    /// `backup` is the one from before its last update that has stayed.
+    /// `backup` is the backup from before the service's last update that has stayed.
     NothingToUndo {
         service: ServiceName,
         backup: Option<String>,

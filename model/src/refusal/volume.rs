@@ -75,7 +75,7 @@ pub enum VolumeRefusal {
         volume: VolumeName,
         service: ServiceName,
     },
-    /// `service` has it attached; `None`: a service that has left home.yaml.
+    /// `service` has the volume attached. It is `None` if that service has left home.yaml.
     Attached {
         volume: VolumeName,
         radiator: String,
@@ -100,27 +100,65 @@ impl VolumeRefusal {
 
     pub(super) fn problem(&self) -> Problem {
         match self {
-Self::OtherEpoch { volume, .. } => refused(format!("the service of {volume} has been moved or restarted meanwhile")),
-Self::OtherSet { volume, .. } => refused(format!("{volume} has other up-to-date copies by now")),
-Self::NotReleased { volume, by } => refused(format!("{volume} is still in use by {by}")),
-Self::NotInSync { volume, radiator } => refused(format!("{radiator} is not in sync for {volume}")),
-Self::ReplicaExists { volume, radiator } => refused(format!("{radiator} holds a replica of {volume} already")),
-Self::ReplicaGone { volume, radiator } => refused(format!("{radiator} holds no replica of {volume}")),
-Self::OtherReplica { volume, radiator, id } => refused(format!("replica {id} of {volume} is not the one on {radiator}")),
-Self::NothingToRemove { radiator, id } => refused(format!("no image {id} is to be removed on {radiator}")),
-Self::IdInUse { id } => refused(format!("replica {id} is in use")),
-Self::NoRadiator { name } => refused(format!("{name} is not a radiator")),
-Self::Active { volume, radiator } => refused(format!("{volume} is active on {radiator}: move its service first")),
-Self::LastInSync { volume, radiator } => refused(format!("{radiator} holds the last up-to-date copy of {volume}")),
-Self::PromotedWithoutReplica { volume, radiator } => refused(format!("{radiator} holds no replica of {volume}")),
-Self::PromotedFolder { volume, driver } => refused(format!("{volume} is {driver}: it has no older replica")),
-Self::PromotedWhileActive { volume, active } => refused(format!("{volume} is active on {active}: nothing needs promoting")).advise(". ", format!("if {active} has just failed, try again in ten seconds")),
-Self::PromotedInSync { volume, radiator } => refused(format!("{radiator} is in sync for {volume}: nothing needs promoting")),
-Self::Declared { volume, service } => refused(format!("service {service} uses volume {volume}")).advise(": ", "remove the service, or the volume from it, from home.yaml and run `thermidor apply home.yaml` first"),
-Self::Attached { volume, radiator, service } => { let until = match service {
-Some(service) => format!("see `thermidor explain {service}` for when {service} restarts without it"),
-None => "wait until `thermidor status` shows that its service has stopped".into(), };
-refused(format!("{volume} is still in use on {radiator}")).advise(": ", format!("{until}, then run `thermidor volume rm {volume}` again")) },
-}
+            Self::OtherEpoch { volume, .. } => {
+                refused(format!("the service of {volume} has been moved or restarted meanwhile"))
+            }
+            Self::OtherSet { volume, .. } => refused(format!("{volume} has other up-to-date copies by now")),
+            Self::NotReleased { volume, by } => refused(format!("{volume} is still in use by {by}")),
+            Self::NotInSync { volume, radiator } => {
+                refused(format!("{radiator} is not in sync for {volume}"))
+            }
+            Self::ReplicaExists { volume, radiator } => {
+                refused(format!("{radiator} holds a replica of {volume} already"))
+            }
+            Self::ReplicaGone { volume, radiator } => {
+                refused(format!("{radiator} holds no replica of {volume}"))
+            }
+            Self::OtherReplica { volume, radiator, id } => {
+                refused(format!("replica {id} of {volume} is not the one on {radiator}"))
+            }
+            Self::NothingToRemove { radiator, id } => {
+                refused(format!("no image {id} is to be removed on {radiator}"))
+            }
+
+            Self::IdInUse { id } => refused(format!("replica {id} is in use")),
+            Self::NoRadiator { name } => refused(format!("{name} is not a radiator")),
+            Self::Active { volume, radiator } => {
+                refused(format!("{volume} is active on {radiator}: move its service first"))
+            }
+            Self::LastInSync { volume, radiator } => {
+                refused(format!("{radiator} holds the last up-to-date copy of {volume}"))
+            }
+
+            Self::PromotedWithoutReplica { volume, radiator } => {
+                refused(format!("{radiator} holds no replica of {volume}"))
+            }
+            Self::PromotedFolder { volume, driver } => {
+                refused(format!("{volume} is {driver}: it has no older replica"))
+            }
+            Self::PromotedWhileActive { volume, active } => {
+                let hint = format!("if {active} has just failed, try again in ten seconds");
+                refused(format!("{volume} is active on {active}: nothing needs promoting")).advise(". ", hint)
+            }
+            Self::PromotedInSync { volume, radiator } => {
+                refused(format!("{radiator} is in sync for {volume}: nothing needs promoting"))
+            }
+
+            Self::Declared { volume, service } => {
+                let hint = "remove the service, or the volume from it, from home.yaml and run \
+                            `thermidor apply home.yaml` first";
+                refused(format!("service {service} uses volume {volume}")).advise(": ", hint)
+            }
+            Self::Attached { volume, radiator, service } => {
+                let until = match service {
+                    Some(service) => {
+                        format!("see `thermidor explain {service}` for when {service} restarts without it")
+                    }
+                    None => "wait until `thermidor status` shows that its service has stopped".into(),
+                };
+                let hint = format!("{until}, then run `thermidor volume rm {volume}` again");
+                refused(format!("{volume} is still in use on {radiator}")).advise(": ", hint)
+            }
+        }
     }
 }
